@@ -7,7 +7,7 @@ const NOT_APPLICABLE = [
   /bullmq-manual.* > a job that stalls too often/,
   /broken-.* > (keys are apart|a release with a token of somebody else|a release that comes too late|the lease ends at its TTL)/,
   // The quick tier runs with one loopback address, so other-machine.ts runs this test separately.
-  /lock-worker.* > binds a source address to every connection/,
+  /lock-worker.* > a worker binds a source address to every connection/,
 ];
 
 export default class SkippedTests implements Reporter {

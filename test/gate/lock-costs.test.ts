@@ -14,17 +14,20 @@ test.each([
   ["round-trip", { commands: 2, roundTrips: 2, sleepMs: 0 }, 5],
   ["tail", { commands: 1, roundTrips: 1, sleepMs: 0.2 }, 5],
   ["retry", { commands: 1, roundTrips: 1, sleepMs: 0 }, 20],
-])("virtual time counts the costs of the change %s", async (change, acquire, halfRetryMs) => {
-  vi.stubEnv("LOCK_CHANGE", change);
-  const supervisor = await startSupervisor({ runId: `costs-${process.pid}-${change}` });
-  onTestFinished(() => supervisor.close());
-  const [lock] = await findMatrixLocks([LOCK], ".");
-  const costs = await countCosts(await subjectOf(lock), { supervisor, signal: new AbortController().signal });
-  expect(costs).toMatchObject({ acquire, release: { commands: 3, roundTrips: 1, sleepMs: 0 } });
-  expect(Math.abs(costs.busyKeyWaitMs / halfRetryMs - 1)).toBeLessThan(0.25);
-});
+])(
+  "the simulation counts the commands, round trips and sleeps per call of the lock variant %s",
+  async (change, acquire, halfRetryMs) => {
+    vi.stubEnv("LOCK_CHANGE", change);
+    const supervisor = await startSupervisor({ runId: `costs-${process.pid}-${change}` });
+    onTestFinished(() => supervisor.close());
+    const [lock] = await findMatrixLocks([LOCK], ".");
+    const costs = await countCosts(await subjectOf(lock), { supervisor, signal: new AbortController().signal });
+    expect(costs).toMatchObject({ acquire, release: { commands: 3, roundTrips: 1, sleepMs: 0 } });
+    expect(Math.abs(costs.busyKeyWaitMs / halfRetryMs - 1)).toBeLessThan(0.25);
+  },
+);
 
-test("accepted duplicates fail again when their number grows", async () => {
+test("duplicate jobs that were accepted as a known finding fail the run again when their number grows", async () => {
   const cwd = folderForTest();
   const run = (ttlMs) => {
     vi.stubEnv("LOCK_TTL_MS", ttlMs);

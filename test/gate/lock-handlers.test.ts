@@ -30,14 +30,14 @@ test.each([
   expect(first.effectMs).toBeLessThanOrEqual(second.startMs);
 });
 
-test("on BullMQ, the marker does not hide a lock that does nothing", async () => {
+test("on BullMQ, a job's done marker does not let a lock that does nothing pass", async () => {
   const lock = resolve("test/fixtures/locks/grants-always.ts");
   const { result } = await simulate("--queue", "bullmq", "--faults", "default", "--lock", lock);
   expect(result.status).toBe("failed");
   expect(result.arms.at(-1).jobs.concurrentDuplicates).toBeGreaterThan(0);
 });
 
-test("--ack after fails on one screen, with its finding and its fix once", async () => {
+test("a run with --ack after fails with output that fits one screen, and states its finding and fix once", async () => {
   const { stdout } = await simulate("--ack", "after", "--faults", "default");
   expect(stdout.split("\n").length).toBeLessThanOrEqual(24);
   expect(stdout.match(/A job ran again after it had already completed|--ack\s+inside/g)).toHaveLength(2);

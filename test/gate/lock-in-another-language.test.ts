@@ -25,7 +25,7 @@ test.each([
   ],
   [["lock", "--lock", "lock.go"], { "lock.go": "" }, "(bridge=true)"],
   [["lock", "--lock", "lock.py"], { "lock.py": "" }, "does not mention REDIS_URL"],
-])("%j is refused, with advice on what to do", async (args, files, said) => {
+])("the invalid command %j for a lock in another language is rejected with advice", async (args, files, said) => {
   expect(await refusalOf(args, files)).toContain(said);
 });
 
@@ -43,11 +43,11 @@ describe.skipIf(python === undefined)("with python3 and redis-py", () => {
   test.each([
     ["# REDIS_URL", "it must define with_lock"],
     ["# REDIS_URL\ndef with_lock(name, ttl_ms, work): work()", "did not connect to the Redis that it was given"],
-  ])("%j is refused", async (text, said) => {
+  ])("a Python lock file with the unusable source %j is rejected with the reason", async (text, said) => {
     expect(await refusalOf(["lock", "--lock", `lock.py(interpreter=${python})`], { "lock.py": text })).toContain(said);
   });
 
-  test("init writes a lock and its bridge, and this bridge is used", async () => {
+  test("harness init python writes a lock and the bridge script that calls it, and a run uses that copy of the script", async () => {
     const cwd = folderForTest();
     expect((await startHarness(["init", "python"], cwd)).stdout).toContain("--lock ./redis-py-lock.py");
     expect(readdirSync(cwd).sort()).toEqual(["holdfast-bridge.py", "redis-py-lock.py"]);

@@ -6,7 +6,7 @@ import { folderForTest, latestRun, startHarness } from "../support/run-harness.t
 
 const violated = ({ properties }) => properties.filter(({ state }) => state === "violated").map(({ name }) => name);
 
-test("the aimed schedules find a release that does not check its owner, and the replay gets the same verdict", async () => {
+test("the lock search's targeted schedules find a release that does not check its owner, and the replay gets the same verdict", async () => {
   const cwd = folderForTest();
   const args = ["explore", "--lock", "broken-get-then-del", "--schedules", "1", "--json"];
   const { exitCode, stdout, stderr } = await startHarness(args, cwd);

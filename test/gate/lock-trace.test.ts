@@ -76,7 +76,7 @@ async function trace(isOwnerKnown = () => true): Promise<Traced> {
 }
 
 describe("the command trace of a node", () => {
-  test("shows what locks do, a script's inner calls included, in the server's order", async () => {
+  test("the Redis command trace records a lock's commands in the server's order, including those inside Lua scripts", async () => {
     const { recorder, commands, details, entries } = await trace();
     await client.set("lock:a", "t1", "PX", 5000, "NX");
     await client.set("other", "1");
@@ -94,7 +94,7 @@ describe("the command trace of a node", () => {
     expect(names).toEqual(["a", undefined, "a", "a", "a"]);
   });
 
-  test("a transaction that watches the key comes as WATCH, MULTI, its commands, EXEC", async () => {
+  test("the Redis command trace records a transaction on a watched key as WATCH, MULTI, its commands and EXEC", async () => {
     const { recorder, commands } = await trace();
     await client.watch("lock:a");
     await client.multi().del("lock:a").exec();
@@ -102,7 +102,7 @@ describe("the command trace of a node", () => {
     expect(commands()).toEqual(["WATCH client", "MULTI client", "DEL client", "EXEC client"]);
   });
 
-  test("records key expirations, and polls the remaining keys", async () => {
+  test("the Redis command trace records key expirations, and polls the remaining keys", async () => {
     const { details, until } = await trace();
     await client.set("lock:a", "t1", "PX", 400);
     await client.set("lock:stays", "t2");
@@ -115,7 +115,7 @@ describe("the command trace of a node", () => {
     expect(details("state").find(({ physicalKey }) => physicalKey === "lock:a")).toMatchObject({ value: "t1" });
   });
 
-  test("orders a key poll by when the server ran it, however late its reply arrives", async () => {
+  test("the Redis command trace orders a polled key value by when the server read it, however late the reply arrives", async () => {
     const { recorder, entries, details, until } = await trace();
     for (let round = 1; round <= 3; round += 1) {
       await client.set("lock:a", `t${round}`, "PX", 60_000);
@@ -132,7 +132,7 @@ describe("the command trace of a node", () => {
     expect(details("watching")).toEqual([{ kind: "watching", node: 1, db: 0, before: "lock:", after: "" }]);
   });
 
-  test("attributes commands that a fault sends to that fault", async () => {
+  test("the Redis command trace attributes commands that a fault sends to that fault", async () => {
     const { recorder, commands } = await trace();
     await client.set("lock:a", "t1", "PX", 60_000);
     await serverFaults["redis-clock"].inject(
@@ -150,7 +150,7 @@ describe("the command trace of a node", () => {
     expect(commands()).toEqual(["SET client", "EVAL fault", "PTTL fault", "PEXPIRE fault", "FLUSHALL fault"]);
   });
 
-  test("a restart of the server is a gap, and the trace goes on after it", async () => {
+  test("the Redis command trace records a server restart as a gap, and continues after it", async () => {
     const { recorder, commands, details, until } = await trace();
     await client.set("lock:a", "t1", "PX", 60_000);
     await single.nodes[0]!.server!.restart();
@@ -165,7 +165,7 @@ describe("the command trace of a node", () => {
   });
 });
 
-test("records the owner of a connection that the proxy reported only after its commands", async () => {
+test("the Redis command trace records the owner of a connection that the proxy reported only after its commands", async () => {
   let isOwnerKnown = false;
   const { recorder, details, until } = await trace(() => isOwnerKnown);
   await client.set("lock:k1", "token");
@@ -177,7 +177,7 @@ test("records the owner of a connection that the proxy reported only after its c
   expect(details("owners")).toMatchObject([{ node: 1, client: address, owners: [{ worker: 2 }] }]);
 });
 
-test("begins with a reading of the server's clock", async () => {
+test("the Redis command trace begins with a reading of the server's clock", async () => {
   const beforeMs = Date.now();
   const { details } = await trace();
   const [{ serverMs }] = details("clock");

@@ -5,7 +5,7 @@ import { holdWindowsOf, windowsOf } from "../../workloads/matrix-cases/reach.ts"
 import { knownScenarios } from "../../workloads/matrix-cases/registry.ts";
 import { folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
-test("a trial waits for the lock takeover, respects --concurrency, and counts only if its failure case occurred in some attempt", async () => {
+test("an extra failure test waits for another worker to take the lock over, respects --concurrency, and counts only if its failure case occurred in some attempt", async () => {
   const { folder } = await runLock([
     "--virtual",
     "--seed",
@@ -46,7 +46,7 @@ test("a trial waits for the lock takeover, respects --concurrency, and counts on
   expect(isUntested("lock.js", withoutRival)).toEqual([false]);
 });
 
-test("short-lease accepts a refusal in a key's last millisecond, and a lock that never expires", async () => {
+test("the short-lease scenario passes a lock that refuses in its key's last millisecond, and a lock that never expires", async () => {
   const args =
     "matrix --virtual --lock set-nx-fenced --lock mutex-server --scenario short-lease --seed 2569473789 --json";
   const { cells } = JSON.parse((await startHarness(args.split(" "), folderForTest())).stdout);

@@ -34,7 +34,7 @@ const event = fc.record(
   { requiredKeys: ["atNs", "round", "arm", "op", "phase", "worker"] },
 );
 
-test("valid events pass both the schema and the fast validator", () => {
+test("valid history events pass both the Zod schema and the fast hand-written validator", () => {
   fc.assert(
     fc.property(event, (value) => {
       expect(findEventError(value)).toBeUndefined();
@@ -43,7 +43,7 @@ test("valid events pass both the schema and the fast validator", () => {
   );
 });
 
-test("the schema and the fast validator agree if any field has an arbitrary value", () => {
+test("the history event schema and the fast validator agree if any field has an arbitrary value", () => {
   const fields = Object.keys(historyEventSchema.shape);
   fc.assert(
     fc.property(event, fc.constantFrom(...fields), anything, (value, field, replacement) => {
@@ -54,7 +54,7 @@ test("the schema and the fast validator agree if any field has an arbitrary valu
   );
 });
 
-test("the schema and the fast validator agree on missing fields and non-events", () => {
+test("the history event schema and the fast validator agree on missing fields and non-events", () => {
   for (const field of Object.keys(historyEventSchema.shape)) {
     const whole = { atNs: 1, round: 1, arm: "a", op: "lost", phase: "info", worker: 1 };
     const { [field as "atNs"]: _, ...rest } = whole;
@@ -66,7 +66,7 @@ test("the schema and the fast validator agree on missing fields and non-events",
   }
 });
 
-test("a validation error names the field and its value", () => {
+test("an invalid history event's error names the field and its value", () => {
   const value = { atNs: 1.5, round: 1, arm: "a", op: "lost", phase: "info", worker: 1 };
   expect(findEventError(value)).toBe("atNs is 1.5, not an integer");
   expect(findEventError({ ...value, atNs: 1, op: "borrow" })).toBe('op is "borrow", not an operation');

@@ -31,9 +31,12 @@ test.each([
   ["listens to a shared signal", () => signal.addEventListener("abort", () => {}), { listeners: 1 }],
   ["removes its listener", () => client.on("error", leaksOf).off("error", leaksOf), {}],
   ["listens to an emitter of its own", () => new EventEmitter().on("lost", () => {}), {}],
-])("counts the leaks of a lock cycle that %s", async (_, cycle, expected) => {
-  expect(await leaksOf(cycle)).toEqual({ ...NONE, ...expected });
-});
+])(
+  "the leak check counts the timers and listeners left by an acquire-release cycle that %s",
+  async (_, cycle, expected) => {
+    expect(await leaksOf(cycle)).toEqual({ ...NONE, ...expected });
+  },
+);
 
 test.each([
   [false, 1],

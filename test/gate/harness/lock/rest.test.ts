@@ -29,7 +29,7 @@ async function listen(onData) {
 }
 
 test.each([{}, { responseEncoding: "base64", enableAutoPipelining: false }])(
-  "Upstash's client works with %j",
+  "Upstash's client works against the emulated Redis REST API with the options %j",
   async (options) => {
     const redis = clientOf(await startStubRedis(), options);
     expect([await redis.set("a", "grün", { nx: true, px: 60_000 }), await redis.set("a", "b", { nx: true })]).toEqual([
@@ -55,7 +55,7 @@ test.each([{}, { responseEncoding: "base64", enableAutoPipelining: false }])(
   },
 );
 
-test("a command may be in the path, and a transaction with a syntax error is discarded", async () => {
+test("the emulated Redis REST API accepts a command in the URL path, and discards a transaction with a syntax error", async () => {
   const redis = clientOf(await startStubRedis());
   const post = (path, body) => fetch(new Request(REST_LOGIN.url + path, { method: "POST", body }));
   expect(await (await post("/set/a%2Fb?EX=100&NX&_token=x", "value")).json()).toEqual({ result: "OK" });
@@ -63,7 +63,7 @@ test("a command may be in the path, and a transaction with a syntax error is dis
   expect([await redis.get("a/b"), (await redis.ttl("a/b")) > 0]).toEqual(["value", true]);
 });
 
-test("a subscriber gets messages", async () => {
+test("a subscriber receives published messages through the emulated Redis REST API", async () => {
   const redis = clientOf(await startStubRedis());
   const subscriber = redis.subscribe("freed");
   await new Promise((resolve) => subscriber.on("subscribe", resolve));
@@ -76,14 +76,14 @@ test("a subscriber gets messages", async () => {
 test.each([
   [3, "fetch failed", (socket) => socket.destroy()],
   [1, "READONLY", (socket) => socket.write("-READONLY\r\n")],
-])("a client with two retries sends %d requests before it throws %s", async (count, error, answer) => {
+])("a Redis REST client with two retries sends %d requests before it throws %s", async (count, error, answer) => {
   const onData = vi.fn(answer);
   const redis = clientOf(await listen(onData), { retry: { retries: 2, backoff: () => 0 } });
   await expect(redis.get("a")).rejects.toThrow(error);
   expect(onData).toHaveBeenCalledTimes(count);
 });
 
-test("an abort ends a request that waits for its reply", async () => {
+test("aborting a Redis REST request rejects it while it waits for its reply", async () => {
   const timeout = new AbortController();
   const redis = clientOf(await listen(() => timeout.abort(new Error("too slow"))), { signal: () => timeout.signal });
   await expect(redis.get("a")).rejects.toThrow("too slow");
@@ -93,6 +93,6 @@ test.each([
   ["/get/1", ""],
   ["/", '["a log line"]'],
   ["/pipeline", '{"steps":[]}'],
-])("a request for %s of another service is no Redis command", (path, body) => {
+])("an HTTP request for %s of another service is not mistaken for a Redis REST command", (path, body) => {
   expect(readRestCall(new URL(path, "https://shop.invalid"), new Headers(), body)).toBeUndefined();
 });

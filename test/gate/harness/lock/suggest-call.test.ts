@@ -120,18 +120,21 @@ test.each([
     `export const acquire = (redis) => take(redis, "nightly", "me", 9000);
     export const release = (redis) => free(redis, "nightly", "me");`,
   ],
-])("suggests %s", async (call, source) => {
+])("the --call expression %s is suggested for a module with matching exports", async (call, source) => {
   expect(await suggest(source)).toEqual({ call });
 });
 
 test.each([
   ["./connection", true],
   ["redis", false],
-])("`redis` from %s keeps its meaning in a call: %s", async (specifier, isKept) => {
-  const source = `import redis from "${specifier}";`;
-  const file = join(writeProject({ "lock.ts": source, "connection.ts": CONNECTION }), "lock.ts");
-  expect(await projectOf(file).importName("redis")).toEqual(isKept ? { init: expect.any(Function) } : undefined);
-});
+])(
+  "if the lock's file imports `redis` from %s, --call uses that import instead of a new client: %s",
+  async (specifier, isKept) => {
+    const source = `import redis from "${specifier}";`;
+    const file = join(writeProject({ "lock.ts": source, "connection.ts": CONNECTION }), "lock.ts");
+    expect(await projectOf(file).importName("redis")).toEqual(isKept ? { init: expect.any(Function) } : undefined);
+  },
+);
 
 test("a --call is suggested for each exported lock function", async () => {
   const source = `export const withLock = (redis, key, fn) => hold(redis, key, 9000, fn);
@@ -147,22 +150,25 @@ test.each([
   ['import { createClient } from "redis"; createClient();', expect.stringContaining("wiring.ts creates a client")],
   ['import type { RedisClientType } from "redis";', undefined],
   ['import Redis from "ioredis"; new Redis();', undefined],
-])("the supplied client is named, and compared with %s", (wiring, warning) => {
-  const folder = writeProject({ "lock.ts": 'import type { Redis } from "ioredis";', "src/wiring.ts": wiring });
-  expect(describeSuppliedClient(join(folder, "lock.ts"))).toEqual({
-    name: expect.stringMatching(/^ioredis \d+\./),
-    warning,
-  });
-});
+])(
+  "the Redis library that --call supplies is named, with a warning only if the project creates another kind of client: %s",
+  (wiring, warning) => {
+    const folder = writeProject({ "lock.ts": 'import type { Redis } from "ioredis";', "src/wiring.ts": wiring });
+    expect(describeSuppliedClient(join(folder, "lock.ts"))).toEqual({
+      name: expect.stringMatching(/^ioredis \d+\./),
+      warning,
+    });
+  },
+);
 
-test("no release is invented for a module that has none", async () => {
+test("a suggested --call invents no release function for a module that has none", async () => {
   expect(await suggest('export const getLock = (redis, key) => take(redis, key, "me", 9000);')).toEqual({
     call: "getLock(redis, name); Promise.resolve(/* release it here */)",
     problem: expect.stringContaining("no function that releases"),
   });
 });
 
-test("a module without a lock gets no suggestion", async () => {
+test("a module without a lock gets no suggested --call expression", async () => {
   expect(await suggest("export const add = (a, b) => a + b;")).toBeUndefined();
 });
 

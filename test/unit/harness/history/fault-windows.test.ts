@@ -12,11 +12,11 @@ function windowOf(detail) {
   return faultWindows(indexRound({ arm: "set-nx", round: 1, events }))[0];
 }
 
-test("a restart lasts until the server serves again, and a flush takes no time", () => {
+test("a Redis restart fault lasts until the server answers again, and a flush fault is instantaneous", () => {
   expect(windowOf({ effects: { server: "gone" } })).toMatchObject({ startNs: 1e9, endNs: 3e9, nodes: [2] });
   expect(windowOf({ effects: { takesKeys: "flush" } })).toMatchObject({ startNs: 1e9, endNs: 1e9 });
 });
 
-test("a fault of one node of a cluster may concern every key", () => {
+test("a fault on one Redis Cluster node is treated as possibly affecting every key", () => {
   expect(windowOf({ effects: {}, inCluster: true }).nodes).toEqual([]);
 });

@@ -33,24 +33,24 @@ async function merge(journals: readonly string[]) {
 
 const line = (atNs: number, from: string) => `${JSON.stringify({ atNs, from })}\n`;
 
-test("journals become one history in the order of time, under one header", async () => {
+test("per-process event journals are merged into one time-ordered history with one header", async () => {
   const merged = await merge([line(1, "a") + line(4, "a"), line(2, "b") + line(3, "b"), ""]);
   expect(merged.header).toEqual({ ...header, events: merged.lines.length });
   expect(merged.lines.map(({ atNs }) => atNs)).toEqual([1, 2, 3, 4]);
   expect(existsSync(join(folder, "history.ndjson.partial"))).toBe(false);
 });
 
-test("equal times keep the order of the journals, and the order within each", async () => {
+test("merging event journals keeps events with equal timestamps in file order, and in their order within each file", async () => {
   const merged = await merge([line(7, "a1") + line(7, "a2"), line(7, "b1")]);
   expect(merged.lines.map(({ from }) => from)).toEqual(["a1", "a2", "b1"]);
 });
 
-test("merging skips truncated lines, even if another line was appended to one", async () => {
+test("merging event journals skips truncated lines, even if another line was appended to one", async () => {
   const merged = await merge([`${line(1, "a")}{"atNs":2,"fr`, `{"atNs":3,"fr${line(4, "b")}${line(5, "b")}`]);
   expect(merged.lines.map(({ atNs }) => atNs)).toEqual([1, 5]);
 });
 
-test("any journals, out of order by less than 30 s: nothing is lost, everything is in order", async () => {
+test("merging event journals loses no event and sorts them all, if they are out of order by less than 30 s", async () => {
   const start = fc.integer({ min: 0, max: 1_000 }).map((seconds) => seconds * 1e9);
   const disordered = fc.array(fc.integer({ min: 0, max: 29_000_000_000 }), { maxLength: 60 });
   const journal = fc.array(fc.tuple(start, disordered), { maxLength: 4 }).map(

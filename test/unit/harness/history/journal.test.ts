@@ -37,7 +37,7 @@ test("each journal event records its round, lock, worker and timestamp", () => {
   journal.close();
 });
 
-test("an error may come from a user's lock: secrets in it are blanked", () => {
+test("the event journal redacts secrets in error messages", () => {
   keepSecret("hunter-2");
   const journal = open();
   journal.record({ op: "lost", phase: "info", error: "redis://:hunter-2@host is gone" });
@@ -46,7 +46,7 @@ test("an error may come from a user's lock: secrets in it are blanked", () => {
   journal.close();
 });
 
-test("entries wait for the end of the tick, unless flushed", async () => {
+test("the event journal buffers entries until the end of the tick, unless it is flushed", async () => {
   const journal = open();
   journal.record({ op: "look", phase: "invoke" });
   expect(written()).toEqual([]);
@@ -58,7 +58,7 @@ test("entries wait for the end of the tick, unless flushed", async () => {
   journal.close();
 });
 
-test("with writeAfterMs, entries are buffered longer and still flushed automatically", async () => {
+test("with writeAfterMs, journal entries are buffered longer and still flushed automatically", async () => {
   const journal = open({ writeAfterMs: 5 });
   journal.record({ op: "arrive", phase: "invoke" });
   journal.record({ op: "arrive", phase: "ok" });
@@ -71,7 +71,7 @@ test("with writeAfterMs, entries are buffered longer and still flushed automatic
   expect(written()).toHaveLength(3);
 });
 
-test("closing writes what is left, in order, and an event keeps the time it is given", () => {
+test("closing the event journal writes its buffered entries in order, with any explicit timestamps", () => {
   const journal = open();
   journal.record({ op: "look", phase: "invoke", atNs: 5 });
   journal.record({ op: "look", phase: "ok", atNs: 7 });
@@ -79,7 +79,7 @@ test("closing writes what is left, in order, and an event keeps the time it is g
   expect(written().map(({ atNs }) => atNs)).toEqual([5, 7]);
 });
 
-test("recordJson writes the same line as record, in order", () => {
+test("the event journal's fast path recordJson writes the same lines as record, in order", () => {
   const journal = open();
   journal.record({ op: "acquire", phase: "invoke", key: "k" });
   journal.recordJson('"op":"acquire","phase":"invoke","key":"k"');
@@ -89,7 +89,7 @@ test("recordJson writes the same line as record, in order", () => {
   expect(spelled.atNs).toBeGreaterThanOrEqual(plain.atNs);
 });
 
-test("strings longer than the buffer and multi-byte characters are written intact", () => {
+test("the event journal writes multi-byte characters and strings longer than its buffer intact", () => {
   const journal = open();
   const keys = ["ä".repeat(10), "€".repeat(40_000), "x".repeat(70_000), "👍".repeat(21)];
   for (const key of keys) {
@@ -116,20 +116,25 @@ test("entries recorded after the journal is closed are dropped", async () => {
   expect(written()).toEqual([]);
 });
 
-test.runIf(existsSync("/dev/full"))("a full disk is reported once, with the path, and does not throw", () => {
-  const failures: unknown[] = [];
-  const journal = openJournal({
-    file: "/dev/full",
-    startedAtMonotonicNs: "0",
-    round: 1,
-    arm: "set-nx",
-    worker: 0,
-    onFailure: (error) => failures.push(error),
-  });
-  for (let entry = 0; entry < 2; entry += 1) {
-    journal.record({ op: "look", phase: "invoke" });
-    journal.flush();
-  }
-  journal.close();
-  expect(failures).toEqual([expect.objectContaining({ exitCode: 69, message: expect.stringContaining("/dev/full") })]);
-});
+test.runIf(existsSync("/dev/full"))(
+  "the event journal reports a full disk once, with the path, and does not throw",
+  () => {
+    const failures: unknown[] = [];
+    const journal = openJournal({
+      file: "/dev/full",
+      startedAtMonotonicNs: "0",
+      round: 1,
+      arm: "set-nx",
+      worker: 0,
+      onFailure: (error) => failures.push(error),
+    });
+    for (let entry = 0; entry < 2; entry += 1) {
+      journal.record({ op: "look", phase: "invoke" });
+      journal.flush();
+    }
+    journal.close();
+    expect(failures).toEqual([
+      expect.objectContaining({ exitCode: 69, message: expect.stringContaining("/dev/full") }),
+    ]);
+  },
+);

@@ -20,7 +20,7 @@ test.each([
   ["EVALSHA_RO sha 1 k", { kind: "none" }],
   ["PTTL k", { kind: "read" }],
   ["APPEND k v", { kind: "unknown" }],
-])("%s", (text, change) => {
+])("keyChangeOf determines how the Redis command %s changes its key", (text, change) => {
   const [command, ...args] = text.split(" ");
   expect(keyChangeOf({ command, args, serverMs: 10_000 })).toMatchObject(change);
 });

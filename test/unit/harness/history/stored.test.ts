@@ -30,7 +30,7 @@ const event = (atNs: number, over: Partial<HistoryEvent> = {}): HistoryEvent => 
 const lines = (...values: unknown[]) => values.map((value) => `${JSON.stringify(value)}\n`).join("");
 const store = (text: string) => writeFileSync(join(folder, "history.ndjson"), text);
 
-test("a merged history: header and events by round and arm, in the order of time", async () => {
+test("reading a history returns its header, and its events grouped by round and lock in time order", async () => {
   store(lines(header, event(5, { arm: "none" }), event(9), event(7), event(11, { round: 2 }), event(6, { round: 0 })));
   const stored = await readHistoryOfAnyVersion(folder);
   expect(stored.header).toEqual(header);
@@ -68,7 +68,7 @@ test("a fault's effects are inferred from its name and parameters in older histo
   );
 });
 
-test("a torn last line is left out and reported; a whole one without its newline counts", async () => {
+test("reading a history skips and reports a truncated last line, but accepts a complete one without a newline", async () => {
   store(`${lines(header, event(1))}{"atNs":2,"rou`);
   const stored = await readHistoryOfAnyVersion(folder);
   expect(stored.events).toBe(1);
@@ -92,7 +92,7 @@ test("a history with a newer schema is rejected with advice on which version to 
   await expect(readHistoryOfAnyVersion(folder)).rejects.toThrow(/Use the version of Holdfast that wrote it/);
 });
 
-test("an interrupted run is read from its journals, torn lines and all", async () => {
+test("an interrupted run is read from its per-process journals, even if they have truncated lines", async () => {
   mkdirSync(join(folder, "journals"));
   writeFileSync(join(folder, "journals", "worker-1.1.ndjson"), lines(event(1), event(4)));
   writeFileSync(join(folder, "journals", "worker-2.1.ndjson"), lines(event(2), event(3)));
@@ -103,11 +103,11 @@ test("an interrupted run is read from its journals, torn lines and all", async (
   expect(stored.torn.map(({ line }) => line)).toEqual([3, 4]);
 });
 
-test("a folder without a history says what it looked for", async () => {
+test("reading a folder without a history fails with the names of the expected files", async () => {
   await expect(readHistoryOfAnyVersion(folder)).rejects.toThrow(/neither history\.ndjson nor journals/);
 });
 
-test("lines longer than a chunk, and text beyond ASCII, are read whole", async () => {
+test("history lines with non-ASCII text, or longer than the read buffer, are read intact", async () => {
   const long = "ä€😀".repeat(1_000_000);
   store(lines(header, event(1, { error: long }), event(2, { error: "kurz – ß" })));
   const stored = await readHistoryOfAnyVersion(folder);

@@ -31,24 +31,27 @@ test.each([
   ["SET NX", SET_NX],
   ["a lock with a fencing counter for each key", { writes: 3, keys: 1 }],
   ["a lock that does not use Redis", { writes: 0, keys: 0 }],
-])("%s passes the audit", async (_, single) => {
+])("%s passes the benchmark's comparison of lock calls with Redis's write and key counts", async (_, single) => {
   const { cycles, finish } = await audited(single);
   cycles(10_000);
   expect(await finish()).toBeUndefined();
 });
 
-test.each([1, 1_000])("%i grants without a Redis write mark locking under load as not tested", async (open) => {
-  const { cycles, finish } = await audited(SET_NX);
-  cycles(10_000);
-  cycles(open, { writes: 0, keys: 0 });
-  const audit = await finish();
-  expect(audit).toEqual({ grants: 10_000 + open, writesPerGrant: 2, missingWrites: 2 * open, leftoverKeys: 0 });
-  expect(judgeAudits([], [{ arm: "mine", jobsPerSecond: 1, audit }])).toMatchObject([
-    { arm: "mine", name: "locking under load", state: "not tested" },
-  ]);
-});
+test.each([1, 1_000])(
+  "a benchmark in which %i acquires succeed without a Redis write reports locking under load as not tested",
+  async (open) => {
+    const { cycles, finish } = await audited(SET_NX);
+    cycles(10_000);
+    cycles(open, { writes: 0, keys: 0 });
+    const audit = await finish();
+    expect(audit).toEqual({ grants: 10_000 + open, writesPerGrant: 2, missingWrites: 2 * open, leftoverKeys: 0 });
+    expect(judgeAudits([], [{ arm: "mine", jobsPerSecond: 1, audit }])).toMatchObject([
+      { arm: "mine", name: "locking under load", state: "not tested" },
+    ]);
+  },
+);
 
-test("keys that remain after their release mark release under load as not tested", async () => {
+test("a benchmark in which keys remain after their release reports release under load as not tested", async () => {
   const { cycles, finish } = await audited(SET_NX);
   cycles(30, { writes: 1, keys: 1 });
   expect(judgeAudits([], [{ arm: "mine", jobsPerSecond: 1, audit: await finish() }])).toMatchObject([
@@ -56,13 +59,13 @@ test("keys that remain after their release mark release under load as not tested
   ]);
 });
 
-test("the key of an acquire that failed is not blamed on release", async () => {
+test("the benchmark does not count a key left by a failed acquire as a failed release", async () => {
   const { counts, finish } = await audited(SET_NX);
   for (const name of ["acquires", "writes", "keys"]) counts[name] += 5;
   expect(await finish()).toBeUndefined();
 });
 
-test.each([2, 200])("the audit waits for %i releases that trickle in", async (late) => {
+test.each([2, 200])("the benchmark waits for %i slow releases before it counts leftover Redis keys", async (late) => {
   let pending = 0;
   const { counts, cycles, finish } = await audited(SET_NX, () => {
     if (pending === 0) return;

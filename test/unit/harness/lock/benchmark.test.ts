@@ -21,7 +21,7 @@ test.each([
   [0.9, 100],
   [0.99, 1_000],
   [0.999, 10_000],
-])("the quantile %d needs %d samples", (share, count) => {
+])("the latency quantile %d is reported only with at least %d samples", (share, count) => {
   expect([count - 1, count].map((one) => hasEnoughSamples(one, share))).toEqual([false, true]);
 });
 
@@ -39,13 +39,16 @@ describe("throughput", () => {
     [1, 5_000, false],
     [30, 5_000, true],
     [30, 9_000, false],
-  ])("with a noise of %d points after %d ms, more slices are needed: %s", (noise, measuredMs, expected) => {
-    const withLock = Array.from({ length: 20 }, (_, pair) => 70 + (pair % 2 ? noise : -noise));
-    expect(needsMoreSlices({ withLock, withoutLock: Array(20).fill(100) }, measuredMs)).toBe(expected);
-  });
+  ])(
+    "with a noise of %d points after %d ms, the throughput benchmark keeps measuring: %s",
+    (noise, measuredMs, expected) => {
+      const withLock = Array.from({ length: 20 }, (_, pair) => 70 + (pair % 2 ? noise : -noise));
+      expect(needsMoreSlices({ withLock, withoutLock: Array(20).fill(100) }, measuredMs)).toBe(expected);
+    },
+  );
 
   test.each([1.5, 17, 170])(
-    "slices with and without the lock do not count each other's jobs if a locked job takes %d ms",
+    "the throughput benchmark's time slices with and without the lock do not count each other's jobs if a locked job takes %d ms",
     (lockedMs) => {
       const warmUp = { startNs: 0, sliceNs: 60e6, pairs: 16 };
       const schedule = { startNs: 0, sliceNs: chooseSliceMs(runJobs(warmUp, lockedMs), warmUp) * 1e6, pairs: 8 };
@@ -56,7 +59,7 @@ describe("throughput", () => {
     },
   );
 
-  test("the measurement fails if locked jobs outlast the slices without the lock", () => {
+  test("the throughput benchmark fails if jobs with the lock outlast the time slices meant for jobs without it", () => {
     const schedule = { startNs: 0, sliceNs: 1e9, pairs: 4 };
     expect(() => requireSeparateSlices(runJobs(schedule, 100), schedule)).not.toThrow();
     expect(() => requireSeparateSlices(runJobs(schedule, 10_000), schedule)).toThrow("took 10 s");
@@ -82,7 +85,7 @@ describe("latency", () => {
     );
   }
 
-  test("requests that were due during a stall count their wait", async () => {
+  test("the latency of acquires that were due during a stall includes their wait to be sent", async () => {
     const { count, p50Ms } = summariseFromSchedule(await callThroughStall(1e9), 10).acquire;
     expect([count, p50Ms]).toEqual([10, expect.closeTo(150, 0)]);
   });
@@ -91,12 +94,12 @@ describe("latency", () => {
     expect(summariseCycles(await callThroughStall(0), 100)).toMatchObject({ perSecond: 10, acquire: { count: 1 } });
   });
 
-  test("a lock in another process is timed by its own measurement", async () => {
+  test("the latency benchmark uses the durations that a lock in another process reports itself", async () => {
     const cycles = await callThroughStall(1e9, { outcome: "granted", token: "t", tookNs: 3e6 });
     expect(summariseCycles(cycles, 100).acquire.maxMs).toBeCloseTo(3, 1);
   });
 
-  test("only jitter that lasts for the whole round is used, and it has no end", () => {
+  test("the latency benchmark injects only jitter that spans the whole round, and removes its time limit", () => {
     const jitter = { name: "latency", trigger: { kind: "at", atMs: 0 } };
     expect(
       permanentJitter(
@@ -121,21 +124,24 @@ describe("latency", () => {
     [{ outcome: "granted", token: "t" }, 0, undefined],
     [{ outcome: "refused" }, 10, "acquire refused a free key"],
     [{ outcome: "failed", error: new Error("no slot") }, 10, "acquire failed: no slot"],
-  ])("the answer %j counts as %d failures", async (answer, count, first) => {
+  ])("ten benchmark acquires that return %j count as %d failures", async (answer, count, first) => {
     expect(summariseCycles(await callThroughStall(1e9, answer), 100).failures).toEqual({ count, cycles: 10, first });
   });
 
   test.each([
     [1, undefined],
     [100, "acquire did not return"],
-  ])("a lock that recovers %d s after the load has the lasting failure %s", async (seconds, expected) => {
-    const [works, hangs] = [{ worker: 1 }, { worker: 1, failure: "acquire did not return" }];
-    let waited = 0;
-    const control = async () => [++waited > seconds ? works : hangs, { worker: 2 }];
-    expect(await findLastingFailure([works, hangs, { worker: 2 }], control, () => waited * 1e9)).toBe(expected);
-  });
+  ])(
+    "a lock is reported as broken only if it does not recover soon after the benchmark's load (recovery after %d s: %s)",
+    async (seconds, expected) => {
+      const [works, hangs] = [{ worker: 1 }, { worker: 1, failure: "acquire did not return" }];
+      let waited = 0;
+      const control = async () => [++waited > seconds ? works : hangs, { worker: 2 }];
+      expect(await findLastingFailure([works, hangs, { worker: 2 }], control, () => waited * 1e9)).toBe(expected);
+    },
+  );
 
-  test("a refusal is not a fast acquire", async () => {
+  test("the latency benchmark does not count a refused acquire as a fast sample", async () => {
     const cycles = await callThroughStall(0, { outcome: "refused" });
     expect(summariseCycles(cycles, 100)).toMatchObject({ notGranted: 1, acquire: { count: 0 } });
     expect(summariseFromSchedule(cycles, 10)).toMatchObject({ errors: 1, unfinished: 9, acquire: { count: 0 } });

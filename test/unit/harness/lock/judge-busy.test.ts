@@ -18,6 +18,6 @@ test("timing-dependent violations become not tested if the machine was too busy"
   expect(stateOf("progress", [lateJob, ...hangs])).toBe("not tested");
 });
 
-test("two holders inside their leases count on a busy machine too", () => {
+test("two simultaneous holders with valid leases are a violation even on a busy machine", () => {
   expect(stateOf("mutual exclusion", [lateJob, ...twoHolders])).toBe("violated");
 });

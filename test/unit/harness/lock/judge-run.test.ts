@@ -63,7 +63,7 @@ function judge(steps: readonly HistoryEvent[], { round = 4, given = plan as Lock
   );
 }
 
-test("trials are rounds of their own, for each lock that the scenario applies to", () => {
+test("each extra failure test is planned as a separate round for each lock that its scenario applies to", () => {
   const needy = scenarioOf("needy", { notApplicable: ({ name }) => (name === "a" ? "it is a" : undefined) });
   const locks = [lockOf("a"), lockOf("b")];
   const planned = planTrials({ scenarios: [late, needy], locks, seed: 1, rounds: 3 }, workloads);
@@ -75,7 +75,7 @@ test("trials are rounds of their own, for each lock that the scenario applies to
 });
 
 describe("a trial", () => {
-  test("passes without findings, and counts lock takeovers", () => {
+  test("an extra failure test of a lock passes without findings, and counts lock takeovers", () => {
     const { findings, trials: judged } = judge([first, second].flatMap(execution));
     expect(findings).toEqual([]);
     expect(judged).toMatchObject([
@@ -83,13 +83,13 @@ describe("a trial", () => {
     ]);
   });
 
-  test("a worker that outlives its lease is counted, and is no finding", () => {
+  test("an extra failure test counts a worker that outlives its lease, but does not report it as a violation", () => {
     const { findings, trials: judged } = judge(overdue);
     expect(findings).toEqual([]);
     expect(judged).toMatchObject([{ verdict: "held", outlivedLeases: 1, fenced: false }]);
   });
 
-  test("two holders while both leases run are a finding of the run, which names the trial", () => {
+  test("two holders with valid leases in an extra failure test are a finding of the run, which names that test", () => {
     const { findings, trials: judged } = judge([
       ...releasesLate({ ...first, release: [250, 251] }),
       ...execution(second),
@@ -99,7 +99,7 @@ describe("a trial", () => {
     expect(judged).toMatchObject([{ verdict: "broke" }]);
   });
 
-  test("fails if a worker deletes the next holder's key", () => {
+  test("an extra failure test of a lock fails if a worker deletes the next holder's key", () => {
     const { findings, trials: judged } = judge(deletesLate);
     expect(findings).toMatchObject([
       { check: "ownership", class: "deleted", message: expect.stringMatching(/^Worker 1 deleted worker 2's key /) },
@@ -123,14 +123,14 @@ describe("a trial", () => {
     expect(played(100, neverDone).findings[0]).toMatchObject({ check: "lost work", class: "never executed" });
   });
 
-  test("is unknown if its required situation did not occur", () => {
+  test("an extra failure test of a lock is unknown if its required situation did not occur", () => {
     const { trials: judged } = judge(execution(second));
     expect(judged).toMatchObject([
       { verdict: "unknown", doubt: "A situation that this test requires did not occur: somebody worked." },
     ]);
   });
 
-  test("an outlived lease is a violation in the main rounds, which use the run's own TTL", () => {
+  test("a job that outlives its lease is a violation in the main rounds, which use the run's own TTL", () => {
     const { findings, trials: judged } = judge(overdue, { round: 1 });
     expect(findings).toMatchObject([{ check: "exclusion", class: "expired hold" }]);
     expect(judged).toEqual([]);
@@ -140,13 +140,13 @@ describe("a trial", () => {
 describe("an unchecked DEL", () => {
   const deletesItsOwn = [...execution(first), command(11.5, "SET k1 t1 NX PX 1000"), command(104.5, "DEL k1")];
 
-  test("is a warning if it did no harm", () => {
+  test("a DEL without an owner check is a warning if it did no harm", () => {
     const warned = { findings: [], doubts: [], warnings: [{ check: "ownership", class: "unguarded" }] };
     expect(judge(deletesItsOwn, { round: 1 })).toMatchObject(warned);
     expect(judge(deletesItsOwn)).toMatchObject({ ...warned, trials: [{ verdict: "held" }] });
   });
 
-  test("is a violation if it deleted another worker's lock", () => {
+  test("a DEL without an owner check is a violation if it deleted another worker's lock", () => {
     const { findings, doubts } = judge(deletesLate, { round: 1 });
     expect(findings).toContainEqual(expect.objectContaining({ check: "ownership", class: "deleted" }));
     expect(doubts).toEqual([]);
@@ -165,19 +165,19 @@ describe("a defect that was found in virtual time", () => {
   };
   const letsTwoIn = [...releasesLate({ ...first, release: [250, 251] }), ...execution(second)];
 
-  test("is a finding if it also happens on real processes", () => {
+  test("a defect that was found in simulation is a finding if it also happens on real processes", () => {
     const { findings, trials: judged } = played("exclusion: broken promise", letsTwoIn);
     expect(findings[0]).toMatchObject({ check: "exclusion", class: "broken promise" });
     expect(findings[0]?.message).toMatch(/Found in virtual time, and then reproduced with real processes\.$/);
     expect(judged).toMatchObject([{ verdict: "broke", defect: { title: "It broke" } }]);
   });
 
-  test("is not a violation if no lock could prevent it", () => {
+  test("a defect that was found in simulation is not a violation if no lock could prevent it", () => {
     const outlived = played("exclusion: expired hold", [...stopped, ...overdue]);
     expect(outlived).toMatchObject({ findings: [], trials: [{ verdict: "held" }] });
   });
 
-  test("has no verdict if a fault of its plan did not happen", () => {
+  test("replaying a simulated defect on real processes gives no verdict if one of its faults did not happen", () => {
     const kill: PlannedFault = {
       id: "f1",
       name: "worker-kill",
@@ -211,7 +211,7 @@ test("a lock that renews its own short TTL is not blamed for a worker pause that
   expect(judge(withoutStop, { round: 1 }).findings.some(({ inherent }) => !inherent)).toBe(true);
 });
 
-test("a lock inside the queue is judged by the lease that the queue gives it", () => {
+test("a queue's built-in lock is checked against the queue's lease instead of --ttl", () => {
   const classWith = (ttlMs: number | undefined) => {
     const given = { ...plan, ttlMs: 15_000, arms: plan.arms.map((arm) => ({ ...arm, ttlMs })) };
     return judge(overdue, { round: 1, given }).findings.find(({ check }) => check === "exclusion")?.class;

@@ -3,7 +3,7 @@ import { addPartResult } from "../../../../harness/lock/virtual/long-run.ts";
 import { addFigures } from "../../../../harness/results/add-figures.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
-test("a long run keeps histograms only in its first and last parts, without losing samples", () => {
+test("a long simulation that is split into parts keeps histograms only in the first and last, without losing samples", () => {
   const all = [1, 2, 3, 4].map((seed) => lockResult({ seed, rounds: 1 }));
   const kept = [all[0]];
   for (const part of structuredClone(all.slice(1))) addPartResult(kept, part);

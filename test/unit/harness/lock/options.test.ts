@@ -47,13 +47,16 @@ test.each([
   [{ queueOn: ["lock"], topology: ["redlock"] }, "remove --queue-on"],
   [{ toxiproxy: ["foo"] }, '"foo" is not a valid address'],
   [{ lock: ["set-nx", "set-nx"] }, "--lock set-nx is given twice"],
-])("validates the option combination %j", (flags, message) => {
-  if (message === "") check(flags);
-  else {
-    expect(() => check(flags)).toThrow(message);
-    expect(() => check(flags)).toThrow(UsageError);
-  }
-});
+])(
+  "harness lock accepts the options %j only if they are valid together, and otherwise explains why not",
+  (flags, message) => {
+    if (message === "") check(flags);
+    else {
+      expect(() => check(flags)).toThrow(message);
+      expect(() => check(flags)).toThrow(UsageError);
+    }
+  },
+);
 
 test("compatible lock options are accepted", () => {
   check({});

@@ -25,7 +25,7 @@ async function rowOf(fields: string, token = "short") {
 const SHORT_TOKENS = `check: ({ armRounds: [{ arm, events }] }) => events.filter(({ token }) => token?.length < 16)
   .map((event) => ({ check: "long tokens", class: "short", arm, count: 1, message: "Too short.", evidence: [event] }))`;
 
-test("a user's check is a property that holds or is violated", async () => {
+test("a user-defined check is reported as a property that passed or was violated", async () => {
   expect(await rowOf(SHORT_TOKENS)).toMatchObject({ state: "violated", message: "Too short." });
   expect(await rowOf(SHORT_TOKENS, "a-token-that-is-long-enough")).toMatchObject({ state: "held" });
   const warns = `${SHORT_TOKENS}, classes: { short: { title: "Short", why: "It is short.", suspicion: true } }`;
@@ -36,7 +36,7 @@ test.each([
   ['check() { throw new Error("boom"); }', "boom"],
   ["needsTrace: true, check: () => []", "needs a command trace"],
   ['check: () => [], doubts: () => ["Too few tokens."]', "Too few tokens."],
-])("a check with %s is not tested", async (fields, why) => {
+])("a user-defined check with %s is reported as not tested, with the reason", async (fields, why) => {
   expect(await rowOf(fields)).toMatchObject({ state: "not tested", message: expect.stringContaining(why) });
 });
 
@@ -44,7 +44,7 @@ test.each([
   ['export default { name: "mine" };', "`check`: must be a function"],
   ['export default { name: "ownership", check: () => [] };', 'the name "ownership" is taken'],
   ['const one = { name: "a", check: () => [] }; export const checks = [one, one];', 'the name "a" is taken'],
-])("%s is refused", async (source, problem) => {
+])("the invalid --check module %s is rejected with the reason", async (source, problem) => {
   await expect(checksOf(source)).rejects.toMatchObject({
     code: "BAD_CHECK",
     message: expect.stringContaining(problem),

@@ -29,9 +29,12 @@ test.each([
   ["began 1 ms after a stall", cycleAt(1_000), [stallAt(995)], false],
   ["lay between two stalls of a burst", cycleAt(1_000), [stallAt(970), stallAt(1_030)], false],
   ["lay between two distant stalls", cycleAt(1_000), [stallAt(500), stallAt(1_500)], true],
-])("the stall filter classifies a call that %s", (_, cycle, stalls, isKept) => {
-  expect(selectUndisturbedCycles([...usual, cycle], stalls).includes(cycle)).toBe(isKept);
-});
+])(
+  "the latency benchmark drops a sample only if a machine stall may have inflated it (the call %s)",
+  (_, cycle, stalls, isKept) => {
+    expect(selectUndisturbedCycles([...usual, cycle], stalls).includes(cycle)).toBe(isKept);
+  },
+);
 
 test.each([
   [0, 1_250, true],
@@ -39,9 +42,12 @@ test.each([
   [700, 5_000, true],
   [70, 5_000, false],
   [1_100, 12_500, false],
-])("with %d undisturbed samples after %d ms, the measurement continues: %s", (samples, ms, expected) => {
-  expect(needsMoreSamples(withTail(samples), ms, 1)).toBe(expected);
-});
+])(
+  "with %d samples free of machine stalls after %d ms, the latency benchmark continues: %s",
+  (samples, ms, expected) => {
+    expect(needsMoreSamples(withTail(samples), ms, 1)).toBe(expected);
+  },
+);
 
 test.each([
   { every: 100, tailMs: 5.5, ms: 5_000, scale: 1, continues: true },
@@ -51,7 +57,7 @@ test.each([
   { every: 100, tailMs: 5.5, ms: 12_500, scale: 1, continues: false },
   { every: 100, tailMs: 5.5, ms: 5_000, scale: 1 / 3, continues: false },
 ])(
-  "if one call in $every takes $tailMs ms, the measurement continues after $ms ms at scale $scale: $continues",
+  "if one call in $every takes $tailMs ms, the latency benchmark continues after $ms ms at scale $scale: $continues",
   ({ every, tailMs, ms, scale, continues }) => {
     expect(needsMoreSamples(withTail(1_500, every, tailMs), ms, scale)).toBe(continues);
   },
@@ -60,14 +66,17 @@ test.each([
 test.each([
   [1_100, true, 1_100],
   [110, false, 1_200],
-])("%d undisturbed samples of 1,200 are enough: %s", (kept, isFiltered, count) => {
-  expect(summariseCycles(usual, 4_000, usual.slice(0, kept))).toMatchObject({
-    acquire: { count },
-    stalls: { isFiltered, unfiltered: { count: 1_200 } },
-  });
-});
+])(
+  "if %d of 1,200 latency samples are free of machine stalls, the others are dropped: %s",
+  (kept, isFiltered, count) => {
+    expect(summariseCycles(usual, 4_000, usual.slice(0, kept))).toMatchObject({
+      acquire: { count },
+      stalls: { isFiltered, unfiltered: { count: 1_200 } },
+    });
+  },
+);
 
-test("without CPU times, a stall during which no call started is attributed to the machine", () => {
+test("without CPU times, the latency benchmark blames a stall on the machine if no lock call started during it", () => {
   const slow = cycleAt(1_000, 6, null);
   const others = usual.filter(({ calledNs }) => calledNs !== 1_002e6);
   expect(selectUndisturbedCycles([...others, slow], [stallAt(1_001)])).not.toContain(slow);
@@ -78,15 +87,20 @@ test.each([
   ["timed out in a stall", 50, stallAt(1_000, 50), 1],
   ["timed out just after a stall", 50, stallAt(940, 50), 0],
   ["waited a hundred times as long as a stall", 500, stallAt(1_010, 5), 0],
-])("decides whether a stall explains a failed call that %s", (_, tookMs, stall, explained) => {
-  expect(countStalledCycles([{ dueNs: 1e9, calledNs: 1e9, returnedNs: 1e9 + tookMs * 1e6 }], [stall])).toBe(explained);
-});
+])(
+  "a failed lock call is blamed on a machine stall only if the stall took much of its time (the call %s)",
+  (_, tookMs, stall, explained) => {
+    expect(countStalledCycles([{ dueNs: 1e9, calledNs: 1e9, returnedNs: 1e9 + tookMs * 1e6 }], [stall])).toBe(
+      explained,
+    );
+  },
+);
 
-test("stalls explain only as many unfinished requests as were due in them", () => {
+test("machine stalls account for only as many unfinished lock requests as were scheduled during them", () => {
   expect(countDueInStalls([stallAt(0, 40), stallAt(500, 60)], 300)).toBe(30);
 });
 
-test("processor time is each worker's median per cycle, without a burst of compiling", () => {
+test("a lock's CPU time is the median per acquire-release cycle, so that a burst of JIT compilation does not count", () => {
   const using = (worker, ms, length = 200) =>
     Array.from({ length }, (_, index) => ({ worker, workerCpuNs: (index * ms + (index > 50 ? 900 : 0)) * 1e6 }));
   expect(summariseCpu([...using(1, 2), ...using(2, 2)], using(1, 0.5))).toMatchObject({

@@ -32,14 +32,14 @@ test("an adaptive search runs the same schedules on one runner as on three of di
   expect(three).toEqual({ consumed: one.consumed, used: 3 });
 });
 
-test("two long tasks go to two runners", async () => {
+test("the search pool gives two long tasks to two different runners", async () => {
   const [tasks, used] = [[1, 2], []];
   const runners = ["a", "b"].map((name) => async () => used.push(name));
   await runInOrder(runners, { next: () => tasks.pop(), consume: () => false }, 1);
   expect(used).toEqual(["a", "b"]);
 });
 
-test("a runner that does not start ends the campaign with its error", async () => {
+test("a runner that fails to start ends the search with its error", async () => {
   const campaign = { next: () => 1, consume: () => false };
   await expect(runInOrder([Promise.reject(new Error("no start"))], campaign)).rejects.toThrow("no start");
 });
@@ -51,7 +51,7 @@ test("shrinking drops the faults that are not needed, and shortens the others to
   expect(small.schedule).toEqual([{ id: "b", ms: 2_000 }]);
 });
 
-test("a schedule that throws ends the campaign with its error, unless the campaign has ended before it", async () => {
+test("a schedule that throws ends the search with its error, unless the search ended before that schedule", async () => {
   const runUntil = (last) => {
     let drawn = 0;
     const runner = async (schedule) => (schedule === 3 ? Promise.reject(new Error("third")) : schedule);
@@ -61,7 +61,7 @@ test("a schedule that throws ends the campaign with its error, unless the campai
   await expect(runUntil(3)).rejects.toThrow("third");
 });
 
-test("a second runner that does not start is an error too, although the first could do all the work", async () => {
+test("a second runner that fails to start ends the search too, although the first could run all schedules", async () => {
   let consumed = 0;
   const campaign = { next: () => 1, consume: () => ++consumed === 200 };
   const failing = after(20).then(() => Promise.reject(new Error("no start")));
@@ -76,7 +76,7 @@ test("queued schedules do not run after the search ends", async () => {
   expect(ran).toBeLessThan(6);
 });
 
-test("an outcome gets the processor time of its run, in ms", async () => {
+test("withCpuMs adds the CPU time that a schedule used to its outcome", async () => {
   const usage = vi.spyOn(process, "cpuUsage").mockReturnValue({ user: 3_000, system: 1_000 });
   onTestFinished(() => usage.mockRestore());
   expect(await withCpuMs(async () => ({ shape: 1 }))).toEqual({ shape: 1, cpuMs: 4 });
@@ -88,12 +88,12 @@ test("shrinking makes another pass, because one simplification can enable anothe
   expect(small.schedule).toEqual(["c"]);
 });
 
-test("a step of a clock keeps its direction when it shrinks", () => {
+test("shrinking a clock jump keeps its direction", () => {
   expect([...smallerFaults([{ ms: -1_000 }])]).toEqual([[], [{ ms: -100 }], [{ ms: -500 }]]);
   expect([...smallerFaults([{ ms: 10 }])]).toEqual([[]]);
 });
 
-test("equal schedules run once", async () => {
+test("memoizeBySchedule runs equal schedules only once", async () => {
   let runs = 0;
   const run = memoizeBySchedule(async () => ++runs);
   expect([await run({ seed: 1 }), await run({ seed: 2 }), await run({ seed: 1 })]).toEqual([1, 2, 1]);

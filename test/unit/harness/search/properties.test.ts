@@ -72,11 +72,11 @@ test.each([
   [new TypeError("no id"), "TypeError: no id"],
   [new Error("no fetch", { cause: new Error("refused") }), "Error: no fetch (refused)"],
   [{ code: 7 }, "It threw { code: 7 }"],
-])("whatever is thrown is a violation: %#", (error, message) => {
+])("any value that a simulation throws becomes a violation with a readable message (%#)", (error, message) => {
   expect(violationOf(error, "paid once", 5)).toMatchObject({ property: "paid once", message, atMs: 5 });
 });
 
-test("the assert wrapper reports its call site, except inside another property, and still throws", () => {
+test("the node:assert wrapper reports each call's source line, except during another property's check, and still throws", () => {
   const places = [];
   let wantsPlace = true;
   const watched = watchedAssert(

@@ -22,12 +22,15 @@ function runFirstPass(shard) {
   return runUntil(strategy, () => strategy.isFirstPassOver);
 }
 
-test.each([2, 4, 5, 20])("each schedule of the first pass runs in exactly one of %i shards", (count) => {
-  const parts = shardsOf(count).map(runFirstPass);
-  expect(runFirstPass()).toHaveLength(12);
-  expect(parts.flat().sort()).toEqual(runFirstPass().sort());
-  expect(Math.max(...parts.map((part) => part.length))).toBeLessThanOrEqual(Math.ceil(12 / count));
-});
+test.each([2, 4, 5, 20])(
+  "each of a search's initial single-fault schedules runs in exactly one of %i shards",
+  (count) => {
+    const parts = shardsOf(count).map(runFirstPass);
+    expect(runFirstPass()).toHaveLength(12);
+    expect(parts.flat().sort()).toEqual(runFirstPass().sort());
+    expect(Math.max(...parts.map((part) => part.length))).toBeLessThanOrEqual(Math.ceil(12 / count));
+  },
+);
 
 test("once all shards finish, every command has been tested with every fault", () => {
   const ran = shardsOf(4).flatMap((shard) => {

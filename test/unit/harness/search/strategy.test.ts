@@ -16,10 +16,13 @@ const drawn = (strategy, count, reveals = () => []) =>
     return schedule;
   });
 
-test.each([100, 1_000, 30_000])("a pause ends just past a TTL or a timeout of %i ms", (ms) => {
-  for (const set of [{ ttlsMs: [ms] }, { timeoutsMs: [ms] }])
-    expect(chooseFaultDurationsMs(times(set)).filter((length) => length > ms && length < 1.2 * ms)).toHaveLength(1);
-});
+test.each([100, 1_000, 30_000])(
+  "the search chooses a fault duration just above an observed TTL or timeout of %i ms",
+  (ms) => {
+    for (const set of [{ ttlsMs: [ms] }, { timeoutsMs: [ms] }])
+      expect(chooseFaultDurationsMs(times(set)).filter((length) => length > ms && length < 1.2 * ms)).toHaveLength(1);
+  },
+);
 
 test.each([
   ["a short one and the whole window", {}, [60_000, 30]],
@@ -30,11 +33,11 @@ test.each([
   ["none for a time within the short length", { ttlsMs: [27, 500, 1_000] }, [550, 1_100, 60_000, 30]],
   ["none for a time past the window", { ttlsMs: [1_000], windowMs: 500 }, [500, 30]],
   ["none for an empty window", { windowMs: 0 }, [30]],
-])("fault durations: %s", (_, over, lengths) => {
+])("the search derives its fault durations from the observed TTLs and timeouts: %s", (_, over, lengths) => {
   expect(chooseFaultDurationsMs(times(over))).toEqual(lengths);
 });
 
-test("every fault appears once before any repeats, and only lasting faults have durations", () => {
+test("the list of fault variants has every fault once before any repeats, and gives durations only to lasting faults", () => {
   expect(variantsOf(["worker-kill", "worker-clock", "partition", "reset"], [30, 900])).toEqual([
     ...[{ name: "worker-kill" }, { name: "worker-clock", ms: 900 }, { name: "partition", ms: 30 }, { name: "reset" }],
     ...[
@@ -47,7 +50,7 @@ test("every fault appears once before any repeats, and only lasting faults have 
     expect(variantsOf([name], [30])).toEqual([{ name, ms: 30 }]);
 });
 
-test("each fault is tried at each kind of command, then at other commands in every second schedule", () => {
+test("the search first tries each fault at each kind of command, and then at the remaining commands in every second schedule", () => {
   const schedules = drawn(new Strategy(7, commandsNamed("SET", "SET", "DEL"), variants), 8).map(told);
   expect(schedules.slice(0, 4)).toEqual(["reset SET1", "reset DEL1", "worker-stop SET1", "worker-stop DEL1"]);
   expect([schedules[5], schedules[7]]).toEqual(["reset SET2", "worker-stop SET2"]);
@@ -68,7 +71,7 @@ test("a command counts as covered once its last fault has run, not once it is sc
   });
 });
 
-test("recovery code gets further faults, up to five per schedule", () => {
+test("the search injects further faults into code that runs only after a fault, up to five per schedule", () => {
   const reveals = ({ faults }) => (faults.length > 0 ? commandsNamed(`UNDO-${faults.length}-`) : []);
   const schedules = drawn(new Strategy(7, commandsNamed("SET"), variants), 100, reveals);
   const places = schedules.map(({ faults }) => faults.map(({ at }) => at.command).join(" "));
@@ -92,7 +95,7 @@ test("a code branch is targeted through the schedule and seed that reach it with
   expect(new Set(attacks.map(({ seed }) => seed))).toEqual(new Set([2, 4]));
 });
 
-test("a code branch gets each standard fault first, then random durations from 10 ms up", () => {
+test("the search tries each standard fault at a code branch first, and then random durations from 10 ms up", () => {
   const strategy = new Strategy(7, commandsNamed("SET"), variants);
   strategy.learn({ seed: 8, faults: [] }, commandsNamed("UNDO"));
   const faults = drawn(strategy, 400).flatMap(({ seed, faults }) => (seed === 8 ? faults : []));
@@ -103,7 +106,7 @@ test("a code branch gets each standard fault first, then random durations from 1
   expect(lengths.at(-1)).toBe(1_000);
 });
 
-test("faults are also combined where no new branch shows, and some schedules only change the seed", () => {
+test("the search combines faults even if they reach no new code branch, and some schedules only change the seed", () => {
   const schedules = drawn(new Strategy(7, commandsNamed(..."ABCDEFGHIJ"), variants), 1_000);
   const withFaults = (count) => schedules.filter(({ faults }) => faults.length === count);
   for (const count of [0, 2, 3, 4]) expect(withFaults(count).length).toBeGreaterThan(20);
@@ -111,18 +114,18 @@ test("faults are also combined where no new branch shows, and some schedules onl
   expect(new Set(withFaults(2).map(({ seed }) => seed === 7))).toEqual(new Set([true, false]));
 });
 
-test("no schedule runs twice", () => {
+test("the search never generates the same schedule twice", () => {
   const schedules = drawn(new Strategy(7, commandsNamed("SET", "DEL"), variants), 300);
   expect(new Set(schedules.map((schedule) => JSON.stringify(schedule))).size).toBe(300);
 });
 
-test("a fault strikes each retry of its command, although no retry is a new branch", () => {
+test("the search repeats a fault at each retry of a command, although retries reach no new code branch", () => {
   const retryAfter = ({ faults }) => commandsNamed(...Array(faults.length + 1).fill("INCR")).slice(-1);
   const schedules = drawn(new Strategy(7, commandsNamed("INCR"), variants), 30, retryAfter).map(told);
   expect(schedules).toContain("reset INCR1, reset INCR2, reset INCR3");
 });
 
-test("a command is held until a conflicting one of another process has passed", () => {
+test("the search delays a command until a conflicting one from another process has run", () => {
   const commands = [
     ["a", "SET row", ["redis", "write"]],
     ["b", "GET other", ["redis"]],
@@ -138,7 +141,7 @@ test("a command is held until a conflicting one of another process has passed", 
   );
 });
 
-test("without faults or without commands, only the seed changes", () => {
+test("a search without faults to inject, or without commands to target, varies only the seed", () => {
   for (const strategy of [new Strategy(7, [], variants), new Strategy(7, commandsNamed("SET"), [])])
     expect(new Set(drawn(strategy, 20).map(told))).toEqual(new Set([""]));
 });

@@ -26,7 +26,7 @@ test("a run that stops at a violation counts neither as a pass nor as completed"
   expect(tally.properties()).toEqual([held("other", 2), held("paid once", 1), held(RUNS_TO_END, 1)]);
 });
 
-test("after a violation no property passes, and the user's others are listed as not tested", () => {
+test("if a violation stops the search, no property passes, and the user's other properties are listed as not tested", () => {
   const tally = tallied({ checked: ["other", "paid once", RUNS_TO_END], situations: { retry: true } }, { violation });
   expect(tally.properties(violation)).toEqual([violated]);
   expect(tally.nameUnfinished(violation)).toEqual([expect.stringContaining('the other properties ("other", "retry")')]);

@@ -5,20 +5,23 @@ import { REQUIRED_EVIDENCE } from "../../../../harness/verdict/needs.ts";
 
 const named = { name: "it" };
 
-test.each(Object.keys(REQUIRED_EVIDENCE))("%s passes only with all of its required evidence", (claim) => {
-  const units = Object.keys(REQUIRED_EVIDENCE[claim]);
-  const all = Object.fromEntries(units.map((unit) => [unit, 1]));
-  expect(weighEvidence(named, { claim, evidence: all })).toEqual({ ...named, state: "held", tested: all });
-  for (const unit of units)
-    expect(weighEvidence(named, { claim, evidence: { ...all, [unit]: 0 } })).toMatchObject({
-      state: "not tested",
-      message: REQUIRED_EVIDENCE[claim][unit],
-      missing: [unit],
-    });
-  expect(weighEvidence(named, { claim, evidence: { schedules: 9999, rounds: 9 } }).state).toBe("not tested");
-});
+test.each(Object.keys(REQUIRED_EVIDENCE))(
+  "a property of the kind %s passes only if the run exercised everything that it requires",
+  (claim) => {
+    const units = Object.keys(REQUIRED_EVIDENCE[claim]);
+    const all = Object.fromEntries(units.map((unit) => [unit, 1]));
+    expect(weighEvidence(named, { claim, evidence: all })).toEqual({ ...named, state: "held", tested: all });
+    for (const unit of units)
+      expect(weighEvidence(named, { claim, evidence: { ...all, [unit]: 0 } })).toMatchObject({
+        state: "not tested",
+        message: REQUIRED_EVIDENCE[claim][unit],
+        missing: [unit],
+      });
+    expect(weighEvidence(named, { claim, evidence: { schedules: 9999, rounds: 9 } }).state).toBe("not tested");
+  },
+);
 
-test("a checklist counts as evidence only if each entry was done in some run", () => {
+test("a property with a list of required test cases passes only if each was exercised in some run", () => {
   const claim = "app: guarantee";
   const first = addEvidence({ jobs: { a: true }, schedules: 1 }, { jobs: { a: false, b: false }, schedules: 2 });
   expect(weighEvidence(named, { claim, evidence: first }).message).toContain("Missing: 1 of 2 jobs (b).");

@@ -17,7 +17,7 @@ const commands = Object.values(MODES).flatMap((modes) => modes.map((mode) => `${
 const judging = commandIndex.filter(({ name }) => !WITHOUT_VERDICT.split(" ").includes(name));
 
 test.each(judging)(
-  "$name has a test subject that must not pass, for each switch and each source of work",
+  "every switch and workload option of harness $name is tested with a program that must not pass",
   async ({ name, load }) => {
     const own = commands.filter((line) => line.startsWith(`${name} `));
     expect(own).not.toEqual([]);

@@ -16,7 +16,7 @@ test.each([
   expect(verdictOf(properties)).toBe(verdict);
 });
 
-test("merging keeps a violation at any position, with all its findings", () => {
+test("merging property results keeps a violation at any position, with all its findings", () => {
   const attempts = [held("a"), violated("a", "x: 1"), notTested("a"), violated("a", "x: 1", "x: 2"), held("a")];
   expect(mergeProperties(attempts)).toEqual([violated("a", "x: 1", "x: 2")]);
 });
@@ -34,7 +34,7 @@ test("the properties of different locks are not merged", () => {
   expect(mergeProperties(table)).toEqual(table);
 });
 
-test("merging equal states keeps the first message, and adds no empty list of findings", () => {
+test("merging property results with the same state keeps the first message, and adds no empty list of findings", () => {
   const [own, untested] = [{ name: "a", state: "violated", message: "First." }, notTested("b")];
   const again = [own, untested].map((row) => ({ ...row, message: "Second." }));
   expect(mergeProperties([own, untested, ...again])).toEqual([own, untested]);

@@ -10,7 +10,7 @@ const showsIf = (shows: (schedule: Schedule) => boolean) => async (schedule: Sch
 const shrunk = async (schedule: Schedule, shows: (schedule: Schedule) => boolean) =>
   (await shrinkSchedule({ schedule }, showsIf(shows))).schedule;
 
-test("shrinking removes a worker that only gets killed, and renumbers the others", async () => {
+test("shrinking a failing schedule removes a worker that only gets killed, and renumbers the others", async () => {
   const stop = (worker: number) => ({ name: "worker-stop", worker, forMs: 700, when: at(100) });
   const faults = [{ name: "worker-kill", worker: 1, when: at(0) }, stop(2)];
   const onlyWorkerStops = ({ workers, faults }: Schedule) =>
@@ -21,19 +21,19 @@ test("shrinking removes a worker that only gets killed, and renumbers the others
   });
 });
 
-test("shrinking moves a fault to the start if its trigger event is not needed", async () => {
+test("shrinking a failing schedule moves a fault to the start if its trigger event is not needed", async () => {
   const pause = (when) => [{ name: "redis-pause", forMs: 700, when }];
   const faults = pause({ event: "grant", nth: 2, afterMs: 10 });
   const small = await shrunk({ workers: 1, jobs: [job(0)], faults, seed: 0 }, (one) => one.faults.length > 0);
   expect(small.faults).toEqual(pause(at(0)));
 });
 
-test("shrinking shortens a concurrent job that need not outlive its lease", async () => {
+test("shrinking a failing schedule shortens a concurrent job that need not outlive its lease", async () => {
   const schedule = { workers: 1, concurrency: 3, jobs: [job(0, 3_000)], faults: [], seed: 0 };
   expect(await shrunk(schedule, ({ concurrency }) => concurrency === 3)).toEqual({ ...schedule, jobs: [job(0)] });
 });
 
-test("a schedule that needs a distance of a few milliseconds between two jobs is not reliable", async () => {
+test("a failing schedule that needs two jobs a few milliseconds apart does not count as reliably reproducible", async () => {
   const isSecondLater = showsIf(({ jobs: [first, second] }) => second!.atMs > first!.atMs + first!.forMs);
   const startingAt = (atMs: number) => ({ schedule: { workers: 2, jobs: [job(100), job(atMs)], faults: [], seed: 0 } });
   expect(await reproducesReliably(startingAt(401), isSecondLater)).toBe(false);
@@ -42,7 +42,7 @@ test("a schedule that needs a distance of a few milliseconds between two jobs is
 
 const plain = { workers: 1, jobs: [job(0)], faults: [], seed: 0 };
 
-test("shrinking removes unneeded settings, but keeps renewal for a job that outlives its lease", async () => {
+test("shrinking a failing schedule removes unneeded settings, but keeps renewal for a job that outlives its lease", async () => {
   const settings = { commandTimeoutMs: 50, renewEveryMs: 300, jobsThrow: true, concurrency: 3, ttlMs: 1_900 };
   expect(await shrunk({ ...plain, ...settings, workers: 3 }, () => true)).toEqual(plain);
   const long = { ...plain, jobs: [job(0, 1_200), job(100)], renewEveryMs: 300 };
@@ -50,13 +50,13 @@ test("shrinking removes unneeded settings, but keeps renewal for a job that outl
   expect(await shrunk(withSettings, ({ jobs }) => jobs.length === 2)).toEqual(long);
 });
 
-test("shrinking isolates the one needed job at any position", async () => {
+test("shrinking a failing schedule isolates the one needed job at any position", async () => {
   const jobs = [0, 100, 200, 300, 400].map((atMs) => job(atMs));
   for (const one of jobs)
     expect((await shrunk({ ...plain, jobs }, (schedule) => schedule.jobs.includes(one))).jobs).toEqual([one]);
 });
 
-test("shrinking keeps a timed fault's time, and a worker's number when it removes later workers", async () => {
+test("shrinking a failing schedule keeps a timed fault's time, and a worker's number when it removes later workers", async () => {
   const faults = [
     { name: "worker-kill", worker: 1, when: at(100) },
     { name: "redis-script-flush", when: at(200) },
@@ -67,14 +67,14 @@ test("shrinking keeps a timed fault's time, and a worker's number when it remove
   });
 });
 
-test("shrinking tries other seeds to remove a fourth fault, but not a third", async () => {
+test("shrinking a failing schedule tries other seeds to remove a fourth fault, but not a third", async () => {
   const flushes = (count) => Array(count).fill({ name: "redis-script-flush", when: at(0) });
   const shows = ({ faults, seed }) => faults.length + Math.min(seed, 2) >= 4;
   const small = await shrunk({ ...plain, faults: flushes(4) }, shows);
   expect(small).toMatchObject({ faults: { length: 3 }, seed: 1 });
 });
 
-test("a schedule is reliable only if it reproduces under six timing variants, none of which lengthens a job", async () => {
+test("a failing schedule counts as reliable only if it reproduces under six timing variants, none of which lengthens a job", async () => {
   const timings = [];
   const schedule = { ...plain, jobs: [job(0), job(1, 1), job(500)] };
   expect(await reproducesReliably({ schedule }, async (one) => timings.push(one) < 6)).toBe(false);
@@ -88,7 +88,7 @@ test("a schedule is reliable only if it reproduces under six timing variants, no
   }
 });
 
-test("the shrinking of one defect ends after some hundred schedules", async () => {
+test("shrinking one failing schedule stops after a few hundred reruns", async () => {
   let played = 0;
   const jobs = Array.from({ length: 600 }, (_, index) => job(index));
   await shrinkForReplay(

@@ -118,11 +118,11 @@ describe("a lock result's metrics", () => {
   const result = run(powerful);
   const [control, lock] = result.arms;
 
-  test("match the schema after a JSON round trip", () => {
+  test("a lock run's metrics match the schema after a JSON round trip", () => {
     expect(lockResultSchema.parse(JSON.parse(JSON.stringify(result)))).toEqual(JSON.parse(JSON.stringify(result)));
   });
 
-  test("count offered, executed, duplicated and lost jobs", () => {
+  test("a lock run's metrics count offered, executed, duplicated and lost jobs", () => {
     expect(control?.jobs).toMatchObject({ offered: 20, executed: 20, duplicated: 6, concurrentDuplicates: 6, lost: 0 });
     expect(control?.jobs).toMatchObject({ sequentialDuplicates: 0, maxExecutionsOfOneJob: 2, duplicateRate: 0.3 });
     expect(lock?.jobs).toMatchObject({ duplicated: 0, lost: 0 });
@@ -133,7 +133,7 @@ describe("a lock result's metrics", () => {
     ]);
   });
 
-  test("include acquire latency, response time from the planned arrival, and service time from the delivery", () => {
+  test("a lock run's metrics include acquire latency, response time from the planned arrival, and service time from the delivery", () => {
     expect(lock?.acquire).toMatchObject({ count: 20 });
     expect(lock?.acquire.p50Ms).toBeCloseTo(1, 2);
     expect(lock?.response.p50Ms).toBeCloseTo(505, 0);
@@ -164,7 +164,7 @@ describe("a lock result's metrics", () => {
     expect(control?.acquireOutsideFaults.count).toBe(24);
   });
 
-  test("the time series has a point per 100 ms of load and drain, and includes every job", () => {
+  test("a lock run's time series has a point per 100 ms until the queue is drained, and includes every job", () => {
     expect(lock?.seriesStepMs).toBe(100);
     const first = lock?.series.filter(({ round }) => round === 1) ?? [];
     expect(first.map(({ atMs }) => atMs)).toEqual(Array.from({ length: 100 }, (_, step) => step * 100));
@@ -176,17 +176,17 @@ describe("a lock result's metrics", () => {
     expect(first[2]).toMatchObject({ offered: 0, acquireP50Ms: null });
   });
 
-  test("record when each fault was injected and healed", () => {
+  test("a lock run's metrics record when each fault was injected and healed", () => {
     expect(result.faults).toHaveLength(4);
     expect(result.faults[0]).toMatchObject({ id: "f1", arm: "none", round: 1, injectedAtMs: 2000, healedAtMs: 3000 });
     expect(result.faults.every(({ error }) => error === undefined)).toBe(true);
   });
 
-  test("count the duplicates that the lock prevented, but need a second baseline for those that the redelivery check prevented", () => {
+  test("a lock run counts the duplicates that the lock prevented, but needs a second no-lock baseline to count those that the redelivery check prevented", () => {
     expect(result.removed).toEqual({ byLook: null, byLock: [{ arm: "set-nx", jobs: 6 }] });
   });
 
-  test("bound the duplicate rate per job, per job in flight during a pause, and per fault window", () => {
+  test("a lock run's metrics bound the duplicate rate per job, per job in flight during a pause, and per fault window", () => {
     expect(result.bounds).toMatchObject([
       {
         arm: "set-nx",
@@ -198,7 +198,7 @@ describe("a lock result's metrics", () => {
     expect(result.bounds[0]?.faultWindows.upper95).toBeCloseTo(1 - 0.05 ** 0.5, 12);
   });
 
-  test("suggest a TTL from the measured hold times", () => {
+  test("a lock run's metrics suggest a TTL from the measured hold times", () => {
     expect(result.advice.jobTimeP999Ms).toBeCloseTo(499, 6);
     expect(result.advice.suggestedTtlMs).toBe(749);
     expect(result.advice.lockWorthIt.product).toBeCloseTo(0.499, 6);
@@ -207,7 +207,7 @@ describe("a lock result's metrics", () => {
 });
 
 describe("a lock run's status", () => {
-  test("passed: the lock has no violation, and the baseline has enough duplicates", () => {
+  test("a lock run passes if the lock has no violation, and the no-lock baseline has enough duplicate jobs", () => {
     const rounds = [1, 2].flatMap((round) => [roundOf("none", round, { twice: powerful }), roundOf("set-nx", round)]);
     expect(resultOf(planned(), rounds).statusReason).toContain("No two workers competed for the same lock.");
     const result = resultOf(planned(), rounds.map(contested));
@@ -216,7 +216,7 @@ describe("a lock run's status", () => {
     expect(result.statusReason).toContain("No violation was found in 2 fault windows (periods with an active fault).");
   });
 
-  test("failed: a violation counts regardless of the baseline", () => {
+  test("a lock run with a violation fails, regardless of the no-lock baseline", () => {
     for (const control of [powerful, []]) {
       const result = run(control, [2]);
       expect(result.status).toBe("failed");
@@ -224,24 +224,24 @@ describe("a lock run's status", () => {
     }
   });
 
-  test("unknown: the baseline has no duplicates, so stronger faults are suggested", () => {
+  test("a lock run is UNKNOWN and suggests stronger faults if the no-lock baseline has no duplicate jobs", () => {
     const result = run([]);
     expect(result).toMatchObject({ status: "unknown", power: { enough: false } });
     expect(result.statusReason).toContain("no job ran twice at the same time in 20 s");
     expect(result.statusReason).toContain("--faults default");
   });
 
-  test("unknown: the baseline has too few duplicates, so a longer duration is suggested", () => {
+  test("a lock run is UNKNOWN and suggests a longer duration if the no-lock baseline has too few duplicate jobs", () => {
     const result = run([2]);
     expect(result.power).toMatchObject({ concurrentDuplicatesInControl: 2, faultWindows: 2, enough: false });
     expect(result.statusReason).toContain("`--duration 75s` should be enough");
   });
 
-  test("unknown: enough duplicates, but outside the fault windows", () => {
+  test("a lock run is UNKNOWN if the no-lock baseline's duplicate jobs occurred while no fault was active", () => {
     expect(run([5, 6, 7])).toMatchObject({ status: "unknown", power: { faultWindows: 0, enough: false } });
   });
 
-  test("jitter does not count as a fault window of the baseline if the round also has a pause", () => {
+  test("jitter does not count among the faults that caused the no-lock baseline's duplicates if the round also has a pause", () => {
     const oneStop = [1, 2].flatMap((round) =>
       ["none", "set-nx"].map((arm) => {
         const { events, ...rest } = roundOf(arm, round, { twice: arm === "none" ? powerful : [], faults: round === 1 });
@@ -258,7 +258,7 @@ describe("a lock run's status", () => {
     expect(result.statusReason).toContain("during 1 fault: a verdict needs 5 duplicated jobs");
   });
 
-  test("passed: the default faults give the baseline enough duplicates on an external server too", () => {
+  test("a lock run on an external Redis can pass, because the default faults give the no-lock baseline enough duplicates", () => {
     const context: PlanContext = {
       faults: faultRegistry,
       topology: "external",
@@ -288,7 +288,7 @@ describe("a lock run's status", () => {
     expect(result).toMatchObject({ status: "passed", power: { faultWindows: 4, enough: true } });
   });
 
-  test("unknown: a planned fault was never injected, or never healed", () => {
+  test("a lock run is UNKNOWN if a planned fault was never injected, or never undone", () => {
     const missing = run(powerful, [], planned([stop, { ...stop, id: "f2", trigger: { kind: "at", atMs: 4000 } }]));
     expect(missing.status).toBe("unknown");
     expect(missing.statusReason).toContain("worker-stop (f2) on worker:1, in round 1 of none, was not injected");
@@ -308,7 +308,7 @@ describe("a lock run's status", () => {
     expect(resultOf(planned(), unhealed)).toMatchObject({ status: "unknown" });
   });
 
-  test("unknown: a check threw, the runner reported a problem, or the baseline or the lock is missing", () => {
+  test("a lock run is UNKNOWN if a check threw, the runner reported a problem, or the baseline or the lock is missing", () => {
     const rounds = [roundOf("none", 1, { twice: [2, 3, 4, 5, 6] }), roundOf("none", 2, { twice: [2] })];
     expect(resultOf(planned(), rounds, { unknown: ["the queue did not answer after healing"] })).toMatchObject({
       status: "unknown",
@@ -329,22 +329,25 @@ describe("a lock run's status", () => {
     expect(result.statusReason).toContain("measures only performance and says nothing about safety");
   });
 
-  test("unknown: no job arrived in a performance run", () => {
+  test("a performance-only lock run is UNKNOWN if no job arrived", () => {
     const silent = resultOf(planned([]), [{ arm: "set-nx", round: 1, events: [] }]);
     expect(silent.status).toBe("unknown");
     expect(silent.statusReason).toMatch(/^No job arrived\. .*--rate.*--duration/);
   });
 
-  test.each([[[]], [[2]]])("interrupted: no duration is suggested if the baseline has the duplicates %j", (twice) => {
-    const rounds = [roundOf("none", 1, { twice }), roundOf("set-nx", 1)];
-    const { properties } = resultOf(planned(), rounds, { interrupted: "Ctrl-C in round 2" });
-    expect(properties.find(({ name }) => name === "jobs")).toMatchObject({
-      state: "not tested",
-      message: "The run was interrupted before the baseline without a lock produced enough duplicates for a verdict.",
-    });
-  });
+  test.each([[[]], [[2]]])(
+    "an interrupted lock run suggests no longer duration if its no-lock baseline has the duplicates %j",
+    (twice) => {
+      const rounds = [roundOf("none", 1, { twice }), roundOf("set-nx", 1)];
+      const { properties } = resultOf(planned(), rounds, { interrupted: "Ctrl-C in round 2" });
+      expect(properties.find(({ name }) => name === "jobs")).toMatchObject({
+        state: "not tested",
+        message: "The run was interrupted before the baseline without a lock produced enough duplicates for a verdict.",
+      });
+    },
+  );
 
-  test("interrupted: the result is valid with no rounds, and keeps the findings so far", () => {
+  test("an interrupted lock run has a valid result even without any rounds, and keeps the findings so far", () => {
     const empty = resultOf(planned(), [], { interrupted: "interrupted before the first round" });
     expect(empty).toMatchObject({ status: "interrupted", statusReason: "Interrupted before the first round." });
     expect(() => lockResultSchema.parse(JSON.parse(JSON.stringify(empty)))).not.toThrow();
@@ -367,12 +370,12 @@ test("an acquire's recorded duration takes precedence over its event timestamps"
 describe("advice notes", () => {
   const topics = (result: LockResult) => result.advice.notes.map(({ topic }) => topic);
 
-  test("suggest renewal or fencing after an expired lease, and a longer TTL after a short one", () => {
+  test("the report suggests renewal or fencing after an expired lease, and a longer TTL after a short one", () => {
     const result = run(powerful, [2], planned([stop], { ttlMs: 150 }));
     expect(topics(result)).toEqual(expect.arrayContaining(["ttl", "renewal"]));
   });
 
-  test("suggest --ack inside after sequential duplicates with --ack after", () => {
+  test("the report suggests --ack inside after sequential duplicates with --ack after", () => {
     const round = roundOf("set-nx", 1);
     const again = execution({
       worker: 2,
@@ -389,7 +392,7 @@ describe("advice notes", () => {
     expect(result.advice.notes.find(({ topic }) => topic === "ack")?.text).toContain("--ack inside");
   });
 
-  test("suggest redelivery if jobs were dropped because their lock was held", () => {
+  test("the report suggests redelivery if jobs were dropped because their lock was held", () => {
     const round = roundOf("set-nx", 1);
     const skipped: HistoryEvent = {
       atNs: 9_850e6,
@@ -445,7 +448,7 @@ test("gaps in the command trace cause a warning for locks, but not for baselines
   expect(traceWarnings(runOf([]))).toEqual([]);
 });
 
-test("a late trace causes a warning only if its timestamps are unknown", () => {
+test("a Redis command trace that was read late causes a warning only if its timestamps are unknown", () => {
   const at = (atMs: number, serverMs: number) => command(atMs, "SET k1 t1 NX PX 1000", { serverMs });
   const delaysOf = (...events: ReturnType<typeof at>[]) => traceWarnings(runOf(events));
   expect(delaysOf(at(5, 5), at(200, 10))).toEqual([]);
@@ -453,7 +456,7 @@ test("a late trace causes a warning only if its timestamps are unknown", () => {
   expect(delaysOf(at(5, 5), at(8200, 10))).toEqual([expect.stringMatching(/^For 1 of 2 commands in the trace of /)]);
 });
 
-test("reference PINGs for acquire count only outside pauses, and are optional in a history", () => {
+test("the PINGs that acquire latency is compared with count only outside injected pauses, and a history may lack them", () => {
   const trip = (atMs: number, beside: string, tookMs: number) => ({
     ...milestone(atMs, ""),
     op: "reference",

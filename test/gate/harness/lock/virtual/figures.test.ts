@@ -67,7 +67,7 @@ const workers = fc.integer({ min: 1, max: 3 });
 const jobMs = fc.integer({ min: 10, max: 200 });
 const settings = { numRuns: 6, seed: 7 };
 
-test("no figure exceeds its physical bound", async () => {
+test("no metric of a simulated lock run exceeds what is physically possible", async () => {
   const loads = fc.record({ workers, jobMs, lockMs: fc.integer({ min: 0, max: 200 }) });
   const law = fc.asyncProperty(loads, async (load) => {
     const { throughputPerMin, response, grant } = await measure(load);
@@ -78,7 +78,7 @@ test("no figure exceeds its physical bound", async () => {
   await fc.assert(law, settings);
 });
 
-test("a slower lock never looks as fast", async () => {
+test("a slower lock never gets metrics as good as a faster one's", async () => {
   const law = fc.asyncProperty(
     fc.record({ workers, jobMs }),
     fc.integer({ min: 20, max: 200 }),

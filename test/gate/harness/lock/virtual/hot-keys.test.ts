@@ -38,7 +38,7 @@ async function compete({ createLock }: LockModule, { workers = 4, keys = 1 } = {
   return { result, arm, hotKeys: arm.hotKeys!, notes: lockDocument(result).figureNotes!.join("\n") };
 }
 
-test("a FIFO lock is fair, and each worker waits for the three others", async () => {
+test("with four workers on one hot key, a FIFO lock is reported as fair, and each worker waits for the three others", async () => {
   const { result, arm, hotKeys, notes } = await compete(firstCome);
   expect(result.status).toBe("passed");
   expect(hotKeys.fairness).toBeGreaterThan(0.99);
@@ -55,7 +55,7 @@ test("a FIFO lock is fair, and each worker waits for the three others", async ()
   expect(notes).not.toMatch(/unfair|retries|limit/);
 });
 
-test("a lock whose last holder always wins is unfair, although each grant comes at once", async () => {
+test("a lock whose last holder always reacquires it is reported as unfair, although each successful acquire is immediate", async () => {
   const { arm, hotKeys, notes } = await compete(lastHolderWins);
   expect(hotKeys.fairness).toBe(0.25);
   expect(arm.grant!.p99Ms).toBeLessThan(1);
@@ -92,7 +92,7 @@ test("with more keys than workers, the worker count bounds the throughput", asyn
   expect(Math.abs(arm.cyclesPerSecond! - 400 * hotKeys.shareOfCeiling)).toBeLessThan(3);
 });
 
-test("a lock that lets everybody in fails", async () => {
+test("the hot-key benchmark fails a lock that grants every acquire", async () => {
   const open: LockModule = {
     async createLock(context) {
       const lock = await setNx.createLock(context);

@@ -40,12 +40,15 @@ test("a grant after the lease has expired is tolerated, unless a regression test
   expect((await findingsOf(await loaded(`validity: ${grant.class}`))).some(({ inherent }) => !inherent)).toBe(true);
 });
 
-test.each(["reset", "redis-kill"])("a release that waits through a %s and a reset is a warning", async (name) => {
-  const outages = [fault(name, 100), fault("reset", 2_550)].map((one) => ({ ...one, forMs: 2_400 }));
-  const { outcome } = await (await loaded()).run({ ...scheduleOf(...outages), workers: 1 });
-  expect(outcome.findings.filter(({ inherent }) => !inherent)).toEqual([]);
-  expect(outcome.warnings.find(({ check }) => check === "hang").message).toContain("2 Redis or network faults");
-});
+test.each(["reset", "redis-kill"])(
+  "a release that is delayed by the fault %s and then a connection reset gets a warning, not a violation",
+  async (name) => {
+    const outages = [fault(name, 100), fault("reset", 2_550)].map((one) => ({ ...one, forMs: 2_400 }));
+    const { outcome } = await (await loaded()).run({ ...scheduleOf(...outages), workers: 1 });
+    expect(outcome.findings.filter(({ inherent }) => !inherent)).toEqual([]);
+    expect(outcome.warnings.find(({ check }) => check === "hang").message).toContain("2 Redis or network faults");
+  },
+);
 
 test.each([
   [["redis-failover", "worker-stop"], true],
@@ -55,14 +58,14 @@ test.each([
   [["redis-kill", "reset"], true],
   [["redis-pause", "redis-oom", "reset"], true],
   [["no-such-fault"], false],
-])("a schedule with %j is played: %s", async (names, isPlayed) => {
+])("a schedule runs only if its faults are valid and compatible, which for %j is %s", async (names, isPlayed) => {
   const faults = names.map((name, index) =>
     name === "no-such-fault" ? { name: "written", plan: name, told: "" } : fault(name, 500 * index),
   );
   expect((await (await loaded()).run(scheduleOf(...faults))).outcome !== undefined).toBe(isPlayed);
 });
 
-test("a plan has the proxy only if a fault needs it", () => {
+test("a simulated schedule uses the fault proxy only if one of its faults needs it", () => {
   const isProxied = (...faults) => planOfSchedule(scheduleOf(...faults), subject).proxied;
   expect([isProxied(), isProxied(fault("worker-stop"))]).toEqual([false, false]);
   expect(isProxied(fault("worker-stop"), fault("reset"))).toBe(true);

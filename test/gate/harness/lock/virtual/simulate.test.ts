@@ -122,7 +122,7 @@ test("a worker can be killed at the instant at which it resumes from a pause", a
   expect(armRounds[0]?.events.map(({ outcome }) => outcome)).toContain("killed");
 });
 
-test("jobs that are overdue do not all go to the same worker", async () => {
+test("the simulated queue does not redeliver all overdue jobs to the same worker", async () => {
   const plan = { ...planOf("set-nx", []), concurrency: 30, visibilityMs: 300 };
   const arrivals = Array.from({ length: 30 }, (_, nth) => ({
     job: `j${nth}`,
@@ -136,7 +136,7 @@ test("jobs that are overdue do not all go to the same worker", async () => {
   expect(new Set(again.map(({ worker }) => worker)).size).toBe(3);
 });
 
-test("the same seed gives the same bytes, and another one does not", async () => {
+test("a simulated lock run records byte-identical events for the same seed, and different ones for another", async () => {
   const run = async (seed: number) =>
     JSON.stringify(await simulate({ plan: planOf("set-nx", []), seed, startProcess: () => setNx }));
   const first = await run(7);
@@ -231,7 +231,7 @@ test.each<[string, Faults[number]]>([
       trigger: { kind: "on", event: "command", command: "SET", nth: 1, afterMs: 0 },
     },
   ],
-])("%s is not the mistake of a lock that cannot report a loss", async (_, fault) => {
+])("a lock that cannot notify its job of a lost lease is not blamed for %s", async (_, fault) => {
   const plan = { ...planOf("mine", [fault]), trace: true, proxied: true };
   const rounds = plan.rounds.map((round) => ({
     ...round,

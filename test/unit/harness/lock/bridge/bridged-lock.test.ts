@@ -15,7 +15,7 @@ async function start({ node = {}, interpreter = process.execPath, onFailure = un
   return { lock, acquire: (key) => lock.acquire(key, 1_000, { signal }) };
 }
 
-test("bridged calls run concurrently, even for one lock name, and report the bridge's own timings", async () => {
+test("calls to a lock in another language run concurrently, even for one lock name, and report the subprocess's own timings", async () => {
   const { lock, acquire } = await start();
   const [first, refused, second] = await Promise.all(["free", "held", "free"].map(acquire));
   expect(refused).toEqual({ outcome: "refused", tookNs: 33 });
@@ -25,13 +25,13 @@ test("bridged calls run concurrently, even for one lock name, and report the bri
   }
 });
 
-test("a bridged lock that rethrows its job's error counts as released", async () => {
+test("a lock in another language that rethrows its job's error counts as released", async () => {
   const { lock, acquire } = await start();
   const { token } = await acquire("free");
   expect(await lock.release("free", token, { error: new Error("no mail") })).toMatchObject({ outcome: "released" });
 });
 
-test("REDIS_URL has the login, TLS and database, and an error fails the acquire", async () => {
+test("a lock in another language gets the login, TLS and database in REDIS_URL, and its error fails the acquire", async () => {
   const { acquire } = await start({ node: { tls: true, username: "ann", password: "a/b@c", db: 3 } });
   expect(await acquire("address")).toMatchObject({
     outcome: "failed",
@@ -42,13 +42,13 @@ test("REDIS_URL has the login, TLS and database, and an error fails the acquire"
 test.each([
   ["prints", "wrote hello, which is not a valid bridge message"],
   ["exits", "ended with code 3"],
-])("a process that %s is a failure", async (key, said) => {
+])("a lock's subprocess that %s unexpectedly is reported as a failure", async (key, said) => {
   const { broken, breakWith } = createFailureChannel();
   void (await start({ onFailure: breakWith })).acquire(key);
   await expect(broken).rejects.toThrow(said);
 });
 
-test("a missing interpreter is named", async () => {
+test("the error for a lock whose interpreter is missing names that interpreter", async () => {
   await expect(start({ interpreter: "./no-such-program" })).rejects.toThrow("./no-such-program could not be started");
 });
 
@@ -57,6 +57,6 @@ test.each([
   ["/lock", { bridge: true }, true],
   ["/lock", {}, false],
   ["/lock.ts", { bridge: true }, false],
-])("%s with %o is in another language: %s", (path, options, expected) => {
+])("the lock file %s with the options %o is treated as written in another language: %s", (path, options, expected) => {
   expect(isBridged({ path, options })).toBe(expected);
 });

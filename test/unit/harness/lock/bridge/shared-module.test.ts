@@ -8,7 +8,7 @@ test.each([
   ["lock.py", 16, { arm: "other" }, false],
   ["lock.mjs", 16, { arm: "mine" }, false],
 ])(
-  "%s with concurrency %d and the finding %o gets a thread-safety warning: %s",
+  "the lock %s with concurrency %d and the finding %o gets a thread-safety warning: %s",
   (path, concurrency, finding, isTold) => {
     const warnings = warnOfSharedModules({ arms: [{ name: "mine", lock: { path } }], concurrency }, [finding]);
     expect(warnings).toEqual(isTold ? [expect.stringMatching(/share the module.*--concurrency 1/)] : []);

@@ -27,7 +27,7 @@ test.each([
   ],
   ["withLock(work, ttlMs > 0 ? name : null, 'a; default(b)', Math.min(ttlMs, 5))", ["run:a", "a; default(b)", 5], true],
   ["default(work, name)", ["run:a"], undefined],
-])("%s passes on its arguments", async (call, expected, keepsTtl) => {
+])("the --call expression %s passes its arguments to the lock function", async (call, expected, keepsTtl) => {
   const calls: unknown[] = [];
   const withLock = (work: (handle: object) => unknown, ...args: unknown[]) => calls.push(args) && work({});
   const module = { withLock, locks: { withLock }, default: withLock };
@@ -70,7 +70,7 @@ test.each([
   ["locks = new Locks(); locks.take(name); locks.free(name)", 1],
   ["mutex = new Locks(name); mutex.take(); mutex.free()", 2],
   ["new Locks(name).take(work)", 2],
-])("two jobs with %s make %d instances", async (call, expected) => {
+])("two jobs with the --call expression %s construct %d lock instances", async (call, expected) => {
   let instances = 0;
   class Locks {
     number = ++instances;
@@ -82,7 +82,7 @@ test.each([
   expect(instances).toBe(expected);
 });
 
-test("a method of module.exports keeps its this", async () => {
+test("a method of module.exports keeps its `this` when --call invokes it", async () => {
   const module = {
     isFree: true,
     withLock(_: string, work: () => unknown) {

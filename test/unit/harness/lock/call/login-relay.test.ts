@@ -51,16 +51,16 @@ test.each([
     ],
   ],
   ["a login in HELLO", [["HELLO", "3", "AUTH", "someone", "its-own"]]],
-])("a client with %s reaches the database of the run", async (_, greeting) => {
+])("a redirected Redis client with %s is logged in to the test's own database", async (_, greeting) => {
   const replies = await send([...greeting, ["CLIENT", "INFO"], ["ECHO", "grüße"]]);
   expect(replies).toMatch(/ db=3 .*grüße\r\n\+OK\r\n$/s);
   expect(replies).not.toMatch(/^-/m);
 });
 
-test("the login relay does not answer a socket that it has not admitted", async () => {
+test("the proxy that adds Redis credentials does not answer a socket that is not on its allowlist", async () => {
   expect(await send([["PING"]], { isAdmitted: false })).toBe("");
 });
 
-test("after a failed login, no command is sent", async () => {
+test("the proxy that adds Redis credentials forwards no command after a failed login", async () => {
   expect(await send([["PING"]], { password: "wrong" })).toBe("");
 });

@@ -21,21 +21,21 @@ const handover = (earlierMs: number) => [
 ];
 
 describe("a remote worker's clock error", () => {
-  test("excuses an overlap that is shorter than the error bound", () => {
+  test("two holders are not reported if they overlap by less than a remote worker's clock error", () => {
     expect(found(handover(30), "exclusion")).toHaveLength(1);
     expect(found([...handover(30), remote(31)], "exclusion")).toEqual([]);
   });
 
-  test("does not hide a longer overlap, whose certain part is reported", () => {
+  test("two holders that overlap by more than a remote worker's clock error are reported, with the duration that is certain", () => {
     const [finding] = found([...handover(100), remote(31)], "exclusion");
     expect(finding?.message).toContain("both held k1 for 69 ms");
   });
 
-  test("of zero gives the same findings as a local worker", () => {
+  test("a remote worker's clock error of zero gives the same findings as a local worker", () => {
     expect(found([...handover(30), remote(0)], "exclusion")).toEqual(found(handover(30), "exclusion"));
   });
 
-  test("does not make fencing tokens appear to decrease", () => {
+  test("a remote worker's clock error does not make fencing tokens appear to decrease", () => {
     const grant = (who: number, job: string, at: number, fencingToken: number) =>
       execution({
         worker: who,
@@ -49,7 +49,7 @@ describe("a remote worker's clock error", () => {
     expect(found([...events, remote(5)], "fencing")).toHaveLength(1);
   });
 
-  test("does not make sequential executions of a job appear concurrent", () => {
+  test("a remote worker's clock error does not make sequential executions of a job appear concurrent", () => {
     const events = [
       ...execution({ worker: 1, acquire: [0, 10], effect: [400, 410], release: [412, 415], ack: [420, 430] }),
       ...execution({ worker: 2, attempt: 2, acquire: [395, 400], effect: [800, 810], release: [900, 910] }),

@@ -10,7 +10,7 @@ const found = (events: HistoryEvent[]) => duplicates.check(runOf(events));
 const classes = (events: HistoryEvent[]) => found(events).map((finding) => finding.class);
 const both = [witnessed(5000, "j1/1@1.1"), witnessed(5001, "j1/2@2.1")];
 
-test("overlapping executions are a concurrent duplicate, with their grants and effects as evidence", () => {
+test("two overlapping executions of a job are reported as a concurrent duplicate, with their acquires and side effects as evidence", () => {
   const [finding] = found([
     ...execution({ worker: 1, acquire: [0, 10], effect: [700, 701], release: [710] }),
     ...execution({ worker: 2, attempt: 2, acquire: [600, 610], effect: [900, 901], release: [910] }),
@@ -28,14 +28,14 @@ test("overlapping executions are a concurrent duplicate, with their grants and e
   ]);
 });
 
-test("a second grant exactly at the first release is sequential; a nanosecond before it is concurrent", () => {
+test("a duplicate job is sequential if it gets the lock exactly at the first release, and concurrent a nanosecond earlier", () => {
   const first = execution({ worker: 1, acquire: [0, 10], effect: [700, 701], ack: [702, 703], release: [710] });
   const second = (atMs: number) => execution({ worker: 2, attempt: 2, acquire: [600, atMs], effect: [900, 901] });
   expect(classes([...first, ...second(710), ...both])).toEqual(["sequential"]);
   expect(classes([...first, ...second(709.999999), ...both])).toEqual(["concurrent"]);
 });
 
-test("neither a resent effect nor a redelivery without an effect is a duplicate", () => {
+test("a job is not a duplicate if its side effect was merely resent, or if its redelivery had no side effect", () => {
   const events = [
     ...execution({ worker: 1, acquire: [0, 10], effect: [100, 101] }),
     ...execution({ worker: 2, attempt: 2, acquire: [200, 210] }),
@@ -43,7 +43,7 @@ test("neither a resent effect nor a redelivery without an effect is a duplicate"
   expect(classes([...events, witnessed(5000, "j1/1@1.1"), witnessed(5001, "j1/1@1.1")])).toEqual([]);
 });
 
-test("an effect counts as a duplicate only if the effect log accepted it", () => {
+test("a job's second write counts as a duplicate only if the shared log of side effects accepted it", () => {
   const events = [
     ...execution({ worker: 1, acquire: [0, 10], effect: [100, 101] }),
     ...execution({ worker: 2, attempt: 2, acquire: [200, 210], effect: [300, 301] }),
@@ -53,11 +53,11 @@ test("an effect counts as a duplicate only if the effect log accepted it", () =>
   expect(classes([...events, witnessed(5000, "j1/1@1.1"), second("would-refuse")])).toEqual(["sequential"]);
 });
 
-test("an effect counts even if its worker's journal was lost", () => {
+test("a job's side effect counts toward duplicates even if its worker's event journal was lost", () => {
   expect(classes(both)).toEqual(["sequential"]);
 });
 
-test("without the effect log, the effects that were confirmed to workers count", () => {
+test("if the shared log of side effects is missing, duplicates are counted from the confirmations that workers recorded", () => {
   expect(
     classes([
       ...execution({ worker: 1, acquire: [0, 10], effect: [100, 101] }),
@@ -70,26 +70,26 @@ test("without the effect log, the effects that were confirmed to workers count",
 describe("a duplicate that no lock can prevent", () => {
   const second = execution({ worker: 2, attempt: 2, acquire: [1600, 1610], effect: [1700, 1701], ack: [1702, 1703] });
 
-  test("is reported but tolerated after a planned kill before the acknowledgement", () => {
+  test("a duplicate job is reported but tolerated after a planned kill before the acknowledgement", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [100, 101] });
     const [finding] = found([...first, worker(102, "killed", { worker: 1 }), ...second, ...both]);
     expect(finding).toMatchObject({ class: "inherent", inherent: true });
     expect(finding?.evidence.some(({ outcome }) => outcome === "killed")).toBe(true);
   });
 
-  test("follows an acknowledgement with an unknown outcome", () => {
+  test("a duplicate job counts as unavoidable after an acknowledgement with an unknown outcome", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [100, 101], ack: [102], ackUnknown: 1000 });
     expect(classes([...first, ...second, ...both])).toEqual(["inherent"]);
   });
 
-  test("does not follow an unplanned crash, or a kill after a confirmed acknowledgement", () => {
+  test("a duplicate job does not count as unavoidable after an unplanned crash, or a kill after a confirmed acknowledgement", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [100, 101] });
     expect(classes([...first, worker(102, "crashed", { worker: 1 }), ...second, ...both])).toEqual(["sequential"]);
     const confirmed = execution({ worker: 1, acquire: [0, 10], effect: [100, 101], ack: [102, 103] });
     expect(classes([...confirmed, worker(104, "killed", { worker: 1 }), ...second, ...both])).toEqual(["sequential"]);
   });
 
-  test("does not follow an acknowledgement that succeeded on retry", () => {
+  test("a duplicate job does not count as unavoidable after an acknowledgement that succeeded on retry", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [100, 101], ack: [102, 300] });
     const hiccup: HistoryEvent = {
       ...first.find(({ op }) => op === "ack")!,
@@ -100,7 +100,7 @@ describe("a duplicate that no lock can prevent", () => {
     expect(classes([...first, hiccup, ...second, ...both])).toEqual(["sequential"]);
   });
 
-  test("needs a separate cause for each extra execution", () => {
+  test("a duplicate job counts as unavoidable only if each extra execution has its own cause of redelivery", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [100, 101] });
     const third = execution({ worker: 3, attempt: 3, acquire: [2000, 2010], effect: [2100, 2101] });
     const all = [...both, witnessed(5002, "j1/3@3.1")];
@@ -109,13 +109,13 @@ describe("a duplicate that no lock can prevent", () => {
     expect(finding?.message).toContain("3 times");
   });
 
-  test("is never a concurrent one", () => {
+  test("a job that runs twice concurrently never counts as an unavoidable redelivery", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [1650, 1651] });
     expect(classes([...first, worker(1652, "killed", { worker: 1 }), ...second, ...both])).toEqual(["concurrent"]);
   });
 });
 
-test("the baseline's duplicates are counted, but are not findings", () => {
+test("duplicate jobs in the no-lock baseline are counted, but not reported as violations", () => {
   const events = [
     ...execution({ worker: 1, acquire: [0, 10], effect: [700, 701] }),
     ...execution({ worker: 2, attempt: 2, acquire: [600, 610], effect: [900, 901] }),

@@ -27,7 +27,7 @@ describe("overlapping lock holders", () => {
     expect(finding?.evidence.every(({ note }) => note)).toBe(true);
   });
 
-  test("with a trace, the evidence shows the commands that let the second worker in", () => {
+  test("a mutual exclusion finding shows the traced Redis commands that let the second worker in", () => {
     const [finding] = found([
       ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500, 510] }),
       ...execution({ worker: 2, attempt: 2, acquire: [90, 100, { token: "t2" }], release: [300, 310] }),
@@ -43,7 +43,7 @@ describe("overlapping lock holders", () => {
     ]);
   });
 
-  test("a grant at the very moment of the release call does not overlap; a nanosecond before, it does", () => {
+  test("acquiring a lock exactly when its holder calls release does not violate mutual exclusion, but a nanosecond earlier does", () => {
     const first = execution({ worker: 1, acquire: [0, 10], release: [500, 510] });
     expect(classes([...first, ...execution({ worker: 2, acquire: [400, 500], release: [600, 610] })])).toEqual([]);
     expect(classes([...first, ...execution({ worker: 2, acquire: [400, 499.999999], release: [600] })])).toEqual([
@@ -51,12 +51,12 @@ describe("overlapping lock holders", () => {
     ]);
   });
 
-  test("a hold ends when release is called, however slow its reply is", () => {
+  test("a worker stops counting as the lock's holder when it calls release, however slow its reply is", () => {
     const slow = execution({ worker: 1, acquire: [0, 10], release: [100, 900] });
     expect(classes([...slow, ...execution({ worker: 2, acquire: [110, 120], release: [130] })])).toEqual([]);
   });
 
-  test("different keys, and refused or indeterminate acquires, cause no overlap", () => {
+  test("different keys, and refused or indeterminate acquires, do not violate mutual exclusion", () => {
     const holds = execution({ worker: 1, acquire: [0, 10], release: [500] });
     const other = execution({ worker: 2, key: "k2", acquire: [0, 10], release: [500] });
     const timedOut = execution({ worker: 3, attempt: 3, acquire: [20, 120, { outcome: "indeterminate" }] });
@@ -65,7 +65,7 @@ describe("overlapping lock holders", () => {
     expect(classes([...holds, ...other, ...unknown, ...refused])).toEqual([]);
   });
 
-  test("executions of one process exclude each other too", () => {
+  test("two jobs that hold one lock in the same process violate mutual exclusion too", () => {
     const [finding] = found([
       ...execution({ worker: 1, attempt: 1, acquire: [0, 10], release: [500] }),
       ...execution({ worker: 1, attempt: 2, acquire: [90, 100], release: [300] }),
@@ -74,7 +74,7 @@ describe("overlapping lock holders", () => {
     expect(finding?.message).toContain("2 jobs of worker 1 both held k1");
   });
 
-  test("an overlap in the baseline without a lock is not a finding", () => {
+  test("concurrent jobs in the no-lock baseline are not reported as a mutual exclusion violation", () => {
     const events = [
       ...execution({ worker: 1, acquire: [0, 10], release: [500] }),
       ...execution({ worker: 2, attempt: 2, acquire: [90, 100], release: [300] }),
@@ -184,7 +184,7 @@ test("a lock that chooses its own TTL is judged by that TTL, capped at the reque
   expect(classes(two(1_400, 1_110))).toEqual(["expired hold"]);
 });
 
-test("a lock that renews only when the key has expired is blamed for what follows", () => {
+test("a lock that renews only when the key has expired is blamed for the resulting second holder", () => {
   const history = (more: HistoryEvent[]) => [
     ready(0, 1, { lease: "own", tellsLoss: false }),
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [2_500, 2_501] }),
@@ -199,7 +199,7 @@ test("a lock that renews only when the key has expired is blamed for what follow
   expect(classes(history([releaseAt(1_010)]))).toEqual(["expired hold"]);
 });
 
-test("an overlap of a few milliseconds before the lost-lock signal is tolerated", () => {
+test("two holders are tolerated for a few milliseconds before the first is told that its lock is lost", () => {
   const history = (lostMs: number) => [
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], lost: lostMs }),
     ...execution({ worker: 2, acquire: [500, 510, { token: "t2" }], release: [700] }),
@@ -253,7 +253,7 @@ describe("an overlap after an expired lease", () => {
     ]);
   });
 
-  test("an extend that failed, or returned after the overlap began, does not move the lease's end", () => {
+  test("an extend that failed, or returned after a second worker got the lock, does not move the lease's end", () => {
     const failed = execution({ worker: 1, acquire: [0, 10], extend: [[800, 850]], release: [2500] }).map(
       (event): HistoryEvent => (event.op === "extend" && event.phase === "ok" ? { ...event, phase: "fail" } : event),
     );
@@ -275,7 +275,7 @@ describe("an overlap after an expired lease", () => {
     ]);
   });
 
-  test("an acquire that returns after its own lease has ended is the expired holder", () => {
+  test("of two simultaneous holders, one whose acquire returned after its own lease had ended counts as the expired one", () => {
     const [finding] = found([
       ...execution({ worker: 1, acquire: [0, 1400], release: [1800] }),
       ...execution({ worker: 2, attempt: 2, acquire: [1100, 1150], release: [1700] }),
@@ -325,7 +325,7 @@ describe("an overlap after an expired lease", () => {
     expect(found([said(false), ...held, ...paused(600)])).toMatchObject([{ class: "broken promise" }]);
   });
 
-  test("one failed renewal is no excuse, nor is a network fault for a lock that watches its lease", () => {
+  test("two holders are still a violation after a single failed renewal, or after a network fault if the lock monitors its lease", () => {
     const overlap = (params: Record<string, number>, watchesLease = false) => [
       ready(0, 1, { tellsLoss: false }),
       ...execution({ worker: 1, acquire: [0, 10, { token: "t1", detail: { watchesLease } }], release: [3000] }),
@@ -372,31 +372,34 @@ describe("an overlap after Redis lost the key", () => {
     ["redis-eviction", "eviction"],
     ["redis-power-loss", "power loss"],
     ["failover", "failover"],
-  ])("%s between the first acquire and the overlap is named: %s", (name, label) => {
+  ])("the fault %s between two holders' acquires is named as the reason that both held the lock: %s", (name, label) => {
     const [finding] = found([...pair, fault(100, "inject", { name, target: "node:1", lasts: false })]);
     expect(finding).toMatchObject({ class: "broken assumption" });
     expect(finding?.message).toContain(label);
     expect(finding?.evidence.some(({ op }) => op === "fault")).toBe(true);
   });
 
-  test.each(["redis-kill", "redis-restart"])("a %s that keeps the keys does not excuse an overlap", (name) => {
-    const kept = fault(100, "inject", { name, target: "node:1", params: { emptied: "no" }, lasts: false });
-    expect(classes([...pair, kept])).toEqual(["broken promise"]);
-  });
+  test.each(["redis-kill", "redis-restart"])(
+    "two simultaneous holders are still a violation after a %s that keeps the keys",
+    (name) => {
+      const kept = fault(100, "inject", { name, target: "node:1", params: { emptied: "no" }, lasts: false });
+      expect(classes([...pair, kept])).toEqual(["broken promise"]);
+    },
+  );
 
-  test("an unknown fault is judged by its declared effects", () => {
+  test("the mutual exclusion check judges a fault with an unknown name by its declared effects", () => {
     const unheard = { name: "disk-swap", target: "node:1", lasts: false, effects: { takesKeys: "amnesia" } };
     expect(classes([...pair, fault(100, "inject", unheard)])).toEqual(["broken assumption"]);
   });
 
-  test("a flush before the first acquire, or after the overlap began, does not excuse it", () => {
+  test("a Redis flush before the first acquire, or after the second, does not explain two simultaneous holders", () => {
     for (const atMs of [-5, 301]) {
       const flush = fault(atMs, "inject", { name: "redis-flush", target: "node:1", lasts: false });
       expect(classes([...pair, flush])).toEqual(["broken promise"]);
     }
   });
 
-  test("a flush that was sent before the first acquire, but completed after it, explains the overlap", () => {
+  test("a flush that was sent before the first acquire, but completed after it, explains two simultaneous lock holders", () => {
     const flush = { name: "redis-flush", target: "node:1", lasts: false };
     expect(classes([...pair, fault(-5, "inject", { ...flush, doneAtNs: 50e6 })])).toEqual(["broken assumption"]);
     expect(classes([...pair, fault(-5, "inject", { ...flush, doneAtNs: -1e6 })])).toEqual(["broken promise"]);
@@ -418,7 +421,7 @@ describe("an overlap after Redis lost the key", () => {
     const ALL = [1, 2, 3, 4, 5];
 
     test.each([planned, unplanned])(
-      "a lost key explains an overlap only if the second majority needed that server (%#)",
+      "a key lost on one server explains two holders of a quorum lock only if the second majority needed that server (%#)",
       (flush) => {
         const split = held([1, 2, 3], [3, 4, 5]);
         expect(classes([...split, flush(3)])).toEqual(["broken assumption"]);
@@ -429,18 +432,18 @@ describe("an overlap after Redis lost the key", () => {
       },
     );
 
-    test("a key that the trace may have missed can be the lost one", () => {
+    test("data loss on a server can explain two holders of a quorum lock if the command trace may have missed a key there", () => {
       expect(classes([...held([], []), planned(3)])).toEqual(["broken assumption"]);
       expect(classes([...held([1, 2, 4], [3, 4, 5]), blind(50, 50, 3), planned(3)])).toEqual(["broken assumption"]);
     });
   });
 
-  test("a worker pause does not count as losing a key", () => {
+  test("a worker pause is not mistaken for Redis losing the lock's key", () => {
     const stop = { name: "worker-stop", target: "worker:1" };
     expect(classes([...pair, fault(100, "inject", stop), fault(200, "heal", stop)])).toEqual(["broken promise"]);
   });
 
-  test("an expired lease takes precedence over a server fault as the cause", () => {
+  test("an expired lease takes precedence over a server fault as the cause of two simultaneous lock holders", () => {
     const flush = fault(100, "inject", { name: "redis-flush", target: "node:1", lasts: false });
     const overrun = execution({ worker: 1, acquire: [0, 10], release: [1500] });
     const other = execution({ worker: 2, attempt: 2, acquire: [1100, 1200], release: [1300] });
@@ -456,7 +459,7 @@ describe("an overlap caused by a worker's clock", () => {
     ...execution({ worker: 2, attempt: 2, acquire: [290, 300, { token: "t2", ...second }], release: [400] }),
   ];
 
-  test("a clock jump is not blamed if the lock does not use that clock", () => {
+  test("a clock jump is not blamed for two simultaneous holders if the lock does not use that clock", () => {
     const steps = [
       fault(100, "inject", clock("worker:1", { step: -5_000 })),
       fault(200, "heal", clock("worker:1")),
@@ -512,7 +515,7 @@ describe("when a worker stops holding its lock", () => {
 
   const kill = fault(300, "inject", { name: "worker-kill", target: "worker:1" });
 
-  test("a planned kill ends the hold at its injection, even if the worker recorded later events", () => {
+  test("a worker stops counting as a lock holder when a kill fault is injected, even if it recorded later events", () => {
     const died = worker(450, "killed", { worker: 1 });
     const holder = execution({ worker: 1, acquire: [0, 10], effect: [350] });
     expect(classes([...holder, kill, died, ...next])).toEqual([]);
@@ -521,7 +524,7 @@ describe("when a worker stops holding its lock", () => {
     expect(classes([...late, died, ...next])).toEqual(["broken promise"]);
   });
 
-  test("a forced termination ends the hold at the worker's last recorded event", () => {
+  test("a forcibly terminated worker stops counting as a lock holder at its last recorded event", () => {
     const died = worker(450, "killed", { worker: 1 });
     expect(classes([...execution({ worker: 1, acquire: [0, 10], effect: [399] }), died, ...next])).toEqual([]);
     expect(classes([...execution({ worker: 1, acquire: [0, 10], effect: [401] }), died, ...next])).toEqual([
@@ -529,7 +532,7 @@ describe("when a worker stops holding its lock", () => {
     ]);
   });
 
-  test("a crash ends the hold at the worker's last recorded event", () => {
+  test("a crashed worker stops counting as a lock holder at its last recorded event", () => {
     const crash = worker(600, "crashed", { worker: 1 });
     expect(classes([...execution({ worker: 1, acquire: [0, 10], effect: [350] }), crash, ...next])).toEqual([]);
     expect(classes([...execution({ worker: 1, acquire: [0, 10], effect: [401] }), crash, ...next])).toEqual([
@@ -537,7 +540,7 @@ describe("when a worker stops holding its lock", () => {
     ]);
   });
 
-  test("an execution that gave up on its acknowledgement no longer holds, though it never released", () => {
+  test("a job that gave up on its acknowledgement no longer counts as a lock holder, although it never released", () => {
     const gaveUp = execution({ worker: 1, acquire: [0, 10], ack: [100], ackUnknown: 1000 });
     expect(classes([...gaveUp, ...execution({ worker: 2, acquire: [1090, 1100], release: [1200] })])).toEqual([]);
   });
@@ -551,12 +554,12 @@ describe("when a worker stops holding its lock", () => {
     ]);
   });
 
-  test("a hold without an end lasts to the end of the round", () => {
+  test("a worker that never releases its lock counts as the holder until the round ends", () => {
     expect(classes([...execution({ worker: 1, acquire: [0, 10] }), ...next])).toEqual(["broken promise"]);
   });
 });
 
-test("a script that gets the time from a worker trusts its clock, and one that asks Redis does not", () => {
+test("a Lua script is diagnosed as trusting a worker's clock if it gets the time from the worker, but not if it asks Redis", () => {
   const start = 1_767_225_600_000;
   const history = (givesTime: boolean) => {
     const inScript = (atMs: number, text: string, clockMs = atMs) =>
@@ -591,7 +594,7 @@ test("a timestamp in the owner token does not turn an early release into a clock
   expect(classes(history)).toEqual(["released early"]);
 });
 
-test("an overlap's message names the commands that moved the key between workers", () => {
+test("a mutual exclusion finding's message names the commands that moved the key between workers", () => {
   const [finding] = found([
     ...execution({ worker: 1, acquire: [0, 10, { token: "token-one" }], release: [500] }),
     ...execution({ worker: 2, attempt: 2, acquire: [290, 300, { token: "token-two" }], release: [400] }),
@@ -606,7 +609,7 @@ test.for([
   { name: "an eviction", loss: keyspace(280, "evicted") },
   { name: "an eviction", loss: keyspace(20, "evicted") },
   { name: "a flush", loss: command(280, "FLUSHALL") },
-])("$name explains an overlap even if no injected fault caused it", ({ name, loss }) => {
+])("$name explains two simultaneous lock holders even if no injected fault caused it", ({ name, loss }) => {
   const [finding] = found([
     ...execution({ worker: 1, acquire: [0, 10, { token: "token-one" }], release: [500] }),
     ...execution({ worker: 2, attempt: 2, acquire: [290, 300, { token: "token-two" }], release: [400] }),
@@ -617,7 +620,7 @@ test.for([
   expect(finding).toMatchObject({ class: "broken assumption", message: expect.stringContaining(name) });
 });
 
-test("a takeover that names the token of the expired holder is not a renewal by this holder", () => {
+test("another worker's takeover command is not mistaken for the expired holder's renewal, although it contains that holder's token", () => {
   const events = [
     ...execution({ worker: 1, acquire: [0, 10, { token: "token-one" }], release: [1500] }),
     ...execution({ worker: 2, job: "j2", acquire: [1290, 1300, { token: "token-two" }], release: [1900] }),
@@ -658,7 +661,7 @@ test("a waiting job's write to another key is not mistaken for a shared owner to
   expect(classes(events)).toEqual(["broken promise"]);
 });
 
-test("a grant after the lease has expired is not an overlap of valid leases, even for a self-renewing lock", () => {
+test("an acquire that returns after its lease has expired does not count as a second valid holder, even for a self-renewing lock", () => {
   const events = [
     ready(0, 1, { renewal: "auto", tellsLoss: false }),
     ...execution({ worker: 1, acquire: [0, 1_200, { token: "t1" }], release: [1_300, 1_301] }),
@@ -690,7 +693,7 @@ describe("a lock that timestamps its entry at the acquire call", () => {
     [0, untilMs].map((atMs) => fault(atMs, atMs ? "heal" : "inject", { name: "redis-pause", target: "node:1" }));
   const kinds = (events: HistoryEvent[]) => found(events, { excusesLimits: true }).map(({ kind }) => kind);
 
-  test("is excused if a fault delayed the call, but not if the lock itself waited", () => {
+  test("a lock that counts its lease from the acquire call is not blamed if a fault delayed the call, but is if the lock itself waited", () => {
     const events = [
       ...execution({ worker: 1, acquire: [1, 910], release: [1_300, 1_301] }),
       ...execution({ worker: 2, job: "j2", acquire: [1_100, 1_110], release: [1_400, 1_401] }),
@@ -700,7 +703,7 @@ describe("a lock that timestamps its entry at the acquire call", () => {
     expect(kinds(events)).toEqual(["violation"]);
   });
 
-  test("does not give the entry of one job to another job of the worker, when Redis runs their scripts at one instant", () => {
+  test("two jobs of one worker do not get each other's Redis entries attributed to them when their scripts run at the same instant", () => {
     const events = [
       ready(0, 1, { holders: 2 }),
       ...execution({ worker: 1, acquire: [1, 2_010], release: [2_300, 2_301] }),

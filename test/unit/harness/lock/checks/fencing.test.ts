@@ -82,12 +82,12 @@ describe("with --fencing off", () => {
   const late = [...grant(1, [0, 10], 3, { effect: [1500, 1501] }), ...grant(2, [1100, 1110], 9)];
   const entry = witnessed(9000, "w1/1@1.1", { key: "k1", fencingToken: 3 });
 
-  test("a write with a lower token is accepted after a higher one was granted", () => {
+  test("with --fencing off, a write that is accepted after a higher fencing token was issued is reported", () => {
     expect(classes([...late, entry], { fencing: "off" })).toEqual(["late write accepted"]);
     expect(classes([...late, entry], { fencing: "on" })).toEqual([]);
   });
 
-  test("a write that was sent before the higher grant returned is not late", () => {
+  test("with --fencing off, a write is not reported if it was sent before the acquire with the higher token returned", () => {
     const intime = [...grant(1, [0, 10], 3, { effect: [1109, 1200] }), ...grant(2, [1100, 1110], 9)];
     expect(classes([...intime, entry], { fencing: "off" })).toEqual([]);
   });

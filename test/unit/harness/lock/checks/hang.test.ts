@@ -38,14 +38,17 @@ test.each([
   [60_000, []],
   [80_000, ["acquire"]],
   [600_000, ["acquire"]],
-])("a connection trial allows for a client's read timeout of 60 s: a call of %i ms", (waitMs, expected) => {
-  for (const trial of connectionTrials) {
-    const outageMs = trial.name.startsWith("long-") ? 75_000 : 0;
-    const events = attempt(1, [1000, 1000 + outageMs + waitMs], { outcome: "failed" });
-    const run = runOf(events, { ownTimerMs: trial.plan({ isBridged: true }).ownTimerMs });
-    expect(hang.check(run).map((finding) => finding.class)).toEqual(expected);
-  }
-});
+])(
+  "connection failure tests report an acquire of %i ms as hanging only if it clearly exceeds a client's 60 s read timeout",
+  (waitMs, expected) => {
+    for (const trial of connectionTrials) {
+      const outageMs = trial.name.startsWith("long-") ? 75_000 : 0;
+      const events = attempt(1, [1000, 1000 + outageMs + waitMs], { outcome: "failed" });
+      const run = runOf(events, { ownTimerMs: trial.plan({ isBridged: true }).ownTimerMs });
+      expect(hang.check(run).map((finding) => finding.class)).toEqual(expected);
+    }
+  },
+);
 
 test("only the time in which the key is free counts toward a hanging acquire", () => {
   const holder = execution({ worker: 2, job: "h", acquire: [0, 10], release: [9000, 9010] });
@@ -53,7 +56,7 @@ test("only the time in which the key is free counts toward a hanging acquire", (
   expect(classes([...holder, ...attempt(1, [100])])).toEqual(["acquire"]);
 });
 
-test("a rival acquire with an unknown outcome excuses one TTL of waiting, unless it hung too", () => {
+test("an acquire may wait one more TTL after a rival's acquire with an unknown outcome, unless that one hung too", () => {
   const within = attempt(2, [1000, 6500], { outcome: "indeterminate" });
   // 6.9 s, of which the other may have had the key for one.
   expect(classes([...attempt(1, [1000, 7900], { outcome: "failed" }), ...within])).toEqual([]);
@@ -65,7 +68,7 @@ test("a rival acquire with an unknown outcome excuses one TTL of waiting, unless
   expect(found([...both, ...late.flat()])[0]).toMatchObject({ class: "acquire", count: 2 });
 });
 
-test("acquires that never return do not excuse each other", () => {
+test("concurrent acquires that never return are reported as hanging, and not as waiting for each other", () => {
   const all = Array.from({ length: 20 }, (_, index) => attempt(index + 1, [1000 + index]));
   expect(found(all.flat())[0]).toMatchObject({ class: "acquire", count: 20 });
 });
@@ -81,14 +84,14 @@ test("the caller's own pause does not count toward a hang, but a Redis pause doe
   expect(classes(during("redis-pause", "node:1"))).toEqual(["acquire"]);
 });
 
-test("a pending call's wait ends when its process dies", () => {
+test("the hang check stops timing an unfinished lock call when its process dies", () => {
   expect(classes([...attempt(1, [1000]), worker(5000, "crashed", { worker: 1 })])).toEqual([]);
 });
 
 test.each([
   [1, "has no known cause"],
   [60, "keeps retrying: it sent 60 commands"],
-])("a release that hangs after %d commands %s", (length, cause) => {
+])("the diagnosis of a release that hangs after %d commands is that it %s", (length, cause) => {
   const [finding] = found([
     ...execution({ worker: 1, acquire: [0, 10], release: [100] }),
     fault(90, "inject", { name: "redis-pause", target: "node:1" }),

@@ -71,7 +71,7 @@ test("commands for a key after its release are reported, unless a fault may have
   expect(classes([...released, renewal, ...attempt(1, [895, 905], { job: "j2" })])).toEqual([]);
 });
 
-test("a hold may take 10 commands, and 10 more for each TTL", () => {
+test("a lock may send 10 Redis commands per acquisition, plus 10 for each TTL that it is held, without a warning", () => {
   const renewed = (times: number) => [
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [510, 520] }),
     command(5, "SET k1 t1 NX PX 1000"),

@@ -16,32 +16,35 @@ const found = (...events: HistoryEvent[]) =>
 const classes = (...events: HistoryEvent[]) => found(...events).map((finding) => finding.class);
 const set = (atMs: number, options = "NX PX 1000", over = {}) => command(atMs, `SET k1 ${token} ${options}`, over);
 
-test("a grant whose key is in Redis has no finding", () => {
+test("a successful acquire whose key is in Redis is not reported", () => {
   expect(classes(set(510))).toEqual([]);
 });
 
-test("a grant without a key in Redis is reported", () => {
+test("a successful acquire without a key in Redis is reported", () => {
   const [finding] = found();
   expect(finding).toMatchObject({ class: "no key", count: 1 });
   expect(finding?.message).toBe("worker 1 was granted k1, and its key was on no server.");
   expect(classes(set(1700))).toContain("no key");
 });
 
-test.each([60, 600, 4_000])("a trace whose lines all arrived %i ms late is dated by the clock reading", (lateMs) => {
-  const late = ({ atNs, ...rest }) => ({ ...rest, atNs: rest.op === "trace" ? atNs + lateMs * 1e6 : atNs });
-  const clock = event([1, "trace", "info", { detail: { kind: "clock", node: 1, serverMs: 0 } }]);
-  const events = [watching(0), clock, ...[...before, ...granted, set(510)].map(late)];
-  expect(validity.check(runOf(events, { ttlMs: 1000 }))).toEqual([]);
-});
+test.each([60, 600, 4_000])(
+  "Redis commands that were all traced %i ms late get their true times from a reading of the server's clock",
+  (lateMs) => {
+    const late = ({ atNs, ...rest }) => ({ ...rest, atNs: rest.op === "trace" ? atNs + lateMs * 1e6 : atNs });
+    const clock = event([1, "trace", "info", { detail: { kind: "clock", node: 1, serverMs: 0 } }]);
+    const events = [watching(0), clock, ...[...before, ...granted, set(510)].map(late)];
+    expect(validity.check(runOf(events, { ttlMs: 1000 }))).toEqual([]);
+  },
+);
 
-test("a grant while Redis stores another holder's token is reported", () => {
+test("a successful acquire while Redis stores another holder's token is reported", () => {
   const rival = execution({ worker: 2, job: "j2", acquire: [290, 310, { token: "token-two" }], release: [950] });
   const [finding] = found(...rival, command(300, "SET k1 token-two NX PX 5000"), set(510));
   expect(finding).toMatchObject({ class: "another's key", count: 1 });
   expect(classes(command(300, "SET k1 token-two NX PX 100"), set(510))).toEqual([]);
 });
 
-test("a grant needs its key on three of five nodes", () => {
+test("a quorum lock's acquire is valid only with its key on three of five nodes", () => {
   const five = [ready(0, 1, { nodes: 5 }), ...[2, 3, 4, 5].map((node) => watching(0, node))];
   const others = [2, 3, 4, 5].map((node) => command(110, "SET k0 token-zero NX PX 1000", { node, key: "k0" }));
   const on = (...nodes: number[]) => nodes.map((node) => set(510, undefined, { node }));
@@ -56,7 +59,7 @@ test("a grant needs its key on three of five nodes", () => {
   expect(found(...five, ...others, ...on(1, 2), blind(550, 100, 3)), "node 3 was not watched").toEqual([]);
 });
 
-test("a missing key is not reported if the command trace is inconclusive", () => {
+test("an acquire is not reported as lacking its Redis key if the command trace is inconclusive", () => {
   expect(classes(blind(510, 5)), "a gap").toEqual([]);
   expect(classes(command(505, "HINCRBY k1 token-one 1")), "a lock of another structure").toEqual([]);
   const failover = { name: "redis-failover", target: "node:1" };
@@ -71,7 +74,7 @@ test("a command that was traced late is dated by the server's time", () => {
   expect(classes(set(2500, undefined, { serverMs: 510 }))).toEqual([]);
 });
 
-test("a process may hand the key that it has on to its next job", () => {
+test("an acquire that writes no key is valid if its process passes an existing key on to its next job", () => {
   const ofOne = (...events: HistoryEvent[]) =>
     validity
       .check(

@@ -9,7 +9,7 @@ const classes = (events: HistoryEvent[]) => found(events).map((finding) => findi
 const effectAt = (atMs: number) =>
   execution({ worker: 1, acquire: [0, 10], effect: [atMs, atMs + 1], release: [atMs + 5] });
 
-test("a write is late from the exact end of its lease, but not a nanosecond earlier", () => {
+test("a job's write counts as unprotected from the exact end of its lease, but not a nanosecond earlier", () => {
   expect(classes(effectAt(999.999999))).toEqual([]);
   const [finding] = found(effectAt(1000));
   expect(finding).toMatchObject({ class: "after the promise", count: 1 });
@@ -26,7 +26,7 @@ test("the time that withLock waits for the lock does not count against its lease
   expect(classes([ready(0, 1, { tellsLoss: false }), ...waited])).toEqual([]);
 });
 
-test("a write is not late if an extend returned before it", () => {
+test("a job's write is not reported as outside its lease if an extend returned before it", () => {
   const extended = execution({
     worker: 1,
     acquire: [0, 10],
@@ -37,14 +37,14 @@ test("a write is not late if an extend returned before it", () => {
   expect(classes(extended)).toEqual([]);
 });
 
-test("a write after the lost-lock signal is late, even within the lease", () => {
+test("a job's write after its lock signaled a loss is reported, even within the lease", () => {
   expect(classes(execution({ worker: 1, acquire: [0, 10], lost: 100, effect: [200, 201] }))).toEqual([
     "after a lost signal",
   ]);
   expect(classes(execution({ worker: 1, acquire: [0, 10], effect: [90, 91], lost: 100 }))).toEqual([]);
 });
 
-test("a write after a pause longer than the TTL is late, even with a self-renewing lock", () => {
+test("a write after a pause longer than the TTL is reported as outside its lease, even with a self-renewing lock", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const stopped = (forMs: number) => [
     ready(0, 1, { renewal: "auto" }),
@@ -56,7 +56,7 @@ test("a write after a pause longer than the TTL is late, even with a self-renewi
   expect(classes(stopped(1000))).toEqual([]);
 });
 
-test("a write is not late after another worker's pause, or one that covers less than a TTL of the hold", () => {
+test("a write is not reported as outside its lease after another worker's pause, or a pause of less than a TTL while holding the lock", () => {
   const events = (target: string, fromMs: number) => [
     ready(0, 1, { renewal: "auto" }),
     ...execution({ worker: 1, acquire: [0, 500], effect: [1700, 1701] }),
@@ -67,7 +67,7 @@ test("a write is not late after another worker's pause, or one that covers less 
   expect(classes(events("worker:1", 100))).toEqual([]);
 });
 
-test("a late write that was fenced off is not reported", () => {
+test("a write after the lease has expired is not reported if its fencing token was rejected", () => {
   const late = execution({ worker: 1, acquire: [0, 10], effect: [2000, 2001] });
   expect(lateEffects.check(runOf([...late, witnessed(9000, "j1/1@1.1", { outcome: "fenced" })]))).toEqual([]);
 });
@@ -83,7 +83,7 @@ test("a connection-scoped lock stays valid through any worker pause", () => {
   expect(classes(events)).toEqual([]);
 });
 
-test("a write is not late while the key still exists, because a slow server set its TTL later", () => {
+test("a write is not reported as outside its lease while the key still exists, because a slow server set its TTL later", () => {
   const hold = (atMs: number) =>
     execution({ worker: 1, acquire: [0, 800, { token: "t1" }], effect: [atMs, atMs + 1], release: [atMs + 5] });
   const set = command(790, "SET k1 t1 NX PX 1000");

@@ -28,7 +28,7 @@ describe("a free lock that is never granted", () => {
   const refusedAt = (...times: number[]) =>
     times.flatMap((atMs, nth) => attempt(2, [atMs, atMs + 1], { attempt: nth + 1 }));
 
-  test("a wrapper whose key is a hash may renew it, and may give it a TTL of its own", () => {
+  test("the liveness check lets a withLock wrapper whose key is a hash renew it, and choose its own TTL", () => {
     const wrapper = ready(0, 1, { renewal: "none", lease: "own" });
     const holder = execution({ worker: 1, job: "a", acquire: [0, 10], effect: [4_000, 4_001] });
     const hash = (ttlMs: number, ...refusedMs: number[]) =>
@@ -41,7 +41,7 @@ describe("a free lock that is never granted", () => {
     expect(hash(1_000, 6_000, 9_000)).toEqual(["no grant"]);
   });
 
-  test("two attempts that fail during two faults say nothing about the time between them", () => {
+  test("two acquires that fail during two separate faults do not prove that the lock was stuck between them", () => {
     const failed = (atMs: number) => attempt(2, [atMs, atMs + 1], { outcome: "failed", attempt: atMs });
     const refusing = (atMs: number) => {
       const oom = { id: `f${atMs}`, name: "redis-oom", target: "node:1" };
@@ -52,7 +52,7 @@ describe("a free lock that is never granted", () => {
     expect(classes([...before, ...failed(4_000), ...failed(5_300)])).toEqual(["no grant"]);
   });
 
-  test("an acquire without an answer may take the key long after the last release", () => {
+  test("the liveness check allows that an unanswered acquire may take the key long after the last release", () => {
     const pause = { name: "redis-pause", target: "node:1" };
     const unanswered = attempt(3, [6_100, 6_150], { outcome: "indeterminate", job: "b" });
     const before = [...held, fault(6_000, "inject", pause), ...unanswered, fault(8_400, "heal", pause)];
@@ -61,7 +61,7 @@ describe("a free lock that is never granted", () => {
     expect(classes([...before, ...refusedAt(12_000, 13_200)])).toEqual(["no grant"]);
   });
 
-  test("the keys that a call writes do not excuse that it waits for one silent server, and then refuses", () => {
+  test("a quorum lock that waits for one unreachable server and then refuses is reported, although it wrote keys on the others", () => {
     const hole = { name: "black-hole", target: "node:5" };
     const written = (worker: number) => [
       ...[ready(0, 1, { nodes: 5 }), fault(0, "inject", hole), fault(7_000, "heal", hole), ...attempt(2, [100, 5_100])],
@@ -71,7 +71,7 @@ describe("a free lock that is never granted", () => {
     expect(classes(written(3))).toEqual([]);
   });
 
-  test("is reported once refusals last longer than the claim interval plus one second", () => {
+  test("a free lock is reported as stuck once it is refused for longer than the queue's polling interval plus one second", () => {
     const [finding] = found([...held, ...refusedAt(700, 1900)]);
     expect(finding).toMatchObject({ class: "no grant", count: 1 });
     expect(finding?.evidence.map(({ op, phase }) => `${op} ${phase}`)).toEqual([
@@ -83,13 +83,13 @@ describe("a free lock that is never granted", () => {
     ]);
   });
 
-  test("a withLock refusal without a command for the key is excused, because it may take another lock first", () => {
+  test("a withLock refusal without a command for the key is not reported, because it may take another lock first", () => {
     const given = [...held, command(5, "SET k1 t1 NX PX 1000"), command(105, "DEL k1"), ...refusedAt(700, 1900)];
     expect(classes([ready(0, 1, { tellsLoss: false }), ...given])).toEqual([]);
     expect(classes(given)).toEqual(["no grant"]);
   });
 
-  test("a key that expired before its own acquire came back refused was not left behind", () => {
+  test("a key that expired before its own acquire was refused is not reported as left behind", () => {
     const resent = [
       ...attempt(1, [400, 1550], { job: "c" }),
       command(410, "SET k1 t9 NX PX 1000"),
@@ -105,11 +105,11 @@ describe("a free lock that is never granted", () => {
     expect(classes([...held, ...early, ...refusedAt(700, 1300)])).toEqual(["left by a refusal"]);
   });
 
-  test("refusals within the allowed wait are not reported", () => {
+  test("refusals of a free lock are not reported as a stuck lock within the allowed wait", () => {
     expect(classes([...held, ...refusedAt(700, 1208)])).toEqual([]);
   });
 
-  test("a lock that needs a majority is not excused by a few silent nodes, but by a silent majority", () => {
+  test("a quorum lock may refuse a free key while a majority of its nodes is unreachable, but not while only a minority is", () => {
     const silent = (...nodes: number[]) =>
       nodes.flatMap((node) => [
         fault(0, "inject", { id: `f${node}`, name: "black-hole", target: `node:${node}` }),
@@ -126,17 +126,17 @@ describe("a free lock that is never granted", () => {
     expect(classes([...silent(1), ...tries])).toEqual([]);
   });
 
-  test("for a key that was never held, the wait starts at the first request", () => {
+  test("the time that a never-held lock is stuck counts from its first request", () => {
     expect(classes(refusedAt(5000, 6098))).toEqual([]);
     expect(classes(refusedAt(5000, 6200))).toEqual(["no grant"]);
   });
 
-  test("a grant between refusals restarts the wait", () => {
+  test("a successful acquire between refusals resets the time that a lock counts as stuck", () => {
     const granted = execution({ worker: 3, job: "c", acquire: [800, 810], release: [900, 910] });
     expect(classes([...held, ...refusedAt(700, 1300), ...granted])).toEqual([]);
   });
 
-  test("without a release the lease lasts until the TTL, from the return of the acquire or the last extension", () => {
+  test("an unreleased lock may be refused for one TTL after its acquire or last extend returned", () => {
     const unreleased = execution({ worker: 1, job: "a", acquire: [0, 10], extend: [[500, 510]] }).concat(
       worker(520, "crashed", { worker: 1 }),
     );
@@ -144,25 +144,25 @@ describe("a free lock that is never granted", () => {
     expect(classes([...unreleased, ...refusedAt(1520, 2700)])).toEqual(["no grant"]);
   });
 
-  test("an indeterminate acquire may hold the key for one TTL", () => {
+  test("a lock may be refused for one TTL after an acquire with an unknown outcome", () => {
     const unknown = attempt(1, [200, 400], { outcome: "indeterminate", job: "a" });
     expect(classes([...held, ...unknown, ...refusedAt(1500, 2490)])).toEqual([]);
     expect(classes([...held, ...unknown, ...refusedAt(1500, 2700)])).toEqual(["no grant"]);
   });
 
-  test("an acquire interrupted by a crash may have taken the key up to the crash", () => {
+  test("the liveness check allows that an acquire interrupted by a crash may have taken the key up to the crash", () => {
     const cutOff = [...attempt(1, [200], { job: "a" }), worker(400, "crashed", { worker: 1 })];
     expect(classes([...held, ...cutOff, ...refusedAt(2490)])).toEqual([]);
     expect(classes([...held, ...cutOff, ...refusedAt(1500, 2700)])).toEqual(["no grant"]);
   });
 
-  test("a pending acquire of a connection-scoped lock may hold it for longer than a TTL", () => {
+  test("the liveness check allows that a pending acquire of a connection-scoped lock may hold it for longer than a TTL", () => {
     const times = Array.from({ length: 30 }, (_, nth) => 400 + nth * 200);
     const pending = attempt(1, [300], { job: "a" });
     expect(classes([ready(0, 1, { lease: "connection" }), ...held, ...pending, ...refusedAt(...times)])).toEqual([]);
   });
 
-  test("a Redis pause does not count toward the wait, but jitter does", () => {
+  test("a Redis pause does not count toward the time that a free lock is stuck, but jitter does", () => {
     const pause = { name: "redis-pause", target: "node:1" };
     expect(classes([...held, ...refusedAt(150, 1500), fault(200, "inject", pause), fault(600, "heal", pause)])).toEqual(
       [],
@@ -173,7 +173,7 @@ describe("a free lock that is never granted", () => {
     ).toEqual(["no grant"]);
   });
 
-  test("a quorum lock is reported only after continued refusals, and gets one extra TTL", () => {
+  test("a quorum lock is reported as stuck only after continued refusals, and gets one extra TTL", () => {
     const quorum = ready(0, 1, { nodes: 5 });
     expect(classes([quorum, ...held, ...refusedAt(5000)])).toEqual([]);
     expect(classes([quorum, ...held, ...refusedAt(500, 1500, 2500)])).toEqual([]);
@@ -185,7 +185,7 @@ describe("a free lock that is never granted", () => {
     expect(classes([...held, ...refusedAt(3000), witnessed(2000, "j1/9@3.1")])).toEqual([]);
   });
 
-  test("acquires that keep failing with errors count like refusals", () => {
+  test("acquires of a free lock that keep throwing errors violate liveness, as refusals do", () => {
     const failing = [200, 800, 1400].flatMap((atMs, nth) =>
       attempt(2, [atMs, atMs + 1], { outcome: "failed", attempt: nth + 1 }),
     );
@@ -261,12 +261,12 @@ describe("wedged worker", () => {
     expect(classes(stalled)).toEqual([]);
   });
 
-  test("a job that was delivered before the queue confirmed it does not count as waiting", () => {
+  test("when looking for stuck workers, a job that was delivered before the queue confirmed it does not count as waiting", () => {
     const early = [ready(0, 1), ready(0, 2), ...jobs(100), ...taken(1, 0, 99.9, 200)];
     expect(classes([...early, milestone(9000, "drained")])).toEqual([]);
   });
 
-  test("a job that was delivered to a paused worker was not available to others", () => {
+  test("when looking for stuck workers, a job that was delivered to a paused worker was not available to others", () => {
     const stop = { name: "worker-stop", target: "worker:1" };
     const late = (windows: HistoryEvent[]) => [
       ...[ready(0, 1), ready(0, 2), ...jobs(100)],
@@ -277,7 +277,7 @@ describe("wedged worker", () => {
     expect(classes(late([]))).toEqual(["wedged worker"]);
   });
 
-  test("a job whose first delivery went unrecorded was not available until its redelivery", () => {
+  test("when looking for stuck workers, a job whose first delivery went unrecorded was not available until its redelivery", () => {
     const again = [{ attempt: 2 }, { outcome: "redelivered" }].map((said) => [
       ...[ready(0, 1), ready(0, 2), ...jobs(100)],
       event([2200, "deliver", "ok", { worker: 2, job: "j0", key: "k-j0", execution: "j0/2@2.1", ...said }]),
@@ -287,13 +287,13 @@ describe("wedged worker", () => {
     for (const events of again) expect(classes(events)).toEqual([]);
   });
 
-  test("a job without a recorded delivery counts as available only after the visibility timeout", () => {
+  test("when looking for stuck workers, a job without a recorded delivery counts as available only after the visibility timeout", () => {
     const never = (endMs: number) => classes([ready(0, 1), ...jobs(100), milestone(endMs, "gave-up")]);
     expect(never(1650)).toEqual([]);
     expect(never(1750)).toContain("wedged worker");
   });
 
-  test("a call that never returns keeps its concurrency slot occupied", () => {
+  test("when looking for stuck workers, a call that never returns keeps its concurrency slot occupied", () => {
     const stuck = [event([110, "deliver", "ok", { worker: 1, job: "j0", key: "k-j0", execution: "j0/1@1.1" }])];
     const pending = attempt(1, [111], { job: "j0", key: "k-j0" });
     expect(classes([ready(0, 1), ...jobs(100, 101), ...stuck, ...pending, milestone(9000, "gave-up")])).toEqual([]);

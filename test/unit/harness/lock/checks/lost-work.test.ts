@@ -22,7 +22,7 @@ const found = (events: HistoryEvent[], arm?: string) => lostWork.check(runOf(eve
 const skip = (worker: number, outcome: string, atMs: number) =>
   event([atMs, "skip", "info", { worker, job: "j1", key: "k1", execution: `j1/1@${worker}.1`, outcome }]);
 
-test("an enqueued job that never ran is lost, even in the baseline", () => {
+test("an enqueued job that never ran is reported as lost, even in the no-lock baseline", () => {
   const events = [
     ...arrival("j1", 0, 1),
     ...execution({ worker: 1, deliver: 5, acquire: [6, 7] }),
@@ -59,7 +59,7 @@ test("a job is not lost if any worker ran it or --on-skip dropped it, but is if 
   expect(found([...offered, skip(1, "refused", 10), end])).toMatchObject([{ class: "never executed" }]);
 });
 
-test("a job that the queue never confirmed was not offered, unless it was executed after all", () => {
+test("a job whose enqueue was never confirmed does not count as submitted, unless it ran anyway", () => {
   const unconfirmed = arrival("j1", 0).filter(({ phase }) => phase === "invoke");
   const index = (events: HistoryEvent[]) => jobFates(lockRoundOf(runOf(events).armRounds[0]!, planOf()));
   expect(index([...unconfirmed, milestone(9000, "drained")])).toMatchObject({ offered: new Set(), lost: new Set() });
@@ -79,26 +79,26 @@ describe("a job that was refused its lock until the round timed out", () => {
     ],
   ];
 
-  test("is inconclusive, not lost, if another job held the lock at its last attempt", () => {
+  test("a job that never got its lock is inconclusive, not lost, if another job held the lock at its last attempt", () => {
     expect(found(round(4000, 4500))).toEqual([]);
     expect(doubts(round(4000, 4500))).toEqual([
       expect.stringContaining("j1, were still waiting for locks held by other jobs"),
     ]);
   });
 
-  test("is not lost if a slightly later acquire won the race for the key", () => {
+  test("a job that never got its lock is not lost if a slightly later acquire won the race for the key", () => {
     expect(
       found(round(99.5, 4500).filter(({ atNs, attempt: nth }) => nth !== 1 || atNs < 200e6 || atNs > 201e6)),
     ).toEqual([]);
   });
 
-  test("is not lost if withLock threw, which may be how it refuses", () => {
+  test("a job that never got its lock is not lost if withLock threw, which may be how it refuses", () => {
     const threw = round(4000, 4500).map((each) => (each.outcome === "refused" ? { ...each, outcome: "failed" } : each));
     expect(found([ready(0, 2, { tellsLoss: false }), ...threw])).toEqual([]);
     expect(found(threw)).toMatchObject([{ class: "never executed" }]);
   });
 
-  test("is lost if withLock throws from the start, and never runs any job", () => {
+  test("a job that never got its lock is lost if withLock throws from the start, and never runs any job", () => {
     const tries = [100, 200].flatMap((atMs, index) => {
       const who = { worker: 2, job: "j1", key: "k1", execution: `j1/${index + 1}@2.1` };
       return [
@@ -112,7 +112,7 @@ describe("a job that was refused its lock until the round timed out", () => {
     expect(found([...events, fault(50, "inject", { name: "redis-pause", target: "node:1" })])).toEqual([]);
   });
 
-  test("is not lost if the queue did not redeliver it, as BullMQ may not after clock skew", () => {
+  test("a job that never got its lock is not lost if the queue did not redeliver it, as BullMQ may not after clock skew", () => {
     const clock = fault(1, "inject", { name: "worker-clock", target: "worker:2", params: { offset: 60_000 } });
     expect(found([...round(4000), clock])).toEqual([]);
     expect(doubts([...round(4000), clock])).toEqual([
@@ -122,7 +122,7 @@ describe("a job that was refused its lock until the round timed out", () => {
     ]);
   });
 
-  test("is lost if the lock was free at its last attempt", () => {
+  test("a job that never got its lock is lost if the lock was free at its last attempt", () => {
     const because = round(8000).map((each) =>
       each.outcome === "refused" ? { ...each, detail: { reason: "not first" } } : each,
     );
@@ -149,20 +149,20 @@ describe("a job that was not delivered before the round timed out", () => {
     milestone(9000, "gave-up"),
   ];
 
-  test("is inconclusive, not lost, if the workers were busy until the end", () => {
+  test("a job that was still undelivered when the round timed out is inconclusive, not lost, if the workers were busy until the end", () => {
     expect(found(round(8900))).toEqual([]);
     expect(doubts(round(8900))).toEqual([expect.stringContaining("j1, were still in the queue")]);
     // Its worker ended while it waited for the lock.
     expect(found([...round(8900), ...execution({ worker: 2, deliver: 50 })])).toEqual([]);
   });
 
-  test("is lost if the workers were idle", () => {
+  test("a job that was still undelivered when the round timed out is lost if the workers were idle", () => {
     expect(found(round(200))).toMatchObject([{ class: "never executed", count: 1 }]);
     expect(doubts(round(200))).toEqual([]);
   });
 });
 
-test("a round that was cut short says nothing about lost work", () => {
+test("unfinished jobs are not reported as lost if their round was interrupted", () => {
   expect(found([...arrival("j1", 0, 1), milestone(5000, "load-end")])).toEqual([]);
 });
 
@@ -172,7 +172,7 @@ test("a job with a confirmed effect is not lost, even if the effect log is trunc
   expect(found([...arrival("j1", 0, 1), ...done, log, milestone(9000, "drained")])).toEqual([]);
 });
 
-test("a job whose only effect was fenced off is lost", () => {
+test("a job counts as lost if its only write was rejected for its fencing token", () => {
   const fenced = witnessed(5000, "j1/1@1.1", { outcome: "fenced" });
   expect(found([...arrival("j1", 0, 1), fenced, milestone(9000, "gave-up")])).toMatchObject([
     { class: "never executed" },

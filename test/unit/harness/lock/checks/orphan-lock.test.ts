@@ -59,7 +59,7 @@ test("a pause of the key's own server does not count toward its time as an orpha
   expect(classes([...events, fault(600, "inject", other), fault(2900, "heal", other)])).toEqual(["kept alive"]);
 });
 
-test("a server whose clock stepped back keeps a key for longer than its TTL", () => {
+test("a key that outlives its TTL because the server's clock jumped back is not reported as orphaned", () => {
   const events = [set, ...holder(500), polled(3000, "t1", 7000)];
   const stepOf = (node: number) => fault(600, "inject", { name: "redis-clock", target: `node:${node}`, lasts: false });
   expect(classes(events)).toEqual(["kept alive"]);
@@ -124,7 +124,7 @@ test("a slow acquire's expired keys are not blamed on a concurrent refused acqui
   expect(classes([ready(0, 1, { nodes: 5 }), ...winner, gone, ...refusals])).toEqual([]);
 });
 
-test("a server that answers late does not excuse a refused acquire that never deletes its key there", () => {
+test("a refused quorum acquire that never deletes its key on a server is reported, even if that server answered late", () => {
   const events = [
     ...[ready(0, 1, { nodes: 5 }), ...holder(50), set, command(50.5, "DEL k1", { by: "lua", scriptArgs: ["t1"] })],
     ...[...attempt(2, [100, 400], { job: "b" }), command(105, "SET k1 t2 NX PX 1000", { worker: 2, by: "2" })],

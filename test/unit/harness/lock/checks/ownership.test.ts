@@ -50,7 +50,7 @@ test("a GET before the takeover and a DEL after it are diagnosed as a non-atomic
   ]);
 });
 
-test("a release script that already compares tokens is diagnosed with a shared token, or not at all", () => {
+test("a release script that compares tokens but deletes another holder's key is diagnosed with a shared token, or not at all", () => {
   const release = inScript(1, 1_500, "t1", "GET k1", "DEL k1");
   expect(afterTakeover(release, "t1")[0]?.diagnosis?.cause).toContain("Both holders had the same token");
   expect(afterTakeover(release)).toMatchObject([{ class: "deleted", diagnosis: undefined }]);
@@ -90,7 +90,7 @@ test.for([
   ["redlock-article", "redlock", 1, []],
   ["late-trace", "l12", 2, ["replaced"]],
 ] as const)(
-  "ownership is judged in a busy machine's history without recorded senders: %s of %s",
+  "the ownership check works on a busy machine's trace that does not record which worker sent each command: %s of %s",
   ([file, arm, round, expected]) => {
     const lines = readFileSync(new URL(`../../../../fixtures/histories/${file}.ndjson`, import.meta.url), "utf8");
     const events = lines
@@ -103,7 +103,7 @@ test.for([
   },
 );
 
-test("a job does not get the entry that another job of its worker wrote and released while both were asking", () => {
+test("a Redis key that one job wrote and released is not attributed to another job that was acquiring in the same worker", () => {
   const events = [
     ...execution({ worker: 1, acquire: [0, 510], release: [520, 900] }),
     ...execution({ worker: 1, job: "j2", acquire: [300, 899], release: [950, 960] }),
@@ -123,17 +123,20 @@ test.for([
   ["another worker, reported late", undefined, [owner(2, 490)], ["extended"]],
   ["the holder, after another worker had used it", 2, [owner(2, 0), owner(1, 490)], []],
   ["another worker, and only later to the holder", 1, [owner(2, 0), owner(1, 800)], ["extended"]],
-])("attributes a renewal from a reused client address that belongs to %s", ([, worker, owners, expected]) => {
-  const client = "127.0.0.1:9";
-  const events = [
-    ...execution({ worker: 1, acquire: [0, 10], release: [900, 910] }),
-    by(1, 5, "SET k1 secret NX PX 1000"),
-    // Worker 2 is the only one that is waiting for an acquire, so a guess would blame it.
-    ...execution({ worker: 2, job: "j2", key: "k2", acquire: [400, 600], release: [700, 710] }),
-    command(500, "EVALSHA renew 1 k1 secret", { worker, by: client }),
-    command(500, "PEXPIRE k1 1000", { worker, by: "lua", scriptArgs: ["secret"] }),
-    event([1_000, "trace", "info", { detail: { kind: "owners", node: 1, client, owners } }]),
-  ].map((one) => (one.op === "trace" ? { ...one, key: undefined } : one));
-  const { findings } = judgeLock(runOf(events));
-  expect(findings.filter(({ check }) => check === "ownership").map((one) => one.class)).toEqual(expected);
-});
+])(
+  "the ownership check finds the right sender of a renewal from a reused client address that belongs to %s",
+  ([, worker, owners, expected]) => {
+    const client = "127.0.0.1:9";
+    const events = [
+      ...execution({ worker: 1, acquire: [0, 10], release: [900, 910] }),
+      by(1, 5, "SET k1 secret NX PX 1000"),
+      // Worker 2 is the only one that is waiting for an acquire, so a guess would blame it.
+      ...execution({ worker: 2, job: "j2", key: "k2", acquire: [400, 600], release: [700, 710] }),
+      command(500, "EVALSHA renew 1 k1 secret", { worker, by: client }),
+      command(500, "PEXPIRE k1 1000", { worker, by: "lua", scriptArgs: ["secret"] }),
+      event([1_000, "trace", "info", { detail: { kind: "owners", node: 1, client, owners } }]),
+    ].map((one) => (one.op === "trace" ? { ...one, key: undefined } : one));
+    const { findings } = judgeLock(runOf(events));
+    expect(findings.filter(({ check }) => check === "ownership").map((one) => one.class)).toEqual(expected);
+  },
+);

@@ -19,7 +19,7 @@ test("a check that throws marks only its own property as not tested", () => {
   expect(properties.at(-1)).toMatchObject({ state: "not tested", message: expect.stringContaining("boom") });
 });
 
-test("every finding class belongs to a listed check, has a description, and names only existing classes as causes", () => {
+test("every kind of finding belongs to a listed check, has a description, and names only existing kinds as its causes", () => {
   const classes = checkers.flatMap((checker) => Object.entries(checker.classes));
   const names = checkRegistry.map(({ name }) => name);
   for (const [tag, { title, why, followsFrom = [] }] of classes) {

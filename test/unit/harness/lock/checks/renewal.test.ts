@@ -47,7 +47,7 @@ test("a shorter TTL set at release, before the grant or by another client is not
   expect(classes([...hold(500), set(), command(from + 100, "PEXPIRE k1 10", { by: "10.0.0.9:1" })])).toEqual([]);
 });
 
-test("a renewal that adds its time to what was left makes the lease longer and longer", () => {
+test("a renewal that adds to the remaining TTL is reported as a growing lease", () => {
   const renewed = (ttlsMs: readonly number[]) =>
     classes([...hold(1_300), set(), ...ttlsMs.flatMap((ttlMs, at) => renew(300 * (at + 1), `PEXPIRE k1 ${ttlMs}`))]);
   expect(renewed([1_700, 2_400, 3_100])).toEqual(["growing lease"]);

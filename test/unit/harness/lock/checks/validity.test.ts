@@ -9,7 +9,7 @@ const set = (atMs: number, node = 1) => command(atMs, "SET k1 t1 NX PX 1000", { 
 const granted = (atMs: number) => execution({ worker: 1, acquire: [0, atMs, { token: "t1" }], release: [atMs + 100] });
 
 describe("a late grant on one node", () => {
-  test("is reported if acquire returns later than the SET plus its TTL and the timestamp error", () => {
+  test("an acquire is reported as returning an expired lease if it returns after the SET's time plus the TTL and the timestamp error", () => {
     expect(found([set(5), ...granted(1055)])).toEqual([]);
     const [finding] = found([set(5), ...granted(1056)]);
     expect(finding).toMatchObject({ class: "dead grant", count: 1 });
@@ -20,7 +20,7 @@ describe("a late grant on one node", () => {
     ]);
   });
 
-  test("is not reported after a timely extension, or without a trace", () => {
+  test("an acquire is not reported as returning an expired lease if the key was extended in time, or without a command trace", () => {
     const renew = command(900, "PEXPIRE k1 1000", { by: "lua", scriptArgs: ["t1"] });
     expect(found([set(5), renew, ...granted(1500)])).toEqual([]);
     expect(found(granted(5000))).toEqual([]);
@@ -38,17 +38,17 @@ describe("a late grant on one node", () => {
     expect(found([set(5), renew, ...granted(800)])).toEqual([]);
   });
 
-  test("if holds share a token, the most recently written key counts", () => {
+  test("if several acquisitions share a token, the most recently written key decides whether the lease had expired", () => {
     const next = execution({ worker: 2, job: "j2", acquire: [1500, 1510, { token: "t1" }], release: [1600] });
     expect(found([set(5), ...granted(10), command(1505, "SET k1 t1 NX PX 1000"), ...next])).toEqual([]);
   });
 
-  test("is not reported during a gap in the trace", () => {
+  test("an acquire is not reported as returning an expired lease during a gap in the command trace", () => {
     expect(found([set(5), blind(900, 100), ...granted(1500)])).toEqual([]);
     expect(found([set(5), ...granted(1500), blind(1700, 100)])).toHaveLength(1);
   });
 
-  test("is excused by a clock fault on that node", () => {
+  test("an acquire is not reported as returning an expired lease if a fault changed that server's clock", () => {
     const step = { name: "redis-clock", target: "node:1", lasts: false };
     expect(found([set(5), fault(100, "inject", step), ...granted(1500)])).toEqual([]);
     expect(found([set(5), fault(100, "inject", { ...step, target: "node:2" }), ...granted(1500)])).toHaveLength(1);
@@ -59,13 +59,13 @@ describe("a late grant on five nodes", () => {
   const five = ready(0, 1, { nodes: 5 });
   const sets = (...times: number[]) => times.map((atMs, index) => set(atMs, index + 1));
 
-  test("is reported if the key expired on three nodes, but not on two", () => {
+  test("a quorum acquire is reported as returning an expired lease if its key expired on three of five nodes, but not on two", () => {
     expect(found([five, ...sets(5, 5, 5, 400, 400), ...granted(1200)])).toHaveLength(1);
     expect(found([five, ...sets(5, 5, 400, 400, 400), ...granted(1200)])).toEqual([]);
   });
 });
 
-test("a late grant is tolerated on one server, and a violation on several, unless the worker was paused after the last reply", () => {
+test("an acquire that returns an expired lease is tolerated on one server, and a violation on several, unless the worker was paused after the last reply", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const stopped = [fault(50, "inject", stop), fault(1400, "heal", stop)];
   const held = { id: "f2", name: "delay-reply", target: "client:1", params: { base: 500 } };
@@ -84,7 +84,7 @@ describe("a TTL that differs from the requested one", () => {
   const shortened = (events: HistoryEvent[], plan = {}) =>
     validity.check(runOf(events, plan)).map((each) => each.class);
 
-  test("is reported if rounded down to whole seconds, but not for a small safety margin", () => {
+  test("a TTL that differs from the requested one is reported if rounded down to whole seconds, but not for a small safety margin", () => {
     const [finding] = validity.check(runOf([given("EX 1"), ...grant()], { ttlMs: 1500 }));
     expect(finding).toMatchObject({ class: "short lease", count: 1 });
     expect(finding?.message).toBe("worker 1 requested k1 for 1.5 s, but SET k1 t1 NX EX 1 set a TTL of 1 s.");
@@ -93,7 +93,7 @@ describe("a TTL that differs from the requested one", () => {
     expect(shortened([given("PX 800"), ...grant()])).toEqual(["short lease"]);
   });
 
-  test("is reported if seconds and milliseconds are confused", () => {
+  test("a TTL that differs from the requested one is reported if seconds and milliseconds are confused", () => {
     const [long] = validity.check(runOf([given("EX 15000"), ...grant()], { ttlMs: 15_000 }));
     expect(long).toMatchObject({ class: "long lease" });
     const [short] = validity.check(runOf([given("PX 15"), ...grant()], { ttlMs: 15_000 }));
@@ -103,18 +103,18 @@ describe("a TTL that differs from the requested one", () => {
     expect(shortened([given("EX 1000"), ...grant({ validUntilMs: 1000, wallMs: 10 })])).toEqual(["long lease"]);
   });
 
-  test("a lock that renews itself is blamed for a mistaken unit, too", () => {
+  test("a self-renewing lock is also reported if its TTL confuses seconds and milliseconds", () => {
     expect(shortened([ready(0, 1, { renewal: "auto" }), given("EX 1000"), ...grant()])).toEqual(["long lease"]);
   });
 
-  test("is allowed if the lock reports its expiry, renews itself or sets an absolute time", () => {
+  test("a TTL that differs from the requested one is allowed if the lock reports its expiry, renews itself or sets an absolute time", () => {
     expect(shortened([given("PX 500"), ...grant({ validUntilMs: 500, wallMs: 10 })])).toEqual([]);
     expect(shortened([ready(0, 1, { renewal: "auto" }), given("PX 500"), ...grant()])).toEqual([]);
     expect(shortened([ready(0, 1, { renewal: "auto" }), given("EX 600"), ...grant()])).toEqual([]);
     expect(shortened([given("PXAT 505"), ...grant()])).toEqual([]);
   });
 
-  test("is taken from the last command before acquire returns, on a majority of the nodes", () => {
+  test("the TTL that is compared with the requested one is taken from the last command before acquire returns, on a majority of the nodes", () => {
     const later = command(8, "PEXPIRE k1 1000", { by: "lua", scriptArgs: ["t1"] });
     expect(shortened([given("PX 100"), later, ...grant()])).toEqual([]);
     const nodes = [given("PX 1000"), given("PX 500", { node: 2 }), given("PX 500", { node: 3 })];
@@ -135,7 +135,7 @@ test("a validUntil that is later than the key's expiry is reported", () => {
   expect(validity.check(runOf([stepped, set(5), ...promised(1_900)], { ttlMs: 1900 }))).toEqual([]);
 });
 
-test("a sorted-set member backdated by a slow clock is not a late grant", () => {
+test("a sorted-set member backdated by a slow clock is not reported as an acquire that returned an expired lease", () => {
   const nowMs = 1_767_225_600_000;
   const sent = (atMs: number, text: string, worker: number) => command(atMs, text, { worker, serverMs: nowMs + atMs });
   const run = runOf([

@@ -44,7 +44,7 @@ test("a defect records when it was found, and its shrinking statistics", async (
   ]);
 });
 
-test("a tolerated failure is shrunk without confirmation, and keepsSchedules turns shrinking off", async () => {
+test("the schedule of a failure that no lock can prevent is shrunk but not rerun in a fresh process, and keepsSchedules turns shrinking off", async () => {
   const behave = () => ({ findings: [{ ...twoHolders, inherent: true }], warnings: [finding("hygiene", "leftovers")] });
   for (const [keepsSchedules, left] of [
     [false, 0],
@@ -59,7 +59,7 @@ test("a tolerated failure is shrunk without confirmation, and keepsSchedules tur
   }
 });
 
-test("a brief search keeps violations and warnings, but not tolerated failures", async () => {
+test("a quick lock search keeps violations and warnings, but not failures that no lock can prevent", async () => {
   const findings = [twoHolders, { ...finding("liveness", "no grant"), inherent: true }];
   const { defects, see } = collection(() => ({ findings, warnings: [noKey] }), { isBrief: true });
   await see(scheduleWith(0));
@@ -73,7 +73,7 @@ test.each([
   [false, 0],
   [true, 1],
 ])(
-  "a violation hides warnings from the same check, but a tolerated failure does not (inherent: %s)",
+  "the lock search omits a check's warnings if it also found a violation, but not for an unavoidable failure (unavoidable: %s)",
   async (inherent, count) => {
     const { defects, see } = collection(() => ({
       findings: [{ ...noKey, inherent }],
@@ -84,7 +84,7 @@ test.each([
   },
 );
 
-test("a violation that a fresh process reports only as tolerated is unconfirmed, and not retried", async () => {
+test("a violation stays unconfirmed, and is not retried, if a fresh process reproduces it only as an unavoidable failure", async () => {
   let asked = 0;
   const confirm = async () => ++asked && outcomeWith({ findings: [{ ...twoHolders, inherent: true }] });
   const { defects, see } = collection(() => ({ findings: [twoHolders] }), { confirm });
@@ -98,7 +98,7 @@ const needing =
   ({ faults }) =>
     faults.length >= counts[faults[0]?.name] && { findings: [twoHolders] };
 
-test("a defect stays confirmed even if a better schedule for it is not", async () => {
+test("a reproduced defect stays reported even if a simpler schedule for it fails to reproduce in a fresh process", async () => {
   let asked = 0;
   const confirm = async () => outcomeWith(++asked === 1 && { findings: [twoHolders] });
   const { defects, see } = collection(needing({ "redis-pause": 4, reset: 1 }), { confirm });
@@ -112,7 +112,7 @@ test.each([
   [4, 4, "redis-pause"],
   [3, 1, "redis-pause"],
 ])(
-  "given a defect's schedule with %i steps and a later one with %i, the one with %s is kept",
+  "if a defect is found with %i faults and later with %i, the search reports the schedule that uses %s",
   async (first, later, name) => {
     const { defects, see } = collection(needing({ "redis-pause": first, reset: later }));
     await see(scheduleWith(first));
@@ -126,15 +126,18 @@ test.each([
 test.each([
   [1, 20],
   [4, 5],
-])("for a timing-sensitive defect, replacement schedules of %i steps are tried %i times", async (steps, tries) => {
-  const { see, seen } = collection(({ seed }) => seed === 0 && { findings: [twoHolders] });
-  await see(scheduleWith(0));
-  const before = seen.played;
-  for (let count = 0; count < 30; count++) await see(scheduleWith(steps));
-  expect(seen.played - before - 30).toBe(tries);
-});
+])(
+  "for a timing-sensitive defect, the search tries alternative schedules of %i steps up to %i times",
+  async (steps, tries) => {
+    const { see, seen } = collection(({ seed }) => seed === 0 && { findings: [twoHolders] });
+    await see(scheduleWith(0));
+    const before = seen.played;
+    for (let count = 0; count < 30; count++) await see(scheduleWith(steps));
+    expect(seen.played - before - 30).toBe(tries);
+  },
+);
 
-test("a deferred violation is reported with its shortest schedule, preferably without a worker pause", async () => {
+test("a violation without a known cause is reported with its shortest schedule, preferably without a worker pause", async () => {
   const { defects, see } = collection(() => ({ findings: [finding("lost work", "never executed")] }), {
     keepsSchedules: true,
     isAimed: true,
@@ -146,7 +149,7 @@ test("a deferred violation is reported with its shortest schedule, preferably wi
   expect(defects.all).toMatchObject([{ foundAfter: 3 }]);
 });
 
-test("a schedule with two holders is not shrunk to one with only a late write, unless that saves a step", async () => {
+test("shrinking keeps a schedule that shows two holders over one that shows only a write after the lease, unless the latter is shorter", async () => {
   const late = finding("validity", "late grant");
   const harm = (check) => ({ findings: [late, { ...finding(check, "any"), kind: "violation", causedBy: "validity" }] });
   const twoJobs = { ...scheduleWith(0), jobs: [0, 100].map((atMs) => ({ key: "k1", atMs, forMs: 50 })) };
@@ -166,7 +169,7 @@ test.each([
   ["a limit", () => ({ findings: [{ ...twoHolders, inherent: true }] }), 0, 60],
   ["a reliable defect", () => ({ findings: [twoHolders], warnings: [{ ...twoHolders }] }), 0, 0],
   ["a defect that needs exact timing", ({ seed }) => seed === 0 && { findings: [twoHolders] }, 60, 0],
-])("queues a bounded number of follow-up schedules for %s", async (_, behave, warnings, limits) => {
+])("the lock search queues a bounded number of follow-up schedules for %s", async (_, behave, warnings, limits) => {
   const { defects, see } = collection(behave);
   for (let count = 0; count < 40; count++) await see(scheduleWith(0));
   expect([defects.provocations.warnings.length, defects.provocations.limits.length]).toEqual([warnings, limits]);

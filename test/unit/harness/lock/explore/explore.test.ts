@@ -67,7 +67,7 @@ test("measuring fault tolerance gets half of the search time, and warns if that 
 });
 
 test.each([{ isBrief: true }, { known }, { observed: { holder: undefined } }])(
-  "fault tolerance is not measured with %j",
+  "a lock search with the options %j does not measure how much delay the lock tolerates",
   async (options) => {
     expect((await explored(undefined, options)).margins).toEqual([]);
   },
@@ -91,7 +91,7 @@ test("a lock cannot pass if its fault-free run is inconclusive", async () => {
   expect(properties).toEqual([notTested("mutual exclusion", "No release.")]);
 });
 
-test("an untested property is excused in the test of a known defect, unless nothing was tested", async () => {
+test("a regression test for one lock defect can pass with untested properties, unless nothing was tested", async () => {
   const partly = () => ({ properties: [held("mutual exclusion"), notTested("fencing")] });
   expect((await explored(partly)).verdict).toBe("unknown");
   expect((await explored(partly, { known })).verdict).toBe("passed");
@@ -100,7 +100,7 @@ test("an untested property is excused in the test of a known defect, unless noth
   ]);
 });
 
-test("every search process receives the known defect's tag", async () => {
+test("in a regression test, every search process is told which kind of finding to look for", async () => {
   const { verdict, processes } = await explored(() => twoHolders, { known });
   expect([verdict, ...processes.map(({ tag }) => tag)]).toEqual(["failed", known.defect.tag, known.defect.tag]);
 });

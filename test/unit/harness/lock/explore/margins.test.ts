@@ -37,7 +37,7 @@ test("clock jump tolerance is also measured on the waiting worker", async () => 
   ]);
 });
 
-test("a lock that refuses a very late reply may still break with a slightly late one", async () => {
+test("the tolerance measurement finds that a slightly late reply breaks a lock, even if the lock safely rejects a very late one", async () => {
   const late = ({ name, forMs }) => name === "delay-reply" && forMs >= 1_150 && forMs < 1_200;
   expect(await findToleranceMargins(renewing, breaksIf(late))).toContainEqual(
     expect.objectContaining({ breaksMs: 1_150 }),
@@ -54,7 +54,7 @@ test("the remaining fault tolerances are skipped when time runs out", async () =
   expect(margins.map(({ fault }) => fault)).toEqual(["worker-stop"]);
 });
 
-test("without renewal a job may last a little less than the lease", async () => {
+test("the measured job duration that a non-renewing lock tolerates is slightly less than its TTL", async () => {
   const [margin] = await findToleranceMargins(
     { ...renewing, renewal: "none" },
     async ({ jobs }) => jobs[0].forMs > 1_000,
@@ -110,7 +110,7 @@ test.each([
   ["auto", 2_500, undefined],
   ["manual", 2_500, 300],
 ])(
-  "with renewal %s, faults hit a job of %i ms, and a rival keeps retrying for one more lease",
+  "when measuring fault tolerance with renewal %s, faults hit a job of %i ms, and a rival keeps retrying for one more lease",
   async (renewal, forMs, renewEveryMs) => {
     const tried = await triedFor({ renewal, holder: { ...renewing.holder, worker: 2 } });
     const {

@@ -30,7 +30,7 @@ const first = execution({ worker: 2, acquire: [110, 112], release: [300, 302] })
 const second = execution({ worker: 1, job: "j2", acquire: [400, 402], extend: [[420, 421]], lost: 430 });
 const sent = (atMs, text, more = {}) => command(atMs, text, { worker: 2, ...more });
 
-test("the holder is the first worker with a grant, with the commands that it sent until its release", () => {
+test("findFirstHolder returns the first worker to acquire the lock, with the commands that it sent until its release", () => {
   const round = roundOf(attempt(1, [105, 106]), first, second, [
     sent(111.5, "SET k1 a"),
     sent(120, "GET k1", { worker: 1 }),
@@ -70,7 +70,7 @@ test("a schedule's outcome lists its command names and, if the lock was granted,
   expect(outcomeIn(roundOf(attempt(1, [105, 106]))).order).toBeUndefined();
 });
 
-test("follow-up schedules target a finding's lease end, or else its last two events, and know the holders at that time", () => {
+test("the search aims competing acquires at the end of a finding's lease, or else its last two events, and records who held the lock then", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const round = roundOf(first, second, fault(150, "inject", stop), fault(160, "heal", stop));
   const lease = {
@@ -104,13 +104,16 @@ test.each([
   ["renews, and never grants", { renewal: "auto", tellsLoss: false }, [], 0],
   ["does not renew", { renewal: "none", tellsLoss: false }, first, 0],
   ["is renewed by its user", { renewal: "manual" }, first, 0],
-])("warnings about a lock that %s", async (_, capabilities, events, count) => {
-  const played = [];
-  const play = async (schedule) => played.push(schedule) && { round: roundOf(ready(0, 2, capabilities), events) };
-  const isManual = capabilities.renewal === "manual";
-  const observed = await observeLock(isManual ? { capabilities } : lock, play);
-  expect(observed).toMatchObject({ renewal: capabilities.renewal, warnings: { length: count }, ownLeaseMs: 0 });
-  // The search goes by the renewal that was seen, and not by the declared one.
-  expect(played[isManual ? 0 : 1].jobs[0].forMs > 1_200).toBe(capabilities.renewal !== "none");
-  expect(played.filter(({ visibilityMs }) => !visibilityMs)).toHaveLength(isManual ? 1 : 2);
-});
+])(
+  "only a self-renewing lock that cannot signal a lost lease gets a warning about it (the lock %s)",
+  async (_, capabilities, events, count) => {
+    const played = [];
+    const play = async (schedule) => played.push(schedule) && { round: roundOf(ready(0, 2, capabilities), events) };
+    const isManual = capabilities.renewal === "manual";
+    const observed = await observeLock(isManual ? { capabilities } : lock, play);
+    expect(observed).toMatchObject({ renewal: capabilities.renewal, warnings: { length: count }, ownLeaseMs: 0 });
+    // The search goes by the renewal that was seen, and not by the declared one.
+    expect(played[isManual ? 0 : 1].jobs[0].forMs > 1_200).toBe(capabilities.renewal !== "none");
+    expect(played.filter(({ visibilityMs }) => !visibilityMs)).toHaveLength(isManual ? 1 : 2);
+  },
+);

@@ -7,7 +7,7 @@ const calm = { workers: 2, jobs, faults: [], seed: 0 };
 const timer = (forMs, place = "lock.js:1") => ({ place, worker: 2, atMs: 300, forMs });
 
 test.each([3_000, 30_000, 600_000])(
-  "rivals hold the key when a lock's %i ms timer fires, with Redis reachable and unreachable",
+  "the search adds schedules in which rivals hold the key when a lock's %i ms timer fires, with Redis reachable and unreachable",
   (ms) => {
     const [answered, cutOff] = new TimerFollower(1).follow(calm, [timer(ms)]);
     expect(answered).toMatchObject({ faults: [], ownTimerMs: ms, roundMs: ms + 3_700 });
@@ -18,14 +18,14 @@ test.each([3_000, 30_000, 600_000])(
   },
 );
 
-test("a lock's timer gets schedules only once per source line and approximate length", () => {
+test("the search adds schedules for a lock's long timer only once per source line and approximate length", () => {
   const follower = new TimerFollower(1);
   const timers = [timer(30_000), timer(31_000), timer(30_000, "lock.js:2"), timer(5_000)];
   expect(timers.map((one) => follower.follow(calm, [one]).length)).toEqual([2, 0, 2, 2]);
   expect(follower.listUnfollowed()).toEqual([]);
 });
 
-test("timers that are too long or too many are listed as not tested", () => {
+test("a lock's timers that are too long or too many to simulate are listed as not tested", () => {
   const follower = new TimerFollower(1);
   const many = Array.from({ length: 13 }, (_, line) => timer(5_000, `lock.js:${line}`));
   expect(follower.follow(calm, [timer(600_001), ...many])).toHaveLength(24);

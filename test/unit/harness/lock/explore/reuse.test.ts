@@ -18,7 +18,7 @@ test("each new kind of leftover state gets one schedule in which every worker us
   expect(planner.follow(schedule, [left("ticket")])).toEqual([]);
 });
 
-test("the schedule that reuses a lock is long enough to need renewals, and outlasts the lock's own TTL", () => {
+test("the schedule that tests whether a lock still works after a fault is long enough to need renewals, and outlasts the lock's own TTL", () => {
   const [{ jobs, roundMs }] = plannerAfterBaseline("auto").follow(schedule, [left("ticket", true)]);
   expect([jobs[1].forMs > 2_400, roundMs > 120_000]).toEqual([true, true]);
 });
@@ -26,7 +26,7 @@ test("the schedule that reuses a lock is long enough to need renewals, and outla
 test.each([
   [2, 0],
   [240, 1],
-])("after %d kinds of leftover state, the result has %d not-tested notes", (kinds, gaps) => {
+])("if a lock leaves %d kinds of state behind, the search result has %d notes about untested ones", (kinds, gaps) => {
   const planner = plannerAfterBaseline();
   for (let kind = 0; kind < kinds; kind++) planner.follow(schedule, [left(`kind ${kind}`)]);
   expect(planner.listUnfollowed()).toHaveLength(gaps);

@@ -23,7 +23,7 @@ function seen(
 
 const TWO_HOLDERS = "exclusion: broken promise";
 
-test("a grant after an error is one mistake, and a renewal that stops after an error is another", () => {
+test("granting a lock after a Redis error and ceasing to renew after one are reported as separate bugs", () => {
   const known = seen(["validity: no key", TWO_HOLDERS], ["error-reply"]);
   expect(isSameMistake(seen(["validity: another's key", TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
   expect(isSameMistake(seen([TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
@@ -32,7 +32,7 @@ test("a grant after an error is one mistake, and a renewal that stops after an e
   expect(isSameMistake(seen(["validity: no majority", TWO_HOLDERS], ["partition"]), known)).toBe(true);
 });
 
-test("a per-worker token does not explain failures without concurrent jobs", () => {
+test("a known bug of one token per worker is not blamed for failures in schedules without concurrent jobs", () => {
   const known = seen(["exclusion: same holder"], [], { concurrency: 3 });
   expect(isSameMistake(seen(["exclusion: released early"], ["worker-stop"], { concurrency: 3 }), known)).toBe(true);
   expect(isSameMistake(seen(["exclusion: released early"], []), known)).toBe(false);
@@ -43,7 +43,7 @@ test("a per-worker token does not explain failures without concurrent jobs", () 
   expect(isSameMistake(seen([TWO_HOLDERS], ["partition"], long), known)).toBe(false);
 });
 
-test("an early release explains a deleted key and an error of the job, but no expired key and no error of Redis", () => {
+test("a known early-release bug is blamed for a deleted key and a job's unhandled error, but not for an expired key or a Redis error", () => {
   const known = seen(["exclusion: released early"], []);
   expect(isSameMistake(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "DEL k1")]), known)).toBe(true);
   expect(isSameMistake(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "SET k1 a NX")]), known)).toBe(false);
@@ -51,7 +51,7 @@ test("an early release explains a deleted key and an error of the job, but no ex
   expect(isSameMistake(seen(["hygiene: unplanned exit"], ["error-reply"]), known)).toBe(false);
 });
 
-test("stopped renewals explain an expired key only in schedules with the same trigger", () => {
+test("a known bug that stops renewals is blamed for an expired key only in schedules with the condition that triggers it", () => {
   const expired = (settings: Partial<Schedule>) =>
     seen([TWO_HOLDERS], ["worker-kill"], settings, [keyspace(5, "expired")]);
   const known = seen(["renewal: ran out", TWO_HOLDERS], [], { concurrency: 3 });
@@ -68,7 +68,7 @@ test("a renewal timer that outlives a failed release explains both the leftover 
   expect(isSameMistake(seen(["hygiene: leftovers"], []), known)).toBe(false);
 });
 
-test("calls that wait for silent servers are one mistake, and a call that waits for a dead worker is another", () => {
+test("lock calls that hang on unreachable servers are reported as one bug, and a call that hangs on a dead holder as another", () => {
   const release = seen(["hang: release"], ["partition"]);
   expect(isSameMistake(release, seen(["hang: acquire"], ["redis-pause"]))).toBe(true);
   expect(isSameMistake(release, seen(["hang: acquire"], ["worker-kill"]))).toBe(false);
@@ -93,7 +93,7 @@ test("an ownership violation without a clock fault is not attributed to a clock 
   expect(thefts.map((theft) => isSameMistake(theft, known))).toEqual([true, false]);
 });
 
-test("an early release explains UNLINK too, and no crash after any error of Redis", () => {
+test("a known early-release bug is blamed for an UNLINK too, but not for a crash after a Redis error", () => {
   const known = seen(["exclusion: released early"], []);
   const events = [keyspace(1, "expired"), { atNs: 2 }, command(5, "UNLINK k1")];
   expect(isSameMistake(seen([TWO_HOLDERS], [], {}, events), known)).toBe(true);

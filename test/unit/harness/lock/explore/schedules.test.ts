@@ -40,7 +40,7 @@ function listed({ jobs, faults, ...settings }, usual) {
 // A lock that passes has passed these schedules, and an emitted test finds its defect again by a seed and a count. So a change of
 // the lists must be meant. `vitest -u` writes them again.
 describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
-  test("match their snapshot", async () => {
+  test("the schedules generated for a lock match their snapshot", async () => {
     const lock = known(name);
     const usual = contentionSchedule(lock);
     const aimed = [...targetedSchedules({ worker: 1, commands: locks[name][1], longestTtlMs: 90_000 }, usual, lock)];
@@ -60,7 +60,7 @@ describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
     await expect(lines.join("")).toMatchFileSnapshot(`expected/${name}.txt`);
   });
 
-  test("are fair: no job outlives a lease that nobody renews, and no fault names a worker or server that is not there", () => {
+  test("generated schedules have no job that outlives an unrenewed lease, and no fault on a nonexistent worker or server", () => {
     const { renewal, nodes, fencing } = locks[name][0];
     const schedules = drawn(name, 200).flatMap((one, index) => [
       one,
@@ -79,7 +79,7 @@ describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
   });
 });
 
-test("a follow-up schedule lengthens the holder's job, adds rivals, and kills a worker or delays a command", () => {
+test("a schedule that tries to turn suspicious lock behavior into a violation lengthens the holder's job, adds rivals, and kills a worker or delays a command", () => {
   const moment = { atMs: 300, holders: ["j2"], sent: { command: "DEL", worker: 2 } };
   const [longer, death, late] = followUpSchedules(calm, moment, randomStream(1, "test"));
   const rivals = [305, 400, 900, 1_500].map((atMs) => job(atMs, 300));
@@ -106,7 +106,7 @@ const target = {
 };
 const aimedWith = (over) => schedulesForWarning(calm, { ...target, ...over });
 
-test("a warning's follow-up schedules delay its command until the next holder has the key, or kill its sender", () => {
+test("the schedules that test a warning about an unsafe command delay it until the next holder has the key, or kill its sender", () => {
   const [late, paused, asked, death, ...withRefusedJobs] = aimedWith({});
   expect(late.jobs).toEqual([job(0), job(1_220, 300), job(1_240, 300)]);
   expect([late, paused, asked, death].map(describeScheduleSteps)).toEqual([
@@ -125,13 +125,13 @@ test.each([
   [{ name: "worker-stop", worker: 1, forMs: 50_000, when: { event: "grant", nth: 1, afterMs: 20 } }, 50_020],
   [{ name: "worker-kill", worker: 1, when: { atMs: 50_000 } }, 50_001],
   [{ name: "worker-kill", worker: 1, when: { atMs: 4_000 } }, 5_000],
-])("the round is extended to fit the fault %j, even in an emitted test", (fault, roundMs) => {
+])("a schedule is lengthened to fit the fault %j, even in a generated regression test", (fault, roundMs) => {
   const schedule = { ...calm, faults: [fault] };
   expect(scenarioOf(schedule).plan().roundMs).toBe(roundMs);
   expect(scenarioOf(parseSchedule(writtenSchedule(schedule))).plan().roundMs).toBe(roundMs);
 });
 
-test("a follow-up schedule's delay and round length scale with the lock's own TTL", () => {
+test("a schedule that tests a warning scales its delay and length with the TTL that the lock chose", () => {
   const [{ faults, roundMs }] = aimedWith({ freeAtMs: 30_000, leaseMs: 30_000 });
   expect([serializeFault(faults[0]).plan, roundMs]).toEqual([
     expect.stringMatching(/for=32800ms, delay=29800ms/),
@@ -143,7 +143,7 @@ test("a follow-up schedule's delay and round length scale with the lock's own TT
   ]);
 });
 
-test("a suspicious command on a free key is followed up with rivals, but no fault", () => {
+test("an unsafe command on a free key is retested with competing jobs, but without a fault", () => {
   expect(aimedWith({ freeAtMs: 100 })[0]).toMatchObject({ faults: [], jobs: [job(0), job(300, 300), job(320, 300)] });
 });
 
@@ -203,7 +203,7 @@ test("a schedule keeps its plan and description through a JSON round trip", () =
 });
 
 test.each([{ workers: 4 }, { workers: 0 }, { concurrency: 1 }, { ttlMs: 1_199 }, { other: 1 }, { jobs: [job(-1)] }])(
-  "a schedule with %j is refused",
+  "parseSchedule rejects a schedule with the invalid fields %j",
   (wrong) => {
     expect(() => parseSchedule({ ...calm, ...wrong })).toThrow(
       expect.objectContaining({ code: "BAD_SCHEDULE", message: expect.stringContaining(Object.keys(wrong)[0]) }),
@@ -211,7 +211,7 @@ test.each([{ workers: 4 }, { workers: 0 }, { concurrency: 1 }, { ttlMs: 1_199 },
   },
 );
 
-test("a defect that no check knows is refused, unless the user has checks", () => {
+test("a regression test's defect of an unknown kind is rejected, unless the user has custom checks", () => {
   const defect = { tag: "mine: wrong", seed: 1, foundAfter: 1 };
   expect(() => parseKnownDefect(defect)).toThrow("tag: no check");
   expect(parseKnownDefect(defect, true)).toEqual(defect);

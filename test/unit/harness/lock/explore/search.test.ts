@@ -56,7 +56,7 @@ test("a defect is reported once, with a minimal schedule", async () => {
   expect(schedule?.commandTimeoutMs).toBeUndefined();
 });
 
-test("a skipped fault is in no schedule, aimed or random, and the result names it", async () => {
+test("a fault in --skip-faults appears in no targeted or random schedule, and the result names it", async () => {
   const trustsClocks = (schedule: Schedule) =>
     has("worker-clock")(schedule) ? [finding("exclusion", "broken promise")] : [];
   const options = { holder, budget: { schedules: 300 } };
@@ -67,7 +67,7 @@ test("a skipped fault is in no schedule, aimed or random, and the result names i
   expect(leftOut).toEqual(["worker-clock (--skip-faults)"]);
 });
 
-test("the result counts the aimed schedules that could not be played", async () => {
+test("the search result counts the targeted schedules that could not run", async () => {
   const { run, options } = fakeSearch(() => [], { holder, budget: { schedules: 1 } });
   let refused = 0;
   const refuseTwo = async (schedule) =>
@@ -173,7 +173,7 @@ test("a symptom is reported under the cause that a later targeted schedule revea
   expect(defects.map(({ tag }) => tag)).toEqual(["exclusion: same holder"]);
 });
 
-test("a known bug explains two holders only in schedules with the fault that triggers it", async () => {
+test("two simultaneous holders are attributed to a known bug only in schedules with the fault that triggers it", async () => {
   const tagsWith = async (name: string) => {
     const { defects } = await searched((schedule) => [
       ...(has("worker-clock")(schedule) ? [finding("exclusion", "worker's clock")] : []),
@@ -205,13 +205,13 @@ test("a known defect's consequence is not a new defect, even if it occurs alone 
   expect(properties.map(({ name, state }) => `${name} ${state}`)).toEqual(["liveness violated", "lost work violated"]);
 });
 
-test("a tolerated failure does not hide a violation with the same tag", async () => {
+test("a failure that no lock can prevent does not hide a real violation of the same kind", async () => {
   let played = 0;
   const { defects } = await searched(() => [{ ...finding("exclusion", "expired hold"), inherent: ++played < 60 }]);
   expect(defects.map(({ inherent }) => inherent)).toEqual([true, false]);
 });
 
-test("an outlived lease is reported once, whatever its symptoms", async () => {
+test("the search reports a job that outlives its lease once, whatever the symptoms", async () => {
   const { defects } = await searched((schedule) =>
     [
       ...(has("worker-stop")(schedule) ? [finding("late effects", "after a long stop")] : []),
@@ -224,7 +224,7 @@ test("an outlived lease is reported once, whatever its symptoms", async () => {
 
 const warning = (check: string, kind: string) => ({ ...finding(check, kind), isWarning: true });
 
-test("a harmless warning is reported once, and gets a bounded number of follow-up schedules", async () => {
+test("the search reports a harmless warning once, and runs a bounded number of schedules to try to turn it into a violation", async () => {
   const { defects, suspicions, played } = await searched(() => [warning("validity", "no key")], {
     budget: { schedules: 200 },
   });
@@ -250,7 +250,7 @@ test.each([1, 2, 3])(
   },
 );
 
-test("a warning in the last schedule still gets its follow-up schedules", async () => {
+test("the search tries to turn a warning into a violation even if it appears in the last schedule", async () => {
   const target = {
     name: "DEL",
     worker: 1,
@@ -360,7 +360,7 @@ test("random faults are aimed at the commands that the lock was seen to send", a
   expect(seen.played.flatMap(describeScheduleSteps).join()).toContain("ZADD");
 });
 
-test("a once-per-key lock gets a new key for each job", async () => {
+test("the search gives each job a new key if the lock allows only one completed job per key", async () => {
   const once = { ...lock, capabilities: { ...lock.capabilities, oncePerKey: true } };
   const { played } = await searched(() => [], { lock: once, budget: { schedules: 1 } });
   expect(played[0].jobs.slice(0, 3).map(({ key }) => key)).toEqual(["k1", "k2", "k3"]);
@@ -373,7 +373,7 @@ test("random schedules that add coverage are mutated later", async () => {
   expect(varied.some(({ jobs }) => jobs === played[0].jobs)).toBe(false);
 });
 
-test("a tolerated failure gets follow-up schedules, and one example in the result", async () => {
+test("the search runs variants of a failure that no lock can prevent, and reports one example of it", async () => {
   const limit = { ...finding("exclusion", "expired hold"), inherent: true };
   const moments = { "exclusion: expired hold": [{ atMs: 300, holders: [] }] };
   let provoked = 0;
@@ -385,7 +385,7 @@ test("a tolerated failure gets follow-up schedules, and one example in the resul
   expect(provoked).toBeGreaterThan(20);
 });
 
-test("a tolerated failure in a known defect's schedule does not end the search for that defect", async () => {
+test("a regression test keeps searching for its defect if the stored schedule shows only a failure that no lock can prevent", async () => {
   const findingsOf = (schedule: Schedule) => [
     { ...finding("exclusion", "broken promise"), inherent: !has("redis-oom")(schedule) },
   ];
@@ -393,7 +393,7 @@ test("a tolerated failure in a known defect's schedule does not end the search f
   expect([tags, schedules > 1]).toEqual([["exclusion: broken promise"], true]);
 });
 
-test("a fault that only makes a race reliable is not reported", async () => {
+test("a counterexample omits a fault that only makes a race condition more likely", async () => {
   const { defects } = await searched((schedule) =>
     has("worker-stop")(schedule) || isOnTime(schedule) ? [finding("exclusion", "broken promise")] : [],
   );
@@ -412,15 +412,18 @@ test.each([
   expect(result.defects[0].shrunkInMs).toBeLessThanOrEqual(8_000 + 7 * cpuMs);
 });
 
-test.each([true, false])("a process that gets stuck loses no violation (has one: %s)", async (isBroken) => {
-  const { options, run, seen } = fakeSearch(() => (isBroken ? [finding("exclusion", "broken promise")] : []), {
-    holder,
-  });
-  const stuck = new HarnessError("It never awaits.", { code: "NEVER_YIELDS", exitCode: 2 });
-  const searching = search({
-    ...options,
-    runners: [(one) => (seen.played.length < 3 ? run(one) : Promise.reject(stuck))],
-  });
-  if (isBroken) expect((await searching).properties).toMatchObject([{ state: "violated" }]);
-  else await expect(searching).rejects.toBe(stuck);
-});
+test.each([true, false])(
+  "the search keeps any violation that it found before a simulation process got stuck (violation found: %s)",
+  async (isBroken) => {
+    const { options, run, seen } = fakeSearch(() => (isBroken ? [finding("exclusion", "broken promise")] : []), {
+      holder,
+    });
+    const stuck = new HarnessError("It never awaits.", { code: "NEVER_YIELDS", exitCode: 2 });
+    const searching = search({
+      ...options,
+      runners: [(one) => (seen.played.length < 3 ? run(one) : Promise.reject(stuck))],
+    });
+    if (isBroken) expect((await searching).properties).toMatchObject([{ state: "violated" }]);
+    else await expect(searching).rejects.toBe(stuck);
+  },
+);

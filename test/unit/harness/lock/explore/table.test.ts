@@ -26,7 +26,7 @@ test("a property passes if any schedule tested it, and the user's properties com
   ]);
 });
 
-test("an unconfirmed violation counts only if there is also a confirmed defect", () => {
+test("a violation that was not rerun in a fresh process counts only if another defect was reproduced there", () => {
   const violated = { ...notTested("liveness"), state: "violated" };
   const table = tableOf([
     { findings: [stuck, twoHolders], properties: [violated] },
@@ -39,17 +39,22 @@ test("an unconfirmed violation counts only if there is also a confirmed defect",
   expect(further).toEqual([{ ...stuck, message: "Stuck. Each job threw an error on its first attempt." }]);
 });
 
-test.each([{ inherent: true }, { kind: "warning" }])("a finding with %j violates nothing", (harmless) => {
-  const table = tableOf([{ findings: [{ ...stuck, ...harmless }] }]);
-  expect(states(table.result([defect(twoHolders, { ...stuck, ...harmless })]))).toEqual(["mutual exclusion violated"]);
-});
+test.each([{ inherent: true }, { kind: "warning" }])(
+  "a search finding with %j does not mark any property as violated",
+  (harmless) => {
+    const table = tableOf([{ findings: [{ ...stuck, ...harmless }] }]);
+    expect(states(table.result([defect(twoHolders, { ...stuck, ...harmless })]))).toEqual([
+      "mutual exclusion violated",
+    ]);
+  },
+);
 
-test("a violation whose tag is filtered out does not count", () => {
+test("a search ignores a violation of a kind that it was told to filter out", () => {
   const table = tableOf([{ findings: [stuck] }], (tag) => tag !== "liveness: no grant");
   expect(table.result([defect(twoHolders)]).further).toEqual([]);
 });
 
-test("the first example of each tolerated failure is kept", () => {
+test("a search keeps the first example of each failure that no lock can prevent", () => {
   const limits = ["lease", "lease", undefined].map((limit, count) => ({ ...stuck, inherent: true, limit, count }));
   expect([...tableOf([{ findings: [twoHolders, ...limits] }]).limits.values()]).toEqual([limits[0], limits[2]]);
 });

@@ -58,7 +58,7 @@ const whole = {
 };
 
 describe("the result of a matrix", () => {
-  test("has a cell for every lock and scenario, with a reason if it is not applicable", () => {
+  test("the result of harness matrix has a cell for every lock and scenario, with a reason if it is not applicable", () => {
     const { cells, status } = assemble(whole);
     expect(cells.map(({ lock, scenario, verdict }) => [lock, scenario, verdict])).toEqual([
       ["a", "one", "broke"],
@@ -71,7 +71,7 @@ describe("the result of a matrix", () => {
     expect(status).toBe("passed");
   });
 
-  test("fails only as --fail-on specifies, and never because of a deliberately broken lock", () => {
+  test("the result of harness matrix fails only as --fail-on specifies, and never because of a deliberately broken lock", () => {
     expect(assemble(whole, { failOn: ["hung"] }).status).toBe("passed");
     expect(assemble(whole, { failOn: ["broke"] })).toMatchObject({
       status: "failed",
@@ -80,14 +80,14 @@ describe("the result of a matrix", () => {
     expect(assemble({ ...whole, "a~one~1": outcome("held") }, { failOn: ["broke"] }).status).toBe("passed");
   });
 
-  test("is interrupted as long as cells are missing, and says how to go on", () => {
+  test("harness matrix is reported as interrupted while any lock-scenario test is missing, and says how to resume", () => {
     const { status, statusReason, cells } = assemble({ "a~one~1": outcome("held") }, { interrupted: "Interrupted." });
     expect(status).toBe("interrupted");
     expect(statusReason).toBe("Interrupted. 2 matrix cells have not run yet: continue with --resume.");
     expect(cells.filter(({ verdict }) => verdict !== "not-applicable")).toHaveLength(1);
   });
 
-  test("takes a repeated cell's worst verdict, and counts only runs that reached one", () => {
+  test("harness matrix takes the worst verdict of a repeated lock-scenario test, and counts only runs that reached one", () => {
     const { cells } = assemble(
       {
         "a~one~1": outcome("unknown"),
@@ -105,7 +105,7 @@ describe("the result of a matrix", () => {
     expect(cells[1]).toMatchObject({ verdict: "unknown", n: 3, broke: 0 });
   });
 
-  test("is unknown, with a reason, when not one cell reached a verdict", () => {
+  test("harness matrix is UNKNOWN, with a reason, if no lock-scenario test reached a verdict", () => {
     const unknown = {
       ...outcome("unknown"),
       reason: "A situation that this test requires did not occur: the sky fell.",
@@ -143,16 +143,16 @@ const judged = (outcomes: Record<string, Outcome>) => {
 };
 
 describe("the self-test of the checks", () => {
-  test("passes when the broken lock is found by its check and the sound one by none", () => {
+  test("the checks' self-test passes if the expected check catches the broken lock, and none blames the correct lock", () => {
     expect(judged({ b: broke("exclusion", "ownership"), m: held })).toEqual(["passed", "as expected", "as expected"]);
   });
 
-  test("fails if a broken lock is missed, or caught only by the wrong check", () => {
+  test("the checks' self-test fails if a broken lock is missed, or caught only by the wrong check", () => {
     expect(judged({ b: held, m: held })).toEqual(["failed", "missed", "as expected"]);
     expect(judged({ b: broke("exclusion"), m: held })).toEqual(["failed", "missed", "as expected"]);
   });
 
-  test("accepts a mere warning only for a harmless bug", () => {
+  test("the checks' self-test accepts a mere warning only for a harmless bug", () => {
     const warned = { ...held, checks: ["ownership"] };
     expect(judged({ b: warned, m: held })).toEqual(["failed", "missed", "as expected"]);
     const harmless = [{ ...broken, isHarmless: true }];
@@ -160,11 +160,11 @@ describe("the self-test of the checks", () => {
     expect(judgeSelfTest(harmless, () => held).status).toBe("failed");
   });
 
-  test("fails on a finding against a sound lock", () => {
+  test("the checks' self-test fails if a correct lock gets a finding", () => {
     expect(judged({ b: broke("ownership"), m: broke("hygiene") })).toEqual(["failed", "as expected", "false alarm"]);
   });
 
-  test("is unknown if a broken lock's scenario did not occur, but not if a correct lock's did not", () => {
+  test("the checks' self-test is unknown if a broken lock's scenario did not occur, but not if a correct lock's did not", () => {
     expect(judged({ b: unreached, m: held })).toEqual(["unknown", "not reached", "as expected"]);
     expect(judged({ b: broke("ownership"), m: unreached })).toEqual(["passed", "as expected", "not reached"]);
     expect(judged({ b: broke("ownership"), m: { ...unreached, verdict: "not-applicable" } })).toEqual([
@@ -178,7 +178,7 @@ describe("the self-test of the checks", () => {
 describe("the self-test's expectations", () => {
   const table = expectationsOf(lockRegistry, scenarioRegistry);
 
-  test("name only existing scenarios and checks", () => {
+  test("the self-test's expected findings name only existing scenarios and checks", () => {
     const scenarios = new Set(scenarioRegistry.map(({ name }) => name));
     const checks = new Set(checkRegistry.map(({ name }) => name));
     for (const expectation of table) {
@@ -189,12 +189,12 @@ describe("the self-test's expectations", () => {
       for (const name of Object.keys(soundBut)) expect(scenarios).toContain(name);
   });
 
-  test("exercise every check on a broken lock", () => {
+  test("the self-test's expected findings exercise every check on a broken lock", () => {
     const proven = new Set(table.flatMap(({ checks }) => checks));
     expect(checkRegistry.map(({ name }) => name).filter((name) => !proven.has(name))).toEqual([]);
   });
 
-  test("include the mutex server in every scenario, and a fenced lock in most", () => {
+  test("the self-test expects the in-memory mutex server to pass every scenario, and a lock with fencing tokens to pass most", () => {
     const of = (name: string) => table.filter(({ lock }) => lock === name).length;
     expect(of("mutex-server")).toBe(scenarioRegistry.length);
     expect(of("set-nx-fenced")).toBeGreaterThan(scenarioRegistry.length / 2);

@@ -9,7 +9,7 @@ const fenced = { renewal: "none", fencing: "atomic", nodes: 1, client: "x" } as 
 describe("a matrix cell's plan", () => {
   const plan = planOfCell(cellOf(lockOf("a"), scenarioOf("s")), workloads);
 
-  test("has one lock and one round, and survives a JSON round trip", () => {
+  test("the plan of a lock-scenario test has one lock and one round, and survives a JSON round trip", () => {
     expect(plan.arms.map(({ name, role }) => [name, role])).toEqual([["a", "lock"]]);
     expect(plan.rounds).toHaveLength(1);
     expect(plan.rounds[0]?.arrivals).toEqual([
@@ -18,33 +18,33 @@ describe("a matrix cell's plan", () => {
     expect(parseLockPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
   });
 
-  test("makes its random choices from the cell's seed", () => {
+  test("the plan of a lock-scenario test makes its random choices from that test's seed", () => {
     const targets = (seed: number) =>
       planOfCell(cellOf(lockOf("a"), scenarioOf("s"), { seed }), workloads).rounds[0]?.faults[0]?.targets[0];
     expect(targets(7)).toBe(plan.rounds[0]?.faults[0]?.targets[0]);
     expect(new Set([1, 2, 3, 4, 5, 6, 7, 8].map(targets))).toEqual(new Set(["worker:1", "worker:2"]));
   });
 
-  test("has the queue out of the faults' reach, and the servers that the lock needs", () => {
+  test("the plan of a lock-scenario test keeps the queue away from the faults, and has the servers that the lock needs", () => {
     expect(plan).toMatchObject({ topology: "single", queueOn: "own", proxied: true });
     const quorum = lockOf("q", { capabilities: { ...fenced, fencing: "none", nodes: 5 } });
     expect(planOfCell(cellOf(quorum, scenarioOf("s")), workloads)).toMatchObject({ topology: "redlock" });
   });
 
-  test("gives locks with fencing tokens a job that uses them", () => {
+  test("the plan of a lock-scenario test gives locks with fencing tokens a job that uses them", () => {
     expect(plan.job.name).toBe("webhook");
     expect(planOfCell(cellOf(lockOf("f", { capabilities: fenced }), scenarioOf("s")), workloads).job.name).toBe(
       "invoice",
     );
   });
 
-  test("uses an ack order that the queue supports, and checks for redelivery only with ack inside", () => {
+  test("a lock-scenario test acknowledges jobs in an order that its queue supports, and checks for redelivery only if it does so inside the lock", () => {
     expect(plan).toMatchObject({ ack: "inside", arms: [{ look: true }] });
     const inside = planOfCell(cellOf(lockOf("b", { queue: "bullmq" }), scenarioOf("s")), workloads);
     expect(inside).toMatchObject({ queue: { name: "bullmq" }, ack: "after", arms: [{ look: false }] });
   });
 
-  test("divides a fixed number of lock cycles among the workers", () => {
+  test("the plan of a lock-scenario test divides a fixed number of lock cycles among the workers", () => {
     const cycles = scenarioOf("c", {
       plan: () => ({
         workers: 3,
@@ -64,7 +64,7 @@ describe("a matrix cell's plan", () => {
   });
 });
 
-test("a lock that refuses a key whose work is done gets no trial in which jobs share a key", () => {
+test("a lock that allows only one completed job per key gets no failure test in which jobs share a key", () => {
   const lock = lockOf("a");
   const locks = [{ ...lock, capabilities: { ...lock.capabilities, oncePerKey: true } }];
   const scenarios = trialScenarios.filter(({ name }) => name === "contention" || name === "short-lease");

@@ -10,7 +10,7 @@ const scenarios = [
 const shape = { locks, scenarios, repeat: 2, seed: 1 };
 
 describe("the cells of a matrix", () => {
-  test("include each applicable combination once per repetition, with ids that are valid folder names", () => {
+  test("the lock-scenario tests of harness matrix include each applicable combination once per repetition, with ids that are valid folder names", () => {
     expect(cellsOf(shape).map(({ id }) => id)).toEqual([
       "a~one~1",
       "a~one~2",
@@ -21,19 +21,19 @@ describe("the cells of a matrix", () => {
     ]);
   });
 
-  test("give every lock the same seed in a scenario, and each repetition another", () => {
+  test("the lock-scenario tests of harness matrix give every lock the same seed in a scenario, and each repetition another", () => {
     const [first, second, other] = cellsOf(shape);
     expect(other?.seed).toBe(first?.seed);
     expect(second?.seed).not.toBe(first?.seed);
     expect(cellsOf({ ...shape, seed: 2 })[0]?.seed).not.toBe(first?.seed);
   });
 
-  test("keep their seeds when selected individually", () => {
+  test("the lock-scenario tests of harness matrix keep their seeds when selected individually", () => {
     const alone = cellsOf({ ...shape, locks: [locks[2]!], scenarios: [scenarios[1]!], repeat: 1 });
     expect(alone.map(({ seed }) => seed)).toEqual([cellsOf(shape)[4]?.seed]);
   });
 
-  test("are split into disjoint shards that cover the whole matrix", () => {
+  test("the lock-scenario tests of harness matrix are split into disjoint shards that cover the whole matrix", () => {
     const parts = [0, 1, 2].map((index) => cellsOf({ ...shape, shard: { index, count: 3 } }).map(({ id }) => id));
     expect(parts.flat().sort()).toEqual(
       cellsOf(shape)
@@ -43,7 +43,7 @@ describe("the cells of a matrix", () => {
     expect(parts.map((part) => part.length)).toEqual([2, 2, 2]);
   });
 
-  test("two locks that would share a folder get one each", () => {
+  test("two locks whose names give the same folder name get separate result folders", () => {
     const ids = cellsOf({ ...shape, locks: [lockOf("m(a=1)"), lockOf("m(a:1)")], repeat: 1 }).map(({ id }) => id);
     expect(new Set(ids).size).toBe(4);
   });

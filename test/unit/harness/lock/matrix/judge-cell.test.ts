@@ -64,19 +64,19 @@ describe("the faults shown with a cell's findings", () => {
     ...faulty("latency", "client:1-node:1", [0, 10_000]),
   ];
 
-  test("exclude those that last for nearly the whole round", () => {
+  test("the faults shown in a lock-scenario test's timeline exclude those that last for nearly the whole round", () => {
     expect(judge(overlong, { more }).faults).toEqual([
       { name: "worker-stop", target: "worker:1", fromNs: 200e6, toNs: 1_500e6 },
     ]);
   });
 
-  test("are omitted if there are no findings", () => {
+  test("the faults shown in a lock-scenario test's timeline are omitted if there are no findings", () => {
     expect(judge([good], { more })).not.toHaveProperty("faults");
   });
 });
 
 describe("the verdict of a cell", () => {
-  test("is `held` if the scenario occurred without findings", () => {
+  test("a lock passes a scenario (`held`) if the intended situation occurred without findings", () => {
     expect(judge([good], { scenario: scenarioOf("s", { reach: reach(true) }) })).toMatchObject({
       verdict: "held",
       checks: [],
@@ -84,14 +84,14 @@ describe("the verdict of a cell", () => {
     });
   });
 
-  test("unknown, and never held, when the scenario did not happen", () => {
+  test("a lock's verdict in a scenario is unknown, and never a pass, if the intended situation did not occur", () => {
     expect(judge([good], { scenario: scenarioOf("s", { reach: reach(false) }) })).toMatchObject({
       verdict: "unknown",
       reason: "A situation that this test requires did not occur: the sky fell.",
     });
   });
 
-  test("is `broke` after a violation, even if the scenario did not occur", () => {
+  test("a lock fails a scenario (`broke`) after a violation, even if the intended situation did not occur", () => {
     const outcome = judge(overlong, { scenario: scenarioOf("s", { reach: reach(false) }) });
     expect(outcome).toMatchObject({ verdict: "broke", checks: ["exclusion", "late effects"] });
     expect(outcome.reason).toMatch(
@@ -99,7 +99,7 @@ describe("the verdict of a cell", () => {
     );
   });
 
-  test("ignores failures that the scenario causes on purpose", () => {
+  test("a lock's verdict in a scenario ignores failures that the scenario causes on purpose", () => {
     const premises = [
       { check: "exclusion", class: "expired hold", why: "on purpose" },
       { check: "late effects", class: "after the promise", why: "on purpose" },
@@ -107,7 +107,7 @@ describe("the verdict of a cell", () => {
     expect(judge(overlong, { scenario: scenarioOf("s", { premises }) }).verdict).toBe("held");
   });
 
-  test("is `hung` if a call never returned, and all other findings follow from that", () => {
+  test("a lock's verdict in a scenario is `hung` if a call never returned, and all other findings follow from that", () => {
     const never: ExecutionScript = { worker: 1, deliver: 10 };
     const outcome = judge([never], {
       more: [
@@ -126,7 +126,7 @@ describe("the verdict of a cell", () => {
     );
   });
 
-  test("unknown when a fault could not be injected", () => {
+  test("a lock's verdict in a scenario is unknown if a fault could not be injected", () => {
     const failed: Line = [
       50,
       "fault",
@@ -151,7 +151,7 @@ describe("detecting a busy machine", () => {
     { detail: { name: "redis-pause", id: "f1", action: "inject", plannedAtMs } },
   ];
 
-  test("reports the fault or job that started with the longest delay", () => {
+  test("the detection of an overloaded machine reports the fault or job that started with the longest delay", () => {
     expect(whyMachineTooBusy(round([fault(1_000 + MAX_START_DELAY_MS + 1, 1_000)]), plan)).toMatch(
       /redis-pause started 151 ms late/,
     );
@@ -160,7 +160,7 @@ describe("detecting a busy machine", () => {
     ).toMatch(/j1 started 800 ms late/);
   });
 
-  test("reports a trace that was read late according to the server's clock", () => {
+  test("the detection of an overloaded machine reports a trace that was read late according to the server's clock", () => {
     const command = (atMs: number, serverMs: number): Line => [
       atMs,
       "trace",
@@ -171,7 +171,7 @@ describe("detecting a busy machine", () => {
     expect(whyMachineTooBusy(round([command(100, 99), command(500, 400)]), plan)).toBeUndefined();
   });
 
-  test("ignores slightly late, initial and event-triggered faults", () => {
+  test("the detection of an overloaded machine ignores slightly late, initial and event-triggered faults", () => {
     expect(whyMachineTooBusy(round([fault(1_000 + MAX_START_DELAY_MS - 1, 1_000)]), plan)).toBeUndefined();
     expect(whyMachineTooBusy(round([fault(900, null)]), plan)).toBeUndefined();
     expect(whyMachineTooBusy(round([fault(900, 0)]), plan)).toBeUndefined();

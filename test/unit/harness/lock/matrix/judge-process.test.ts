@@ -46,7 +46,7 @@ const order: JudgeRequest = {
 };
 
 describe("the process that judges matrix cells", () => {
-  test("starts on the first request, and answers each request", async () => {
+  test("the subprocess that checks finished matrix tests starts on the first request, and answers each request", async () => {
     const { judge, children } = judgeUnderTest();
     expect(children).toHaveLength(0);
     const [first, second] = [judge.judge(order), judge.judge(order)];
@@ -61,7 +61,7 @@ describe("the process that judges matrix cells", () => {
     expect(child!.killed).toBe(true);
   });
 
-  test("distinguishes storage errors from other errors", async () => {
+  test("the subprocess that checks finished matrix tests distinguishes storage errors from other errors", async () => {
     const { judge, children } = judgeUnderTest();
     const [first, second] = [judge.judge(order), judge.judge(order)];
     children[0]!.fail(0, { message: "no plan" });
@@ -71,7 +71,7 @@ describe("the process that judges matrix cells", () => {
     await expect(second).rejects.toBeInstanceOf(StorageError);
   });
 
-  test("rejects pending requests with its stderr if it dies, and restarts for the next request", async () => {
+  test("the subprocess that checks finished matrix tests rejects pending requests with its stderr if it dies, and restarts for the next request", async () => {
     const { judge, children } = judgeUnderTest();
     const lost = judge.judge(order);
     children[0]!.die("out of memory\n");

@@ -58,7 +58,7 @@ const judge = (scenario = "s") => ({
 });
 
 describe("judging a recorded matrix cell", () => {
-  test("merges the journals into one history, and judges it by the named scenario", async () => {
+  test("checking a finished lock-scenario test merges its event journals into one history, and applies the named scenario", async () => {
     journal("ready", "load-start", "granted", "healed", "drained");
     const judgement = await judgeRecordedCell({ folder, header, judge: judge() });
     expect(judgement).toMatchObject({ outcome: { verdict: "held", durationMs: 12 }, sound: true });
@@ -66,7 +66,7 @@ describe("judging a recorded matrix cell", () => {
     expect(existsSync(join(folder, "journals"))).toBe(false);
   });
 
-  test("gives unknown if the scenario did not occur, and marks unresponsive servers as not reusable", async () => {
+  test("checking a finished lock-scenario test gives unknown if the scenario did not occur, and marks unresponsive servers as not reusable", async () => {
     journal("load-start", "healed");
     expect((await judgeRecordedCell({ folder, header, judge: judge() }))?.outcome).toMatchObject({
       verdict: "unknown",
@@ -77,13 +77,13 @@ describe("judging a recorded matrix cell", () => {
     expect((await judgeRecordedCell({ folder, header, judge: judge() }))?.sound).toBe(false);
   });
 
-  test("writes an aborted cell's history without judging it", async () => {
+  test("an aborted lock-scenario test's history is written, but not checked", async () => {
     journal("load-start");
     expect(await judgeRecordedCell({ folder, header })).toBeUndefined();
     expect(existsSync(join(folder, "history.ndjson"))).toBe(true);
   });
 
-  test("throws for an unknown scenario", async () => {
+  test("checking a finished lock-scenario test throws for an unknown scenario", async () => {
     journal("load-start");
     await expect(judgeRecordedCell({ folder, header, judge: judge("t") })).rejects.toThrow("no scenario named t");
   });

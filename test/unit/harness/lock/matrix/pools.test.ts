@@ -36,7 +36,7 @@ function pool() {
 }
 
 describe("the worker process pool", () => {
-  test("reuses an idle process only for the same lock, and otherwise starts a new one", () => {
+  test("the worker process pool reuses an idle process only for the same lock, and otherwise starts a new one", () => {
     const { start, body } = pool();
     const own = body();
     start("/a.js").recycle?.(own);
@@ -45,7 +45,7 @@ describe("the worker process pool", () => {
     expect(start("/a.js").reused).toBeUndefined();
   });
 
-  test("does not reuse a process that died while idle", async () => {
+  test("the worker process pool does not reuse a process that died while idle", async () => {
     const { start, body, deaths } = pool();
     const own = body();
     start("/a.js").recycle?.(own);
@@ -54,7 +54,7 @@ describe("the worker process pool", () => {
     expect(start("/a.js").reused).toBeUndefined();
   });
 
-  test("kills the oldest idle processes beyond its limit, and all on close", () => {
+  test("the worker process pool kills the oldest idle processes beyond its limit, and all on close", () => {
     const { start, body, close, killed } = pool();
     const working = Array.from({ length: 66 }, () => start("/a.js"));
     for (const { recycle } of working) recycle?.(body());

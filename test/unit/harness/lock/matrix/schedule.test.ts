@@ -101,20 +101,20 @@ const tookS = ({ scenario }: Cell) => MEASURED.find(([name]) => name === scenari
 /** No schedule can be shorter. */
 const minS = cells.reduce((sum, cell) => sum + weightOf(cell, 0, CAPACITY) * tookS(cell), 0) / CAPACITY;
 
-test("a whole matrix takes little longer than its work, and ends without a long tail", async () => {
+test("the matrix scheduler runs all tests in little more than the ideal time, without a long tail", async () => {
   const { endS, runningAt } = await play(cells, tookS);
   expect(endS).toBeLessThan(minS * 1.1);
   expect(runningAt(endS - 30)).toBeGreaterThan(3);
 });
 
-test("a hanging cell of a deliberately broken lock hardly delays the matrix", async () => {
+test("a hanging test of a deliberately broken lock hardly delays the rest of harness matrix", async () => {
   const hanging = cells.find(({ lock, scenario }) => lock.name === "broken-10" && scenario.name === "same-key");
   const plain = await play(cells, tookS);
   const { endS } = await play(cells, (cell) => (cell === hanging ? 60 : tookS(cell)));
   expect(endS).toBeLessThan(plain.endS + 25);
 });
 
-test("a matrix cell that ran late is retried soon, and not at the end", async () => {
+test("a lock-scenario test that a busy machine delayed is retried soon, and not at the end", async () => {
   const late = new Set(cells.filter((_, index) => index % 40 === 7));
   const { endS, beganAt } = await play(cells, tookS, late);
   const waitedS = [...late].map((cell) => {
@@ -159,7 +159,7 @@ function workshop(
 const item = (name: string, weight = 1): Item => ({ name, weight });
 
 describe("running weighted tasks concurrently", () => {
-  test("starts as many tasks as the capacity allows, in order", async () => {
+  test("the weighted task scheduler starts as many tasks as the capacity allows, in order", async () => {
     const { all, settle, names } = workshop([item("a"), item("b"), item("c")], 2);
     expect(names()).toEqual(["a", "b"]);
     await settle("a");
@@ -169,7 +169,7 @@ describe("running weighted tasks concurrently", () => {
     await all;
   });
 
-  test("lets lighter tasks overtake one that does not fit, and runs an oversized task alone", async () => {
+  test("the weighted task scheduler lets lighter tasks overtake one that does not fit, and runs an oversized task alone", async () => {
     const { all, settle, names } = workshop([item("a"), item("huge", 9), item("b"), item("c")], 2);
     expect(names()).toEqual(["a", "b"]);
     await settle("a");
@@ -181,7 +181,7 @@ describe("running weighted tasks concurrently", () => {
     await all;
   });
 
-  test("retries a task before the waiting ones", async () => {
+  test("the weighted task scheduler retries a task before the waiting ones", async () => {
     const { all, settle, names } = workshop([item("a"), item("b"), item("c")], 1);
     await settle("a", "again");
     expect(names()).toEqual(["a"]);
@@ -191,7 +191,7 @@ describe("running weighted tasks concurrently", () => {
     await all;
   });
 
-  test("runs a deferred retry after all waiting tasks and other retries", async () => {
+  test("the weighted task scheduler runs a deferred retry after all waiting tasks and other retries", async () => {
     const { all, settle, names } = workshop([item("a"), item("b"), item("c")], 1);
     await settle("a", "at the end");
     await settle("b", "again");
@@ -203,7 +203,7 @@ describe("running weighted tasks concurrently", () => {
     await all;
   });
 
-  test("runs only one task while throttled, and the rest afterwards", async () => {
+  test("the weighted task scheduler runs only one task while throttled, and the rest afterwards", async () => {
     let again: () => void = () => {};
     let isHeld = true;
     const waitsFor = () => (isHeld ? new Promise<void>((resolve) => (again = resolve)) : undefined);
@@ -220,7 +220,7 @@ describe("running weighted tasks concurrently", () => {
     await all;
   });
 
-  test("starts no task after an error, but lets running tasks finish", async () => {
+  test("the weighted task scheduler starts no task after an error, but lets running tasks finish", async () => {
     const { all, settle, names } = workshop([item("a"), item("b"), item("c")], 2);
     await settle("a", "reject");
     expect(names()).toEqual(["b"]);
@@ -228,7 +228,7 @@ describe("running weighted tasks concurrently", () => {
     await expect(all).rejects.toThrow("a failed");
   });
 
-  test("starts no task after an abort", async () => {
+  test("the weighted task scheduler starts no task after an abort", async () => {
     const controller = new AbortController();
     const { all, settle, names } = workshop([item("a"), item("b")], 1, controller.signal);
     controller.abort();
@@ -267,7 +267,7 @@ test("the scheduler takes the first task that fits, from the earliest queue", ()
   expect([again, first].map((queue) => queue.map(({ item }) => item))).toEqual([[5], [3]]);
 });
 
-test("a heavy task is overtaken only a limited number of times", () => {
+test("the task scheduler lets lighter tasks overtake a heavy one only a limited number of times", () => {
   const queue = queueOf(4, ...Array.from({ length: 30 }, () => 1));
   let overtook = 0;
   while (takeNextTask([queue], 3, itself) !== undefined) overtook += 1;
@@ -283,7 +283,7 @@ const scenario = (name: string, roundMs: number, weight?: number) =>
     ...(weight === undefined ? {} : { weight }),
   });
 
-test("matrix cells alternate between locks, with each lock's longest cell first", () => {
+test("the matrix scheduler alternates between locks, and starts with each lock's longest scenario", () => {
   const scenarios = [scenario("short", 1_000), scenario("long", 9_000), scenario("heavy", 2_000, 4)];
   const cells = [lockOf("a"), lockOf("b")].flatMap((lock) => scenarios.map((each) => cellOf(lock, each)));
   expect(orderOfCells(cells).map(({ id }) => id)).toEqual([
@@ -291,7 +291,7 @@ test("matrix cells alternate between locks, with each lock's longest cell first"
   ]);
 });
 
-test("locks that are broken on purpose come first, since they are the ones that hang", () => {
+test("the matrix scheduler starts with the deliberately broken locks, because they may hang", () => {
   const locks = [
     ...["a", "b", "c", "d", "e", "f"].map((name) => lockOf(name)),
     ...["x", "y"].map((name) => lockOf(name, { family: "broken" })),
@@ -300,7 +300,7 @@ test("locks that are broken on purpose come first, since they are the ones that 
   expect(ordered.slice(0, 2).map(({ lock }) => lock.name)).toEqual(["x", "y"]);
 });
 
-test("matrix cells that need the same servers are spread out, and each runs once", () => {
+test("lock-scenario tests that need the same servers are spread out, and each runs once", () => {
   const scenarios = Array.from({ length: 13 }, (_, index) => scenario(`s${index}`, 2_000 - index));
   const locks = ["a", "b", "c", "d", "e", "f", "g"].map((name) => lockOf(name));
   const cells = locks.flatMap((lock) => scenarios.map((each) => cellOf(lock, each)));
@@ -320,12 +320,12 @@ const several = cellOf(
   scenarioOf("s", { weight: 2 }),
 );
 
-test("a multi-node lock's cell has a higher scheduling weight", () => {
+test("a quorum lock's test takes a larger share of the concurrency limit than a single-server lock's", () => {
   expect(weightOf(single, 0, 8)).toBe(2);
   expect(weightOf(several, 0, 8)).toBeGreaterThan(2);
 });
 
-test("a late cell's weight grows with each retry, but stays below the full capacity", () => {
+test("a test that a busy machine delayed takes a larger share of the concurrency limit at each retry, but never all of it", () => {
   const weights = [0, 1, 2, 3, 9].map((tries) => weightOf(single, tries, 8));
   expect(weights).toEqual([...weights].sort((a, b) => a - b));
   expect(weights[1]).toBeGreaterThan(2);
@@ -333,7 +333,7 @@ test("a late cell's weight grows with each retry, but stays below the full capac
   expect(weightOf(single, 3, 2)).toBe(2);
 });
 
-test("the concurrency limit shrinks once per batch of late cells, and grows while cells are on time", () => {
+test("the concurrency limit shrinks once per batch of delayed tests, and grows while tests run on time", () => {
   let now = 0;
   const room = createAdaptiveCapacity(8, () => now);
   expect(room.capacity()).toBe(8);

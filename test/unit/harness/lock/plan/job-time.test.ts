@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { formatJobTime, parseJobTime, parseRecordedMs } from "../../../../../harness/lock/plan/job-time.ts";
 
 describe("job times", () => {
-  test("are parsed from constant, lognormal and recorded forms", () => {
+  test("--job-time distributions are parsed from constant, lognormal and recorded forms", () => {
     expect(parseJobTime("constant(3s)")).toEqual({ kind: "constant", ms: 3_000 });
     expect(parseJobTime("250ms")).toEqual({ kind: "constant", ms: 250 });
     expect(parseJobTime("lognormal(p50=600ms, p99=3.8s, max=3s)")).toEqual({
@@ -14,7 +14,7 @@ describe("job times", () => {
     expect(parseJobTime("recorded('my times.txt')")).toEqual({ kind: "recorded", file: "my times.txt" });
   });
 
-  test("are formatted back to the text that was parsed", () => {
+  test("--job-time distributions are formatted back to the text that was parsed", () => {
     for (const text of ["constant(3s)", "lognormal(p50=600ms, p99=3.8s, max=3s)", "recorded(times.txt)"]) {
       expect(formatJobTime(parseJobTime(text))).toBe(text);
     }
@@ -29,11 +29,11 @@ describe("job times", () => {
     ["lognormal(p50=2s, p99=9s, max=1s)", "max would cap more than half of the jobs"],
     ["recorded()", "recorded() needs a file"],
     ["slow", "is not a valid job time distribution; write constant(3s)"],
-  ])("%s is refused", (text, message) => {
+  ])("the invalid --job-time %s is rejected", (text, message) => {
     expect(() => parseJobTime(text)).toThrow(message);
   });
 
-  test("recorded values come from lines with or without units, or from JSON", () => {
+  test("recorded job durations are parsed from lines with or without units, or from JSON", () => {
     expect(parseRecordedMs("# from production\n12\n1.5s\n\n250us\n")).toEqual([12, 1_500, 0.25]);
     expect(parseRecordedMs("[12, 1500]")).toEqual([12, 1_500]);
     expect(() => parseRecordedMs("\n# nothing\n")).toThrow("it contains no job times");

@@ -47,13 +47,13 @@ function experiment({ faultText = "article", values, ...changed }: Changes = {})
 }
 
 describe("the plan of a lock experiment", () => {
-  test("is byte-identical for the same seed, and differs for another", () => {
+  test("a lock run's plan is byte-identical for the same seed, and differs for another", () => {
     const bytes = serializePlan(makeLockPlan(experiment()));
     expect(serializePlan(makeLockPlan(experiment()))).toBe(bytes);
     expect(serializePlan(makeLockPlan(experiment({ seed: 8 })))).not.toBe(bytes);
   });
 
-  test("is stored with one line for an arrival, and reads back as it was", () => {
+  test("a lock run's plan is stored with one line per job arrival, and reads back unchanged", () => {
     for (const changed of [{}, { values: { rate: "max" as const }, faultText: "none" }]) {
       const plan = makeLockPlan(experiment(changed));
       expect(JSON.parse(serializePlan(plan))).toEqual(plan);
@@ -64,7 +64,7 @@ describe("the plan of a lock experiment", () => {
     );
   });
 
-  test("lists the baselines before the locks, and runs each once per round in a balanced order", () => {
+  test("a lock run's plan lists the baselines before the locks, and runs each once per round in a balanced order", () => {
     const plan = makeLockPlan(experiment());
     expect(plan.arms.map(({ name, role, look }) => [name, role, look])).toEqual([
       ["none-literal", "control", false],
@@ -78,7 +78,7 @@ describe("the plan of a lock experiment", () => {
     ]);
   });
 
-  test("has one baseline with --ack after, and no warning about that", () => {
+  test("a lock run's plan has only one no-lock baseline with --ack after, and no warning about that", () => {
     const plan = makeLockPlan(experiment({ ack: "after", values: { rounds: 4 } }));
     expect(plan.arms.map(({ name, look }) => [name, look])).toEqual([
       ["none", false],
@@ -93,7 +93,7 @@ describe("the plan of a lock experiment", () => {
     expect(planNotes(plan)).toEqual([]);
   });
 
-  test("includes a lock's options in its name", () => {
+  test("a lock's display name includes its options", () => {
     const locks = [
       { ...ref("set-nx"), options: {} },
       { ...ref("set-nx"), options: { retries: 3, fast: true } },
@@ -106,7 +106,7 @@ describe("the plan of a lock experiment", () => {
     ]);
   });
 
-  test("omits the interpreter from a lock's name, and rejects two locks that differ only in it", () => {
+  test("a lock's display name omits its interpreter, and two locks that differ only in it are rejected", () => {
     const lockOf = (path, interpreter) => ({ name: "mine", path, options: { interpreter, renews: true } });
     const namesOf = (...locks) =>
       makeLockPlan(experiment({ locks }))
@@ -121,7 +121,7 @@ describe("the plan of a lock experiment", () => {
     );
   });
 
-  test("draws arrivals, durations and keys from streams of their own", () => {
+  test("a lock run's plan draws job arrivals, durations and keys from separate random streams", () => {
     const plan = makeLockPlan(experiment());
     const arrivals = (changed: Parameters<typeof experiment>[0]) =>
       makeLockPlan(experiment(changed)).rounds.map((round) => round.arrivals);
@@ -140,7 +140,7 @@ describe("the plan of a lock experiment", () => {
     expect(new Set(keyed.flat().map(({ key }) => key))).toEqual(new Set(["k1", "k2", "k3", "k4", "k5"].map(lockName)));
   });
 
-  test("arrivals come at the rate, in order, within the round, and each job is named once", () => {
+  test("planned jobs arrive at the requested rate, in order and within the round, and have unique names", () => {
     const plan = makeLockPlan(experiment({ values: { rounds: 60 } }));
     const all = plan.rounds.flatMap(({ arrivals }) => arrivals);
     // 60 rounds of 5 s at 20/s: 6,000 expected; the seed is fixed, so this is a fact about it.
@@ -160,19 +160,19 @@ describe("the plan of a lock experiment", () => {
     expect(Math.max(...all.map(({ durationUs }) => durationUs))).toBe(3_000_000);
   });
 
-  test("spaces constant arrivals evenly", () => {
+  test("a lock run's plan spaces constant arrivals evenly", () => {
     const [round] = makeLockPlan(experiment({ values: { arrivals: "constant" } })).rounds;
     expect(round?.arrivals).toHaveLength(100);
     expect(round?.arrivals.slice(0, 3).map(({ atUs }) => atUs)).toEqual([25_000, 75_000, 125_000]);
   });
 
-  test("recorded job times are drawn from the record", () => {
+  test("with --job-time recorded(FILE), job durations are drawn from the recorded values", () => {
     const time = { kind: "recorded" as const, valuesMs: [1, 20.5] };
     const [round] = makeLockPlan(experiment({ job: { ...ref("webhook"), time } })).rounds;
     expect(new Set(round?.arrivals.map(({ durationUs }) => durationUs))).toEqual(new Set([1_000, 20_500]));
   });
 
-  test("gives every default round a Redis pause, a worker pause beyond the visibility timeout, clock skew and jitter", () => {
+  test("a lock run's plan gives every default round a Redis pause, a worker pause beyond the visibility timeout, clock skew and jitter", () => {
     for (const { faults } of makeLockPlan(experiment()).rounds) {
       expect(faults.map(({ name }) => name).sort()).toEqual(["latency", "redis-pause", "worker-clock", "worker-stop"]);
       expect(faults.find(({ name }) => name === "redis-pause")?.forMs).toBe(2_000);
@@ -182,7 +182,7 @@ describe("the plan of a lock experiment", () => {
     expect(makeLockPlan(experiment()).proxied).toBe(true);
   });
 
-  test("has no baseline, jobs or proxy with --rate max", () => {
+  test("a lock run's plan has no baseline, jobs or proxy with --rate max", () => {
     const plan = makeLockPlan(experiment({ values: { rate: "max" }, faultText: "none" }));
     expect(plan.arms.map(({ name }) => name)).toEqual(["set-nx"]);
     expect(plan.rounds.every(({ arrivals }) => arrivals.length === 0)).toBe(true);
@@ -205,7 +205,7 @@ describe("the plan of a lock experiment", () => {
     expect(makeLockPlan(experiment({ lockInQueue: true, faultText: "redis-flush(at=1s)" })).queueOn).toBe("own");
   });
 
-  test("is described as text, including each round's faults", () => {
+  test("a lock run's plan is described as text, including each round's faults", () => {
     const plan = makeLockPlan(experiment());
     const text = describePlan(plan, descriptions);
     expect(text).toContain("1200/min, poisson, a key for each job");

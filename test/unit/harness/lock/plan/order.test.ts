@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { balancedOrders } from "../../../../../harness/lock/plan/make-lock-plan.ts";
 
-test("two arms alternate ABBA", () => {
+test("two compared locks alternate their order across rounds, as ABBA", () => {
   expect(balancedOrders(2, 4)).toEqual([
     [0, 1],
     [1, 0],

@@ -34,11 +34,14 @@ test.each<[string, string, FaultParameters, string | undefined]>([
   ["latency", LINK, { base: 50, p99: 5 }, "p99 must not be less than base"],
   ["worker-stop", "node:1", {}, 'its target must be a worker, not "node:1"'],
   ["worker-stop", "worker:any", {}, 'its target must be a worker, not "worker:any"'],
-])("validates the stored fault %s on %s with %o: %s", (name, target, parameters, mistake) => {
-  const fault = faultOf(name, target, parameters);
-  const [first] = listFaultErrors(fault, definitionOf(name));
-  expect(first).toEqual(mistake && expect.stringContaining(mistake));
-});
+])(
+  "validating a stored plan's fault %s on %s with the parameters %o gives: %s",
+  (name, target, parameters, mistake) => {
+    const fault = faultOf(name, target, parameters);
+    const [first] = listFaultErrors(fault, definitionOf(name));
+    expect(first).toEqual(mistake && expect.stringContaining(mistake));
+  },
+);
 
 test("an instantaneous fault cannot have a duration", () => {
   const fault = { ...faultOf("worker-kill", "worker:1", {}), forMs: 5 };

@@ -20,7 +20,7 @@ const holder = (number: number, acquire: [number, number], release: [number, num
   });
 
 describe("a job's wait for a contended lock", () => {
-  test("lasts from the first refused attempt to the grant, across redeliveries", () => {
+  test("a job's measured wait for a contended lock lasts from the first refused attempt to the grant, across redeliveries", () => {
     const { waitsNs } = contention(
       holder(1, [0, 1], [500, 501]),
       attempt(2, [100, 101], { job: "j2" }),
@@ -30,13 +30,13 @@ describe("a job's wait for a contended lock", () => {
     expect(waitsNs).toEqual([502e6]);
   });
 
-  test("is not counted if the lock is granted immediately, or never", () => {
+  test("a job's measured wait for a contended lock is not counted if the lock is granted immediately, or never", () => {
     expect(contention(holder(1, [0, 50], [500, 501]), attempt(2, [100, 101], { job: "j2" })).waitsNs).toEqual([]);
   });
 });
 
 describe("the lock handover time", () => {
-  test("lasts from the release call to the grant to a previously refused worker", () => {
+  test("the measured lock handover time lasts from the release call to the grant to a previously refused worker", () => {
     const { nextGrantsNs } = contention(
       holder(1, [0, 1], [500, 501]),
       attempt(2, [100, 101], { job: "j2" }),
@@ -45,11 +45,11 @@ describe("the lock handover time", () => {
     expect(nextGrantsNs).toEqual([102e6]);
   });
 
-  test("is not counted if no worker was waiting", () => {
+  test("the measured lock handover time is not counted if no worker was waiting", () => {
     expect(contention(holder(1, [0, 1], [500, 501]), holder(2, [600, 602], [700, 701])).nextGrantsNs).toEqual([]);
   });
 
-  test("includes the rest of a dead holder's lease", () => {
+  test("the measured lock handover time includes the rest of a dead holder's lease", () => {
     const { nextGrantsNs } = contention(
       execution({ worker: 1, acquire: [0, 1] }),
       fault(50, "inject", { name: "worker-kill", target: "worker:1" }),
@@ -65,11 +65,11 @@ describe("split votes", () => {
   const quorum = ready(0, 1, { nodes: 5 });
   const two = [attempt(1, [100, 120], { job: "j1" }), attempt(2, [110, 130], { job: "j2" })];
 
-  test("count concurrent acquires of a free key that all fail", () => {
+  test("a quorum lock's split-vote metric counts concurrent acquires of a free key that all fail", () => {
     expect(contention(quorum, ...two).splitVotes).toBe(1);
   });
 
-  test("exclude a successful acquire, a held key, sequential attempts and a single server", () => {
+  test("a quorum lock's split-vote metric excludes a successful acquire, a held key, sequential attempts and a single server", () => {
     expect(contention(quorum, ...two, holder(3, [115, 125], [200, 201])).splitVotes).toBe(0);
     expect(contention(quorum, ...two, holder(3, [0, 1], [200, 201])).splitVotes).toBe(0);
     const apart = [attempt(1, [100, 120], { job: "j1" }), attempt(2, [120, 130], { job: "j2" })];
@@ -79,7 +79,7 @@ describe("split votes", () => {
 });
 
 describe("metrics from the command trace", () => {
-  test("count the commands per hold, excluding those inside scripts", () => {
+  test("the contention metrics count the Redis commands per acquisition, excluding those inside scripts", () => {
     const { commandsOfHolds } = contention(
       holder(1, [0, 10], [500, 501]),
       command(5, "SET k1 t1 NX PX 1000"),
@@ -90,7 +90,7 @@ describe("metrics from the command trace", () => {
     expect(commandsOfHolds).toEqual([3]);
   });
 
-  test("include the longest time that a key existed without a holder", () => {
+  test("the contention metrics include the longest time that a key existed without a holder", () => {
     const { longestOrphanNs } = contention(
       execution({ worker: 1, acquire: [0, 10, { token: "t1" }] }),
       command(5, "SET k1 t1 NX PX 1000"),
@@ -101,7 +101,7 @@ describe("metrics from the command trace", () => {
     expect(longestOrphanNs).toBe(800e6);
   });
 
-  test("are undefined without a trace", () => {
+  test("the contention metrics that need a Redis command trace are undefined without one", () => {
     const { commandsOfHolds, longestOrphanNs } = contention(holder(1, [0, 1], [500, 501]));
     expect({ commandsOfHolds, longestOrphanNs }).toEqual({ commandsOfHolds: undefined, longestOrphanNs: undefined });
   });

@@ -14,13 +14,13 @@ const grantsAt = (...timesMs: number[]) =>
   });
 const kill = { effects: { server: "gone" }, startNs: 1_000e6, endNs: 1_500e6 } as const;
 
-test("recovery from a server fault is the end of the longest gap in grants after it", () => {
+test("a lock's recovery from a server fault is dated at the end of the longest gap between successful acquires", () => {
   // One that was on its way still arrives; the pause at 9 s has another reason.
   const index = grantsAt(900, 1_005, 3_200, 3_300, 9_000);
   expect(recoveryOf(kill, index)).toEqual({ grantsAgainAfterMs: 2_200 });
 });
 
-test("recovery time is null if no grant follows, and absent if the fault stops no server", () => {
+test("a fault's recovery time is null if no acquire succeeds afterwards, and absent if the fault stops no server", () => {
   expect(recoveryOf(kill, grantsAt(900, 990))).toEqual({ grantsAgainAfterMs: null });
   expect(recoveryOf({ ...kill, effects: { link: "interrupted" } }, grantsAt(900, 1_100))).toEqual({});
 });

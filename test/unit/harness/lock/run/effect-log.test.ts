@@ -39,7 +39,7 @@ const execution = (client: EffectLogClient, name: string, fencingToken?: number)
     ...(fencingToken === undefined ? {} : { fencingToken }),
   });
 
-test("an effect counts once per execution, however often it is sent", async () => {
+test("a job's side effect is logged once per execution, however often it is sent", async () => {
   const client = witness();
   const first = execution(client, "j1");
   expect(await first.record("e")).toEqual({ first: true, accepted: true });
@@ -51,7 +51,7 @@ test("an effect counts once per execution, however often it is sent", async () =
   ]);
 });
 
-test("writes count the versions of a document, and say which one their author had read", async () => {
+test("each logged write increments its document's version, and records which version its job had read", async () => {
   const client = witness();
   const [a, b, c] = [execution(client, "a"), execution(client, "b"), execution(client, "c")];
   expect(await a.read("d")).toEqual({ value: 0, version: 0 });
@@ -70,7 +70,7 @@ test("writes count the versions of a document, and say which one their author ha
   ]);
 });
 
-test("a lower fencing token than the highest is refused, an equal one accepted; sent again, the answer is the same", async () => {
+test("a write with a fencing token below the highest is rejected, an equal token is accepted, and a resent write gets the same answer", async () => {
   const client = witness();
   expect(await execution(client, "a", 5).writeFenced("d", 10, 5)).toEqual({ first: true, accepted: true });
   const old = execution(client, "b", 4);
@@ -86,7 +86,7 @@ test("a lower fencing token than the highest is refused, an equal one accepted; 
   ]);
 });
 
-test("with enforcement off an old token writes, and the log says that it would have been refused", async () => {
+test("with fencing off, a write with an old token is accepted, and logged as one that would have been rejected", async () => {
   const client = witness({ enforceFencing: false });
   await execution(client, "a", 5).writeFenced("d", 10, 5);
   const old = execution(client, "b", 4);

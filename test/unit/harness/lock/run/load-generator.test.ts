@@ -26,7 +26,7 @@ function harness(add: (job: QueuedJob) => Promise<void>) {
 
 const arrival = (job: string, atUs: number) => ({ job, key: job, atUs, durationUs: 0 });
 
-test("no job is sent early, and each is recorded with its planned time", async () => {
+test("the load generator sends no job early, and records each with its planned time", async () => {
   const { events, options } = harness(async () => {});
   const arrivals = [arrival("a", 500), arrival("b", 3_000), arrival("c", 12_000)];
   const production = produceJobs(arrivals, options);
@@ -59,14 +59,17 @@ const refusals: [string, () => Promise<void>][] = [
   ],
 ];
 
-test.each(refusals)("a job that the queue refused %s is unknown, with the reason", async (_when, refuse) => {
-  const { events, options } = harness(refuse);
-  const production = produceJobs([arrival("a", 0)], options);
-  await production.sent;
-  await production.settled();
-  expect(events[0]).toMatchObject({ op: "arrive", phase: "invoke", job: "a" });
-  expect(events.at(-1)).toMatchObject({ op: "arrive", phase: "info", error: "OOM command not allowed" });
-});
+test.each(refusals)(
+  "the load generator records an unknown outcome, with the reason, for a job that the queue refused %s",
+  async (_when, refuse) => {
+    const { events, options } = harness(refuse);
+    const production = produceJobs([arrival("a", 0)], options);
+    await production.sent;
+    await production.settled();
+    expect(events[0]).toMatchObject({ op: "arrive", phase: "invoke", job: "a" });
+    expect(events.at(-1)).toMatchObject({ op: "arrive", phase: "info", error: "OOM command not allowed" });
+  },
+);
 
 test("the load generator's warm-up completes", async () => {
   await expect(warmUpProducer()).resolves.toBeUndefined();

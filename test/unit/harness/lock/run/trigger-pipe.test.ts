@@ -6,7 +6,7 @@ const line = (faultId: string, stopsHere: boolean) =>
   `${JSON.stringify({ faultId, event: "grant", atNs: 1, stopsHere })}\n`;
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
-test("a self-pausing worker's trigger is forwarded only once the worker has stopped", async () => {
+test("when a worker pauses itself for a fault, the orchestrator is notified only once the process has stopped", async () => {
   const stream = new PassThrough();
   const seen: string[] = [];
   let stopped = () => {};
@@ -23,7 +23,7 @@ test("a self-pausing worker's trigger is forwarded only once the worker has stop
   expect(seen).toEqual(["goes on", "stops"]);
 });
 
-test("a trigger is forwarded even if its worker has exited, or its line arrives in chunks", async () => {
+test("a worker's event triggers its fault even if the worker has exited, or the message arrives in chunks", async () => {
   const stream = new PassThrough();
   const seen: string[] = [];
   const untilStopped = () => Promise.reject(new Error("process 7 is gone"));

@@ -48,7 +48,7 @@ test("a worker that is still starting when its round ends does no work in a late
   expect(replacement.calls).toEqual(["load", "connect", "finish", "back in the pool"]);
 });
 
-test("a worker that several faults end gets one SIGTERM, and one successor", async () => {
+test("a worker that several faults terminate gets one SIGTERM, and is restarted once", async () => {
   const calls: string[] = [];
   const workers = createRoundWorkers({
     count: 1,

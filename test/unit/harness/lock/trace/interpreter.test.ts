@@ -27,7 +27,7 @@ const brief = (lines: TracedLine[]) =>
   lines.map(({ key, detail: { client, command, scriptArgs } }) => [key, client, command, scriptArgs?.join(" ")]);
 
 describe("the command trace", () => {
-  test("records commands on all keys except the queue's, with their sender and declared lock name", () => {
+  test("the Redis command trace records commands on all keys except the queue's, with their sender and declared lock name", () => {
     const lines = traced(
       "c1 set p:lock:a t1 NX",
       "c1 incr p:fence:a",
@@ -43,18 +43,18 @@ describe("the command trace", () => {
     expect(lines[0]?.detail).toMatchObject({ physicalKey: "p:lock:a", args: ["p:lock:a", "t1", "NX"], worker: 1 });
   });
 
-  test("records a multi-key command once per key", () => {
+  test("the Redis command trace records a multi-key command once per key", () => {
     expect(traced("c1 del p:lock:a x p:lock:b").map(({ key }) => key)).toEqual(["a", undefined, "b"]);
   });
 
-  test("records a flush without a key", () => {
+  test("the Redis command trace records a flush without a key", () => {
     expect(brief(traced("c1 flushall", "admin flushdb"))).toEqual([
       [undefined, "c1", "FLUSHALL", undefined],
       [undefined, "fault", "FLUSHDB", undefined],
     ]);
   });
 
-  test("records MULTI and EXEC only for clients that watch a key", () => {
+  test("the Redis command trace records MULTI and EXEC only for clients that watch a key", () => {
     const lines = traced(
       "c1 watch p:lock:a",
       "c2 multi",
@@ -72,14 +72,14 @@ describe("the command trace", () => {
     ]);
   });
 
-  test("distinguishes scripts with the same prefix", () => {
+  test("the Redis command trace distinguishes scripts with the same prefix", () => {
     const begins = "s".repeat(70);
     const [release, renewal] = traced(`c1 eval ${begins}del 1 p:lock:a t1`, `c1 eval ${begins}pexpire 1 p:lock:a t1`);
     expect(release?.detail.args[0]).toMatch(/^s{55}#[0-9a-f]{8}$/);
     expect(renewal?.detail.args[0]).not.toBe(release?.detail.args[0]);
   });
 
-  test("truncates long arguments", () => {
+  test("the Redis command trace truncates long arguments", () => {
     const [line] = traced(`c1 set p:lock:a ${"t".repeat(600)}`);
     expect(line?.detail.args[1]).toBe("t".repeat(512));
     const [script] = traced(`c1 eval ${"s".repeat(600)} 1 p:lock:a ${"t".repeat(100)}`);
@@ -88,7 +88,7 @@ describe("the command trace", () => {
 });
 
 describe("tracing Lua scripts", () => {
-  test("commands inside a script carry the script's arguments", () => {
+  test("in the Redis command trace, commands inside a script carry the script's arguments", () => {
     expect(brief(traced("c1 evalsha abc 1 p:lock:a t1", "lua get p:lock:a", "lua DEL p:lock:a"))).toEqual([
       ["a", "c1", "EVALSHA", undefined],
       ["a", "lua", "GET", "p:lock:a t1"],
@@ -100,7 +100,7 @@ describe("tracing Lua scripts", () => {
     expect(brief(traced("c1 eval text 0 t1", "lua del p:lock:a")).slice(1)).toEqual([["a", "lua", "DEL", "t1"]]);
   });
 
-  test("a fault's scripts are marked, and the tracer's own are omitted", () => {
+  test("the Redis command trace marks scripts that fault injection sent, and omits the tracer's own", () => {
     expect(brief(traced("admin eval shift 0 500", "lua pexpire p:lock:a 10"))).toEqual([
       [undefined, "fault", "EVAL", undefined],
       ["a", "fault", "PEXPIRE", "500"],
@@ -108,7 +108,7 @@ describe("tracing Lua scripts", () => {
     expect(brief(traced("watcher get p:lock:a", "watcher eval x 0", "lua get p:lock:a"))).toEqual([]);
   });
 
-  test("the next client command does not inherit the previous script's sender or arguments", () => {
+  test("in the Redis command trace, the next client command does not inherit the previous script's sender or arguments", () => {
     expect(brief(traced("admin eval shift 0 5", "c1 del p:lock:a")).slice(1)).toEqual([["a", "c1", "DEL", undefined]]);
   });
 });

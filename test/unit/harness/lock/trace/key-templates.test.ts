@@ -12,7 +12,7 @@ const lockOf = (...spell: ((key: string) => Partial<PhysicalKey> & { key: string
 });
 
 describe("a lock's key templates", () => {
-  test("are inferred from sample names, and map Redis keys back to lock names", () => {
+  test("a lock's Redis key patterns are inferred from sample names, and map Redis keys back to lock names", () => {
     const templates = inferKeyTemplates(lockOf((key) => ({ key: `p:{${key}}:lock` })));
     expect(templates).toEqual([{ node: 1, db: 0, role: "lock", before: "p:{", after: "}:lock" }]);
     const read = createLockNameReader(templates!, 1);
@@ -22,7 +22,7 @@ describe("a lock's key templates", () => {
     expect(createLockNameReader(templates!, 2)(0, "p:{a}:lock")).toBeUndefined();
   });
 
-  test("prefer the longest match, so that a counter is not mistaken for a lock", () => {
+  test("a lock's Redis key patterns prefer the longest match, so that a counter is not mistaken for a lock", () => {
     const lock = lockOf(
       (key) => ({ key: `p:${key}` }),
       (key) => ({ key: `p:fence:${key}`, role: "counter" }),
@@ -31,7 +31,7 @@ describe("a lock's key templates", () => {
     expect([read(0, "p:a"), read(0, "p:fence:a")]).toEqual(["a", undefined]);
   });
 
-  test("omit a counter that all locks share", () => {
+  test("a lock's Redis key patterns omit a counter that all locks share", () => {
     const lock = lockOf(
       (key) => ({ key: `p:${key}` }),
       () => ({ key: "counter", role: "counter" }),
@@ -39,7 +39,7 @@ describe("a lock's key templates", () => {
     expect(inferKeyTemplates(lock)).toEqual([{ node: 1, db: 0, role: "lock", before: "p:", after: "" }]);
   });
 
-  test("are separate for each node of a quorum lock", () => {
+  test("a lock's Redis key patterns are separate for each node of a quorum lock", () => {
     const lock = { redisKeys: (key: string) => [1, 2].map((node) => ({ node, db: 0, key: `n${node}:${key}` })) };
     const templates = inferKeyTemplates(lock)!;
     expect([createLockNameReader(templates, 1)(0, "n1:a"), createLockNameReader(templates, 2)(0, "n1:a")]).toEqual([
@@ -48,7 +48,7 @@ describe("a lock's key templates", () => {
     ]);
   });
 
-  test("are empty for a lock without keys, and undefined for one that hashes names", () => {
+  test("a lock's Redis key patterns are empty for a lock without keys, and undefined for one that hashes names", () => {
     expect(inferKeyTemplates(lockOf())).toEqual([]);
     expect(inferKeyTemplates(lockOf((key) => ({ key: `p:${key.length}` })))).toBeUndefined();
     expect(inferKeyTemplates(lockOf((key) => ({ key: `p:${key.length}:${key}` })))).toBeUndefined();

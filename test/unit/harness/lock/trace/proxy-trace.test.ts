@@ -28,11 +28,11 @@ const UNLOCK = [
   "t1",
 ];
 
-test("the trace has the commands of a script, which the proxy does not see", () => {
+test("a command trace taken at the proxy includes the commands inside a Lua script, although the proxy cannot see them", () => {
   expect(traceOf([SET, "+OK"], [UNLOCK, ":1"])).toEqual(["SET k", "EVAL k", "GET k in a script", "DEL k in a script"]);
 });
 
-test("passwords, and commands that the server refused, are not recorded", () => {
+test("a command trace taken at the proxy omits passwords, and commands that the server rejected", () => {
   expect(traceOf([["AUTH", "secret"], "+OK"], [SET, "-OOM no memory"])).toEqual([]);
 });
 

@@ -5,7 +5,7 @@ import { VirtualNetwork } from "../../../../../harness/simulation/net/network.ts
 import { setSimulation } from "../../../../../harness/simulation/time/current-simulation.ts";
 import { VirtualProcess, VirtualTime } from "../../../../../harness/simulation/time/virtual-time.ts";
 
-test("each process has its own copy of a library, and all share the client of Redis", () => {
+test("each simulated process has its own copy of a lock library, and all share the Redis client package", () => {
   const time = new VirtualTime();
   setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0 });
   const [first, restarted] = [new VirtualProcess("worker:1", time), new VirtualProcess("worker:1", time)];

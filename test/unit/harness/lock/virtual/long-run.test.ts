@@ -16,7 +16,7 @@ const partOf = (seed: number, row: Partial<Property> = { state: "held", tested: 
 });
 const [first, second] = [partOf(1), partOf(2)];
 
-test("a long run sums the metrics of all parts, and shows the first part's rounds", () => {
+test("a long simulation that is split into parts sums their metrics, and shows the first part's rounds", () => {
   const whole = unite([first, second]);
   const countsOf = ({ arms, bounds }: LockResult) => [
     ...arms.flatMap(({ jobs, acquire }) => [jobs.executed, jobs.duplicated, acquire.count]),
@@ -26,7 +26,7 @@ test("a long run sums the metrics of all parts, and shows the first part's round
   expect(whole).toMatchObject({ status: "passed", parts: { planned: 5, done: 2, shown: 1 }, faults: first.faults });
 });
 
-test("a long run's report shows the part that failed", () => {
+test("the report of a long simulation that is split into parts shows the part that failed", () => {
   const failed = {
     ...partOf(3, { state: "violated", message: "Twice." }),
     status: "failed" as const,
@@ -36,7 +36,7 @@ test("a long run's report shows the part that failed", () => {
   expect(unite([first, second, failed])).toMatchObject({ status: "failed", parts: { shown: 3 }, findings, faults });
 });
 
-test("one inconclusive part makes a long run unknown", () => {
+test("a long simulation that is split into parts is UNKNOWN if one part is inconclusive", () => {
   const doubted = partOf(2, { state: "not tested", message: "A server did not answer." });
   expect(unite([first, doubted, second])).toMatchObject({
     status: "unknown",
@@ -44,7 +44,7 @@ test("one inconclusive part makes a long run unknown", () => {
   });
 });
 
-test("a long run's parts add up their baseline duplicates to reach a verdict", () => {
+test("a long simulation that is split into parts sums their no-lock duplicates to have enough for a verdict", () => {
   const weak = unite([{ ...first, power: { concurrentDuplicatesInControl: 3, faultWindows: 1, enough: false } }]);
   expect([weak.status, unite([weak, weak]).status]).toEqual(["unknown", "passed"]);
 });

@@ -73,14 +73,17 @@ const [slow, slower] = [await sweepLockThatTakes(100), await sweepLockThatTakes(
 test.each([
   [100, slow],
   [200, slower],
-])("a lock that takes %i ms sustains a rate within 10%% of the computed one", (ms, { sweep }) => {
-  const computed = (8 * 1_000) / (ms + 1);
-  const { heldPerSecond, failedPerSecond } = sweep!.knees![0]!;
-  expect(Math.abs(heldPerSecond! / computed - 1)).toBeLessThan(0.1);
-  expect(failedPerSecond! / heldPerSecond!).toBeLessThanOrEqual(1.1);
-});
+])(
+  "a rate sweep of a lock that takes %i ms finds a sustainable rate within 10%% of the theoretical one",
+  (ms, { sweep }) => {
+    const computed = (8 * 1_000) / (ms + 1);
+    const { heldPerSecond, failedPerSecond } = sweep!.knees![0]!;
+    expect(Math.abs(heldPerSecond! / computed - 1)).toBeLessThan(0.1);
+    expect(failedPerSecond! / heldPerSecond!).toBeLessThanOrEqual(1.1);
+  },
+);
 
-test("the report gives the highest sustained rate, and the lock as the bottleneck", () => {
+test("a rate sweep's report gives the highest sustained rate, and the lock as the bottleneck", () => {
   const held = `${slower.sweep!.knees![0]!.heldPerSecond}/s`;
   expect(headline(slower)).toBe(`Highest sustained rate: ${held} with slow.`);
   expect(documentOf(slower).figures!.rows).toEqual([["slow", held, expect.any(String), "lock"]]);

@@ -24,7 +24,7 @@ test("with write batching, commands sent before connecting are answered", async 
   expect(await client.ping()).toBe("PONG");
 });
 
-test("commands from one event loop turn are written together, and each gets its own reply", async () => {
+test("with write batching, commands from one event loop turn are written together, and each gets its own reply", async () => {
   const { bytesWritten } = client.stream;
   const answers = [client.set("a", "1"), client.incr("a"), client.get("a")];
   // Nothing has left yet, the end of the turn sends it.
@@ -36,12 +36,12 @@ test("commands from one event loop turn are written together, and each gets its 
   expect(await Promise.all(answers)).toEqual(["OK", 2, "2"]);
 });
 
-test("a command that is sent in response to a reply is flushed too", async () => {
+test("with write batching, a command that is sent in response to a reply is flushed too", async () => {
   await client.set("b", "1");
   expect(await client.get("b")).toBe("1");
 });
 
-test("losing a connection in the middle of a batch does not block the next connection", async () => {
+test("with write batching, losing a connection in the middle of a batch does not block the next connection", async () => {
   const lost = client.get("b");
   client.stream.destroy();
   expect(await lost).toBe("1");
@@ -54,13 +54,15 @@ test("writes are still batched after a reconnect", async () => {
   await answer;
 });
 
-test("a batch of texts and bytes arrives whole, and in its order", async () => {
+test("batched socket writes of strings and buffers arrive intact and in order", async () => {
   const bytes = Buffer.from([0, 255, 128]);
   const answers = [client.set("c", "é😀"), client.set("d", bytes), client.get("c"), client.getBuffer("d")];
   expect(await Promise.all(answers)).toEqual(["OK", "OK", "é😀", bytes]);
 });
 
-test("a user's own client stays batched when it is redirected", async ({ onTestFinished }) => {
+test("the writes of a user's Redis client are still batched when its connection is redirected to the test server", async ({
+  onTestFinished,
+}) => {
   const uses = [];
   const to = { host: "127.0.0.1", port: redis.port };
   redirectLock({

@@ -48,7 +48,7 @@ async function entriesOf(
 const steps = (events: readonly HistoryEvent[], key: string) =>
   events.filter((event) => event.key === key).map(({ op, phase, outcome }) => [op, phase, outcome ?? ""].join(" "));
 
-test("a benchmark cycle records a timed grant, the release call and its result", async () => {
+test("with --rate max, each cycle records the acquire with its duration, the release call and its result", async () => {
   const events = await entriesOf();
   const keys = [...new Set(events.map(({ key }) => key!))];
   expect(keys).toHaveLength(4);
@@ -61,7 +61,7 @@ test("a benchmark cycle records a timed grant, the release call and its result",
   }
 });
 
-test("with a hold time, the acquire call is recorded as a separate event", async () => {
+test("with --rate max and a hold time, the start of each acquire is recorded as a separate event", async () => {
   const events = await entriesOf({ holdMs: 2 });
   for (const key of new Set(events.map(({ key }) => key!))) {
     expect(steps(events, key)).toEqual([
@@ -105,7 +105,7 @@ test("a socket that closes within the time limit is not a leak", async () => {
   expect(await leftovers(10_000)).toEqual([]);
 });
 
-test("each leak poll counts as 10 ms, however late it runs", async () => {
+test("the wait for leaked handles to close counts each poll as 10 ms, however late it runs", async () => {
   let looks = 0;
   const leftovers = watchLeftovers(() => {
     looks += 1;

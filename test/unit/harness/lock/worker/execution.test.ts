@@ -133,7 +133,7 @@ const releasedAfter = (thrown: string) =>
   released.map((step) => (step === "> release" ? `> release, the job threw: ${thrown}` : step));
 const releasedDone = ["release invoke", "| written", "> release done", "release ok released"];
 
-test("a job runs acquire, check, effect, ack and release, and journals acquire, effect and release before sending them", async () => {
+test("a worker acquires, checks for redelivery, works, acknowledges and releases, and logs the acquire, side effect and release before sending them", async () => {
   expect(await steps({})).toEqual([...granted, ...looked, ...effect, "ack invoke", "ack ok", ...releasedDone]);
 });
 
@@ -153,14 +153,14 @@ test("an acquire's duration is recorded for every outcome", async () => {
   expect(took).toEqual([1e6, 1e6, 1e6, 1e6]);
 });
 
-test("with --ack after the lock is released first", async () => {
+test("with --ack after the lock is released before the job is acknowledged", async () => {
   expect(await steps({ plan: { ack: "after" }, look: false })).toEqual([
     ...[...granted, ...effect, ...releasedDone],
     ...["ack invoke", "ack ok"],
   ]);
 });
 
-test("a refused job stays pending, or is dropped by policy", async () => {
+test("a job whose lock is refused stays in the queue, or is dropped with --on-skip drop", async () => {
   const grant = { outcome: "refused" } as const;
   const refused = [...asked, "acquire fail refused", "skip info refused"];
   expect(await steps({ grant })).toEqual(refused);
@@ -175,7 +175,7 @@ test("a job that the lock reports as done is always acknowledged, but counts as 
   expect(await steps({ grant, plan: { onSkip: "drop" } })).toEqual([...done, "skip info dropped"]);
 });
 
-test("an error on acquire is a failure, a timeout is unknown; neither runs the job", async () => {
+test("an acquire error is recorded as failed and a timeout as unknown, and the job runs in neither case", async () => {
   const error = new Error("x");
   expect(await steps({ grant: { outcome: "failed", error } })).toEqual([
     ...[...asked, "acquire fail failed", "skip info failed"],
@@ -215,7 +215,7 @@ test("an acknowledgement that is unconfirmed when the lease ends is unknown, and
 });
 
 test.for([{ renewal: "auto" }, { lease: "own" }])(
-  "a lock with %j may never expire, so it is released in the end",
+  "a worker retries a job's acknowledgement and then releases a lock with %j, which may never expire by itself",
   async (capabilities) => {
     const acks = [new Error("reset"), new Error("reset"), new Error("reset"), new Error("reset"), true];
     const log = await steps({ acks, capabilities, plan: { ttlMs: 1, visibilityMs: 3 } });
@@ -243,7 +243,7 @@ test.each([
   [{ outcome: "not-owner" }, "release fail not-owner"],
   [{ outcome: "failed", error: new Error("x") }, "release fail failed"],
   [{ outcome: "unknown", error: new Error("x") }, "release info unknown"],
-] as const)("records the release result %o", async (release, expected) => {
+] as const)("a worker records the release result %o in its event journal", async (release, expected) => {
   expect((await steps({ release })).at(-1)).toBe(expected);
 });
 
@@ -292,7 +292,7 @@ describe("a manually renewed lock", () => {
   beforeEach(() => void vi.useFakeTimers());
   afterEach(() => void vi.useRealTimers());
 
-  test("is renewed periodically until stopped", async () => {
+  test("a manually renewed lock is renewed periodically until stopped", async () => {
     const { log, renewal } = renewing(extended);
     await vi.advanceTimersByTimeAsync(350);
     renewal.stop();
@@ -307,13 +307,13 @@ describe("a manually renewed lock", () => {
     ]);
   });
 
-  test("is lost immediately if extend returns not-owner", async () => {
+  test("a manually renewed lock is lost immediately if extend returns not-owner", async () => {
     const { log } = renewing(extended, { outcome: "not-owner" });
     await vi.advanceTimersByTimeAsync(2_000);
     expect(log.slice(-2)).toEqual(["200 extend fail not-owner", "200 lost: this worker no longer owns the key"]);
   });
 
-  test("retries a failed renewal at the next interval", async () => {
+  test("a manually renewed lock retries a failed renewal at the next interval", async () => {
     const { log, renewal } = renewing(failed, extended);
     await vi.advanceTimersByTimeAsync(400);
     renewal.stop();
@@ -326,14 +326,14 @@ describe("a manually renewed lock", () => {
     expect(log.join()).not.toContain("lost");
   });
 
-  test("is lost one TTL after the last successful extend was called", async () => {
+  test("a manually renewed lock is lost one TTL after the last successful extend was called", async () => {
     const { log } = renewing(extended, { outcome: "unknown", error: new Error("no answer") });
     await vi.advanceTimersByTimeAsync(2_000);
     expect(log.at(-1)).toBe("350 lost: not renewed before its lease ended");
     expect(log).toContain("200 extend info unknown");
   });
 
-  test("is lost at the end of its lease, even while an extend hangs", async () => {
+  test("a manually renewed lock is lost at the end of its lease, even while an extend hangs", async () => {
     const { log } = renewing(new Promise<ExtendOutcome>(() => {}));
     await vi.advanceTimersByTimeAsync(2_000);
     expect(log).toEqual(["100 extend invoke", "250 lost: not renewed before its lease ended"]);
@@ -351,7 +351,7 @@ test.each([
   expect(errors).toEqual(recorded);
 });
 
-test("a reference round trip is sent only after the lock has answered", async () => {
+test("the PING that lock latency is compared with is sent only after the lock call has returned", async () => {
   const all = await steps({ hasReference: true });
   const calls = all.filter((step) => /^(> (acquire|release|round)|(acquire|release|look) ok)/.test(step));
   expect(calls).toEqual([

@@ -38,7 +38,7 @@ function askFrom(socket: Socket): Promise<string> {
 }
 
 test.runIf(await canComeFrom(["127.0.1.2"]))(
-  "binds a source address to every connection to the proxy's ports, however it is opened",
+  "a worker binds a source address to every connection to the proxy's ports, however it is opened",
   async () => {
     const port = await mirror();
     markConnections({ localAddress: "127.0.1.2", ports: [port] });
@@ -51,13 +51,13 @@ test.runIf(await canComeFrom(["127.0.1.2"]))(
   },
 );
 
-test("does not bind a source address for other ports", async () => {
+test("a worker does not bind a source address for other ports", async () => {
   const [bound, free] = [await mirror(), await mirror()];
   markConnections({ localAddress: "127.0.1.2", ports: [bound] });
   expect(await askFrom(createConnection({ port: free, host: "127.0.0.1" }))).toBe("+127.0.0.1");
 });
 
-test("redirects connections to a worker's dedicated proxy port if source addresses are unavailable", async () => {
+test("a worker redirects its connections to its dedicated proxy port if source addresses are unavailable", async () => {
   const [shared, own, free] = [await mirror(), await mirror(), await mirror()];
   const remotePort = async (port: number) => {
     const socket = createConnection({ port, host: "127.0.0.1" });
@@ -75,7 +75,7 @@ test("redirects connections to a worker's dedicated proxy port if source address
   client.disconnect();
 });
 
-test("a later markConnections call replaces an earlier one", async () => {
+test("a later markConnections call replaces how a worker identifies its connections to the fault proxy", async () => {
   const [shared, first, second] = [await mirror(), await mirror(), await mirror()];
   markConnections({ ownPorts: { [shared]: first } });
   markConnections({ ownPorts: { [first]: second } });
@@ -108,7 +108,7 @@ test("a lock that cannot log in is refused after its first acquire, with what to
   );
 });
 
-test("the startup test accepts an acquire that is refused, or fails only at first", async () => {
+test("a lock's startup smoke test accepts an acquire that is refused, or fails only at first", async () => {
   await triedWith(async () => ({ outcome: "refused" }));
   await triedWith(
     vi

@@ -10,7 +10,7 @@ beforeAll(async () => {
 });
 afterAll(() => redis.stop());
 
-test("the reference probe sends one PING at a time, waits between PINGs, and sends nothing else", async () => {
+test("the probe that measures baseline Redis latency sends one PING at a time, waits between PINGs, and sends nothing else", async () => {
   const admin = new Redis({ port: redis.port });
   onTestFinished(() => admin.disconnect());
   await admin.config("RESETSTAT");

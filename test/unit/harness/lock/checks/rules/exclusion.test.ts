@@ -30,20 +30,20 @@ describe("who counts as a holder", () => {
     [2_499, `${BROKEN}, ${EXPIRED}`],
     [2_500, EXPIRED],
   );
-  test("an overlap's message names only the holders with valid leases", () =>
+  test("a mutual exclusion finding's message names only the holders with valid leases", () =>
     expect(message([expired, hold(2, 2_000, 2_500), hold(3, 2_400, 2_900)])).toMatch(
       /^worker 2 and worker 3 both held k1 for 100 ms/,
     ));
   const semaphore = (starts) => starts.map((atMs, at) => hold(at + 1, atMs, 2_900, untraced));
   rule(
-    "a semaphore is broken by one valid holder too many",
+    "a semaphore violates mutual exclusion with one more valid holder than it allows",
     (starts) => said(semaphore(starts), { lock: { holders: 2 } }),
     [[2_000, 2_100], ""],
     [[2_000, 2_100, 2_200], BROKEN],
     [[100, 2_100, 2_200], EXPIRED],
     [[100, 2_100, 2_200, 2_300], `${BROKEN}, ${EXPIRED}`],
   );
-  test("the holder with the expired lease explains an overlap, even if it is not the first", () => {
+  test("among too many simultaneous holders, the one with the expired lease is named as the cause, even if it was not the first", () => {
     const events = [
       hold(1, 100, 2_900, { ...untraced, extend: [[1_900, 1_900]] }),
       hold(2, 200, 2_900, untraced),
@@ -57,38 +57,38 @@ describe("who counts as a holder", () => {
     ]);
   });
   rule(
-    "a hold of no length overlaps nothing",
+    "a lock that is held for zero time cannot violate mutual exclusion",
     (toMs) => said([hold(1, 100, 600), hold(2, 200, toMs)]),
     [200, ""],
     [201, BROKEN],
   );
   rule(
-    "a lock has 25 ms to signal that it was lost",
+    "two holders are tolerated if the first is told within 25 ms that its lock was lost",
     (lost) => said([hold(1, 100, 900, { lost }), hold(2, 200, 700)]),
     [225, ""],
     [226, BROKEN],
   );
   rule(
-    "a clock's error shortens a hold at both ends",
+    "the time that a worker certainly held a lock is shortened at both ends by its clock error",
     (boundMs) => said([hold(1, 100, 600, untraced), hold(2, 550, 900, untraced), remote(1, boundMs)]),
     [50, ""],
     [49, BROKEN],
   );
   rule(
-    "a hold that is shorter than its clock error proves no overlap",
+    "a lock that is held for less than the worker's clock error cannot prove a mutual exclusion violation",
     (boundMs) => said([hold(1, 100, 200, untraced), hold(2, 50, 900, untraced), remote(1, boundMs)]),
     [50, ""],
     [49, BROKEN],
   );
   rule(
-    "a lease ends 1 ms early, and earlier by the error of its clock",
+    "the mutual exclusion check treats a lease as ending 1 ms early, and earlier still by the worker's clock error",
     ([atMs, boundMs]) => said([hold(1, 100, 1_500, untraced), hold(2, atMs, 1_700, untraced), remote(1, boundMs)]),
     [[1_099, 0], EXPIRED],
     [[1_098.9, 0], BROKEN],
     [[1_079, 20], EXPIRED],
     [[1_078.9, 20], BROKEN],
   );
-  test("the longest overlap is shown", () =>
+  test("a mutual exclusion finding shows the longest period with two holders", () =>
     expect(found([hold(1, 100, 900), hold(2, 200, 210), hold(3, 300, 400), hold(4, 800, 850)])).toMatchObject([
       { count: 3, message: has("worker 3 both held k1 for 100 ms") },
     ]));
@@ -100,7 +100,7 @@ describe("the end of a hold", () => {
   const open = hold(1, 100, undefined, untraced);
   const killed = (atMs) => [during("worker-kill", "worker:1", atMs), worker(atMs + 50, "killed", { worker: 1 })];
   rule(
-    "is the first of release, loss and kill",
+    "a worker stops counting as a lock holder at its release, lost-lock signal or kill, whichever comes first",
     ([release, lost, kill]) => overlap(hold(1, 100, release, { ...untraced, lost }), kill && killed(kill)),
     [[500], "300"],
     [[500, 400], "200"],
@@ -111,13 +111,13 @@ describe("the end of a hold", () => {
     [[undefined, undefined, 300], "100"],
   );
   rule(
-    "a hold ends if its job is skipped after the grant",
+    "a worker stops counting as a lock holder if it skips its job after acquiring",
     (atMs) => overlap(open, event([atMs, "skip", "info", of])),
     [300, "100"],
     [50, "700"],
   );
   rule(
-    "a killed worker's hold ends at its own kill fault, or else at its last event",
+    "a killed worker stops counting as a lock holder at its own kill fault, or else at its last event",
     (fault) =>
       overlap(
         open,
@@ -133,7 +133,7 @@ describe("the end of a hold", () => {
     [during("worker-kill", "worker:1", 700), "50"],
   );
   rule(
-    "a second grant to one job has a release of its own",
+    "if one job acquires a lock twice, each acquire is paired with its own release",
     (atMs) => said([hold(1, 100, 200, untraced), hold(1, 400, 500, untraced), hold(2, atMs, atMs + 50, untraced)]),
     [300, ""],
     [420, BROKEN],
@@ -144,43 +144,43 @@ describe("the lease of a lock that does not renew itself", () => {
   const at = (first, setting?) => (atMs) => said([first, hold(2, atMs, 4_000, untraced)], setting);
   const waited = { asked: 100, written: 600, keeps: true };
   rule(
-    "begins when its key is written, after the wait",
+    "a non-renewing lock's lease begins when its key is written, after the wait",
     at(hold(1, 700, 3_000, waited)),
     [1_598, BROKEN],
     [1_599, EXPIRED],
   );
   rule(
-    "begins earlier on real servers, by twice the trace's timestamp error",
+    "a non-renewing lock's lease begins earlier on real servers, by twice the trace's timestamp error",
     at(hold(1, 700, 3_000, waited), { real: true }),
     [1_498, BROKEN],
     [1_499, EXPIRED],
   );
   rule(
-    "begins 20 ms before the grant in a simulation without a trace",
+    "a non-renewing lock's lease begins 20 ms before the grant in a simulation without a trace",
     at(hold(1, 700, 3_000, { ...waited, ...untraced })),
     [1_678, BROKEN],
     [1_679, EXPIRED],
   );
   rule(
-    "begins at the acquire call on real servers without a trace",
+    "a non-renewing lock's lease begins at the acquire call on real servers without a trace",
     at(hold(1, 700, 3_000, { ...waited, ...untraced }), { real: true }),
     [1_098, BROKEN],
     [1_099, EXPIRED],
   );
   rule(
-    "begins at the acquire call if a fault hit it and there is no trace",
+    "a non-renewing lock's lease begins at the acquire call if a fault hit it and there is no trace",
     (fromMs) => at([hold(1, 700, 3_000, { ...waited, ...untraced }), during("latency", "node:1", fromMs, 800)])(1_200),
     [699, EXPIRED],
     [700, BROKEN],
   );
   rule(
-    "after a fault it lasts no longer than its key",
+    "after a fault, a non-renewing lock's lease lasts no longer than its Redis key",
     at([hold(1, 700, 3_000, { ...waited, ttlMs: 800 }), during("latency", "node:1", 200, 300)]),
     [1_398, BROKEN],
     [1_399, EXPIRED],
   );
   rule(
-    "is the shorter of the chosen and the asked TTL, unless the lock keeps the asked one",
+    "a non-renewing lock's lease is the shorter of its own and the requested TTL, unless it declares that it uses the requested one",
     ([lock, ttlMs, atMs]) => at(hold(1, 100, 3_000, { ttlMs }), { lock })(atMs),
     [[{ lease: "own" }, 500, 598], BROKEN],
     [[{ lease: "own" }, 500, 599], EXPIRED],
@@ -189,13 +189,13 @@ describe("the lease of a lock that does not renew itself", () => {
     [[{ lease: "own" }, 2_000, 1_099], EXPIRED],
   );
   rule(
-    "an extension counts from the moment at which it returns",
+    "an extend call lengthens a lease only from the moment that it returns",
     (endMs) => at(hold(1, 100, 3_000, { ...untraced, extend: [[900, endMs]] }))(1_500),
     [1_500, BROKEN],
     [1_501, EXPIRED],
   );
   rule(
-    "a late grant excuses an overlap on one server only",
+    "two holders after an acquire returned an expired lease are tolerated for a single-server lock, but not for a quorum lock",
     (nodes) =>
       said([hold(1, 1_200, 1_500, { asked: 100, nodes }), hold(2, 1_150, 1_400, { nodes })], {
         lock: { nodes: nodes.length },
@@ -209,7 +209,7 @@ describe("the lease of a lock that renews itself", () => {
   const overdue = [hold(1, 100, 3_000), hold(2, 1_500, 2_000)];
   const stop = (fromMs, toMs, target = "worker:1") => during("worker-stop", target, fromMs, toMs);
   rule(
-    "counts as expired during a worker pause that began in the hold, and for 100 ms afterwards",
+    "a self-renewing lock's lease counts as expired during a pause of its holder, and for 100 ms afterwards",
     ([fault, lock]) => said([overdue, fault], { lock: { renewal: "auto", ...lock } }),
     [[stop(100, 1_600)], EXPIRED],
     [[stop(99, 1_600)], BROKEN],
@@ -221,14 +221,14 @@ describe("the lease of a lock that renews itself", () => {
   const silent = { lock: { renewal: "auto", tellsLoss: false } };
   const pause = (fromMs, toMs) => during("redis-pause", "node:1", fromMs, toMs);
   rule(
-    "is ended by a server fault only if the lock cannot notify its job",
+    "a self-renewing lock may silently lose its lease to a server fault only if it has no way to notify its job",
     ([setting, grant]) => said([hold(1, 100, 3_000, { grant }), hold(2, 1_500, 2_000), pause(200, 1_200)], setting),
     [[silent], EXPIRED],
     [[auto], BROKEN],
     [[silent, { detail: { watchesLease: true } }], BROKEN],
   );
   rule(
-    "is ended only by an interruption during the lease that leaves at most 60% of it",
+    "a self-renewing lock may lose its lease only to an outage that leaves at most 60% of the TTL",
     (fault) => said([overdue, fault], silent),
     [pause(200, 500), EXPIRED],
     [pause(200, 499), BROKEN],
@@ -242,19 +242,19 @@ describe("the lease of a lock that renews itself", () => {
     [during("error-reply", "node:1", 200, 1_200, { effects: { link: "interrupted", hitsOneCommand: true } }), BROKEN],
   );
   rule(
-    "on real servers, a fault counts even if it ended up to 50 ms before the last renewal",
+    "on real servers, a fault can explain a lost lease even if it ended up to 50 ms before the last renewal",
     (toMs) => said([overdue, during("partition", "worker:1", 10, toMs)], { ...silent, real: true }),
     [51, EXPIRED],
     [50, BROKEN],
   );
   rule(
-    "a Redis pause does not excuse an overlap if the key was deleted",
+    "a Redis pause does not explain two simultaneous holders if the first one's key was deleted",
     (ending) => said([overdue, pause(200, 1_200), ending], silent),
     [[sent(3, 300, "DEL k1")], BROKEN],
     [[blind(400, 100)], EXPIRED],
   );
   rule(
-    "without a trace, any interruption from the call to the overlap counts",
+    "without a command trace, any outage between the acquire and the second holder can explain a lost lease",
     (fault) => said([hold(1, 100, 3_000, { ...untraced, asked: 50 }), hold(2, 1_500, 2_000, untraced), fault], silent),
     [pause(10, 51), EXPIRED],
     [pause(10, 50), BROKEN],
@@ -266,7 +266,7 @@ describe("the lease of a lock that renews itself", () => {
   const BUSY = has("not tested: The machine was too busy");
   const short = [hold(1, 100, 1_400), hold(2, 1_200, 2_000)];
   rule(
-    "a CPU wait makes an overlap inconclusive if it covers the time from the expiry to the end of the hold",
+    "two simultaneous holders are inconclusive if the first was starved of CPU from its key's expiry until it stopped holding the lock",
     (waitMs) => starved([short, sample(1_500, 1, waitMs)]),
     [
       300,
@@ -275,13 +275,13 @@ describe("the lease of a lock that renews itself", () => {
     [299, "violated"],
   );
   rule(
-    "a CPU wait makes an overlap inconclusive if it covers the time from the expiry to the next renewal",
+    "two simultaneous holders are inconclusive if the first was starved of CPU from its key's expiry until its next renewal",
     (waitMs) => starved([overdue, sent(1, 500, "GET k1"), sent(1, 1_300, "GET k1"), sample(1_500, 1, waitMs)]),
     [200, BUSY],
     [199, "violated"],
   );
   rule(
-    "only the holder's own CPU wait, around the missed renewal, excuses an overlap",
+    "CPU starvation explains two simultaneous holders only if it hit the first holder around its missed renewal",
     ([atMs, number]) => starved([short, sample(atMs, number, 900)]),
     [[100, 1], BUSY],
     [[99, 1], "violated"],
@@ -290,14 +290,14 @@ describe("the lease of a lock that renews itself", () => {
     [[1_500, 2], "violated"],
   );
   rule(
-    "a CPU wait excuses only a self-renewing lock on real processes",
+    "CPU starvation explains two simultaneous holders only for a self-renewing lock on real processes",
     (setting) => starved([short, sample(1_500, 1, 900)], setting),
     [{}, BUSY],
     [{ real: false }, "violated"],
     [{ lock: {} }, "violated"],
   );
   rule(
-    "a CPU wait excuses an overlap only if the key had already expired",
+    "CPU starvation explains two simultaneous holders only if the first one's key had already expired",
     ([atMs, more]) => starved([hold(1, 100, 1_400), hold(2, atMs, 2_000, untraced), sample(1_500, 1, 1_900), more]),
     [[1_050], BUSY],
     [[1_049], "violated"],
@@ -309,7 +309,7 @@ describe("a lost key", () => {
   const strict = (events, lock = {}) => said(events, { plan: {}, lock });
   const flush = (atMs, node = 1) => during("redis-flush", `node:${node}`, atMs);
   rule(
-    "explains an overlap from the first call to the second grant",
+    "Redis data loss explains two simultaneous holders if it occurs between the first acquire's call and the second one's return",
     (atMs) => strict([hold(1, 150, 600, { asked: 100 }), hold(2, 300, 700), flush(atMs)]),
     [99, BROKEN],
     [100, "broken assumption"],
@@ -317,20 +317,20 @@ describe("a lost key", () => {
     [301, BROKEN],
   );
   rule(
-    "explains an overlap even if it precedes the acquire call by the worker's clock error",
+    "Redis data loss explains two simultaneous holders even if it precedes the acquire call by the worker's clock error",
     (atMs) => strict([hold(1, 100, 600), hold(2, 300, 700), remote(1, 20), flush(atMs)]),
     [79, BROKEN],
     [80, "broken assumption"],
   );
   rule(
-    "explains an overlap even without an injected fault",
+    "Redis data loss explains two simultaneous holders even without an injected fault",
     (loss) => message([hold(1, 100, 600), hold(2, 300, 700), loss]),
     [[keyspace(300, "evicted")], has("an eviction had happened")],
     [[sent(3, 200, "FLUSHALL")], has("a flush had happened")],
     [[keyspace(301, "evicted")], has("their leases had not expired")],
   );
   rule(
-    "on three servers, explains only a majority that needed the server",
+    "data loss on one of three servers explains two simultaneous holders only if the second majority needed that server",
     ([first, second, node]) =>
       strict(
         [
@@ -346,14 +346,14 @@ describe("a lost key", () => {
     [[[1, 2], [3], 1], "broken assumption"],
     [[[1], [2, 3], 3], "broken assumption"],
   );
-  test("an overlap after a flush is reported as not guaranteed", () =>
+  test("two simultaneous lock holders after a Redis flush are reported as not guaranteed", () =>
     expect(said([hold(1, 100, 600), hold(2, 300, 700), flush(200)])).toBe(LOST));
 });
 
 describe("the cause of two concurrent lock holders", () => {
   const two = [hold(1, 100, 600), hold(2, 300, 700)];
   rule(
-    "the holder's own delete is an early release, and no other change is",
+    "two simultaneous holders are diagnosed as an early release only if the first deleted its own key",
     (change) => [said([two, change]), message([two, change])?.split(": ")[1]],
     [
       [sent(1, 200, "DEL k1")],
@@ -369,7 +369,7 @@ describe("the cause of two concurrent lock holders", () => {
     [[blind(250, 50)], [BROKEN, "their leases had not expired."]],
   );
   rule(
-    "a delete counts up to the second grant, and 50 ms longer on real servers",
+    "a deleted key explains two simultaneous holders if it was traced before the second acquire returned, or 50 ms later on real servers",
     ([atMs, real]) => said([two, sent(1, atMs, "DEL k1")], { real }),
     [[300, false], "released early"],
     [[301, false], BROKEN],
@@ -379,7 +379,7 @@ describe("the cause of two concurrent lock holders", () => {
   const again = (...commands) =>
     said([hold(1, 100, 600), hold(1, 310, 700, { ...untraced, job: "j2", asked: 300 }), commands]);
   rule(
-    "two jobs are one holder if the second acquire sent the value of the first",
+    "two jobs that hold a lock together are diagnosed as sharing an owner token if the second acquire sent the first one's value",
     ([number, atMs, value]) => again(sent(number, atMs, `SET k1 ${value} NX PX 1000`)),
     [[1, 300, "t1"], "same holder"],
     [[1, 310, "t1"], "same holder"],
@@ -389,7 +389,7 @@ describe("the cause of two concurrent lock holders", () => {
     [[2, 305, "t1"], BROKEN],
   );
   rule(
-    "a token shared by different workers is not reported as the same holder",
+    "a token that different workers share is not diagnosed as one token per process",
     (number) => said([hold(1, 100, 600), hold(number, 300, 700, { job: "j2", value: "t1" })]),
     [1, "same holder"],
     [2, BROKEN],
@@ -406,7 +406,7 @@ describe("the cause of two concurrent lock holders", () => {
       fault,
     ]);
   rule(
-    "a timestamp in the key implicates the writer's or the next holder's clock, while that clock was wrong",
+    "if a lock's key stores a timestamp, two holders are blamed on either one's clock only while that clock was wrong",
     (fault) => byTime(fault),
     [clock(1, 50, 101), CLOCK],
     [clock(1, 50, 100), BROKEN],
@@ -418,7 +418,7 @@ describe("the cause of two concurrent lock holders", () => {
     [during("worker-slow", "worker:2", 50, 400), BROKEN],
   );
   rule(
-    "a value counts as a timestamp if it has 10 or 13 digits, and is not used as its writer's token",
+    "a lock key's value counts as a timestamp if it has 10 or 13 digits, and is not used as its writer's token",
     (how) => byTime(clock(1, 50, 400), how),
     [{ value: "a:1700000001" }, CLOCK],
     [{ value: "170000000110" }, BROKEN],
@@ -452,9 +452,9 @@ describe("the cause of two concurrent lock holders", () => {
     [[clock(1, 500), during("partition", "worker:1", 600, 700)], BROKEN],
     [[clock(1, 500), during("partition", "worker:3", 600, 700)], CLOCK],
   );
-  test("missed renewals after a clock jump give a likely cause, not a proven one", () =>
+  test("a clock jump is reported as the likely, but not proven, cause of the missed renewals after it", () =>
     expect(cause(stepped(clock(1, 500)), auto)).toBe("likely: The lock schedules its renewals with the wall clock."));
-  test("its finding messages and timelines match the snapshot", () => {
+  test("the messages and timelines reported for two simultaneous lock holders match the snapshot", () => {
     expect(
       [
         story([hold(1, 100, 1_500), hold(2, 1_200, 1_700)]),
@@ -482,7 +482,7 @@ describe("a late write", () => {
   const [PROMISE, STOP] = ["outlived lease: after the promise", "outlived lease: after a long stop"];
   const writes = (atMs, more = {}) => hold(1, 100, 5_000, { effect: [atMs, atMs + 1], ...more });
   rule(
-    "is never tolerated after a lost-lock signal",
+    "a job's write after its lock signaled a loss is never tolerated",
     (lost) => late.said([writes(500, { lost })]),
     [499, "after a lost signal"],
     [500, ""],
@@ -490,7 +490,7 @@ describe("a late write", () => {
     [99, ""],
   );
   rule(
-    "is reported after a pause of more than a TTL between grant and write",
+    "a job's write is reported if its worker paused for more than a TTL between the acquire and the write",
     ([fromMs, toMs, boundMs = 0]) =>
       late.said([writes(2_000), during("worker-stop", "worker:1", fromMs, toMs), remote(1, boundMs)], auto),
     [[200, 1_200], ""],
@@ -501,7 +501,7 @@ describe("a late write", () => {
     [[200, 1_220, 20], ""],
   );
   rule(
-    "is reported once the key has expired, with 50 ms of tolerance on real servers",
+    "a job's write is reported once its lock's key has expired, with 50 ms of tolerance on real servers",
     ([atMs, real]) => late.said([writes(atMs)], { real }),
     [[1_099, false], ""],
     [[1_100, false], PROMISE],
@@ -509,19 +509,19 @@ describe("a late write", () => {
     [[1_150, true], PROMISE],
   );
   rule(
-    "is reported after validUntil, even if the key still exists",
+    "a job's write after the lock's validUntil is reported, even if the key still exists",
     (atMs) => late.said([writes(atMs, { grant: { wallMs: 0, validUntilMs: 500 } })]),
     [599, ""],
     [600, PROMISE],
   );
   rule(
-    "is not reported if validUntil precedes the acquire call, which indicates a clock jump",
+    "a job's write after the lock's validUntil is not reported if validUntil precedes the acquire call, which indicates a clock jump",
     (validUntilMs) => late.said([writes(500, { asked: 50, grant: { wallMs: 100, validUntilMs } })]),
     [49, ""],
     [50, PROMISE],
   );
   rule(
-    "without a trace, a lock may have chosen its TTL, or waited inside a wrapper",
+    "without a command trace, a write after the TTL is not reported if the lock may have chosen its own TTL, or waited inside withLock",
     ([lock, atMs]) => late.said([writes(atMs, { ...untraced, asked: 0 })], { lock, real: true }),
     [[{}, 1_000], PROMISE],
     [[{ lease: "own" }, 3_000], ""],
@@ -529,7 +529,7 @@ describe("a late write", () => {
     [[{ tellsLoss: false }, 1_100], PROMISE],
   );
   rule(
-    "counts if it took effect, under a lease that nothing renews",
+    "a write after the TTL is reported only if it took effect, and nothing renews the lease",
     ([more, lock]) => late.said([writes(2_000), more], { lock }),
     [[], PROMISE],
     [[witnessed(2_001, "j1/1@1.1", { outcome: "fenced" })], ""],
@@ -537,7 +537,7 @@ describe("a late write", () => {
     [[false, { lease: "connection" }], ""],
   );
   rule(
-    "after a late grant is excused on one server only",
+    "a write after an acquire returned an expired lease is tolerated for a single-server lock, but not for a quorum lock",
     (nodes) =>
       late.said([hold(1, 1_200, 1_500, { asked: 100, nodes, effect: [1_300, 1_301] })], {
         lock: { nodes: nodes.length },
@@ -545,7 +545,7 @@ describe("a late write", () => {
     [[1], PROMISE],
     [[1, 2, 3], "after the promise"],
   );
-  test("its finding messages and timelines match the snapshot", () => {
+  test("the messages and timelines reported for writes after a lease has ended match the snapshot", () => {
     expect(
       [[writes(500, { lost: 400 })], [writes(2_000), during("worker-stop", "worker:1", 200, 1_500)], [writes(1_300)]]
         .map((events) => late.story(events))
@@ -558,7 +558,7 @@ describe("the mutual exclusion property", () => {
   const faulty = { rounds: [{ round: 1, order: [], arrivals: [], faults: [{ name: "worker-stop" }] }] };
   const NOBODY = "left out: no two workers requested the same lock";
   rule(
-    "counts each job that requested a lock which another job had held",
+    "the mutual exclusion property counts each job that requested a lock which another job had held",
     (more) => row("mutual exclusion", [hold(1, 100, 200), more]),
     [[], NOBODY],
     [attempt(2, [150, 160]), 1],
@@ -567,13 +567,13 @@ describe("the mutual exclusion property", () => {
     [[event([150, "deliver", "ok", { worker: 2, key: "k1", execution: "j2/1@2.1" }])], NOBODY],
   );
   rule(
-    "is not tested if the faults caused no contention",
+    "the mutual exclusion property is not tested if the faults caused no contention",
     ([events, plan]) => row("mutual exclusion", events, { plan }),
     [[hold(1, 100, 200), faulty], has("not tested: No two workers competed")],
     [[[], faulty], "not tested: The lock was never granted."],
     [[hold(1, 100, 200), { ...faulty, load: { kind: "max" } }], NOBODY],
   );
-  test("is not inconclusive if no holds overlap", () =>
+  test("the mutual exclusion check is not inconclusive if no two workers held the lock together", () =>
     expect(judge([hold(1, 100, 200), hold(2, 200, 300)]).doubts).toEqual([]));
 });
 

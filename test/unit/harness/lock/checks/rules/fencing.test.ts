@@ -12,7 +12,7 @@ const BACKWARDS = "token went backwards";
 
 describe("a lock's fencing tokens", () => {
   rule(
-    "must increase with each grant of the same key",
+    "fencing tokens must increase with each grant of the same key",
     ([token, key]) => said([fenced(1, 100, 5), fenced(2, 300, token, { key })]),
     [[6], ""],
     [[5], "token not unique"],
@@ -20,7 +20,7 @@ describe("a lock's fencing tokens", () => {
     [[4, "k2"], ""],
   );
   rule(
-    "must increase only if the first grant certainly returned before the second call",
+    "fencing tokens must increase only if the first grant certainly returned before the second call",
     ([asked, more]) => said([fenced(1, 100, 5), fenced(2, 300, 4, { asked }), more]),
     [[100], ""],
     [[101], BACKWARDS],
@@ -29,7 +29,7 @@ describe("a lock's fencing tokens", () => {
     [[120, remote(2, 20)], ""],
   );
   rule(
-    "must exceed every earlier token, whatever the order of the grants in between",
+    "fencing tokens must exceed every earlier token, whatever the order of the grants in between",
     (token) =>
       said([
         fenced(1, 100, 5),
@@ -44,7 +44,7 @@ describe("a lock's fencing tokens", () => {
     fenced(2, 1_200, 5, { nodes }),
   ];
   rule(
-    "must increase in the order in which holders took the key on one server",
+    "fencing tokens must increase in the order in which holders took the key on one server",
     ([events, lock]) => said(events, { lock }),
     [[slow(6)], "token out of order"],
     [[slow(4)], ""],
@@ -54,7 +54,7 @@ describe("a lock's fencing tokens", () => {
   );
   const SEPARATE = has("proven: INCR n creates the fencing token in a separate step");
   rule(
-    "out-of-order tokens are explained by an INCR after the takeover",
+    "out-of-order fencing tokens are blamed on an INCR that ran after another worker had taken the lock",
     ([number, atMs, text = "INCR n"]) => cause([slow(6), sent(number, atMs, text)]),
     [[1, 1_201], SEPARATE],
     [[1, 1_200], ""],
@@ -75,7 +75,7 @@ describe("a lock's fencing tokens", () => {
     );
   const CLOCK = "worker's clock";
   rule(
-    "are attributed to workers' clocks if each matches its worker's clock, and the clocks differ by 500 ms",
+    "fencing tokens are attributed to workers' clocks if each matches its worker's clock, and the clocks differ by 500 ms",
     ([behindMs, unitMs, offMs]) => said(clocks(behindMs, unitMs, offMs)),
     [[501, 1], CLOCK],
     [[500, 1], BACKWARDS],
@@ -87,7 +87,7 @@ describe("a lock's fencing tokens", () => {
     [[5_000, 1, -1], CLOCK],
     [[5_000, 1, -2], BACKWARDS],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for repeated or decreasing fencing tokens match the snapshot", () =>
     expect(
       [
         [fenced(1, 100, 5), fenced(2, 300, 5)],
@@ -106,7 +106,7 @@ describe("the fencing counter", () => {
   const expire = (atMs, key = "n", by = {}) => sent(1, atMs, `PEXPIRE ${key} 5000`, by);
   const persist = (atMs) => sent(1, atMs, "PERSIST n");
   rule(
-    "must not have a TTL at the grant or at the end of the round",
+    "a fencing token counter must not have a TTL at the grant or at the end of the round",
     (commands) => said([counted(), commands]),
     [[], ""],
     [expire(105), EXPIRES],
@@ -118,7 +118,7 @@ describe("the fencing counter", () => {
     [[expire(200), persist(300)], ""],
   );
   rule(
-    "may expire if it starts at the current time, or if another key may be the counter",
+    "a fencing token counter may expire if it starts at the current time, or if another key may be the counter",
     (events) => said([events, expire(105)]),
     [counted(1e9), ""],
     [counted(1e9 - 1), EXPIRES],
@@ -139,7 +139,7 @@ describe("a write with a fencing token", () => {
   ];
   const ACCEPTED = "late write accepted";
   rule(
-    "is late after a higher token was surely granted, with fencing off",
+    "with fencing off, a write is reported if a higher fencing token had certainly been issued before it",
     ([events, setting = off]) => writes.said(events, setting),
     [[late(1_501)], ACCEPTED],
     [[late(1_500)], ""],
@@ -153,7 +153,7 @@ describe("a write with a fencing token", () => {
   const owner = (atMs, more = {}) =>
     answered(fenced(2, 2_000, 5, { toMs: 4_000, effect: [atMs, atMs + 1], ...more }), "effect", { outcome: "fenced" });
   rule(
-    "must not be rejected within its lease",
+    "a write with a fencing token must not be rejected within its lease",
     ([events, lock]) => writes.said([fenced(1, 100, 6), events], { lock }),
     [[owner(2_999)], REFUSED],
     [[owner(3_000)], ""],
@@ -162,7 +162,7 @@ describe("a write with a fencing token", () => {
     [[owner(3_500, { nodes: [1] }), { renewal: "auto" }], ""],
   );
   rule(
-    "is wrongly rejected only if the higher token's hold had ended before the grant",
+    "a fenced write counts as wrongly rejected only if the higher token's holder had finished before the writer acquired the lock",
     (first) => writes.said([first, owner(2_500)]),
     [fenced(1, 1_500, 6, { toMs: 2_000 }), REFUSED],
     [fenced(1, 1_500, 6, { toMs: 2_001 }), ""],
@@ -170,7 +170,7 @@ describe("a write with a fencing token", () => {
     [fenced(1, 100, 5), ""],
     [[fenced(1, 1_500, 6, { toMs: 1_990 }), remote(1, 20)], ""],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for writes that fencing wrongly accepted or rejected match the snapshot", () =>
     expect(
       [writes.story(late(1_600), off), writes.story([fenced(1, 100, 6), owner(2_500)])].join("\n\n"),
     ).toMatchSnapshot());

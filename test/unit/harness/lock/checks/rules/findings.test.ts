@@ -9,7 +9,7 @@ describe("finding classes", () => {
   const flagged = (flag) => checkers.flatMap(({ classes }) => Object.keys(classes).filter((tag) => classes[tag][flag]));
   const OUTLIVED = ["exclusion: expired hold", "late effects: after a long stop", "late effects: after the promise"];
   rule(
-    "have exactly the expected tolerance flags",
+    "each kind of finding has exactly the expected flags for when it is tolerated",
     flagged,
     ["outlivedLease", OUTLIVED],
     ["harmlessWhenFenced", [...OUTLIVED, "validity: dead grant"]],
@@ -50,7 +50,7 @@ describe("finding classes", () => {
       ],
     ],
   );
-  test("are sorted by property, with warnings and expired-lease findings last", () => {
+  test("findings are sorted by property, with warnings and expired-lease findings last", () => {
     const order = [
       "mine: odd",
       "ownership: deleted",
@@ -84,7 +84,7 @@ describe("a finding", () => {
   );
   test("a warning that explains another violation does not fail its own property", () =>
     expect(row("release", [left, refusals])).toBe(1));
-  test("a cause's evidence shows the same incident as its consequence", () => {
+  test("the timelines of a finding and of its cause show the same occurrence", () => {
     const other = [attempt(3, [10, 20], { job: "j4", key: "k2" }), sent(3, 15, "SET k2 t3 NX PX 1000", { key: "k2" })];
     expect(judge([other, leftByRefusal, refusals]).findings[1]).toMatchObject({
       count: 2,
@@ -93,12 +93,12 @@ describe("a finding", () => {
   });
   const dead = hold(1, 1_200, 1_500, { asked: 100 });
   rule(
-    "can be caused by a tolerated failure only if it is tolerated itself",
+    "a finding is attributed to a failure that no lock can prevent only if it is unavoidable itself",
     (setting) => about(/expired hold/).found([dead, hold(2, 1_150, 1_400)], setting)[0].causedBy,
     [excusing, "validity: dead grant"],
     [{}, undefined],
   );
-  test("is a violation before Redis loses writes, and tolerated afterwards", () => {
+  test("wrong lock behavior is a violation before Redis loses writes, and tolerated afterwards", () => {
     const overlap = (atMs) =>
       [1, 2].map((number) => hold(number, atMs + number, atMs + 100, { job: `j${atMs}`, nodes: [] }));
     expect(judge([overlap(100), during("redis-flush", "node:1", 500), overlap(900)], excusing)).toMatchObject({
@@ -106,7 +106,7 @@ describe("a finding", () => {
       limits: [{ count: 1, inherent: true }],
     });
   });
-  test("shows only the involved workers' commands, and only a script's call and writes", () => {
+  test("a finding's timeline shows only the involved workers' commands, and only a script's call and writes", () => {
     const events = [
       hold(1, 100, 1_500),
       hold(2, 1_200, 1_700),
@@ -117,7 +117,7 @@ describe("a finding", () => {
     expect(evidence.flatMap(({ detail }) => detail?.command ?? [])).toEqual(["SET", "EVALSHA", "SET", "SET", "DELEX"]);
   });
   rule(
-    "names the process number of a restarted worker",
+    "a finding's message names the process number of a restarted worker",
     (incarnation) =>
       about(/^exclusion/)
         .found([hold(1, 100, 600, { nodes: [] }), hold(2, 200, 700, { nodes: [], incarnation })])[0]
@@ -133,7 +133,7 @@ describe("two executions of a job", () => {
     execution({ worker: number, attempt: number, deliver, effect, ...more });
   const remote = (number) => worker(0, "clock", { worker: number, detail: { boundNs: 20e6 } });
   rule(
-    "are concurrent without a lock if they overlap from delivery to last effect, allowing for clock error",
+    "two executions of a job are concurrent without a lock if they overlap from delivery to last effect, allowing for clock error",
     ([atMs, more]) => said([works(1, 100, [150, 200]), works(2, atMs, [300, 310]), more]),
     [[199], "concurrent"],
     [[200], "sequential"],
@@ -142,7 +142,7 @@ describe("two executions of a job", () => {
     [[180, remote(2)], "sequential"],
   );
   rule(
-    "are concurrent if their lock holds overlap",
+    "two executions of a job are concurrent if their lock holds overlap",
     ([atMs, more]) =>
       said([
         works(1, 100, [150, 160], { acquire: [100, 110], release: [300, 310] }),
@@ -154,18 +154,18 @@ describe("two executions of a job", () => {
     [[280, remote(2)], "sequential"],
   );
   rule(
-    "are concurrent regardless of which sent its effect first",
+    "two executions of a job are concurrent regardless of which sent its effect first",
     (atMs) => said([works(1, atMs, [200, 400]), works(2, 100, [200, 200])]),
     [199, "concurrent"],
     [200, "sequential"],
   );
-  test("are sequential even if one has an acquire that never returned", () =>
+  test("two executions of a job are sequential even if one has an acquire that never returned", () =>
     expect(said([works(1, 100, [150, 200]), works(2, 300, [310, 320]), attempt(2, [305], { attempt: 2 })])).toBe(
       "sequential",
     ));
   const ack = (phase, outcome) => event([220, "ack", phase, { worker: 1, execution: "j1/1@1.1", outcome }]);
   rule(
-    "are a tolerated redelivery only after an unknown or rejected acknowledgement",
+    "two executions of a job are a tolerated redelivery only after an unknown or rejected acknowledgement",
     (answer) => said([works(1, 100, [150, 200]), answer, works(2, 300, [310, 320])]),
     [ack("info", "unknown"), "redelivery: inherent"],
     [ack("fail", "gone"), "redelivery: inherent"],
@@ -175,7 +175,7 @@ describe("two executions of a job", () => {
     [ack("info", "gone"), "sequential"],
   );
   rule(
-    "are counted from the effect log, or else from confirmed effects that were not fenced off",
+    "two executions of a job are counted from the effect log, or else from confirmed effects that were not fenced off",
     (events) => said([works(1, 100, [150, 200]), events]),
     [works(2, 300, [310]), ""],
     [[works(2, 300, [310]), witnessed(900, "j1/2@2.1")], "sequential"],

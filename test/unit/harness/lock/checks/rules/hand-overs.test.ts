@@ -11,7 +11,7 @@ const state = (history, workers = 2) => {
 const [first, refusal, second] = [hold(1, 10, 50), attempt(2, [20, 21]), hold(3, 60, 70)];
 
 rule(
-  "the progress property needs a grant and, under contention, a grant after a refusal",
+  "the progress property passes only after a successful acquire and, under contention, one that follows a refusal",
   ([history, workers]) => state(history, workers),
   [[[refusal]], "not tested: The lock was never granted."],
   [[[first, refusal]], has("No worker got the lock after")],

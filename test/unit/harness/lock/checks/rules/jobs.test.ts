@@ -23,7 +23,7 @@ describe("a job that is done twice", () => {
   const second = (fromMs, more = {}) =>
     hold(2, fromMs, fromMs + 100, { job: "j1", attempt: 2, effect: [fromMs + 10, fromMs + 20], ...more });
   rule(
-    "concurrently is tolerated like its lock overlap, or as an outlived lease if there is none",
+    "a job that ran twice concurrently is tolerated if its two lock holders are, or as an expired lease if they never held the lock together",
     (events) => said(events),
     [[first(600), second(300)], "concurrent"],
     [[first(1_600), second(1_300)], "outlived lease: concurrent"],
@@ -33,21 +33,21 @@ describe("a job that is done twice", () => {
     [[first(300), second(300)], "sequential"],
   );
   rule(
-    "is not a violation for a semaphore",
+    "a job that ran twice is not a violation for a semaphore",
     (holders) => said([first(600), second(300)], { lock: { holders } }),
     [1, "concurrent"],
     [2, ""],
   );
   const look = event([305, "look", "ok", { worker: 2, execution: "j1/2@2.1" }]);
   rule(
-    "sequentially is diagnosed as a release before the ack, or a missing redelivery check",
+    "a job that ran twice sequentially is diagnosed as a release before the ack, or a missing redelivery check",
     ([ack, more]) => cause([first(200, { ack }), second(300), more]),
     [[[201, 210], look], has("proven: The worker released the lock before")],
     [[[200, 210], look], ""],
     [[[200, 210]], has("proven: After acquiring the lock, the second worker did not check")],
   );
   const unacknowledged = [first(200, { ack: [130], ackUnknown: 140 }), second(300)];
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for duplicate jobs match the snapshot", () =>
     expect(
       [
         [first(600), second(300)],
@@ -71,7 +71,7 @@ describe("a job that is not done", () => {
     },
   });
   rule(
-    "is tolerated if a non-renewing lock aborted it for outlasting the lease",
+    "a job that never completed is tolerated if a non-renewing lock aborted it for outlasting the lease",
     ([durationUs, lost, lock]) =>
       said([drained, attempt(2, [10, 20]), hold(1, 100, 1_200, { lost })], { ...lasting(durationUs), lock }),
     [[1_000_001, 1_100], `outlived lease: ${NEVER}`],
@@ -79,12 +79,13 @@ describe("a job that is not done", () => {
     [[1_000_001], NEVER],
     [[1_000_001, 1_100, { renewal: "auto" }], NEVER],
   );
-  test("is lost under a semaphore too", () => expect(said(drained, { lock: { holders: 2 } })).toBe(NEVER));
+  test("a job that never ran is reported as lost under a semaphore too", () =>
+    expect(said(drained, { lock: { holders: 2 } })).toBe(NEVER));
   const skip = (more) => event([150, "skip", "info", { worker: 1, job: "j1", execution: "j1/1@1.1", ...more }]);
   const threw = skip({ outcome: "failed", error: "boom" });
   const done = (reason) => attempt(2, [500, 510], { attempt: 2, reason });
   rule(
-    "is blamed on a done marker that was set after the job threw",
+    "a job that never completed is blamed on a done marker that was set after the job threw",
     (events) => cause([drained, hold(1, 100, 200), events]),
     [[threw, done("done")], has("likely: The lock marked the job as done")],
     [[threw, done("open")], ""],
@@ -92,7 +93,7 @@ describe("a job that is not done", () => {
     [[skip({ outcome: "left", error: "boom" }), done("done")], ""],
   );
   rule(
-    "is reported with the outcome of its last attempt",
+    "a job that never completed is reported with the outcome of its last attempt",
     (events) => found([drained, events])[0]!.message.replace("Job j1 was never executed: ", ""),
     [[], "it was never delivered."],
     [hold(1, 100, 200), "it was delivered 1 time."],
@@ -105,7 +106,7 @@ describe("a job that is not done", () => {
       "it was delivered 1 time, and its last acquire failed (boom).",
     ],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for lost jobs match the snapshot", () =>
     expect(
       [[hold(1, 100, 200, { deliver: 90 }), threw, done("done")], [hold(1, 100, 200, { deliver: 90, ack: [150, 160] })]]
         .map((events) => story([drained, events]))
@@ -117,7 +118,7 @@ describe("a job that is not done", () => {
   const WAITS = has("not tested: 1 job of set-nx, such as j1, were still waiting for locks");
   const state = (events, lock = {}) => row("jobs", events, { lock });
   rule(
-    "counts as still queued if it got no acquire result, and a worker was busy within 1.1 s of the end",
+    "a job that never completed counts as still queued if it got no acquire result, and a worker was busy within 1.1 s of the end",
     ([toMs, more]) => state([gaveUp(9_000), other(7_000, toMs), more]),
     [[7_900], has("not tested: 1 job of set-nx, such as j1, were still in the queue")],
     [[7_899], "violated"],
@@ -127,7 +128,7 @@ describe("a job that is not done", () => {
     [[7_900, execution({ worker: 1, ack: [100] })], "violated"],
   );
   rule(
-    "counts as waiting if its last acquire overlapped another job's hold",
+    "a job that never completed counts as waiting, not lost, if another job held the lock during its last acquire",
     ([fromMs, toMs, more]) => state([gaveUp(2_000), attempt(1, [500, 510]), other(fromMs, toMs), more]),
     [[510, 600], WAITS],
     [[511, 600], "violated"],
@@ -137,14 +138,14 @@ describe("a job that is not done", () => {
     [[400, 600, attempt(1, [100, 110], { attempt: 2 })], WAITS],
   );
   rule(
-    "counts as waiting after an acquire error only with a withLock wrapper",
+    "a job whose last acquire threw counts as waiting, not lost, only with a withLock wrapper",
     (tellsLoss) =>
       state([gaveUp(2_000), attempt(1, [500, 510], { outcome: "failed" }), other(400, 600)], { tellsLoss }),
     [false, WAITS],
     [true, "violated"],
   );
   rule(
-    "is attributed to the queue after two visibility timeouts plus 1.1 s without a redelivery",
+    "a job that never completed is attributed to the queue after two visibility timeouts plus 1.1 s without a redelivery",
     ([atMs, more]) => state([gaveUp(atMs), attempt(1, [500, 510]), other(400, 600), more]),
     [[2_600], WAITS],
     [[2_601], expect.stringMatching(/in the last 2\.1 s of the round\.$/)],
@@ -172,33 +173,34 @@ describe("a lost update", () => {
     write(9_001, "j2/1@2.1", 2, readVersion),
   ];
   rule(
-    "is tolerated only if its lock overlap is",
+    "a lost update is tolerated only if no lock could have prevented its two simultaneous holders",
     (events) => said(events),
     [both(300), "lost update"],
     [both(1_300), "outlived lease: lost update"],
     [both(300, 1), ""],
   );
   rule(
-    "is dated at the end of its writer's job, not when the effect log was read",
+    "a lost update is dated at the end of its writer's job, not when the log of side effects was read",
     (atMs) => said([both(300), during("redis-flush", "node:1", atMs)]),
     [1_700, "lost writes: lost update"],
     [1_701, "lost update"],
   );
-  test("its finding messages and timelines match the snapshot", () => expect(story(both(300))).toMatchSnapshot());
+  test("the messages and timelines reported for lost updates match the snapshot", () =>
+    expect(story(both(300))).toMatchSnapshot());
 });
 
 describe("a worker process", () => {
   const { said, cause, story } = about(/^no crash$/);
   const ends = (outcome, detail) => worker(500, outcome, { worker: 1, detail });
   rule(
-    "may exit or be killed, but not crash",
+    "a worker process may exit or be killed, but not crash",
     (outcome) => said([ends(outcome, { code: 1 })]),
     ["exited", ""],
     ["killed", ""],
     ["crashed", "unplanned exit"],
   );
   rule(
-    "probably died of an unhandled error if it printed one and exited with code 1",
+    "a worker process probably died of an unhandled error if it printed one and exited with code 1",
     (detail) => cause([ends("crashed", detail)]),
     [{ code: 1, stderr: "TypeError: x" }, has("likely: A promise was rejected")],
     [{ code: 2, stderr: "TypeError: x" }, ""],
@@ -212,13 +214,13 @@ describe("a worker process", () => {
       }),
     );
   rule(
-    "gets a warning if its heap grows by 50 MB between the first and last third of 30 samples",
+    "a worker process gets a warning if its heap grows by 50 MB between the first and last third of 30 samples",
     (samples) => said(samples),
     [heaps(30, 50 * MB), "warning: growth of memory"],
     [heaps(30, 50 * MB - 1), ""],
     [[heaps(29, 90 * MB), sample(5_000, 1, 5)], ""],
   );
-  test("its finding messages and timelines match the snapshot", () => {
+  test("the messages and timelines reported for crashing or leaking worker processes match the snapshot", () => {
     const reports = [
       { closeError: "boom." },
       { unhandled: "wait..." },

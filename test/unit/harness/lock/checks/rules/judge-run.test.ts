@@ -31,7 +31,7 @@ describe("a trial", () => {
   const defect = { tag: "ownership: unguarded", title: "" };
   const verdict = (events, trial) => judged(quiet, events, { trial }).trials.map((one) => [one.verdict, one.doubt]);
   rule(
-    "fails on any violation, and passes only if nothing is inconclusive",
+    "an extra failure test of a lock fails on any violation, and passes only if nothing is inconclusive",
     ([events, trial]) => verdict(events, trial),
     [[quiet], [["held", undefined]]],
     [[overdue], [["held", undefined]]],
@@ -45,7 +45,7 @@ describe("a trial", () => {
   );
   const failed = { ...during("redis-flush", "node:1", 900)[0], error: "refused" };
   rule(
-    "makes the run inconclusive if it is inconclusive itself, unless it only replays a defect",
+    "an extra failure test of a lock makes the run inconclusive if it is inconclusive itself, unless it only replays a defect",
     (trial) => judged(quiet, [quiet, failed], { trial }).doubts,
     [
       {},
@@ -68,13 +68,13 @@ describe("a trial", () => {
   };
   const plan = planOf({ rounds: [{ round: 2, order: [1], arrivals: [], faults: [stop] }] });
   rule(
-    "that replays a defect is unknown if its faults did not happen",
+    "an extra failure test of a lock that replays a defect is unknown if its faults did not happen",
     ([events, trial]) => verdict([quiet, events], { plan, ...trial })[0][0],
     [[during("worker-stop", "worker:3", 5, 6), { defect }], "held"],
     [[[], { defect }], "unknown"],
     [[[], {}], "held"],
   );
-  test("reports its takeovers, outlived leases, duplicates and TTL", () => {
+  test("an extra failure test reports its lock takeovers, expired leases, duplicate jobs and TTL", () => {
     const repeated = [
       hold(1, 3_000, 3_100, { job: "j5", effect: [3_010, 3_020], ack: [3_030], ackUnknown: 3_040 }),
       hold(2, 4_000, 4_100, { job: "j5", attempt: 2, effect: [4_010, 4_020] }),
@@ -101,7 +101,7 @@ describe("merging a run's rounds, trials and searches", () => {
   });
   const searched = (events, ...findings) => judged(events, undefined, { explored: [{ findings }, {}] });
   rule(
-    "a search finding counts once per lock and class, and a tolerated one is listed separately",
+    "a simulated search's finding is added to a run once per lock and kind, and an unavoidable one is listed separately",
     (one) => {
       const { findings, limits } = searched(twoHolders, one);
       return [findings.length, limits.length];
@@ -119,7 +119,7 @@ describe("merging a run's rounds, trials and searches", () => {
     [finding({ ...same, arm: "other" }), ["unguarded"]],
     [finding(), ["unguarded"]],
   );
-  test("only tolerated failures from the main rounds are listed among the findings", () => {
+  test("a failure that no lock can prevent is listed as a finding only if it occurred in the main rounds", () => {
     const { findings, limits } = judged(hold(1, 1_200, 1_300, { asked: 100 }), overdue);
     expect([classes(findings), classes(limits)]).toEqual([["dead grant"], ["dead grant", "expired hold"]]);
   });
@@ -131,7 +131,7 @@ describe("merging a run's rounds, trials and searches", () => {
     explored: [{ properties: [{ arm: "set-nx", name: "mutual exclusion", state: "violated", message: "" }] }],
   };
   rule(
-    "a property applies if any phase tested it, and any violation wins",
+    "a lock run lists a property if any of its phases tested it, and as violated if any phase violated it",
     ([tried, options]) => stateOf(judged(hold(1, 100, 200), tried, options)),
     [[], [undefined, true]],
     [[quiet], ["held", false]],
@@ -141,7 +141,7 @@ describe("merging a run's rounds, trials and searches", () => {
       ["violated", false],
     ],
   );
-  test("a user's check runs on the rounds and on each trial, and its error is reported once", () => {
+  test("a user's check runs on the main rounds and on each extra failure test, and its error is reported once", () => {
     const seen = [];
     const check = ({ armRounds }) => {
       seen.push(armRounds[0].round);
@@ -156,13 +156,13 @@ describe("a lock run's result", () => {
   const result = (events, more = {}) => resultOfRun(runWith(events), { ...meta, ...more }, { scenarios: [] });
   const silent = { ...milestone(900, "no-answer"), detail: { error: "node 1 was silent" } };
   rule(
-    "stores the runner's inconclusive reasons, and any server that did not answer",
+    "a lock run's result stores why the run was inconclusive, including any server that did not answer",
     ([events, more]) => result([quiet, events], more).doubts,
     [[[]], undefined],
     [[[], { unknown: ["Unsure."] }], ["Unsure."]],
     [[silent], ["In round 1 of set-nx, after the faults were healed, node 1 was silent."]],
   );
-  test("has the warnings of the runner, of the trace and of the checks, and no empty trials", () => {
+  test("a lock run's result collects the warnings of the runner, the command trace and the checks, and omits an empty `trials` list", () => {
     expect(result([unguarded, blind(5_000, 10)], { warnings: ["Mind."] })).toMatchObject({
       warnings: ["Mind.", has("interrupted once, for 10 ms")],
       suspicions: [
@@ -173,7 +173,7 @@ describe("a lock run's result", () => {
     });
     expect(result(quiet).warnings).toEqual([]);
   });
-  test("counts the duplicates that the redelivery check and each lock prevented", () => {
+  test("a lock run's result counts the duplicates that the redelivery check and each lock prevented", () => {
     const twice = (count) =>
       Array.from({ length: count }, (_, job) =>
         [1, 2].map((number) => witnessed(10 * job + number, `j${job}/${number}@${number}.1`)),
@@ -196,7 +196,7 @@ describe("a lock run's result", () => {
     ]);
   });
   rule(
-    "warns of unknown times if the trace was read over 5 s late",
+    "a lock run warns of unknown command times if the Redis trace was read over 5 s late",
     ([lateMs, real = true]) =>
       traceWarnings(
         runWith([sent(1, 100.5 + lateMs, "GET k1", { serverMs: 100.5 }), sent(1, 9_000, "GET k1")], { real }),
@@ -207,7 +207,7 @@ describe("a lock run's result", () => {
   );
 });
 
-test("a run that is not judged yet has no findings or warnings", () => {
+test("a lock run's result has no findings or warnings before the checks have run", () => {
   expect(assembleLockResult(runWith(twoHolders), {}, meta)).toMatchObject({
     findings: [],
     limits: [],

@@ -32,7 +32,7 @@ const ownership = about(/^ownership/).said;
 
 describe("Redis losing writes", () => {
   rule(
-    "excuses what comes after it, and never what came before",
+    "lock failures after Redis loses writes are tolerated, but never those before it",
     (atMs) => exclusion([twoHolders, flush(atMs)], excusing),
     [0, "lost writes: broken promise"],
     [50, "lost writes: broken promise"],
@@ -41,33 +41,33 @@ describe("Redis losing writes", () => {
     [9_000, "broken promise"],
   );
   rule(
-    "does not excuse an earlier ownership violation",
+    "an ownership violation still fails the run if Redis loses writes later",
     (atMs) => ownership([hold(1, 100, 600), sent(2, 300, "DEL k1"), flush(atMs)], excusing),
     [300, "lost writes: deleted"],
     [300.001, "deleted"],
   );
   rule(
-    "is an excuse only if the plan sets excusesLimits",
+    "lock failures after Redis loses writes are tolerated only if the plan sets excusesLimits",
     (excusesLimits) => exclusion([twoHolders, flush(50)], { plan: { excusesLimits } }),
     [true, "lost writes: broken promise"],
     [false, "broken promise"],
   );
   rule(
-    "is a fault that takes keys or moves the clock of a server",
+    "a fault counts as Redis losing writes if it removes keys or changes a server's clock",
     ([name, target]) => exclusion([twoHolders, during(name, target, 20, 50)], excusing),
     [["redis-clock", "node:1"], "lost writes: broken promise"],
     [["redis-pause", "node:1"], "broken promise"],
     [["worker-clock", "worker:3"], "broken promise"],
   );
   rule(
-    "excuses a hang, and neither a crash nor a forgotten script",
+    "after Redis loses writes, a hanging call is tolerated, but a crash or an unhandled NOSCRIPT error is not",
     (events) => about(/progress|no crash/).said([flush(50), events], excusing),
     [attempt(1, [100]), "lost writes: acquire"],
     [[sample(100, 1, { unhandled: "boom" })], "unhandled error"],
     [answered(attempt(1, [500, 510], { outcome: "failed" }), "acquire", { error: "NOSCRIPT" }), "forgotten script"],
   );
   rule(
-    "does not replace an outlived lease as the reason for tolerating a failure",
+    "a failure caused by an expired lease keeps that reason, even if Redis also lost writes",
     (events) => exclusion([flush(50), events], excusing),
     [overdue, "outlived lease: expired hold"],
     [twoHolders, "lost writes: broken promise"],
@@ -76,7 +76,7 @@ describe("Redis losing writes", () => {
 
 describe("failures that no lock can prevent", () => {
   rule(
-    "a late grant is tolerated, unless a regression test names it as its defect",
+    "an acquire that returns an expired lease is tolerated, unless a regression test names it as its defect",
     (setting) => about(/^validity/).said([lateGrant], setting),
     [{}, "late grant: dead grant"],
     [excusing, "late grant: dead grant"],
@@ -90,7 +90,7 @@ describe("failures that no lock can prevent", () => {
     [{ defect: "duplicates: inherent" }, "redelivery: inherent"],
   );
   rule(
-    "an outlived lease is tolerated only if the plan or the scenario says so",
+    "a job that outlives its lease is tolerated only if the plan or the scenario says so",
     (setting) => exclusion(overdue, setting),
     [{}, "expired hold"],
     [excusing, "outlived lease: expired hold"],
@@ -100,7 +100,7 @@ describe("failures that no lock can prevent", () => {
     [{ scenario: { reach: [] } }, "expired hold"],
   );
   rule(
-    "any one matching scenario premise excuses a failure, which keeps its own reason",
+    "a failure is tolerated, with its own reason, if it is one of those that the scenario causes on purpose",
     (events) =>
       exclusion(events, {
         scenario: {
@@ -115,7 +115,7 @@ describe("failures that no lock can prevent", () => {
     [[twoHolders, flush(50)], "lost writes: broken promise"],
   );
   rule(
-    "excusesLimits does not excuse two holders with valid leases",
+    "two holders with valid leases are a violation even if the plan tolerates unavoidable failures",
     (events) => exclusion(events, excusing),
     [twoHolders, "broken promise"],
     [overdue, "outlived lease: expired hold"],
@@ -133,13 +133,13 @@ describe("failures that no lock can prevent", () => {
     [[own, []], "broken promise"],
   );
   rule(
-    "a lock's own TTL is an excuse only with an interruption, even after a late grant",
+    "a lock that chooses its own TTL may lose its lease only if a fault interrupted it, even if acquire returned an expired lease",
     (name) => exclusion([lateGrant, hold(2, 1_150, 1_400), during(name, "worker:3", 5, 6)], { lock: own }),
     ["worker-stop", "outlived lease: expired hold"],
     ["worker-slow", "expired hold"],
   );
   rule(
-    "a lock's own TTL does not excuse an overlap after lost writes",
+    "two holders after Redis loses writes are not tolerated merely because the lock chooses its own TTL",
     (events) => exclusion([events, stop, flush(50)], { lock: own }),
     [[hold(2, 100, 250), hold(3, 200, 250)], "broken promise"],
     [overdue, "outlived lease: expired hold"],
@@ -147,7 +147,7 @@ describe("failures that no lock can prevent", () => {
 
   const scenario = { reach: [] };
   rule(
-    "fencing makes an expired hold harmless in a scenario",
+    "a failure scenario tolerates a holder with an expired lease if fencing tokens protect its writes",
     ([events, setting]) => exclusion(events, setting),
     [[[overdue, fencedWrite], { scenario }], "outlived lease: expired hold"],
     [[[overdue, fencedWrite], {}], "expired hold"],
@@ -157,7 +157,7 @@ describe("failures that no lock can prevent", () => {
     [[[twoHolders, fencedWrite], { scenario }], "broken promise"],
   );
   rule(
-    "fencing excuses a late grant on several servers if the plan sets excusesLimits",
+    "a quorum acquire that returns an expired lease is tolerated with fencing tokens, if the plan tolerates unavoidable failures",
     ([write, plan]) =>
       about(/^validity/).said([hold(1, 1_200, 1_300, { asked: 100, nodes: [1, 2] }), write], {
         lock: { nodes: 3 },
@@ -168,7 +168,7 @@ describe("failures that no lock can prevent", () => {
     [[fencedWrite, {}], "dead grant"],
   );
   rule(
-    "`broke` is true for any violation, and for any tolerated failure except a redelivery",
+    "a lock's result has `broke` set after any violation, and after any unavoidable failure except a redelivery",
     ([events, setting]) => judge(events, setting).broke,
     [[twoHolders, {}], true],
     [[overdue, excusing], true],
@@ -180,7 +180,7 @@ describe("failures that no lock can prevent", () => {
 
 describe("warnings", () => {
   rule(
-    "a harmless anomaly is a warning, unless it is the known defect or a scenario premise",
+    "harmless but suspicious lock behavior is a warning, unless a regression test looks for it or the scenario causes it on purpose",
     (setting) => ownership(unguarded, setting),
     [{}, "warning: unguarded"],
     [excusing, "warning: unguarded"],
@@ -208,14 +208,14 @@ describe("the property table", () => {
     [[], "not tested: The lock was never granted."],
   );
   rule(
-    "a scenario omits unexercised properties, but reports untraced keys as not tested",
+    "a failure scenario omits the properties that it does not exercise, but reports them as not tested if the lock's keys were not traced",
     ([name, events]) => row(name, events, { scenario, plan: { trace: true } }),
     [["release", []], "absent"],
     [["release", [hold(1, 100, 200, { nodes: [] })]], has("not tested: Holdfast recorded no Redis commands")],
     [["jobs", [hold(1, 100, 200)]], "absent"],
   );
   rule(
-    "a property passes despite a tolerated failure, but not despite a violation",
+    "a property passes despite a failure that no lock can prevent, but not despite a violation",
     (setting) => row("mutual exclusion", overdue, setting),
     [excusing, 1],
     [{}, "violated"],
@@ -233,7 +233,7 @@ describe("the property table", () => {
       findings: ["exclusion: broken promise", "exclusion: expired hold"],
     });
   });
-  test("the baseline has no properties, and is checked only for lost and unfinished jobs", () => {
+  test("the no-lock baseline has no properties, and is checked only for lost and unfinished jobs", () => {
     const lost = judge([twoHolders, twice, arrival("j7", 5), milestone(9_000, "drained")], { arm: "none" });
     expect(lost.findings.map((one) => one.class)).toEqual(["never executed"]);
     expect(lost.properties).toMatchObject([{ arm: "none", name: "jobs", state: "violated" }]);
@@ -242,7 +242,7 @@ describe("the property table", () => {
     expect(judge(busy).doubts).toMatchObject([{ arm: "set-nx" }]);
   });
   rule(
-    "an inconclusive reason affects only its own lock and property, and never a violation",
+    "a reason for an inconclusive result affects only its own lock and property, and never overrides a violation",
     ([doubt, state]) =>
       markInconclusive([{ arm: "a", name: "p", state, tested: {}, message: "" }], [{ ...doubt, message: "why" }])[0]!
         .state,
@@ -252,7 +252,7 @@ describe("the property table", () => {
     [[{ property: "q" }, "held"], "held"],
     [[{}, "violated"], "violated"],
   );
-  test("each lock gets one line per kind of tolerated failure", () => {
+  test("each lock gets one not-guaranteed line per kind of unavoidable failure", () => {
     const of = (arm, limit, property) => ({ arm, limit, property, message: "its own" });
     const limits = [
       of("a", "lost writes", "p"),
@@ -303,7 +303,7 @@ describe("a scenario", () => {
     [[11_000, 9_999], busy("the fault")],
   );
   rule(
-    "a worker may wait for a CPU for a fifth of the TTL or half the command timeout, but at least 50 ms",
+    "the machine counts as busy if a worker's wait for a CPU exceeds 50 ms, and a fifth of the TTL or half the command timeout",
     ([delayMs, plan]) => state([sample(900, 2, delayMs)], plan),
     [[200, {}], "violated"],
     [[201, {}], busy("worker 2 had to wait 201 ms")],
@@ -313,13 +313,13 @@ describe("a scenario", () => {
     [[51, { commandTimeoutMs: 20 }], busy("worker 2")],
   );
   rule(
-    "the trace may be read 250 ms late",
+    "the machine counts as busy if the Redis command trace is read more than 250 ms late",
     (lateMs) => state([sent(3, 5_000.5 + lateMs, "GET k1", { serverMs: 5_000.5 }), sent(3, 6_000, "GET k1")], {}, true),
     [250, "violated"],
     [251, busy("the Redis command trace was read up to 251 ms late.")],
   );
   rule(
-    "a busy machine discounts only violations, and only in a scenario",
+    "a busy machine makes only violations inconclusive, and only in a failure scenario",
     (setting) => exclusion([overdue, job(900)], setting),
     [{}, "expired hold"],
     [{ scenario }, ""],
@@ -358,7 +358,7 @@ describe("a user's check", () => {
   const finding = { check: "mine", class: "odd", arm: "set-nx", count: 1, message: "It is odd.", evidence: [] };
   const checks = (more) => ({ checks: [{ name: "mine", summary: "", check: () => [], ...more }] });
   rule(
-    "passes unless it finds a violation, is inconclusive, throws or lacks its trace",
+    "a user-defined check passes unless it finds a violation, is inconclusive, throws or lacks its trace",
     ([more, events = []]) => row("mine", events ? [hold(3, 0, 1, { nodes: [] }), events] : [], checks(more)),
     [[{}, null], "not tested: The lock was never granted."],
     [[{}], 1],
@@ -382,7 +382,7 @@ describe("a user's check", () => {
     ],
     [[{ needsTrace: true }, [sent(1, 5, "GET k1")]], 1],
   );
-  test("gets its severity, title and cause from its finding class, and does not see the baseline", () => {
+  test("a user-defined check's finding gets the declared severity, title and cause, and the check never sees the no-lock baseline", () => {
     const classes = { odd: { title: "Odd", why: "Because.", fix: "Mend it.", suspicion: true } };
     const check = () => [finding, { ...finding, inherent: true }, { ...finding, class: "other" }];
     expect(judge([], checks({ classes, check }))).toMatchObject({

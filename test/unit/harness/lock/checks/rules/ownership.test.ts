@@ -12,7 +12,7 @@ const checked = (number, argument, text) => script(number, 2_500, argument, "GET
 
 describe("a change to a holder's key by another worker", () => {
   rule(
-    "is a violation until 1 ms before the hold, the lease or the key ends",
+    "another worker's change to a holder's key is a violation until 1 ms before the release, the lease's end or the key's expiry",
     ([events, atMs, setting]) => said([events, del(atMs)], setting),
     [[victim(), 2_898], "deleted"],
     [[victim(), 2_899], ""],
@@ -34,13 +34,13 @@ describe("a change to a holder's key by another worker", () => {
     [[script(1, 2_500, "t1", "GET k1", "PEXPIRE k1 500000"), 3_498], ""],
   );
   rule(
-    "is ignored if a fault sent it, and only a warning if the sender is unknown",
+    "a change to a lock holder's key is ignored if a fault sent it, and only a warning if the sender is unknown",
     (by) => said([victim(), sent(0, 2_500, "DEL k1", { by })]),
     ["fault", ""],
     ["10.0.0.9:1", UNGUARDED],
   );
   rule(
-    "setting a TTL is a violation, unless the key had none, or a script sets one a hundred times as long",
+    "setting a TTL on another holder's key is a violation, unless the key had none, or a script sets one a hundred times as long",
     (events) => said([victim(), events]),
     [checked(1, "t1", "PEXPIRE k1 99999"), "extended"],
     [checked(1, "t1", "PEXPIRE k1 100000"), ""],
@@ -59,7 +59,7 @@ describe("a change to a holder's key by another worker", () => {
     [[writes("HSET k1 t2 1"), "HDEL k1 t2"], "deleted"],
   );
   rule(
-    "a hash lock is lost with its last field, and each command counts once",
+    "a lock stored in a hash counts as stolen when its holder's last field is removed, and each command counts once",
     ([events, text]) => found([events, sent(1, 2_500, text)]).map((one) => [one.class, one.count]),
     [[writes("HSET k1 a 1 b 2"), "HDEL k1 a"], []],
     [[writes("HSET k1 a 1 b 2"), "DEL k1"], [["deleted", 1]]],
@@ -68,7 +68,7 @@ describe("a change to a holder's key by another worker", () => {
     [[writes("ZADD k1 1 a"), "PEXPIRE k1 1000"], []],
     [[writes("ZADD k1 1 a"), "ZREM k1 a"], [["deleted", 1]]],
   );
-  test("is counted separately on each server", () =>
+  test("another worker's change to a holder's key counts as a separate ownership violation on each server", () =>
     expect(
       found(
         [
@@ -84,7 +84,7 @@ describe("a change to a holder's key by another worker", () => {
 describe("a change to a holder's key by its own worker", () => {
   const earlier = (release, more = {}) => hold(2, 100, 0, { job: "j1", value: "t1", keeps: true, release, ...more });
   rule(
-    "is a violation if it is another job's release",
+    "a command on a lock's key from the holder's own worker is a violation if it is another job's release",
     ([first, setting]) => said([first, victim(), del(2_500, 2)], setting),
     [[earlier([2_500, 2_510])], "deleted"],
     [[earlier([2_501, 2_510])], UNGUARDED],
@@ -95,13 +95,13 @@ describe("a change to a holder's key by its own worker", () => {
     [[earlier([2_500, 2_510], { key: "k2" })], UNGUARDED],
   );
   rule(
-    "another job's release is a violation only during the hold",
+    "another job's release in the same worker violates ownership only while the key's owner still holds the lock",
     (toMs) => said([earlier([2_400, 2_600]), victim(toMs), del(2_500, 2)]),
     [2_502, "deleted"],
     [2_500, UNGUARDED],
   );
   rule(
-    "is a violation if it writes another job's token without a check",
+    "a command on a lock's key from the holder's own worker is a violation if it writes another job's token without a check",
     (events) => said([earlier([1_500, 1_510]), victim(), events]),
     [[sent(2, 2_500, "SET k1 t1 PX 1000")], "replaced"],
     [[sent(2, 2_500, "SET k1 t9 PX 1000")], UNGUARDED],
@@ -109,7 +109,7 @@ describe("a change to a holder's key by its own worker", () => {
     [[sent(2, 2_500, "PEXPIRE k1 1000")], UNGUARDED],
   );
   rule(
-    "gets a warning, unless it checks the owner, the key is shared, or it sets the acquire's TTL",
+    "a command on a lock's key from the holder's own worker gets a warning, unless it checks the owner, the key is shared, or it sets the acquire's TTL",
     ([events, setting]) => said([victim(), events], setting),
     [[checked(2, "t2", "DEL k1")], ""],
     [[del(2_500, 2), { lock: { holders: 2 } }], ""],
@@ -120,7 +120,7 @@ describe("a change to a holder's key by its own worker", () => {
   );
   test("an unchecked DEL of a sorted set gets no warning", () =>
     expect(said([victim(2_900, untraced), sent(2, 2_000, "ZADD k1 1 a"), del(2_900, 2)])).toBe(""));
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for a worker's unsafe changes to its own lock keys match the snapshot", () =>
     expect(
       [
         [earlier([2_500, 2_510]), victim(), del(2_500, 2)],
@@ -137,7 +137,7 @@ describe("the cause of an ownership violation", () => {
   const get = (atMs, more = {}, number = 1, key = "k1") => sent(number, atMs, `GET ${key}`, more);
   const TWO_STEPS = "The lock reads the key with GET, and sends DEL as a separate command.";
   rule(
-    "is a non-atomic check if the sender's last command before the takeover or the change read this key",
+    "an ownership violation is diagnosed as a non-atomic check if the sender read the key just before the new holder's acquire or its own write",
     (more) => cause([victim(), more, del()]),
     [get(1_999), `proven: ${TWO_STEPS} Another holder took the key between the two commands.`],
     [get(2_000), `likely: ${TWO_STEPS}`],
@@ -153,7 +153,7 @@ describe("the cause of an ownership violation", () => {
     expect(cause([victim(), get(1_999), script(1, 2_500, "t1", "DEL k1")])).toBe(BLIND));
   const first = (number, value) => hold(number, 100, 0, { job: "j1", value, keeps: true, release: [2_500, 2_510] });
   rule(
-    "is a shared token if the owner check passed with it",
+    "an ownership violation is diagnosed as a shared token if the owner check passed with that token",
     ([number, value, argument]) => cause([first(number, value), victim(), checked(number, argument, "DEL k1")]),
     [[1, "t2", "t2"], has("proven: Both holders had the same token, t2,")],
     [[1, "t1", "t2"], ""],
@@ -168,7 +168,7 @@ describe("the cause of an ownership violation", () => {
   const CLOCKS = has("the two workers' clocks differed");
   const releasing = hold(1, 100, 0, { keeps: true, release: [2_300, 2_510] });
   rule(
-    "is a clock only if the command could depend on the time of day in the key",
+    "an ownership violation is blamed on a clock only if the command could depend on a timestamp in the key",
     (events) =>
       cause([victim(2_900, { value: "1700000003000" }), events, during("worker-clock", "worker:1", 2_200, 2_800)]),
     [del(), BLIND],
@@ -181,7 +181,7 @@ describe("the cause of an ownership violation", () => {
     [[get(2_400), sent(1, 2_500, "GETSET k1 1700000009000")], CLOCKS],
     [checked(1, "1700000009000", "DEL k1"), CLOCKS],
   );
-  test("its finding messages and timelines match the snapshot", () => {
+  test("the messages and timelines reported for the causes of ownership violations match the snapshot", () => {
     const thefts = [
       [first(1, "t1"), victim(), get(1_999), del()],
       [victim(), attempt(1, [2_400, 2_600]), sent(1, 2_500, "SET k1 t1 PX 1000")],
@@ -201,7 +201,7 @@ describe("a check-then-set acquire", () => {
   ];
   const lacksNx = (events) => found(events).map((one) => [one.class, one.diagnosis.cause.includes("lacks NX")]);
   rule(
-    "is diagnosed as lacking NX if it found the key free, whatever its value and whoever holds the key",
+    "a check-then-set acquire is diagnosed as lacking NX if it found the key free, whatever its value and whoever holds the key",
     lacksNx,
     [racing(1_999, "t1"), [["replaced", true]]],
     [racing(1_999, "t2"), [["replaced", true]]],
@@ -219,7 +219,7 @@ describe("an owner token", () => {
   const given = (number, fromMs, token, more = {}) =>
     hold(number, fromMs, fromMs + 50, { job: `j${fromMs}`, grant: { token }, ...more });
   rule(
-    "that acquire returns must be unique for each hold of a lock",
+    "the owner token that acquire returns must be unique for each acquisition of a lock",
     ([second, lock]) => tokens.said([given(1, 100, "a", untraced), second], { lock }),
     [[given(1, 300, "a", untraced)], AGAIN],
     [[given(1, 300, "b", untraced)], ""],
@@ -228,27 +228,27 @@ describe("an owner token", () => {
   );
   const same = { value: "v" };
   rule(
-    "that release compares in Redis must be unique for each worker",
+    "the owner token that release compares in Redis must be unique for each worker",
     (second) => tokens.said([given(1, 100, undefined, same), second]),
     [given(2, 300, undefined, same), AGAIN],
     [given(1, 300, undefined, same), ""],
     [given(2, 300, undefined), ""],
     [[given(2, 300, undefined, { ...same, keeps: true }), del(350, 2)], ""],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for reused owner tokens match the snapshot", () =>
     expect(tokens.story([given(1, 100, "v", same), given(2, 300, "v", same)])).toMatchSnapshot());
 });
 
 describe("the late release of another job", () => {
   const late = (number) => hold(number, 100, 0, { job: "j1", value: "t1", keeps: true, release: [2_500, 2_510] });
   rule(
-    "in the same worker violates ownership only if it deletes the key",
+    "another job's late release in the same worker violates ownership only if it deletes the key",
     (text) => said([late(2), victim(), sent(2, 2_500, text)]),
     ["DEL k1", "deleted"],
     ["PEXPIRE k1 1000", UNGUARDED],
   );
   rule(
-    "is linked to the ownership violation that it caused",
+    "another job's late release is linked to the ownership violation that it caused",
     (number) => about(/released without holding/).found([late(1), victim(), del(2_500, number)])[0]!.causedBy,
     [1, "ownership: deleted"],
     [3, undefined],

@@ -12,7 +12,7 @@ describe("a refused acquire", () => {
   const FREE = "warning: refused while free";
   const tries = (fromMs, toMs, more = {}) => [refused(fromMs, fromMs + 10, more), refused(toMs - 10, toMs, more)];
   rule(
-    "may recur for the claim interval plus one second, and one lease more on several servers",
+    "a free lock may be refused for the queue's polling interval plus one second, and a quorum lock for one more TTL",
     ([toMs, setting]) => said(tries(2_000, toMs), setting),
     [[3_100], FREE],
     [[3_101], "no grant"],
@@ -21,14 +21,14 @@ describe("a refused acquire", () => {
     [[3_101, { plan: { retryMs: 1 } }], FREE],
   );
   rule(
-    "may recur for longer by the time that its worker was interrupted",
+    "the time for which a free lock may be refused is extended by any fault that interrupted the worker",
     ([toMs, target]) => said([tries(2_000, toMs), during("partition", target, 2_500, 2_600)]),
     [[3_200, "worker:2"], FREE],
     [[3_201, "worker:2"], "no grant"],
     [[3_200, "worker:3"], "no grant"],
   );
   rule(
-    "gets a warning only without an error or a concurrent acquire, and if the lock itself decides",
+    "a single refusal of a free lock gets a warning only without an error or a concurrent acquire, and if the lock itself decides",
     ([more, how, lock]) => said([refused(2_000, 2_010, how), more], { lock }),
     [[], FREE],
     [[false, { outcome: "failed" }], ""],
@@ -38,13 +38,13 @@ describe("a refused acquire", () => {
     [[attempt(3, [2_011, 2_020], { reason: "done" })], FREE],
   );
   rule(
-    "is correct once its job is done",
+    "refusing a free lock is correct once the requesting job is already done",
     (doneMs) => said([refused(2_000), execution({ worker: 3, job: "r2000", effect: [100, doneMs] })]),
     [2_010, ""],
     [2_011, FREE],
   );
   rule(
-    "is excused by a fault that hit it, but not by a clock",
+    "refusing a free lock is tolerated if a fault hit the acquire, unless it was a clock fault",
     ([name, target]) => said([hold(1, 100, 200), refused(2_000), during(name, target, 2_005, 2_100)]),
     [["partition", "worker:2"], ""],
     [["partition", "worker:3"], FREE],
@@ -52,14 +52,14 @@ describe("a refused acquire", () => {
     [["slicer", "worker:2"], FREE],
   );
   rule(
-    "is excused on several servers only by a fault that leaves no majority",
+    "a quorum lock may refuse a free key only during a fault that leaves no majority",
     (target) => said([tries(2_000, 9_000), during("redis-pause", target, 2_005, 2_100)], three),
     ["node:1", "no grant"],
     ["node:1 node:2", ""],
   );
   const wrapper = { lock: { tellsLoss: false } };
   rule(
-    "in a withLock wrapper is excused if it sent no command for the key",
+    "a withLock wrapper may refuse a free lock if it sent no command for the key",
     ([first, more, real]) => said([first, refused(2_000), more], { ...wrapper, real }),
     [[hold(1, 100, 200)], ""],
     [[hold(1, 100, 200), sent(2, 2_010, "GET k1")], FREE],
@@ -67,13 +67,13 @@ describe("a refused acquire", () => {
     [[hold(1, 100, 200), sent(2, 2_060, "GET k1"), true], FREE],
     [[hold(1, 100, 200, untraced)], FREE],
   );
-  test("a withLock wrapper's errors on a free lock are not excused", () =>
+  test("a withLock wrapper that keeps throwing errors on a free lock is reported", () =>
     expect(said([hold(1, 100, 200), tries(2_000, 4_000, { outcome: "failed" })], wrapper)).toBe("no grant"));
 
   /** The lock may be refused up to this time, and no longer. */
   const takenUntil = (name, toMs, events, setting?) =>
     rule(
-      `is right until ${name}`,
+      `refusing a lock is correct until ${name}`,
       (atMs) => said([events, refused(atMs, atMs + 0.5)], setting),
       [toMs, ""],
       [toMs + 1, FREE],
@@ -151,33 +151,33 @@ describe("a refused acquire", () => {
     { lock: { lease: "own" } },
   );
   rule(
-    "is excused on real servers after another worker's slow failed acquire",
+    "on real servers, refusing a lock is tolerated after another worker's slow failed acquire",
     ([toMs, real]) => said([attempt(1, [100, toMs], { outcome: "failed" }), refused(500)], { real }),
     [[350, true], ""],
     [[349, true], FREE],
     [[350, false], FREE],
   );
   rule(
-    "is not excused by an indeterminate acquire if the trace shows that it took no key",
+    "an acquire with an unknown outcome does not justify later refusals if the trace shows that it took no key",
     (gap) => said([hold(3, 10, 20), attempt(1, [100, 200], { outcome: "indeterminate" }), refused(500), gap]),
     [false, FREE],
     [blind(160, 10), ""],
   );
   rule(
-    "is correct once a rival's successful acquire has been called",
+    "refusing a lock is correct once a rival's successful acquire has been called",
     (asked) => said([refused(4_980), hold(1, 5_000, 5_100, { ...untraced, asked })]),
     [4_991, FREE],
     [4_989, ""],
   );
   rule(
-    "is excused by a rival's long acquire only for its last lease, or from a fault on",
+    "a rival's slow acquire justifies refusing a lock only during its last TTL, or from the start of a fault",
     ([toMs, fault]) => said([tries(1_000, toMs), hold(1, 5_000, 5_100, { ...untraced, asked: 100 }), fault]),
     [[4_000], "no grant"],
     [[4_001], ""],
     [[4_000, during("partition", "worker:1", 3_000, 3_100)], ""],
   );
   rule(
-    "on several servers, the keys of the call itself are no excuse",
+    "the keys that a quorum acquire wrote itself do not justify its refusal",
     (number) => said([tries(2_000, 5_000), sent(number, 4_990, "SET k1 x NX PX 5")], three),
     [2, "no grant"],
     [3, ""],
@@ -187,14 +187,14 @@ describe("a refused acquire", () => {
       answered(refused(2_000 * (at + 1), undefined, { outcome: "failed" }), "acquire", { error }),
     );
   rule(
-    "is blamed on the old primary if every error after a failover is READONLY",
+    "a free lock that nobody can acquire is blamed on the old primary if every error after a failover is READONLY",
     ([fault, ...errors]) => cause([during(fault, "node:1", 100, 200), failing(...errors)]),
     [["redis-pause", "READONLY a", "READONLY b"], ""],
     [["redis-failover", "READONLY a", "READONLY b"], has("proven: After a failover")],
     [["redis-failover", "READONLY a", "boom"], ""],
   );
   rule(
-    "is reported with a note if faults hit only a minority of the servers",
+    "a free lock that nobody can acquire is reported with a note if faults hit only a minority of the servers",
     (target) =>
       found([tries(2_000, 9_000), during("redis-pause", target, 3_000, 3_100)], {
         lock: { nodes: 5 },
@@ -202,7 +202,7 @@ describe("a refused acquire", () => {
     ["node:1 node:2", " Faults hit only node 1 and 2, so a majority of the nodes was unaffected."],
     ["node:1 node:2 node:3", ""],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for refusals of a free lock match the snapshot", () =>
     expect(
       [[refused(2_000)], tries(2_000, 4_000), [hold(1, 100, 200), failing("READONLY a", "READONLY b")]]
         .map((events) => story(events))
@@ -215,7 +215,7 @@ describe("two lock names with one Redis key", () => {
   const SHARED = "one key for two names";
   const says = worker(1, "ready", { worker: 2, detail: { sameKey: { names: ["a", "b".repeat(61)], key: "k1" } } });
   rule(
-    "are found from redisKeys, unless the trace is missing or shows a member for each name",
+    "two lock names that share a Redis key are found from redisKeys, unless the trace is missing or shows a member for each name",
     ([events, trace]) => said([says, events], { plan: { trace } }),
     [[[], false], SHARED],
     [[hold(1, 100, 200), true], SHARED],
@@ -235,7 +235,7 @@ describe("two lock names with one Redis key", () => {
     named(2, fromMs + 5, `SET ${tried} t2 NX PX 1`, "k2"),
   ];
   rule(
-    "are found if one name's key existed throughout a refused acquire of the other",
+    "two lock names that share a Redis key are found if one name's key existed throughout a refused acquire of the other",
     (events) => said(events),
     [both(101), SHARED],
     [both(100), ""],
@@ -245,7 +245,7 @@ describe("two lock names with one Redis key", () => {
     [[both(200), during("partition", "worker:3", 10, 20)], ""],
     [[both(200), during("partition", "worker:3", 210, 220)], SHARED],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for two lock names that share a Redis key match the snapshot", () =>
     expect([story([says]), story(both(200))].join("\n\n")).toMatchSnapshot());
 });
 
@@ -253,7 +253,7 @@ describe("a call that hangs", () => {
   const { said, cause, story } = about(/^hang/);
   const waits = (forMs) => refused(1_000, 1_000 + forMs);
   rule(
-    "exceeds one TTL plus 5 s, or the lock's own budgetMs",
+    "a lock call counts as hanging if it exceeds one TTL plus 5 s, or the lock's own budgetMs",
     ([forMs, lock]) => said(waits(forMs), { lock }),
     [[6_000], ""],
     [[6_001], "acquire"],
@@ -261,7 +261,7 @@ describe("a call that hangs", () => {
     [[301, { budgetMs: 300 }], "acquire"],
   );
   rule(
-    "is timed without another worker's hold and its own worker's pause",
+    "the hang check does not count the time in which another worker holds the lock, or the caller is paused",
     ([forMs, more]) => said([waits(forMs), more]),
     [[6_500, hold(1, 2_000, 2_500)], ""],
     [[6_501, hold(1, 2_000, 2_500)], "acquire"],
@@ -272,13 +272,13 @@ describe("a call that hangs", () => {
     [[6_500, sent(2, 999, "SET k1 x NX PX 501")], ""],
   );
   rule(
-    "a rival's indeterminate acquire excuses two leases of waiting",
+    "an acquire may wait two more TTLs without counting as a hang if a rival's acquire has an unknown outcome",
     (forMs) => said([waits(forMs), attempt(1, [1_000, 5_000], { outcome: "indeterminate" })]),
     [8_000, ""],
     [8_001, "acquire"],
   );
   rule(
-    "another worker's hold does not excuse a slow release or extend",
+    "a slow release or extend counts as hanging even while another worker holds the lock",
     (steps) => said([hold(1, 100, undefined, steps), hold(3, 2_000, 3_000, untraced)]),
     [{ release: [200, 6_201] }, "release"],
     [{ release: [200, 6_200] }, ""],
@@ -289,7 +289,7 @@ describe("a call that hangs", () => {
   const sigterm = during("worker-terminate", "worker:2", 8_000);
   const SUMMED = "warning: acquire";
   rule(
-    "is a warning if the short faults of a search add up to its wait",
+    "a hanging lock call is only a warning if several short faults that the search injected add up to its wait",
     ([events, setting]) => said(events, { plan: { excusesLimits: true }, endMs: 130_000, ...setting }),
     [[[waits(7_000), two]], SUMMED],
     [[[waits(12_000), two]], SUMMED],
@@ -315,7 +315,7 @@ describe("a call that hangs", () => {
   );
   const dead = hold(1, 100, undefined, { lost: 200 });
   rule(
-    "is explained by a fault, or by a holder that never released",
+    "a hanging lock call is explained by a fault, or by a holder that never released",
     (more) => cause([waits(9_000), more]),
     [during("redis-pause", "node:1", 2_000, 2_100), ""],
     [during("redis-pause", "node:1", 2_000, 9_000), has("while the fault redis-pause")],
@@ -326,7 +326,7 @@ describe("a call that hangs", () => {
     [hold(1, 100, 200), ""],
     [hold(1, 10_000, undefined, { lost: 10_100 }), ""],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for lock calls that hang match the snapshot", () =>
     expect(
       [
         [waits(9_000), dead],
@@ -344,7 +344,7 @@ describe("NOSCRIPT", () => {
   const flush = (atMs, more?) => during("redis-script-flush", "node:1", atMs, undefined, more);
   const FORGOTTEN = "forgotten script";
   rule(
-    "is excused if Redis forgot the script from 50 ms before the call to its answer",
+    "a NOSCRIPT error is tolerated if Redis lost its scripts during the lock call, or up to 50 ms before it",
     (fault) => said([call(), fault]),
     [flush(1_949), FORGOTTEN],
     [flush(1_950), ""],
@@ -354,8 +354,10 @@ describe("NOSCRIPT", () => {
     [during("redis-kill", "node:1", 1_000, 1_950), ""],
     [during("redis-pause", "node:1", 1_000, 1_950), FORGOTTEN],
   );
-  test("is the only error that counts as a forgotten script", () => expect(said(call("boom"))).toBe(""));
-  test("its finding messages and timelines match the snapshot", () => expect(story(call())).toMatchSnapshot());
+  test("only a NOSCRIPT error is reported as a failure to reload a Lua script", () =>
+    expect(said(call("boom"))).toBe(""));
+  test("the messages and timelines reported for unhandled NOSCRIPT errors match the snapshot", () =>
+    expect(story(call())).toMatchSnapshot());
 });
 
 describe("the answer to a release", () => {
@@ -372,7 +374,7 @@ describe("the answer to a release", () => {
       phase: outcome === "released" ? "ok" : "fail",
     });
   rule(
-    '"released" is wrong after the end of the key',
+    'a release that returns "released" after its key is gone is reported',
     ([atMs, real]) => said(answers("released", atMs), { real }),
     [[1_100], ""],
     [[1_101], WITHOUT],
@@ -380,7 +382,7 @@ describe("the answer to a release", () => {
     [[1_151, true], WITHOUT],
   );
   rule(
-    "a success after the expiry is excused if the worker has another key, or the trace cannot tell",
+    "a release that succeeds after its key expired is not reported if the worker has another key, or the trace cannot tell",
     ([more, lock]) => said([answers("released", 2_000), more], { lock }),
     [[sent(1, 1_500, "SET k1 x NX PX 1000")], ""],
     [[sent(2, 1_500, "SET k1 x NX PX 1000")], WITHOUT],
@@ -389,13 +391,13 @@ describe("the answer to a release", () => {
     [[false, { tellsLoss: false }], ""],
   );
   rule(
-    "is checked only for a string key on a single server",
+    "the result that a release returns is checked only for a string key on a single server",
     ([events, nodes]) => said(events, { lock: { nodes } }),
     [[answers("released", 2_000, { nodes: [1, 2] }), 3], ""],
     [[[answers("released", 2_000, untraced), sent(1, 100, "HSETNX k1 a b"), sent(1, 100, "PEXPIRE k1 1000")], 1], ""],
   );
   rule(
-    '"not-owner" is wrong while key and promise last',
+    'a release that returns "not-owner" is reported if its key exists and its lease is valid',
     ([atMs, ttlMs, real]) => said(answers("not-owner", atMs, { ttlMs }), { real }),
     [[1_089, 2_000], TOLD],
     [[1_090, 2_000], ""],
@@ -405,7 +407,7 @@ describe("the answer to a release", () => {
     [[540, 500, true], ""],
   );
   rule(
-    "a failure is wrong if this call deleted the key",
+    "a release that returns a failure is reported if it did delete the key",
     ([outcome, number, atMs, real]) => said([answers(outcome, 500), sent(number, atMs, "DEL k1")], { real }),
     [["failed", 1, 505], FREED],
     [["not-owner", 1, 505], TOLD],
@@ -417,7 +419,7 @@ describe("the answer to a release", () => {
     [["failed", 1, 560, true], FREED],
   );
   rule(
-    'after a loss of writes, only "not-owner" within the promise is noted',
+    'after Redis loses writes, a release result is reported only if it is "not-owner" within the lease',
     ([outcome, atMs, flushMs]) => said([answers(outcome, atMs, untraced), during("redis-flush", "node:1", flushMs)]),
     [["not-owner", 1_089, 200], BROKEN],
     [["not-owner", 1_090, 200], ""],
@@ -426,7 +428,7 @@ describe("the answer to a release", () => {
     [["not-owner", 500, 510], BROKEN],
     [["not-owner", 500, 511], ""],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for releases that return a wrong result match the snapshot", () =>
     expect(
       [
         answers("released", 2_000),
@@ -445,13 +447,13 @@ describe("a worker that takes no job", () => {
   /** A job waits from 1 s until worker 2, which says nothing else, takes it. */
   const waits = (forMs, more = {}) => [arrival("j1", 1_000), execution({ worker: 2, deliver: 1_000 + forMs, ...more })];
   rule(
-    "may leave a job waiting for the claim interval plus one second",
+    "an idle worker counts as stuck once it leaves a job waiting for the queue's polling interval plus one second",
     (forMs) => said(waits(forMs)),
     [1_100, ""],
     [1_101, WEDGED],
   );
   rule(
-    "gets extra time for its own interruptions, and for four CPU waits",
+    "before it counts as stuck, an idle worker gets extra time for faults that hit it, and for four CPU scheduling delays",
     ([forMs, more]) => said([waits(forMs), more]),
     [[1_300, during("worker-stop", "worker:1", 1_100, 1_300)], ""],
     [[1_301, during("worker-stop", "worker:1", 1_100, 1_300)], WEDGED],
@@ -459,7 +461,7 @@ describe("a worker that takes no job", () => {
     [[1_501, sample(1_500, 1, 100)], WEDGED],
   );
   rule(
-    "a job counts only if any worker could have taken it",
+    "a waiting job shows that a worker is stuck only if any worker could have taken it",
     (events) => said(events),
     [waits(3_000, { attempt: 2 }), ""],
     [answered(waits(3_000).flat(), "deliver", { outcome: "redelivered" }), ""],
@@ -476,14 +478,14 @@ describe("a worker that takes no job", () => {
     ],
   );
   rule(
-    "a job that is never delivered counts as waiting after the visibility timeout",
+    "when looking for stuck workers, a job that is never delivered counts as waiting after the visibility timeout",
     (endMs) => said(arrival("j1", 1_000), { endMs }),
     [2_600, ""],
     [2_601, WEDGED],
   );
   const works = (steps) => execution({ worker: 1, job: "j0", deliver: 500, ...steps });
   rule(
-    "a worker has room when a job is over, or its concurrency allows another",
+    "a worker counts as able to take a job once its last one has ended, or if its concurrency allows another",
     ([steps, concurrency = 1]) => said([waits(3_000), works(steps)], { plan: { concurrency } }),
     [[{ acquire: [510, 520], release: [2_890, 2_900] }], ""],
     [[{ acquire: [510, 520], release: [2_890, 2_899] }], WEDGED],
@@ -493,7 +495,7 @@ describe("a worker that takes no job", () => {
     [[{}], WEDGED],
   );
   rule(
-    "a worker's idle time ends when it shuts down or dies",
+    "when looking for stuck workers, a worker's idle time ends when it shuts down or dies",
     ([outcome, atMs]) => said([waits(3_000), worker(atMs, outcome, { worker: 1 })]),
     [["stopping", 2_100], ""],
     [["stopping", 2_101], WEDGED],
@@ -504,7 +506,7 @@ describe("a worker that takes no job", () => {
     execution({ worker: 3, job: "j2", deliver: takenMs }),
   ];
   rule(
-    "a worker's idle time continues as long as any job waits",
+    "when looking for stuck workers, a worker's idle time continues as long as any job waits",
     (arrivesMs) =>
       found([waits(1_000), second(arrivesMs, 3_000)]).map(({ message, count }) => [
         message.match(/for (.*) while/)?.[1],
@@ -513,7 +515,7 @@ describe("a worker that takes no job", () => {
     [1_999, [["2 s", 1]]],
     [2_001, []],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for workers that stop taking jobs match the snapshot", () =>
     expect(story([arrival("j1", 1_000), execution({ worker: 1, deliver: 4_000 })])).toMatchSnapshot());
 });
 

@@ -14,7 +14,7 @@ const oneCommand = { effects: { link: "interrupted", hitsOneCommand: true } };
 describe("a key that nobody holds", () => {
   const [KEPT, BLOCKS] = ["warning: kept alive", "kept alive"];
   rule(
-    "may stay for a lease and 100 ms, or a second on real servers",
+    "a lock key without a holder may stay for one TTL plus 100 ms, or plus a second on real servers",
     ([ttlMs, real]) => said([abandoned(ttlMs)], { real }),
     [[1_200, false], ""],
     [[1_201, false], KEPT],
@@ -22,26 +22,26 @@ describe("a key that nobody holds", () => {
     [[2_101, true], KEPT],
   );
   rule(
-    "may stay longer by its holder's clock error",
+    "a lock key without a holder may stay longer by its former holder's clock error",
     (ttlMs) => said([abandoned(ttlMs), worker(0, "clock", { worker: 1, detail: { boundNs: 20e6 } })]),
     [1_220, ""],
     [1_221, KEPT],
   );
   rule(
-    "is timed only until the round ends",
+    "an orphaned lock key is timed only until the round ends",
     (endMs) => said([abandoned(5_000)], { endMs }),
     [1_300, ""],
     [1_301, KEPT],
   );
   rule(
-    "is held while its own worker holds the lock again",
+    "a lock key does not count as orphaned while the worker that wrote it holds the lock again",
     ([number, fromMs]) => said([abandoned(2_000), hold(number, fromMs, 2_200, { job: "j3", nodes: [] })]),
     [[1, 300], ""],
     [[3, 300], KEPT],
     [[1, 2_100], KEPT],
   );
   rule(
-    "may stay longer by the time in which its server, a link or a worker stood still",
+    "an orphaned lock key may stay longer by the time that a fault stalled its server, a connection or a worker",
     ([name, target, forMs = 100, more]) => said([abandoned(1_300), during(name, target, 500, 500 + forMs, more)]),
     [["redis-pause", "node:1"], ""],
     [["redis-pause", "node:1", 99], KEPT],
@@ -54,14 +54,14 @@ describe("a key that nobody holds", () => {
     [["latency", "node:1"], KEPT],
   );
   rule(
-    "is not timed after a step of its server's clock",
+    "an orphaned lock key is not timed after a step of its server's clock",
     (atMs) => said([abandoned(5_000), during("redis-clock", "node:1", atMs)]),
     [1_300, ""],
     [1_301, KEPT],
   );
   const blocks = (...events) => said([abandoned(4_900), events]);
   rule(
-    "is a violation only if it causes a refusal after it should have expired",
+    "an orphaned lock key is a violation only if it causes a refusal after it should have expired",
     (call) => blocks(call),
     [refused(1_300), BLOCKS],
     [refused(1_299), KEPT],
@@ -72,7 +72,7 @@ describe("a key that nobody holds", () => {
     [refused(2_000, 2_010, { outcome: "failed" }), BLOCKS],
   );
   rule(
-    "is a violation if it blocks an acquire for more than half a lease",
+    "an orphaned lock key is a violation if it blocks an acquire for more than half a lease",
     ([asked, fromMs]) => blocks(hold(2, fromMs, 6_000, { asked, nodes: [] })),
     [[4_500, 5_100], KEPT],
     [[4_499, 5_100], BLOCKS],
@@ -80,7 +80,7 @@ describe("a key that nobody holds", () => {
     [[500, 1_801], BLOCKS],
   );
   rule(
-    "is not blamed for a refusal while another worker held the lock",
+    "an orphaned lock key is not blamed for a refusal while another worker held the lock",
     ([fromMs, toMs]) => blocks(refused(2_000), hold(3, fromMs, toMs, { nodes: [] })),
     [[1_900, 2_001], KEPT],
     [[1_900, 2_000], BLOCKS],
@@ -88,13 +88,13 @@ describe("a key that nobody holds", () => {
     [[2_010, 2_100], BLOCKS],
   );
   rule(
-    "is not blamed on real servers for a refusal up to 50 ms before another worker's grant",
+    "an orphaned lock key is not blamed on real servers for a refusal up to 50 ms before another worker's grant",
     (fromMs) => said([abandoned(4_900), refused(3_000), hold(3, fromMs, 3_200, { nodes: [] })], { real: true }),
     [3_059, KEPT],
     [3_060, BLOCKS],
   );
   rule(
-    "is not blamed for a refusal during a fault, unless the fault hit another command",
+    "an orphaned lock key is not blamed for a refusal during a fault, unless the fault hit another command",
     ([target, more, error]) =>
       blocks(answered(refused(2_000), "acquire", { error }), during("error-reply", target, 1_990, 2_020, more)),
     [["worker:2"], KEPT],
@@ -106,14 +106,14 @@ describe("a key that nobody holds", () => {
   const forever = (...events) => said([abandoned(0, { nodes: [] }), events]);
   const setNx = (value = "t1") => sent(1, 100, `SETNX k1 ${value}`);
   rule(
-    "without a TTL is a warning, and a violation once it keeps somebody out",
+    "an orphaned lock key without a TTL is a warning, and a violation once it blocks an acquire",
     (events) => forever(events),
     [[setNx()], "warning: no TTL"],
     [[setNx(), refused(2_000)], "no TTL"],
     [[setNx(), during("redis-clock", "node:1", 500)], "warning: no TTL"],
   );
   rule(
-    "without a TTL gets no warning if the lock may store its lease elsewhere",
+    "an orphaned lock key without a TTL gets no warning if the lock may store its lease elsewhere",
     (events) => forever(events),
     [[setNx("1700000001100")], ""],
     [[setNx("170000000110")], "warning: no TTL"],
@@ -128,7 +128,7 @@ describe("a key that nobody holds", () => {
     times.map((atMs) => sent(number, atMs, "PEXPIRE k1 1100")),
   ];
   rule(
-    "counts as still renewed if its worker set the TTL twice, over more than a lease",
+    "an orphaned lock key counts as still renewed if its worker set the TTL twice, over more than a lease",
     (events) => said(events),
     [renewing([700, 1_201]), RENEWED],
     [renewing([700, 1_200]), KEPT],
@@ -137,7 +137,7 @@ describe("a key that nobody holds", () => {
     [renewing([700, 1_201], 3), KEPT],
   );
   rule(
-    "does not count as renewed by its worker's later acquire",
+    "an orphaned lock key does not count as renewed by its worker's later acquire",
     ([number, key]) => said([renewing([700, 1_201]), attempt(number, [1_200, 1_202], { job: "j3", key })]),
     [[1, "k1"], KEPT],
     [[2, "k1"], RENEWED],
@@ -146,7 +146,7 @@ describe("a key that nobody holds", () => {
   const marked = (atMs, real = false) =>
     said([hold(1, 100, 200, { keeps: true }), sent(1, atMs, "PEXPIRE k1 9000")], { real });
   rule(
-    "is a marker if the release gave it its last TTL",
+    "a key counts as deliberately kept, not orphaned, if the release set its last TTL",
     ([atMs, real]) => marked(atMs, real),
     [[200], ""],
     [[201], KEPT],
@@ -156,7 +156,7 @@ describe("a key that nobody holds", () => {
   );
   const beside = (...commands) => said([hold(1, 100, 200), commands]);
   rule(
-    "is judged only if it was written like a holder's key",
+    "a key can count as an orphaned lock only if it was written in the same way as a holder's key",
     (events) => beside(events),
     [sent(3, 500, "SET k1 x NX PX 5000"), KEPT],
     [sent(3, 500, "SET k1 x PX 5000"), ""],
@@ -167,17 +167,17 @@ describe("a key that nobody holds", () => {
     [sent(3, 200, "SET k1 x NX PX 5000"), KEPT],
   );
   rule(
-    "is judged in a round without grants if it is a string or a set, but not a sorted set",
+    "if no acquire succeeded, a string or set can count as an orphaned lock, but a sorted set cannot",
     (text) => said([script(3, 500, "x", "EXISTS k1", text, "PEXPIRE k1 5000")]),
     ["SET k1 x", KEPT],
     ["SADD k1 x", KEPT],
     ["ZADD k1 1 x", ""],
   );
-  test("its longest lifetime is reported as a metric", () => {
+  test("the longest time that a key stayed in Redis without a holder is reported as a metric", () => {
     const { armRounds, plan } = runWith([abandoned(1_500), hold(2, 3_000, 3_100)]);
     expect(longestOrphanNs(lockRoundOf(armRounds[0]!, plan))).toBe(1_400e6);
   });
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for orphaned lock keys match the snapshot", () =>
     expect(
       [
         [abandoned(4_900), refused(2_000)],
@@ -193,7 +193,7 @@ describe("a key that a release leaves", () => {
   const [LEFT, BLOCKS] = ["warning: left by a release", "left by a release"];
   const keeps = (toMs, more = {}) => hold(1, 100, toMs, { keeps: true, ...more });
   rule(
-    "is reported if it stays for half a lease, or one second, after release returns",
+    "a key that a release leaves in Redis is reported if it stays for half a lease, or one second, after release returns",
     ([release, ttlMs = 1_000]) => said([keeps(0, { release, ttlMs })], { plan: { ttlMs } }),
     [[[200, 600]], ""],
     [[[200, 599]], LEFT],
@@ -202,13 +202,13 @@ describe("a key that a release leaves", () => {
     [[[200]], ""],
   );
   rule(
-    "is a violation if it causes a refusal after release returns",
+    "a key that a release leaves in Redis is a violation if it causes a refusal after release returns",
     (fromMs) => said([keeps(0, { release: [200, 300] }), refused(fromMs)]),
     [300, BLOCKS],
     [299, LEFT],
   );
   rule(
-    "is excused by any fault from the grant to the expiry",
+    "a key that a release leaves in Redis is not reported if any fault occurred between the acquire and its expiry",
     ([fromMs, toMs]) => said([keeps(200), during("latency", "node:1", fromMs, toMs)]),
     [[50, 100], ""],
     [[50, 99], LEFT],
@@ -216,7 +216,7 @@ describe("a key that a release leaves", () => {
     [[1_101, 1_200], LEFT],
   );
   rule(
-    "is excused if release threw, the key is a marker, or it was deleted before expiring",
+    "a key that a release leaves in Redis is not reported if release threw, kept it on purpose, or it was deleted before expiring",
     (events) => said(events),
     [answered(keeps(200), "release", { error: "boom" }), ""],
     [[keeps(200), sent(1, 200, "PEXPIRE k1 900")], ""],
@@ -224,7 +224,7 @@ describe("a key that a release leaves", () => {
     [keeps(200), LEFT],
   );
   rule(
-    "is reported on three servers only if it stays on a majority",
+    "a key that a release leaves in Redis is reported on three servers only if it stays on a majority",
     (deleted) =>
       said([keeps(200, { nodes: [1, 2, 3] }), deleted.map((node) => sent(1, 200, "DEL k1", { node }))], {
         lock: { nodes: 3 },
@@ -236,7 +236,7 @@ describe("a key that a release leaves", () => {
   const wrong = (number, atMs) => sent(number, atMs, "DELEX k1 IFEQ other");
   const NONE = "proven: The release sent no command for the key.";
   rule(
-    "is diagnosed from the commands that the release sent",
+    "a key that a release leaves in Redis is diagnosed from the commands that the release sent",
     (more) => cause([keeps(200), more]),
     [wrong(1, 200), has("likely: DELEX k1 IFEQ other did not delete")],
     [wrong(1, 201), NONE],
@@ -249,7 +249,7 @@ describe("a key that a release leaves", () => {
     ],
     [skip(undefined), NONE],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for keys that a release leaves in Redis match the snapshot", () =>
     expect(
       [[refused(300)], [wrong(1, 200)], [skip("boom")]].map((more) => story([keeps(200), more])).join("\n\n"),
     ).toMatchSnapshot());
@@ -259,7 +259,7 @@ describe("after the release", () => {
   const AFTER = "warning: renewal after release";
   const again = (number = 1, value = "t1") => sent(number, 300, `SET k1 ${value} NX PX 1000`);
   rule(
-    "the former holder must not write its token again",
+    "a former holder that writes its token to Redis again after the release is reported",
     (events) => said([hold(1, 100, 200), events]),
     [[again()], AFTER],
     [[again(2)], ""],
@@ -270,7 +270,7 @@ describe("after the release", () => {
     [script(1, 300, "t1", "SET k1 t1 NX PX 1000"), ""],
   );
   rule(
-    "a rewritten key is reported only if the release had reached that server",
+    "a key that its former holder recreates is reported only if the release had reached that server",
     (first) => said([first, again()]),
     [[hold(1, 100, 200, { keeps: true }), sent(1, 200, "DEL k1")], ""],
     [[abandoned(1_000), sent(1, 200, "DELEX k1 IFEQ t1")], ""],
@@ -279,7 +279,7 @@ describe("after the release", () => {
   const renews = (atMs, more: unknown[] = [], setting = auto) =>
     said([hold(1, 100, 200), sent(1, atMs, "PEXPIRE k1 1000"), more] as never, setting);
   rule(
-    "a command for the key is reported from 50 ms to one lease later",
+    "a former holder's command on the key is reported from 50 ms to one TTL after the release",
     ([atMs, real]) => renews(atMs, [], { ...auto, real } as never),
     [[249], ""],
     [[250], AFTER],
@@ -289,13 +289,13 @@ describe("after the release", () => {
     [[300, true], AFTER],
   );
   rule(
-    "a late command is reported only for a lock that renews",
+    "a command on the key after its release is reported only for a lock that renews",
     (renewal) => renews(500, [], { lock: { renewal } }),
     ["manual", AFTER],
     ["none", ""],
   );
   rule(
-    "a late command is excused by a fault, or by another call in the same worker",
+    "a command on the key after its release is not reported if a fault or another call in the same worker explains it",
     (more) => renews(500, more),
     [during("partition", "worker:1", 300, 400), ""],
     [during("partition", "worker:2", 300, 400), AFTER],
@@ -309,14 +309,14 @@ describe("after the release", () => {
     [hold(1, 50, 900, { job: "j3", nodes: [] }), ""],
   );
   rule(
-    "a late command is excused by an extend in flight, or by a late delete",
+    "a command on the key after its release is not reported if an extend was in flight, or the key was deleted late",
     (first) => said([first, sent(1, 500, "PEXPIRE k1 1000")], auto),
     [hold(1, 100, 200, { extend: [[190, 450]] }), AFTER],
     [hold(1, 100, 200, { extend: [[190, 451]] }), ""],
     [[hold(1, 100, 200, { keeps: true }), sent(1, 201, "DEL k1")], ""],
     [answered(hold(1, 100, 200), "release", { phase: "fail" }), ""],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for commands sent after a release match the snapshot", () =>
     expect(
       [story([hold(1, 100, 200), again()]), story([hold(1, 100, 200), sent(1, 500, "PEXPIRE k1 1000")], auto)].join(
         "\n\n",
@@ -332,7 +332,7 @@ describe("the key of a refused acquire", () => {
   const call = refused(2_000);
   const three = { lock: { nodes: 3 } };
   rule(
-    "is classified by whether it was written during the call or after it",
+    "a key left by a refused acquire is classified by whether it was written during the call or after it",
     ([atMs, real]) => said([call, set(atMs)], { real }),
     [[1_999], ""],
     [[2_010], LEFT],
@@ -342,7 +342,7 @@ describe("the key of a refused acquire", () => {
     [[2_061, true], LATE],
   );
   rule(
-    "is a violation if it was written well after the call, and keeps somebody out",
+    "a key left by a refused acquire is a violation if it was written well after the call, and blocks another acquire",
     ([atMs, askedMs, outcome = "refused"]) =>
       said([refused(2_000, 2_010, { outcome }), set(atMs), attempt(3, [askedMs, askedMs + 10])]),
     [[2_110, 2_500], LATE],
@@ -352,7 +352,7 @@ describe("the key of a refused acquire", () => {
     [[2_111, 3_200], LATE],
   );
   rule(
-    "is a violation if it keeps somebody out, unless a fault or a slow real call may have caused it",
+    "a key left by a refused acquire is a violation if it blocks another acquire, unless a fault or a slow real call may have caused it",
     ([events, real]) => said([events, set(2_005), attempt(3, [2_500, 2_510])], { real }),
     [[call], "left by a refusal"],
     [[refused(2_000, 2_010, { outcome: "failed" })], "left by a refusal"],
@@ -361,7 +361,7 @@ describe("the key of a refused acquire", () => {
     [[refused(2_000, 2_050), true], LEFT],
   );
   rule(
-    "is attributed to its worker's acquire that was refused or threw before the expiry",
+    "a key left by a refused acquire is attributed to its worker's acquire that was refused or threw before the expiry",
     (calls) => said([calls, set(2_005)]),
     [refused(2_000, 3_004), "left by a refusal"],
     [refused(2_000, 3_005), ""],
@@ -372,7 +372,7 @@ describe("the key of a refused acquire", () => {
     [[refused(1_500, 1_510, { job: "j3", outcome: "failed" }), refused(1_600)], LATE],
   );
   rule(
-    "is not reported if its worker held or deleted it",
+    "a key left by a refused acquire is not reported if its worker held or deleted it",
     (more) => said([call, set(2_005), more]),
     [hold(2, 3_004, 3_100, { job: "j3", nodes: [] }), ""],
     [hold(2, 3_005, 3_100, { job: "j3", nodes: [] }), LEFT],
@@ -382,7 +382,7 @@ describe("the key of a refused acquire", () => {
     [[sent(2, 2_500, "DEL k1")], ""],
   );
   rule(
-    "a fault up to a lease before the call excuses only a late key",
+    "a fault up to one TTL before a refused acquire explains its leftover key only if the key was written after the call",
     ([atMs, toMs]) => said([call, set(atMs), during("partition", "worker:2", 900, toMs)]),
     [[2_100, 1_001], ""],
     [[2_100, 1_000], LATE],
@@ -391,7 +391,7 @@ describe("the key of a refused acquire", () => {
   const pause = during("redis-pause", "node:1", 1_500, 1_600);
   const cleanUp = (node, value = "t2") => sent(2, 3_500, `DELEX k1 IFEQ ${value}`, { node });
   rule(
-    "is excused on several servers only by a fault that may hide an attempt to delete it",
+    "a key left by a refused quorum acquire is tolerated only after a fault that may hide an attempt to delete it",
     (more) => said([call, set(2_005), more], three),
     [[], QUORUM],
     [pause, QUORUM],
@@ -405,13 +405,13 @@ describe("the key of a refused acquire", () => {
     [[cleanUp(1)], QUORUM],
   );
   rule(
-    "a retry is blamed only if the command was sent again",
+    "a key left by a refused acquire is blamed on a retry only if the command was sent again",
     (more) => cause([call, set(2_005), more]),
     [set(2_008), has("proven: The command was retried")],
     [sent(2, 2_008, "GET k1"), has("the key was not deleted")],
     [sent(3, 2_008, "SET k1 t2 NX PX 1000"), has("the key was not deleted")],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for keys left by a refused acquire match the snapshot", () =>
     expect(
       [story([call, set(2_005), set(2_008)]), story([call, set(2_100)]), story([call, set(2_005)], three)].join("\n\n"),
     ).toMatchSnapshot());
@@ -424,7 +424,7 @@ describe("a lease that is too long", () => {
   ];
   const GROWING = "warning: growing lease";
   rule(
-    "is a hundred times the requested TTL, or exactly a thousand times if the lock may choose its own",
+    "a lease is reported as too long if it is a hundred times the requested TTL, or exactly a thousand times if the lock may choose its own",
     ([ttlMs, lock]) => said(leases([ttlMs]), { lock }),
     [[99_999], ""],
     [[100_000], "long lease"],
@@ -445,14 +445,14 @@ describe("a lease that is too long", () => {
     [[1_000, 1_600, 2_000], ""],
   );
   rule(
-    "only the holder's relative TTLs during the hold count",
+    "the check for overlong leases considers only relative TTLs that the holder set while holding the lock",
     (events) => said(events),
     [leases([1_000, 1e6], 2), ""],
     [[leases([1_000]), sent(1, 200, "PEXPIREAT k1 1000200")], ""],
     [[sent(1, 900, "PEXPIRE k1 1000000"), leases([1_000])], ""],
     [[sent(1, 899, "PEXPIRE k1 1000000"), leases([1_000])], "wrong unit"],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for overlong leases match the snapshot", () =>
     expect(
       [[1e6], [1_000, 1e6], [1_000, 1_300, 1_600, 2_000]].map((ttls) => story(leases(ttls as never))).join("\n\n"),
     ).toMatchSnapshot());
@@ -462,7 +462,7 @@ describe("a property that needs traced keys passes", () => {
   const traced = { plan: { trace: true } };
   const untraced = hold(1, 100, 200, { nodes: [] });
   rule(
-    "only for a lock that stores keys, in a run with a command trace",
+    "a property that depends on the lock's Redis keys passes only for a lock that stores keys, in a run with a command trace",
     ([events, setting]) => row("release", events, setting),
     [[hold(1, 100, 200), {}], 1],
     [[untraced, {}], "left out: no command trace"],
@@ -470,7 +470,7 @@ describe("a property that needs traced keys passes", () => {
     [[hold(1, 100, 200), { lock: { usesRedis: false } }], has("no keys of its own")],
   );
   rule(
-    "only if the trace shows a key being deleted or expiring",
+    "a property that depends on the lock's Redis keys passes only if the trace shows a key being deleted or expiring",
     (events) => row("release", events, traced),
     [
       [hold(1, 100, 200), blind(160, 10)],

@@ -17,7 +17,7 @@ describe("a lock that gives up renewing", () => {
   const GAVE_UP = "given up";
   const told = (lost) => until(undefined, { lost });
   rule(
-    "is reported if it signals the loss between three quarters of its lease and 25 ms after the expiry",
+    "a lock that gives up renewing is reported if it signals the loss between three quarters of its lease and 25 ms after the expiry",
     (lost) => said(told(lost)),
     [2_750, ""],
     [2_751, GAVE_UP],
@@ -25,7 +25,7 @@ describe("a lock that gives up renewing", () => {
     [3_026, "ran out"],
   );
   rule(
-    "is reported only if it sent no further renewal",
+    "a lock that gives up renewing is reported only if it sent no further renewal",
     (more) => said([told(2_900), more]),
     [sent(1, 2_500, "GET k1"), ""],
     [sent(1, 2_500, "GET k1", { node: 2 }), GAVE_UP],
@@ -33,7 +33,7 @@ describe("a lock that gives up renewing", () => {
     [renew(2_950), ""],
   );
   rule(
-    "is excused by a fault from one lease before its last renewal on",
+    "a lock that gives up renewing is not reported after a fault, even one up to a TTL before its last renewal",
     (fault) => said([told(2_900), fault]),
     [pause(500, 1_000), GAVE_UP],
     [pause(500, 1_001), ""],
@@ -44,7 +44,7 @@ describe("a lock that gives up renewing", () => {
     [blind(1_500, 10, 2), ""],
   );
   rule(
-    "is reported on real servers only if samples show that its event loop was running",
+    "a lock that gives up renewing is reported on real servers only if samples show that its event loop was running",
     (samples) => said([told(2_900), samples], real),
     [awake(100), GAVE_UP],
     [awake(101), ""],
@@ -57,7 +57,7 @@ describe("a lock that gives up renewing", () => {
     [[awake(), sample(1_000, 1, 500)], ""],
   );
   rule(
-    "is not excused by an event loop delay of up to 50 ms, however short the lease",
+    "a lock that gives up renewing is reported despite an event loop delay of up to 50 ms, however short the lease",
     (delayMs) =>
       said([until(undefined, { ttlMs: 200, lost: 2_190 }), awake(delayMs)], { ...real, plan: { ttlMs: 200 } }),
     [50, GAVE_UP],
@@ -69,7 +69,7 @@ describe("a lock that does not resume renewing", () => {
   const NOT_RESUMED = "warning: not resumed";
   const outage = (toMs) => during("partition", "worker:1", 2_100, toMs);
   rule(
-    "gets a warning if a connection fault left it a third of the TTL",
+    "a lock that does not resume renewing gets a warning if a connection fault left it a third of the TTL",
     (toMs) => said([until(4_000), outage(toMs)], silent),
     [2_110, NOT_RESUMED],
     [2_666, NOT_RESUMED],
@@ -77,10 +77,10 @@ describe("a lock that does not resume renewing", () => {
     [2_970, ""],
     [9_000, ""],
   );
-  test("has a likely cause, not a proven one", () =>
+  test("a lock that does not resume renewing after a fault is reported with a likely cause, not a proven one", () =>
     expect(cause([until(4_000), outage(2_400)], silent)).toMatch(/^likely: /));
   rule(
-    "gets no warning if it retries, its job ends in time, or its worker is paused",
+    "a lock that does not resume renewing gets no warning if it retries, its job ends in time, or its worker is paused",
     (events) => said([events, outage(2_400)], silent),
     [[until(4_000), renew(3_500)], ""],
     [until(2_900), ""],
@@ -95,7 +95,7 @@ describe("a self-renewing lock's key that expires", () => {
     has("likely: The lock notices its expiry too late"),
   ];
   rule(
-    "is reported if the job continues for 25 ms, or 125 ms on real servers",
+    "a self-renewing lock's expired key is reported if the job continues for 25 ms, or 125 ms on real servers",
     ([toMs, setting]) => said(until(toMs), setting),
     [[3_025], ""],
     [[3_026], RAN_OUT],
@@ -103,14 +103,14 @@ describe("a self-renewing lock's key that expires", () => {
     [[3_126, real], RAN_OUT],
   );
   rule(
-    "is not reported for manual renewal, or for a connection-scoped lock",
+    "a key that expires during its job is not reported as a renewal bug for manual renewal, or for a connection-scoped lock",
     (lock) => said(until(4_000), { lock }),
     [{}, RAN_OUT],
     [{ renewal: "manual" }, ""],
     [{ lease: "connection" }, ""],
   );
   rule(
-    "is reported only if it expired during the hold, with a TTL that the holder set",
+    "a self-renewing lock's expired key is reported only if it expired during the hold, with a TTL that the holder set",
     (events) => said(events),
     [until(4_000, { asked: 1_000 }), RAN_OUT],
     [until(4_000, { asked: 999 }), ""],
@@ -119,7 +119,7 @@ describe("a self-renewing lock's key that expires", () => {
     [[until(4_000), sent(1, 2_500, "PERSIST k1")], ""],
   );
   rule(
-    "is excused on a real server if the renewal is at most half a lease late",
+    "a self-renewing lock's expired key is tolerated on a real server if the renewal is at most half a lease late",
     ([toMs, more]) => said([until(toMs), awake(), more], { ...silent, ...real }),
     [[3_500], ""],
     [[3_501], RAN_OUT],
@@ -127,7 +127,7 @@ describe("a self-renewing lock's key that expires", () => {
     [[5_000, renew(3_501)], RAN_OUT],
   );
   rule(
-    "a fault before the last renewal excuses only a lock that may have waited for it",
+    "a fault before the last renewal explains an expired key only if the lock may still have been waiting for a reply",
     (events) => said([until(4_000), events], silent),
     [pause(1_500, 2_005), RAN_OUT],
     [pause(1_500, 2_006), ""],
@@ -138,7 +138,7 @@ describe("a self-renewing lock's key that expires", () => {
     [pause(3_000, 3_100), RAN_OUT],
   );
   rule(
-    "is diagnosed as a missing or late renewal or, after a fault, a missing lost-lock signal",
+    "a self-renewing lock's expired key is diagnosed as a missing or late renewal or, after a fault, a missing lost-lock signal",
     ([more, nodes = [1]]) => cause([until(4_000, { nodes }), more], { lock: { nodes: nodes.length } }),
     [[], NO_RENEWAL],
     [[renew(3_500)], "proven: The key's TTL was 1 s, and the next renewal came after 1.5 s."],
@@ -148,7 +148,7 @@ describe("a self-renewing lock's key that expires", () => {
   const KEPT = has("did not reset its TTL");
   const keeping = (atMs) => script(1, atMs, "t1", "GET k1", "SET k1 t1 XX KEEPTTL");
   rule(
-    "is diagnosed as an ineffective renewal if one arrived in time but set no TTL",
+    "a self-renewing lock's expired key is diagnosed as an ineffective renewal if one arrived in time but set no TTL",
     (more) => cause([until(4_000), more]),
     [[keeping(2_300), keeping(2_600), keeping(2_900), keeping(3_200)], KEPT],
     [sent(1, 2_300, "PEXPIRE k1 1000 NX"), KEPT],
@@ -157,7 +157,7 @@ describe("a self-renewing lock's key that expires", () => {
     [[keeping(2_300), pause(2_301, 3_500)], ""],
   );
   rule(
-    "a late lost-lock signal is excused by a worker pause, or a server clock fault",
+    "a lock may notify its job of a lost lease late after a worker pause, or a server clock fault",
     (more) => said([until(4_000), pause(2_500, 3_500), more]),
     [during("worker-stop", "worker:1", 2_800, 2_900), ""],
     [during("worker-stop", "worker:1", 2_800, 2_899), RAN_OUT],
@@ -169,12 +169,12 @@ describe("a self-renewing lock's key that expires", () => {
     [during("worker-clock", "worker:1", 100), RAN_OUT],
   );
   rule(
-    "a lost-lock signal may be late by two CPU waits",
+    "a lock may notify its job of a lost lease late by twice the worker's CPU scheduling delay",
     (toMs) => said([until(toMs), pause(2_500, 3_500), sample(3_100, 1, 200)]),
     [3_425, ""],
     [3_426, RAN_OUT],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for self-renewing locks that expire match the snapshot", () =>
     expect(
       [
         [until(undefined, { lost: 2_900 })],
@@ -191,7 +191,7 @@ describe("a key that Redis lost", () => {
   const IGNORED = "extended without holding";
   const lost = (toMs, more = {}) => [until(toMs, more), sent(0, 2_100, "FLUSHALL", { by: "fault" })];
   rule(
-    "must be signaled to the job within one lease plus 25 ms, or 125 ms on real servers",
+    "a lock key that Redis lost must be signaled to the job within one lease plus 25 ms, or 125 ms on real servers",
     ([toMs, setting]) => said([lost(toMs), renew(2_400)], setting),
     [[3_125], ""],
     [[3_126], IGNORED],
@@ -199,14 +199,14 @@ describe("a key that Redis lost", () => {
     [[3_226, real], IGNORED],
   );
   rule(
-    "must be signaled only if a renewal ran after the loss",
+    "a lock key that Redis lost must be signaled only if a renewal ran after the loss",
     (atMs) => said([lost(4_000), renew(atMs)]),
     [2_100, ""],
     [2_101, IGNORED],
   );
   const set = (number, atMs) => sent(number, atMs, "SET k1 x NX PX 1000");
   rule(
-    "need not be signaled if the worker rewrote it or was paused",
+    "a lock key that Redis lost need not be signaled if the worker rewrote it or was paused",
     (more) => said([lost(4_000), renew(2_400), more]),
     [set(1, 3_999), ""],
     [set(1, 4_000), IGNORED],
@@ -216,7 +216,7 @@ describe("a key that Redis lost", () => {
     [pause(2_500, 2_600), IGNORED],
   );
   rule(
-    "must be signaled only by a self-renewing, single-server lock that can notify its job",
+    "a lock key that Redis lost must be signaled only by a self-renewing, single-server lock that can notify its job",
     ([lock, nodes = [1]]) =>
       said([lost(4_000, { nodes }), sent(0, 2_100, "FLUSHALL", { by: "fault", node: 2 }), renew(2_400)], { lock }),
     [[{}], IGNORED],
@@ -224,7 +224,7 @@ describe("a key that Redis lost", () => {
     [[{ renewal: "manual" }], ""],
     [[{ nodes: 3 }, [1, 2]], ""],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for locks that do not notice a lost key match the snapshot", () =>
     expect(story([lost(4_000), renew(2_400)])).toMatchSnapshot());
 });
 
@@ -233,7 +233,7 @@ describe("a renewal that shortens the lease", () => {
   const shortens = about(/shortened lease/);
   const gives = (change, more = {}) => shortens.said([until(2_600, more), change]);
   rule(
-    "is reported if it sets over 50 ms less than the remaining TTL",
+    "a renewal is reported as shortening the lease if it sets over 50 ms less than the remaining TTL",
     (changes) => gives(changes),
     [renew(2_200, 750), ""],
     [renew(2_200, 749), SHORT],
@@ -242,13 +242,13 @@ describe("a renewal that shortens the lease", () => {
     [sent(1, 2_200, "PEXPIRE k1 650", { serverMs: 2_300 }), ""],
   );
   rule(
-    "is reported only if it also sets over 50 ms less than the plan's TTL",
+    "a renewal is reported as shortening the lease only if it also sets over 50 ms less than the plan's TTL",
     (ttlMs) => gives(renew(2_200, ttlMs), { ttlMs: 5_000 }),
     [950, ""],
     [949, SHORT],
   );
   rule(
-    "is compared with 95% of the requested TTL if extend returns no deadline",
+    "the TTL that a renewal sets is compared with 95% of the requested TTL if extend returns no deadline",
     ([ttlMs, answer]) =>
       gives(renew(2_200, ttlMs), {
         extend: [
@@ -261,7 +261,7 @@ describe("a renewal that shortens the lease", () => {
     [[899, { validUntilMs: 1 }], ""],
   );
   rule(
-    "counts only if the holder sent it between the grant and 50 ms before the release",
+    "a command counts as a renewal that shortens the lease only if the holder sent it between the acquire and 50 ms before the release",
     (change) => gives(change),
     [renew(2_000, 100), ""],
     [renew(2_001, 100), SHORT],
@@ -273,7 +273,7 @@ describe("a renewal that shortens the lease", () => {
   );
   test("adding a TTL to a key without one does not shorten its lease", () =>
     expect(gives([sent(1, 2_100, "PERSIST k1"), renew(2_200, 100)], { extend: [[2_200, 2_200]] })).toBe(""));
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for renewals that shorten a lease match the snapshot", () =>
     expect(
       shortens.story([until(2_600), renew(2_200, 700), hold(2, 5_000, 5_600), renew(5_200, 100, 2)]),
     ).toMatchSnapshot());
@@ -285,7 +285,7 @@ describe("an extension that succeeds", () => {
   const extended = (atMs) => until(5_000, { extend: [[atMs, atMs + 10]] });
   const set = (number, atMs, value = "t1") => sent(number, atMs, `SET k1 ${value} NX PX 1000`);
   rule(
-    "is a violation if it was called after the key was gone",
+    "a successful extend of a lost lock is a violation if it was called after the key was gone",
     ([atMs, setting]) => manual.said(extended(atMs), setting),
     [[3_000], ""],
     [[3_001], NOTHING],
@@ -293,7 +293,7 @@ describe("an extension that succeeds", () => {
     [[3_051, real], NOTHING],
   );
   rule(
-    "is a violation only if the trace shows the key's end, and the worker did not cause it",
+    "a successful extend of a lost lock is a violation only if the trace shows the key's end, and the worker did not cause it",
     (events) => manual.said(events),
     [[extended(3_500), blind(2_500, 10)], ""],
     [[extended(3_500), sent(1, 2_500, "DEL k1")], ""],
@@ -301,7 +301,7 @@ describe("an extension that succeeds", () => {
     [answered(extended(3_500), "extend", { phase: "fail" }), ""],
   );
   rule(
-    "is only a warning if it wrote the key anew",
+    "a successful extend of a lost lock is only a warning if it wrote the key anew",
     ([more, setting]) => manual.said([extended(3_500), more], setting),
     [[set(1, 3_499)], ""],
     [[set(1, 3_500)], AGAIN],
@@ -314,7 +314,7 @@ describe("an extension that succeeds", () => {
   );
   const flush = sent(0, 2_100, "FLUSHALL", { by: "fault" });
   rule(
-    "is excused if a loss of writes gave the next holder the same token",
+    "a successful extend of a lost lock is tolerated if Redis data loss gave the next holder the same token",
     (more) => manual.said([extended(3_500), more]),
     [[flush, set(2, 3_200)], ""],
     [[flush, set(2, 3_200, "t2")], NOTHING],
@@ -322,7 +322,7 @@ describe("an extension that succeeds", () => {
     [[flush, set(2, 100)], NOTHING],
     [[flush, set(1, 3_505)], AGAIN],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for extend calls that wrongly succeed match the snapshot", () =>
     expect(
       [manual.story(extended(3_500)), manual.story([extended(3_500), set(1, 3_505)])].join("\n\n"),
     ).toMatchSnapshot());
@@ -332,7 +332,7 @@ describe("a lock's background activity", () => {
   const MANY = "warning: too many commands";
   const reads = (count) => Array.from({ length: count }, (_, at) => sent(1, 2_001 + at, "GET k1"));
   rule(
-    "a hold may send 10 commands, 10 for each TTL and 2 for each extension, to each server",
+    "per acquisition and server, a lock may send 10 commands, plus 10 per TTL held and 2 per extend, without a warning",
     ([count, more, lock]) => said([until(2_500, { asked: 1_990, ...more }), reads(count)], { lock }),
     [[15], ""],
     [[16], MANY],
@@ -342,7 +342,7 @@ describe("a lock's background activity", () => {
     [[46, {}, { nodes: 3 }], MANY],
     [[16, {}, { renewal: "none" }], ""],
   );
-  test("commands per hold counts the holder's requests on its busiest server, until release returns", () => {
+  test("the commands-per-acquisition metric counts the holder's requests on its busiest server, until release returns", () => {
     const events = [
       hold(1, 100, 0, { nodes: [1, 2], keeps: true, release: [500, 510] }),
       script(1, 200, "t1", "GET k1"),
@@ -366,7 +366,7 @@ describe("a lock's background activity", () => {
     [[until(2_500, { lost: 2_600 }), pause(2_400, 2_500)], LOST],
     [answered(until(2_500, { lost: 2_600 }), "release", { phase: "fail" }), ""],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for a lock's excessive or late background activity match the snapshot", () =>
     expect([story([until(2_500), reads(16)]), story(until(2_500, { lost: 2_600 }))].join("\n\n")).toMatchSnapshot());
 });
 
@@ -385,7 +385,7 @@ describe("the renewal property passes", () => {
   const long = (toMs = 3_001) => hold(1, 2_000, toMs, { ttlMs: 5_000 });
   const NOT_RENEWED = "left out: the lock is not renewed";
   rule(
-    "only for a renewed lock, with a job that is longer than its lease",
+    "the renewal property passes only for a renewed lock, with a job that is longer than its lease",
     ([lock, plan]) => row("renewal", long(), { lock, plan }),
     [[{ renewal: "auto" }, plan], 1],
     [[{ renewal: "auto" }, jobOf(1e6)], "left out: no job is longer than the lease"],
@@ -395,14 +395,14 @@ describe("the renewal property passes", () => {
     [[{ renewal: "auto", decides: false }, plan], NOT_RENEWED],
   );
   rule(
-    "once for each hold that outlasted the lease",
+    "the renewal property counts as tested once for each acquisition that was held longer than the TTL",
     (events) => row("renewal", events, { lock: { renewal: "auto" }, plan: { ...plan, trace: true } }),
     [long(3_000), "not tested: No job held the lock for longer than its TTL, so renewal was never needed."],
     [[], "not tested: The lock was never granted."],
   );
   const renews = (events, setting = {}) => row("renewal", [long(), events], { plan, ...setting }) === 1;
   rule(
-    "a lock that declares no renewal counts as renewing if it sends a command at least 20 ms inside a hold",
+    "a lock that declares no renewal counts as renewing if it sends a command at least 20 ms after the acquire and before the release",
     ([atMs, setting]) => renews(sent(1, atMs, "GET k1"), setting),
     [[2_019], false],
     [[2_020], true],

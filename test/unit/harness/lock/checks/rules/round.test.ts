@@ -21,7 +21,7 @@ describe("matching a holder to its Redis key", () => {
   const set = (atMs, value = "a", number = 1, key = "k1") => sent(number, atMs, `SET ${key} ${value} NX PX 1000`);
   const remote = worker(0, "clock", { worker: 1, detail: { boundNs: 20e6 } });
   rule(
-    "takes the key that its worker wrote during the acquire, allowing for clock errors",
+    "matching a lock holder to its Redis key takes the key that its worker wrote during the acquire, allowing for clock errors",
     ([events, setting]) => claimed(events, setting),
     [[set(99)], ""],
     [[set(100)], "a"],
@@ -34,7 +34,7 @@ describe("matching a holder to its Redis key", () => {
     [[set(150, "a", 2)], ""],
   );
   rule(
-    "prefers a conditional write, a write before the grant, and a key that was not rolled back",
+    "matching a lock holder to its Redis key prefers a conditional write, a write before the grant, and a key that was not rolled back",
     ([events, setting]) => claimed(events, setting),
     [[[set(150), sent(1, 160, "SET note b PX 1000")]], "a"],
     [[[set(150), set(160, "b", 1, "other")]], "a,b"],
@@ -44,21 +44,21 @@ describe("matching a holder to its Redis key", () => {
     [[[set(150), sent(1, 160, "DEL k1")]], "a"],
   );
   rule(
-    "prefers the key that contains the holder's token",
+    "matching a lock holder to its Redis key prefers the key that contains the holder's token",
     (token) => claimed([set(150), set(160, "b", 1, "other")], {}, token),
     ["a", "a"],
     ["b", "b"],
     ["c", "a,b"],
   );
   rule(
-    "takes the last of several acquire attempts",
+    "matching a lock holder to its Redis key takes the last of several acquire attempts",
     (ttlMs) => claimed([sent(1, 110, `SET other a NX PX ${ttlMs}`), set(150, "b")]),
     [39, "b"],
     [40, "a,b"],
   );
   const stolen = [set(110), sent(2, 120, "DEL k1")];
   rule(
-    "skips a key that another worker removed before a retry, unless it has the token",
+    "matching a lock holder to its Redis key skips a key that another worker removed before a retry, unless it has the token",
     ([more, token]) => claimed([stolen, more], {}, token),
     [[[]], "a"],
     [[sent(1, 130, "GET k1")], ""],
@@ -66,7 +66,7 @@ describe("matching a holder to its Redis key", () => {
     [[sent(1, 130, "GET k1"), "a"], "a"],
   );
   rule(
-    "skips a key written by another job's release in the same worker",
+    "matching a lock holder to its Redis key skips a key written by another job's release in the same worker",
     ([number, release]) => claimed([hold(number, 10, 0, { job: "j0", nodes: [], release }), set(150)]),
     [[1, [150, 150]], ""],
     [[1, [140]], ""],
@@ -77,7 +77,7 @@ describe("matching a holder to its Redis key", () => {
   const asksToo = (number = 1, key = "k1") => attempt(number, [120, 300], { job: "j2", key });
   const member = (atMs, name, argument) => script(1, atMs, argument, `ZADD k1 1 ${name}`);
   rule(
-    "gives up if two jobs in the worker were acquiring, and wrote in separate requests",
+    "matching a lock holder to its Redis key gives up if two jobs in the worker were acquiring, and wrote in separate requests",
     ([events, other]) => claimed([member(150, "a", "x"), events, other]),
     [[member(150.02, "b", "x"), asksToo()], "a,b"],
     [[member(150.021, "b", "x"), asksToo()], ""],
@@ -87,7 +87,7 @@ describe("matching a holder to its Redis key", () => {
     [[sent(1, 160, "ZREM k1 a"), asksToo()], ""],
   );
   rule(
-    "gives up after a failover, or from 2 s before one that was only observed",
+    "matching a lock holder to its Redis key gives up after a failover, or from 2 s before one that Sentinel started by itself",
     ([atMs, action]) =>
       claimed([sent(1, 5, "GET k1"), set(150), fault(atMs, action, { name: "redis-failover", target: "node:1" })]),
     [[151, "inject"], "a"],
@@ -95,7 +95,7 @@ describe("matching a holder to its Redis key", () => {
     [[2_151, "observed"], "a"],
     [[2_150, "observed"], ""],
   );
-  test("the longest-lived entry on each server counts as the holder's key", () => {
+  test("if an acquire wrote several Redis entries on a server, the longest-lived one counts as the holder's key", () => {
     const round = roundOf(
       [
         hold(1, 100, undefined, { ttlMs: 300, nodes: [1, 2, 3] }),
@@ -112,7 +112,7 @@ describe("matching a holder to its Redis key", () => {
     expect(round.decidingKeyOf(round.holds[0]!)?.node).toBe(3);
   });
   rule(
-    "a lock's own TTL is the longest that any hold got before it ended",
+    "the TTL that a lock chose is inferred as the longest that it set while a worker held it",
     (more) => roundOf([hold(1, 100, 500, { ttlMs: 700, keeps: true }), more], { lock: { lease: "own" } }).ttlMs,
     [sent(1, 499, "PEXPIRE k1 900"), 900],
     [sent(1, 500, "PEXPIRE k1 900"), 700],
@@ -120,7 +120,7 @@ describe("matching a holder to its Redis key", () => {
     [sent(2, 2_000, "SET k1 x NX PX 900"), 700],
   );
   rule(
-    "without any hold, a lock's own TTL is taken from any key",
+    "if no acquire succeeded, the TTL that a lock chose is inferred from any key that it wrote",
     (events) => roundOf(events, { lock: { lease: "own" } }).chosenTtlMs,
     [[sent(2, 2_000, "SET k1 x NX PX 900")], 900],
     [[sent(2, 2_000, "SET k1 x"), sent(2, 2_001, "PERSIST k1")], undefined],
@@ -135,7 +135,7 @@ describe("inferring the lock names and senders that a trace lacks", () => {
       .trace.map(({ key = "-" }) => key)
       .join();
   rule(
-    "a key gets the longest lock name that it contains and that its sender requested",
+    "a traced Redis key is attributed to the longest lock name that it contains and that its sender requested",
     (calls) => names([calls, unnamed(1, 150, "GET lock:a:b"), unnamed(1, 900, "GET lock:a:b")]),
     [asks(1, "a"), "a,a"],
     [[asks(1, "a"), asks(1, "a:b")], "a:b,a:b"],
@@ -143,7 +143,7 @@ describe("inferring the lock names and senders that a trace lacks", () => {
     [asks(1, "c"), "-,-"],
   );
   rule(
-    "a hashed key gets the lock name of the only acquire that may have created it",
+    "a hashed Redis key is attributed to the lock name of the only acquire that may have created it",
     ([text, more]) => names([asks(1, "a"), more, unnamed(1, 150, text), unnamed(1, 900, "GET 9f")]),
     [["SET 9f x NX"], "a,a"],
     [["APPEND 9f x"], "a,a"],
@@ -153,7 +153,7 @@ describe("inferring the lock names and senders that a trace lacks", () => {
     [["SET 9f x NX", unnamed(1, 160, "GET lock:a")], "-,a,-"],
   );
   rule(
-    "on real servers, a command may be seen 50 ms after its call",
+    "on real servers, a traced command is attributed to an acquire that ended up to 50 ms earlier",
     ([atMs, setting]) => names([asks(1, "a"), unnamed(1, atMs, "GET lock:a")], setting),
     [[250, real], "a"],
     [[251, real], "-"],
@@ -165,7 +165,7 @@ describe("inferring the lock names and senders that a trace lacks", () => {
       .join();
   const anonymous = (atMs, text = "SET k1 x NX", more = {}) => command(atMs, text, more);
   rule(
-    "a connection belongs to its recorded worker, or to the only one that was acquiring at each attempt",
+    "a traced Redis connection is attributed to its recorded worker, or to the only one that was acquiring at each attempt",
     (events) => senders(events),
     [[anonymous(10), anonymous(20, "GET k1", { worker: 2 })], "2,2"],
     [
@@ -203,7 +203,7 @@ describe("a finding's cause", () => {
   ];
   const DELETED = "ownership: deleted";
   rule(
-    "is proven if it happened earlier to the same job, and likely if later or only to the same lock",
+    "a finding's cause is proven if it happened earlier to the same job, and likely if later or only to the same lock",
     ([events, setting]) => link([overlap, events], setting),
     [[sent(4, 2_300, "DEL k1")], [DELETED, "proven"]],
     [[sent(4, 2_301, "DEL k1")], [DELETED, "likely"]],

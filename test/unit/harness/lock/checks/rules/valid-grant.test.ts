@@ -12,7 +12,7 @@ describe("a grant without its key", () => {
   const seen = hold(1, 100, 200);
   const [NO_KEY, OTHERS] = ["no key", "another's key"];
   rule(
-    "is found only where the trace would show the key",
+    "an acquire that succeeds without writing its key is found only where the trace would show the key",
     ([more, lock]) => said([keyless(), more], { lock }),
     [[seen], NO_KEY],
     [[watching(0)], NO_KEY],
@@ -23,14 +23,14 @@ describe("a grant without its key", () => {
   );
   const hashed = [hold(1, 100, 200, { key: "k2", nodes: [] }), sent(1, 100, "SET 9f t1 NX PX 1000", { key: "k2" })];
   rule(
-    "a key without the lock's name is known only by a command for it",
+    "a missing key that does not contain the lock's name is reported only if a traced command identifies that key",
     (more) => said([keyless(), hashed, more]),
     [[], ""],
     [sent(2, 2_005, "GET 7a"), NO_KEY],
     [watching(0), NO_KEY],
   );
   rule(
-    "is not reported if the trace has a gap during the call, with a margin on real servers",
+    "an acquire that succeeds without writing its key is not reported if the trace has a gap during the call, with a margin on real servers",
     ([atMs, setting]) => said([seen, keyless(), blind(atMs + 5, 5, 2), blind(atMs + 5, 5)], setting),
     [[2_010], ""],
     [[2_011], NO_KEY],
@@ -38,7 +38,7 @@ describe("a grant without its key", () => {
     [[2_161, real], NO_KEY],
   );
   rule(
-    "is still reported if the trace's gap ended before the call",
+    "an acquire that succeeds without writing its key is still reported if the trace's gap ended before the call",
     ([atMs, more, setting]) => said([watching(0), keyless(), blind(atMs, 5), more], setting),
     [[2_000], ""],
     [[1_999], NO_KEY],
@@ -47,7 +47,7 @@ describe("a grant without its key", () => {
     [[1_949, false, real], NO_KEY],
   );
   rule(
-    "is reported as another worker's key if that worker held it throughout the call",
+    "an acquire that succeeds without writing its key is reported with the other worker's key, if that worker held it throughout the call",
     (first) => said([first, keyless()]),
     [hold(1, 1_500, 2_011), OTHERS],
     [hold(1, 1_500, 2_010), ""],
@@ -61,7 +61,7 @@ describe("a grant without its key", () => {
   );
   const rivals = (number) => sent(number, 1_500, "SET k1 x NX PX 505", { node: 2, by: "10.0.0.9:1" });
   rule(
-    "a majority is missing if the other servers had no key, or a rival's",
+    "a quorum acquire is reported as lacking a majority if the other servers had no key, or a rival's",
     ([nodes, more]) => said([keyless({ nodes }), more], three),
     [[[1, 2]], ""],
     [[[1]], "no majority"],
@@ -74,14 +74,14 @@ describe("a grant without its key", () => {
   const set = (number) => sent(number, 2_005, "SET k1 t2 NX PX 1000");
   const fault = during("partition", "worker:2", 2_001, 2_009);
   rule(
-    "its cause is a reply or an error that the lock ignored",
+    "an acquire that succeeds without writing its key is diagnosed as ignoring a Redis reply or error",
     (more) => cause([rival, keyless(), more]),
     [set(2), has("proven: SET k1 t2 NX PX 1000 wrote nothing")],
     [set(3), ""],
     [sent(2, 2_005, "GET k1"), ""],
     [fault, has("likely: The lock treats a Redis error")],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for acquires that succeed without a key match the snapshot", () =>
     expect(
       [story([rival, keyless(), set(2)]), story([seen, keyless(), fault]), story(keyless({ nodes: [1] }), three)].join(
         "\n\n",
@@ -93,7 +93,7 @@ describe("a grant after its lease", () => {
   const [LIMIT, DEAD] = ["late grant: dead grant", "dead grant"];
   const late = (fromMs, more = {}) => hold(1, fromMs, 2_000, { asked: 100, ...more });
   rule(
-    "is reported once the key has expired, allowing for clock errors",
+    "an acquire that returns an expired lease is reported once the key has expired, allowing for clock errors",
     ([fromMs, more, setting]) => said([late(fromMs), more], setting),
     [[1_100], ""],
     [[1_101], LIMIT],
@@ -103,7 +103,7 @@ describe("a grant after its lease", () => {
     [[1_121, remote(1, 20)], LIMIT],
   );
   rule(
-    "is not reported after a server clock jump, or if the key was deleted",
+    "an acquire that returns an expired lease is not reported after a server clock jump, or if the key was deleted",
     (more) => said([late(1_500), more]),
     [during("redis-clock", "node:1", 1_500), ""],
     [during("redis-clock", "node:1", 1_501), LIMIT],
@@ -113,7 +113,7 @@ describe("a grant after its lease", () => {
   const stop = (fromMs) => during("worker-stop", "worker:1", fromMs, 1_600);
   const holdsReplies = (fromMs, toMs) => during("partition", "worker:1", fromMs, toMs);
   rule(
-    "violates on several servers, unless the worker was paused after the last reply",
+    "an acquire that returns an expired lease is a violation for a quorum lock, unless the worker was paused after the last reply",
     ([faults, real]) =>
       said([late(1_500, { nodes: [1, 2] }), sent(1, 200, "SET k1 t1 NX PX 1000", { node: 3 }), faults], {
         ...three,
@@ -129,7 +129,8 @@ describe("a grant after its lease", () => {
     [[[stop(300), holdsReplies(301, 400)]], LIMIT],
     [[[stop(300), holdsReplies(250, 300)]], LIMIT],
   );
-  test("its finding messages and timelines match the snapshot", () => expect(story([late(1_500)])).toMatchSnapshot());
+  test("the messages and timelines reported for acquires that return an expired lease match the snapshot", () =>
+    expect(story([late(1_500)])).toMatchSnapshot());
 });
 
 describe("a lease that is shorter than promised", () => {
@@ -145,15 +146,20 @@ describe("a lease that is shorter than promised", () => {
     },
   ];
   rule(
-    "is measured from the command that set the TTL, even if the key was renamed afterwards",
+    "a lock's lease is measured from the command that set the TTL, even if the key was renamed afterwards",
     ([writtenMs, ttlMs]) => said(moved(writtenMs, ttlMs)),
     [[100, 1_000], ""],
     [[100, 899], SHORT],
     [[99, 1_000], SHORT],
   );
-  rule("is reported if it is short by more than 5% plus 50 ms", (ttlMs) => said(given(ttlMs)), [900, ""], [899, SHORT]);
   rule(
-    "is reported only for a lock that promises the requested TTL",
+    "a lease that is shorter than requested is reported if it is short by more than 5% plus 50 ms",
+    (ttlMs) => said(given(ttlMs)),
+    [900, ""],
+    [899, SHORT],
+  );
+  rule(
+    "a lease that is shorter than requested is reported only for a lock that promises the requested TTL",
     ([lock, grant]) => said(given(500, grant), { lock }),
     [[{ renewal: "auto" }], ""],
     [[{ lease: "own" }], ""],
@@ -163,7 +169,7 @@ describe("a lease that is shorter than promised", () => {
     [[{}, until(1_000)], SHORT],
   );
   rule(
-    "is judged by the last relative TTL before the grant",
+    "a lease that is shorter than requested is judged by the last relative TTL before the grant",
     ([atMs, text, setting]) => said([given(1_000), sent(1, atMs, text)], setting),
     [[100, "PEXPIRE k1 500"], SHORT],
     [[101, "PEXPIRE k1 500"], ""],
@@ -173,7 +179,7 @@ describe("a lease that is shorter than promised", () => {
     [[100, "PERSIST k1"], ""],
   );
   rule(
-    "validUntil may exceed the key's expiry by 10 ms plus clock errors",
+    "the expiry that a lock reports (validUntil) may exceed the key's expiry by 10 ms plus clock errors",
     ([validMs, more, setting]) => said([given(1_000, until(validMs)), more], setting),
     [[1_010], ""],
     [[1_011], LONG],
@@ -183,13 +189,13 @@ describe("a lease that is shorter than promised", () => {
     [[1_031, remote(1, 20)], LONG],
   );
   rule(
-    "validUntil is not checked after a clock fault",
+    "the expiry that a lock reports (validUntil) is not checked after a clock fault",
     ([name, atMs]) => said([given(1_000, until(2_000)), during(name, "worker:1", atMs)]),
     [["worker-clock", 100], ""],
     [["worker-clock", 101], LONG],
     [["worker-slow", 50], LONG],
   );
-  test("its finding messages and timelines match the snapshot", () =>
+  test("the messages and timelines reported for leases that are shorter than promised match the snapshot", () =>
     expect([story(given(500)), story(given(1_000, until(1_300)))].join("\n\n")).toMatchSnapshot());
 });
 
@@ -199,21 +205,21 @@ describe("a lease that was counted from before the wait", () => {
   const waited = (untilMs, validUntilMs) =>
     hold(1, untilMs, untilMs + 100, { asked: 0, written: untilMs, grant: { validUntilMs, wallMs: untilMs } });
   rule(
-    "is reported if validUntil had passed at the last attempt, after a wait longer than the TTL",
+    "a lock that starts its lease before waiting for the key is reported if validUntil had passed at the last attempt, after a wait longer than the TTL",
     ([untilMs, validUntilMs]) => isUsedUp(waited(untilMs, validUntilMs)),
     [[1_500, 1_000], true],
     [[1_500, 1_501], false],
     [[900, 800], false],
   );
   rule(
-    "is reported if the lock sent Redis an expiry time in the past",
+    "a lock that starts its lease before waiting for the key is reported if the lock sent Redis an expiry time in the past",
     (expiryMs) =>
       isUsedUp([hold(1, 1_500, 1_600, { asked: 0, nodes: [] }), sent(1, 1_500, `SET k1 t1 NX PXAT ${expiryMs}`)]),
     [1_000, true],
     [2_500, false],
   );
   rule(
-    "is not reported if a fault or the machine may have delayed the call",
+    "a lock that starts its lease before waiting for the key is not reported if a fault or the machine may have delayed the call",
     ([more, setting]) => isUsedUp([waited(1_500, 1_000), more], setting),
     [[during("worker-stop", "worker:1", 10, 1_400)], false],
     [[during("worker-stop", "worker:1", 1_550, 1_560)], true],
@@ -226,7 +232,7 @@ describe("a key that the lock does not declare", () => {
   const seen = hold(1, 100, 200);
   const next = hold(2, 2_020, 2_100, { asked: 2_007, written: 2_015, job: "j3", key: "k3" });
   rule(
-    "is attributed to a call that appears to have just ended, even during the worker's next call",
+    "an undeclared Redis key is attributed to an acquire that appears to have just ended, even during the worker's next acquire",
     (more) => {
       const short = hold(2, 2_005, 2_100, { asked: 2_000, written: 2_008, key: "k2", ...more });
       return said([seen, short, next].map(unnamed), { real: true });
