@@ -4,11 +4,11 @@ import { listExportedLatencies } from "../harness/results/lock-metrics.ts";
 import type { ArmResult, Latency, LockResult, SweepPoint } from "../harness/results/lock-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
-import { ratioText } from "./documents/bench.ts";
+import { formatBenchmarkRatio } from "./documents/bench.ts";
 import { describeParallelism } from "./summary/converge.ts";
 import { formatSweptValue } from "./summary/sweep.ts";
 
-export const benchmark: BuiltInReporter = {
+export const benchmarkReporter: BuiltInReporter = {
   name: "benchmark",
   summary: "JSON metrics for GitHub benchmark actions, smaller is better",
   writes: "benchmark.json",
@@ -22,7 +22,7 @@ export const benchmark: BuiltInReporter = {
 function entriesOf(result: Result): BenchmarkEntry[] | undefined {
   switch (result.kind) {
     case "lock":
-      return lockEntries(result);
+      return lockBenchmarkEntries(result);
     case "converge":
       return convergeEntries(result);
     case "bench":
@@ -36,7 +36,7 @@ function entriesOf(result: Result): BenchmarkEntry[] | undefined {
  * Builds a lock run's entries for benchmark.json: each lock's latencies and throughput cost. Percentiles with too few samples are
  * omitted.
  */
-export function lockEntries(result: LockResult): BenchmarkEntry[] {
+export function lockBenchmarkEntries(result: LockResult): BenchmarkEntry[] {
   const { arms, sweep, environment, seed } = result;
   const extra = `seed ${seed}, ${environment.cpu}, ${environment.cores} cores, Node ${environment.node}, Redis ${environment.redis?.version ?? "none"}`;
   const measured = sweep?.points.map((point) => ({
@@ -113,7 +113,7 @@ function benchEntries({ benchmarks, environment }: BenchResult): BenchmarkEntry[
     const value = of(one.p50);
     if (!Number.isFinite(value)) return [];
     const range = spread(one.rounds.map(of).filter(Number.isFinite));
-    const ratio = one.ratioTo === null ? "" : `, ${ratioText(one)}`;
+    const ratio = one.ratioTo === null ? "" : `, ${formatBenchmarkRatio(one)}`;
     return [
       {
         name: `${one.group}: ${one.name}`,

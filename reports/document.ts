@@ -1,5 +1,5 @@
 import type { Reporter, ReporterContext, ReporterOutput } from "../harness/contracts/reporter.ts";
-import type { Cause, ShownFinding } from "../harness/results/causes.ts";
+import type { FailureCause, ShownFinding } from "../harness/results/causes.ts";
 import type { SourceExcerpt, Status } from "../harness/results/common-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { FaultSpan } from "./evidence/lanes.ts";
@@ -14,27 +14,27 @@ export interface ReportDocument {
   /** A one-line description of the run, such as its lock, workers and job rate. */
   setting: string;
   /** The evidence that is shown beside the verdict. */
-  evidence: readonly Block[];
+  evidence: readonly ReportBlock[];
   /** The failure causes after the first. The terminal prints one line for each. */
-  furtherCauses?: readonly ShownCause[];
+  furtherCauses?: readonly DisplayedFailureCause[];
   /** A summary of long evidence, placed nearest the verdict: above the evidence in HTML, and below it in the terminal. */
-  overview?: Table | undefined;
+  overview?: ReportTable | undefined;
   /** True if `evidence` already shows each new violation, so that the property table omits those details. */
   hasOwnEvidence?: boolean;
   /** Charts that replace the `figures` table in the HTML report. */
   charts?: (() => Markup) | undefined;
   /** The headline figures, shown above the property table. */
-  figures?: Table | undefined;
+  figures?: ReportTable | undefined;
   /** Notes shown below the headline figures. */
   figureNotes?: readonly string[];
   /** The causes shown when a violated property's row is expanded. By default, they come from the result's findings. */
-  causes?: readonly ShownCause[];
+  causes?: readonly DisplayedFailureCause[];
   /** The source lines on which the GitHub reporter places annotations. */
   sources?: readonly SourceExcerpt[] | undefined;
   /** Warnings besides those of the result. */
   warnings?: readonly string[];
   /** The report's detail sections. Empty ones are not rendered. */
-  sections: readonly Section[];
+  sections: readonly ReportSection[];
   /** What the terminal prints for a passing run, instead of the sections, the evidence and the table of properties. */
   terminalSummary?: TerminalSummary | undefined;
 }
@@ -42,40 +42,40 @@ export interface ReportDocument {
 /** A run's one-screen summary for the terminal. */
 export interface TerminalSummary {
   /** The measurements, printed compactly between the run's description and its verdict. */
-  figures: readonly Block[];
+  figures: readonly ReportBlock[];
   /** True: a run that did not pass prints this summary too, unless it was interrupted. */
   isForEveryVerdict?: boolean;
   /** The finding whose events are printed above the verdict. */
-  finding?: ShownCause | undefined;
+  finding?: DisplayedFailureCause | undefined;
   /** Caveats printed below the verdict, such as what the run did not test. */
   notes: readonly string[];
 }
 
-export interface Section {
+export interface ReportSection {
   /** The section's anchor id in the HTML report. */
   id: string;
   title: string;
   lead?: string | undefined;
   /** True to omit this section from the terminal, so that the verdict fits on one screen. */
   notInTerminal?: boolean;
-  blocks: readonly Block[];
+  blocks: readonly ReportBlock[];
 }
 
 /** One piece of a report's content, such as a list, table or chart. A plain string is a paragraph. */
-export type Block =
+export type ReportBlock =
   | string
   | { list: readonly string[] }
-  | { table: Table }
-  | { causes: readonly ShownCause[] }
+  | { table: ReportTable }
+  | { causes: readonly DisplayedFailureCause[] }
   /** A command, or another text to copy. */
   | { code: string }
   /** A collapsible block in HTML and Markdown. The terminal omits it. */
-  | { details: string; blocks: readonly Block[] }
+  | { details: string; blocks: readonly ReportBlock[] }
   /** An HTML-only chart. Other formats show `instead`, if it is set. */
-  | { picture: () => Markup; instead?: Block | undefined };
+  | { picture: () => Markup; instead?: ReportBlock | undefined };
 
 /** A failure's root cause, with the details that a report displays. */
-export interface ShownCause extends Cause {
+export interface DisplayedFailureCause extends FailureCause {
   /** The finding's anchor id in the HTML report, if anything links to it. */
   id?: string;
   /** The faults active during the failure, drawn beside the workers in the HTML timeline. */
@@ -87,46 +87,47 @@ export interface ShownCause extends Cause {
   /** The same defect's symptoms in other schedules of a search. */
   consequences?: readonly ShownFinding[];
   /** Renders a CRDT counterexample as a diagram or as text. If set, it replaces the list of history events. */
-  example?: { picture: () => Markup; lines: (paint: Paint, width: number) => readonly string[] };
+  example?: { picture: () => Markup; lines: (paint: TerminalStyles, width: number) => readonly string[] };
   /** The command that reproduces the failure. */
   replay?: string;
   /** The regression test file that reproduces the failure. */
   test?: string | undefined;
 }
 
-export interface Table {
-  head: readonly Cell[];
+export interface ReportTable {
+  head: readonly TableCell[];
   /**
    * The table's column layout, with one letter per column. l: a name or a word; r: a figure; t: a longer text, which may take
    * several lines.
    */
   align: string;
   /** A row with a single cell, in a table with more columns, is the heading of the rows below it. */
-  rows: readonly (readonly Cell[])[];
+  rows: readonly (readonly TableCell[])[];
   /** A fallback table with fewer columns, for narrow terminals. */
-  narrow?: Table;
+  narrow?: ReportTable;
 }
 
-export type Cell =
+export type TableCell =
   | string
   | {
       text: string;
-      tone?: Tone;
+      tone?: TextTone;
       /** Small text above a heading, or below a name. The terminal and Markdown show it only for headings. */
       small?: string | undefined;
       /** The anchor to which this table cell links in the HTML report. */
       href?: string | undefined;
     };
 
-export type Tone = "plain" | "strong" | "good" | "bad" | "quiet";
+export type TextTone = "plain" | "strong" | "good" | "bad" | "quiet";
 
-export const isHeadingRow = (row: readonly Cell[], head: readonly Cell[]): boolean =>
+export const isHeadingRow = (row: readonly TableCell[], head: readonly TableCell[]): boolean =>
   row.length === 1 && head.length > 1;
 
-export const cellText = (cell: Cell = ""): string => (typeof cell === "string" ? cell : cell.text);
+export const cellText = (cell: TableCell = ""): string => (typeof cell === "string" ? cell : cell.text);
 
 /** Whether a text already contains a sentence, ignoring case. */
-export const says = (text: string, sentence: string): boolean => text.toLowerCase().includes(sentence.toLowerCase());
+export const includesIgnoringCase = (text: string, sentence: string): boolean =>
+  text.toLowerCase().includes(sentence.toLowerCase());
 
 /** A built-in reporter, whose output is a pure function of the result. */
 export interface BuiltInReporter extends Reporter<Result> {
@@ -138,16 +139,16 @@ export interface BuiltInReporter extends Reporter<Result> {
   onResult(result: Result, context: ReporterContext): ReporterOutput;
 }
 
-export interface Paint {
+export interface TerminalStyles {
   strong(text: string): string;
   quiet(text: string): string;
   link(text: string): string;
-  tone(tone: Tone, text: string): string;
+  tone(tone: TextTone, text: string): string;
   status(status: Status): string;
 }
 
 /** The verdict's wording, shared by all report formats. */
-export interface SpokenVerdict {
+export interface VerdictWording {
   /** A label to show instead of a misleading status, such as "inconclusive" instead of "passed". */
   word: string | undefined;
   headline: string;

@@ -3,13 +3,13 @@ import type { ReporterContext } from "../harness/contracts/reporter.ts";
 import { hasEnoughSamples } from "../harness/statistics/quantiles.ts";
 
 /** Shown in place of a missing figure. */
-export const nothing = "–";
+export const MISSING_VALUE_DASH = "–";
 
 export const interruptedHeadline = "The run was interrupted. The report shows what was recorded until then.";
 
 /** Formats a number with thousands separators and at most `digits` decimals: 1234567 becomes "1,234,567". */
 export function formatNumber(value: number | null | undefined, digits = 0): string {
-  if (value === null || value === undefined || !Number.isFinite(value)) return nothing;
+  if (value === null || value === undefined || !Number.isFinite(value)) return MISSING_VALUE_DASH;
   formats[digits] ??= new Intl.NumberFormat("en-US", { maximumFractionDigits: digits });
   return formats[digits].format(value);
 }
@@ -18,16 +18,16 @@ export function formatNumber(value: number | null | undefined, digits = 0): stri
 const formats: Intl.NumberFormat[] = [];
 
 /** Formats a value with its unit and about three significant digits: "0.125 ms", "21,000 ops/s". */
-export function formatFigure(value: number | null, unit: string): string {
-  if (value === null || !Number.isFinite(value)) return nothing;
+export function formatValueWithUnit(value: number | null, unit: string): string {
+  if (value === null || !Number.isFinite(value)) return MISSING_VALUE_DASH;
   const size = Math.abs(value);
   const digits = size >= 100 || size === 0 ? 0 : size >= 10 ? 1 : size >= 1 ? 2 : 3;
-  return `${formatNumber(value, digits)} ${visible(unit, 20)}`;
+  return `${formatNumber(value, digits)} ${escapeAndTruncate(unit, 20)}`;
 }
 
 /** A latency in ms with two to three significant digits: "0.62 ms", "23.4 ms", "2.03 s". */
 export function formatMs(ms: number | null | undefined): string {
-  if (ms === null || ms === undefined || !Number.isFinite(ms)) return nothing;
+  if (ms === null || ms === undefined || !Number.isFinite(ms)) return MISSING_VALUE_DASH;
   if (ms === 0) return "0 ms";
   const size = Math.abs(ms);
   if (size < 0.1) return `${formatNumber(ms * 1000, size < 0.01 ? 1 : 0)} µs`;
@@ -44,12 +44,12 @@ export function formatPercentile<Key extends keyof typeof SHARES>(
   latency: { count: number } & Record<Key, number | null>,
   percentile: Key,
 ): string {
-  return hasEnoughSamples(latency.count, SHARES[percentile]) ? formatMs(latency[percentile]) : nothing;
+  return hasEnoughSamples(latency.count, SHARES[percentile]) ? formatMs(latency[percentile]) : MISSING_VALUE_DASH;
 }
 
 /** A span of time in the largest unit that reads well: "15 s", "2.03 s", "1 min 30 s", "72 h". */
 export function formatDuration(ms: number | null | undefined): string {
-  if (ms === null || ms === undefined || !Number.isFinite(ms)) return nothing;
+  if (ms === null || ms === undefined || !Number.isFinite(ms)) return MISSING_VALUE_DASH;
   if (Math.abs(ms) < 1000) return ms === 0 ? "0 ms" : formatMs(ms);
   if (Math.abs(ms) < 60_000) return `${trimZeros((ms / 1000).toFixed(2))} s`;
   const totalSeconds = Math.round(ms / 1000);
@@ -62,13 +62,13 @@ export function formatDuration(ms: number | null | undefined): string {
 }
 
 /** How long a run took. The length is 0 if the run was killed before it could record it. */
-export function formatLength(durationMs: number): string {
+export function formatRunDuration(durationMs: number): string {
   return durationMs === 0 ? "of unknown length" : `${formatDuration(durationMs)} in all`;
 }
 
 /** Formats a fraction as a percentage: 0.117 -> "11.7%". Tiny values keep two significant digits: "0.0058%". */
-export function formatShare(share: number | null | undefined): string {
-  if (share === null || share === undefined || !Number.isFinite(share)) return nothing;
+export function formatPercent(share: number | null | undefined): string {
+  if (share === null || share === undefined || !Number.isFinite(share)) return MISSING_VALUE_DASH;
   const percent = share * 100;
   if (percent === 0) return "0%";
   if (Math.abs(percent) >= 1) return `${percent === 100 ? "100" : percent.toFixed(1)}%`;
@@ -100,13 +100,13 @@ export function formatInstant(iso: string): string {
 }
 
 /** Joins items into an English list: "a", "a and b", "a, b and c". */
-export function enumerate(parts: readonly string[]): string {
+export function joinWithAnd(parts: readonly string[]): string {
   if (parts.length < 2) return parts.join("");
   return `${parts.slice(0, -1).join(", ")} and ${parts.at(-1)}`;
 }
 
 /** Formats a fault's targets. One or two are named, and more are counted, as in "3 connections". */
-export function targetText(target: string): string {
+export function formatFaultTargets(target: string): string {
   const targets = target.split(" ").filter((one) => one !== "");
   if (targets.length <= 2) return targets.join(" and ");
   const kinds = new Set(targets.map(endsOf).map(([{ kind }, other]) => (other ? "connections" : `${kind}s`)));
@@ -139,7 +139,7 @@ const invisible =
  * Escapes control characters, such as terminal escapes, line breaks and right-to-left overrides. Cuts a text that is
  * too long, and adds its length. Use it for every text from outside.
  */
-export function visible(text: string, limit = 200): string {
+export function escapeAndTruncate(text: string, limit = 200): string {
   const cut = text.length > limit ? `${text.slice(0, limit).replace(/[\ud800-\udbff]$/, "")}…` : text;
   const shown = cut.replace(invisible, (character) => {
     if (character === "\n") return "\\n";
@@ -159,11 +159,11 @@ export function escapeMarkdown(text: string): string {
 
 /** XML 1.0 text and attribute values: characters that XML cannot hold are made visible. */
 export function escapeXml(text: string): string {
-  return escapeHtml(text.replace(invisible, (c) => (/[\n\t]/.test(c) ? c : visible(c))));
+  return escapeHtml(text.replace(invisible, (c) => (/[\n\t]/.test(c) ? c : escapeAndTruncate(c))));
 }
 
 /** Prevents a line break between a number and its unit or noun: "39.3 %", "4 cells", "worker 1". */
-export function unbroken(text: string): string {
+export function withNoBreakSpaces(text: string): string {
   return text
     .replace(/\b(worker|job|round|node) (?=\d)/gi, "$1\u00a0")
     .replace(/(?<!(?:worker|job|round|node)\u00a0[\d.]*)(\d\)?) (?=[^\s→(])/gi, "$1\u00a0")
@@ -171,7 +171,7 @@ export function unbroken(text: string): string {
 }
 
 /** The path of the run folder. It is relative if the folder is below the working directory. */
-export function shownFolder({ folder, cwd }: Pick<ReporterContext, "folder" | "cwd">): string {
+export function formatRunFolderPath({ folder, cwd }: Pick<ReporterContext, "folder" | "cwd">): string {
   const base = cwd === undefined || cwd.endsWith("/") ? cwd : `${cwd}/`;
   return base !== undefined && folder.startsWith(base) && folder.length > base.length
     ? folder.slice(base.length)

@@ -4,13 +4,13 @@ import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { documentOf } from "./documents/registry.ts";
 import { readLineNumber } from "./evidence/source.ts";
-import { visible } from "./format.ts";
-import { metricWithEffect } from "./summary/compare.ts";
-import { cellWeights, deliberatelyBrokenLocks } from "./summary/matrix.ts";
+import { escapeAndTruncate } from "./format.ts";
+import { formatMetricWithChange } from "./summary/compare.ts";
+import { deliberatelyBrokenLocks, matrixCellStatusImpacts } from "./summary/matrix.ts";
 import { propertyTableOf } from "./summary/properties.ts";
-import { spokenVerdict } from "./summary/verdict.ts";
+import { verdictWordingOf } from "./summary/verdict.ts";
 
-export const github: BuiltInReporter = {
+export const githubReporter: BuiltInReporter = {
   name: "github",
   summary:
     "Annotations for GitHub Actions: an error for each violated property, a warning for each that was not tested",
@@ -31,7 +31,7 @@ function annotateSources(result: Result): Annotation[] {
     const message = [...notes, `Run it again: ${result.replay}`].join(" ");
     // Annotate the source line with a notice instead of an error if the run did not fail, because the finding is then a known one.
     const level = result.known?.length && result.status !== "failed" ? "notice" : "error";
-    return [{ level, title: spokenVerdict(result).headline, message, at: { file, line: readLineNumber(source) } }];
+    return [{ level, title: verdictWordingOf(result).headline, message, at: { file, line: readLineNumber(source) } }];
   });
 }
 
@@ -74,7 +74,7 @@ function annotationsByKind(result: Result): Annotation[] {
  */
 function matrixAnnotations(result: MatrixResult): Annotation[] {
   const onPurpose = deliberatelyBrokenLocks(result);
-  const weightOf = cellWeights(result);
+  const weightOf = matrixCellStatusImpacts(result);
   const cells = result.cells.flatMap((cell): Annotation[] => {
     const { lock, scenario, verdict, reason } = cell;
     const fails = weightOf(cell) === "fails";
@@ -100,7 +100,7 @@ function compareAnnotations(result: CompareResult): Annotation[] {
       (metric): Annotation => ({
         level: "error",
         title: `Regressed: ${metric.name}`,
-        message: metricWithEffect(metric),
+        message: formatMetricWithChange(metric),
       }),
     );
   const inconclusive = result.metrics
@@ -109,7 +109,7 @@ function compareAnnotations(result: CompareResult): Annotation[] {
       (metric): Annotation => ({
         level: "warning",
         title: `Looks worse: ${metric.name}`,
-        message: `${metricWithEffect(metric)}; ${metric.note ?? ""}`,
+        message: `${formatMetricWithChange(metric)}; ${metric.note ?? ""}`,
       }),
     );
   return [...broken, ...regressed, ...inconclusive];
@@ -119,7 +119,7 @@ function compareAnnotations(result: CompareResult): Annotation[] {
 function verdictAnnotations(result: Result): Annotation[] {
   const { kind, status } = result;
   if (status === "passed") return [];
-  const { headline, reason = "", fix = "" } = spokenVerdict(result);
+  const { headline, reason = "", fix = "" } = verdictWordingOf(result);
   const level = status === "failed" ? "error" : "warning";
   const message = [headline, reason, fix, `Run it again: ${result.replay}`].filter((part) => part !== "").join(" ");
   return [{ level, title: `Holdfast ${kind}: ${status}`, message }];
@@ -145,7 +145,7 @@ export function renderAnnotations(annotations: readonly Annotation[]): string {
     })
     .map(({ level, title, message, at }: Annotation) => {
       const where = at ? `file=${property(at.file)},line=${at.line},` : "";
-      return `::${level} ${where}title=${property(title)}::${data(visible(message, 1000))}\n`;
+      return `::${level} ${where}title=${property(title)}::${data(escapeAndTruncate(message, 1000))}\n`;
     })
     .join("");
 }
@@ -155,5 +155,5 @@ function data(text: string): string {
 }
 
 function property(text: string): string {
-  return data(visible(text, 200)).replaceAll(":", "%3A").replaceAll(",", "%2C");
+  return data(escapeAndTruncate(text, 200)).replaceAll(":", "%3A").replaceAll(",", "%2C");
 }

@@ -4,19 +4,19 @@ import type { ConvergeCrdt, ConvergeResult } from "../harness/results/converge-s
 import type { MatrixCell, MatrixResult } from "../harness/results/matrix-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
-import { groupsOf, ratioText } from "./documents/bench.ts";
+import { formatBenchmarkRatio, groupBenchmarks } from "./documents/bench.ts";
 import { documentOf } from "./documents/registry.ts";
-import { causesOf } from "./evidence/describe.ts";
-import { escapeXml, formatFigure, visible } from "./format.ts";
-import { effectText, metricsToShow } from "./summary/compare.ts";
+import { groupFindingsByCause } from "./evidence/describe.ts";
+import { escapeAndTruncate, escapeXml, formatValueWithUnit } from "./format.ts";
+import { formatChangeWithInterval, metricsToShow } from "./summary/compare.ts";
 import { crdtVerdict } from "./summary/converge.ts";
-import { describeDepth } from "./summary/coverage.ts";
-import { type CellWeight, cellWeights } from "./summary/matrix.ts";
+import { describeFaultsPerSchedule } from "./summary/coverage.ts";
+import { type MatrixCellStatusImpact, matrixCellStatusImpacts } from "./summary/matrix.ts";
 import { type PropertyRow, propertyTableOf } from "./summary/properties.ts";
 import { renderCauses } from "./terminal/reporter.ts";
-import { createPaint } from "./terminal/text.ts";
+import { createTerminalStyles } from "./terminal/text.ts";
 
-export const junit: BuiltInReporter = {
+export const junitReporter: BuiltInReporter = {
   name: "junit",
   summary: "JUnit XML, one case for each property",
   writes: "junit.xml",
@@ -48,7 +48,7 @@ function propertyCase({ name, state, detail, causes, evidence, limits }: Propert
   }
   if (state === "known violation")
     return { name, outcome: { kind: "skipped", type: state, message: `Known violation: ${detail}` } };
-  const text = [...evidence, renderCauses(causes, createPaint(false), 120)].join("\n").trim();
+  const text = [...evidence, renderCauses(causes, createTerminalStyles(false), 120)].join("\n").trim();
   return { name, outcome: { kind: state === "violated" ? "failure" : "error", type: state, message: detail, text } };
 }
 
@@ -73,7 +73,7 @@ function suitesByKind(result: Result): TestSuite[] {
  * lock failure is described in the output of a passing case.
  */
 function matrixSuites(result: MatrixResult): TestSuite[] {
-  const weightOf = cellWeights(result);
+  const weightOf = matrixCellStatusImpacts(result);
   return result.locks.map(({ name }) => {
     const cells = result.cells.filter(({ lock }) => lock === name);
     return {
@@ -86,11 +86,12 @@ function matrixSuites(result: MatrixResult): TestSuite[] {
 
 function cellCase(
   { scenario, verdict, reason, durationMs, checks, evidence }: MatrixCell,
-  weight: CellWeight,
+  weight: MatrixCellStatusImpact,
 ): TestCase {
   const base = { name: scenario, seconds: durationMs / 1000 };
   const type = [verdict, checks.join(", ")].filter((one) => one !== "").join(": ");
-  const text = evidence.length > 0 ? { text: renderCauses(causesOf(evidence), createPaint(false), 120) } : {};
+  const text =
+    evidence.length > 0 ? { text: renderCauses(groupFindingsByCause(evidence), createTerminalStyles(false), 120) } : {};
   if (weight !== "counts not") {
     return { ...base, outcome: { kind: weight === "fails" ? "failure" : "error", type, message: reason, ...text } };
   }
@@ -117,12 +118,19 @@ function mutantCase(crdt: ConvergeCrdt): TestCase {
 function compareSuites(result: CompareResult): TestSuite[] {
   const metrics = metricsToShow(result.metrics).map((metric): TestCase => {
     if (metric.verdict === "regressed") {
-      return { name: metric.name, outcome: { kind: "failure", type: "regressed", message: effectText(metric) } };
+      return {
+        name: metric.name,
+        outcome: { kind: "failure", type: "regressed", message: formatChangeWithInterval(metric) },
+      };
     }
     if (metric.verdict === "inconclusive") {
       return {
         name: metric.name,
-        outcome: { kind: "skipped", type: "inconclusive", message: `${effectText(metric)}: ${metric.note ?? ""}` },
+        outcome: {
+          kind: "skipped",
+          type: "inconclusive",
+          message: `${formatChangeWithInterval(metric)}: ${metric.note ?? ""}`,
+        },
       };
     }
     return { name: metric.name };
@@ -143,7 +151,7 @@ function compareSuites(result: CompareResult): TestSuite[] {
 
 /** Builds a JUnit test case for each benchmark. A case fails if the benchmark missed its performance goal. */
 function benchSuites(result: BenchResult): TestSuite[] {
-  return [...groupsOf(result.benchmarks)].map(([group, benchmarks]) => ({
+  return [...groupBenchmarks(result.benchmarks)].map(([group, benchmarks]) => ({
     name: `bench ${group}`,
     seconds: 0,
     cases: benchmarks.map(
@@ -155,7 +163,7 @@ function benchSuites(result: BenchResult): TestSuite[] {
                 kind: "failure",
                 type: "goal missed",
                 message:
-                  `goal: ${one.goal.text}; measured: ${formatFigure(one.p50, one.unit)} ${ratioText(one)}`.trim(),
+                  `goal: ${one.goal.text}; measured: ${formatValueWithUnit(one.p50, one.unit)} ${formatBenchmarkRatio(one)}`.trim(),
               },
             }
           : { name: one.name },
@@ -166,7 +174,7 @@ function benchSuites(result: BenchResult): TestSuite[] {
 /** The verdict of the whole run as a case of its own: a run without a verdict is an error, never a pass. */
 function verdictCase(result: Result): TestCase {
   const { status, statusReason } = result;
-  const depth = result.kind === "simulation" ? describeDepth(result) : undefined;
+  const depth = result.kind === "simulation" ? describeFaultsPerSchedule(result) : undefined;
   if (status === "passed") return depth ? { name: "verdict", output: depth } : { name: "verdict" };
   const kind = status === "failed" ? "failure" : "error";
   return { name: "verdict", outcome: { kind, type: status, message: statusReason, text: depth ?? "" } };
@@ -232,6 +240,6 @@ function counts(cases: readonly TestCase[]): Record<string, string> {
 
 function attributes(values: Record<string, string>): string {
   return Object.entries(values)
-    .map(([name, value]) => `${name}="${escapeXml(visible(value, 1000))}"`)
+    .map(([name, value]) => `${name}="${escapeXml(escapeAndTruncate(value, 1000))}"`)
     .join(" ");
 }

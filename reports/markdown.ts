@@ -1,24 +1,29 @@
-import { tagOf, timesText } from "../harness/results/causes.ts";
+import { findingTag, formatOccurrenceCount } from "../harness/results/causes.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import {
-  type Block,
   type BuiltInReporter,
-  type Cell,
   cellText,
+  type DisplayedFailureCause,
+  type ReportBlock,
   type ReportDocument,
-  type Section,
-  type ShownCause,
-  type Table,
+  type ReportSection,
+  type ReportTable,
+  type TableCell,
 } from "./document.ts";
 import { documentOf } from "./documents/registry.ts";
 import { listConsequences } from "./evidence/describe.ts";
-import { escapeMarkdown, formatNumber, visible } from "./format.ts";
-import { type PropertyTable, propertyTableOf, stateLabel, stateMarks } from "./summary/properties.ts";
-import { spokenVerdict } from "./summary/verdict.ts";
-import { proofLines } from "./terminal/reporter.ts";
-import { createPaint } from "./terminal/text.ts";
+import { escapeAndTruncate, escapeMarkdown, formatNumber } from "./format.ts";
+import {
+  PROPERTY_STATE_SYMBOLS,
+  type PropertyTable,
+  propertyStateLabel,
+  propertyTableOf,
+} from "./summary/properties.ts";
+import { verdictWordingOf } from "./summary/verdict.ts";
+import { formatEvidenceLines } from "./terminal/reporter.ts";
+import { createTerminalStyles } from "./terminal/text.ts";
 
-export const markdown: BuiltInReporter = {
+export const markdownReporter: BuiltInReporter = {
   name: "markdown",
   summary: "A summary for pull requests, appended to GITHUB_STEP_SUMMARY if that variable is set",
   writes: "report.md",
@@ -34,7 +39,7 @@ const commentMark = "<!-- holdfast compare -->\n";
 function renderDocument(result: Result, document: ReportDocument): string {
   const { setting, overview, evidence, sections, figures, figureNotes = [], warnings = [] } = document;
   const properties = propertyTableOf(result, document);
-  const { word, headline, reason, fix } = spokenVerdict(result);
+  const { word, headline, reason, fix } = verdictWordingOf(result);
   const sign = word === undefined ? statusSign[result.status] : "▫️";
   const parts = [
     `## ${sign} ${word ?? result.status}: ${inline(headline, 800)}`,
@@ -47,8 +52,8 @@ function renderDocument(result: Result, document: ReportDocument): string {
     overview ? renderTable(overview) : "",
     ...evidence.map((block) => renderBlock(block, true)),
     ...sections.map(renderSection),
-    renderList([...result.warnings, ...warnings].map((warning) => `Warning: ${visible(warning, 600)}`)),
-    `Run it again:\n\n${codeBlock(visible(result.replay, 2000), "sh")}`,
+    renderList([...result.warnings, ...warnings].map((warning) => `Warning: ${escapeAndTruncate(warning, 600)}`)),
+    `Run it again:\n\n${codeBlock(escapeAndTruncate(result.replay, 2000), "sh")}`,
   ];
   return `${result.kind === "compare" ? commentMark : ""}${parts.filter((part) => part !== "").join("\n\n")}\n`;
 }
@@ -63,8 +68,8 @@ function renderProperties({ groups, leftOut = "", limits, assumptions, known }: 
   const shown =
     rows.length > maxRows ? rows.toSorted((a, b) => Number(a.state === "held") - Number(b.state === "held")) : rows;
   const cells = shown.map(({ name, state, detail }) => {
-    const { sign, tone } = stateMarks[state];
-    return [name, { text: `${sign} ${stateLabel(state)}`, tone }, detail];
+    const { sign, tone } = PROPERTY_STATE_SYMBOLS[state];
+    return [name, { text: `${sign} ${propertyStateLabel(state)}`, tone }, detail];
   });
   return [
     renderTable({ head: ["Property", "State", "Evidence"], align: "llt", rows: cells }),
@@ -81,7 +86,7 @@ function renderProperties({ groups, leftOut = "", limits, assumptions, known }: 
   ];
 }
 
-function renderSection({ title, lead, blocks }: Section): string {
+function renderSection({ title, lead, blocks }: ReportSection): string {
   const shown = blocks.map((block) => renderBlock(block)).filter((block) => block !== "");
   if (shown.length === 0) return "";
   return [`### ${inline(title)}`, ...(lead === undefined ? [] : [inline(lead, 600)]), ...shown].join("\n\n");
@@ -91,12 +96,12 @@ function renderSection({ title, lead, blocks }: Section): string {
  * Renders one block of a report as Markdown.
  * @param isInVerdict true if the verdict already gives the cause and the fix
  */
-function renderBlock(block: Block, isInVerdict = false): string {
+function renderBlock(block: ReportBlock, isInVerdict = false): string {
   if (typeof block === "string") return inline(block, 1500);
   if ("list" in block) return renderList(block.list);
   if ("table" in block) return renderTable(block.table);
   if ("causes" in block) return renderCauses(block.causes, isInVerdict);
-  if ("code" in block) return codeBlock(visible(block.code, 2000), "sh");
+  if ("code" in block) return codeBlock(escapeAndTruncate(block.code, 2000), "sh");
   if ("picture" in block) return block.instead ? renderBlock(block.instead, isInVerdict) : "";
   // In a collapsed section, list only the findings' titles, because a GitHub comment has a size limit.
   const content = block.blocks.map((one) =>
@@ -111,7 +116,7 @@ function renderDetails(summary: string, content: string): string {
 
 const maxRows = 60;
 
-function renderTable({ head, align, rows }: Table): string {
+function renderTable({ head, align, rows }: ReportTable): string {
   const line = (cells: readonly string[]) => `| ${cells.join(" | ")} |`;
   const heads = head.map((cell) => {
     const small = typeof cell === "object" && cell.small !== undefined ? `<br><sub>${inline(cell.small)}</sub>` : "";
@@ -127,7 +132,7 @@ function renderTable({ head, align, rows }: Table): string {
 }
 
 /** Renders a table cell. Markdown has no colours, so emoji and bold text replace them. */
-function renderCell(cell: Cell): string {
+function renderCell(cell: TableCell): string {
   const text = inline(cellText(cell), 1000).replace("✓", "✅").replace("✗", "❌");
   const isStrong = typeof cell === "object" && (cell.tone === "bad" || cell.tone === "strong");
   return isStrong && text !== "" ? `**${text}**` : text;
@@ -136,7 +141,7 @@ function renderCell(cell: Cell): string {
 const maxCauses = 10;
 
 /** Renders each failure's cause as Markdown, with its evidence in a collapsed section. */
-function renderCauses(causes: readonly ShownCause[], isInVerdict: boolean): string {
+function renderCauses(causes: readonly DisplayedFailureCause[], isInVerdict: boolean): string {
   const left = causes.length - maxCauses;
   return [
     ...causes.slice(0, maxCauses).map((cause) => renderCause(cause, isInVerdict)),
@@ -144,22 +149,22 @@ function renderCauses(causes: readonly ShownCause[], isInVerdict: boolean): stri
   ].join("\n\n");
 }
 
-function renderCause(cause: ShownCause, isInVerdict: boolean): string {
+function renderCause(cause: DisplayedFailureCause, isInVerdict: boolean): string {
   const { arm, title, why, fix, inherent, findings, steps = [], replay } = cause;
   const [shown] = findings;
   const limit = inherent ? " No lock with a TTL can prevent this, so it does not fail the run." : "";
   const said = [
-    `**${inline(title)}${timesText(cause)}**: ${inline(arm, 60)}`,
+    `**${inline(title)}${formatOccurrenceCount(cause)}**: ${inline(arm, 60)}`,
     `${inline(why, 1000)}${limit}`,
     ...(fix === undefined ? [] : [`Fix: ${inline(fix, 1000)}`]),
   ];
   const consequences = listConsequences(cause, cause.consequences);
-  const proof = proofLines(cause, createPaint(false), 120);
+  const proof = formatEvidenceLines(cause, createTerminalStyles(false), 120);
   const evidence = [
     inline(shown.message, 1000),
     ...(proof.length === 0 ? [] : [codeBlock(proof.join("\n").replace(/^ {4}/gm, ""))]),
-    ...(replay === undefined ? [] : [codeBlock(visible(replay, 2000), "sh")]),
-    `<sub>Finding type: ${findings.map((found) => inline(tagOf(found), 120)).join(", ")}</sub>`,
+    ...(replay === undefined ? [] : [codeBlock(escapeAndTruncate(replay, 2000), "sh")]),
+    `<sub>Finding type: ${findings.map((found) => inline(findingTag(found), 120)).join(", ")}</sub>`,
   ];
   return [
     ...(isInVerdict ? [] : said),
@@ -169,14 +174,15 @@ function renderCause(cause: ShownCause, isInVerdict: boolean): string {
   ].join("\n\n");
 }
 
-const titleOf = (cause: ShownCause) => `${visible(cause.arm, 60)}: ${cause.title}${timesText(cause)}`;
+const titleOf = (cause: DisplayedFailureCause) =>
+  `${escapeAndTruncate(cause.arm, 60)}: ${cause.title}${formatOccurrenceCount(cause)}`;
 
 const renderList = (sentences: readonly string[]): string =>
   sentences.map((sentence) => `- ${inline(sentence, 1500)}`).join("\n");
 
 /** Escapes and truncates untrusted text for inline Markdown. */
 function inline(text: string, limit = 300): string {
-  return escapeMarkdown(visible(text, limit));
+  return escapeMarkdown(escapeAndTruncate(text, limit));
 }
 
 /** A code block whose fence is longer than any run of backticks in the text. */

@@ -1,18 +1,18 @@
-import { benchmark } from "./benchmark.ts";
+import { benchmarkReporter } from "./benchmark.ts";
 import type { BuiltInReporter } from "./document.ts";
-import { github } from "./github.ts";
+import { githubReporter } from "./github.ts";
 import { htmlReporter } from "./html/page.ts";
-import { junit } from "./junit.ts";
-import { markdown } from "./markdown.ts";
-import { terminal } from "./terminal/reporter.ts";
+import { junitReporter } from "./junit.ts";
+import { markdownReporter } from "./markdown.ts";
+import { terminalReporter } from "./terminal/reporter.ts";
 
 export const builtInReporters: readonly BuiltInReporter[] = [
-  terminal,
+  terminalReporter,
   htmlReporter,
-  markdown,
-  junit,
-  github,
-  benchmark,
+  markdownReporter,
+  junitReporter,
+  githubReporter,
+  benchmarkReporter,
 ];
 
 export const findReporter = (name: string): BuiltInReporter | undefined =>

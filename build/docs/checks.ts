@@ -1,7 +1,7 @@
 import { ORACLES } from "../../harness/converge/oracles/registry.ts";
 import { propertyOfOracle } from "../../harness/converge/properties.ts";
 import { checkers } from "../../harness/lock/checks/registry.ts";
-import { nameLabel } from "../../reports/summary/properties.ts";
+import { propertyDisplayName } from "../../reports/summary/properties.ts";
 import { definitions, page, sentence } from "./markdown.ts";
 
 export function checksPage(): string {
@@ -23,7 +23,7 @@ export function checksPage(): string {
     definitions(
       ORACLES.map(({ name, summary, tier }) => [
         name,
-        `${summary} (property: ${nameLabel(propertyOfOracle(name))}${tier === "deep" ? "; sampled" : ""})`,
+        `${summary} (property: ${propertyDisplayName(propertyOfOracle(name))}${tier === "deep" ? "; sampled" : ""})`,
       ]),
     ),
   ]);

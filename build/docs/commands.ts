@@ -1,7 +1,7 @@
 import type { Command } from "../../harness/cli/command.ts";
 import { commandIndex } from "../../harness/cli/commands/index.ts";
 import { commonOptions } from "../../harness/commands/config/common-options.ts";
-import { flagText, listVariableNames, type OptionData } from "../../harness/core/config/option.ts";
+import { flagText, listVariableNames, type OptionMetadata } from "../../harness/core/config/option.ts";
 import { code, definitions, page, sentence, table } from "./markdown.ts";
 import { modesSection } from "./modes.ts";
 
@@ -53,7 +53,7 @@ const common = (): string =>
     optionTable(Object.entries(commonOptions)),
   ].join("\n\n");
 
-function optionTable(options: readonly (readonly [string, OptionData])[]): string {
+function optionTable(options: readonly (readonly [string, OptionMetadata])[]): string {
   return table(
     ["flag", "variable", "description"],
     options.map(([key, option]) => [
@@ -66,13 +66,13 @@ function optionTable(options: readonly (readonly [string, OptionData])[]): strin
   );
 }
 
-function defaultOf({ default: preset, whenAbsent, boolean }: OptionData): string {
+function defaultOf({ default: preset, whenAbsent, boolean }: OptionMetadata): string {
   if (boolean) return "";
   if (preset !== undefined) return code([preset].flat().join(","));
   return whenAbsent ?? "";
 }
 
-function describeOption(option: OptionData): string {
+function describeOption(option: OptionMetadata): string {
   const { summary, alias, repeatable, examples = [] } = option;
   const preset = defaultOf(option);
   return [

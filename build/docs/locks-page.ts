@@ -1,6 +1,11 @@
 import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
 import { escapeHtml } from "../../reports/format.ts";
-import { hotKeyFigures, labelFigure, showFigure, spreadOverRounds } from "../../reports/summary/load-figures.ts";
+import {
+  formatLoadMetric,
+  hotKeyMetrics,
+  loadMetricLabel,
+  spreadOverRounds,
+} from "../../reports/summary/load-figures.ts";
 import { table } from "./markdown.ts";
 import { LOCKS_ON_PAGE } from "./matrix-page.ts";
 
@@ -10,7 +15,7 @@ const SETTING = "lock --virtual --rate max --keys 1 --hold 10ms --topology redlo
 
 export const contentionArguments = [...SETTING.split(" "), "--lock", LOCKS_ON_PAGE.join(",")];
 
-const { grants, share, grantP99, fairness, starvation, commands } = hotKeyFigures;
+const { grants, share, grantP99, fairness, starvation, commands } = hotKeyMetrics;
 
 const fairestFirst = (arms: readonly ArmResult[]): ArmResult[] =>
   arms.toSorted((a, b) => (fairness.read(b) ?? 0) - (fairness.read(a) ?? 0));
@@ -21,14 +26,14 @@ export function contentionPart({ arms, tool, environment }: LockResult, matrixPa
   const rows = fairestFirst(arms).map((arm) => [
     arm.name,
     describeWaiting(arm),
-    ...figures.map((figure) => showFigure(figure, arm)),
+    ...figures.map((figure) => formatLoadMetric(figure, arm)),
     findHeldScenarios(matrixPage, arm.name),
   ]);
   return `${[
     "### Contention results",
     `Measured with \`npx harness ${SETTING}\` for each \`--lock\`, with Holdfast ${tool.version} on Node ${environment.node} (\`npm run docs:locks\`).`,
     `![Key utilization and fairness of each lock](${PLOT_FILE})`,
-    table(["lock", "Who retries", ...figures.map(labelFigure), "Cases passed"], rows),
+    table(["lock", "Who retries", ...figures.map(loadMetricLabel), "Cases passed"], rows),
   ].join("\n\n")}\n`;
 }
 
@@ -65,7 +70,7 @@ export function contentionPlot({ arms }: LockResult): string {
       const [low, high] = spreadOverRounds(figure, arm.rounds) ?? [0, 0];
       return `<path d="M${left} ${middle(row)}H${x(figure.read(arm) ?? 0)}" stroke="#6aa5e0" stroke-width="12"/><path d="M${x(low)} ${middle(row)}H${x(high)}" stroke="#191d21" stroke-width="2"/>`;
     });
-    return [`<text x="${left}" y="22" font-weight="600">${labelFigure(figure)}</text>`, ...ticks, ...bars];
+    return [`<text x="${left}" y="22" font-weight="600">${loadMetricLabel(figure)}</text>`, ...ticks, ...bars];
   });
   const [width, height] = [NAMES + 2 * PANEL + GAP + 30, bottom + 46];
   return `${[

@@ -1,4 +1,4 @@
-import type { CellVerdict, MatrixResult } from "../../harness/results/matrix-schema.ts";
+import type { MatrixCellVerdict, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import { table } from "./markdown.ts";
 
 /** One lock for each design or library, in its renewing variant. Libraries that behave like `set-nx` are omitted. */
@@ -36,7 +36,7 @@ function tabulate({ locks, cells }: MatrixResult): string {
     .filter(({ brokenOnPurpose }) => !brokenOnPurpose)
     .map(({ name }) => {
       const own = cells.filter(({ lock, verdict }) => lock === name && verdict !== "not-applicable");
-      const scenarios = (wanted: CellVerdict) =>
+      const scenarios = (wanted: MatrixCellVerdict) =>
         own.filter(({ verdict }) => verdict === wanted).map(({ scenario }) => scenario);
       const held = `${scenarios("held").length}/${own.length}`;
       return [name, held, ...NOT_HELD.map((verdict) => scenarios(verdict).join(", "))];

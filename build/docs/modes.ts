@@ -1,44 +1,44 @@
 import { appOptions } from "../../harness/app/options.ts";
 import {
+  ALWAYS_ACCEPTED_OPTION_VALUES,
+  APP_MODE_REQUIREMENTS,
+  APP_RUN_MODES,
   type AppOptionKey,
-  describeChoice,
-  HARMLESS_VALUES,
-  MODES,
-  type Mode,
-  NEEDS,
-  WARM_MODE,
+  type AppRunMode,
+  describeFlagsSelectingMode,
+  REUSED_PROCESSES_MODE,
 } from "../../harness/commands/app/modes.ts";
 import { flagName } from "../../harness/core/config/option.ts";
 import { code, table } from "./markdown.ts";
 
 /** The four modes of `harness app`. */
 export function modesSection(): string {
-  const overview = MODES.map((mode) => [
+  const overview = APP_RUN_MODES.map((mode) => [
     mode.name,
-    describeChoice(mode).replaceAll(/--\w+/g, code),
+    describeFlagsSelectingMode(mode).replaceAll(/--\w+/g, code),
     mode.defaults.workers ?? String(appOptions.workers.default),
     mode.work === "jobs" ? (mode.defaults.jobs ?? String(appOptions.jobs.default)) : "",
     mode.defaults.network,
   ]);
-  const { workers, network } = WARM_MODE.defaults;
+  const { workers, network } = REUSED_PROCESSES_MODE.defaults;
   return [
     "### Modes",
     "`harness app` tests either [jobs](app.md) or the [actions](scenarios.md) of `--scenario` and `--tests`. " +
       "`--dry-run` prints the selected mode. Each mode has its own defaults:",
     table(["mode", "selected by", "`--workers`", "`--jobs`", "`--network`"], overview),
     `With only the \`redeliver\` fault, the defaults are ${code(`--workers ${workers} --network ${network}`)}.`,
-    ...MODES.map(describeMode),
+    ...APP_RUN_MODES.map(describeMode),
   ].join("\n\n");
 }
 
-function describeMode({ name, needs, refuses, ignores, faults, ignoredFaults }: Mode): string {
+function describeMode({ name, needs, refuses, ignores, faults, ignoredFaults }: AppRunMode): string {
   const flag = (key: AppOptionKey) => code(`--${flagName(key)}`);
   const refused = [...new Set(refuses.flatMap(({ options }) => options))].map((key) => {
-    const harmless = HARMLESS_VALUES[key];
+    const harmless = ALWAYS_ACCEPTED_OPTION_VALUES[key];
     return harmless === undefined ? flag(key) : `any ${flag(key)} but ${code(harmless)}`;
   });
   const lists = {
-    Requires: needs.map((need) => NEEDS[need]).join("; "),
+    Requires: needs.map((need) => APP_MODE_REQUIREMENTS[need]).join("; "),
     Faults: faults.map(code).join(", "),
     Rejects: refused.join(", "),
     Ignores: ignores.map(flag).join(", "),

@@ -2,7 +2,7 @@ import { availableParallelism, cpus, hostname } from "node:os";
 import type { Job, Worker } from "bullmq";
 import { z } from "zod";
 import { messageOf } from "../core/errors.ts";
-import { type Shard, shardText } from "../results/shards.ts";
+import { formatShard, type Shard } from "../results/shards.ts";
 import { AGENTS_PREFIX, type Bullmq } from "./bullmq.ts";
 import type { ShardProgress, Signature } from "./messages.ts";
 
@@ -112,7 +112,7 @@ async function runShard(
 ): Promise<Signature> {
   const { bullmq, name, tell, signal } = options;
   const work = readOrder(job, options);
-  const shard = `part ${shardText(work.shard)} of ${work.campaign}`;
+  const shard = `part ${formatShard(work.shard)} of ${work.campaign}`;
   const putBack = async () => {
     await job.moveToWait(token);
     tell(`agent ${name}: ${shard} goes back`);

@@ -2,7 +2,7 @@ import type { Job, Queue } from "bullmq";
 import { z } from "zod";
 import { deferred } from "../core/deferred.ts";
 import { messageOf, UnavailableError } from "../core/errors.ts";
-import { type MergedShard, type Shard, shardText } from "../results/shards.ts";
+import { formatShard, type MergedShard, type Shard } from "../results/shards.ts";
 import { sum } from "../statistics/sums.ts";
 import { AGENTS_PREFIX, type Bullmq } from "./bullmq.ts";
 import { type Signature, shardProgressSchema } from "./messages.ts";
@@ -38,7 +38,7 @@ export function describeAnswered(
   durationMs: number,
 ): MergedShard {
   const { name, cpu, cores } = answer.agent;
-  return { shard: shardText(shard), id: name, startedAt: answer.startedAt, durationMs, cpu, cores, attempts };
+  return { shard: formatShard(shard), id: name, startedAt: answer.startedAt, durationMs, cpu, cores, attempts };
 }
 
 interface AgentsProgress {

@@ -1,4 +1,4 @@
-import { agentsUrl, option, whole, word } from "../core/config/option.ts";
+import { agentsUrlParser, integerParser, nameParser, option } from "../core/config/option.ts";
 
 export const DEFAULT_SHARDS = 16;
 
@@ -8,20 +8,20 @@ const group = "Agents on other machines";
 export const agentOptions = {
   agents: option({
     group,
-    type: agentsUrl,
+    type: agentsUrlParser,
     examples: ["redis://queue.example:6379/3"],
     summary:
       "Let agents on other machines run the schedules. Takes the URL of the Redis server that has their queue (see harness agent)",
   }),
   shards: option({
     group,
-    type: whole({ max: 10_000 }),
+    type: integerParser({ max: 10_000 }),
     whenAbsent: String(DEFAULT_SHARDS),
     summary: "Number of shards to distribute among the agents",
   }),
   agentQueue: option({
     group,
-    type: word,
+    type: nameParser,
     default: "shards",
     summary: "Name of the agents' work queue. Set it if several teams share one Redis server",
   }),

@@ -1,11 +1,11 @@
 import { presentCounterexample } from "../../reports/documents/converge.ts";
 import { documentOf } from "../../reports/documents/registry.ts";
-import { causesOf } from "../../reports/evidence/describe.ts";
-import { shownFolder } from "../../reports/format.ts";
-import { namePropertiesIn, propertyTableOf } from "../../reports/summary/properties.ts";
+import { groupFindingsByCause } from "../../reports/evidence/describe.ts";
+import { formatRunFolderPath } from "../../reports/format.ts";
+import { listPropertyNamesInState, propertyTableOf } from "../../reports/summary/properties.ts";
 import { renderProperties } from "../../reports/terminal/properties.ts";
 import { renderBlock, renderCauses } from "../../reports/terminal/reporter.ts";
-import { createPaint } from "../../reports/terminal/text.ts";
+import { createTerminalStyles } from "../../reports/terminal/text.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import type { ShownFinding } from "../results/causes.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
@@ -27,7 +27,7 @@ export interface AssertionOutcome {
   message: string;
 }
 
-const paint = createPaint(false);
+const paint = createTerminalStyles(false);
 const width = 100;
 const maxCells = 5;
 const maxCounterexamples = 3;
@@ -59,14 +59,14 @@ function judgeProperties(result: Result, name: string | undefined): AssertionOut
     const broken = new Set(properties.filter(isNewViolation).map(({ arm = subject }) => arm));
     const causes = table.groups.flatMap(({ rows }) => rows.flatMap((row) => row.causes));
     const onceEach = causes.filter(({ root }, index) => causes.findIndex((one) => one.root === root) === index);
-    const words = `${list([...broken])} did not hold: ${namePropertiesIn("violated", properties.filter(isNewViolation))} violated.`;
+    const words = `${list([...broken])} did not hold: ${listPropertyNamesInState("violated", properties.filter(isNewViolation))} violated.`;
     const lanes =
       result.kind === "simulation" ? documentOf(result).evidence.map((block) => renderBlock(block, paint, width)) : [];
     return no(result, words, [shown, ...lanes, renderCauses(onceEach, paint, width)].filter(Boolean));
   }
   if (result.status === "interrupted") return unknown(result, result.statusReason);
   if (verdict === "unknown")
-    return unknown(result, `not tested: ${namePropertiesIn("not tested", properties)}`, [shown]);
+    return unknown(result, `not tested: ${listPropertyNamesInState("not tested", properties)}`, [shown]);
   if (result.kind === "lock" && result.power === null) return unknown(result, ONLY_COST);
   const outcome = properties.some(isKnownViolation) ? "had only known findings" : "passed";
   return {
@@ -121,7 +121,7 @@ function judgeMatrix(result: MatrixResult, name: string | undefined): AssertionO
   if (bad.length > 0) {
     const shown = bad.slice(0, maxCells).map(({ lock, scenario, verdict, reason, evidence, replay }) => {
       const findings = evidence.slice(0, 1) as readonly ShownFinding[];
-      const proof = findings.length > 0 ? `\n${renderCauses(causesOf(findings), paint, width)}` : "";
+      const proof = findings.length > 0 ? `\n${renderCauses(groupFindingsByCause(findings), paint, width)}` : "";
       return `✗ ${lock} in ${scenario}  ${verdict}\n  ${reason}${proof}\n  Rerun: ${replay}`;
     });
     const left = bad.length - shown.length;
@@ -164,7 +164,7 @@ const unknown = (result: Result, reason: string, proof: readonly string[] = []):
 function ending(result: Result): string {
   const folder = runFolder(result);
   const again = `Rerun:   ${result.replay}`;
-  return folder === undefined ? again : `${again}\nStored:  ${shownFolder({ folder, cwd: process.cwd() })}`;
+  return folder === undefined ? again : `${again}\nStored:  ${formatRunFolderPath({ folder, cwd: process.cwd() })}`;
 }
 
 const notTested = (name: string | undefined, names: readonly string[]): string =>

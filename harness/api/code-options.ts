@@ -1,12 +1,12 @@
 import type { commonOptions } from "../commands/config/common-options.ts";
-import { readConfigFile, type Section } from "../commands/config/config-file.ts";
-import { fromCode } from "../commands/config/from-code.ts";
+import { type ConfigFileSection, readConfigFile } from "../commands/config/config-file.ts";
+import { optionSourceFromApiCall } from "../commands/config/from-code.ts";
 import type { CommandIo } from "../commands/io.ts";
 import type { RequestContext } from "../commands/request.ts";
 import { createProgress, usesColour } from "../commands/terminal.ts";
-import { type OptionSource, type OptionTable, type Resolved, resolveOptions } from "../core/config/option.ts";
+import { type OptionSource, type OptionTable, type ResolvedOptions, resolveOptions } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
-import { blankSecrets } from "../core/secrets.ts";
+import { redactSecrets } from "../core/secrets.ts";
 
 /** The place of your own module: a path, relative to `cwd`, or `new URL("./my-lock.ts", import.meta.url)`. */
 type OrUrl<Value> = Value extends string ? (string extends Value ? string | URL : Value) : Value;
@@ -15,7 +15,7 @@ type OrUrl<Value> = Value extends string ? (string extends Value ? string | URL 
  * The options of a command, with keys in camel case and values as in the configuration file. A duration can also be a number of ms.
  */
 export type CodeSection<Table extends OptionTable> = {
-  readonly [Key in keyof Section<Table>]: Section<Table>[Key] extends infer Value | undefined
+  readonly [Key in keyof ConfigFileSection<Table>]: ConfigFileSection<Table>[Key] extends infer Value | undefined
     ? OrUrl<Value> | (Value extends readonly (infer One)[] ? readonly OrUrl<One>[] : never) | undefined
     : never;
 };
@@ -59,9 +59,9 @@ export async function resolveCall<Table extends OptionTable>(
   argv: readonly [command: string, ...string[]],
   table: Table,
   given: RunOptions,
-): Promise<{ options: Resolved<Table>; context: RequestContext; io: CommandIo }> {
+): Promise<{ options: ResolvedOptions<Table>; context: RequestContext; io: CommandIo }> {
   const { cwd } = givenOptions(given, caller);
-  const code = fromCode(table, given, caller);
+  const code = optionSourceFromApiCall(table, given, caller);
   const file = given.config === undefined ? undefined : await readConfigFile({ named: given.config, cwd });
   const sources = file ? [code, file.given(argv[0])] : [code];
   const reports: OptionSource = { kind: "derived", nameOf: () => "used from code", texts: { reporter: ["html"] } };
@@ -78,7 +78,7 @@ const width = 100;
 function codeIo({ signal, onProgress }: RunOptions, { cwd, argv }: Pick<CommandIo, "cwd" | "argv">): CommandIo {
   const environment = process.env;
   const progress = createProgress({
-    write: (text) => onProgress?.(blankSecrets(text.trimEnd())),
+    write: (text) => onProgress?.(redactSecrets(text.trimEnd())),
     inPlace: false,
     quiet: onProgress === undefined,
     width,
@@ -86,7 +86,7 @@ function codeIo({ signal, onProgress }: RunOptions, { cwd, argv }: Pick<CommandI
   });
   return {
     stdout: (text) => void process.stdout.write(text),
-    stderr: (text) => void process.stderr.write(blankSecrets(text)),
+    stderr: (text) => void process.stderr.write(redactSecrets(text)),
     progress,
     environment,
     cwd,

@@ -6,25 +6,25 @@ import { describeFailingStep } from "../../reports/summary/converge.ts";
 import type { appOptions } from "../app/options.ts";
 import type { virtualOptions } from "../app/virtual/options.ts";
 import { prepareApp } from "../commands/app/prepare.ts";
-import { appTable } from "../commands/app/request.ts";
+import { appOptionTable } from "../commands/app/request.ts";
 import type { SERVICE_OPTIONS } from "../commands/app/virtual/read-options.ts";
-import { compareTable, makeCompareRequest, makeInterleavedRequest } from "../commands/compare/request.ts";
-import { compareRun, compareStored } from "../commands/compare/run.ts";
+import { compareOptionTable, makeCompareRequest, makeInterleavedCompareRequest } from "../commands/compare/request.ts";
+import { compareStoredResults, runInterleavedComparison } from "../commands/compare/run.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "../commands/config/command-options.ts";
-import { commonOptions, type knownOptions } from "../commands/config/common-options.ts";
+import { commonOptions, type knownFindingsOptions } from "../commands/config/common-options.ts";
 import { convergeOptionTable, makeConvergeRequest } from "../commands/converge/request.ts";
 import { recordConvergeRun } from "../commands/converge/run.ts";
-import { exploreTable, makeExploreRequest, recordExploreRun } from "../commands/explore/explore.ts";
+import { exploreOptionTable, makeExploreRequest, recordExploreRun } from "../commands/explore/explore.ts";
 import type { CommandIo } from "../commands/io.ts";
-import { lockTable, makeLockRequest } from "../commands/lock/request.ts";
+import { lockOptionTable, makeLockRequest } from "../commands/lock/request.ts";
 import { recordLockRun } from "../commands/lock/run.ts";
-import { makeMatrixRequest, matrixTable, recordMatrixRun } from "../commands/matrix/matrix.ts";
+import { makeMatrixRequest, matrixOptionTable, recordMatrixRun } from "../commands/matrix/matrix.ts";
 import { mergeResults, readMergeInputs } from "../commands/merge/merge.ts";
-import { outputRequest } from "../commands/request.ts";
+import { resolveOutputOptions } from "../commands/request.ts";
 import { type RecordedRun, type RunRequest, reportRun } from "../commands/run.ts";
 import { type KnownCounterexample, storedSimulationSchema } from "../commands/simulation/counterexample.ts";
 import { prepareSimulations } from "../commands/simulation/prepare.ts";
-import { simulationTable } from "../commands/simulation/request.ts";
+import { simulationOptionTable } from "../commands/simulation/request.ts";
 import { crdtOfCounterexample } from "../commands/workloads.ts";
 import type { convergeOptions } from "../converge/options.ts";
 import { type AnyContent, type Format1File, parseReplayFile, type ReplayFile } from "../converge/replay-file.ts";
@@ -43,12 +43,12 @@ import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
 import type { Result } from "../results/result-schema.ts";
 import type { SimulationResult } from "../results/simulation-schema.ts";
-import { resultText } from "../results/store.ts";
+import { serializeResult } from "../results/store.ts";
 import { type CodeSection, givenOptions, type RunOptions, resolveCall, whatThisIs } from "./code-options.ts";
 import { runFolder, storedIn } from "./run-folder.ts";
 
 /** The options of a command whose findings can be accepted. */
-interface GatedRunOptions extends RunOptions, CodeSection<typeof knownOptions> {}
+interface GatedRunOptions extends RunOptions, CodeSection<typeof knownFindingsOptions> {}
 
 /** The options of `harness lock`. */
 export interface LockRunOptions extends GatedRunOptions, CodeSection<typeof lockOptions> {}
@@ -59,7 +59,7 @@ export interface LockRunOptions extends GatedRunOptions, CodeSection<typeof lock
  * Rejects with a `UsageError` if an option is wrong, and with an `UnavailableError` if something is missing, such as Redis.
  */
 export async function runLock(given: LockRunOptions = {}): Promise<LockResult> {
-  const { options, context, io } = await resolveCall("runLock", ["lock"], lockTable, given);
+  const { options, context, io } = await resolveCall("runLock", ["lock"], lockOptionTable, given);
   return await runFromCode(recordLockRun, await makeLockRequest(options, context), io);
 }
 
@@ -112,7 +112,7 @@ export async function explore(
   givenOptions(given, "explore");
   if ("simulation" in given) return await exploreSimulation(given);
   const { schedule, defect, ...rest } = given;
-  const { options, context, io } = await resolveCall("explore", ["explore"], exploreTable, rest);
+  const { options, context, io } = await resolveCall("explore", ["explore"], exploreOptionTable, rest);
   return await runFromCode(recordExploreRun, await makeExploreRequest(options, context, { schedule, defect }), io);
 }
 
@@ -125,7 +125,7 @@ async function exploreSimulation(given: SimulationRunOptions | SimulationsRunOpt
       code: "BAD_VALUE",
     });
   const words = ["explore", ...named.filter((one) => typeof one === "string")] as const;
-  const { options, context, io } = await resolveCall("explore", words, simulationTable, rest);
+  const { options, context, io } = await resolveCall("explore", words, simulationOptionTable, rest);
   const { request, record } = await prepareSimulations(named, options, context, counterexample);
   return await runFromCode(() => record(io), request, io);
 }
@@ -153,7 +153,7 @@ export interface MatrixRunOptions extends RunOptions, CodeSection<typeof matrixO
  * start.
  */
 export async function runMatrix(given: MatrixRunOptions = {}): Promise<MatrixResult> {
-  const { options, context, io } = await resolveCall("runMatrix", ["matrix"], matrixTable, given);
+  const { options, context, io } = await resolveCall("runMatrix", ["matrix"], matrixOptionTable, given);
   return await runFromCode(recordMatrixRun, await makeMatrixRequest(options, context), io);
 }
 
@@ -200,7 +200,7 @@ export async function runApp(given: AppRunOptions): Promise<AppResult | Simulati
       { code: "BAD_VALUE" },
     );
   }
-  const { options, context, io } = await resolveCall("runApp", ["app", "--", ...command], appTable, rest);
+  const { options, context, io } = await resolveCall("runApp", ["app", "--", ...command], appOptionTable, rest);
   const { request, record } = await prepareApp(options, command, context);
   return await runFromCode(() => record(io), request, io);
 }
@@ -232,7 +232,7 @@ export async function merge(shards: readonly (Result | string)[], given: RunOpti
   }
   const inputs = readMergeInputs(folders, cwd);
   const { options, context, io } = await resolveCall("merge", ["merge", ...folders], commonOptions, given);
-  const request = await outputRequest(options, context);
+  const request = await resolveOutputOptions(options, context);
   return await runFromCode(() => mergeResults(inputs, request, io), request, io);
 }
 
@@ -259,10 +259,19 @@ export async function compare(
   const folder = mkdtempSync(join(tmpdir(), "holdfast-compare-"));
   try {
     const positionals = sides.map((side, index) => sideText(side, join(folder, `${index}.json`)));
-    const { options, context, io } = await resolveCall("compare", ["compare", ...positionals], compareTable, given);
+    const { options, context, io } = await resolveCall(
+      "compare",
+      ["compare", ...positionals],
+      compareOptionTable,
+      given,
+    );
     return options.values.run || options.values.calibrate
-      ? await runFromCode(compareRun, await makeInterleavedRequest(options, positionals, context), io)
-      : await runFromCode(compareStored, await makeCompareRequest(options, positionals, context), io);
+      ? await runFromCode(
+          runInterleavedComparison,
+          await makeInterleavedCompareRequest(options, positionals, context),
+          io,
+        )
+      : await runFromCode(compareStoredResults, await makeCompareRequest(options, positionals, context), io);
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
@@ -282,7 +291,7 @@ function sideText(side: ComparedSide, file: string): string {
   if (typeof side === "string") return side;
   const folder = runFolder(side);
   if (folder !== undefined) return folder;
-  writeFileSync(file, resultText(side));
+  writeFileSync(file, serializeResult(side));
   return file;
 }
 

@@ -1,4 +1,15 @@
-import { duration, flag, listOption, oneOf, option, rate, redisUrl, seed, text, whole } from "../core/config/option.ts";
+import {
+  durationParser,
+  flag,
+  integerParser,
+  listOption,
+  oneOf,
+  option,
+  rateParser,
+  redisUrl,
+  seedParser,
+  stringParser,
+} from "../core/config/option.ts";
 import { GUARANTEES } from "../program/plan.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
@@ -14,26 +25,26 @@ const REDIS_HELP_GROUP = "Redis";
 export const appOptions = {
   workers: option({
     group: PROGRAM_HELP_GROUP,
-    type: whole({ max: 64 }),
+    type: integerParser({ max: 64 }),
     default: "3",
     summary: "Number of processes to start with the command after --",
   }),
   role: listOption({
     group: PROGRAM_HELP_GROUP,
-    type: text("NAME=COMMAND"),
+    type: stringParser("NAME=COMMAND"),
     split: false,
     examples: ["api=node api.js", "worker:3=celery -A tasks worker"],
     summary: "A named process type in the service, such as web or worker. Use NAME:N to run N copies",
   }),
   startWithin: option({
     group: PROGRAM_HELP_GROUP,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: "30 s, and up to 60 s on a busy machine",
     summary: "How long the run waits for the processes to listen, or to connect to Redis",
   }),
   env: listOption({
     group: PROGRAM_HELP_GROUP,
-    type: text("NAME=VALUE"),
+    type: stringParser("NAME=VALUE"),
     split: false,
     examples: ["QUEUE_REDIS={url}"],
     summary:
@@ -41,7 +52,7 @@ export const appOptions = {
   }),
   postgres: option({
     group: PROGRAM_HELP_GROUP,
-    type: text("SETUP"),
+    type: stringParser("SETUP"),
     examples: ["empty", "schema.sql", "npx prisma migrate deploy"],
     summary:
       "Give the program a private PostgreSQL in DATABASE_URL: empty, or set up by SQL files or a command. PostgreSQL addresses in the environment and in .env files are redirected to it",
@@ -55,21 +66,21 @@ export const appOptions = {
   scenario: option({
     variable: "HARNESS_SCENARIO_FILE",
     group: PROGRAM_HELP_GROUP,
-    type: text("FILE"),
+    type: stringParser("FILE"),
     examples: ["checkout.scenario.mjs", "scenarios.mjs#coupon"],
     summary:
       "Run this file's requests concurrently and with faults, and compare the outcome with sequential runs. With --tests, --start or --bullmq, the file only supplies stubs and ignore rules",
   }),
   tests: option({
     group: PROGRAM_HELP_GROUP,
-    type: text("COMMAND"),
+    type: stringParser("COMMAND"),
     examples: ["npm run test:e2e", "pytest tests/api"],
     summary:
       "Command that runs your API tests, in-process or against BASE_URL. Holdfast then sends each write request twice concurrently, and injects faults into it",
   }),
   backgroundWithin: option({
     group: PROGRAM_HELP_GROUP,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: "2 s; 300 ms with --tests; 3 s for redeliver",
     summary: "How long a request may keep working after its response, or a job may be idle between two steps",
   }),
@@ -80,33 +91,33 @@ export const appOptions = {
 
   effect: option({
     group: EFFECTS_HELP_GROUP,
-    type: text("REGEX"),
+    type: stringParser("REGEX"),
     whenAbsent: "a whole line, with --effect-file, --effect-command or --effect-sql",
     examples: ["sent invoice (\\S+)"],
     summary: "Regular expression for the log line that shows that a job was done. Its capture group identifies the job",
   }),
   effectFile: option({
     group: EFFECTS_HELP_GROUP,
-    type: text("FILE"),
+    type: stringParser("FILE"),
     whenAbsent: "the output of the program",
     summary: "Log file to search for the --effect pattern",
   }),
   effectCommand: option({
     group: EFFECTS_HELP_GROUP,
-    type: text("COMMAND"),
+    type: stringParser("COMMAND"),
     examples: ["psql -Atc 'SELECT order_id FROM payouts'"],
     summary: "Command that prints one line for each effect so far. Holdfast runs it repeatedly",
   }),
   effectSql: option({
     group: EFFECTS_HELP_GROUP,
-    type: text("QUERY"),
+    type: stringParser("QUERY"),
     examples: ["SELECT order_id FROM payouts"],
     summary:
       "Query that returns one row for each effect so far, with the job's name in the first column. Needs --postgres",
   }),
   effectHttp: option({
     group: EFFECTS_HELP_GROUP,
-    type: text("WHERE"),
+    type: stringParser("WHERE"),
     examples: ["path", "header:X-Invoice", "body:invoice.id"],
     summary:
       "Count each request to EFFECTS_URL as a completed job. The value says which part of the request identifies the job",
@@ -122,34 +133,34 @@ export const appOptions = {
   check: option({
     variable: "HARNESS_CHECK_COMMAND",
     group: PROPERTIES_HELP_GROUP,
-    type: text("COMMAND"),
+    type: stringParser("COMMAND"),
     examples: ["node check-balances.js"],
     summary:
       "Command that exits with code 0 if the data is correct. It runs after each fault trial, and can read the recorded effects from the file named by EFFECTS_FILE",
   }),
   never: listOption({
     group: PROPERTIES_HELP_GROUP,
-    type: text("REGEX"),
+    type: stringParser("REGEX"),
     split: false,
     examples: ["STALE"],
     summary: "Fail if a line of the program's output matches this pattern",
   }),
   recoverWithin: option({
     group: PROPERTIES_HELP_GROUP,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: "for jobs, 30 s plus the TTLs of job locks, and a day for an interrupted job; for scenarios, 78 s",
     summary: "How soon work must resume after a fault has healed",
   }),
   answerWithin: option({
     group: PROPERTIES_HELP_GROUP,
-    type: duration(),
+    type: durationParser(),
     examples: ["2s"],
     summary: "How soon each request to APP_URL must be answered, even during a fault",
   }),
 
   assume: listOption({
     group: PROPERTIES_HELP_GROUP,
-    type: text("GUESS"),
+    type: stringParser("GUESS"),
     split: false,
     examples: ["job-lock=lock:*", "no-job-names"],
     summary:
@@ -158,21 +169,21 @@ export const appOptions = {
 
   start: option({
     group: WORK_HELP_GROUP,
-    type: text("COMMAND"),
+    type: stringParser("COMMAND"),
     examples: ["node enqueue.js", "node enqueue.js {id}"],
     whenAbsent: "none; the program finds its own work",
     summary: "Command that adds all jobs. If it contains {id}, it runs once for each job",
   }),
   due: option({
     group: WORK_HELP_GROUP,
-    type: text("WHEN"),
+    type: stringParser("WHEN"),
     examples: ["51 0 * * *", "10m", "CRON_TZ=Europe/Berlin 30 2 * * *"],
     summary: "The program's cron expression or interval. Each scheduled run must take effect exactly once",
   }),
-  bullmq: option({ group: WORK_HELP_GROUP, type: text("QUEUE"), summary: "Add jobs to this BullMQ queue" }),
+  bullmq: option({ group: WORK_HELP_GROUP, type: stringParser("QUEUE"), summary: "Add jobs to this BullMQ queue" }),
   jobOptions: option({
     group: WORK_HELP_GROUP,
-    type: text("JSON"),
+    type: stringParser("JSON"),
     whenAbsent: "BullMQ's defaults; with --effect-sql, 50 attempts 2 s apart",
     examples: ['{"attempts":3,"backoff":1000}'],
     summary: "The options with which --bullmq adds each job",
@@ -183,36 +194,41 @@ export const appOptions = {
   }),
   request: option({
     group: WORK_HELP_GROUP,
-    type: text("REQUEST"),
+    type: stringParser("REQUEST"),
     examples: ["POST /orders/{id}"],
     summary: "Send this request for each job, and retry it as a typical HTTP client would. Implies --http",
   }),
   header: listOption({
     group: WORK_HELP_GROUP,
-    type: text("HEADER"),
+    type: stringParser("HEADER"),
     split: false,
     examples: ["Authorization: Bearer test"],
     summary: "A header for --request. {id} and {uuid} are replaced, as in --data",
   }),
   data: option({
     group: WORK_HELP_GROUP,
-    type: text("JSON"),
+    type: stringParser("JSON"),
     default: '{"id":"{id}"}',
     summary:
       "Data of the jobs for --bullmq, or the body for --request. {id} is the number of the job, and {uuid} a UUID that stays the same across retries",
   }),
   jobs: option({
     group: WORK_HELP_GROUP,
-    type: whole({ max: 100_000 }),
+    type: integerParser({ max: 100_000 }),
     default: "100",
     summary:
       "Number of jobs to add with --faults or --virtual. Applies to --bullmq, --request, and --start with {id}. Other runs add as many jobs as they need",
   }),
-  rate: option({ group: WORK_HELP_GROUP, type: rate, default: "20/s", summary: "Rate at which the jobs are added" }),
+  rate: option({
+    group: WORK_HELP_GROUP,
+    type: rateParser,
+    default: "20/s",
+    summary: "Rate at which the jobs are added",
+  }),
 
   faults: listOption({
     group: FAULTS_HELP_GROUP,
-    type: text("PLAN"),
+    type: stringParser("PLAN"),
     split: false,
     whenAbsent: "the default faults, adapted to the program",
     examples: ["none", "worker-stop(at=1s, for=35s)"],
@@ -237,13 +253,13 @@ export const appOptions = {
   }),
   duration: option({
     group: FAULTS_HELP_GROUP,
-    type: duration(),
+    type: durationParser(),
     default: "30s",
     summary: "Length of the phase in which --faults are injected",
   }),
   seed: option({
     group: FAULTS_HELP_GROUP,
-    type: seed,
+    type: seedParser,
     whenAbsent: "random",
     summary: "Random seed for the faults",
   }),
@@ -256,7 +272,7 @@ export const appOptions = {
   }),
   sentinelName: option({
     group: REDIS_HELP_GROUP,
-    type: text("NAME"),
+    type: stringParser("NAME"),
     default: "mymaster",
     summary: "The primary's name in the Sentinel configuration",
   }),
@@ -268,7 +284,7 @@ export const appOptions = {
   }),
   listen: option({
     group: REDIS_HELP_GROUP,
-    type: whole({ min: 0, max: 65_535 }),
+    type: integerParser({ min: 0, max: 65_535 }),
     examples: ["6380"],
     whenAbsent: "6379, if it is free",
     summary: "An extra Redis port, for programs with a hard-coded port. 0 disables it",

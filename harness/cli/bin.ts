@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-import { blankSecrets } from "../core/secrets.ts";
+import { redactSecrets } from "../core/secrets.ts";
 import { type StorageError, storageErrorOf } from "../core/storage-error.ts";
 import { runCommandLine } from "./command-line.ts";
 import { endWithNpm } from "./signals.ts";
@@ -15,7 +15,7 @@ class Streams {
     const { write } = process.stderr;
     // A user's modules print there too, and may print a password.
     process.stderr.write = ((chunk: Uint8Array | string, ...rest: []): boolean =>
-      write.call(process.stderr, typeof chunk === "string" ? blankSecrets(chunk) : chunk, ...rest)) as typeof write;
+      write.call(process.stderr, typeof chunk === "string" ? redactSecrets(chunk) : chunk, ...rest)) as typeof write;
     process.stdout.on("error", (error: NodeJS.ErrnoException) => {
       this.#stdoutGone = true;
       if (error.code !== "EPIPE" && error.code !== "ERR_STREAM_DESTROYED") this.#failure = error;

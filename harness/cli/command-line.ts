@@ -1,20 +1,20 @@
 import { Parser } from "yargs/helpers";
 import type { ConfigFile } from "../commands/config/config-file.ts";
 import type { CommandIo } from "../commands/io.ts";
-import { createProgress, drawsInPlace, usesColour } from "../commands/terminal.ts";
+import { canRedrawProgressLine, createProgress, usesColour } from "../commands/terminal.ts";
 import { didYouMean, nearestName } from "../core/config/nearest.ts";
 import {
   flagName,
-  fromEnvironment,
-  fromFlags,
   listVariableNames,
+  type OptionOrigin,
   type OptionTable,
-  type Origin,
-  type Resolved,
+  optionSourceFromEnv,
+  optionSourceFromFlags,
+  type ResolvedOptions,
   resolveOptions,
 } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
-import { blankSecretsIn, learnSecrets } from "../core/secrets.ts";
+import { redactSecretsIn, registerArgumentSecrets } from "../core/secrets.ts";
 import type { Command, CommandInput } from "./command.ts";
 import { commandIndex } from "./commands/index.ts";
 import { selectCommand } from "./select-command.ts";
@@ -43,7 +43,7 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
     void report(error).then((code) => process.exit(code));
   });
   try {
-    learnSecrets(argv);
+    registerArgumentSecrets(argv);
     const command = (await informationFor(argv)) ?? (await selectCommand(argv, width));
     if (typeof command === "string") {
       streams.stdout(command);
@@ -62,7 +62,7 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
     };
     const progress = createProgress({
       write: streams.stderr,
-      inPlace: drawsInPlace({ environment, isTty: process.stderr.isTTY === true }),
+      inPlace: canRedrawProgressLine({ environment, isTty: process.stderr.isTTY === true }),
       quiet: input.quiet,
       width: process.stderr.columns ?? 100,
       now: () => performance.now(),
@@ -136,14 +136,15 @@ export async function resolveCommand(
   { environment, cwd }: { environment: Readonly<Record<string, string | undefined>>; cwd: string },
 ): Promise<ResolvedCommand> {
   const { flags, positionals } = parseArgv(command, argv);
-  const outside = [fromFlags(flags), fromEnvironment(command.options, environment)];
+  const outside = [optionSourceFromFlags(flags), optionSourceFromEnv(command.options, environment)];
   const { config } = command.options;
   const named = resolveOptions<OptionTable>(config ? { config } : {}, outside);
   const file = config && (await configFile(named.values.config as string | undefined, cwd));
   const options = resolveOptions(command.options, file ? [...outside, file.given(command.name)] : outside, named);
   const values = options.values as { quiet?: boolean; json?: boolean; color?: boolean; printConfig?: boolean };
   const warnings = await unknownVariables(command, environment);
-  if (config && !file) warnings.push(...(await import("../commands/config/config-file.ts")).unreadConfigFiles(cwd));
+  if (config && !file)
+    warnings.push(...(await import("../commands/config/config-file.ts")).warnOfMisnamedConfigFiles(cwd));
   const input = {
     warnings,
     options,
@@ -297,7 +298,7 @@ function refuseMisplaced({ name, positionals = [] }: Command, words: readonly st
 /** The text of --print-config: each value and where it comes from, as a table or as JSON. */
 function formatConfig<Table extends OptionTable>(
   table: Table,
-  { texts, origins }: Resolved<Table>,
+  { texts, origins }: ResolvedOptions<Table>,
   { json, path }: { json: boolean; path: string | undefined },
 ): string {
   const rows = Object.keys(table)
@@ -316,13 +317,13 @@ function formatConfig<Table extends OptionTable>(
   return `${[path === undefined ? "No configuration file." : `Configuration file: ${path}`, "", ...lines].join("\n")}\n`;
 }
 
-function originText(origin: Origin | undefined): string {
+function originText(origin: OptionOrigin | undefined): string {
   if (!origin || origin.kind === "default") return origin?.detail ? `default: ${origin.detail}` : "default";
   return `${origin.kind}: ${origin.detail}`;
 }
 
 function shown(key: string, given: readonly string[] | undefined, repeatable: boolean): string | string[] | undefined {
   if (given === undefined) return undefined;
-  const redacted = blankSecretsIn({ [key]: [...given] })[key]!;
+  const redacted = redactSecretsIn({ [key]: [...given] })[key]!;
   return repeatable ? redacted : redacted[0];
 }

@@ -1,6 +1,6 @@
 import type { ConfigFile } from "../commands/config/config-file.ts";
 import type { CommandIo } from "../commands/io.ts";
-import type { OptionTable, Resolved } from "../core/config/option.ts";
+import type { OptionTable, ResolvedOptions } from "../core/config/option.ts";
 
 export interface Positional {
   name: string;
@@ -39,7 +39,7 @@ export interface Command<Table extends OptionTable = OptionTable> {
 }
 
 export interface CommandInput<Table extends OptionTable> {
-  options: Resolved<Table>;
+  options: ResolvedOptions<Table>;
   positionals: readonly string[];
   file: ConfigFile | undefined;
 }

@@ -1,5 +1,5 @@
 import type { CommandIo } from "../commands/io.ts";
-import { table } from "../commands/terminal.ts";
+import { formatHelpTable } from "../commands/terminal.ts";
 import { shellQuote } from "../core/config/option.ts";
 import { formatDurationMs } from "../core/config/units.ts";
 
@@ -14,7 +14,7 @@ export function printPlan(
     return;
   }
   const { schema: _, kind: __, ...plan } = JSON.parse(json) as Record<string, unknown>;
-  const lines = table(fieldsOf(plan, "\n"), io.width);
+  const lines = formatHelpTable(fieldsOf(plan, "\n"), io.width);
   io.stdout(["Dry run: nothing was started. Use --json to print the full plan.", "", ...lines, ""].join("\n"));
 }
 

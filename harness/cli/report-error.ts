@@ -2,8 +2,8 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { HarnessError, messageOf } from "../core/errors.ts";
-import { blankSecrets } from "../core/secrets.ts";
-import { machineErrorOf } from "../core/storage-error.ts";
+import { redactSecrets } from "../core/secrets.ts";
+import { findSystemResourceError } from "../core/storage-error.ts";
 import { type InterruptSignal, signalExitCodes } from "./signals.ts";
 
 interface ErrorReport {
@@ -16,12 +16,12 @@ interface ErrorReport {
  * is written to a file, in the run folder if it exists.
  */
 export function reportError(thrown: unknown, runFolder: string | undefined, signal?: InterruptSignal): ErrorReport {
-  const known = thrown instanceof HarnessError ? thrown : machineErrorOf(thrown);
+  const known = thrown instanceof HarnessError ? thrown : findSystemResourceError(thrown);
   if (known) return { exitCode: known.exitCode, text: printable(messageOf(known)) };
   // A signal ends processes and cancels waits at any point, so the step that was under way may fail in any way.
   if (signal)
     return { exitCode: signalExitCodes[signal], text: printable(`Interrupted by ${signal}: ${messageOf(thrown)}`) };
-  const stack = thrown instanceof Error ? blankSecrets(describe(thrown)) : messageOf(thrown);
+  const stack = thrown instanceof Error ? redactSecrets(describe(thrown)) : messageOf(thrown);
   const path = storeStack(stack, runFolder) ?? storeStack(stack, tmpdir());
   const where = path === undefined ? stack : `The stack is in ${path}.`;
   return {

@@ -1,29 +1,29 @@
 import { type AgentCampaignOptions, type AnsweredShard, runOnAgents } from "../agents/campaign.ts";
 import type { NodeAddress } from "../core/redis-url.ts";
-import { makeInnerFolder } from "../results/store.ts";
+import { makeRunSubfolder } from "../results/store.ts";
 import type { CommandIo } from "./io.ts";
 import type { Run } from "./run.ts";
-import { buildName } from "./version.ts";
+import { holdfastBuildId } from "./version.ts";
 
 /** The Redis queue that distributes shards to remote agents, and the number of shards. */
-export interface Agents {
+export interface RemoteAgentOptions {
   address: NodeAddress;
   shards: number;
   queue: string;
 }
 
 /** Distributes a started run's shards to remote agents. Each shard's result is stored on arrival, in case the run is killed. */
-export function askAgents<Answer>(
+export function distributeShardsToAgents<Answer>(
   run: Pick<Run<"converge" | "simulation">, "folder" | "showAndSave">,
   io: CommandIo,
   options: Omit<AgentCampaignOptions<Answer>, "campaign" | "signal" | "tell" | "onAnswer" | "onProgress">,
 ): Promise<AnsweredShard<Answer>[]> {
   const startedMs = performance.now();
-  const answers = makeInnerFolder(run.folder, "shards");
+  const answers = makeRunSubfolder(run.folder, "shards");
   return runOnAgents({
     ...options,
     signal: io.signal,
-    queue: `${options.queue}-${buildName()}`,
+    queue: `${options.queue}-${holdfastBuildId()}`,
     campaign: run.folder.id,
     tell: (line) => io.stderr(`${line}\n`),
     onAnswer: ({ shard, answer }) =>

@@ -4,7 +4,7 @@ import { constants } from "node:os";
 import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { HarnessError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
-import { killGroupOf, listUserProcesses, signalProcess } from "../core/supervisor/process-identity.ts";
+import { killProcessGroup, listUserProcesses, signalProcess } from "../core/supervisor/process-identity.ts";
 import type { LockDescription } from "./module-probe/describe-lock.ts";
 import type { LockProbeResult } from "./module-probe/make-lock.ts";
 
@@ -129,7 +129,7 @@ function startProbe(
     let exitCode = "";
     child.stdout?.setEncoding("utf8").on("data", (text: string) => {
       exitCode += text.trim();
-      killGroupOf(child);
+      killProcessGroup(child);
     });
     let begins = false;
     let cameBack = false;
@@ -137,7 +137,7 @@ function startProbe(
     let waitedS: number | undefined;
     let timer: NodeJS.Timeout | undefined;
     const interrupt = (signal: NodeJS.Signals) => {
-      killGroupOf(child);
+      killProcessGroup(child);
       settle(() => reject(new InterruptedLoad(path, signal as "SIGINT" | "SIGTERM")));
     };
     function settle(how: () => void): void {
@@ -153,7 +153,7 @@ function startProbe(
         begins = true;
         timer = setTimeout(() => {
           waitedS = BLOCKED_MS / 1000;
-          killGroupOf(child);
+          killProcessGroup(child);
         }, BLOCKED_MS);
       }
       if (message === "still waits") waitedS = waitMs / 1000;

@@ -18,16 +18,16 @@ import { clientOptions } from "../redis/topologies/external.ts";
 import { findWorkload } from "./workloads.ts";
 
 /** The user's own modules that a remote host needs, by their local path. */
-export function sentModules({ arm, plan }: WorkerAssignment, cwd: string): Record<string, SentModule> {
+export function listModulesForRemoteHost({ arm, plan }: WorkerAssignment, cwd: string): Record<string, SentModule> {
   const own = [arm.lock, plan.queue, plan.job].filter(({ path }) => !path.startsWith(builtFile("workloads")));
-  return Object.fromEntries(own.map(({ path }) => [path, { file: relative(cwd, path), sha256: hashOf(path) }]));
+  return Object.fromEntries(own.map(({ path }) => [path, { file: relative(cwd, path), sha256: sha256OfFile(path) }]));
 }
 
 /**
  * Resolves a remote worker's lock, queue or job module on this host: a built-in one, or a file at the same relative path.
  * @throws UnavailableError if the file is missing or its contents differ
  */
-export function findSentModule(
+export function resolveModuleOnRemoteHost(
   kind: "lock" | "queue" | "job",
   { name }: ModuleRef,
   sent: SentModule | undefined,
@@ -37,7 +37,7 @@ export function findSentModule(
   const path = resolve(cwd, sent.file);
   const problem = !existsSync(path)
     ? "is missing on this machine"
-    : hashOf(path) !== sent.sha256
+    : sha256OfFile(path) !== sent.sha256
       ? "has different contents on this machine"
       : undefined;
   if (problem === undefined) return { name, path };
@@ -47,12 +47,12 @@ export function findSentModule(
   );
 }
 
-export const hashOf = (path: string): string => createHash("sha256").update(readFileSync(path)).digest("hex");
+export const sha256OfFile = (path: string): string => createHash("sha256").update(readFileSync(path)).digest("hex");
 
 /** The hashes of the user's own modules, by the name on the command line. */
 export function moduleHashes(crdts: readonly CrdtRef[]): Record<string, string> {
   const own = crdts.filter(({ name, argument }) => !isBuiltIn(argument ?? name));
-  return Object.fromEntries(own.map((crdt) => [crdt.argument ?? crdt.name, hashOf(crdt.path)]));
+  return Object.fromEntries(own.map((crdt) => [crdt.argument ?? crdt.name, sha256OfFile(crdt.path)]));
 }
 
 /**
@@ -63,7 +63,7 @@ export function moduleHashes(crdts: readonly CrdtRef[]): Record<string, string> 
 export function findCrdtOnAgent(ref: CrdtRef, sha256: string | undefined, cwd: string): CrdtRef {
   const argument = ref.argument ?? ref.name;
   const { path } = findWorkload("crdt", argument, cwd).ref;
-  if (sha256 !== undefined && hashOf(path) !== sha256) {
+  if (sha256 !== undefined && sha256OfFile(path) !== sha256) {
     throw new UnavailableError(
       `${path} differs from the file that the run tests: give every agent the same checkout.`,
       { code: "OTHER_MODULE" },

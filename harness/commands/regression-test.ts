@@ -64,7 +64,10 @@ function formatTest({ title, comment, timeoutMs, body }: RegressionTest, runner:
 }
 
 /** Generates a test body that calls `explore()` with `options` and the counterexample data in `found`. */
-export function callExplore(options: object, found: Record<string, object>): Pick<RegressionTest, "imports" | "body"> {
+export function generateExploreTestBody(
+  options: object,
+  found: Record<string, object>,
+): Pick<RegressionTest, "imports" | "body"> {
   const constants = Object.entries(found).map(([name, value]) => {
     const lines = formatFields(value, formatInLines).map((field) => `  ${field},\n`);
     return `const ${name} = {\n${lines.join("")}};\n`;

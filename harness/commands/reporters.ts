@@ -5,11 +5,11 @@ import type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../con
 import { didYouMean } from "../core/config/nearest.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { loadModule } from "../core/load-module.ts";
-import { machineErrorOf } from "../core/storage-error.ts";
+import { findSystemResourceError } from "../core/storage-error.ts";
 import { unlessAborted } from "../core/waiting.ts";
 import { withFullStop } from "../results/causes.ts";
 import type { Result } from "../results/result-schema.ts";
-import { resultText, writeAtomically } from "../results/store.ts";
+import { serializeResult, writeAtomically } from "../results/store.ts";
 import type { CommandIo } from "./io.ts";
 import { whyNotLoadable } from "./module-probe.ts";
 import { parseWorkloadText } from "./workloads.ts";
@@ -63,7 +63,7 @@ export const REPORT_FAILED_EXIT_CODE = 69;
  */
 export async function runReporters(result: Result, options: ReportOptions): Promise<boolean> {
   const { reporters, folder, json, io } = options;
-  if (json) io.stdout(resultText(result));
+  if (json) io.stdout(serializeResult(result));
   const written: string[] = [];
   let isWhole = true;
   const { aborted } = io.signal;
@@ -80,7 +80,7 @@ export async function runReporters(result: Result, options: ReportOptions): Prom
       written.push(...Object.keys(output.files ?? {}));
     } catch (error) {
       isWhole = false;
-      const stored = machineErrorOf(error) ? "" : " The result itself is stored.";
+      const stored = findSystemResourceError(error) ? "" : " The result itself is stored.";
       io.stderr(`The report ${name} could not be generated: ${withFullStop(messageOf(error))}${stored}\n`);
     }
   }
@@ -93,11 +93,11 @@ export async function runReporters(result: Result, options: ReportOptions): Prom
 }
 
 const PAGE = "report.html";
-export const PAGE_REPORTER = "html";
+export const HTML_REPORTER_NAME = "html";
 
 /** Rewrites report.html for a run in progress, if the user wants that report. */
-export async function updatePage(result: Result, options: ReportOptions): Promise<void> {
-  const { reporter } = options.reporters.find(({ name }) => name === PAGE_REPORTER) ?? {};
+export async function updateLiveHtmlReport(result: Result, options: ReportOptions): Promise<void> {
+  const { reporter } = options.reporters.find(({ name }) => name === HTML_REPORTER_NAME) ?? {};
   try {
     writeOutput((await reporter?.onResult?.(result, contextOf(options))) ?? {}, options.folder, () => {});
   } catch {

@@ -1,12 +1,12 @@
 import { accessSync, constants, existsSync, statSync } from "node:fs";
 import { dirname } from "node:path";
-import type { OptionTable, OptionValues, Resolved } from "../core/config/option.ts";
+import type { OptionTable, OptionValues, ResolvedOptions } from "../core/config/option.ts";
 import { replayCommand } from "../core/config/rerun-command.ts";
 import { UsageError } from "../core/errors.ts";
-import { blankSecretsIn } from "../core/secrets.ts";
+import { redactSecretsIn } from "../core/secrets.ts";
 import type { commonOptions } from "./config/common-options.ts";
-import { baseFolder, type ConfigFile, pathOf } from "./config/config-file.ts";
-import { loadAccepted } from "./known/option.ts";
+import { baseFolderOfOption, type ConfigFile, resolveOptionPath } from "./config/config-file.ts";
+import { loadKnownFindings } from "./known/option.ts";
 import { loadReporters } from "./reporters.ts";
 import type { RunRequest } from "./run.ts";
 
@@ -35,7 +35,7 @@ export interface ResolvedRequest extends RunRequest {
 export async function resolveRequest<Table extends OptionTable>(
   command: string,
   table: Table,
-  options: Resolved<Table>,
+  options: ResolvedOptions<Table>,
   context: RequestContext,
   decided: Readonly<Record<string, string | number>> = {},
 ): Promise<ResolvedRequest> {
@@ -47,25 +47,25 @@ export async function resolveRequest<Table extends OptionTable>(
   }
   for (const [key, value] of Object.entries(decided)) config[key] = String(value);
   return {
-    ...(await outputRequest(options, context)),
-    accepted: "known" in table ? await loadAccepted(options, context) : undefined,
+    ...(await resolveOutputOptions(options, context)),
+    accepted: "known" in table ? await loadKnownFindings(options, context) : undefined,
     config,
     replay: replayCommand(command, table, options, decided),
   };
 }
 
 /** Resolves the output options: the results folder, the reporters and `--json`. */
-export async function outputRequest(
-  { values, origins }: Pick<Resolved<OptionTable>, "values" | "origins">,
+export async function resolveOutputOptions(
+  { values, origins }: Pick<ResolvedOptions<OptionTable>, "values" | "origins">,
   context: RequestContext,
 ): Promise<RunRequest> {
   const { out, reporter, json } = values as OptionValues<typeof commonOptions>;
-  const outFolder = pathOf(out, origins.out, context);
+  const outFolder = resolveOptionPath(out, origins.out, context);
   refuseUnwritable(outFolder);
   return {
-    argv: blankSecretsIn(context.argv),
+    argv: redactSecretsIn(context.argv),
     outFolder,
-    reporters: await loadReporters(reporter, baseFolder(origins.reporter, context)),
+    reporters: await loadReporters(reporter, baseFolderOfOption(origins.reporter, context)),
     json,
   };
 }

@@ -1,22 +1,28 @@
 import { existsSync, readdirSync } from "node:fs";
 import os from "node:os";
-import { learnProjectSecrets } from "../core/env-files.ts";
+import { registerEnvFileSecrets } from "../core/env-files.ts";
 import { HarnessError, messageOf } from "../core/errors.ts";
-import { blankSecretsIn } from "../core/secrets.ts";
+import { redactSecretsIn } from "../core/secrets.ts";
 import { StorageError } from "../core/storage-error.ts";
-import { makeOwnedFolder, type Supervisor, startSupervisor } from "../core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor, startSupervisor } from "../core/supervisor/parent.ts";
 import { type FindRedisOptions, findRedis } from "../redis/find.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import { withFullStop } from "../results/causes.ts";
 import type { Status } from "../results/common-schema.ts";
-import { type AcceptedFinding, applyAccepted } from "../results/known.ts";
+import { type AcceptedFinding, applyAcceptedFindings } from "../results/known.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { Result, ResultOf } from "../results/result-schema.ts";
 import { createRunFolder, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
 import type { CommandIo } from "./io.ts";
-import { type NamedReporter, notifyRunBegin, REPORT_FAILED_EXIT_CODE, runReporters, updatePage } from "./reporters.ts";
+import {
+  type NamedReporter,
+  notifyRunBegin,
+  REPORT_FAILED_EXIT_CODE,
+  runReporters,
+  updateLiveHtmlReport,
+} from "./reporters.ts";
 import { formatProgress, type ProgressState } from "./terminal.ts";
-import { codeFacts, type ToolFacts, toolFacts } from "./version.ts";
+import { type HoldfastVersionInfo, readHoldfastVersionInfo, readTestedCodeRevision } from "./version.ts";
 
 /** The output options of every command that makes a result. */
 export interface RunRequest {
@@ -65,13 +71,13 @@ export async function recordRun<Kind extends Result["kind"]>(
   options: RunOptions<Kind>,
   work: (run: Run<Kind>) => Promise<ResultOf<Kind>>,
 ): Promise<RecordedRun<ResultOf<Kind>>> {
-  learnProjectSecrets(options.io.cwd, [options.request.argv.join(" ")]);
+  registerEnvFileSecrets(options.io.cwd, [options.request.argv.join(" ")]);
   const run = new Run(options);
   try {
     const judged = await work(run).catch((error: unknown) => run.resultAfter(error));
-    const result = applyAccepted(judged, options.request.accepted ?? []);
+    const result = applyAcceptedFindings(judged, options.request.accepted ?? []);
     run.store(result);
-    return { result: blankSecretsIn(result), folder: run.folder, error: run.error };
+    return { result: redactSecretsIn(result), folder: run.folder, error: run.error };
   } finally {
     options.io.progress.end();
     await run.close();
@@ -103,7 +109,7 @@ export function exitCodeOf(status: Status, isReported: boolean): number {
 type ResultSoFar<Kind extends Result["kind"]> = (reason: string) => ResultOf<Kind>;
 
 const STILL_RUNNING = "The run has not ended yet, or it was killed.";
-export const NOT_JUDGED = "The run was recorded, but its history has not been checked yet.";
+export const HISTORY_NOT_CHECKED_MESSAGE = "The run was recorded, but its history has not been checked yet.";
 const SAVE_EVERY_MS = 5_000;
 
 /** A run in progress. A command gets its folder, supervisor and Redis from here. */
@@ -115,7 +121,7 @@ export class Run<Kind extends Result["kind"]> {
   #folder: RunFolder | undefined;
   #supervisor: Promise<Supervisor> | undefined;
   #redis: RedisInstallation | undefined;
-  #versions: { tool: ToolFacts; code: LockResult["environment"]["code"] } | undefined;
+  #versions: { tool: HoldfastVersionInfo; code: LockResult["environment"]["code"] } | undefined;
   #resultSoFar: ResultSoFar<Kind> | undefined;
   #progress: ProgressState | undefined;
   #storedAtMs = 0;
@@ -162,14 +168,14 @@ export class Run<Kind extends Result["kind"]> {
 
   /** A folder that is removed at the end of the run. */
   async temporaryFolder(): Promise<string> {
-    return makeOwnedFolder(await this.supervisor());
+    return makeSupervisedTempFolder(await this.supervisor());
   }
 
   /** Returns the metadata that every result has, such as the run's id, duration, tool version and machine. */
   envelope() {
     const { request, io } = this.#options;
     // Git is asked only once, because it is slow, and the user may change the code during the run.
-    this.#versions ??= { tool: toolFacts(), code: codeFacts(request.argv, io) };
+    this.#versions ??= { tool: readHoldfastVersionInfo(), code: readTestedCodeRevision(request.argv, io) };
     const { tool, code } = this.#versions;
     return {
       id: this.folder.id,
@@ -205,7 +211,8 @@ export class Run<Kind extends Result["kind"]> {
     const result = this.#resultSoFar(reason);
     const { request, io } = this.#options;
     this.store(result);
-    if (this.#updatesPage) void updatePage(blankSecretsIn(result), { ...request, folder: this.folder.path, io });
+    if (this.#updatesPage)
+      void updateLiveHtmlReport(redactSecretsIn(result), { ...request, folder: this.folder.path, io });
   }
 
   /**

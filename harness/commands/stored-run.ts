@@ -1,9 +1,9 @@
 import { existsSync, readdirSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, isAbsolute, join, relative, resolve } from "node:path";
-import { impossible, messageOf, UsageError } from "../core/errors.ts";
+import { invalidOptionsError, messageOf, UsageError } from "../core/errors.ts";
 import { readTextFile } from "../core/text-file.ts";
-import { count } from "../core/words.ts";
-import { isPage, readEmbeddedResults } from "../results/in-page.ts";
+import { formatCountWithNoun } from "../core/words.ts";
+import { isHtmlDocument, readEmbeddedResults } from "../results/in-page.ts";
 import type { Result, RunResult } from "../results/result-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../results/store.ts";
 import { suggestRunFolder } from "../results/stored-document.ts";
@@ -60,9 +60,9 @@ export function resolveStablePath(named: string, cwd: string): string {
 }
 
 /** Whether a command-line argument names a JSON file rather than a run folder. */
-export const namesFile = (path: string): boolean => basename(path).includes(".json");
+export const isJsonFilePath = (path: string): boolean => basename(path).includes(".json");
 
-export interface FoundResult {
+export interface LabelledStoredResult {
   result: RunResult;
   /** The name that the user gave. `latest` is replaced by the name of the run folder. */
   label: string;
@@ -72,13 +72,13 @@ export interface FoundResult {
  * Finds a stored result to compare. `named` is a run folder, a result file, an HTML report or a run's name. `latest`, or an `--out`
  * folder, resolves to the newest run that is not a comparison.
  */
-export function findResult(named: string, { cwd, out }: { cwd: string; out: string }): FoundResult {
+export function findResult(named: string, { cwd, out }: { cwd: string; out: string }): LabelledStoredResult {
   const [, file = named, number] = /^(.*\.html?)#(?:report-)?(\d+)$/i.exec(named) ?? [];
   const path = resolveResultPath(file, { cwd, out });
   const text = statSync(path).isFile() ? readTextFile(path) : "";
-  const result = isPage(text) ? pickFromPage(text, { named: file, path, number }) : readResult(path);
+  const result = isHtmlDocument(text) ? pickFromPage(text, { named: file, path, number }) : readResult(path);
   if (result.kind === "compare")
-    throw impossible(`${named} is already a comparison. Pass the two original runs instead.`);
+    throw invalidOptionsError(`${named} is already a comparison. Pass the two original runs instead.`);
   return { result, label: labelOf(named, path) };
 }
 
@@ -95,9 +95,11 @@ function pickFromPage(
   const runs = results.filter(({ kind }) => kind !== "compare");
   const picked = number !== undefined ? results[Number(number) - 1] : runs.length === 1 ? runs[0] : undefined;
   if (picked !== undefined) return picked;
-  if (runs.length === 0) throw impossible(`${named} has only comparisons; compare their runs.`);
+  if (runs.length === 0) throw invalidOptionsError(`${named} has only comparisons; compare their runs.`);
   const choices = runs.map((run) => `${named}#${results.indexOf(run) + 1} (${run.id})`);
-  throw impossible(`${named} has ${count(results.length, "report")}. Name one of its runs: ${choices.join(", ")}.`);
+  throw invalidOptionsError(
+    `${named} has ${formatCountWithNoun(results.length, "report")}. Name one of its runs: ${choices.join(", ")}.`,
+  );
 }
 
 /** Older HTML reports embed no result, so read the result.json in the same folder, provided that it belongs to the same run. */

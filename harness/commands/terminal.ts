@@ -71,7 +71,7 @@ export function createProgress({ write, inPlace, quiet, width, now }: ProgressOp
       write(`${text}\n`);
     },
     announce(text) {
-      if (!quiet) this.note(wrap(text, width).join("\n"));
+      if (!quiet) this.note(wrapAtSpaces(text, width).join("\n"));
     },
     end: clear,
   };
@@ -127,26 +127,30 @@ export function usesColour({ environment, isTty, wanted }: ColourFacts): boolean
 }
 
 /** Whether the progress line can be redrawn in place, which is impossible in a log, on a dumb terminal or in CI. */
-export function drawsInPlace({ environment, isTty }: Omit<ColourFacts, "wanted">): boolean {
+export function canRedrawProgressLine({ environment, isTty }: Omit<ColourFacts, "wanted">): boolean {
   return isTty && environment.TERM !== "dumb" && !isSet(environment.CI);
 }
 
 const isSet = (value: string | undefined): boolean =>
   value !== undefined && value !== "" && value !== "false" && value !== "0";
 
-export type Row = readonly [name: string, text: string];
+export type HelpTableRow = readonly [name: string, text: string];
 
 const widestColumn = 30;
 
 /** The column at which a help table's descriptions start. Tables can share it to line up. */
-export const columnOf = (rows: readonly Row[]): number =>
+export const helpDescriptionColumn = (rows: readonly HelpTableRow[]): number =>
   Math.min(widestColumn, Math.max(0, ...rows.map(([name]) => name.length)) + 4);
 
 /** Formats a two-column help table of names and descriptions. A name that is too long gets its own line. */
-export function table(rows: readonly Row[], width: number, column: number = columnOf(rows)): string[] {
+export function formatHelpTable(
+  rows: readonly HelpTableRow[],
+  width: number,
+  column: number = helpDescriptionColumn(rows),
+): string[] {
   const indent = " ".repeat(column);
   return rows.flatMap(([name, text]) => {
-    const [first = "", ...rest] = wrap(text, Math.max(30, width - column));
+    const [first = "", ...rest] = wrapAtSpaces(text, Math.max(30, width - column));
     const head = `  ${name}`;
     const lines = head.length + 2 > column ? [head, indent + first] : [head.padEnd(column) + first];
     return [...lines, ...rest.map((line) => indent + line)].map((line) => line.trimEnd());
@@ -154,4 +158,4 @@ export function table(rows: readonly Row[], width: number, column: number = colu
 }
 
 /** Wraps text at spaces into lines of at most `width` columns. A longer word gets its own line. */
-export const wrap = (text: string, width: number): string[] => wrapAnsi(text, width).split("\n");
+export const wrapAtSpaces = (text: string, width: number): string[] => wrapAnsi(text, width).split("\n");

@@ -5,7 +5,7 @@ import { builtFile, packageRoot } from "../core/folders.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 
 /** The version of Holdfast. `commit` and `dirty` are null if the build did not know them. */
-export interface ToolFacts {
+export interface HoldfastVersionInfo {
   version: string;
   commit: string | null;
   dirty: boolean | null;
@@ -15,8 +15,8 @@ export interface ToolFacts {
  * Identifies this Holdfast build. Agents and remote workers must match it, because another build may generate or check
  * schedules differently.
  */
-export function buildName(): string {
-  const { version: number, commit, dirty } = toolFacts();
+export function holdfastBuildId(): string {
+  const { version: number, commit, dirty } = readHoldfastVersionInfo();
   return [number, commit?.slice(0, 12), dirty ? "changed" : undefined].filter(Boolean).join("-");
 }
 
@@ -25,16 +25,16 @@ export function version(): string {
   return manifest.version;
 }
 
-export function toolFacts(): ToolFacts {
+export function readHoldfastVersionInfo(): HoldfastVersionInfo {
   const root = packageRoot();
   // Require a .git in Holdfast's own root. Inside node_modules, Git would return the commit of the user's repository.
-  const commit = existsSync(join(root, ".git")) ? git(root, "rev-parse", "HEAD") : undefined;
+  const commit = existsSync(join(root, ".git")) ? tryRunGit(root, "rev-parse", "HEAD") : undefined;
   if (commit === undefined) return { version: version(), ...builtFrom() };
-  const status = git(root, "status", "--porcelain", "--untracked-files=no");
+  const status = tryRunGit(root, "status", "--porcelain", "--untracked-files=no");
   return { version: version(), commit, dirty: status === undefined ? null : status !== "" };
 }
 
-function builtFrom(): Omit<ToolFacts, "version"> {
+function builtFrom(): Omit<HoldfastVersionInfo, "version"> {
   const file = builtFile("commit.json");
   return existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : { commit: null, dirty: null };
 }
@@ -44,17 +44,17 @@ function builtFrom(): Omit<ToolFacts, "version"> {
  * detached HEAD, the branch name comes from CI variables (such as a pull request number) or from a remote branch at
  * that commit.
  */
-export function codeFacts(
+export function readTestedCodeRevision(
   argv: readonly string[],
   { cwd, environment }: { cwd: string; environment: NodeJS.ProcessEnv },
 ): LockResult["environment"]["code"] {
   const paths = argv.map((word) => resolve(cwd, word.replace(/^--[\w-]+=|\(.*$/g, "")));
   const own = paths.find((path) => /\.[cm]?[jt]s$/.test(path) && existsSync(path));
   const folder = own === undefined ? cwd : dirname(own);
-  const commit = git(folder, "rev-parse", "HEAD");
+  const commit = tryRunGit(folder, "rev-parse", "HEAD");
   if (commit === undefined) return undefined;
-  const branch = git(folder, "branch", "--show-current") || branchInCi(commit, environment) || branchAt(folder);
-  const dirty = git(folder, "status", "--porcelain", "--untracked-files=no") !== "";
+  const branch = tryRunGit(folder, "branch", "--show-current") || branchInCi(commit, environment) || branchAt(folder);
+  const dirty = tryRunGit(folder, "status", "--porcelain", "--untracked-files=no") !== "";
   return { commit, branch: branch || null, dirty };
 }
 
@@ -64,12 +64,12 @@ function branchInCi(commit: string, environment: NodeJS.ProcessEnv): string | un
 }
 
 const branchAt = (folder: string): string | undefined =>
-  git(folder, "for-each-ref", "--points-at=HEAD", "--format=%(refname:lstrip=3)", "refs/remotes")
+  tryRunGit(folder, "for-each-ref", "--points-at=HEAD", "--format=%(refname:lstrip=3)", "refs/remotes")
     ?.split("\n")
     .find((name) => name !== "HEAD");
 
 /** The output of a command of Git. Undefined: it failed. */
-export function git(cwd: string, ...args: string[]): string | undefined {
+export function tryRunGit(cwd: string, ...args: string[]): string | undefined {
   try {
     return execFileSync("git", args, {
       cwd,

@@ -18,10 +18,16 @@ import {
 import type { CrdtRef } from "../converge/plan.ts";
 import type { ReplayFile } from "../converge/replay-file.ts";
 import { didYouMean } from "../core/config/nearest.ts";
-import { type OptionTable, type Origin, type Resolved, shellLiteral, splitList } from "../core/config/option.ts";
+import {
+  type OptionOrigin,
+  type OptionTable,
+  type ResolvedOptions,
+  shellLiteral,
+  splitList,
+} from "../core/config/option.ts";
 import { formatRerunCommand, replayCommand } from "../core/config/rerun-command.ts";
 import { parseDurationMs, UnitError } from "../core/config/units.ts";
-import { impossible, messageOf, UnavailableError, UsageError } from "../core/errors.ts";
+import { invalidOptionsError, messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { exportedFunction } from "../core/load-module.ts";
 import { BRIDGE_GUIDE_PATH } from "../lock/bridge/languages.ts";
@@ -127,7 +133,7 @@ function readText(kind: WorkloadKind, text: string): ReturnType<typeof parseWork
   }
 }
 
-export function controlModule(): ModuleRef {
+export function noLockBaselineModule(): ModuleRef {
   return findWorkload("lock", "none", ".").ref;
 }
 
@@ -135,10 +141,10 @@ export function controlModule(): ModuleRef {
  * Embeds `--call` in each lock file's argument, as `file(call=...)`, unless it already has a call. Plans and tests store this form.
  * @throws UsageError if the call is invalid, or no lock is a file
  */
-export function addCall(
+export function applyCallOptionToLocks(
   texts: readonly string[],
   call: string | undefined,
-  origins: { readonly lock?: Origin; readonly call?: Origin },
+  origins: { readonly lock?: OptionOrigin; readonly call?: OptionOrigin },
 ): readonly string[] {
   if (call === undefined) return texts;
   const refuse = (problem: string): never => {
@@ -168,16 +174,16 @@ const isBridgedText = ({ place, options }: Omit<WorkloadText, "isFile">): boolea
   isBridged({ path: place, options });
 
 /** Whether a lock is written in a language other than JavaScript, and so runs in a separate process. */
-export const isBridgedWorkload = ({ ref, options }: FoundWorkload): boolean => isBridged({ ...ref, options });
+export const isNonJavaScriptLock = ({ ref, options }: FoundWorkload): boolean => isBridged({ ...ref, options });
 
 /**
  * Applies `--renews` to each lock that uses `--call` or is not written in JavaScript.
  * @throws UsageError if there is no such lock
  */
-export function addRenewal(
+export function applyRenewsOptionToLocks(
   texts: readonly string[],
   renews: boolean,
-  origins: { readonly lock?: Origin; readonly renews?: Origin },
+  origins: { readonly lock?: OptionOrigin; readonly renews?: OptionOrigin },
 ): readonly string[] {
   if (!renews || (origins.renews?.kind === "file" && origins.lock?.kind !== "file")) return texts;
   const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
@@ -206,7 +212,7 @@ export async function loadLock(
   command = formatRerunCommand(isVirtual ? "explore" : "lock", {}),
 ): Promise<Omit<LoadedLock, "text" | "found">> {
   refuseOtherLanguage(found, isVirtual);
-  await refuseUnloadable("lock", found, isVirtual);
+  await rejectUnloadableModule("lock", found, isVirtual);
   const made = await probeOf("lock", found, isVirtual);
   const description = found.entry ? describeLock(await load("lock", found), found.ref.path) : made.description;
   const { refusal, capabilities, changedDefaults, packages = [] } = description ?? {};
@@ -224,9 +230,9 @@ export async function loadLock(
 export function commandWithoutLock<Table extends OptionTable>(
   name: string,
   table: Table,
-  options: Resolved<Table>,
+  options: ResolvedOptions<Table>,
 ): string {
-  const { texts, origins } = options as Resolved<OptionTable>;
+  const { texts, origins } = options as ResolvedOptions<OptionTable>;
   const flagged = (key: string): readonly string[] | undefined =>
     origins[key]?.kind === "flag" ? texts[key] : undefined;
   const lock = flagged("lock")?.filter((text) => !readText("lock", text).isFile);
@@ -263,11 +269,11 @@ const OTHER_SOURCE = /\.(go|rs|java|kt|scala|cs|exs?|erl|c|cc|cpp|swift|lua|pl|s
  */
 function refuseOtherLanguage(found: FoundWorkload, isVirtual: boolean): void {
   const { path } = found.ref;
-  if (isBridgedWorkload(found) && isVirtual)
-    throw impossible(
+  if (isNonJavaScriptLock(found) && isVirtual)
+    throw invalidOptionsError(
       `${path} cannot run in virtual time, which supports only JavaScript. Use harness lock or harness matrix, with a real Redis and without --virtual.`,
     );
-  if (!isBridgedWorkload(found) && OTHER_SOURCE.test(path))
+  if (!isNonJavaScriptLock(found) && OTHER_SOURCE.test(path))
     throw new UsageError(
       `--lock: ${path} is in a language for which Holdfast has no bridge (a small program that calls the lock). Port the bridge that \`npx harness init python\` writes, and pass your program: --lock './my-lock(bridge=true)' (${BRIDGE_GUIDE_PATH}).`,
       { code: "BAD_MODULE" },
@@ -292,7 +298,7 @@ export function queueOfLock({ entry }: FoundWorkload): string | undefined {
 }
 
 /** The `--ack` modes that a queue supports. A user's queue is assumed to support both. */
-export function acknowledgements({ entry }: FoundWorkload): QueueRegistryEntry["ack"] {
+export function supportedAckModes({ entry }: FoundWorkload): QueueRegistryEntry["ack"] {
   return (entry as QueueRegistryEntry | undefined)?.ack ?? ["inside", "after"];
 }
 
@@ -329,7 +335,11 @@ function exportsOf(module: Record<string, unknown>): string {
 }
 
 /** Refuses a module of the user that never finishes loading, or ends the process. @throws UsageError */
-export async function refuseUnloadable(kind: WorkloadKind, found: FoundWorkload, isVirtual = false): Promise<void> {
+export async function rejectUnloadableModule(
+  kind: WorkloadKind,
+  found: FoundWorkload,
+  isVirtual = false,
+): Promise<void> {
   const { cannotLoad } = await probeOf(kind, found, isVirtual);
   if (cannotLoad !== undefined) throw new UsageError(`--${kind}: ${cannotLoad}`, { code: "BAD_MODULE" });
 }
@@ -346,7 +356,7 @@ async function probeOf(
 
 async function load(kind: WorkloadKind, found: FoundWorkload): Promise<Record<string, unknown>> {
   const { ref, entry } = found;
-  await refuseUnloadable(kind, found);
+  await rejectUnloadableModule(kind, found);
   try {
     return await loadWorkload(ref.path);
   } catch (error) {
@@ -453,7 +463,7 @@ export async function matrixWorkloads(): Promise<MatrixWorkloads> {
   return {
     queue(name) {
       const found = findWorkload("queue", name, ".");
-      return { module: found.ref, ack: acknowledgements(found) };
+      return { module: found.ref, ack: supportedAckModes(found) };
     },
     job(name) {
       const job = jobs.get(name);

@@ -1,16 +1,16 @@
 import { availableParallelism } from "node:os";
 import { agentOptions } from "../agents/options.ts";
 import {
-  duration,
+  durationParser,
   flag,
+  integerParser,
   listOption,
+  type OptionValueParser,
   oneOf,
   option,
-  seed,
-  shard,
-  text,
-  type ValueType,
-  whole,
+  seedParser,
+  shardParser,
+  stringParser,
 } from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
 import { MAX_TIME_FOR_MINIMUM_MS, MIN_SCHEDULES } from "../search/minimum-depth.ts";
@@ -41,7 +41,7 @@ const campaign = "Campaign";
 const search = "Exhaustive search";
 
 /** A JSON object. */
-const crdtArguments: ValueType<Readonly<Record<string, unknown>>> = {
+const crdtArguments: OptionValueParser<Readonly<Record<string, unknown>>> = {
   argument: "JSON",
   parse(written) {
     let value: unknown;
@@ -56,10 +56,10 @@ const crdtArguments: ValueType<Readonly<Record<string, unknown>>> = {
 };
 
 /** A count, or names with commas between them. */
-const regions: ValueType<number | { names: string[] }> = {
+const regions: OptionValueParser<number | { names: string[] }> = {
   argument: "N|NAMES",
   parse(written) {
-    if (!/^\s*\p{L}|,.*\p{L}/u.test(written)) return whole(convergeBounds.regions).parse(written);
+    if (!/^\s*\p{L}|,.*\p{L}/u.test(written)) return integerParser(convergeBounds.regions).parse(written);
     const names = written.split(",").map((name) => name.trim());
     const { min, max } = convergeBounds.regions;
     if (names.length < min || names.length > max)
@@ -74,7 +74,7 @@ const regions: ValueType<number | { names: string[] }> = {
 export const convergeOptions = {
   crdt: listOption({
     group: tested,
-    type: text("NAME|FILE"),
+    type: stringParser("NAME|FILE"),
     split: false,
     default: ["document"],
     examples: ["document", "yjs", "./my-crdt.ts"],
@@ -108,7 +108,7 @@ export const convergeOptions = {
 
   ops: option({
     group: campaign,
-    type: whole(convergeBounds.ops),
+    type: integerParser(convergeBounds.ops),
     default: String(convergeDefaults.ops),
     summary: "Average number of events in a schedule",
   }),
@@ -124,56 +124,56 @@ export const convergeOptions = {
   }),
   schedules: option({
     group: campaign,
-    type: whole(),
+    type: integerParser(),
     whenAbsent: "as many as fit into --time",
     summary: "Number of schedules to run for each data type",
   }),
   time: option({
     group: campaign,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: `${formatDurationMs(convergeDefaults.timeMs)}, up to ${formatDurationMs(MAX_TIME_FOR_MINIMUM_MS)} to reach ${MIN_SCHEDULES.replicas} schedules, and longer on a busy machine, unless --schedules is given`,
     summary: "Time to spend on testing each data type",
   }),
   threads: option({
     alias: "cores",
     group: campaign,
-    type: whole(convergeBounds.threads),
+    type: integerParser(convergeBounds.threads),
     whenAbsent: "one for each core",
     summary: "Number of threads. For debugging, 0 runs everything in the main thread without time limits",
   }),
-  seed: option({ group: campaign, type: seed, whenAbsent: "random", summary: "Seed for all random choices" }),
+  seed: option({ group: campaign, type: seedParser, whenAbsent: "random", summary: "Seed for all random choices" }),
   generator: option({
     group: campaign,
-    type: whole(),
+    type: integerParser(),
     whenAbsent: String(GENERATOR),
     summary: "Version of the schedule generator that the seed belongs to. Holdfast 0.2 used version 2",
   }),
   index: option({
     group: campaign,
-    type: whole({ min: 0 }),
+    type: integerParser({ min: 0 }),
     summary: "Run only the schedule with this number",
   }),
   shard: option({
     group: campaign,
-    type: shard,
+    type: shardParser,
     examples: ["2/5"],
     summary: "Split the run into n shards, and run one. Combine the results with harness merge",
   }),
   journal: option({
     group: campaign,
-    type: text("FILE"),
+    type: stringParser("FILE"),
     summary: "Write each step to this file before it runs, to find a step that crashes the whole process",
   }),
 
   stepDeadline: option({
     group: campaign,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: formatDurationMs(convergeDefaults.stepDeadlineMs),
     summary: "Timeout for each step of a schedule. A slower step fails the test",
   }),
   emitTest: option({
     group: campaign,
-    type: text("FILE"),
+    type: stringParser("FILE"),
     examples: ["test/my-crdt.converge.test.ts"],
     summary: "Write the first counterexample for each failed check and field as a test for vitest, jest or node:test",
   }),
@@ -186,7 +186,7 @@ export const convergeOptions = {
   }),
   depth: option({
     group: search,
-    type: whole(convergeBounds.depth),
+    type: integerParser(convergeBounds.depth),
     whenAbsent: String(convergeDefaults.depth),
     summary: "Number of events in the longest schedules",
   }),

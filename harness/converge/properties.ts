@@ -1,5 +1,5 @@
 import type { OracleName } from "../contracts/crdt-adapter.ts";
-import { sentence, tagOf } from "../results/causes.ts";
+import { findingTag, toSentence } from "../results/causes.ts";
 import type { ConvergeCrdt, ConvergeFailure } from "../results/converge-schema.ts";
 import { sum } from "../statistics/sums.ts";
 import { type PropertyEvidence, weighEvidence } from "../verdict/evidence.ts";
@@ -184,8 +184,8 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
       );
       const message =
         name === CONFIRMED_WRITES ? "the server lost a write that it had acknowledged" : titles.join("; ");
-      const findings = oracles.map((check) => tagOf({ check, class: classOfOracle(check) }));
-      return { name, arm, state: "violated", message: sentence(message), findings };
+      const findings = oracles.map((check) => findingTag({ check, class: classOfOracle(check) }));
+      return { name, arm, state: "violated", message: toSentence(message), findings };
     }
     const message =
       whyNotTested(name) ??

@@ -1,6 +1,6 @@
 import { dirname, relative, sep } from "node:path";
 import { z } from "zod";
-import { fillSecretsIn } from "../core/config/secret-variables.ts";
+import { expandSecretPlaceholders } from "../core/config/secret-variables.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { parseJson } from "../core/text-file.ts";
 import { integersSchema } from "./format-1.ts";
@@ -77,7 +77,7 @@ export function parseReplayFile(text: string, where: string): ReplayFile | Forma
       { code: "BAD_REPLAY" },
     );
   }
-  const parsed = (found === FORMAT_1 ? format1Schema : replaySchema).safeParse(fillSecretsIn(json));
+  const parsed = (found === FORMAT_1 ? format1Schema : replaySchema).safeParse(expandSecretPlaceholders(json));
   if (parsed.success) {
     if (parsed.data.schema === FORMAT_1) return parsed.data;
     const missing = unsentMessage(parsed.data);

@@ -2,7 +2,7 @@ import type { z } from "zod";
 import { ABSENT } from "../contracts/crdt-adapter.ts";
 import type { Field } from "../contracts/crdt-fields.ts";
 import { UsageError } from "../core/errors.ts";
-import { skipCommonStart } from "../results/common-start.ts";
+import { elideCommonPrefix } from "../results/common-start.ts";
 
 /**
  * Deep equality. The order of keys is ignored. NaN equals NaN, -0 differs from 0, and a property with the value undefined differs from a
@@ -100,7 +100,7 @@ export function show(value: unknown): string {
 
 /** The same for a value that is shown beside another one. The cut keeps the place where they first differ. */
 export function showBeside(value: unknown, other: unknown): string {
-  return cut(skipCommonStart(write(value, []), write(other, []), MAX_LENGTH)[0]);
+  return cut(elideCommonPrefix(write(value, []), write(other, []), MAX_LENGTH)[0]);
 }
 
 function cut(text: string): string {

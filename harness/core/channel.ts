@@ -3,7 +3,7 @@ import type { MessagePort, Worker } from "node:worker_threads";
 import { HarnessError, messageOf, UnavailableError, UsageError } from "./errors.ts";
 
 /** Carries messages to another process or thread and back, in order. */
-export interface Port {
+export interface RpcPort {
   /** Sends a message to the other process or thread. Throws if it cannot be serialized. A message to a closed port is dropped. */
   send(message: unknown): void;
   onMessage(listener: (message: unknown) => void): void;
@@ -12,7 +12,7 @@ export interface Port {
 }
 
 /** An object whose members are all functions. */
-export type Functions<Offered> = { [Name in keyof Offered]: (...args: never[]) => unknown };
+export type RpcMethods<Offered> = { [Name in keyof Offered]: (...args: never[]) => unknown };
 
 type Message =
   /** A remote call. If `id` is absent, the caller expects no reply. */
@@ -40,14 +40,14 @@ interface SentError {
  * channel.notify("progress", 0.5);
  * ```
  */
-export class Channel<Theirs extends Functions<Theirs>, Ours extends Functions<Ours> = Record<never, never>> {
-  private readonly port: Port;
+export class Channel<Theirs extends RpcMethods<Theirs>, Ours extends RpcMethods<Ours> = Record<never, never>> {
+  private readonly port: RpcPort;
   private readonly ours: Ours;
   private readonly waiting = new Map<number, { resolve(value: never): void; reject(error: Error): void }>();
   private lastId = 0;
   private closedBy: Error | undefined;
 
-  constructor(port: Port, ours: Ours) {
+  constructor(port: RpcPort, ours: Ours) {
     this.port = port;
     this.ours = ours;
     port.onMessage((message) => this.receive(message as Message));
@@ -104,7 +104,7 @@ export class Channel<Theirs extends Functions<Theirs>, Ours extends Functions<Ou
 }
 
 /** The port to a child process with an IPC channel. `name` names the process in errors. */
-export function childProcessPort(child: ChildProcess, name: string): Port {
+export function childProcessPort(child: ChildProcess, name: string): RpcPort {
   return {
     send: (message) => child.send(message as object, () => {}),
     onMessage: (listener) => child.on("message", listener),
@@ -115,7 +115,7 @@ export function childProcessPort(child: ChildProcess, name: string): Port {
   };
 }
 
-export function parentProcessPort(): Port {
+export function parentProcessPort(): RpcPort {
   return {
     send: (message) => process.send?.(message, undefined, undefined, () => {}),
     onMessage: (listener) => process.on("message", listener),
@@ -124,7 +124,7 @@ export function parentProcessPort(): Port {
 }
 
 /** The port to a worker thread, or from a worker thread to its parent. */
-export function threadPort(thread: Worker | MessagePort): Port {
+export function threadPort(thread: Worker | MessagePort): RpcPort {
   // Worker and MessagePort both have `on`, but signal their end with different events: "exit" and "close".
   const events = thread as Pick<Worker, "on">;
   return {

@@ -14,7 +14,7 @@ export function groupBy<Value, Name = string>(
 }
 
 /** The value with the greatest measure. In a tie, the first value wins. */
-export function greatest<Value>(values: readonly Value[], measure: (value: Value) => number): Value {
+export function maxBy<Value>(values: readonly Value[], measure: (value: Value) => number): Value {
   return values.reduce((best, value) => (measure(value) > measure(best) ? value : best));
 }
 
@@ -22,7 +22,7 @@ export function greatest<Value>(values: readonly Value[], measure: (value: Value
  * Memoizes `compute` per object, for the object's lifetime. This lets several checks share the data derived from one round's
  * history.
  */
-export function oncePerObject<Key extends object, Value>(compute: (key: Key) => Value): (key: Key) => Value {
+export function memoizePerObject<Key extends object, Value>(compute: (key: Key) => Value): (key: Key) => Value {
   // Cache the result in a private field of the key. In a WeakMap, a result that references its key would keep the key and all its
   // data alive until the next full garbage collection.
   class WithAnswer extends SameObject {

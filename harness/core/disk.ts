@@ -11,9 +11,9 @@ function runWith<Value>(disk: boolean, work: () => Value): Value {
 }
 
 /** Runs Holdfast's own code, such as module compilation, against the real file system instead of the simulated one. */
-export const onDisk = <Value>(work: () => Value): Value => runWith(true, work);
+export const withRealFileSystem = <Value>(work: () => Value): Value => runWith(true, work);
 
-/** Switches back to the simulated file system inside `onDisk`, for work that may call the user's code. */
-export const offDisk = <Value>(work: () => Value): Value => runWith(false, work);
+/** Switches back to the simulated file system inside `withRealFileSystem`, for work that may call the user's code. */
+export const withSimulatedFileSystem = <Value>(work: () => Value): Value => runWith(false, work);
 
-export const isOnDisk = (): boolean => usesDisk;
+export const usesRealFileSystem = (): boolean => usesDisk;

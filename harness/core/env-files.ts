@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { learnVariables } from "./secrets.ts";
-import { peekJson, readTextFile } from "./text-file.ts";
+import { registerEnvSecrets } from "./secrets.ts";
+import { readTextFile, tryReadJsonFile } from "./text-file.ts";
 import { tryOr } from "./try-or.ts";
 
 /** A file from which the user's programs may load variables. */
@@ -24,7 +24,7 @@ const FOLDER_DEPTH = 2;
 
 /**
  * The `.env` files of the project around this folder, and those that its commands name.
- * @param commands lines for the shell, with the scripts that they run: see `withScripts`
+ * @param commands lines for the shell, with the scripts that they run: see `includeNpmScripts`
  */
 export function findEnvFiles(cwd: string, commands: readonly string[] = [], env: Variables = process.env): EnvFile[] {
   const words = [...commands, env.DOTENV_CONFIG_PATH ?? ""].flatMap(splitWords);
@@ -51,8 +51,8 @@ export function findEnvFiles(cwd: string, commands: readonly string[] = [], env:
 }
 
 /** Registers the secrets in the project's `.env` files for redaction. */
-export function learnProjectSecrets(cwd: string, commands: readonly string[] = []): void {
-  const files = findEnvFiles(cwd, withScripts(commands, cwd));
+export function registerEnvFileSecrets(cwd: string, commands: readonly string[] = []): void {
+  const files = findEnvFiles(cwd, includeNpmScripts(commands, cwd));
   const ofLoadedFiles = Object.assign(
     {},
     ...files.filter(({ isLoaded }) => isLoaded).map(({ variables }) => variables),
@@ -60,12 +60,12 @@ export function learnProjectSecrets(cwd: string, commands: readonly string[] = [
   for (const { variables } of files) {
     // Register both raw and expanded values, because only some loaders expand `$NAME`. A reference may resolve in the same file or
     // another.
-    learnVariables(variables);
+    registerEnvSecrets(variables);
     for (const scope of [
       { ...ofLoadedFiles, ...variables, ...process.env },
       { ...variables, ...ofLoadedFiles },
     ])
-      learnVariables(
+      registerEnvSecrets(
         Object.fromEntries(Object.entries(variables).map(([name, text]) => [name, expand(text, scope, [name])])),
       );
   }
@@ -91,8 +91,8 @@ function expand(text: string, scope: Variables, open: readonly string[] = []): s
 }
 
 /** The commands, and the scripts of package.json that they may run. */
-export function withScripts(commands: readonly string[], cwd: string): string[] {
-  const scripts: Record<string, unknown> = Object(Object(peekJson(join(cwd, "package.json"))).scripts);
+export function includeNpmScripts(commands: readonly string[], cwd: string): string[] {
+  const scripts: Record<string, unknown> = Object(Object(tryReadJsonFile(join(cwd, "package.json"))).scripts);
   const lines = new Set(commands);
   // Iterating a Set also visits entries added during the loop, so nested npm scripts are found too.
   for (const line of lines) {

@@ -1,4 +1,4 @@
-import { blankSecrets } from "./secrets.ts";
+import { redactSecrets } from "./secrets.ts";
 
 /**
  * An error that ends the command with a known exit code. The message says what happened, with which value, and what to do next. It is printed
@@ -24,7 +24,7 @@ export class UsageError extends HarnessError {
 }
 
 /** Creates the usage error for an invalid combination of options. */
-export const impossible = (message: string) => new UsageError(message, { code: "IMPOSSIBLE" });
+export const invalidOptionsError = (message: string) => new UsageError(message, { code: "IMPOSSIBLE" });
 
 /** Something is missing, such as Redis, a port or a package. The message says how to get it. Exit code 69. */
 export class UnavailableError extends HarnessError {
@@ -35,11 +35,11 @@ export class UnavailableError extends HarnessError {
 
 /** The message of anything that was thrown, without secrets. For an error of a schema, it is one sentence. */
 export function messageOf(thrown: unknown): string {
-  return blankSecrets(textOf(thrown));
+  return redactSecrets(textOf(thrown));
 }
 
 function textOf(thrown: unknown): string {
-  if (hasIssues(thrown)) return describeIssues(thrown);
+  if (hasIssues(thrown)) return describeSchemaIssues(thrown);
   if (thrown instanceof Error) return thrown.message || thrown.name;
   return typeof thrown === "string" ? thrown : (JSON.stringify(thrown) ?? String(thrown));
 }
@@ -49,7 +49,7 @@ interface SchemaIssues {
   readonly issues: readonly { readonly path: readonly PropertyKey[]; readonly message: string }[];
 }
 
-export function describeIssues({ issues }: SchemaIssues): string {
+export function describeSchemaIssues({ issues }: SchemaIssues): string {
   const [first] = issues;
   if (first === undefined) return "it does not fit";
   const place = first.path.map(String).join(".");
@@ -74,4 +74,4 @@ export function lastErrorLine(stderr: string): string {
 }
 
 /** Matches the usual wordings of a timeout in a program's output. */
-export const TIMEOUT_WORDS = /timed?[ -]?out|deadline exceeded/i;
+export const TIMEOUT_MESSAGE_PATTERN = /timed?[ -]?out|deadline exceeded/i;

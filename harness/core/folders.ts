@@ -26,7 +26,7 @@ function nameIn(manifest: string): unknown {
  * written there, it is a new temporary folder to which only this user can write.
  */
 export function cacheFolder(env: NodeJS.ProcessEnv = process.env, temporary: string = tmpdir()): string {
-  const lasting = lastingCacheFolder(env);
+  const lasting = persistentCacheFolder(env);
   if (lasting !== undefined) return lasting;
   const own = join(temporary, `holdfast-cache-${process.getuid?.() ?? "user"}`);
   // The cache contains executables, so never use a folder that another user can write to.
@@ -34,7 +34,7 @@ export function cacheFolder(env: NodeJS.ProcessEnv = process.env, temporary: str
 }
 
 /** Like `cacheFolder`, but returns undefined instead of a temporary folder. For files that are quick to make again. */
-export function lastingCacheFolder(env: NodeJS.ProcessEnv = process.env): string | undefined {
+export function persistentCacheFolder(env: NodeJS.ProcessEnv = process.env): string | undefined {
   const wanted = wantedFolder(env);
   return wanted !== undefined && isWritable(wanted) ? wanted : undefined;
 }

@@ -1,7 +1,7 @@
 export const LOOPBACK_HOST = /^(localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$/;
 
 /** Normalizes an address to `host:port`. All loopback names become `localhost`. */
-export function nameAddress(host: string, port: number): string {
+export function normalizeHostPort(host: string, port: number): string {
   const name = host.toLowerCase().replace(/^\[(.*)\]$/, "$1");
   return `${LOOPBACK_HOST.test(name) ? "localhost" : name.includes(":") ? `[${name}]` : name}:${port}`;
 }

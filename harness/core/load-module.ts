@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import type { Jiti } from "jiti";
 import { messageOf } from "./errors.ts";
-import { builtFile, lastingCacheFolder } from "./folders.ts";
-import { utf16Of } from "./text-file.ts";
+import { builtFile, persistentCacheFolder } from "./folders.ts";
+import { detectUtf16Encoding } from "./text-file.ts";
 import { tryOr } from "./try-or.ts";
 
 const NOT_LOADED = " could not be loaded: ";
@@ -43,7 +43,7 @@ export async function loadModule(
 }
 
 function isUtf16(file: string): boolean {
-  return tryOr(() => utf16Of(readFileSync(file)) !== undefined, false);
+  return tryOr(() => detectUtf16Encoding(readFileSync(file)) !== undefined, false);
 }
 
 const JAVASCRIPT = /\.m?js$/;
@@ -98,7 +98,7 @@ export async function importTypeScript(path: string): Promise<unknown> {
  * is never removed and could have been created by another user.
  */
 export function compileCacheFolder(): string | false {
-  const cache = lastingCacheFolder();
+  const cache = persistentCacheFolder();
   return cache === undefined ? false : join(cache, "modules");
 }
 

@@ -1,8 +1,8 @@
 import { type ChildProcess, type IOType, type SpawnOptions, spawn } from "node:child_process";
 import type { Options } from "execa";
-import { childProcessPort, type Port } from "./channel.ts";
+import { childProcessPort, type RpcPort } from "./channel.ts";
 import { builtFile } from "./folders.ts";
-import { type Supervisor, spawnOwned } from "./supervisor/parent.ts";
+import { type Supervisor, spawnSupervised } from "./supervisor/parent.ts";
 
 export interface NodeChildOptions extends Pick<SpawnOptions, "cwd" | "env" | "detached" | "windowsHide"> {
   /** Names the process in errors: "The fault proxy". */
@@ -25,7 +25,7 @@ export interface NodeChildOptions extends Pick<SpawnOptions, "cwd" | "env" | "de
 export interface NodeChild {
   child: ChildProcess;
   /** The parent's end of the IPC connection, for use in a `Channel`. The child gets its end from `parentProcessPort`. */
-  port: Port;
+  port: RpcPort;
 }
 
 /** Runs one of Holdfast's compiled files in a Node child process, and returns the child with its IPC port. */
@@ -34,12 +34,12 @@ export function startNodeChild(entry: string, options: NodeChildOptions): NodeCh
   const [file, ...words] = [...launcher, process.execPath, ...nodeFlags, builtFile(entry), ...args];
   const how: SpawnOptions = { ...rest, serialization: "advanced", stdio: ["ignore", "ignore", ...outputs, "ipc"] };
   // Without a supervisor, as in a user's test suite, use plain spawn: loading execa would slow down every test file.
-  const child = supervisor ? spawnOwned(supervisor, file!, words, how as Options) : spawn(file!, words, how);
+  const child = supervisor ? spawnSupervised(supervisor, file!, words, how as Options) : spawn(file!, words, how);
   const port = childProcessPort(child, name);
   return { child, port: signal ? closedOnAbort(port, signal) : port };
 }
 
-function closedOnAbort(port: Port, signal: AbortSignal): Port {
+function closedOnAbort(port: RpcPort, signal: AbortSignal): RpcPort {
   return {
     ...port,
     onClose(listener) {

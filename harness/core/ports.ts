@@ -39,7 +39,7 @@ export async function reservePort(host = LOOPBACK, draw = () => randomInt(LOWEST
 /** Reserves this port. Undefined if it is in use, or if another run has reserved it. */
 export async function tryReservePort(port: number, host = LOOPBACK): Promise<ReservedPort | undefined> {
   const socket = createSocket("udp4").unref();
-  if (!(await isReservedByOther(socket, port)) && (await isFree(host, port)))
+  if (!(await isReservedByOther(socket, port)) && (await isPortFree(host, port)))
     return { port, release: () => void socket.close() };
   socket.close();
   return undefined;
@@ -60,14 +60,14 @@ const isReservedByOther = (socket: Socket, port: number): Promise<boolean> =>
   });
 
 /** Opens a TCP listener and closes it again. Rejects if the address cannot be used. */
-export async function testListen(host: string, port = 0): Promise<void> {
+export async function assertCanListen(host: string, port = 0): Promise<void> {
   const server = createServer().listen({ host, port, exclusive: true });
   await once(server, "listening");
   await once(server.close(), "close");
 }
 
-export const isFree = (host: string, port = 0): Promise<boolean> =>
-  testListen(host, port).then(
+export const isPortFree = (host: string, port = 0): Promise<boolean> =>
+  assertCanListen(host, port).then(
     () => true,
     () => false,
   );

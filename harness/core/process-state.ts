@@ -21,10 +21,10 @@ export function hasRunnableThread(pid: number): boolean {
 }
 
 /** Whether to read /proc. HOLDFAST_WITHOUT_PROC forces the `ps` fallback on Linux, so that tests can cover it. */
-export const hasProc = (): boolean => process.platform === "linux" && !process.env.HOLDFAST_WITHOUT_PROC;
+export const hasProcFileSystem = (): boolean => process.platform === "linux" && !process.env.HOLDFAST_WITHOUT_PROC;
 
 /** Whether any of these processes or their descendants is runnable or in disk wait, according to one asynchronous `ps` call. */
-export async function isTreeRunnable(roots: readonly number[]): Promise<boolean> {
+export async function isProcessTreeRunnable(roots: readonly number[]): Promise<boolean> {
   const table = [...(await runPs("-A", "-o", "pid=,ppid=,state=")).matchAll(/^ *(\d+) +(\d+) +(\S)/gm)];
   const tree = new Set(roots);
   for (const parent of tree) for (const [, pid, ppid] of table) if (Number(ppid) === parent) tree.add(Number(pid));

@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import type { LockNode } from "../contracts/lock-adapter.ts";
 import { UsageError } from "./errors.ts";
-import { keepSecret } from "./secrets.ts";
+import { registerSecret } from "./secrets.ts";
 
 /** The address and the login of a Redis server. With `path`, it is a unix socket, and `host` and `port` are not used. */
 export type NodeAddress = Omit<LockNode, "localAddress"> & { path?: string };
@@ -99,7 +99,7 @@ function login(username: string, password: string, refuse: Refuse): Pick<NodeAdd
   if (username === "" && password === "") return {};
   if (password === "") throw refuse("it has a username but no password; to give only a password, write :password@");
   const decoded = { password: decode(password, refuse) };
-  keepSecret(decoded.password, "redis password");
+  registerSecret(decoded.password, "redis password");
   return username === "" ? decoded : { username: decode(username, refuse), ...decoded };
 }
 

@@ -1,5 +1,5 @@
 /** The value of a key in a map. If the map has none, the value is made and stored. */
-export function remembered<Key, Value>(
+export function getOrCompute<Key, Value>(
   map: { get(key: Key): Value | undefined; set(key: Key, value: Value): unknown },
   key: Key,
   make: (key: Key) => Value,

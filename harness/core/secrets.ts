@@ -9,7 +9,7 @@ import {
   isSecretValue,
   isSecretVariable,
 } from "./secret-shapes.ts";
-import { blankSeenSecrets } from "./seen-secrets.ts";
+import { redactObservedSecrets } from "./seen-secrets.ts";
 
 interface Secret {
   /** The environment variable that supplies the secret in a replay. */
@@ -32,15 +32,15 @@ const inherited = process.env;
 function knownSecrets(): Map<string, Secret> {
   if (secrets) return secrets;
   secrets = new Map();
-  learnVariables(inherited);
+  registerEnvSecrets(inherited);
   return secrets;
 }
 
 /** The registered secrets, as passed to another process of the same run. */
 export type KnownSecrets = ReadonlyMap<string, Secret>;
-export const shareSecrets = (): KnownSecrets => knownSecrets();
+export const exportRegisteredSecrets = (): KnownSecrets => knownSecrets();
 
-export function adoptSecrets(shared: KnownSecrets): void {
+export function importRegisteredSecrets(shared: KnownSecrets): void {
   secrets = new Map([...knownSecrets(), ...shared].sort(([a], [b]) => b.length - a.length));
 }
 
@@ -51,22 +51,22 @@ export function adoptSecrets(shared: KnownSecrets): void {
 const SHORTEST_LINE = 16;
 
 /** Registers environment secrets for redaction: the values of variables with secret-like names, and passwords in URLs. */
-export function learnVariables(variables: Readonly<Record<string, string | undefined>>): void {
+export function registerEnvSecrets(variables: Readonly<Record<string, string | undefined>>): void {
   for (const [name, value = ""] of Object.entries(variables)) {
     if (isSecretVariable(name, value)) {
-      keepSecret(value, name);
-      for (const line of value.split("\n")) if (line.length >= SHORTEST_LINE) keepSecret(line, name);
+      registerSecret(value, name);
+      for (const line of value.split("\n")) if (line.length >= SHORTEST_LINE) registerSecret(line, name);
     }
     const [, scheme, password] = /^([a-z+]+):\/\/[^\s/:@]*:(?!\d+\/)([^\s,]+)@/i.exec(value) ?? [];
     if (password === undefined) continue;
     // Redact both forms of the password: a program may print the URL, or the percent-decoded password.
-    keepSecret(password, `${scheme} password`);
-    keepSecret(decodePercents(password), `${scheme} password`);
+    registerSecret(password, `${scheme} password`);
+    registerSecret(decodePercents(password), `${scheme} password`);
   }
 }
 
 /** Registers a secret for redaction. @param label the word that preceded it in the input */
-export function keepSecret(value: string | undefined, name = "password", label = name): void {
+export function registerSecret(value: string | undefined, name = "password", label = name): void {
   if (value === undefined || value === "") return;
   const known = knownSecrets();
   const { variable, labels } = known.get(value) ?? { variable: freeVariable(name, value), labels: new Set<string>() };
@@ -74,12 +74,12 @@ export function keepSecret(value: string | undefined, name = "password", label =
   labels.add(label);
   const spelled = [...value].map(spellings).join("");
   const pattern = new RegExp(ORDINARY.test(value) ? asCredential(spelled, labels) : spelled, "gu");
-  adoptSecrets(new Map([[value, { variable, labels, pattern }]]));
+  importRegisteredSecrets(new Map([[value, { variable, labels, pattern }]]));
   // Also register a webhook's path tokens, because reports show request paths without the rest of the URL.
-  for (const token of findWebhookTokens(name, value)) keepSecret(token, `${name} token`);
+  for (const token of findWebhookTokens(name, value)) registerSecret(token, `${name} token`);
   // Also register each cookie's value, because a program may print cookies individually.
   const cookies = /^cookie$/i.test(name) ? [...value.matchAll(/([\w-]+)=([^;\s]{8,})/g)] : [];
-  for (const [, cookie = "", part] of cookies) keepSecret(part, `${cookie} cookie`, cookie);
+  for (const [, cookie = "", part] of cookies) registerSecret(part, `${cookie} cookie`, cookie);
 }
 
 /** Chooses a variable name for a secret. Skips names that are set to another value, which could give a replay a production secret. */
@@ -99,15 +99,15 @@ function freeVariable(name: string, value: string): string {
  * Registers the secrets in command arguments or option values for redaction.
  * @param option the option's name, if `words` are its values
  */
-export function learnSecrets(words: readonly string[], option?: string): void {
+export function registerArgumentSecrets(words: readonly string[], option?: string): void {
   words.forEach((word, index) => {
     const flag = option ?? flagBefore(words, index) ?? "";
     // Take everything after `=` as the value, because a secret may contain any character.
     const [, name = flag, value = word] = (flag === "env" ? /^(\w+)=(.*)$/s : /^--([\w-]+)=(.*)$/s).exec(word) ?? [];
-    if (isSecretValue(name, value)) keepSecret(value, name);
+    if (isSecretValue(name, value)) registerSecret(value, name);
     else
       for (const { start, end, name, label } of findSecretsInOption(word))
-        keepSecret(word.slice(start, end), name, label);
+        registerSecret(word.slice(start, end), name, label);
   });
 }
 
@@ -135,7 +135,7 @@ const BLANK = "***";
 const blank: Replace = () => BLANK;
 const mark: Replace = ({ variable }) => `{secret:${variable}}`;
 /** Matches a secret's placeholder in a stored file, and captures its environment variable. */
-export const SECRET_MARK = /\{secret:(\w+)\}/g;
+export const SECRET_PLACEHOLDER_PATTERN = /\{secret:(\w+)\}/g;
 
 /**
  * Replaces every registered secret in a text.
@@ -151,41 +151,41 @@ function replaceKnown(text: string, replace: Replace, label?: string): string {
 }
 
 /** Redacts anything that matches a secret pattern, without consulting the registered secrets. */
-export function blankSecretShapes(text: string): string {
+export function redactSecretPatterns(text: string): string {
   return findSecrets(text).reduceRight((rest, { start, end }) => rest.slice(0, start) + BLANK + rest.slice(end), text);
 }
 
 /** Redacts all secrets from text that will be displayed, such as a lock's error message. */
-export const blankSecrets = (text: string): string => blankAll(text);
+export const redactSecrets = (text: string): string => blankAll(text);
 
 const blankAll = (text: string, label?: string): string =>
-  blankSecretShapes(blankSeenSecrets(replaceKnown(text, blank, label), BLANK));
+  redactSecretPatterns(redactObservedSecrets(replaceKnown(text, blank, label), BLANK));
 
 /** Redacts secrets, then truncates. In the opposite order, a truncated secret would not be recognized. */
-export function cut(whole: string, most: number): string {
-  const text = blankSecrets(whole);
+export function redactAndTruncate(whole: string, most: number): string {
+  const text = redactSecrets(whole);
   return text.length > most ? `${text.slice(0, most - 1)}…` : text;
 }
 
 /** Redacts secrets from every string in a JSON value. */
-export const blankSecretsIn = <Value>(value: Value): Value => mapTexts(value, blankAll);
+export const redactSecretsIn = <Value>(value: Value): Value => mapJsonStrings(value, blankAll);
 
 /** Redacts credentials observed in HTTP traffic from a JSON value, whose strings may predate their discovery. */
-export const blankSeenSecretsIn = <Value>(value: Value): Value =>
-  mapTexts(value, (text) => blankSeenSecrets(text, BLANK));
+export const redactObservedSecretsIn = <Value>(value: Value): Value =>
+  mapJsonStrings(value, (text) => redactObservedSecrets(text, BLANK));
 
 /** Redacts only registered secrets, for data that checks will read. Pattern-based redaction could make two distinct names equal. */
-export const blankKnownSecretsIn = <Value>(value: Value): Value =>
-  mapTexts(value, (text, label) => replaceKnown(text, blank, label));
+export const redactRegisteredSecretsIn = <Value>(value: Value): Value =>
+  mapJsonStrings(value, (text, label) => replaceKnown(text, blank, label));
 
 export const hasKnownSecret = (text: string): boolean => replaceKnown(text, blank) !== text;
 
 /** Puts `{secret:NAME}` in place of each known secret in a JSON value. */
-export const markSecretsIn = <Value>(value: Value): Value =>
-  mapTexts(value, (text, label) => replaceKnown(text, mark, label));
+export const withSecretPlaceholders = <Value>(value: Value): Value =>
+  mapJsonStrings(value, (text, label) => replaceKnown(text, mark, label));
 
 /** Replaces secrets in a file's text with `{secret:NAME}`. Skips all-digit secrets, which could match part of any number. */
-export function markSecretsInFile(text: string): string {
+export function withSecretPlaceholdersInText(text: string): string {
   let marked = text;
   for (const [value, secret] of knownSecrets())
     if (/\D/.test(value)) marked = marked.replace(secret.pattern, () => mark(secret));
@@ -193,12 +193,18 @@ export function markSecretsInFile(text: string): string {
 }
 
 /** Changes every text in a JSON value. `change` also gets the name of its field, or of the flag before it. */
-export function mapTexts<Value>(value: Value, change: (text: string, label?: string) => string, label?: string): Value {
+export function mapJsonStrings<Value>(
+  value: Value,
+  change: (text: string, label?: string) => string,
+  label?: string,
+): Value {
   if (typeof value === "string") return change(value, label) as Value;
   if (Array.isArray(value))
-    return value.map((item, index) => mapTexts(item, change, flagBefore(value, index) ?? label)) as Value;
+    return value.map((item, index) => mapJsonStrings(item, change, flagBefore(value, index) ?? label)) as Value;
   if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) !== Object.prototype) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, mapTexts(field, change, key)])) as Value;
+  return Object.fromEntries(
+    Object.entries(value).map(([key, field]) => [key, mapJsonStrings(field, change, key)]),
+  ) as Value;
 }
 
 const escaped = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|/]/gu, "\\$&");

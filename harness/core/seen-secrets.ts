@@ -11,7 +11,7 @@ const WORD = /^[A-Za-z][a-z]{0,14}$/;
 
 const byStart = new Map<string, Set<string>>();
 
-export function keepSeenSecrets(values: Iterable<string> = []): void {
+export function registerObservedSecrets(values: Iterable<string> = []): void {
   for (const value of values) {
     if (value.length < START_LENGTH || WORD.test(value)) continue;
     const start = value.slice(0, START_LENGTH);
@@ -19,13 +19,13 @@ export function keepSeenSecrets(values: Iterable<string> = []): void {
   }
 }
 
-export const listSeenSecrets = (): string[] => [...byStart.values()].flatMap((values) => [...values]);
+export const listObservedSecrets = (): string[] => [...byStart.values()].flatMap((values) => [...values]);
 
 /** Clears the observed credentials before each simulated schedule, so that its output does not depend on earlier schedules. */
-export const forgetSeenSecrets = (): void => byStart.clear();
+export const clearObservedSecrets = (): void => byStart.clear();
 
 /** Registers the cookies and credentials in these HTTP headers for redaction. */
-export function learnHeaders(headers: Iterable<readonly [name: string, value: string]>): void {
+export function registerHeaderSecrets(headers: Iterable<readonly [name: string, value: string]>): void {
   for (const [name, value] of headers) {
     if (/^(set-)?cookie$/i.test(name))
       for (const pair of value.split(";", /^set/i.test(name) ? 1 : undefined)) learnCookie(pair);
@@ -41,29 +41,33 @@ function learnCookie(pair: string): void {
   const decoded = decodePercents(value);
   keepSpellings(decoded);
   // Also register the parts of a signed cookie (`s:ID.SIGNATURE`), because a service stores the session id separately.
-  keepSeenSecrets([value, ...decoded.split(/[:.|]/).filter(({ length }) => length >= 2 * START_LENGTH)]);
+  registerObservedSecrets([value, ...decoded.split(/[:.|]/).filter(({ length }) => length >= 2 * START_LENGTH)]);
 }
 
 /**
  * Registers the values of fields such as `password` and `accessToken` for redaction.
  * @param body a JSON value or form data
  */
-export function learnFields(body: unknown): void {
+export function registerBodySecrets(body: unknown): void {
   if (typeof body !== "object" || body === null || ArrayBuffer.isView(body)) return;
   for (const [name, value] of body instanceof URLSearchParams ? body : Object.entries(body)) {
-    if (typeof value !== "string") learnFields(value);
+    if (typeof value !== "string") registerBodySecrets(value);
     else if (isSecretValue(name, value)) keepSpellings(value);
   }
 }
 
 const keepSpellings = (value: string): void =>
-  keepSeenSecrets([value, JSON.stringify(value).slice(1, -1), String(new URLSearchParams({ "": value })).slice(1)]);
+  registerObservedSecrets([
+    value,
+    JSON.stringify(value).slice(1, -1),
+    String(new URLSearchParams({ "": value })).slice(1),
+  ]);
 
 /**
  * Redacts observed credentials, including a prefix that ends at an ellipsis, a quote or `$`. The text may have been truncated before
  * the secret was observed, and quoted source code may build a secret from pieces.
  */
-export function blankSeenSecrets(text: string, blank: string): string {
+export function redactObservedSecrets(text: string, blank: string): string {
   if (byStart.size === 0) return text;
   let blanked = "";
   let from = 0;

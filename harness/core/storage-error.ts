@@ -53,7 +53,7 @@ function notWritten(path: string, cause: unknown, elsewhere = otherFolder(path))
  * Runs a write to `path`, and converts file system errors to `StorageError`.
  * @param elsewhere the alternative that the error suggests, such as `another file with --emit-test`
  */
-export function writing<Value>(path: string, act: () => Value, elsewhere?: string): Value {
+export function withStorageErrors<Value>(path: string, act: () => Value, elsewhere?: string): Value {
   try {
     return act();
   } catch (error) {
@@ -69,7 +69,7 @@ export function storageErrorOf(error: unknown, path: string, elsewhere?: string)
 }
 
 /** Finds a system resource error, such as a full disk, in an error's cause chain, and returns it as a `StorageError`. */
-export function machineErrorOf(error: unknown): StorageError | undefined {
+export function findSystemResourceError(error: unknown): StorageError | undefined {
   for (let cause = error; cause instanceof Error; cause = cause.cause) {
     if (cause instanceof StorageError) return cause;
     const { code = "", path } = cause as NodeJS.ErrnoException;
@@ -79,17 +79,17 @@ export function machineErrorOf(error: unknown): StorageError | undefined {
 }
 
 /** Writes the whole text. `writeSync` can write only a part of it before it fails, for example on a full disk. */
-export function writeWhole(descriptor: number, text: string): void {
+export function writeAllBytes(descriptor: number, text: string): void {
   let bytes = Buffer.from(text);
   while (bytes.length > 0) bytes = bytes.subarray(writeSync(descriptor, bytes));
 }
 
 /** Appends to a file. @throws StorageError */
-export function appendWhole(path: string, text: string): void {
-  writing(path, () => {
+export function appendTextToFile(path: string, text: string): void {
+  withStorageErrors(path, () => {
     const descriptor = openSync(path, "a");
     try {
-      writeWhole(descriptor, text);
+      writeAllBytes(descriptor, text);
     } finally {
       closeSync(descriptor);
     }

@@ -7,7 +7,7 @@ import { tryOr } from "./try-or.ts";
 /** Reads users' text files, handling the encodings and line endings that editors, shells and Git produce. */
 
 /** Detects UTF-16, as PowerShell and Notepad write it, from the byte order mark or a zero byte in the first character. */
-export function utf16Of([first, second]: Uint8Array): "utf-16le" | "utf-16be" | undefined {
+export function detectUtf16Encoding([first, second]: Uint8Array): "utf-16le" | "utf-16be" | undefined {
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return "utf-16le";
   return (first === 0xfe && second === 0xff) || (first === 0 && second) ? "utf-16be" : undefined;
 }
@@ -25,15 +25,16 @@ export function readTextFile(path: string): string {
   const bytes = readFileSync(path);
   let text: string;
   try {
-    text = new TextDecoder(utf16Of(bytes) ?? "utf-8", { fatal: true }).decode(bytes);
+    text = new TextDecoder(detectUtf16Encoding(bytes) ?? "utf-8", { fatal: true }).decode(bytes);
   } catch {
-    text = new TextDecoder(utf16Of(bytes) ?? "windows-1252").decode(bytes);
+    text = new TextDecoder(detectUtf16Encoding(bytes) ?? "windows-1252").decode(bytes);
   }
   return text.replace(/\r+\n|\r/g, "\n");
 }
 
 /** Replaces no-break spaces with plain ones in YAML indents and after `:` and `-`. YAML copied from a web page often has them. */
-export const withPlainSpaces = (yaml: string): string => yaml.replace(/\u00a0(?<=(?:^|[:-])[ \u00a0]+)/gm, " ");
+export const replaceNoBreakSpacesInYaml = (yaml: string): string =>
+  yaml.replace(/\u00a0(?<=(?:^|[:-])[ \u00a0]+)/gm, " ");
 
 /**
  * Reads JSON, also with comments and trailing commas.
@@ -63,6 +64,6 @@ function whyNoJson(text: string, { message, lineNumber, columnNumber }: JsonErro
 }
 
 /** Parses a JSON file, or returns undefined on any error. Use it where a later read reports the error. */
-export function peekJson(path: string): unknown {
+export function tryReadJsonFile(path: string): unknown {
   return tryOr(() => parseJson(readTextFile(path)), undefined);
 }

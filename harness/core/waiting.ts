@@ -1,23 +1,23 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { deferred } from "./deferred.ts";
 
-export const LATE = Symbol("late");
+export const TIMED_OUT = Symbol("late");
 const POLL_INTERVAL_MS = 100;
 
 /**
- * Awaits the user's code, or returns LATE after `limitMs` of event loop idle time. Only idle time counts, so that
+ * Awaits the user's code, or returns TIMED_OUT after `limitMs` of event loop idle time. Only idle time counts, so that
  * machine load cannot cause a timeout. The timer does not keep the process alive.
  */
-export async function withinWait<Value>(
+export async function awaitWithIdleTimeout<Value>(
   limitMs: number,
   result: Promise<Value>,
   poll: () => Promise<number> = waitedMs,
-): Promise<Value | typeof LATE> {
+): Promise<Value | typeof TIMED_OUT> {
   let isOver = false;
-  const late = async (): Promise<typeof LATE> => {
+  const late = async (): Promise<typeof TIMED_OUT> => {
     // One interval counts for at most POLL_INTERVAL_MS, even if its timer was late.
     for (let totalMs = 0; totalMs < limitMs && !isOver; ) totalMs += Math.min(POLL_INTERVAL_MS, await poll());
-    return LATE;
+    return TIMED_OUT;
   };
   return await Promise.race([result, late()]).finally(() => {
     isOver = true;
@@ -31,7 +31,11 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
 export const toDelayMs = (leftMs: number): number => Math.max(0, Math.ceil(leftMs));
 
 /** Awaits `result` for at most `limitMs`. On timeout, calls `late`, which throws or returns a fallback. */
-export async function withinTime<Value>(limitMs: number, result: Promise<Value>, late: () => Value): Promise<Value> {
+export async function awaitWithTimeout<Value>(
+  limitMs: number,
+  result: Promise<Value>,
+  late: () => Value,
+): Promise<Value> {
   if (limitMs > MAX_TIMER_MS) return await result;
   let timer: NodeJS.Timeout | undefined;
   const over = new Promise<void>((resolve) => {

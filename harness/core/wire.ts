@@ -13,9 +13,9 @@ export interface Wire {
 }
 
 /** Accepts a client's connection, and returns the server's end. */
-export type Accept = (client: Wire) => Wire;
+export type ConnectionAcceptor = (client: Wire) => Wire;
 
-export const wireOf = (socket: Socket): Wire => ({
+export const wrapSocketAsWire = (socket: Socket): Wire => ({
   receive: (bytes) => void socket.write(bytes),
   whenRead: (callback) => whenDrained(socket, callback),
   finished: () => void socket.end(),
@@ -36,7 +36,7 @@ export function whenDrained(socket: Socket | undefined, callback: () => void): v
 const READ_AHEAD_BYTES = 256 * 1024;
 
 /** Forwards a socket's bytes to a wire, with backpressure. */
-export function passBytes(socket: Socket, to: Wire): void {
+export function forwardWithBackpressure(socket: Socket, to: Wire): void {
   let unreadBytes = 0;
   socket.on("data", (bytes: Buffer) => {
     to.receive(bytes);
@@ -49,7 +49,7 @@ export function passBytes(socket: Socket, to: Wire): void {
 }
 
 export function pipe(socket: Socket, to: Wire): void {
-  passBytes(socket, to);
+  forwardWithBackpressure(socket, to);
   socket.on("end", () => to.finished());
   socket.on("error", () => to.lost());
 }

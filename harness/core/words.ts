@@ -1,5 +1,5 @@
 /** A duration as text: `1.4 s`, `12.3 ms`, `250 µs`. */
-export function duration(ns: number): string {
+export function formatNanoseconds(ns: number): string {
   const ms = Math.abs(ns) / 1e6;
   if (ms >= 7_200_000) return `${trimmed(ms / 3_600_000)} h`;
   if (ms >= 120_000) return `${trimmed(ms / 60_000)} min`;
@@ -8,7 +8,7 @@ export function duration(ns: number): string {
 }
 
 /** Formats a count with a singular or plural noun: `1 job`, `3 jobs`. */
-export function count(n: number, one: string, many = `${one}s`): string {
+export function formatCountWithNoun(n: number, one: string, many = `${one}s`): string {
   return `${n} ${n === 1 ? one : many}`;
 }
 
@@ -25,4 +25,5 @@ export function withArticle(noun: string): string {
 export const looksLikeError = (line: string): boolean => /(Error|Exception)\b|fatal|panic/.test(line);
 
 /** Normalizes a key or path: segments that look like ids (with a digit, or over 20 characters) become `*`. */
-export const withoutIds = (text: string): string => text.replace(/[^:/.]*\d[^:/.]*|[^:/.]{21,}/g, "*").slice(0, 80);
+export const replaceIdsWithWildcards = (text: string): string =>
+  text.replace(/[^:/.]*\d[^:/.]*|[^:/.]{21,}/g, "*").slice(0, 80);

@@ -1,6 +1,6 @@
 import { type FaultEffects, parseTargets } from "../contracts/fault.ts";
 import type { FaultDetail, HistoryEvent } from "../contracts/history.ts";
-import { oncePerObject } from "../core/collections.ts";
+import { memoizePerObject } from "../core/collections.ts";
 import { capabilitiesOf, loopDelayMs, type RoundIndex, SAMPLE_EVERY_NS } from "./round-index.ts";
 
 /** One fault as it really happened: from its injection to its healing, on the monotonic clock. */
@@ -23,7 +23,7 @@ export interface FaultWindow extends Pick<FaultDetail, "id" | "name" | "target" 
 }
 
 /** The faults of a round that were really injected, in the order of their injection. */
-export const faultWindows = oncePerObject((index: RoundIndex): readonly FaultWindow[] => readWindows(index));
+export const faultWindows = memoizePerObject((index: RoundIndex): readonly FaultWindow[] => readWindows(index));
 
 /** The events of faults that could not be injected. */
 export function failedInjections(index: RoundIndex): HistoryEvent[] {
@@ -67,7 +67,7 @@ export function spansDuring<Some extends Span>(spans: readonly Some[]): (span: S
 }
 
 /** Returns a lookup of the faults that interrupted a worker, server or connection during a time span. */
-export const interruptionsDuring = oncePerObject((index: RoundIndex) =>
+export const interruptionsDuring = memoizePerObject((index: RoundIndex) =>
   spansDuring(faultWindows(index).filter(isInterruption)),
 );
 
@@ -221,7 +221,7 @@ export interface BrokenAssumption extends Pick<FaultWindow, "nodes"> {
 }
 
 /** Lists, in time order, the faults that made Redis lose keys or changed its clock. Every Redis lock assumes that neither happens. */
-const brokenAssumptions = oncePerObject((index: RoundIndex): readonly BrokenAssumption[] =>
+const brokenAssumptions = memoizePerObject((index: RoundIndex): readonly BrokenAssumption[] =>
   faultWindows(index)
     .flatMap(assumptionsBrokenBy)
     .sort((a, b) => a.startNs - b.startNs),

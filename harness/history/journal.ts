@@ -3,9 +3,9 @@ import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import TinyQueue from "tinyqueue";
 import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
-import { blankKnownSecretsIn, blankSecrets, hasKnownSecret } from "../core/secrets.ts";
-import { storageErrorOf, writing } from "../core/storage-error.ts";
-import { readTextFile, utf16Of } from "../core/text-file.ts";
+import { hasKnownSecret, redactRegisteredSecretsIn, redactSecrets } from "../core/secrets.ts";
+import { storageErrorOf, withStorageErrors } from "../core/storage-error.ts";
+import { detectUtf16Encoding, readTextFile } from "../core/text-file.ts";
 
 export const HISTORY_FILE = "history.ndjson";
 export const JOURNALS_FOLDER = "journals";
@@ -60,7 +60,7 @@ interface JournalOptions {
 
 /** @throws StorageError if the journal file cannot be opened */
 export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailure, ...who }: JournalOptions): Journal {
-  const descriptor = writing(file, () => openSync(file, "a"));
+  const descriptor = withStorageErrors(file, () => openSync(file, "a"));
   const startNs = BigInt(startedAtMonotonicNs);
   // These fields are the same in nearly every line, so they become JSON only once.
   const fixed = JSON.stringify(who).slice(1, -1);
@@ -88,7 +88,7 @@ export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailur
     }
   };
   const add = (line: string) => {
-    pending += `${hasKnownSecret(line) ? JSON.stringify(blankKnownSecretsIn(JSON.parse(line))) : line}\n`;
+    pending += `${hasKnownSecret(line) ? JSON.stringify(redactRegisteredSecretsIn(JSON.parse(line))) : line}\n`;
     scheduled ??= schedule(flush, writeAfterMs);
   };
 
@@ -98,7 +98,7 @@ export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailur
       if (closed) return;
       const { atNs = now(), ...rest } = of ? Object.assign({}, entry, of) : entry;
       // Redact error messages, which often come from the user's lock and may contain secrets.
-      if (rest.error !== undefined) rest.error = blankSecrets(rest.error);
+      if (rest.error !== undefined) rest.error = redactSecrets(rest.error);
       // The time comes first, so that the merging of journals finds it without parsing the line.
       add(
         rest.worker === undefined
@@ -410,4 +410,4 @@ function countLines(buffer: Buffer, end: number): number {
 
 /** Detects a file that another tool re-encoded, by UTF-16, a byte order mark or carriage returns. Such a file is read in one piece. */
 const wasSavedAgain = (start: Buffer): boolean =>
-  utf16Of(start) !== undefined || start[0] === 0xef || start.subarray(0, 1 << 16).includes("\r");
+  detectUtf16Encoding(start) !== undefined || start[0] === 0xef || start.subarray(0, 1 << 16).includes("\r");

@@ -1,8 +1,8 @@
 import type { ArmRound } from "../contracts/check.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
 import type { LockCapabilities } from "../contracts/lock-adapter.ts";
-import { oncePerObject } from "../core/collections.ts";
-import { remembered } from "../core/remembered.ts";
+import { memoizePerObject } from "../core/collections.ts";
+import { getOrCompute } from "../core/remembered.ts";
 
 /** One call of the lock, the queue or the effect log: its start and its answer. Either may be missing, for example after a kill. */
 export interface RecordedCall {
@@ -69,7 +69,7 @@ export interface RoundIndex {
 }
 
 /** Groups a round's events by job execution, worker process and kind. The result is cached, because all checks need it. */
-export const indexRound = oncePerObject((armRound: ArmRound): RoundIndex => buildIndex(armRound));
+export const indexRound = memoizePerObject((armRound: ArmRound): RoundIndex => buildIndex(armRound));
 
 type Building<Shape> = { -readonly [Name in keyof Shape]: Shape[Name] };
 type ExecutionDraft = Building<Execution>;
@@ -137,7 +137,7 @@ function incarnationOf(incarnations: Map<string, Incarnation>, event: HistoryEve
   const worker = event.worker > 0 ? event.worker : numberOr(event.detail?.worker, 0);
   const incarnation = event.incarnation ?? numberOr(event.detail?.incarnation, 1);
   const id = `${worker}.${incarnation}`;
-  const known = remembered(incarnations, id, () => ({ worker, incarnation }));
+  const known = getOrCompute(incarnations, id, () => ({ worker, incarnation }));
   return known;
 }
 
@@ -182,7 +182,7 @@ function fallbackExecutionId({ key, worker, incarnation = 1 }: HistoryEvent): st
 }
 
 function noteStep(executions: Map<string, ExecutionDraft>, id: string, event: HistoryEvent): void {
-  const execution = remembered(executions, id, () => draft(id, event));
+  const execution = getOrCompute(executions, id, () => draft(id, event));
   if (execution.key === undefined && event.key !== undefined) execution.key = event.key;
   if (execution.job === undefined && event.job !== undefined) execution.job = event.job;
   execution.last = event;
@@ -267,7 +267,7 @@ type KnownCapabilities = Pick<LockCapabilities, "renewal" | "nodes"> &
   };
 
 /** What the lock can do, as its workers report when they are ready. Without a report, the simplest lock is assumed. */
-export const capabilitiesOf = oncePerObject(({ incarnations }: RoundIndex): KnownCapabilities => {
+export const capabilitiesOf = memoizePerObject(({ incarnations }: RoundIndex): KnownCapabilities => {
   const detail = [...incarnations.values()].find(({ ready }) => ready?.detail?.capabilities)?.ready?.detail;
   const reported: Partial<LockCapabilities> = detail?.capabilities ?? {};
   const { renewal, lease, fencing = "none", nodes = 1, holders = 1, budgetMs } = reported;

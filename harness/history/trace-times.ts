@@ -1,5 +1,5 @@
 import type { HistoryEvent, TraceDetail } from "../contracts/history.ts";
-import { groupBy, oncePerObject } from "../core/collections.ts";
+import { groupBy, memoizePerObject } from "../core/collections.ts";
 import { coveredNs, faultWindows, makesServerUnreachable, reachesNode } from "./fault-windows.ts";
 import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
 
@@ -7,7 +7,7 @@ import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
 const COMMAND_TIME_ERROR_NS = 50e6;
 
 /** Whether the trace's timestamps are exact, as they are in virtual time. */
-export const hasExactTraceTimes = oncePerObject((index: RoundIndex): boolean => capabilitiesOf(index).isSimulated);
+export const hasExactTraceTimes = memoizePerObject((index: RoundIndex): boolean => capabilitiesOf(index).isSimulated);
 
 /** The maximum amount by which a traced command's estimated execution time can be late. */
 export const timeErrorNs = (index: RoundIndex): number => (hasExactTraceTimes(index) ? 0 : COMMAND_TIME_ERROR_NS);
@@ -28,7 +28,7 @@ export const MAX_LATE_NS = 5e9;
  * Estimates when Redis executed a traced command: the receive time minus the measured delay. The estimate is late by the smallest
  * delay of any command, and never exceeds the receive time.
  */
-export const executedAtNs = oncePerObject((index: RoundIndex): ((event: HistoryEvent) => number) => {
+export const executedAtNs = memoizePerObject((index: RoundIndex): ((event: HistoryEvent) => number) => {
   const lateness = traceLateness(index);
   if (lateness.size === 0) return ({ atNs }) => atNs;
   return (event) => event.atNs - (lateness.get(originals.get(event) ?? event) ?? 0);
@@ -38,7 +38,7 @@ export const executedAtNs = oncePerObject((index: RoundIndex): ((event: HistoryE
  * True if it is known when a command was carried out. The time is unknown while a fault changes the speed of the
  * server's clock, and where the clock may have jumped. An unknown time must not count against a lock.
  */
-export const isTimeKnown = oncePerObject((index: RoundIndex): ((event: HistoryEvent) => boolean) => {
+export const isTimeKnown = memoizePerObject((index: RoundIndex): ((event: HistoryEvent) => boolean) => {
   const lateness = traceLateness(index);
   return (event) =>
     hasExactTraceTimes(index) ||
@@ -50,7 +50,7 @@ export const isTimeKnown = oncePerObject((index: RoundIndex): ((event: HistoryEv
  * server. A clock step changes the offset, so events before and after it are handled separately. No delay is known while the clock
  * drifts.
  */
-export const traceLateness = oncePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, number> => {
+export const traceLateness = memoizePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, number> => {
   const lateness = new Map<HistoryEvent, number>();
   if (hasExactTraceTimes(index)) return lateness;
   const commands = index.trace.filter(({ detail }) => typeof detail?.serverMs === "number");

@@ -1,10 +1,10 @@
 import type { ArmRound, Check, CheckedRun, Finding } from "../contracts/check.ts";
 import { findHotKeys, type LockPlan, type PlannedArm } from "../contracts/lock-plan.ts";
 import type { Scenario } from "../contracts/scenario.ts";
-import { duration } from "../core/words.ts";
+import { formatNanoseconds } from "../core/words.ts";
 import { indexRound, type RoundIndex } from "../history/round-index.ts";
 import { hasExactTraceTimes, MAX_LATE_NS, traceLateness } from "../history/trace-times.ts";
-import { tagOf, uniteFindings } from "../results/causes.ts";
+import { findingTag, mergeFindingLists } from "../results/causes.ts";
 import type { ArmResult, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
 import { mergeProperties } from "../verdict/verdict.ts";
@@ -86,22 +86,23 @@ export function judgeRun(
   // Only the first example of each finding is kept, so put the replays of minimized counterexamples first. They have no unnecessary
   // faults.
   const simplestFirst = [...new Set([...trials.filter(({ trial }) => trial.defect), ...all])];
-  const real = uniteFindings([...simplestFirst, crashes].map(({ findings }) => findings));
+  const real = mergeFindingLists([...simplestFirst, crashes].map(({ findings }) => findings));
   const searched = explored.flatMap(({ findings = [] }) => findings as Finding[]);
   const isNew = (one: Finding) =>
-    !one.inherent && !real.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
+    !one.inherent && !real.some((other) => other.arm === one.arm && findingTag(other) === findingTag(one));
   const findings = sortBySeverity([
     ...real.map((one) => withSourceLinesFrom(searched, one)),
     ...searched.filter(isNew),
   ]);
   const audits = { properties: judgeAudits(latency, fullLoad) };
   const properties = mergeProperties([...all, crashes, audits, ...explored].flatMap((one) => one.properties ?? []));
-  const isExplained = (one: Finding) => findings.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
+  const isExplained = (one: Finding) =>
+    findings.some((other) => other.arm === one.arm && findingTag(other) === findingTag(one));
   return {
     properties,
     leftOut: comparison.leftOut.filter((line) => !properties.some(({ name }) => line.startsWith(`${name}: `))),
     findings: [...findings, ...comparison.limits],
-    warnings: uniteFindings(all.map(({ warnings }) => warnings)).filter((one) => !isExplained(one)),
+    warnings: mergeFindingLists(all.map(({ warnings }) => warnings)).filter((one) => !isExplained(one)),
     limits: [...all.flatMap(({ limits }) => limits), ...searched.filter(({ inherent }) => inherent)],
     doubts: [...all.flatMap(({ doubts }) => doubts), ...judgeLastingFailures(latency)],
     checkErrors: [...new Set(all.flatMap(({ checkErrors }) => checkErrors))],
@@ -249,7 +250,7 @@ function traceGaps({ name, rounds }: TracedLock): string[] {
   const totalNs = sum(gaps, ({ detail }) => Number(detail?.forNs));
   const times = gaps.length === 1 ? "once" : `${gaps.length} times`;
   return [
-    `The command trace of ${name} was interrupted ${times}, for ${duration(totalNs)} in all. This happens when a server stops. The keys of locks that were held during a gap were not checked.`,
+    `The command trace of ${name} was interrupted ${times}, for ${formatNanoseconds(totalNs)} in all. This happens when a server stops. The keys of locks that were held during a gap were not checked.`,
   ];
 }
 
@@ -262,6 +263,6 @@ function untimedCommands({ name, rounds }: TracedLock): string[] {
   const untimed = commands.length - timed.length;
   if (untimed <= 0) return [];
   return [
-    `For ${untimed} of ${commands.length} commands in the trace of ${name}, the timestamp is unknown: a server's clock jumped, or the commands were read more than ${duration(MAX_LATE_NS)} late. The checks ignored these times.`,
+    `For ${untimed} of ${commands.length} commands in the trace of ${name}, the timestamp is unknown: a server's clock jumped, or the commands were read more than ${formatNanoseconds(MAX_LATE_NS)} late. The checks ignored these times.`,
   ];
 }

@@ -1,8 +1,8 @@
 import type { Check, CheckedRun, Finding } from "../contracts/check.ts";
 import { groupBy } from "../core/collections.ts";
 import { messageOf } from "../core/errors.ts";
-import { tagOf } from "../results/causes.ts";
-import { LIMIT_LINES } from "../results/lock-limits.ts";
+import { findingTag } from "../results/causes.ts";
+import { NOT_GUARANTEED_MESSAGES } from "../results/lock-limits.ts";
 import { addEvidence, weighEvidence } from "../verdict/evidence.ts";
 import type { Limit, Property } from "../verdict/property.ts";
 import { whyMachineTooBusy, whyNotAsPlanned, whyScenarioNotReached } from "./checks/as-planned.ts";
@@ -185,7 +185,7 @@ function withViolations(rows: readonly Property[], findings: readonly Finding[])
   const violations = sortBySeverity(findings.filter(({ kind }) => kind === "violation"));
   for (const [id, own] of groupBy(violations, ({ arm, property }) => `${arm}\n${property}`)) {
     const { arm, property: name = "", message } = own[0]!;
-    table.set(id, { arm, name, state: "violated", message, findings: own.map(tagOf) });
+    table.set(id, { arm, name, state: "violated", message, findings: own.map(findingTag) });
   }
   return [...table.values()];
 }
@@ -206,7 +206,7 @@ export function listNotGuaranteed(limits: readonly Pick<Finding, "arm" | "limit"
     return {
       arm,
       property: limit === "lost writes" ? undefined : property,
-      message: limit ? LIMIT_LINES[limit] : message,
+      message: limit ? NOT_GUARANTEED_MESSAGES[limit] : message,
     };
   });
 }

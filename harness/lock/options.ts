@@ -1,26 +1,26 @@
 import { getHeapStatistics } from "node:v8";
 import {
-  duration,
+  durationParser,
   flag,
   flagName,
   httpUrl,
-  isGiven,
+  integerParser,
+  isSetByUser,
   listOption,
+  type OptionOrigin,
+  type OptionValueParser,
   type OptionValues,
-  type Origin,
   oneOf,
   option,
   type Preset,
-  rate,
+  rateParser,
   redisUrl,
-  secretWord,
-  seed,
-  text,
-  type ValueType,
-  whole,
+  secretTokenParser,
+  seedParser,
+  stringParser,
 } from "../core/config/option.ts";
 import { formatDurationMs, formatRate, parseDurationMs } from "../core/config/units.ts";
-import { impossible } from "../core/errors.ts";
+import { invalidOptionsError } from "../core/errors.ts";
 import { DEFAULT_SIZES, extraPauseMs, SIZE_NAMES } from "../faults/profiles.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
@@ -34,16 +34,16 @@ const trouble = "Faults";
 const servers = "Redis";
 const hosts = "Other hosts";
 
-const jobTime: ValueType<WrittenJobTime> = { argument: "DISTRIBUTION", parse: parseJobTime };
+const jobTime: OptionValueParser<WrittenJobTime> = { argument: "DISTRIBUTION", parse: parseJobTime };
 
 /** How many keys the jobs share; `per-job` gives each its own. */
-const keys: ValueType<number | "per-job"> = {
+const keys: OptionValueParser<number | "per-job"> = {
   argument: "N",
-  parse: (written) => (written.trim() === "per-job" ? "per-job" : whole().parse(written)),
+  parse: (written) => (written.trim() === "per-job" ? "per-job" : integerParser().parse(written)),
 };
 
 /** The size of a fault in ms. It may be 0. */
-const faultSize = (options: { signed?: boolean } = {}): ValueType<number> => ({
+const faultSize = (options: { signed?: boolean } = {}): OptionValueParser<number> => ({
   argument: "DURATION",
   parse: (written) => parseDurationMs(written, options),
 });
@@ -55,7 +55,7 @@ export const HOT_KEY_DEFAULTS = { holdMs: 2, retryAfterMs: 10 } as const;
 /** The token with which a host joins a run. The run prints it, and `harness worker` needs it. */
 export const joinToken = option({
   group: hosts,
-  type: secretWord,
+  type: secretTokenParser,
   whenAbsent: "random, and printed",
   summary:
     "Secret token that other hosts need to join the run. Prefer HARNESS_JOIN_TOKEN, because other users can see command lines",
@@ -82,13 +82,13 @@ export const lockPresets = [
 export const lockOptions = {
   workers: option({
     group: load,
-    type: whole({ max: MAX_WORKERS }),
+    type: integerParser({ max: MAX_WORKERS }),
     default: "4",
     summary: "Number of worker processes",
   }),
   rate: option({
     group: load,
-    type: rate,
+    type: rateParser,
     default: "1200/min",
     examples: ["1200", "20/s", "max"],
     summary:
@@ -96,13 +96,13 @@ export const lockOptions = {
   }),
   duration: option({
     group: load,
-    type: duration(),
+    type: durationParser(),
     default: formatDurationMs(DEFAULT_DURATION_MS),
     summary: "Total duration of the load for each lock, summed over all rounds",
   }),
   rounds: option({
     group: load,
-    type: whole({ max: 10_000 }),
+    type: integerParser({ max: 10_000 }),
     default: "3",
     summary: "Number of rounds. In each round, the jobs run once with each lock and once without",
   }),
@@ -121,13 +121,13 @@ export const lockOptions = {
   }),
   hold: option({
     group: load,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: `${HOT_KEY_DEFAULTS.holdMs}ms`,
     summary: "With --rate max --keys N: how long a worker holds a key",
   }),
   retryAfter: option({
     group: load,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: `${HOT_KEY_DEFAULTS.retryAfterMs}ms`,
     summary: "With --rate max --keys N: the mean pause before a refused worker asks again",
   }),
@@ -138,7 +138,7 @@ export const lockOptions = {
     summary:
       "Measure without faults at each value of rate, workers or keys. Without values, the rate rises until the backlog grows",
   }),
-  job: option({ group: load, type: text("NAME|FILE"), default: "webhook", summary: "What a job does" }),
+  job: option({ group: load, type: stringParser("NAME|FILE"), default: "webhook", summary: "What a job does" }),
   jobTime: option({
     group: load,
     type: jobTime,
@@ -149,14 +149,14 @@ export const lockOptions = {
 
   lock: listOption({
     group: lock,
-    type: text("NAME|FILE"),
+    type: stringParser("NAME|FILE"),
     default: ["set-nx"],
     examples: ["set-nx", "./my-lock.ts", "my-lock.ts(retries=3)", "./lock.py"],
     summary: "The lock to test: a name, a module of your own, or a file in Python, Ruby or PHP",
   }),
   call: option({
     group: lock,
-    type: text("CALL"),
+    type: stringParser("CALL"),
     whenAbsent: "the module is an adapter",
     examples: ["'withLock(name, ttlMs, work)'", "'token = acquire(name, ttlSeconds); release(name, token)'"],
     summary:
@@ -170,7 +170,7 @@ export const lockOptions = {
   check: listOption({
     variable: "HARNESS_CHECK_FILE",
     group: lock,
-    type: text("FILE"),
+    type: stringParser("FILE"),
     examples: ["./my-check.ts"],
     summary: "A module with checks of your own. Each is reported as an additional property",
   }),
@@ -181,20 +181,20 @@ export const lockOptions = {
   }),
   ttl: option({
     group: lock,
-    type: duration(),
+    type: durationParser(),
     default: "15s",
     summary: "The lock's TTL (its lease): Redis deletes the key after this time",
   }),
   renewEvery: option({
     group: lock,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: "never",
     examples: ["2s"],
     summary: "How often a worker renews the lock. Only for locks that do not renew themselves",
   }),
   commandTimeout: option({
     group: lock,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: "the Redis client's default, often none",
     summary: "Timeout for each Redis command that the lock sends",
   }),
@@ -205,7 +205,12 @@ export const lockOptions = {
     summary: "on: writes with an outdated fencing token are rejected. off: such writes are accepted, but counted",
   }),
 
-  queue: option({ group: queue, type: text("NAME"), default: "streams", summary: "The queue that delivers the jobs" }),
+  queue: option({
+    group: queue,
+    type: stringParser("NAME"),
+    default: "streams",
+    summary: "The queue that delivers the jobs",
+  }),
   queueOn: option({
     group: queue,
     type: oneOf("lock", "own"),
@@ -215,19 +220,19 @@ export const lockOptions = {
   }),
   visibility: option({
     group: queue,
-    type: duration(),
+    type: durationParser(),
     default: "2s",
     summary: "Visibility timeout: if a job is not acknowledged in this time, the queue delivers it again",
   }),
   claimInterval: option({
     group: queue,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: "a tenth of the visibility timeout",
     summary: "How often a worker looks for jobs whose visibility timeout has passed",
   }),
   concurrency: option({
     group: queue,
-    type: whole({ max: 10_000 }),
+    type: integerParser({ max: 10_000 }),
     default: "16",
     summary: "How many jobs a worker does at the same time. With --rate max --keys N, the default is 1",
   }),
@@ -269,7 +274,7 @@ export const lockOptions = {
   }),
   faults: listOption({
     group: trouble,
-    type: text("PLAN|PROFILE|FILE"),
+    type: stringParser("PLAN|PROFILE|FILE"),
     split: false,
     whenAbsent: "default; none for --rate max",
     examples: ["none", "redis-pause(at=1s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)", "plan.yaml"],
@@ -307,19 +312,19 @@ export const lockOptions = {
   }),
   remoteWorkers: option({
     group: hosts,
-    type: whole({ min: 0, max: 64 }),
+    type: integerParser({ min: 0, max: 64 }),
     default: "0",
     summary: "How many of the workers run on other hosts. The run waits until they join with harness worker --join",
   }),
   joinHost: option({
     group: hosts,
-    type: text("ADDRESS"),
+    type: stringParser("ADDRESS"),
     default: "127.0.0.1",
     summary: "Address to which other hosts connect",
   }),
   joinPort: option({
     group: hosts,
-    type: whole({ min: 0, max: 65_535 }),
+    type: integerParser({ min: 0, max: 65_535 }),
     default: "0",
     summary: "Port to which other hosts connect. 0: any free port, which is printed",
   }),
@@ -350,11 +355,11 @@ export const lockOptions = {
   }),
   redisBin: redisBinOption(servers),
 
-  seed: option({ group: load, type: seed, whenAbsent: "random", summary: "Random seed for the plan" }),
+  seed: option({ group: load, type: seedParser, whenAbsent: "random", summary: "Random seed for the plan" }),
 } as const;
 
 export type LockValues = OptionValues<typeof lockOptions>;
-type Origins = Readonly<Record<string, Origin>>;
+type Origins = Readonly<Record<string, OptionOrigin>>;
 
 /** A rule for values that exclude each other. Returns the error message, or undefined. */
 type Rule = (values: LockValues, given: (key: keyof LockValues) => boolean) => string | undefined;
@@ -559,14 +564,14 @@ export function atSweptValue<Values extends LockValues>(values: Values, value: n
 
 /** Refuses options that exclude each other, before anything is started. Throws `UsageError`. */
 export function rejectConflictingOptions(values: LockValues, origins: Origins): void {
-  const given = (key: keyof LockValues) => isGiven(origins[key]);
+  const given = (key: keyof LockValues) => isSetByUser(origins[key]);
   const { of, values: swept } = values.sweep ?? {};
   if (of && swept && origins[of]?.kind === "flag")
-    throw impossible(`--sweep ${of}=... gives the values of --${of}: remove --${of}.`);
+    throw invalidOptionsError(`--sweep ${of}=... gives the values of --${of}: remove --${of}.`);
   for (const value of swept ?? [undefined]) {
     for (const rule of rules) {
       const problem = rule(atSweptValue(values, value), given);
-      if (problem !== undefined) throw impossible(problem);
+      if (problem !== undefined) throw invalidOptionsError(problem);
     }
   }
 }

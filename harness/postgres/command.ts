@@ -1,18 +1,18 @@
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
-import { learnProjectSecrets } from "../core/env-files.ts";
+import { registerEnvFileSecrets } from "../core/env-files.ts";
 import { UsageError } from "../core/errors.ts";
-import { openGuard } from "../core/own-servers/guard.ts";
+import { openConnectionGuard } from "../core/own-servers/guard.ts";
 import {
-  checkOwnAddresses,
+  assertAddressesRedirectable,
   findDatabaseScheme,
-  findOwnAddresses,
+  findUserServerAddresses,
   redirectAddresses,
 } from "../core/own-servers/own-servers.ts";
 import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
-import { describeUnguarded } from "../core/own-servers/unguarded.ts";
-import { blankSecrets, keepSecret } from "../core/secrets.ts";
+import { warnOfUnisolatedPrograms } from "../core/own-servers/unguarded.ts";
+import { redactSecrets, registerSecret } from "../core/secrets.ts";
 import { killUserPrograms, type Supervisor, spawnUserProgram } from "../core/supervisor/parent.ts";
 import { POSTGRES_PORT } from "./address.ts";
 import { openGateway } from "./gateway.ts";
@@ -49,18 +49,18 @@ export async function runSetupCommand(command: string, options: CommandOptions):
   const { file, folder, supervisor, rewrite } = options;
   const cwd = options.cwd ?? findProject(file);
   const project = { cwd, environment: process.env, commands: [command] };
-  const addresses = findOwnAddresses(project);
-  checkOwnAddresses(addresses, project);
-  learnProjectSecrets(cwd, [command]);
+  const addresses = findUserServerAddresses(project);
+  assertAddressesRedirectable(addresses, project);
+  registerEnvFileSecrets(cwd, [command]);
   const stop = new AbortController();
   const fail = (error: Error) => stop.abort(error);
   const signal = AbortSignal.any([stop.signal, ...(options.signal ? [options.signal] : [])]);
-  const unguarded = describeUnguarded(project);
+  const unguarded = warnOfUnisolatedPrograms(project);
   if (unguarded) process.stderr.write(`${unguarded}\n`);
-  const guard = openGuard({ project, kinds: ["postgres", "redis"], addresses, supervisor, onRefusal: fail });
+  const guard = openConnectionGuard({ project, kinds: ["postgres", "redis"], addresses, supervisor, onRefusal: fail });
   const scheme = findDatabaseScheme(addresses);
   const gateway = await openGateway(folder, { scheme, rewrite, fail, isSetup: true, onListen: guard.allow });
-  keepSecret(gateway.password);
+  registerSecret(gateway.password);
   const redis = await openScratchRedis(supervisor, fail);
   guard.allow(redis.address);
   try {
@@ -86,7 +86,7 @@ export async function runSetupCommand(command: string, options: CommandOptions):
     stop.signal.throwIfAborted();
     const refuse = (what: string) =>
       new UsageError(`The PostgreSQL setup command, \`${command}\` in ${cwd}, ${what}`, { code: "BAD_SIMULATION" });
-    const lastOutput = blankSecrets(output).slice(-KEPT_CHARACTERS).trim();
+    const lastOutput = redactSecrets(output).slice(-KEPT_CHARACTERS).trim();
     if (code !== 0) throw refuse(`ended with ${endedBy ?? `exit code ${code}`}:\n${lastOutput}`);
     if (!gateway.wasUsed())
       throw refuse(

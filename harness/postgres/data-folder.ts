@@ -5,7 +5,7 @@ import { join, relative } from "node:path";
 import { UnavailableError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
 import { type CommandOptions, runCommand } from "../core/run-command.ts";
-import { makeOwnedFolder, type Supervisor } from "../core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor } from "../core/supervisor/parent.ts";
 import { tryOr } from "../core/try-or.ts";
 import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
 import type { PostgresInstallation } from "./find.ts";
@@ -54,7 +54,7 @@ export async function makeRunnable(found: PostgresInstallation, supervisor: Supe
   const inPlace = at(String, user);
   const canRun = await run(join(found.bin, "postgres"), ["--version"], inPlace).then(Boolean, () => false);
   if (canRun) return inPlace;
-  const folder = makeOwnedFolder(supervisor);
+  const folder = makeSupervisedTempFolder(supervisor);
   chownSync(folder, user.uid, user.gid);
   const parts = ["bin", "lib", "lib64", "share", "usr"].map((part) => join(found.root, part)).filter(existsSync);
   await run("cp", ["-a", ...parts, folder], { supervisor });
@@ -64,7 +64,7 @@ export async function makeRunnable(found: PostgresInstallation, supervisor: Supe
 /** `initdb` refuses a uid without a name, as under `docker run --user`. If nss_wrapper is installed, it supplies one. */
 function withUserName(programs: Runnable): Runnable {
   if (process.platform !== "linux" || tryOr(() => userInfo().username, "")) return programs;
-  const passwd = join(makeOwnedFolder(programs.supervisor), "passwd");
+  const passwd = join(makeSupervisedTempFolder(programs.supervisor), "passwd");
   writeFileSync(passwd, `holdfast:x:${process.getuid!()}:${process.getgid!()}::/:/bin/false\n`);
   const wrapper = { LD_PRELOAD: "libnss_wrapper.so", NSS_WRAPPER_PASSWD: passwd, NSS_WRAPPER_GROUP: "/etc/group" };
   return { ...programs, env: { ...programs.env, ...wrapper } };
@@ -78,7 +78,7 @@ const MIN_FREE_BYTES = 2 ** 30;
 export function makeServerFolder({ user }: Runnable, supervisor: Supervisor): string {
   const space = existsSync(MEMORY) ? statfsSync(MEMORY) : undefined;
   const hasRoom = space !== undefined && space.bavail * space.bsize >= MIN_FREE_BYTES;
-  const folder = makeOwnedFolder(supervisor, hasRoom ? MEMORY : undefined);
+  const folder = makeSupervisedTempFolder(supervisor, hasRoom ? MEMORY : undefined);
   if (user) chownSync(folder, user.uid, user.gid);
   return folder;
 }

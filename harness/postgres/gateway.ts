@@ -3,10 +3,10 @@ import { once } from "node:events";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import net from "node:net";
 import { join } from "node:path";
-import type { PrivateServer } from "../core/own-servers/addresses.ts";
+import type { TestServerAddress } from "../core/own-servers/addresses.ts";
 import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
 import { type TlsTermination, terminateTls } from "../core/tls/terminate.ts";
-import { type Accept, pipe, type Wire, wireOf } from "../core/wire.ts";
+import { type ConnectionAcceptor, pipe, type Wire, wrapSocketAsWire } from "../core/wire.ts";
 import { makeEnvironment } from "./address.ts";
 import { type PlainOptions, PlainServer } from "./plain-server.ts";
 import { asksForEncryption, OPENING_BYTES, SSL } from "./protocol.ts";
@@ -29,7 +29,7 @@ export interface Gateway {
   environment: NodeJS.ProcessEnv;
   /** Those of its variables that lead to the gateway, and that make clients trust its certificate. */
   variables: Record<string, string>;
-  address: PrivateServer;
+  address: TestServerAddress;
   password: string;
   server: Pick<PlainServer, "accept" | "acceptWith" | "shutDown">;
   /** Opens a further port, whose connections `accept` gets as plain text. It closes with the gateway. */
@@ -88,7 +88,7 @@ export async function openGateway(
 }
 
 /** Answers a client's requests for encryption, and then passes its connection on. */
-function negotiate(socket: net.Socket, tls: TlsTermination, accept: Accept, earlier: Buffer[] = []): void {
+function negotiate(socket: net.Socket, tls: TlsTermination, accept: ConnectionAcceptor, earlier: Buffer[] = []): void {
   socket.once("data", (chunk: Buffer) => {
     const first = Buffer.concat([...earlier, chunk]);
     if (first[0] === 0 && first.length < OPENING_BYTES) return negotiate(socket, tls, accept, [first]);
@@ -100,8 +100,8 @@ function negotiate(socket: net.Socket, tls: TlsTermination, accept: Accept, earl
   });
 }
 
-function serve(socket: net.Socket, accept: Accept): ReturnType<Accept> {
-  const wire = accept({ ...wireOf(socket), lost: () => void (socket.destroyed || socket.resetAndDestroy()) });
+function serve(socket: net.Socket, accept: ConnectionAcceptor): ReturnType<ConnectionAcceptor> {
+  const wire = accept({ ...wrapSocketAsWire(socket), lost: () => void (socket.destroyed || socket.resetAndDestroy()) });
   pipe(socket, wire);
   return wire;
 }

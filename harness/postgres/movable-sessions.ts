@@ -1,5 +1,5 @@
 // Moves open client connections to new PostgreSQL sessions, unnoticed by their clients. That changes a service's database without restarting it.
-import type { Accept, Wire } from "../core/wire.ts";
+import type { ConnectionAcceptor, Wire } from "../core/wire.ts";
 import { CLIENT, encode, Framer, isFatal, isReady, OPENING, readTexts, readType } from "./protocol.ts";
 
 const CHANGES_SESSION =
@@ -8,7 +8,7 @@ const CHANGES_SESSION =
 export class MovableSessions {
   private readonly sessions = new Set<Session>();
 
-  wrap(server: Accept): Accept {
+  wrap(server: ConnectionAcceptor): ConnectionAcceptor {
     return (client) => new Session(client, server, this.sessions);
   }
 
@@ -20,7 +20,7 @@ export class MovableSessions {
 
 class Session implements Wire {
   private readonly client: Wire;
-  private readonly accept: Accept;
+  private readonly accept: ConnectionAcceptor;
   private readonly open: Set<Session>;
   private readonly framer = new Framer("client");
   private readonly login: Buffer[] = [];
@@ -32,7 +32,7 @@ class Session implements Wire {
   private isIdle = false;
   private mustReconnect = false;
 
-  constructor(client: Wire, accept: Accept, open: Set<Session>) {
+  constructor(client: Wire, accept: ConnectionAcceptor, open: Set<Session>) {
     this.client = client;
     this.accept = accept;
     this.open = open.add(this);

@@ -1,6 +1,6 @@
 // PostgreSQL's own scanner and parser, as WebAssembly.
 import type * as PgQuery from "libpg-query";
-import { remembered } from "../core/remembered.ts";
+import { getOrCompute } from "../core/remembered.ts";
 
 export interface Token {
   text: string;
@@ -41,7 +41,7 @@ function readOnce<Part>(read: (sql: string) => Part[]): (sql: string) => readonl
   };
   return (sql) => {
     if (known.size >= MAX_CACHED_TEXTS) known.clear();
-    return sql.length > MAX_CACHED_LENGTH ? tryToRead(sql) : remembered(known, sql, () => tryToRead(sql));
+    return sql.length > MAX_CACHED_LENGTH ? tryToRead(sql) : getOrCompute(known, sql, () => tryToRead(sql));
   };
 }
 

@@ -1,6 +1,6 @@
 import type { Socket } from "node:net";
 import { UnavailableError } from "../core/errors.ts";
-import { passBytes, type Wire, whenDrained } from "../core/wire.ts";
+import { forwardWithBackpressure, type Wire, whenDrained } from "../core/wire.ts";
 import { OWN_DATABASE, socketIn } from "./address.ts";
 import { Backend } from "./backend.ts";
 import { type Batch, Batcher, ReplyCutter } from "./batches.ts";
@@ -192,7 +192,7 @@ export class PlainServer {
         this.connections.delete(connection);
         client.finished();
       });
-    passBytes(connection.socket, client);
+    forwardWithBackpressure(connection.socket, client);
     connection.socket.on("data", (bytes) => {
       if (!this.options.isParallel || connection.pid === undefined) replies.push(bytes);
     });

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import net from "node:net";
-import type { PrivateServer } from "../core/own-servers/addresses.ts";
+import type { TestServerAddress } from "../core/own-servers/addresses.ts";
 import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
-import { makeOwnedFolder, type Supervisor } from "../core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor } from "../core/supervisor/parent.ts";
 import type { RedisServer } from "../redis/server.ts";
 
 const LOOPBACK = "127.0.0.1";
@@ -15,13 +15,13 @@ const USUAL_PORT = 6_379;
 export async function openScratchRedis(
   supervisor: Supervisor,
   fail: (error: Error) => void,
-): Promise<{ address: PrivateServer; close(): Promise<void> }> {
+): Promise<{ address: TestServerAddress; close(): Promise<void> }> {
   let starting: Promise<RedisServer> | undefined;
   const start = async () => {
     const { findRedis } = await import("../redis/find.ts");
     const { startRedisServer } = await import("../redis/server.ts");
     const redis = await findRedis({ supervisor });
-    return await startRedisServer({ redis, supervisor, folder: makeOwnedFolder(supervisor), name: "setup" });
+    return await startRedisServer({ redis, supervisor, folder: makeSupervisedTempFolder(supervisor), name: "setup" });
   };
   const listener = net.createServer((client) => {
     client.on("error", () => {});

@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { basename, join } from "node:path";
 import { UsageError } from "../core/errors.ts";
-import { remembered } from "../core/remembered.ts";
+import { getOrCompute } from "../core/remembered.ts";
 import { readTextFile } from "../core/text-file.ts";
 import { MAIN_DATABASE } from "./address.ts";
 import type { Backend } from "./backend.ts";
@@ -24,7 +24,7 @@ class LeftOut {
   private readonly names = new Map<string, Set<string>>();
 
   add(what: string, name: string): void {
-    remembered(this.names, what, () => new Set()).add(name);
+    getOrCompute(this.names, what, () => new Set()).add(name);
   }
 
   describe(): string[] {

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
-import { remembered } from "../core/remembered.ts";
-import { cut } from "../core/secrets.ts";
+import { getOrCompute } from "../core/remembered.ts";
+import { redactAndTruncate } from "../core/secrets.ts";
 import type { TimelineEntry } from "../results/simulation-schema.ts";
 import { type Batch, ReplyCutter } from "./batches.ts";
 import { readBoundValues, readColumnTypes, readField, readTexts, readType, readValues } from "./protocol.ts";
@@ -26,7 +26,7 @@ export function classifyStatement(whole: string): string {
     kinds.clear();
     cachedCharacters = 0;
   }
-  return remembered(kinds, sql, () => {
+  return getOrCompute(kinds, sql, () => {
     cachedCharacters += sql.length;
     const shape = simplify(sql).replace(VALUE, "?");
     const verb = /\w+/.exec(shape)?.[0].toUpperCase() ?? "SQL";
@@ -45,22 +45,22 @@ export function showStatement(sql: string, values?: readonly (string | null)[]):
     .replace(/^(INSERT into [^ (]+ ?)\([^)]{45,}\)/i, "$1(…)")
     .replace(/\b(password )'[^']*'/gi, "$1'***'")
     .replace(/\$(\d+)/g, (whole, nth: string) => (values ? showValue(values[Number(nth) - 1] ?? null, 12) : whole));
-  return cut(text, 90);
+  return redactAndTruncate(text, 90);
 }
 
 const showValue = (value: string | null, most: number): string =>
-  value === null ? "null" : /[\p{Cc}\uFFFD]/u.test(value) ? `(${value.length} bytes)` : cut(value, most);
+  value === null ? "null" : /[\p{Cc}\uFFFD]/u.test(value) ? `(${value.length} bytes)` : redactAndTruncate(value, most);
 
 /** A reply in a few words: its error, its first row, or its tag. */
 function showReply(reply: readonly Buffer[], columnTypes: readonly number[] = []): string {
   const ofType = (type: string) => reply.filter((message) => readType(message) === type);
   const [[error], [row, ...further], tag] = [ofType("E"), ofType("D"), ofType("C").at(-1)];
-  if (error) return cut(`${readField(error, "C")} ${readField(error, "M")}`, 60);
+  if (error) return redactAndTruncate(`${readField(error, "C")} ${readField(error, "M")}`, 60);
   if (!row) return tag ? readTexts(tag)[0]!.replace(/^SELECT 0$/, "no rows") : "";
   const values = readValues(row, undefined, (bytes, at) => decodeValue(bytes, columnTypes[at])).map((value, at) =>
     OID_TYPES.has(columnTypes[at]!) ? "an OID" : showValue(value, 40),
   );
-  return `(${cut(values.join(", "), 40)})${further.length > 0 ? ` and ${further.length} more` : ""}`;
+  return `(${redactAndTruncate(values.join(", "), 40)})${further.length > 0 ? ` and ${further.length} more` : ""}`;
 }
 
 /** The types bigint, smallint and integer, with their sizes. Some clients send them and ask for them in binary. */
@@ -89,7 +89,8 @@ export class StatementLog {
   constructor(record: Recorder) {
     this.record = record;
     this.replies = new ReplyCutter((message) => {
-      if (readType(message) === "A") record("reply", cut(`NOTIFY ${readTexts(message, 9).join(" ").trim()}`, 60));
+      if (readType(message) === "A")
+        record("reply", redactAndTruncate(`NOTIFY ${readTexts(message, 9).join(" ").trim()}`, 60));
       if (readType(message) === "E") record("reply", showReply([message]));
     });
   }

@@ -1,7 +1,7 @@
 // Reports the statements of a connection with their results, and passes all bytes on as they come.
 import { isUtf8 } from "node:buffer";
 import { tryOr } from "../core/try-or.ts";
-import type { Accept, Wire } from "../core/wire.ts";
+import type { ConnectionAcceptor, Wire } from "../core/wire.ts";
 import { Batcher, type Execution, ReplyCutter } from "./batches.ts";
 import { isReady, type Row, readBoundValues, readTexts, readType, readValues, SERVER } from "./protocol.ts";
 import { withReceiver } from "./tunnel.ts";
@@ -25,7 +25,11 @@ const KEPT_VALUE_BYTES = 2 * 1024;
 const MAX_WAITING_BYTES = 32 * 1024;
 
 /** @param onAnswer is called before the client gets the end of the reply */
-export function watchStatements(client: Wire, accept: Accept, onAnswer: (batch: AnsweredBatch) => void): Wire {
+export function watchStatements(
+  client: Wire,
+  accept: ConnectionAcceptor,
+  onAnswer: (batch: AnsweredBatch) => void,
+): Wire {
   const executions: AnsweredBatch["statements"] = [];
   let reply: Omit<AnsweredBatch, "statements"> = { rows: [], tags: [], hasFailed: false, isInTransaction: false };
 

@@ -1,7 +1,7 @@
 // The fault proxy understands only RESP. So for `sim.inject`, each batch passes it as one command, and its reply as one reply.
 // What is large passes in pieces. The last piece stands for the whole, so a fault still meets the end of a statement or of its reply.
 
-import type { Accept, Wire } from "../core/wire.ts";
+import type { ConnectionAcceptor, Wire } from "../core/wire.ts";
 import { requestArguments } from "../faults/proxy/resp/command.ts";
 import { ReplyFramer, RequestFramer } from "../faults/proxy/resp/framers.ts";
 import { encodeRequest } from "../redis/encode-request.ts";
@@ -18,7 +18,7 @@ const NO_BYTES: Buffer = Buffer.alloc(0);
  * The client's side. A command has the verb and the table of its statement, by which faults select it, and last the process and the bytes.
  * @param process the name of the client's process
  */
-export function enterTunnel(client: Wire, process: string, dialProxy: Accept): Wire {
+export function enterTunnel(client: Wire, process: string, dialProxy: ConnectionAcceptor): Wire {
   const batcher = new Batcher();
   const replies = new ReplyFramer(({ bytes }) => {
     const carried = bytes.subarray(bytes.indexOf("\n", bytes.indexOf("$")) + 1, -2);

@@ -1,7 +1,7 @@
 // Tells the programs whose clock libfaketime cannot move: it replaces functions of glibc, which these do not call.
 import { closeSync, openSync, readSync } from "node:fs";
 import { basename } from "node:path";
-import { findExecutable, selectConnected } from "../core/supervisor/process-details.ts";
+import { filterPidsWithTcpSockets, findExecutable } from "../core/supervisor/process-details.ts";
 
 /** The loader's name and Go's note come right after the headers of an ELF file. */
 const HEAD_BYTES = 8_192;
@@ -27,7 +27,7 @@ export function explainFixedProcesses(pids: readonly number[]): string | undefin
       .flatMap(findExecutable)
       .filter((file) => !/\/((ba|da|z)?sh|make)$/.test(file))
       .map(explainFixedClock);
-  const clients = selectConnected(pids);
+  const clients = filterPidsWithTcpSockets(pids);
   if (clients.length > 0) return explain(clients).find((reason) => reason !== undefined);
   const reasons = explain(pids);
   return reasons.includes(undefined) ? undefined : reasons[0];

@@ -7,7 +7,7 @@ import { waitForProcessState } from "../core/process-state.ts";
 import { type Supervisor, spawnUserProgram } from "../core/supervisor/parent.ts";
 import {
   descendantsOf,
-  identify,
+  identifyProcess,
   isAlive,
   isRunning,
   type ProcessIdentity,
@@ -69,7 +69,7 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
     });
   });
 
-  const first = pid === undefined ? undefined : identify(pid);
+  const first = pid === undefined ? undefined : identifyProcess(pid);
   let family: readonly ProcessIdentity[] = first ? [first] : [];
   /** The first process and all processes that it started, if they still run. */
   const living = () => {

@@ -1,6 +1,6 @@
 import { createWriteStream } from "node:fs";
 import { messageOf } from "../core/errors.ts";
-import { blankSecrets } from "../core/secrets.ts";
+import { redactSecrets } from "../core/secrets.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import { looksLikeError } from "../core/words.ts";
 import { type ProgramExit, startProgram } from "./program.ts";
@@ -63,7 +63,7 @@ export function keepLine(lines: string[], line: string): void {
 }
 
 /** A line as it may be stored. A program may print its environment, which has the password of Redis. */
-export const quotable = (line: string): string => blankSecrets(line).trimEnd().slice(0, MAX_LINE);
+export const quotable = (line: string): string => redactSecrets(line).trimEnd().slice(0, MAX_LINE);
 
 /** The last line that names an error, or none. */
 export function findLastError(lines: readonly string[]): string | undefined {
@@ -94,7 +94,7 @@ export function outputFile(path: string): OutputFile {
     write(line) {
       if (left <= 0) return;
       left -= line.length + 1;
-      file.write(left > 0 ? `${blankSecrets(line)}\n` : "The output was too long, so later lines were not kept.\n");
+      file.write(left > 0 ? `${redactSecrets(line)}\n` : "The output was too long, so later lines were not kept.\n");
     },
     close() {
       left = 0;

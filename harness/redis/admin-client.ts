@@ -1,5 +1,5 @@
 import { Redis, type RedisOptions } from "ioredis";
-import { withinTime } from "../core/waiting.ts";
+import { awaitWithTimeout } from "../core/waiting.ts";
 
 /**
  * A client by which the harness controls a server. It reconnects until it is closed. A command fails after about 1.5 s
@@ -28,7 +28,7 @@ export async function answers(client: Redis, withinMs: number): Promise<boolean>
     () => true,
     () => false,
   );
-  return withinTime(withinMs, pong, () => false);
+  return awaitWithTimeout(withinMs, pong, () => false);
 }
 
 export async function roleOf(admin: Redis): Promise<"master" | "slave" | string> {

@@ -3,7 +3,7 @@ import { closeSync, openSync } from "node:fs";
 import type { Options, ResultPromise } from "execa";
 import { processState, waitForProcessState } from "../core/process-state.ts";
 import { runOrThrow } from "../core/run-command.ts";
-import { type Supervisor, spawnOwned } from "../core/supervisor/parent.ts";
+import { type Supervisor, spawnSupervised } from "../core/supervisor/parent.ts";
 import { isRunning } from "../core/supervisor/process-identity.ts";
 import { containerArguments, userOf } from "./container.ts";
 import { atLeast, type RedisContainer, type RedisInstallation } from "./find-system.ts";
@@ -105,7 +105,7 @@ function spawnLogged(
 ): ResultPromise {
   const log = openSync(logFile, "a");
   try {
-    return spawnOwned(supervisor, file, args, { cwd: folder, env, stdio: ["ignore", log, log] } as Options);
+    return spawnSupervised(supervisor, file, args, { cwd: folder, env, stdio: ["ignore", log, log] } as Options);
   } finally {
     closeSync(log);
   }

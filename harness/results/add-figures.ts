@@ -1,22 +1,22 @@
 import { mergeLatencies } from "../statistics/histogram.ts";
 import { rateOverRounds } from "../statistics/intervals.ts";
 import { mean } from "../statistics/quantiles.ts";
-import { addCountsByName, sum, sumsOf } from "../statistics/sums.ts";
+import { addCountsByName, sum, sumFields } from "../statistics/sums.ts";
 import type {
   ArmFigures,
-  Contention,
   HotKeyFigures,
   JobCounts,
+  LockContentionMetrics,
   MachineUsage,
-  Power,
   RedisUsage,
+  StatisticalPower,
 } from "./lock-schema.ts";
 
 /**
  * Merges the figures of several rounds, from one run or several. Distributions and counts are exact. Start delays are omitted,
  * because a round stores only their percentiles.
  */
-export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
+export function mergeRoundMetrics(rounds: readonly ArmFigures[]): ArmFigures {
   const valuesOf = <Key extends keyof ArmFigures>(key: Key) => rounds.map((round) => round[key]);
   const cycles = rounds.flatMap(({ cyclesPerSecond }) => cyclesPerSecond ?? []);
   const [backlogs, grants, usages] = [
@@ -31,7 +31,7 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
   return {
     jobs: addJobs(valuesOf("jobs")),
     throughputPerMin: mean(valuesOf("throughputPerMin")) ?? 0,
-    backlog: backlogs && sumsOf(backlogs, "grewBy", "arrived"),
+    backlog: backlogs && sumFields(backlogs, "grewBy", "arrived"),
     grant: grants && mergeLatencies(grants),
     redisUsage: usages && addUsages(usages),
     acquire: mergeLatencies(valuesOf("acquire")),
@@ -44,8 +44,12 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
     },
     response: mergeLatencies(valuesOf("response")),
     service: mergeLatencies(valuesOf("service")),
-    starts: { ...sumsOf(valuesOf("starts"), "late", "dropped", "droppedInFaults"), lateP50Ms: null, lateP99Ms: null },
-    ...sumsOf(rounds, "refusedDeliveries", "crashes"),
+    starts: {
+      ...sumFields(valuesOf("starts"), "late", "dropped", "droppedInFaults"),
+      lateP50Ms: null,
+      lateP99Ms: null,
+    },
+    ...sumFields(rounds, "refusedDeliveries", "crashes"),
     cyclesPerSecond: mean(cycles),
     ...addContention(rounds.flatMap(({ contention }) => contention ?? [])),
     hotKeys: hotKeys && addHotKeys(hotKeys),
@@ -61,7 +65,7 @@ function ifAllDefined<Value>(values: readonly (Value | undefined)[]): Value[] | 
 
 function addUsages(rounds: readonly RedisUsage[]): RedisUsage {
   const cpuMs = ifAllDefined(rounds.map(({ cpuMs }) => cpuMs));
-  return { ...sumsOf(rounds, "commands"), cpuMs: cpuMs && sum(cpuMs, (ms) => ms) };
+  return { ...sumFields(rounds, "commands"), cpuMs: cpuMs && sum(cpuMs, (ms) => ms) };
 }
 
 /**
@@ -75,7 +79,7 @@ function addHotKeys(rounds: readonly HotKeyFigures[]): HotKeyFigures {
     handOver: mergeLatencies(rounds.map(({ handOver }) => handOver)),
     fairness: mean(rounds.flatMap(({ fairness }) => fairness ?? [])),
     longestStarvationMs: Math.max(...rounds.map(({ longestStarvationMs }) => longestStarvationMs)),
-    ...sumsOf(rounds, "retries"),
+    ...sumFields(rounds, "retries"),
   };
 }
 
@@ -83,12 +87,15 @@ function addMachineUsages(rounds: readonly MachineUsage[]): MachineUsage {
   return {
     busyShare: mean(rounds.flatMap(({ busyShare }) => busyShare ?? [])) ?? undefined,
     workerBusyShare: mean(rounds.map(({ workerBusyShare }) => workerBusyShare)) ?? 0,
-    ...sumsOf(rounds, "workerCpuMs"),
+    ...sumFields(rounds, "workerCpuMs"),
   };
 }
 
 /** Divides a total by the executed jobs. With `--rate max`, divides by the acquires, or by the grants if workers compete for keys. */
-export function perJob(total: number | undefined, { jobs, acquire, grant, hotKeys }: ArmFigures): number | undefined {
+export function averagePerJob(
+  total: number | undefined,
+  { jobs, acquire, grant, hotKeys }: ArmFigures,
+): number | undefined {
   const cycles = hotKeys ? (grant?.count ?? 0) : acquire.count;
   const done = jobs.offered > 0 ? jobs.executed : cycles;
   return total === undefined || done === 0 ? undefined : total / done;
@@ -96,7 +103,7 @@ export function perJob(total: number | undefined, { jobs, acquire, grant, hotKey
 
 /** The lock's Redis commands per job, or undefined if they were not counted. */
 export const commandsPerJob = (figures: ArmFigures): number | undefined =>
-  perJob(figures.redisUsage?.commands, figures);
+  averagePerJob(figures.redisUsage?.commands, figures);
 
 /** The smallest backlog growth that is not noise, in jobs and as a share of the arrivals. */
 const MIN_BACKLOG_GROWTH = { jobs: 5, share: 0.05 } as const;
@@ -110,7 +117,7 @@ export function hasGrowingBacklog({ backlog }: Pick<ArmFigures, "backlog">): boo
   );
 }
 
-function addContention(rounds: readonly Contention[]): Pick<ArmFigures, "contention"> {
+function addContention(rounds: readonly LockContentionMetrics[]): Pick<ArmFigures, "contention"> {
   if (rounds.length === 0) return {};
   const traced = rounds.flatMap(({ commandsPerHold }) => commandsPerHold ?? []);
   const orphans = rounds.flatMap(({ longestOrphanMs }) => longestOrphanMs ?? []);
@@ -118,11 +125,11 @@ function addContention(rounds: readonly Contention[]): Pick<ArmFigures, "content
     contention: {
       waits: mergeLatencies(rounds.map(({ waits }) => waits)),
       nextGrants: mergeLatencies(rounds.map(({ nextGrants }) => nextGrants)),
-      ...sumsOf(rounds, "splitVotes", "unseenDeadGrants"),
+      ...sumFields(rounds, "splitVotes", "unseenDeadGrants"),
       commandsPerHold:
         traced.length === 0
           ? null
-          : { ...sumsOf(traced, "holds", "total"), most: Math.max(...traced.map(({ most }) => most)) },
+          : { ...sumFields(traced, "holds", "total"), most: Math.max(...traced.map(({ most }) => most)) },
       longestOrphanMs: orphans.length === 0 ? null : Math.max(...orphans),
     },
   };
@@ -135,8 +142,8 @@ function addJobs(rounds: readonly JobCounts[]): JobCounts {
   const optional = (count: "lostUpdates" | "harmedRows") =>
     rounds.some((jobs) => jobs[count] !== undefined) ? sum(rounds, (jobs) => jobs[count] ?? 0) : undefined;
   return {
-    ...sumsOf(rounds, "offered", "executed", "skipped", "dropped", "lost", "duplicated"),
-    ...sumsOf(rounds, "concurrentDuplicates", "sequentialDuplicates", "inherentDuplicates"),
+    ...sumFields(rounds, "offered", "executed", "skipped", "dropped", "lost", "duplicated"),
+    ...sumFields(rounds, "concurrentDuplicates", "sequentialDuplicates", "inherentDuplicates"),
     duplicatesByCause: causes && addCountsByName(causes),
     duplicateRate: rate,
     duplicateRate95: [...interval],
@@ -147,16 +154,16 @@ function addJobs(rounds: readonly JobCounts[]): JobCounts {
 }
 
 /** The minimum duplicates that the no-lock baseline must show. Five, against zero with the lock, give a one-sided p-value of 0.03. */
-export const MIN_BASELINE_EVIDENCE = { concurrentDuplicates: 5, faultWindows: 2 } as const;
+export const MIN_BASELINE_DUPLICATES = { concurrentDuplicates: 5, faultWindows: 2 } as const;
 
 /** Decides whether the baseline had enough duplicates. With too few, even a no-op lock would pass. */
-export function powerOfCounts(counts: Omit<Power, "enough">): Power {
+export function assessStatisticalPower(counts: Omit<StatisticalPower, "enough">): StatisticalPower {
   const { concurrentDuplicatesInControl, faultWindows } = counts;
   return {
     concurrentDuplicatesInControl,
     faultWindows,
     enough:
-      concurrentDuplicatesInControl >= MIN_BASELINE_EVIDENCE.concurrentDuplicates &&
-      faultWindows >= MIN_BASELINE_EVIDENCE.faultWindows,
+      concurrentDuplicatesInControl >= MIN_BASELINE_DUPLICATES.concurrentDuplicates &&
+      faultWindows >= MIN_BASELINE_DUPLICATES.faultWindows,
   };
 }

@@ -1,7 +1,7 @@
 import { z } from "zod";
-import { envelopeShape, findingSchema } from "./common-schema.ts";
+import { commonResultFields, findingSchema } from "./common-schema.ts";
 import { faultRecordSchema, seriesPointSchema } from "./lock-schema.ts";
-import { oneSimulationSchema } from "./simulation-schema.ts";
+import { singleSimulationResultSchema } from "./simulation-schema.ts";
 
 /** What the program did during one fault, and how soon it worked again. */
 const faultOutcomeSchema = z.object({
@@ -44,7 +44,7 @@ const trialRowSchema = z.object({
   harm: z.enum(["violation", "limit"]).optional(),
 });
 
-export type TrialRow = z.infer<typeof trialRowSchema>;
+export type FaultTrialOutcome = z.infer<typeof trialRowSchema>;
 
 /** What happens to a job if its worker is killed at one step. */
 const crashStepSchema = z.object({
@@ -98,16 +98,16 @@ const crashStepsSchema = z.object({
 });
 export type CrashSteps = z.infer<typeof crashStepsSchema>;
 
-export type OtherCrash = NonNullable<CrashSteps["otherCrashes"]>[number];
+export type ExtraCrashOutcome = NonNullable<CrashSteps["otherCrashes"]>[number];
 
-export const listCrashes = (crashes: CrashSteps | undefined): (CrashStep & Partial<OtherCrash>)[] => [
+export const listCrashes = (crashes: CrashSteps | undefined): (CrashStep & Partial<ExtraCrashOutcome>)[] => [
   ...(crashes?.steps ?? []),
   ...(crashes?.otherCrashes ?? []),
 ];
 
 /** The result of `harness app`: what the program of a user did during the faults. */
 export const appResultSchema = z.object({
-  ...envelopeShape,
+  ...commonResultFields,
   kind: z.literal("app"),
   /** The program and its arguments. */
   program: z.array(z.string()),
@@ -152,7 +152,7 @@ export const appResultSchema = z.object({
    * The result of the test that delivers a job twice, which is stored in the subfolder `redeliver`. Its verdict and tolerated
    * failures are also copied into this result.
    */
-  redelivery: oneSimulationSchema.optional(),
+  redelivery: singleSimulationResultSchema.optional(),
   /** The results of killing a worker at each step of one job. They are also included in `findings` and `trials`. */
   crashSteps: crashStepsSchema.optional(),
   /** The suggested fix for the worst finding. */

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { envelopeShape } from "./common-schema.ts";
+import { commonResultFields } from "./common-schema.ts";
 
 const benchmarkSchema = z.object({
   name: z.string(),
@@ -29,7 +29,7 @@ const benchmarkSchema = z.object({
 });
 
 export const benchResultSchema = z.object({
-  ...envelopeShape,
+  ...commonResultFields,
   kind: z.literal("bench"),
   benchmarks: z.array(benchmarkSchema),
   warnings: z.array(z.string()),

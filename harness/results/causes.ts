@@ -7,7 +7,7 @@ export type ShownFinding = Omit<Finding, "evidence" | "inherent"> & {
 };
 
 /** A root cause with its findings, explanation and fix. Several checks may detect the same cause. Reports show one card for each. */
-export interface Cause {
+export interface FailureCause {
   /** The affected lock or program. */
   arm: string;
   /** What happened, without a full stop: `The same job ran twice at the same time`. */
@@ -28,7 +28,7 @@ export interface Cause {
 }
 
 /** The name of a kind of finding in reports and documentation: `exclusion: expired hold`. */
-export const tagOf = ({ check, class: kind }: Pick<Finding, "check" | "class">): string => `${check}: ${kind}`;
+export const findingTag = ({ check, class: kind }: Pick<Finding, "check" | "class">): string => `${check}: ${kind}`;
 
 /** The tags of findings that are symptoms of two workers holding the same lock. */
 export const OVERLAP_SYMPTOM_TAGS: readonly string[] = ["duplicates: concurrent", "lost work: lost update"];
@@ -53,7 +53,7 @@ const titleOrder = [...WITH_REASON, ...OVERLAP_SYMPTOM_TAGS, "exclusion"];
 type ClassOf = (finding: ShownFinding) => (Omit<FindingClass, "fix"> & { fix?: string }) | undefined;
 
 /** Groups findings by their cause. Causes that fail the run come first. Otherwise the order of the findings stays. */
-export function groupByCause(findings: readonly ShownFinding[], classOf: ClassOf): Cause[] {
+export function groupByCause(findings: readonly ShownFinding[], classOf: ClassOf): FailureCause[] {
   const groups = new Map<ShownFinding, ShownFinding[]>();
   for (const finding of findings) {
     const root = rootOf(finding, findings, classOf);
@@ -76,23 +76,23 @@ function rootOf(finding: ShownFinding, all: readonly ShownFinding[], classOf: Cl
   return root === undefined ? finding : rootOf(root, others, classOf);
 }
 
-const isOf = (finding: ShownFinding, name: string): boolean => finding.check === name || tagOf(finding) === name;
+const isOf = (finding: ShownFinding, name: string): boolean => finding.check === name || findingTag(finding) === name;
 
-function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: ClassOf): Cause {
+function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: ClassOf): FailureCause {
   const find = (name: string) => group.find((finding) => isOf(finding, name));
   const told = titleOrder.map(find).find((finding) => finding !== undefined) ?? root;
   const text = classOf(root);
   // Prefer the evidence of a mutual exclusion violation: the root finding's evidence may be a single command.
   const shown = find("exclusion") ?? root;
-  const reason = told === root || root.check === "exclusion" ? "" : `${text?.title ?? tagOf(root)}. `;
+  const reason = told === root || root.check === "exclusion" ? "" : `${text?.title ?? findingTag(root)}. `;
   // A duplicate or lost update may come from a different incident than the displayed overlap, so use the overlap's diagnosis.
   const diagnosis =
-    (OVERLAP_SYMPTOM_TAGS.includes(tagOf(told)) ? shown : told).diagnosis ?? told.diagnosis ?? root.diagnosis;
+    (OVERLAP_SYMPTOM_TAGS.includes(findingTag(told)) ? shown : told).diagnosis ?? told.diagnosis ?? root.diagnosis;
   const hedge = diagnosis?.certainty === "likely" ? "Likely cause: " : "";
   const why = diagnosis?.cause ?? text?.why;
   return {
     arm: root.arm,
-    title: told.title ?? classOf(told)?.title ?? tagOf(told),
+    title: told.title ?? classOf(told)?.title ?? findingTag(told),
     told,
     why: why === undefined ? root.message : `${hedge}${why.startsWith(reason.trim()) ? "" : reason}${why}`,
     explanation: why === undefined ? root.message : hedge + why,
@@ -104,7 +104,7 @@ function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: Cl
 }
 
 /** The occurrence count as a title suffix, such as ` (121 times)`. Empty for a single occurrence. */
-export function timesText({ told: { count } }: Cause): string {
+export function formatOccurrenceCount({ told: { count } }: FailureCause): string {
   return count === 1 ? "" : ` (${count.toLocaleString("en-US")} times)`;
 }
 
@@ -121,7 +121,7 @@ interface CountedFinding {
  * Joins the findings of several runs: one for each lock or program, check and class, with the sum of the counts and the first
  * evidence.
  */
-export function uniteFindings<Found extends CountedFinding>(lists: readonly (readonly Found[])[]): Found[] {
+export function mergeFindingLists<Found extends CountedFinding>(lists: readonly (readonly Found[])[]): Found[] {
   const united = new Map<string, Found>();
   for (const finding of lists.flat()) {
     const key = [finding.arm, finding.check, finding.class, finding.inherent === true].join("\n");
@@ -132,11 +132,11 @@ export function uniteFindings<Found extends CountedFinding>(lists: readonly (rea
 }
 
 /** Makes a sentence of a text: with a capital letter at the start, unless the first word is a name, and with a full stop. */
-export const sentence = (text: string): string => withFullStop(capital(text));
+export const toSentence = (text: string): string => withFullStop(capitalizeFirstWord(text));
 
 export const withFullStop = (text: string): string => (/[.!?]$/.test(text) ? text : `${text}.`);
 
 /** Makes the first letter a capital, but only of a normal word: `redis://127.0.0.1`, `set-nx` and `worker:1` do not change. */
-export function capital(text: string): string {
+export function capitalizeFirstWord(text: string): string {
   return /^[a-z]+[,;]?(\s|$)/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text;
 }

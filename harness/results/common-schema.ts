@@ -47,7 +47,7 @@ export const sourceExcerptSchema = z.object({
   lines: z.array(z.string()),
 });
 
-export const toolSchema = z.object({
+export const holdfastVersionSchema = z.object({
   version: z.string(),
   commit: z.string().nullable(),
   dirty: z.boolean().nullable(),
@@ -64,7 +64,7 @@ export const environmentSchema = z.object({
 });
 
 /** The fields of all results. */
-export const envelopeShape = {
+export const commonResultFields = {
   schema: z.literal("harness.result/1"),
   id: z.string(),
   startedAt: z.iso.datetime(),
@@ -78,7 +78,7 @@ export const envelopeShape = {
   config: z.record(z.string(), z.unknown()),
   /** The command that repeats this run. */
   replay: z.string(),
-  tool: toolSchema,
+  tool: holdfastVersionSchema,
   environment: environmentSchema,
   findings: z.array(findingSchema),
   ...verdictShape,

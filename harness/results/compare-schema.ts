@@ -1,6 +1,12 @@
 import { z } from "zod";
-import { envelopeShape, environmentSchema, findingSchema, statusSchema, toolSchema } from "./common-schema.ts";
-import { fullLoadSchema, latencySchema, referenceSchema, sweepSchema } from "./lock-schema.ts";
+import {
+  commonResultFields,
+  environmentSchema,
+  findingSchema,
+  holdfastVersionSchema,
+  statusSchema,
+} from "./common-schema.ts";
+import { latencySchema, peakThroughputSchema, referenceLatencySchema, sweepSchema } from "./lock-schema.ts";
 
 /** One of the two compared results. */
 const comparedSideSchema = z.object({
@@ -13,7 +19,7 @@ const comparedSideSchema = z.object({
   seed: z.int(),
   argv: z.array(z.string()),
   replay: z.string(),
-  tool: toolSchema,
+  tool: holdfastVersionSchema,
   environment: environmentSchema,
   findings: z.array(findingSchema),
 });
@@ -101,10 +107,10 @@ const lockCardSchema = z.object({
   /** True if some acquires overlapped a pause and were excluded. */
   hasPausedCalls: z.boolean(),
   release: latencySchema.optional(),
-  reference: referenceSchema.optional(),
+  reference: referenceLatencySchema.optional(),
   throughputPerMin: z.number(),
   cyclesPerSecond: z.number().nullable(),
-  fullLoad: fullLoadSchema.optional(),
+  fullLoad: peakThroughputSchema.optional(),
   jobsPerSecondWithoutLock: z.number().optional(),
 });
 
@@ -126,7 +132,7 @@ const correctnessSchema = z.object({
 });
 
 export const compareResultSchema = z.object({
-  ...envelopeShape,
+  ...commonResultFields,
   kind: z.literal("compare"),
   /** The kind of run that produced the two compared results. */
   of: z.enum(["app", "lock", "converge", "matrix", "bench", "explore", "simulation"]),
@@ -157,12 +163,12 @@ export const compareResultSchema = z.object({
   warnings: z.array(z.string()),
 });
 
-export type ComparedSide = z.infer<typeof comparedSideSchema>;
-export type Difference = z.infer<typeof differenceSchema>;
+export type ComparedRunSummary = z.infer<typeof comparedSideSchema>;
+export type RunSettingDifference = z.infer<typeof differenceSchema>;
 export type MetricVerdict = z.infer<typeof metricVerdictSchema>;
 export type ComparedMetric = z.infer<typeof comparedMetricSchema>;
-export type LockCard = z.infer<typeof lockCardSchema>;
+export type LockHeadlineMetrics = z.infer<typeof lockCardSchema>;
 export type ComparedLock = z.infer<typeof comparedLockSchema>;
-export type Correctness = z.infer<typeof correctnessSchema>;
-export type Calibration = NonNullable<z.infer<typeof compareResultSchema>["calibration"]>[number];
+export type CorrectnessChange = z.infer<typeof correctnessSchema>;
+export type MetricNoiseCalibration = NonNullable<z.infer<typeof compareResultSchema>["calibration"]>[number];
 export type CompareResult = z.infer<typeof compareResultSchema>;

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { addCountsByName } from "../statistics/sums.ts";
 import { addEvidence } from "../verdict/evidence.ts";
-import { envelopeShape } from "./common-schema.ts";
+import { commonResultFields } from "./common-schema.ts";
 import { mergedShardSchema } from "./shards.ts";
 
 /** A message between two regions, by its number within the schedule. */
@@ -190,7 +190,7 @@ export const convergeCrdtSchema = z.object({
 });
 
 export const convergeResultSchema = z.object({
-  ...envelopeShape,
+  ...commonResultFields,
   kind: z.literal("converge"),
   /** The search mode: `fuzz` (random schedules), `zoo` (deliberately broken CRDTs) or `exhaustive`. */
   mode: z.string(),

@@ -1,6 +1,6 @@
 import { z } from "zod";
-import { envelopeShape, sourceExcerptSchema } from "./common-schema.ts";
-import { cellFaultSchema } from "./matrix-schema.ts";
+import { commonResultFields, sourceExcerptSchema } from "./common-schema.ts";
+import { faultTimeSpanSchema } from "./matrix-schema.ts";
 
 /** A lock defect, with the smallest schedule that reproduces it. */
 const defectSchema = z.object({
@@ -17,7 +17,7 @@ const defectSchema = z.object({
   /** Source excerpts for the commands that faults hit or that the evidence lists. Only for a user's own lock. */
   sources: z.array(sourceExcerptSchema).optional(),
   /** The faults' time spans, for the timeline chart. */
-  faults: z.array(cellFaultSchema).optional(),
+  faults: z.array(faultTimeSpanSchema).optional(),
   /** The number of faults in the failing schedule before shrinking. */
   faultsBefore: z.int(),
   /** The number of the first failing schedule. `foundAfterMs` is the search time until then. */
@@ -52,7 +52,7 @@ const marginSchema = z.object({
 });
 
 export const exploreResultSchema = z.object({
-  ...envelopeShape,
+  ...commonResultFields,
   kind: z.literal("explore"),
   lock: z.string(),
   /** The library and version of the client that Holdfast passed to the lock. */

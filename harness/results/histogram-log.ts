@@ -1,4 +1,4 @@
-import { withUnitRatio } from "../statistics/histogram.ts";
+import { repairHdrHistogramHeader } from "../statistics/histogram.ts";
 import { listExportedLatencies } from "./lock-metrics.ts";
 import type { ArmFigures, Latency, LockResult } from "./lock-schema.ts";
 
@@ -39,7 +39,7 @@ function writeHistogramLog(result: LockResult): string {
       // Replace commas and white space in the tag, because HdrHistogram log readers accept neither.
       const tag = `${name}/${kind}`.replace(/[\s,]+/g, "_");
       const fields = [inSeconds(startMs), inSeconds(lengthMs), (latency.maxMs ?? 0).toFixed(3)];
-      return `Tag=${tag},${fields.join(",")},${withUnitRatio(latency.hdr)}`;
+      return `Tag=${tag},${fields.join(",")},${repairHdrHistogramHeader(latency.hdr)}`;
     }),
   );
   return `${[...head, ...lines].join("\n")}\n`;

@@ -1,6 +1,6 @@
 import { gunzipSync, gzipSync } from "node:zlib";
 import { messageOf, UsageError } from "../core/errors.ts";
-import { blankSecretsIn } from "../core/secrets.ts";
+import { redactSecretsIn } from "../core/secrets.ts";
 import { parseResult, type Result } from "./result-schema.ts";
 
 // An HTML report embeds the result of each run, so that `harness compare` needs no other file.
@@ -9,11 +9,11 @@ import { parseResult, type Result } from "./result-schema.ts";
  * Embeds a result in an HTML element as gzipped, base64-encoded JSON. Secrets are redacted first, because compression would hide
  * them from later redaction.
  */
-export function embedResult(result: Result): string {
-  return `<template data-result="${gzipSync(JSON.stringify(blankSecretsIn(result))).toString("base64")}"></template>`;
+export function embedResultInHtml(result: Result): string {
+  return `<template data-result="${gzipSync(JSON.stringify(redactSecretsIn(result))).toString("base64")}"></template>`;
 }
 
-export const isPage = (text: string): boolean => /^\s*<(!doctype|html|!--)/i.test(text);
+export const isHtmlDocument = (text: string): boolean => /^\s*<(!doctype|html|!--)/i.test(text);
 
 /** The results in a page, in the order of its reports. A page from before 0.4 has none. @throws UsageError if one is damaged */
 export function readEmbeddedResults(page: string, file: string): Result[] {

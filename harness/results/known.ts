@@ -1,22 +1,22 @@
-import { blankSecretsIn } from "../core/secrets.ts";
-import { count } from "../core/words.ts";
-import { COUNT_THRESHOLD, rateRatio95 } from "../statistics/intervals.ts";
+import { redactSecretsIn } from "../core/secrets.ts";
+import { formatCountWithNoun } from "../core/words.ts";
+import { COUNT_REGRESSION_THRESHOLD, rateRatio95 } from "../statistics/intervals.ts";
 import { coversFinding, describeFindingKey, type KnownFinding } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
-import { tagOf } from "./causes.ts";
+import { findingTag } from "./causes.ts";
 import type { Result } from "./result-schema.ts";
 import {
-  type KeyedCommand,
-  type KeyedFinding,
-  keyAppFinding,
+  appFindingKey,
+  type CommandWithKnownFindings,
+  type FindingIdentity,
+  type IdentifiedFinding,
   readFindingsAndCoverage,
-  type SubjectKey,
 } from "./tested.ts";
 
 /** An entry of the file of known findings. */
-export interface AcceptedFinding extends SubjectKey {
-  command: KeyedCommand;
+export interface AcceptedFinding extends FindingIdentity {
+  command: CommandWithKnownFindings;
   reason?: string | undefined;
 }
 
@@ -24,41 +24,45 @@ export interface AcceptedFinding extends SubjectKey {
  * Selects the known findings of these programs, locks or CRDTs. A program's command may contain secrets, so names are redacted as in
  * the known-findings file.
  */
-export const selectAccepted = (
+export const selectAcceptedFindings = (
   accepted: readonly AcceptedFinding[],
-  command: KeyedCommand,
+  command: CommandWithKnownFindings,
   subjects: readonly string[],
 ): AcceptedFinding[] =>
-  accepted.filter((entry) => entry.command === command && blankSecretsIn(subjects).includes(entry.subject));
+  accepted.filter((entry) => entry.command === command && redactSecretsIn(subjects).includes(entry.subject));
 
 /** Recovers the accepted findings from a stored result, so that merging or rechecking needs no known-findings file. */
-export function recallAccepted(result: Result): AcceptedFinding[] {
+export function acceptedFindingsOfResult(result: Result): AcceptedFinding[] {
   const command = readFindingsAndCoverage(result)?.command;
   return command ? (result.known ?? []).map((entry) => ({ ...entry, command })) : [];
 }
 
-export const isCoveredBy = (entries: readonly SubjectKey[], found: SubjectKey): boolean =>
+export const matchesKnownFinding = (entries: readonly FindingIdentity[], found: FindingIdentity): boolean =>
   entries.some((entry) => entry.subject === found.subject && coversFinding(entry, found) && !hasGrown(entry, found));
 
 /** Whether a finding affects significantly more jobs than were accepted. An entry without a size accepts any number. */
-const hasGrown = ({ size: accepted }: SubjectKey, { size }: SubjectKey): boolean =>
-  accepted !== undefined && size !== undefined && rateRatio95(accepted, size)[0] > 1 + COUNT_THRESHOLD;
+const hasGrown = ({ size: accepted }: FindingIdentity, { size }: FindingIdentity): boolean =>
+  accepted !== undefined && size !== undefined && rateRatio95(accepted, size)[0] > 1 + COUNT_REGRESSION_THRESHOLD;
 
-export const describeSize = ({ size }: SubjectKey): string | undefined => size && `${size.seen} of ${size.n}`;
+export const describeAffectedJobCount = ({ size }: FindingIdentity): string | undefined =>
+  size && `${size.seen} of ${size.n}`;
 
 /** The run's findings that have not been accepted as known. */
-export const listNewFindings = (result: Result): KeyedFinding[] =>
-  readFindingsAndCoverage(result)?.found.filter((found) => !isCoveredBy(result.known ?? [], found)) ?? [];
+export const listNewFindings = (result: Result): IdentifiedFinding[] =>
+  readFindingsAndCoverage(result)?.found.filter((found) => !matchesKnownFinding(result.known ?? [], found)) ?? [];
 
 /** Records whether each accepted finding recurred. Accepted violations are still reported, but only new findings fail the run. */
-export function applyAccepted<Judged extends Result>(given: Judged, accepted: readonly AcceptedFinding[]): Judged {
+export function applyAcceptedFindings<Judged extends Result>(
+  given: Judged,
+  accepted: readonly AcceptedFinding[],
+): Judged {
   if (accepted.length === 0) return given;
-  const result = blankSecretsIn(given);
+  const result = redactSecretsIn(given);
   const tested = readFindingsAndCoverage(result);
-  const entries = tested ? selectAccepted(accepted, tested.command, tested.subjects) : [];
+  const entries = tested ? selectAcceptedFindings(accepted, tested.command, tested.subjects) : [];
   if (!tested || entries.length === 0) return given;
   const known = entries.map((entry): KnownFinding => {
-    const hasOccurred = tested.found.some((found) => isCoveredBy([{ ...entry, size: undefined }], found));
+    const hasOccurred = tested.found.some((found) => matchesKnownFinding([{ ...entry, size: undefined }], found));
     const outcome = hasOccurred ? "occurred" : tested.hasTried(entry) ? "no harm" : "not tested";
     const { command: _, ...key } = entry;
     return { ...key, outcome };
@@ -71,33 +75,36 @@ export function applyAccepted<Judged extends Result>(given: Judged, accepted: re
       ...result,
       known,
       warnings,
-      simulations: result.simulations?.map((member) => applyAccepted(member, entries)),
+      simulations: result.simulations?.map((member) => applyAcceptedFindings(member, entries)),
     };
   const properties = result.properties?.map((row): Property => {
     if (row.state !== "violated") return row;
     const own = tested.found.filter(
       ({ property, subject }) => property === row.name && subject === (row.arm ?? subject),
     );
-    return own.length > 0 && own.every((found) => isCoveredBy(entries, found)) ? { ...row, isKnown: true } : row;
+    return own.length > 0 && own.every((found) => matchesKnownFinding(entries, found))
+      ? { ...row, isKnown: true }
+      : row;
   });
   const grown = tested.found.flatMap((found) => {
     const entry =
-      !isCoveredBy(entries, found) && entries.findLast((one) => isCoveredBy([one], { ...found, size: undefined }));
+      !matchesKnownFinding(entries, found) &&
+      entries.findLast((one) => matchesKnownFinding([one], { ...found, size: undefined }));
     return entry
-      ? `A known finding of ${found.subject} now affects ${describeSize(found)} jobs, but only ${describeSize(entry)} were accepted.`
+      ? `A known finding of ${found.subject} now affects ${describeAffectedJobCount(found)} jobs, but only ${describeAffectedJobCount(entry)} were accepted.`
       : [];
   });
   const marked = putNewFirst({ ...result, properties, known, warnings: [...new Set([...warnings, ...grown])] });
   const status = verdictOf(properties ?? []);
   if (result.status !== "failed" || status === "failed") return marked;
-  return { ...marked, status, statusReason: explainKnownOnly(marked) };
+  return { ...marked, status, statusReason: explainAllViolationsKnown(marked) };
 }
 
 /** Warns if a known finding without a `faults` list hides a fault-free violation. The entry may have been meant for a rare fault. */
-function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly KeyedFinding[]): string[] {
+function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly IdentifiedFinding[]): string[] {
   const narrow = entries.filter(({ faults }) => faults !== undefined);
-  const hidden = found.filter((one) => one.faults?.length === 0 && !isCoveredBy(narrow, one));
-  const wide = entries.filter((entry) => hidden.some((one) => isCoveredBy([entry], one)));
+  const hidden = found.filter((one) => one.faults?.length === 0 && !matchesKnownFinding(narrow, one));
+  const wide = entries.filter((entry) => hidden.some((one) => matchesKnownFinding([entry], one)));
   if (wide.length === 0) return [];
   return [
     `Known findings that list no faults hide violations that occur without any fault: ${wide.map(describeFindingKey).join(", ")}. To narrow these entries, delete them, rerun the test on a version that you trust, and run \`npx harness accept\`. To keep them, add \`faults: [none]\` to each.`,
@@ -108,22 +115,23 @@ function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly 
  * Reduces findings to the fewest known-findings entries that cover them. All symptoms of one lock defect share an entry, named after
  * their cause.
  */
-export function toEntries(found: readonly KeyedFinding[]): KeyedFinding[] {
-  const isCause = ({ kind, cause }: KeyedFinding): number => Number(kind === cause);
+export function toKnownFindingEntries(found: readonly IdentifiedFinding[]): IdentifiedFinding[] {
+  const isCause = ({ kind, cause }: IdentifiedFinding): number => Number(kind === cause);
   const all = found
     .toSorted((a, b) => (a.cause && b.cause ? isCause(b) - isCause(a) : 0))
     .map((one) => (one.cause === undefined ? one : { ...one, kind: undefined, causes: undefined }));
   // Keep the first of several equivalent entries.
   return all.filter(
-    (one, index) => !all.some((other, at) => isCoveredBy([other], one) && (at < index || !isCoveredBy([one], other))),
+    (one, index) =>
+      !all.some((other, at) => matchesKnownFinding([other], one) && (at < index || !matchesKnownFinding([one], other))),
   );
 }
 
 /** The verdict's explanation when every violation is a known finding. */
-export function explainKnownOnly({ properties = [] }: Pick<Result, "properties">): string {
+export function explainAllViolationsKnown({ properties = [] }: Pick<Result, "properties">): string {
   const names = [...new Set(properties.flatMap(({ name, state }) => (state === "violated" ? `"${name}"` : [])))];
   const untestedReasons = new Set(properties.flatMap((row) => (row.state === "not tested" ? row.message : [])));
-  const which = names.length <= 3 ? names.join(", ") : count(names.length, "property", "properties");
+  const which = names.length <= 3 ? names.join(", ") : formatCountWithNoun(names.length, "property", "properties");
   return [`No new finding. Known violations remain: ${which}.`, ...untestedReasons].join(" ");
 }
 
@@ -135,12 +143,12 @@ function putNewFirst<Judged extends Result>(marked: Judged): Judged {
     items.toSorted((a, b) => Number(isKnown(a)) - Number(isKnown(b)));
   if (result.kind === "app") {
     const findings = knownLast(result.findings, (one) =>
-      known.some((entry) => coversFinding(entry, keyAppFinding(one))),
+      known.some((entry) => coversFinding(entry, appFindingKey(one))),
     );
     return { ...marked, findings, help: findings[0] === result.findings[0] ? result.help : null };
   }
   if (result.kind !== "explore") return marked;
   const newKinds = listNewFindings(result).map(({ kind }) => kind);
-  const isKnown = (index: number) => !newKinds.includes(tagOf(result.findings[index]!));
+  const isKnown = (index: number) => !newKinds.includes(findingTag(result.findings[index]!));
   return { ...marked, defects: knownLast(result.defects, (one) => one.inherent || isKnown(one.findings[0]!)) };
 }

@@ -2,25 +2,25 @@
 
 import type { Proportion } from "../statistics/intervals.ts";
 import { hasGrowingBacklog } from "./add-figures.ts";
-import { capital } from "./causes.ts";
-import type { ArmResult, FullLoad, Latency, LatencyBenchmark, LockCosts, LockResult } from "./lock-schema.ts";
+import { capitalizeFirstWord } from "./causes.ts";
+import type { ArmResult, Latency, LatencyBenchmark, LockCosts, LockResult, PeakThroughput } from "./lock-schema.ts";
 
 /** The measurement phases of a lock run. Reports group the metrics by phase, in this order. */
-export const PHASES = ["rounds", "latency", "pause", "saturation", "virtual time"] as const;
-export type Phase = (typeof PHASES)[number];
+export const MEASUREMENT_PHASES = ["rounds", "latency", "pause", "saturation", "virtual time"] as const;
+export type MeasurementPhase = (typeof MEASUREMENT_PHASES)[number];
 
 /** All measurements of one lock or no-lock baseline: its job rounds, benchmarks and command counts. */
-export interface Measurements {
+export interface LockMeasurements {
   result: LockResult;
   arm: ArmResult;
   /** The lock's results from the job rounds. Undefined for a no-lock baseline. */
   lock: ArmResult | undefined;
   latency: LatencyBenchmark | undefined;
-  fullLoad: FullLoad | undefined;
+  fullLoad: PeakThroughput | undefined;
   costs: LockCosts | undefined;
 }
 
-export function measurementsOf(result: LockResult, arm: ArmResult): Measurements {
+export function collectLockMeasurements(result: LockResult, arm: ArmResult): LockMeasurements {
   const isOwn = (entry: { arm: string }): boolean => entry.arm === arm.name;
   return {
     result,
@@ -36,22 +36,22 @@ interface Metric<Value> {
   /** The metric's name in `--threshold` and in stored comparisons. Latencies append a percentile: `acquire.p99`. */
   name: string;
   label: string;
-  phase: Phase;
+  phase: MeasurementPhase;
   /** Returns the metric's value, or undefined if it was not measured. */
-  read(from: Measurements): Value | undefined;
+  read(from: LockMeasurements): Value | undefined;
   /** Overrides the default relative change at which this metric fails a comparison. */
   threshold?: number;
   /** True if even a complete run may lack this metric, so that a comparison can pass without it. */
   isOptional?: boolean;
   /** Whether a passing run prints this metric in the terminal. The report always includes it. */
-  isOnScreen?(from: Measurements): boolean;
+  isOnScreen?(from: LockMeasurements): boolean;
 }
 
 /** A metric that counts failed jobs or calls. A statistically significant rise fails a comparison. */
 export interface CountMetric extends Metric<Proportion> {
   kind: "count";
   /** The number of failures that a machine stall can explain. */
-  readStalled?(from: Measurements): number | undefined;
+  readStalled?(from: LockMeasurements): number | undefined;
 }
 
 export interface LatencyMetric extends Metric<Latency> {
@@ -76,7 +76,7 @@ export interface RateMetric extends Metric<number> {
 }
 
 /** A machine-independent metric, such as Redis commands per acquire. A comparison needs no statistical test to detect a rise. */
-export interface ExactMetric extends Metric<number> {
+export interface MachineIndependentMetric extends Metric<number> {
   kind: "exact";
   unit: "ms" | "";
   /** The smallest increase that counts as a regression, in the metric's unit. */
@@ -98,30 +98,30 @@ export interface CpuMetric extends Metric<number> {
   unit: "ms";
 }
 
-export type LockMetric = CpuMetric | CountMetric | LatencyMetric | RateMetric | ExactMetric;
+export type LockMetric = CpuMetric | CountMetric | LatencyMetric | RateMetric | MachineIndependentMetric;
 
-export const hasValue = (metric: LockMetric, from: Measurements): boolean =>
+export const isMetricMeasured = (metric: LockMetric, from: LockMeasurements): boolean =>
   metric.kind === "latency" ? Boolean(metric.read(from)?.count) : metric.read(from) !== undefined;
 
 const always = (): boolean => true;
 
-export const loadMinutesOf = ({ plan, parts }: LockResult): number =>
+export const loadDurationMinutes = ({ plan, parts }: LockResult): number =>
   (plan.roundMs * plan.rounds * (parts?.done ?? 1)) / 60_000;
 
 /**
  * The rate that the workers sustained. A count of the jobs finished during the load would be too low, because it omits those that are
  * still running. Results from before 0.4 have only that count.
  */
-function sustainedPerMin({ result, arm }: Measurements): number {
+function sustainedPerMin({ result, arm }: LockMeasurements): number {
   const { backlog, jobs } = arm;
   if (!backlog || result.status === "interrupted") return arm.throughputPerMin;
   // If the backlog grew, estimate the started jobs from it. Double the count, because the backlog covers only the middle half of
   // each round.
   const begun = hasGrowingBacklog(arm) ? 2 * Math.max(0, backlog.arrived - backlog.grewBy) : jobs.executed;
-  return Math.min(begun, jobs.executed) / loadMinutesOf(result);
+  return Math.min(begun, jobs.executed) / loadDurationMinutes(result);
 }
 
-const hasPausedCalls = ({ lock }: Measurements): boolean =>
+const hasPausedCalls = ({ lock }: LockMeasurements): boolean =>
   lock !== undefined && lock.acquireOutsideFaults.count < lock.acquire.count;
 
 function failedInPause(name: "errors" | "unfinished", label: string): CountMetric {
@@ -140,7 +140,7 @@ function failedInPause(name: "errors" | "unfinished", label: string): CountMetri
   };
 }
 
-function costsOf(call: "acquire" | "release"): ExactMetric[] {
+function costsOf(call: "acquire" | "release"): MachineIndependentMetric[] {
   const common = { kind: "exact", phase: "virtual time", unit: "", floor: 0.15 } as const;
   return [
     {
@@ -170,14 +170,14 @@ function costsOf(call: "acquire" | "release"): ExactMetric[] {
   ];
 }
 
-function leakOf(resource: "timer" | "listener" | "connection", state: string): ExactMetric {
-  const read = ({ latency }: Measurements): number | undefined => latency?.leaks?.[`${resource}s`];
+function leakOf(resource: "timer" | "listener" | "connection", state: string): MachineIndependentMetric {
+  const read = ({ latency }: LockMeasurements): number | undefined => latency?.leaks?.[`${resource}s`];
   // Ignore small per-call averages. They come from one-time allocations, such as a pool or a shared timer, rather than from leaks.
   const floor = 0.15;
   return {
     kind: "exact",
     name: `leaks.${resource}s`,
-    label: `${capital(resource)}s left per acquire`,
+    label: `${capitalizeFirstWord(resource)}s left per acquire`,
     phase: "latency",
     unit: "",
     floor,
@@ -371,7 +371,7 @@ export function listExportedLatencies(result: LockResult): { arm: string; name: 
   return result.arms.flatMap((arm) =>
     allLockMetrics.flatMap((metric) => {
       if (metric.kind !== "latency" || metric.exportName === undefined) return [];
-      const latency = metric.read(measurementsOf(result, arm));
+      const latency = metric.read(collectLockMeasurements(result, arm));
       return latency ? { arm: arm.name, name: metric.exportName, latency } : [];
     }),
   );

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { changedDefaultSchema, hotKeysSchema } from "../contracts/lock-plan.ts";
 import { propertySchema } from "../verdict/property.ts";
-import { envelopeShape, findingSchema } from "./common-schema.ts";
+import { commonResultFields, findingSchema } from "./common-schema.ts";
 
 /** A latency distribution. `hdr` is the HdrHistogram V2 compressed base64 of the values in ns, so that results merge exactly. */
 export const latencySchema = z.object({
@@ -15,7 +15,7 @@ export const latencySchema = z.object({
 });
 
 /** Causes of a duplicate job other than an injected fault. */
-export const LONG_JOB = "long job";
+export const LONG_JOB_DUPLICATE_CAUSE = "long job";
 export const UNKNOWN_CAUSE = "unknown";
 
 const jobCountsSchema = z.object({
@@ -125,7 +125,7 @@ const machineUsageSchema = z.object({
 });
 
 /** Reference latencies: plain Redis round trips, which workers send right after each acquire and release. */
-export const referenceSchema = z.object({
+export const referenceLatencySchema = z.object({
   /**
    * The latency of plain Redis round trips sent right after acquires, excluding those during a pause or the burst of jobs that
    * follows it.
@@ -155,7 +155,7 @@ const armFiguresSchema = z.object({
   /** The latency of completed release calls. Absent before 0.4. */
   release: latencySchema.optional(),
   /** The latency of plain Redis round trips. Absent in virtual time, with `--rate max --keys N`, and before 0.5. */
-  reference: referenceSchema.optional(),
+  reference: referenceLatencySchema.optional(),
   /** The time from the planned arrival of a job to its acknowledgement. */
   response: latencySchema,
   /** The time from the delivery of a job to its acknowledgement. */
@@ -377,7 +377,7 @@ const benchmarkAuditSchema = z.object({
   leftoverKeys: z.int(),
 });
 
-export const fullLoadSchema = z.object({
+export const peakThroughputSchema = z.object({
   arm: z.string(),
   jobsPerSecond: z.number(),
   /** The throughput in each time slice, with and without the lock. Absent for the baseline, and before 0.5. */
@@ -390,7 +390,11 @@ export const fullLoadSchema = z.object({
   audit: benchmarkAuditSchema.optional(),
 });
 
-const timedCallsSchema = z.object({ acquire: latencySchema, release: latencySchema, reference: referenceSchema });
+const timedCallsSchema = z.object({
+  acquire: latencySchema,
+  release: latencySchema,
+  reference: referenceLatencySchema,
+});
 
 /** The latency benchmark of one lock: warm workers acquire free keys at a fixed average rate, while nothing else runs. */
 export const latencyBenchmarkSchema = timedCallsSchema.extend({
@@ -489,7 +493,7 @@ const duplicateExampleSchema = z.object({
 });
 
 export const lockResultSchema = z.object({
-  ...envelopeShape,
+  ...commonResultFields,
   kind: z.literal("lock"),
   topology: z.string(),
   /** True: carried out in virtual time, with a model of Redis and of the network. Absent: on real processes. */
@@ -537,7 +541,7 @@ export const lockResultSchema = z.object({
   trials: z.array(trialSchema).optional(),
   explored: z.array(exploredLockSchema).optional(),
   /** The peak jobs per second of each lock and baseline, with a saturated queue, empty jobs and no faults. */
-  fullLoad: z.array(fullLoadSchema).optional(),
+  fullLoad: z.array(peakThroughputSchema).optional(),
   /** Each lock's latency benchmark. Absent if the run had no benchmark phase, and before 0.6. */
   latency: z.array(latencyBenchmarkSchema).optional(),
   /** The commands, round trips and sleeps of each benchmarked lock that can be simulated. Absent before 0.7. */
@@ -553,31 +557,31 @@ export const lockResultSchema = z.object({
 
 export type Latency = z.infer<typeof latencySchema>;
 export type LatencyBenchmark = z.infer<typeof latencyBenchmarkSchema>;
-export type Handler = z.infer<typeof handlerSchema>;
+export type JobHandlerKind = z.infer<typeof handlerSchema>;
 export type DuplicateExample = z.infer<typeof duplicateExampleSchema>;
 export type LockCosts = z.infer<typeof lockCostsSchema>;
 export type BenchmarkAudit = z.infer<typeof benchmarkAuditSchema>;
 export type BenchmarkCrash = z.infer<typeof benchmarkCrashSchema>;
-export type FullLoad = z.infer<typeof fullLoadSchema>;
-export type FullLoadSlices = z.infer<typeof fullLoadSlicesSchema>;
+export type PeakThroughput = z.infer<typeof peakThroughputSchema>;
+export type PeakThroughputSamples = z.infer<typeof fullLoadSlicesSchema>;
 export type Backlog = z.infer<typeof backlogSchema>;
 export type RedisUsage = z.infer<typeof redisUsageSchema>;
 export type JobCounts = z.infer<typeof jobCountsSchema>;
-export type Contention = z.infer<typeof contentionSchema>;
+export type LockContentionMetrics = z.infer<typeof contentionSchema>;
 export type HotKeyFigures = z.infer<typeof hotKeyFiguresSchema>;
 export type MachineUsage = z.infer<typeof machineUsageSchema>;
 export type SweptOption = (typeof SWEPT_OPTIONS)[number];
-export type Sweep = z.infer<typeof sweepSchema>;
+export type ParameterSweep = z.infer<typeof sweepSchema>;
 export type SweepPoint = z.infer<typeof sweepPointSchema>;
-export type Knee = z.infer<typeof kneeSchema>;
+export type SaturationPoint = z.infer<typeof kneeSchema>;
 export type ArmFigures = z.infer<typeof armFiguresSchema>;
 export type ArmResult = z.infer<typeof armSchema>;
-export type AcquirePoints = z.infer<typeof acquirePointsSchema>;
+export type AcquireChartPoints = z.infer<typeof acquirePointsSchema>;
 export type SeriesPoint = z.infer<typeof seriesPointSchema>;
 export type FaultRecord = z.infer<typeof faultRecordSchema>;
-export type Advice = z.infer<typeof adviceSchema>;
+export type LockUsageAdvice = z.infer<typeof adviceSchema>;
 export type TrialResult = z.infer<typeof trialSchema>;
-export type ExploredLock = z.infer<typeof exploredLockSchema>;
-export type Power = z.infer<typeof powerSchema>;
-export type Bounds = z.infer<typeof boundsSchema>;
+export type LockSearchSummary = z.infer<typeof exploredLockSchema>;
+export type StatisticalPower = z.infer<typeof powerSchema>;
+export type DuplicateRateBounds = z.infer<typeof boundsSchema>;
 export type LockResult = z.infer<typeof lockResultSchema>;

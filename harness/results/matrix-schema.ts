@@ -1,17 +1,17 @@
 import { z } from "zod";
-import { envelopeShape, findingSchema } from "./common-schema.ts";
+import { commonResultFields, findingSchema } from "./common-schema.ts";
 import { mergedShardSchema } from "./shards.ts";
 
 /** The verdict for one lock in one failure scenario. `unknown` means that a situation that the scenario requires did not occur. */
-export const cellVerdictSchema = z.enum(["held", "broke", "hung", "unknown", "not-applicable"]);
+export const matrixCellVerdictSchema = z.enum(["held", "broke", "hung", "unknown", "not-applicable"]);
 
 /** An injected fault's time span, for a timeline chart. Times are in ns since the start of the run. */
-export const cellFaultSchema = z.object({ name: z.string(), target: z.string(), fromNs: z.int(), toNs: z.int() });
+export const faultTimeSpanSchema = z.object({ name: z.string(), target: z.string(), fromNs: z.int(), toNs: z.int() });
 
 const matrixCellSchema = z.object({
   lock: z.string(),
   scenario: z.string(),
-  verdict: cellVerdictSchema,
+  verdict: matrixCellVerdictSchema,
   /** One sentence that explains the lock's verdict in this scenario. */
   reason: z.string(),
   /** The names of the checks that reported a finding for this lock and scenario. */
@@ -22,7 +22,7 @@ const matrixCellSchema = z.object({
   durationMs: z.number(),
   evidence: z.array(findingSchema),
   /** The injected faults, except those that lasted the whole round. Absent if the lock had no findings in this scenario. */
-  faults: z.array(cellFaultSchema).optional(),
+  faults: z.array(faultTimeSpanSchema).optional(),
   replay: z.string(),
 });
 
@@ -37,7 +37,7 @@ const selfTestCaseSchema = z.object({
 });
 
 export const matrixResultSchema = z.object({
-  ...envelopeShape,
+  ...commonResultFields,
   kind: z.literal("matrix"),
   locks: z.array(z.object({ name: z.string(), summary: z.string(), brokenOnPurpose: z.boolean() })),
   scenarios: z.array(z.object({ name: z.string(), summary: z.string() })),
@@ -48,7 +48,7 @@ export const matrixResultSchema = z.object({
   shards: z.array(mergedShardSchema).optional(),
 });
 
-export type CellVerdict = z.infer<typeof cellVerdictSchema>;
-export type CellFault = z.infer<typeof cellFaultSchema>;
+export type MatrixCellVerdict = z.infer<typeof matrixCellVerdictSchema>;
+export type FaultTimeSpan = z.infer<typeof faultTimeSpanSchema>;
 export type MatrixCell = z.infer<typeof matrixCellSchema>;
 export type MatrixResult = z.infer<typeof matrixResultSchema>;

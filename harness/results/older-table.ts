@@ -1,7 +1,7 @@
 // Adds a property table to results from version 0.1, which stored only checks and findings, so that reports handle one format.
 import type { Limit, Property } from "../verdict/property.ts";
 import type { AppResult } from "./app-schema.ts";
-import { type ShownFinding, tagOf } from "./causes.ts";
+import { findingTag, type ShownFinding } from "./causes.ts";
 import type { ConvergeResult } from "./converge-schema.ts";
 import type { ExploreResult } from "./explore-schema.ts";
 import type { LockResult } from "./lock-schema.ts";
@@ -63,7 +63,7 @@ function checkRows(result: Result, subject: Subject): Property[] {
   return [...new Set([...checks, ...found.map(({ check }) => check)])].map((name): Property => {
     const own = found.filter(({ check }) => check === name);
     if (!own[0]) return rowWithoutFinding(result, name, subject);
-    return { ...(arm && { arm }), name, state: "violated", message: own[0].message, findings: own.map(tagOf) };
+    return { ...(arm && { arm }), name, state: "violated", message: own[0].message, findings: own.map(findingTag) };
   });
 }
 

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { describeIssues, messageOf, UsageError } from "../core/errors.ts";
+import { describeSchemaIssues, messageOf, UsageError } from "../core/errors.ts";
 import { parseJson } from "../core/text-file.ts";
 import { appResultSchema } from "./app-schema.ts";
 import { benchResultSchema } from "./bench-schema.ts";
@@ -10,7 +10,7 @@ import { lockResultSchema } from "./lock-schema.ts";
 import { matrixResultSchema } from "./matrix-schema.ts";
 import { withPropertyTable } from "./older-table.ts";
 import { simulationResultSchema } from "./simulation-schema.ts";
-import { describeDocument } from "./stored-document.ts";
+import { describeJsonFileKind } from "./stored-document.ts";
 
 /** A result of any kind. `harness schema` prints the JSON Schema of each. */
 export const resultSchema = z.discriminatedUnion("kind", [
@@ -53,7 +53,7 @@ export function parseResult(text: string, source: string): Result {
   const parsed = resultSchema.safeParse(value);
   if (parsed.success)
     return withPropertyTable(parsed.data.kind === "converge" ? addMissingGeneratorVersion(parsed.data) : parsed.data);
-  throw broken(source, `${describeIssues(parsed.error)}. Perhaps a newer version of Holdfast wrote it`);
+  throw broken(source, `${describeSchemaIssues(parsed.error)}. Perhaps a newer version of Holdfast wrote it`);
 }
 
 function broken(source: string, problem: string): UsageError {
@@ -68,7 +68,7 @@ function versionOf(value: unknown, source: string): number {
   const version = typeof schema === "string" ? /^harness\.result\/(\d+)$/.exec(schema)?.[1] : undefined;
   if (version === undefined) {
     throw new UsageError(
-      `${source} is not a result: it is ${describeDocument(value)}. Name the folder of a run, or its result.json.`,
+      `${source} is not a result: it is ${describeJsonFileKind(value)}. Name the folder of a run, or its result.json.`,
       { code: "BAD_RESULT" },
     );
   }

@@ -27,13 +27,13 @@ export const mergedShardSchema = z.object({
 export type MergedShard = z.infer<typeof mergedShardSchema>;
 
 /** Formats a shard as `--shard` takes it: `2/5` for the second of five. */
-export const shardText = ({ index, count }: Shard): string => `${index + 1}/${count}`;
+export const formatShard = ({ index, count }: Shard): string => `${index + 1}/${count}`;
 
 /**
  * Checks that the set of shards is complete, and sorts it by index.
  * @throws UsageError if a shard is missing or duplicated, or if the shard counts differ
  */
-export function completeShards<Part extends { shard: Shard; source: string }>(parts: readonly Part[]): Part[] {
+export function checkAndSortShards<Part extends { shard: Shard; source: string }>(parts: readonly Part[]): Part[] {
   const [first] = parts;
   if (!first) throw new UsageError("There is nothing to merge: name the folders of the shards.", { code: "NO_RUN" });
   const { count } = first.shard;
@@ -41,19 +41,19 @@ export function completeShards<Part extends { shard: Shard; source: string }>(pa
   for (const part of parts) {
     if (part.shard.count !== count) {
       throw bad(
-        `${first.source} is shard ${shardText(first.shard)} and ${part.source} is shard ${shardText(part.shard)}. The number of shards must be the same.`,
+        `${first.source} is shard ${formatShard(first.shard)} and ${part.source} is shard ${formatShard(part.shard)}. The number of shards must be the same.`,
       );
     }
     const twin = byIndex.get(part.shard.index);
     if (twin) {
       throw bad(
-        `Shard ${shardText(part.shard)} is given twice: ${twin.source} and ${part.source}. Remove one of them.`,
+        `Shard ${formatShard(part.shard)} is given twice: ${twin.source} and ${part.source}. Remove one of them.`,
       );
     }
     byIndex.set(part.shard.index, part);
   }
   const indices = Array.from({ length: count }, (_, index) => index);
-  const missing = indices.filter((index) => !byIndex.has(index)).map((index) => shardText({ index, count }));
+  const missing = indices.filter((index) => !byIndex.has(index)).map((index) => formatShard({ index, count }));
   if (missing.length > 0) {
     const shown = missing.slice(0, 8).join(", ") + (missing.length > 8 ? ` and ${missing.length - 8} more` : "");
     throw bad(

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { commandFaultSchema } from "../contracts/command-fault.ts";
 import { findingKeySchema } from "../verdict/finding-key.ts";
-import { envelopeShape, sourceExcerptSchema, stackFrameSchema } from "./common-schema.ts";
+import { commonResultFields, sourceExcerptSchema, stackFrameSchema } from "./common-schema.ts";
 import { mergedShardSchema, shardSchema } from "./shards.ts";
 
 const timelineEntrySchema = z.object({
@@ -104,11 +104,11 @@ const routeRowSchema = z.object({
   isPending: z.boolean().optional(),
 });
 
-export const sortRoutes = (routes: readonly RouteRow[]): RouteRow[] =>
+export const sortRoutes = (routes: readonly HttpRouteOutcome[]): HttpRouteOutcome[] =>
   routes.toSorted((a, b) => ROUTE_GRADES.indexOf(a.grade) - ROUTE_GRADES.indexOf(b.grade));
 
-export const oneSimulationSchema = z.object({
-  ...envelopeShape,
+export const singleSimulationResultSchema = z.object({
+  ...commonResultFields,
   kind: z.literal("simulation"),
   /** The simulation's name or file path. */
   simulation: z.string(),
@@ -165,14 +165,16 @@ export const oneSimulationSchema = z.object({
 });
 
 /** The result of `harness explore FILE`, and of a replay of its counterexample. */
-export const simulationResultSchema = oneSimulationSchema.extend({
+export const simulationResultSchema = singleSimulationResultSchema.extend({
   /** For a run of several simulations: each one's result and subfolder. In the combined property table, `arm` names the simulation. */
-  simulations: z.array(oneSimulationSchema.extend({ folder: z.string().regex(/^simulations\/\w[\w.-]*$/) })).optional(),
+  simulations: z
+    .array(singleSimulationResultSchema.extend({ folder: z.string().regex(/^simulations\/\w[\w.-]*$/) }))
+    .optional(),
 });
 
-export type RouteRow = z.infer<typeof routeRowSchema>;
+export type HttpRouteOutcome = z.infer<typeof routeRowSchema>;
 export type ShardProgress = z.infer<typeof shardProgressSchema>;
 export type TimelineEntry = z.infer<typeof timelineEntrySchema>;
 export type SimulationCounterexample = z.infer<typeof counterexampleSchema>;
 export type SimulationResult = z.infer<typeof simulationResultSchema>;
-export type SuiteMember = NonNullable<SimulationResult["simulations"]>[number];
+export type SuiteSimulationResult = NonNullable<SimulationResult["simulations"]>[number];

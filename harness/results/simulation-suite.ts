@@ -2,7 +2,7 @@ import { groupBy } from "../core/collections.ts";
 import { sum } from "../statistics/sums.ts";
 import type { Property } from "../verdict/property.ts";
 import type { Status } from "./common-schema.ts";
-import type { SimulationResult, SuiteMember } from "./simulation-schema.ts";
+import type { SimulationResult, SuiteSimulationResult } from "./simulation-schema.ts";
 
 /** Statuses by severity. A combined result takes the most severe status of its parts. */
 const GRAVEST_FIRST: readonly Status[] = ["failed", "interrupted", "unknown", "passed"];
@@ -21,9 +21,9 @@ export function sumSchedulesByFaults(parts: readonly Pick<SimulationResult, "sch
  * @param whole supplies the run's metadata, such as its id and seed
  * @param interruption why the run ended early, as a sentence
  */
-export function uniteSimulations(
+export function mergeSimulationResults(
   whole: SimulationResult,
-  members: readonly SuiteMember[],
+  members: readonly SuiteSimulationResult[],
   interruption?: string,
 ): SimulationResult {
   const { schema, kind, id, startedAt, durationMs, seed, argv, config, replay, tool, environment } = whole;
@@ -54,13 +54,13 @@ export function uniteSimulations(
   };
 }
 
-const listProperties = (member: SuiteMember): Property[] =>
+const listProperties = (member: SuiteSimulationResult): Property[] =>
   member.status === "interrupted"
     ? [{ name: "its search ends", state: "not tested", message: member.statusReason }]
-    : noteReplay(member);
+    : addRerunCommandToViolation(member);
 
 /** Returns the properties, with the counterexample's rerun command added to the violated property's evidence. */
-export function noteReplay({ properties = [], counterexample }: SimulationResult): Property[] {
+export function addRerunCommandToViolation({ properties = [], counterexample }: SimulationResult): Property[] {
   return properties.map((one) =>
     one.state === "violated" && one.name === counterexample?.property
       ? { ...one, evidence: [`Rerun: ${counterexample.replay}`, ...(one.evidence ?? [])] }
@@ -70,7 +70,7 @@ export function noteReplay({ properties = [], counterexample }: SimulationResult
 
 const WORDS = { failed: "failed", interrupted: "did not end", unknown: "had no verdict", passed: "passed" } as const;
 
-function countVerdicts(members: readonly SuiteMember[]): string {
+function countVerdicts(members: readonly SuiteSimulationResult[]): string {
   const counts = GRAVEST_FIRST.flatMap((wanted) => {
     const { length } = members.filter(({ status }) => status === wanted);
     return length > 0 ? [`${length} ${WORDS[wanted]}`] : [];

@@ -2,8 +2,14 @@ import { createHash, randomBytes } from "node:crypto";
 import { closeSync, fsyncSync, openSync, readlinkSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { messageOf, UsageError } from "../core/errors.ts";
-import { blankSecretsIn, markSecretsIn, markSecretsInFile } from "../core/secrets.ts";
-import { machineErrorOf, makeFolders, storageErrorOf, writeWhole, writing } from "../core/storage-error.ts";
+import { redactSecretsIn, withSecretPlaceholders, withSecretPlaceholdersInText } from "../core/secrets.ts";
+import {
+  findSystemResourceError,
+  makeFolders,
+  storageErrorOf,
+  withStorageErrors,
+  writeAllBytes,
+} from "../core/storage-error.ts";
 import { readTextFile } from "../core/text-file.ts";
 import { tryOr } from "../core/try-or.ts";
 import { parseResult, type Result, resultSchema } from "./result-schema.ts";
@@ -12,7 +18,7 @@ import { suggestRunFolder } from "./stored-document.ts";
 export const PLAN_FILE = "plan.json";
 export const RESULT_FILE = "result.json";
 /** The name of the plan file that reproduces a lock defect. Defects are numbered from 1. */
-export const defectFile = (number: number) => `defect-${number}.json`;
+export const defectPlanFileName = (number: number) => `defect-${number}.json`;
 
 export interface RunFolder {
   /** The name of the folder, and the id of the run: `lock-20260102T030405Z-3f9a1c`. */
@@ -53,7 +59,7 @@ export function createRunFolder({
     writeAtomically(join(path, ".writable"), " ".repeat(4_096));
     rmSync(join(path, ".writable"));
   } catch (error) {
-    const ofTheMachine = machineErrorOf(error);
+    const ofTheMachine = findSystemResourceError(error);
     if (ofTheMachine) throw ofTheMachine;
     throw new UsageError(
       `Results cannot be written to ${resolve(out)}: ${messageOf(error)}. Name another folder with --out.`,
@@ -68,9 +74,9 @@ export function openRunFolder(path: string, id: string): RunFolder {
 }
 
 /** Makes a folder within that of a run, for a part of the run that has a result of its own. @throws StorageError */
-export function makeInnerFolder({ id, path }: RunFolder, name: string): RunFolder {
+export function makeRunSubfolder({ id, path }: RunFolder, name: string): RunFolder {
   const inner = join(path, name);
-  writing(inner, () => makeFolders(inner));
+  withStorageErrors(inner, () => makeFolders(inner));
   return openRunFolder(inner, id);
 }
 
@@ -84,10 +90,10 @@ function runFolder(path: string, id: string, latest: LatestLink): RunFolder {
       return { file: PLAN_FILE, sha256: sha256(text) };
     },
     writeResult(result) {
-      writeAtomically(join(path, RESULT_FILE), resultText(result));
+      writeAtomically(join(path, RESULT_FILE), serializeResult(result));
       latest.point();
     },
-    writeFile: (name, text) => writeAtomically(join(path, name), markSecretsInFile(text)),
+    writeFile: (name, text) => writeAtomically(join(path, name), withSecretPlaceholdersInText(text)),
     discard() {
       latest.pointBack();
       rmSync(path, { recursive: true, force: true });
@@ -96,8 +102,8 @@ function runFolder(path: string, id: string, latest: LatestLink): RunFolder {
 }
 
 /** The text of a result, for result.json and for `--json`. @throws ZodError if the result does not fit the schema, for example because of NaN */
-export function resultText(result: Result): string {
-  return `${JSON.stringify(resultSchema.parse(blankSecretsIn(result)), null, 1)}\n`;
+export function serializeResult(result: Result): string {
+  return `${JSON.stringify(resultSchema.parse(redactSecretsIn(result)), null, 1)}\n`;
 }
 
 /** Reads result.json of a run folder, or a result file. */
@@ -126,7 +132,7 @@ export function writeAtomically(file: string, text: string): void {
   try {
     const descriptor = openSync(partial, "w");
     try {
-      writeWhole(descriptor, text);
+      writeAllBytes(descriptor, text);
       fsyncSync(descriptor);
     } finally {
       closeSync(descriptor);
@@ -187,7 +193,7 @@ interface Round {
  * each arrival and each trial has only one line.
  */
 export function serializePlan(withSecrets: object): string {
-  const plan = markSecretsIn(withSecrets);
+  const plan = withSecretPlaceholders(withSecrets);
   const { rounds, trials } = plan as { rounds?: unknown; trials?: readonly unknown[] };
   if (!isRounds(rounds)) return `${JSON.stringify(plan, null, 1)}\n`;
   const shell = JSON.stringify({ ...plan, rounds: undefined, trials: undefined }, null, 1).replace(/\n\}$/, ",");

@@ -1,7 +1,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { messageOf, UsageError } from "../core/errors.ts";
-import { parseJson, peekJson, readTextFile } from "../core/text-file.ts";
+import { parseJson, readTextFile, tryReadJsonFile } from "../core/text-file.ts";
 
 /** How error messages name the run that each kind of plan belongs to. */
 const plans = {
@@ -39,7 +39,10 @@ export function parsePlan<Plan>(
     throw refused(`${messageOf(error)}. Use the plan.json of another run`);
   }
   if (schemaOf(value) !== PLAN_SCHEMA || kindOf(value) !== kind)
-    throw refused(`it is ${describeDocument(value)}. ${whatToDoWith(value, file)}`, schemaOf(value) === PLAN_SCHEMA);
+    throw refused(
+      `it is ${describeJsonFileKind(value)}. ${whatToDoWith(value, file)}`,
+      schemaOf(value) === PLAN_SCHEMA,
+    );
   try {
     return parse(value);
   } catch (error) {
@@ -57,7 +60,7 @@ export const isCounterexample = (value: unknown): boolean =>
   schemaOf(value)?.startsWith("harness.counterexample/") === true;
 
 /** Says what a value from a JSON file is: `a result`, `the plan of a matrix`, `a list`. */
-export function describeDocument(value: unknown): string {
+export function describeJsonFileKind(value: unknown): string {
   if (Array.isArray(value)) return "a list";
   if (typeof value !== "object" || value === null) return `the value ${JSON.stringify(value)}`;
   const schema = schemaOf(value);
@@ -113,7 +116,7 @@ function counterexamplesIn(folder: string): string[] {
     .map((name) => join(place, name));
 }
 
-const storedCommand = (folder: string): string | undefined => commandOf(peekJson(join(folder, "result.json")));
+const storedCommand = (folder: string): string | undefined => commandOf(tryReadJsonFile(join(folder, "result.json")));
 
 function commandOf(result: unknown): string | undefined {
   const replay = fieldOf(result, "replay");

@@ -4,27 +4,27 @@ import type { Proportion } from "../statistics/intervals.ts";
 import { type FindingKey, uniqueFaultNames } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import type { AppResult } from "./app-schema.ts";
-import { tagOf } from "./causes.ts";
+import { findingTag } from "./causes.ts";
 import { findingKeyOfFailure } from "./converge-causes.ts";
 import type { ConvergeResult } from "./converge-schema.ts";
 import type { ExploreResult } from "./explore-schema.ts";
-import { lockMetrics, measurementsOf } from "./lock-metrics.ts";
+import { collectLockMeasurements, lockMetrics } from "./lock-metrics.ts";
 import type { LockResult } from "./lock-schema.ts";
 import type { Result } from "./result-schema.ts";
 import type { SimulationResult } from "./simulation-schema.ts";
 
 /** The commands whose findings can be matched across runs. Each injects different faults, so findings never match across commands. */
-export const KEYED_COMMANDS = ["app", "app --virtual", "explore", "lock", "converge"] as const;
-export type KeyedCommand = (typeof KEYED_COMMANDS)[number];
+export const COMMANDS_WITH_KNOWN_FINDINGS = ["app", "app --virtual", "explore", "lock", "converge"] as const;
+export type CommandWithKnownFindings = (typeof COMMANDS_WITH_KNOWN_FINDINGS)[number];
 
-export interface SubjectKey extends FindingKey {
+export interface FindingIdentity extends FindingKey {
   /** What was tested: a program's command line, or the name of a simulation, lock or CRDT. */
   subject: string;
   /** For a lock finding: the proportion of jobs that were duplicated or lost in the rounds. */
   size?: Proportion | undefined;
 }
 
-export interface KeyedFinding extends SubjectKey {
+export interface IdentifiedFinding extends FindingIdentity {
   message: string;
   /** The number of the first schedule that produced this finding. */
   foundAfter?: number | undefined;
@@ -32,14 +32,14 @@ export interface KeyedFinding extends SubjectKey {
 
 /** A run's findings and test coverage, as used by known findings and comparisons. */
 export interface FindingsAndCoverage {
-  command: KeyedCommand;
+  command: CommandWithKnownFindings;
   subjects: readonly string[];
-  found: readonly KeyedFinding[];
+  found: readonly IdentifiedFinding[];
   /**
    * Whether this run injected a finding's faults and checked its property. Only then is the finding's absence meaningful.
    * @param origin the run that produced the finding
    */
-  hasTried(finding: SubjectKey & Pick<KeyedFinding, "foundAfter">, origin?: Result): boolean;
+  hasTried(finding: FindingIdentity & Pick<IdentifiedFinding, "foundAfter">, origin?: Result): boolean;
 }
 
 /** Extracts a result's findings and coverage. Undefined for result kinds whose findings cannot be matched across runs. */
@@ -59,13 +59,13 @@ export function readFindingsAndCoverage(result: Result): FindingsAndCoverage | u
   }
 }
 
-const isJudged = ({ properties = [], status }: Result, { property, subject }: SubjectKey): boolean =>
+const isJudged = ({ properties = [], status }: Result, { property, subject }: FindingIdentity): boolean =>
   status !== "interrupted" &&
   properties.some(({ name, arm = subject, state }) => name === property && arm === subject && state !== "not tested");
 
 function readSimulation(result: SimulationResult): FindingsAndCoverage {
   const { simulation: subject, counterexample, passedOver = [], covered, struck, schedules, status } = result;
-  const found: KeyedFinding[] = passedOver.map((one) => ({ ...one, subject }));
+  const found: IdentifiedFinding[] = passedOver.map((one) => ({ ...one, subject }));
   for (const one of counterexample ? [counterexample, ...(result.further ?? [])].reverse() : []) {
     const { property, alike = [], schedule, message, foundAfter } = one;
     // For known-findings matching, a scenario's finding on real processes is identified by its actions or HTTP route, whichever
@@ -120,16 +120,16 @@ function readSuite(members: readonly SimulationResult[]): FindingsAndCoverage {
 }
 
 /** Builds the name that identifies a tested program across runs, from its command and its `--role` options. */
-export const nameProgram = (command: readonly string[], roles: unknown = []): string =>
+export const formatProgramName = (command: readonly string[], roles: unknown = []): string =>
   [command.join(" "), roles].flat().filter(Boolean).join(", ");
 
 /** Maps the two violations of a delivery guarantee, a lost job and a duplicate, to the names of their checks. */
 const GUARANTEE_KINDS: Readonly<Record<string, string>> = { lost: "lost work", twice: "duplicates" };
 
 /** Maps a violation kind of `harness app` (`lost`, `twice`) to the name of its check. */
-export const nameHarmKind = (kind: string): string | undefined => GUARANTEE_KINDS[kind];
+export const checkNameOfViolationKind = (kind: string): string | undefined => GUARANTEE_KINDS[kind];
 
-export const keyAppFinding = ({ check, property = check, fault }: AppResult["findings"][number]): FindingKey => ({
+export const appFindingKey = ({ check, property = check, fault }: AppResult["findings"][number]): FindingKey => ({
   property,
   kind: Object.values(GUARANTEE_KINDS).find((kind) => kind === check),
   faults: fault === undefined ? undefined : fault === null ? [] : [fault],
@@ -137,13 +137,13 @@ export const keyAppFinding = ({ check, property = check, fault }: AppResult["fin
 
 function readApp(result: AppResult): FindingsAndCoverage {
   const { program, config, findings, trials = [], limits = [], redelivery } = result;
-  const subject = nameProgram(program, config.role);
+  const subject = formatProgramName(program, config.role);
   const ofRedelivery = redelivery && readSimulation({ ...redelivery, simulation: subject });
   return {
     command: "app",
     subjects: [subject],
     found: [
-      ...findings.map((finding) => ({ ...keyAppFinding(finding), subject, message: finding.message })),
+      ...findings.map((finding) => ({ ...appFindingKey(finding), subject, message: finding.message })),
       ...(ofRedelivery?.found ?? []),
     ],
     hasTried(finding) {
@@ -162,8 +162,8 @@ function readApp(result: AppResult): FindingsAndCoverage {
 }
 
 /** Lists the findings of the violated properties: one per recorded incident or, without incidents, one per finding class. */
-function keyByClass({ properties = [], findings }: Result): KeyedFinding[] {
-  const ofRow = (row: Property): KeyedFinding[] => {
+function keyByClass({ properties = [], findings }: Result): IdentifiedFinding[] {
+  const ofRow = (row: Property): IdentifiedFinding[] => {
     if (row.state !== "violated") return [];
     const { arm: subject = "", name: property, findings: tags = [] } = row;
     if (row.incidents)
@@ -176,7 +176,7 @@ function keyByClass({ properties = [], findings }: Result): KeyedFinding[] {
       }));
     if (tags.length === 0) return [{ subject, property, message: row.message }];
     return tags.map((kind) => {
-      const { message } = findings.find((one) => one.arm === subject && tagOf(one) === kind) ?? row;
+      const { message } = findings.find((one) => one.arm === subject && findingTag(one) === kind) ?? row;
       return { subject, property, kind, message };
     });
   };
@@ -197,10 +197,10 @@ function readLock(result: LockResult | ExploreResult): FindingsAndCoverage {
 }
 
 /** Adds the number of affected jobs to a lock finding: lost jobs for lost work, and duplicates for every other defect. */
-function withSize(found: KeyedFinding, result: LockResult): KeyedFinding {
+function withSize(found: IdentifiedFinding, result: LockResult): IdentifiedFinding {
   const arm = result.arms.find(({ name }) => name === found.subject);
   const { read } = found.kind?.startsWith("lost work") ? lockMetrics.lost : lockMetrics.duplicates;
-  return arm ? { ...found, size: read(measurementsOf(result, arm)) } : found;
+  return arm ? { ...found, size: read(collectLockMeasurements(result, arm)) } : found;
 }
 
 function readConverge(result: ConvergeResult): FindingsAndCoverage {

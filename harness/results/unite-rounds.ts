@@ -1,14 +1,14 @@
 import { upperBound95 } from "../statistics/intervals.ts";
 import { medianOf } from "../statistics/significance.ts";
-import { addCountsByName, sum, sumsOf } from "../statistics/sums.ts";
+import { addCountsByName, sum, sumFields } from "../statistics/sums.ts";
 import { mergeProperties } from "../verdict/verdict.ts";
-import { addFigures, powerOfCounts } from "./add-figures.ts";
+import { assessStatisticalPower, mergeRoundMetrics } from "./add-figures.ts";
 import type { Benchmark, BenchResult } from "./bench-schema.ts";
-import { uniteFindings } from "./causes.ts";
+import { mergeFindingLists } from "./causes.ts";
 import type { Status } from "./common-schema.ts";
 import { keepFirstFailurePerCause } from "./converge-causes.ts";
 import { type ConvergeCrdt, type ConvergeResult, mergeCrdtCoverage } from "./converge-schema.ts";
-import type { ArmResult, Bounds, LockResult, Power, SweepPoint } from "./lock-schema.ts";
+import type { ArmResult, DuplicateRateBounds, LockResult, StatisticalPower, SweepPoint } from "./lock-schema.ts";
 import type { RunResult } from "./result-schema.ts";
 import { assembleSweep } from "./sweep.ts";
 
@@ -16,7 +16,7 @@ import { assembleSweep } from "./sweep.ts";
  * Makes one result from several runs of one configuration, with one round for each run. The base or head of `harness compare --run`
  * is such a result. The results of `matrix`, `explore` and `app` have no rounds. For them, this is the first run.
  */
-export function uniteRounds(runs: readonly [RunResult, ...RunResult[]]): RunResult {
+export function mergeRunsAsRounds(runs: readonly [RunResult, ...RunResult[]]): RunResult {
   const [first] = runs;
   const durationMs = runs.reduce((total, run) => total + run.durationMs, 0);
   const properties = first.properties && mergeProperties(runs.flatMap((run) => run.properties ?? []));
@@ -44,7 +44,7 @@ function uniteConverge(runs: readonly [ConvergeResult, ...ConvergeResult[]]): Co
   const [first] = runs;
   return {
     ...first,
-    findings: uniteFindings(runs.map(({ findings }) => findings)),
+    findings: mergeFindingLists(runs.map(({ findings }) => findings)),
     crdts: first.crdts.map(({ name }) =>
       uniteCrdt(runs.flatMap(({ crdts }) => crdts.filter((one) => one.name === name))),
     ),
@@ -55,7 +55,7 @@ function uniteConverge(runs: readonly [ConvergeResult, ...ConvergeResult[]]): Co
 /** Merges one CRDT's results from several runs: sums the counts, and keeps the first counterexample of each defect. */
 function uniteCrdt(parts: readonly ConvergeCrdt[]): ConvergeCrdt {
   const [first] = parts as [ConvergeCrdt];
-  const { schedules, events, elapsedMs } = sumsOf(parts, "schedules", "events", "elapsedMs");
+  const { schedules, events, elapsedMs } = sumFields(parts, "schedules", "events", "elapsedMs");
   const failures = parts.flatMap((one) => one.failures);
   return {
     ...first,
@@ -127,13 +127,13 @@ function uniteLock(runs: readonly [LockResult, ...LockResult[]]): LockResult {
   return {
     ...first,
     plan: { ...first.plan, rounds },
-    findings: uniteFindings(numbered.map(({ findings }) => findings)),
+    findings: mergeFindingLists(numbered.map(({ findings }) => findings)),
     faults: numbered.flatMap(({ faults }) => faults),
     arms: first.arms.map(({ name }) =>
       uniteArms(numbered.flatMap(({ arms }) => arms.filter((arm) => arm.name === name))),
     ),
     sweep: first.sweep && assembleSweep(first.sweep.of, runs.flatMap(numberedPoints)),
-    ...addCounts(runs),
+    ...mergeDuplicateStatistics(runs),
     warnings: [...new Set(runs.flatMap(({ warnings }) => warnings))],
   };
 }
@@ -146,7 +146,7 @@ const numberedPoints = ({ sweep }: LockResult, index: number): SweepPoint[] =>
   }));
 
 /** Combines the duplicate counts, bounds and statistical power of lock runs with the same configuration. */
-export function addCounts(
+export function mergeDuplicateStatistics(
   runs: readonly LockResult[],
 ): Pick<LockResult, "power" | "bounds" | "removed" | "plainHandler"> {
   const [first] = runs as [LockResult];
@@ -157,7 +157,7 @@ export function addCounts(
     ),
     plainHandler: first.plainHandler?.map(({ arm }) => {
       const counts = runs.flatMap(({ plainHandler = [] }) => plainHandler.filter((one) => one.arm === arm));
-      return { arm, ...sumsOf(counts, "executed", "duplicated") };
+      return { arm, ...sumFields(counts, "executed", "duplicated") };
     }),
     removed: {
       byLook: first.removed.byLook === null ? null : sum(runs, ({ removed }) => removed.byLook ?? 0),
@@ -192,18 +192,18 @@ function renumbered(run: LockResult, before: number): LockResult {
 function uniteArms(arms: readonly ArmResult[]): ArmResult {
   const [{ acquires: _, ...first }] = arms as [ArmResult];
   const rounds = arms.flatMap((arm) => arm.rounds);
-  return { ...first, ...addFigures(rounds), rounds, series: arms.flatMap(({ series }) => series) };
+  return { ...first, ...mergeRoundMetrics(rounds), rounds, series: arms.flatMap(({ series }) => series) };
 }
 
-function unitePower(list: readonly (Power | null)[]): Power | null {
+function unitePower(list: readonly (StatisticalPower | null)[]): StatisticalPower | null {
   const powers = list.filter((power) => power !== null);
   if (powers.length === 0) return null;
-  return powerOfCounts(sumsOf(powers, "concurrentDuplicatesInControl", "faultWindows"));
+  return assessStatisticalPower(sumFields(powers, "concurrentDuplicatesInControl", "faultWindows"));
 }
 
-function uniteBounds(list: readonly Bounds[]): Bounds {
-  const [first] = list as [Bounds];
-  const counts = (pick: (bounds: Bounds) => { n: number; seen: number }) => {
+function uniteBounds(list: readonly DuplicateRateBounds[]): DuplicateRateBounds {
+  const [first] = list as [DuplicateRateBounds];
+  const counts = (pick: (bounds: DuplicateRateBounds) => { n: number; seen: number }) => {
     const [n, seen] = [sum(list, (one) => pick(one).n), sum(list, (one) => pick(one).seen)];
     return { n, seen, upper95: upperBound95(Math.min(seen, n), n) };
   };

@@ -2,7 +2,7 @@ import { relative } from "node:path";
 import { z } from "zod";
 import type { AppScenario } from "../contracts/app-scenario.ts";
 import { HarnessError, messageOf } from "../core/errors.ts";
-import { findOwnPlace } from "../traffic/places/places.ts";
+import { findUserCodeLocation } from "../traffic/places/places.ts";
 import { findScenarioFile, scenarioError } from "./file.ts";
 import type { ScenarioOutline } from "./trial.ts";
 
@@ -90,7 +90,7 @@ function validateScenario(value: unknown, name: string, written: string): Loaded
 /** Wraps an error thrown by the user's scenario code in a usage error that names the source line. */
 export function toScenarioError(what: string, error: unknown, cwd: string, more: readonly string[] = []): Error {
   if (error instanceof HarnessError) return error;
-  const place = findOwnPlace(Object(error).stack);
+  const place = findUserCodeLocation(Object(error).stack);
   return scenarioError(
     [`${what}${place ? ` at ${relative(cwd, place)}` : ""}: ${messageOf(error)}`, ...more].join("\n"),
   );

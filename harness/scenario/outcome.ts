@@ -1,5 +1,5 @@
 import { tryOr } from "../core/try-or.ts";
-import { withoutIds } from "../core/words.ts";
+import { replaceIdsWithWildcards } from "../core/words.ts";
 import { parseJsonLossless } from "./exact-json.ts";
 
 export type Row = Record<string, unknown>;
@@ -136,4 +136,4 @@ export function parseBody(text: string, contentType?: string | null): unknown {
 }
 
 /** Redis values are compared as if they were table rows. Returns the pseudo-table for all keys with this key's pattern, such as "Redis user:*". */
-export const toKeyTableName = (key: string): string => `Redis ${withoutIds(key)}`;
+export const toKeyTableName = (key: string): string => `Redis ${replaceIdsWithWildcards(key)}`;

@@ -1,7 +1,7 @@
 // The options and result types shared by all searches of fault schedules.
 import type { CommandFaultName } from "../contracts/command-fault.ts";
 import type { Shard } from "../results/shards.ts";
-import type { RouteRow, ShardProgress } from "../results/simulation-schema.ts";
+import type { HttpRouteOutcome, ShardProgress } from "../results/simulation-schema.ts";
 import type { FindingKey } from "../verdict/finding-key.ts";
 import type { Assumption, Limit, Property } from "../verdict/property.ts";
 import type { MatchedKnownFinding } from "./known-findings.ts";
@@ -73,7 +73,7 @@ export interface Explored {
   further?: ConfirmedViolation[] | undefined;
   share?: ShardProgress | undefined;
   scheduleMs?: number | undefined;
-  routes?: RouteRow[] | undefined;
+  routes?: HttpRouteOutcome[] | undefined;
   /** What happened in a replay, even if nothing was violated. */
   timeline?: RecordedTimeline | undefined;
 }

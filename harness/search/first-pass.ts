@@ -1,4 +1,4 @@
-import { count } from "../core/words.ts";
+import { formatCountWithNoun } from "../core/words.ts";
 import type { FaultCoverage } from "./strategy.ts";
 
 /** The name of the property that is reported as not tested if a search ends before it has tried each fault at each kind of command. */
@@ -19,7 +19,7 @@ export const describeTooFewSchedules = (schedules: number, covered: Kinds): stri
  */
 export function describeNeededTime(left: number, spent: { schedules: number; cpuMs: number }): string {
   const option = estimateTimeOption(spent.schedules + left, { schedules: spent.schedules, ms: spent.cpuMs });
-  return `Trying each fault once needs ${count(left, "more schedule")}: rerun with ${option}.`;
+  return `Trying each fault once needs ${formatCountWithNoun(left, "more schedule")}: rerun with ${option}.`;
 }
 
 /** Suggests a `--time` option for this many schedules, based on the speed so far. */

@@ -1,7 +1,7 @@
 import type { CommandFault, CommandPlace } from "../contracts/command-fault.ts";
 import type { Breakpoint } from "../traffic/places/origins.ts";
-import type { StruckFault } from "../traffic/request-log.ts";
-import type { RecordedEntry } from "../traffic/timeline.ts";
+import type { InjectedRequestFault } from "../traffic/request-log.ts";
+import type { RecordedTimelineEntry } from "../traffic/timeline.ts";
 import type { PropertyEvidence } from "../verdict/evidence.ts";
 import type { Assumption, Limit } from "../verdict/property.ts";
 import type { Violation } from "./properties.ts";
@@ -130,11 +130,11 @@ export interface Observed {
 }
 
 export interface RecordedTimeline {
-  entries: RecordedEntry[];
+  entries: RecordedTimelineEntry[];
   /** A hash of each entry's unabridged content, for comparing two runs. */
   hashes: string[];
   /** The injected faults, with Lua script titles and the source locations of the affected commands. */
-  faults: StruckFault[];
+  faults: InjectedRequestFault[];
   /** The commands in the order in which they were sent. */
   order: TimedCommand[];
   /** How many processes were started, with restarts. */

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { inspect, stripVTControlCharacters } from "node:util";
-import { remembered } from "../core/remembered.ts";
-import { cut } from "../core/secrets.ts";
+import { getOrCompute } from "../core/remembered.ts";
+import { redactAndTruncate } from "../core/secrets.ts";
 import { callerOf } from "../traffic/places/caller.ts";
-import { findOwnPlace, findPackage, parseFrames } from "../traffic/places/places.ts";
+import { findPackage, findUserCodeLocation, parseFrames } from "../traffic/places/places.ts";
 
 /** The names of the built-in properties that are checked in every simulation. */
 export const RUNS_TO_END = "the simulation runs to its end";
@@ -44,7 +44,7 @@ const STRINGS = /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`(?:[^`\\]|\\.)*`/g;
 
 /** An assertion is named by its own code, without the message that describes its failure: `assert.equal(sent(), 1)`. */
 export function assertionAt(place: string): string {
-  return remembered(assertions, place, () => {
+  return getOrCompute(assertions, place, () => {
     const [, file = "", line] = /^(.*):(\d+)$/.exec(place) ?? [];
     const lines = readFileSync(file, "utf8")
       .split("\n")
@@ -62,7 +62,7 @@ export function assertionAt(place: string): string {
     const beforeMessage = /^assert(\.ok)?\(/.test(code) ? commas[0] : code.startsWith("assert") ? commas[1] : undefined;
     const call = beforeMessage === undefined ? code.slice(0, end) : `${code.slice(0, beforeMessage)})`;
     return (
-      cut(
+      redactAndTruncate(
         call
           .replace(/\(\n\s*/g, "(")
           .replace(/,?\n\s*\)/g, ")")
@@ -77,11 +77,17 @@ export const isAssertion = (error: unknown): boolean =>
   error instanceof Error && (error.name === "AssertionError" || "matcherResult" in error);
 
 export function violationOf(error: unknown, property: string, atMs: number): Violation {
-  if (!(error instanceof Error)) return { property, message: `It threw ${cut(inspect(error), 300)}`, atMs };
+  if (!(error instanceof Error))
+    return { property, message: `It threw ${redactAndTruncate(inspect(error), 300)}`, atMs };
   const text = isAssertion(error) ? error.message : `${error.name}: ${error.message}${causeOf(error)}`;
   // Drop the source that Node quotes for `assert.ok`. Compilation shifts columns, so the quote is wrong.
   const message = stripVTControlCharacters(text).replace(/^(The expression evaluated to a falsy value).*/s, "$1");
-  return { property, message: cut(message.trim(), 1_000), place: findOwnPlace(error.stack), atMs };
+  return {
+    property,
+    message: redactAndTruncate(message.trim(), 1_000),
+    place: findUserCodeLocation(error.stack),
+    atMs,
+  };
 }
 
 const causeOf = ({ cause }: Error): string => (cause instanceof Error ? ` (${cause.message})` : "");
@@ -106,7 +112,7 @@ export function watchedAssert<Assert extends object>(
     get(target, name) {
       const member: unknown = Reflect.get(target, name);
       if (typeof member !== "function" || !Object.hasOwn(target, name) || !/^[a-z]/.test(String(name))) return member;
-      return remembered(members, name, () => watchedAssert(member, wantsPlace, called));
+      return getOrCompute(members, name, () => watchedAssert(member, wantsPlace, called));
     },
   });
 }

@@ -8,7 +8,7 @@ import {
   writeFault,
 } from "../contracts/command-fault.ts";
 import { type RandomStream, randomStream } from "../core/random-stream.ts";
-import { remembered } from "../core/remembered.ts";
+import { getOrCompute } from "../core/remembered.ts";
 import type { Autocommit } from "../postgres/held-commit.ts";
 import type { Shard } from "../results/shards.ts";
 import type { faultScheduleSchema } from "../results/simulation-schema.ts";
@@ -268,7 +268,7 @@ export class Strategy {
       if (this.kindAt.size < MAX_REMEMBERED) this.kindAt.set(`${at.process} ${at.command}`, kind);
       const isKnown = this.targets.has(branch);
       if (!isKnown && (this.targets.size >= MAX_TARGETS || this.variantsAt(command).length === 0)) continue;
-      const target = remembered(this.targets, branch, () => this.newTarget(depth, command));
+      const target = getOrCompute(this.targets, branch, () => this.newTarget(depth, command));
       if (depth < target.depth) Object.assign(target, { depth, places: [] });
       if (depth === target.depth && target.places.length < MAX_PLACES) target.places.push({ schedule, at });
     }

@@ -12,7 +12,7 @@ export interface RoundTrip {
   serverNs: number;
 }
 
-export interface Alignment {
+export interface ClockAlignment {
   /** The offset to add to a remote timestamp to convert it to the local clock. */
   offsetNs: number;
   /** The greatest possible error of the offset, in ns. */
@@ -24,7 +24,7 @@ const SERVER_RESOLUTION_NS = 1_000;
 /**
  * How much faster one clock can run than another. NTP changes the speed by up to 500 ppm, and a bad crystal by 100 ppm, on both sides.
  */
-export const MAX_DRIFT = 1_200e-6;
+export const MAX_CLOCK_DRIFT = 1_200e-6;
 
 interface Range {
   lowNs: number;
@@ -51,7 +51,7 @@ export function fastestRoundTrip(trips: readonly RoundTrip[]): RoundTrip | undef
  */
 function difference(other: RoundTrip, own: RoundTrip): Range {
   const [there, here] = [offsetOf(other), offsetOf(own)];
-  const driftNs = MAX_DRIFT * Math.abs(other.serverNs - own.serverNs);
+  const driftNs = MAX_CLOCK_DRIFT * Math.abs(other.serverNs - own.serverNs);
   return { lowNs: there.lowNs - here.highNs - driftNs, highNs: there.highNs - here.lowNs + driftNs };
 }
 
@@ -64,7 +64,7 @@ export function alignClocks(
   other: readonly RoundTrip[],
   own: readonly RoundTrip[],
   within = 2e9,
-): Alignment | undefined {
+): ClockAlignment | undefined {
   const latest = Math.max(other.at(-1)?.serverNs ?? 0, own.at(-1)?.serverNs ?? 0);
   const recent = (trips: readonly RoundTrip[]) =>
     fastestRoundTrip(trips.filter(({ serverNs }) => serverNs > latest - within));
@@ -86,7 +86,7 @@ const NEIGHBOURHOOD_NS = 5e9;
 export function clockErrorBoundNs(
   other: readonly RoundTrip[],
   own: readonly RoundTrip[],
-  { offsetNs, boundNs }: Alignment,
+  { offsetNs, boundNs }: ClockAlignment,
   { fromNs, toNs }: { fromNs: number; toNs: number },
 ): number {
   const isNear = ({ sentNs }: RoundTrip, zeroNs: number) =>
@@ -109,7 +109,7 @@ export function clockErrorBoundNs(
     worstNs = Math.max(worstNs, Math.abs(lowNs - offsetNs), Math.abs(highNs - offsetNs));
   }
   widestGapNs = Math.max(widestGapNs, toNs - offsetNs - before);
-  return Math.ceil(worstNs + MAX_DRIFT * widestGapNs);
+  return Math.ceil(worstNs + MAX_CLOCK_DRIFT * widestGapNs);
 }
 
 /** The bounds on the offset between two clocks, at time `atNs` on the remote clock. */
@@ -124,7 +124,7 @@ interface KnownDifference extends Range {
 function differenceAt(trip: RoundTrip, own: readonly RoundTrip[]): KnownDifference[] {
   const ranges = neighbours(own, trip.serverNs).map((neighbour) => difference(trip, neighbour));
   if (ranges.length === 0) return [];
-  const slackNs = MAX_DRIFT * roundTripNs(trip);
+  const slackNs = MAX_CLOCK_DRIFT * roundTripNs(trip);
   return [
     {
       atNs: (trip.sentNs + trip.receivedNs) / 2,
@@ -140,7 +140,7 @@ function narrowed(differences: readonly KnownDifference[]): KnownDifference[] {
     const out: KnownDifference[] = [];
     for (const one of list) {
       const last = out.at(-1);
-      const driftNs = last ? MAX_DRIFT * Math.abs(one.atNs - last.atNs) : 0;
+      const driftNs = last ? MAX_CLOCK_DRIFT * Math.abs(one.atNs - last.atNs) : 0;
       const lowNs = Math.max(one.lowNs, last ? last.lowNs - driftNs : one.lowNs);
       const highNs = Math.min(one.highNs, last ? last.highNs + driftNs : one.highNs);
       // Disjoint intervals mean that a clock jumped, so keep the original interval.

@@ -67,7 +67,7 @@ function summaryOf(histogram: Histogram): LatencySummary {
     p99Ms: at(99),
     p999Ms: at(99.9),
     maxMs: at(100),
-    hdr: withUnitRatio(encodeIntoCompressedBase64(histogram)),
+    hdr: repairHdrHistogramHeader(encodeIntoCompressedBase64(histogram)),
   };
 }
 
@@ -78,7 +78,7 @@ const [PREFIX_BYTES, RATIO_OFFSET] = [8, 32];
  * Repairs an encoded histogram for other HdrHistogram tools. hdr-histogram-js writes the header's conversion ratio as the integer 1,
  * but the format expects a double, so they read 5e-324.
  */
-export function withUnitRatio(hdr: string): string {
+export function repairHdrHistogramHeader(hdr: string): string {
   const bytes = Buffer.from(hdr, "base64");
   const content = inflateSync(bytes.subarray(PREFIX_BYTES));
   content.writeDoubleBE(1, RATIO_OFFSET);

@@ -136,16 +136,19 @@ export function rateRatio95(base: Proportion, head: Proportion): [lower: number,
  * The relative rise that a count must significantly exceed to be a regression. One pause hits several jobs, so counts are
  * overdispersed.
  */
-export const COUNT_THRESHOLD = 0.25;
+export const COUNT_REGRESSION_THRESHOLD = 0.25;
 
-export interface Estimate {
+export interface EstimateWithInterval {
   value: number;
   interval: readonly [low: number, high: number];
 }
 
 /** The interval of the ratio of two independent, positive estimates. Their relative errors add in quadrature. */
-export function intervalOfRatio(numerator: Estimate, denominator: Estimate): [low: number, high: number] {
-  const logError = ({ value, interval }: Estimate, end: 0 | 1): number => Math.log(interval[end] / value);
+export function intervalOfRatio(
+  numerator: EstimateWithInterval,
+  denominator: EstimateWithInterval,
+): [low: number, high: number] {
+  const logError = ({ value, interval }: EstimateWithInterval, end: 0 | 1): number => Math.log(interval[end] / value);
   const ratio = numerator.value / denominator.value;
   return [
     ratio / Math.exp(Math.hypot(logError(numerator, 0), logError(denominator, 1))),

@@ -20,7 +20,7 @@ export function tailQuantile(sorted: ArrayLike<number>, share: number): number |
 const STANDARD_ERRORS = 2;
 
 /** The two quantile levels whose values form a distribution-free confidence interval for the given quantile. */
-export function confidenceShares(count: number, share: number): [lower: number, upper: number] {
+export function quantileConfidenceBounds(count: number, share: number): [lower: number, upper: number] {
   const margin = STANDARD_ERRORS * Math.sqrt((share * (1 - share)) / count);
   return [Math.max(0, share - margin), Math.min(1, share + margin)];
 }

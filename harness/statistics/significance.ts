@@ -85,7 +85,11 @@ export function rankSumTest(first: readonly number[], second: readonly number[])
  * Estimates the shift between two samples as the median of all differences second - first, with the exact rank-sum test's confidence
  * interval.
  */
-export function shiftBetween(first: readonly number[], second: readonly number[], level = 0.05): ShiftEstimate {
+export function estimateShiftBetweenSamples(
+  first: readonly number[],
+  second: readonly number[],
+  level = 0.05,
+): ShiftEstimate {
   const differences = first.flatMap((a) => second.map((b) => b - a));
   return invertTest(
     differences,
@@ -207,7 +211,7 @@ function sumsOfSubsets(ranks: readonly number[]): Float64Array {
 }
 
 /** Holm's correction for several tests. Each corrected p can be compared with the same level. */
-export function holm(ps: readonly number[]): number[] {
+export function holmAdjustPValues(ps: readonly number[]): number[] {
   const order = ps.map((_, index) => index).sort((a, b) => ps[a]! - ps[b]!);
   const adjusted = new Array<number>(ps.length).fill(1);
   let highest = 0;
@@ -222,7 +226,7 @@ export function holm(ps: readonly number[]): number[] {
  * The samples that the median round needs for each percentile to be compared, so that five lie above the percentile. With fewer, a
  * comparison raises no false alarms, but could miss a doubled latency (few-samples.test.ts).
  */
-export const SAMPLES_FOR = { p50: 10, p90: 50, p99: 500 } as const;
+export const MIN_SAMPLES_PER_PERCENTILE = { p50: 10, p90: 50, p99: 500 } as const;
 
 interface GatedArm {
   /** The numbers of acquire and response latency samples in the median round. `--rate max` has no response times. */
@@ -231,8 +235,9 @@ interface GatedArm {
 }
 
 /** How many metrics can fail a comparison: P50, P90 and P99 of acquire and response, and the throughput. */
-export function gatedMetrics(arms: readonly GatedArm[]): number {
-  const percentiles = (samples: number) => Object.values(SAMPLES_FOR).filter((needed) => samples >= needed).length;
+export function countTestableMetrics(arms: readonly GatedArm[]): number {
+  const percentiles = (samples: number) =>
+    Object.values(MIN_SAMPLES_PER_PERCENTILE).filter((needed) => samples >= needed).length;
   return arms.reduce(
     (sum, { acquiresPerRound, responsesPerRound }) =>
       sum + percentiles(acquiresPerRound) + percentiles(responsesPerRound) + 1,

@@ -4,7 +4,7 @@ export function sum<Value>(values: readonly Value[], measure: (value: Value) => 
 }
 
 /** The sum of each of these fields. */
-export const sumsOf = <Key extends string>(
+export const sumFields = <Key extends string>(
   parts: readonly Readonly<Record<Key, number>>[],
   ...keys: readonly Key[]
 ): Record<Key, number> =>

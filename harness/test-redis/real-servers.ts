@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { execa } from "execa";
-import { makeOwnedFolder } from "../core/supervisor/parent.ts";
+import { makeSupervisedTempFolder } from "../core/supervisor/parent.ts";
 import { findInstalledRedis, findRedis } from "../redis/find.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import type { NodeNetwork } from "../redis/node-handle.ts";
@@ -32,7 +32,7 @@ export async function startRealServers(
   const redis = await finding;
   if (!redis) return undefined;
 
-  const folder = makeOwnedFolder(supervisor);
+  const folder = makeSupervisedTempFolder(supervisor);
   const removeFolder = async () => {
     await rm(folder, { recursive: true, force: true, maxRetries: 3 });
     supervisor.disownFolder(folder);

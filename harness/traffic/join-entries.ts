@@ -1,18 +1,18 @@
 import { effectOf } from "../contracts/command-fault.ts";
-import type { RecordedEntry } from "./timeline.ts";
+import type { RecordedTimelineEntry } from "./timeline.ts";
 
 /** A reply within this time is shown on the same timeline row as its command. */
 const PROMPT_MS = 20;
 
 export const HTTP_REQUEST = /^(GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE) [\w.:-]+\/\S*$/;
-export const BLOCKING = /^(B[LRZ]\w*(POP|MOVE)\w*|XREAD\w*|WAIT\w*) /;
-/** Matches a command whose arguments were abbreviated for display by `shownCommand`. */
+export const BLOCKING_REDIS_COMMAND = /^(B[LRZ]\w*(POP|MOVE)\w*|XREAD\w*|WAIT\w*) /;
+/** Matches a command whose arguments were abbreviated for display by `abbreviateRedisCommand`. */
 const ABRIDGED = /…|\(\d+ bytes\)|^EVAL ("[^"]*"|\w+)$|^(?!EVAL )(\S+ ){7}/;
 
-const hasLostReply = ({ fault }: RecordedEntry): boolean => fault === effectOf({ name: "lose-reply" });
+const hasLostReply = ({ fault }: RecordedTimelineEntry): boolean => fault === effectOf({ name: "lose-reply" });
 
 /** Merges each command's timeline entry with its fault and its immediate reply, and marks resent commands. */
-export const joinEntries = (entries: readonly RecordedEntry[]): RecordedEntry[] =>
+export const mergeRelatedTimelineEntries = (entries: readonly RecordedTimelineEntry[]): RecordedTimelineEntry[] =>
   withResends(withReplies(withFaults(entries)));
 
 /**
@@ -20,9 +20,9 @@ export const joinEntries = (entries: readonly RecordedEntry[]): RecordedEntry[] 
  * before its command arrives, so the command is moved ahead of that reaction, but never past another command or another process's
  * entry.
  */
-function withFaults(entries: readonly RecordedEntry[]): RecordedEntry[] {
-  const joined: RecordedEntry[] = [];
-  let injected: { fault: RecordedEntry; index: number } | undefined;
+function withFaults(entries: readonly RecordedTimelineEntry[]): RecordedTimelineEntry[] {
+  const joined: RecordedTimelineEntry[] = [];
+  let injected: { fault: RecordedTimelineEntry; index: number } | undefined;
   for (const entry of entries) {
     if (entry.isWithCommand) {
       injected = { fault: entry, index: joined.length };
@@ -37,8 +37,8 @@ function withFaults(entries: readonly RecordedEntry[]): RecordedEntry[] {
 }
 
 /** Merges each reply that arrived without delay into its command's timeline entry, so that both share one row. */
-function withReplies(entries: readonly RecordedEntry[]): RecordedEntry[] {
-  const joined: RecordedEntry[] = [];
+function withReplies(entries: readonly RecordedTimelineEntry[]): RecordedTimelineEntry[] {
+  const joined: RecordedTimelineEntry[] = [];
   for (const entry of entries) {
     const command = entry.kind === "reply" ? commandOf(entry, joined) : undefined;
     if (command) command.reply = entry.reply;
@@ -48,17 +48,17 @@ function withReplies(entries: readonly RecordedEntry[]): RecordedEntry[] {
 }
 
 function commandOf(
-  { atMs, process, text }: RecordedEntry,
-  before: readonly RecordedEntry[],
-): RecordedEntry | undefined {
-  let found: RecordedEntry | undefined;
+  { atMs, process, text }: RecordedTimelineEntry,
+  before: readonly RecordedTimelineEntry[],
+): RecordedTimelineEntry | undefined {
+  let found: RecordedTimelineEntry | undefined;
   for (let index = before.length - 1; index >= 0 && atMs - before[index]!.atMs <= PROMPT_MS; index--) {
     const one = before[index]!;
     if (found && one.process === process && hasLostReply(one)) break;
     if (one.kind === "command" && one.process === process && one.text === text && one.reply === undefined) found = one;
   }
   // Keep the reply to a blocking or HTTP request separate if other events came in between, since they may have caused it.
-  const waits = HTTP_REQUEST.test(text) || BLOCKING.test(text);
+  const waits = HTTP_REQUEST.test(text) || BLOCKING_REDIS_COMMAND.test(text);
   return waits && found !== before.at(-1) ? undefined : found;
 }
 
@@ -66,7 +66,7 @@ function commandOf(
  * Marks the commands that a client resent after a lost reply.
  * @param entries timeline entries whose replies have already been merged in
  */
-function withResends(entries: readonly RecordedEntry[]): RecordedEntry[] {
+function withResends(entries: readonly RecordedTimelineEntry[]): RecordedTimelineEntry[] {
   const resends = new Set(entries.map((entry, index) => hasLostReply(entry) && resendOf(entries, index)));
   return entries.map((entry) => (resends.has(entry) ? { ...entry, isSentAgain: true } : entry));
 }
@@ -75,16 +75,16 @@ function withResends(entries: readonly RecordedEntry[]): RecordedEntry[] {
  * Finds the resend of a command whose reply was lost, if it precedes any new work. An `EXEC` matches only if its whole transaction
  * does.
  */
-function resendOf(entries: readonly RecordedEntry[], lostAt: number): RecordedEntry | undefined {
+function resendOf(entries: readonly RecordedTimelineEntry[], lostAt: number): RecordedTimelineEntry | undefined {
   const { process, text } = entries[lostAt]!;
-  const isOwn = (one: RecordedEntry) => one.kind === "command" && one.process === process;
+  const isOwn = (one: RecordedTimelineEntry) => one.kind === "command" && one.process === process;
   const before = entries.slice(0, lostAt + 1).filter(isOwn);
   const lost = before.slice(text === "EXEC" ? before.findLastIndex((one) => one.text === "MULTI") : -1);
   if (lost.some((one) => ABRIDGED.test(one.text) || HTTP_REQUEST.test(one.text))) return undefined;
   // After reconnecting, a client resends all unanswered commands, which may include some before the lost one.
   const unanswered = before.slice(before.findLastIndex(({ reply }) => reply !== undefined) + 1);
   const repeatable = new Set([...unanswered, ...lost].map((one) => one.text));
-  const since: RecordedEntry[] = [];
+  const since: RecordedTimelineEntry[] = [];
   for (const one of entries.slice(lostAt + 1)) {
     if (one.kind === "life" && one.process === process) break;
     if (one.kind === "command" && (isOwn(one) ? !repeatable.has(one.text) : HTTP_REQUEST.test(one.text))) break;

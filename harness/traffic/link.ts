@@ -1,8 +1,8 @@
 import { type CommandFault, fateOfCommand } from "../contracts/command-fault.ts";
 import { isTelemetry } from "../core/host-names.ts";
-import { blankSecretShapes, cut } from "../core/secrets.ts";
-import type { Accept, Wire } from "../core/wire.ts";
-import { withoutIds } from "../core/words.ts";
+import { redactAndTruncate, redactSecretPatterns } from "../core/secrets.ts";
+import type { ConnectionAcceptor, Wire } from "../core/wire.ts";
+import { replaceIdsWithWildcards } from "../core/words.ts";
 import { ReplyFramer } from "../faults/proxy/resp/framers.ts";
 import { type Batch, Batcher } from "../postgres/batches.ts";
 import { type Autocommit, findAutocommit, HeldCommit, TransactionStatus } from "../postgres/held-commit.ts";
@@ -10,9 +10,9 @@ import { readRowCount } from "../postgres/row-pause.ts";
 import { classifyStatement, StatementLog } from "../postgres/statement-log.ts";
 import { RequestParser } from "../redis/resp.ts";
 import type { TimelineEntry } from "../results/simulation-schema.ts";
-import { noteRequest } from "./places/calls.ts";
+import { trackRequestCallSite } from "./places/calls.ts";
 import type { SentRequest } from "./places/match-requests.ts";
-import { kindOfCommand, shownCommand, shownReply } from "./timeline.ts";
+import { abbreviateRedisCommand, abbreviateRedisReply, normalizeRedisCommand } from "./timeline.ts";
 
 /** A pausable FIFO queue for one direction of a connection. */
 class Gate {
@@ -43,7 +43,7 @@ class Gate {
 }
 
 /** A command to Redis, a batch for PostgreSQL, or an HTTP request. */
-export interface Request {
+export interface ProxiedRequest {
   bytes: Buffer;
   /** The record that traces this request to the source line that sent it. Present only while source lines are being captured. */
   sent?: SentRequest | undefined;
@@ -58,12 +58,12 @@ export interface Request {
 }
 
 /** The client process of a connection. After the process restarts, requests on its old connections are dropped. */
-export interface Sender {
+export interface ClientProcess {
   readonly starts: number;
 }
 
 /** A connection's client process and destination. `host` identifies an HTTP server, and `server` is a Redis server's index. */
-export interface LinkEnds<From extends Sender = Sender> {
+export interface ConnectionEndpoints<From extends ClientProcess = ClientProcess> {
   actor: From | undefined;
   host?: string;
   server?: number;
@@ -76,7 +76,7 @@ export interface LinkEnds<From extends Sender = Sender> {
  * The callbacks through which a proxied connection reports its requests and replies, so that they can be recorded, delayed or hit by
  * faults.
  */
-export interface LinkWatcher<From extends Sender = Sender> {
+export interface ProxiedConnectionHooks<From extends ClientProcess = ClientProcess> {
   /** Returns true while PostgreSQL statements need not be recorded. */
   skipsStatements?(): boolean;
   /**
@@ -102,7 +102,7 @@ export const isHttp = (bytes: Buffer): boolean => HTTP_REQUEST.test(bytes.toStri
 export const isResp = (bytes: Buffer): boolean => bytes[0] === 0x2a;
 
 /** A proxied client-server connection. It splits the client's byte stream into requests, so that a fault can be injected at each one. */
-export class Link<From extends Sender = Sender> implements Wire {
+export class Link<From extends ClientProcess = ClientProcess> implements Wire {
   /** The client process. Undefined if the simulation's own code opened the connection. */
   readonly actor: From | undefined;
   /** The index of the Redis server that the connection leads to. 0 for other connections. */
@@ -121,11 +121,11 @@ export class Link<From extends Sender = Sender> implements Wire {
   /** True if the server closes the connection after a READONLY error, as a demoted ElastiCache primary does. */
   closesAtReadOnly = false;
   /** The request that is currently being checked for faults or delivered to the server. */
-  request: Request | undefined;
+  request: ProxiedRequest | undefined;
   private readonly incoming = new Gate();
   private readonly client: Wire;
   private readonly server: Wire;
-  private readonly watcher: LinkWatcher<From>;
+  private readonly watcher: ProxiedConnectionHooks<From>;
   /** The host of an HTTP server. Undefined if the server is Redis. */
   private readonly host: string | undefined;
   private readonly parser = new RequestParser();
@@ -142,7 +142,12 @@ export class Link<From extends Sender = Sender> implements Wire {
   /** While a commit is paused, this receives the server's bytes instead of the client. */
   private heldCommit: HeldCommit | undefined;
 
-  constructor(client: Wire, accept: Accept, to: LinkEnds<From>, watcher: LinkWatcher<From>) {
+  constructor(
+    client: Wire,
+    accept: ConnectionAcceptor,
+    to: ConnectionEndpoints<From>,
+    watcher: ProxiedConnectionHooks<From>,
+  ) {
     this.actor = to.actor;
     this.start = to.actor?.starts;
     this.host = to.host;
@@ -216,7 +221,7 @@ export class Link<From extends Sender = Sender> implements Wire {
     for (const request of this.requestsIn(bytes)) {
       const { kind } = request;
       if (this.watcher.record)
-        request.sent = noteRequest(bytes, request.bytes, request.words?.[0] ?? kind?.split(" ")[0]);
+        request.sent = trackRequestCallSite(bytes, request.bytes, request.words?.[0] ?? kind?.split(" ")[0]);
       this.incoming.pass(() => {
         if (this.isCut) return;
         if (kind === undefined) return this.forward(request);
@@ -230,7 +235,7 @@ export class Link<From extends Sender = Sender> implements Wire {
     }
   }
 
-  private send(request: Request, kind: string): void {
+  private send(request: ProxiedRequest, kind: string): void {
     if (this.isCut || this.actor?.starts !== this.start) return;
     this.request = request;
     const fault = this.watcher.sending(this, kind, request.words?.[0]);
@@ -239,7 +244,7 @@ export class Link<From extends Sender = Sender> implements Wire {
     if (fate) this.cut();
   }
 
-  private forward(request: Request): void {
+  private forward(request: ProxiedRequest): void {
     const { bytes, kind, words, batch } = request;
     this.up.pass(() => {
       this.request = request;
@@ -248,7 +253,7 @@ export class Link<From extends Sender = Sender> implements Wire {
       if (batch && this.watcher.skipsStatements?.()) this.statements?.skip(batch);
       else if (batch) this.statements?.sent(batch);
       else if (record && (words || kind)) {
-        const text = kind && (words ? shownCommand(words, kind) : this.shownRequest(bytes));
+        const text = kind && (words ? abbreviateRedisCommand(words, kind) : this.shownRequest(bytes));
         // Ignore telemetry payloads when comparing runs: they contain free memory and uptime, which are nondeterministic.
         const whole = kind && isTelemetry(kind) ? kind : bytes.toString("latin1");
         this.unanswered.push(text ? record(this, "command", text, whole) : words);
@@ -262,7 +267,7 @@ export class Link<From extends Sender = Sender> implements Wire {
     });
   }
 
-  private requestsIn(bytes: Buffer): Request[] {
+  private requestsIn(bytes: Buffer): ProxiedRequest[] {
     if (!this.batcher) return this.isToRedis ? this.commandsIn(bytes) : [this.httpRequestIn(bytes)];
     return this.batcher.push(bytes).map((batch) => ({
       bytes: Buffer.concat(batch.messages),
@@ -271,29 +276,29 @@ export class Link<From extends Sender = Sender> implements Wire {
     }));
   }
 
-  private commandsIn(chunk: Buffer): Request[] {
+  private commandsIn(chunk: Buffer): ProxiedRequest[] {
     let bytes = this.rest ? Buffer.concat([this.rest, chunk]) : chunk;
     const commands: string[][] = [];
     this.parser.push(chunk, commands);
-    const requests = commands.map((words): Request => {
+    const requests = commands.map((words): ProxiedRequest => {
       const length = words.reduce((sum, word) => sum + `${word.length}`.length + word.length + 5, 0);
       const end = length + `${words.length}`.length + 3;
       const own = end === bytes.length ? bytes : bytes.subarray(0, end);
       bytes = end === bytes.length ? NO_BYTES : bytes.subarray(end);
-      return { bytes: own, kind: kindOfCommand(words), words };
+      return { bytes: own, kind: normalizeRedisCommand(words), words };
     });
     this.rest = bytes.length > 0 ? bytes : undefined;
     return requests;
   }
 
-  private httpRequestIn(bytes: Buffer): Request {
+  private httpRequestIn(bytes: Buffer): ProxiedRequest {
     const [, method, path = ""] = HTTP_REQUEST.exec(bytes.toString("latin1", 0, 2_000)) ?? [];
-    return { bytes, kind: method && `${method} ${this.host}${blankSecretShapes(withoutIds(path))}` };
+    return { bytes, kind: method && `${method} ${this.host}${redactSecretPatterns(replaceIdsWithWildcards(path))}` };
   }
 
   private shownRequest(bytes: Buffer): string {
     const [method, path = ""] = bytes.toString("latin1", 0, 2_000).split(" ", 2);
-    return `${method} ${this.host}${cut(path, 40)}`;
+    return `${method} ${this.host}${redactAndTruncate(path, 40)}`;
   }
 
   private reply(bytes: Buffer): void {
@@ -315,8 +320,8 @@ export class Link<From extends Sender = Sender> implements Wire {
       this.framer ??= new ReplyFramer(({ bytes: frame }) => {
         const isMessage =
           this.isSubscribed && /^[*>]\d\r\n\$\d\r\n[ps]?message\r/.test(frame.toString("latin1", 0, 20));
-        if (isMessage) this.watcher.record?.(this, "reply", shownReply(frame).slice(1, -1));
-        else this.answered(shownReply(frame), frame[0] === ERROR_REPLY);
+        if (isMessage) this.watcher.record?.(this, "reply", abbreviateRedisReply(frame).slice(1, -1));
+        else this.answered(abbreviateRedisReply(frame), frame[0] === ERROR_REPLY);
       });
       this.framer.scan(bytes);
       return;
@@ -337,7 +342,7 @@ export class Link<From extends Sender = Sender> implements Wire {
    * is not secret.
    */
   private recordFailedSelect(words: readonly string[]): TimelineEntry | undefined {
-    const text = cut(words.join(" "), 40);
+    const text = redactAndTruncate(words.join(" "), 40);
     return /^select /i.test(text) ? this.watcher.record!(this, "command", `SELECT${text.slice(6)}`) : undefined;
   }
 

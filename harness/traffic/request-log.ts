@@ -1,11 +1,11 @@
 import { type CommandFault, effectOf } from "../contracts/command-fault.ts";
 import { groupBy } from "../core/collections.ts";
 import { findKeys } from "../redis/commands.ts";
-import type { Link, Request } from "./link.ts";
+import type { Link, ProxiedRequest } from "./link.ts";
 import type { Breakpoint } from "./places/origins.ts";
-import { type RecordedEntry, withScriptTitles } from "./timeline.ts";
+import { type RecordedTimelineEntry, withLuaScriptTitles } from "./timeline.ts";
 
-export interface StruckFault {
+export interface InjectedRequestFault {
   fault: CommandFault;
   atMs: number;
   /** The keys, channels, tables or hosts that the faulted command accesses. */
@@ -18,10 +18,13 @@ export interface StruckFault {
 
 /** Annotates a run's timeline with the keys that each request accesses, and with the faults that hit it. */
 export class RequestLog {
-  private readonly struck = new Map<Pick<Request, "sent">, { fault: CommandFault; entry: RecordedEntry }>();
+  private readonly struck = new Map<
+    Pick<ProxiedRequest, "sent">,
+    { fault: CommandFault; entry: RecordedTimelineEntry }
+  >();
 
   /** Annotates the timeline entry of the connection's current request with its keys and any injected fault. */
-  addCommand({ request }: Pick<Link, "request">, entry: RecordedEntry): void {
+  addCommand({ request }: Pick<Link, "request">, entry: RecordedTimelineEntry): void {
     if (!request) return;
     describeRequest(request, entry);
     const struck = this.struck.get(request);
@@ -35,16 +38,16 @@ export class RequestLog {
   }
 
   /** Records a fault injected at the connection's current request. */
-  addFault(link: Pick<Link, "request">, fault: CommandFault, entry: RecordedEntry): void {
+  addFault(link: Pick<Link, "request">, fault: CommandFault, entry: RecordedTimelineEntry): void {
     describeRequest(link.request!, entry);
     this.struck.set(link.request!, { fault, entry });
   }
 
-  addFaultAtMoment(fault: CommandFault, entry: RecordedEntry): void {
+  addFaultAtMoment(fault: CommandFault, entry: RecordedTimelineEntry): void {
     this.struck.set({}, { fault, entry });
   }
 
-  listFaults(): StruckFault[] {
+  listFaults(): InjectedRequestFault[] {
     // List a repeated fault once, at its first injection, with its final repeat count.
     const byPlace = groupBy([...this.struck], ([, { fault }]) => JSON.stringify(fault.at));
     const firsts = [...byPlace.values()].map((same) => ({
@@ -53,7 +56,7 @@ export class RequestLog {
       fault: same.at(-1)![1].fault,
     }));
     return firsts.map(({ sent, fault, entry }) => ({
-      fault: { ...fault, at: { ...fault.at, command: withScriptTitles(fault.at.command) } },
+      fault: { ...fault, at: { ...fault.at, command: withLuaScriptTitles(fault.at.command) } },
       atMs: entry.atMs,
       touches: entry.touches ?? [],
       place: entry.place,
@@ -63,7 +66,7 @@ export class RequestLog {
   }
 }
 
-function describeRequest({ sent, words, kind = "" }: Request, entry: RecordedEntry): void {
+function describeRequest({ sent, words, kind = "" }: ProxiedRequest, entry: RecordedTimelineEntry): void {
   sent?.shownBy.push(entry);
   // Record what the request accesses: a Redis command's keys, or else the SQL table or HTTP host, which is the second word of
   // `kind`.

@@ -1,15 +1,15 @@
-import type { ComparedLock, LockCard } from "../../harness/results/compare-schema.ts";
+import type { ComparedLock, LockHeadlineMetrics } from "../../harness/results/compare-schema.ts";
 import type { ArmResult, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
 import { mainBaseline } from "../summary/lock.ts";
-import { matchLocks } from "./losses.ts";
+import { pairBaseAndHeadLocks } from "./losses.ts";
 import { findBenchmarks, hasSameThroughputMethod } from "./stored-speed.ts";
 
 /**
  * Collects the duplicates, latency and throughput of each lock that both compared runs tested. Empty for sweeps, which are plotted
  * instead.
  */
-export function listLockCards(base: LockResult, head: LockResult): ComparedLock[] {
-  return matchLocks(base, head).map(([{ arm }, { arm: other }]) => {
+export function listComparedLockMetrics(base: LockResult, head: LockResult): ComparedLock[] {
+  return pairBaseAndHeadLocks(base, head).map(([{ arm }, { arm: other }]) => {
     const [before, after] = findBenchmarks([base, arm], [head, other]);
     const cards = { base: cardOf(withTimings(arm, before), base), head: cardOf(withTimings(other, after), head) };
     if (hasSameThroughputMethod(base, head)) return cards;
@@ -23,7 +23,7 @@ function withTimings(arm: ArmResult, benchmark: LatencyBenchmark | undefined): A
   return { ...arm, acquire, acquireOutsideFaults: acquire, release, reference };
 }
 
-function cardOf(arm: ArmResult, result: LockResult): LockCard {
+function cardOf(arm: ArmResult, result: LockResult): LockHeadlineMetrics {
   const { name, acquire, acquireOutsideFaults, release, reference, throughputPerMin, cyclesPerSecond } = arm;
   const baseline = mainBaseline(result);
   const duplicatesOf = ({ jobs: { executed, duplicated } }: ArmResult) => ({ executed, duplicated });

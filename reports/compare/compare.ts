@@ -1,29 +1,40 @@
-import type { ComparedMetric, ComparedSide, CompareResult, Difference } from "../../harness/results/compare-schema.ts";
+import type {
+  ComparedMetric,
+  ComparedRunSummary,
+  CompareResult,
+  RunSettingDifference,
+} from "../../harness/results/compare-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
-import { keyAppFinding } from "../../harness/results/tested.ts";
+import { appFindingKey } from "../../harness/results/tested.ts";
 import { coversFinding } from "../../harness/verdict/finding-key.ts";
-import { enumerate, plural, visible } from "../format.ts";
-import { listLockCards } from "./cards.ts";
-import { brokenAndNotRun, compareCorrectness, exploreFailures } from "./correctness.ts";
-import { type CompareOptions, judgeMetrics, type MetricPair, ownThresholdOf, type SameOption } from "./judge.ts";
-import { judgeCounts, nameRows } from "./lock-rules.ts";
+import { escapeAndTruncate, joinWithAnd, plural } from "../format.ts";
+import { listComparedLockMetrics } from "./cards.ts";
+import { compareCorrectness, indexLockSearchFailures, listFailuresNotRetested } from "./correctness.ts";
 import {
-  isPair,
-  isSameTool,
-  listGroupsNotRun,
-  listLostFigures,
-  listLostMeasurements,
-  listLostProperties,
-  listLostRoutes,
-  listLostSteps,
-  matchLocks,
+  type CompareOptions,
+  judgeMetrics,
+  type MetricPair,
+  type OptionEqualityCheck,
+  userThresholdOfMetric,
+} from "./judge.ts";
+import { compareCountMetrics, prefixMetricsWithLockName } from "./lock-rules.ts";
+import {
+  isMeasuredInBothRuns,
+  isSameHoldfastBuild,
+  listBenchmarksMissingInHead,
+  listLoadsNoLongerSustained,
+  listMetricsMissingInHead,
+  listPropertiesNotPassedInHead,
+  listRoutesNoLongerTested,
+  listSubjectsMissingInHead,
   matchMetrics,
+  pairBaseAndHeadLocks,
 } from "./losses.ts";
-import { searchWarnings } from "./searches.ts";
-import { differsOnlyByDraw, listSeedDependent, ungateSeedDependent } from "./seeds.ts";
-import { hasSameThroughputMethod, judgeStoredSpeed } from "./stored-speed.ts";
-import { conclude, isAdjustedForMachine } from "./verdict.ts";
+import { warnOfUnequalSearchCoverage } from "./searches.ts";
+import { excludeSeedDependentMetrics, faultsDifferOnlyBySeed, listNotComparableAcrossSeeds } from "./seeds.ts";
+import { compareSpeedOfStoredRuns, hasSameThroughputMethod } from "./stored-speed.ts";
+import { decideComparisonVerdict, isAdjustedForMachine } from "./verdict.ts";
 
 /** The run metadata that `harness compare` supplies for a comparison's result, such as its id and start time. */
 export type CompareMeta = Pick<
@@ -47,31 +58,35 @@ export function compareResults(
   if (base.kind !== head.kind)
     throw new TypeError(`A ${base.kind} result cannot be compared with a ${head.kind} result.`);
   const { labels, warnings = [], ...envelope } = meta;
-  const differences = differencesOf(base, head, options.sameOption);
+  const differences = listRunSettingDifferences(base, head, options.sameOption);
   const simulated =
     [base, head].every((side) => side.kind === "lock" && side.simulated) &&
     base.seed === head.seed &&
     base.config.queueOn === head.config.queueOn &&
     !isPlannedAnew(base, head);
   const matches = matchMetrics(base, head);
-  const pairs = matches.filter(isPair).map((pair) => ungateFuzzerSpeed(pair, options));
+  const pairs = matches.filter(isMeasuredInBothRuns).map((pair) => ungateFuzzerSpeed(pair, options));
   const { metrics: byValue, rounds } = judgeMetrics(pairs, { ...options, simulated });
   const metrics = [
-    ...matchLocks(base, head).flatMap((sides) => nameRows(judgeCounts(sides, options.thresholds), sides)),
+    ...pairBaseAndHeadLocks(base, head).flatMap((sides) =>
+      prefixMetricsWithLockName(compareCountMetrics(sides, options.thresholds), sides),
+    ),
     ...(options.paired || simulated ? byValue : judgeUnpaired(byValue, base, head, options)),
   ];
   const leftOut = options.paired ? [] : describeUntested(base, head, metrics);
   const found = compareCorrectness(base, head);
   const correctness = [
     ...found,
-    ...listLostProperties(base, head, found, options),
-    ...listLostRoutes(base, head),
-    ...listLostMeasurements(base, head),
-    ...listLostFigures(matches, base, head),
-    ...(base.kind === "lock" && head.kind === "lock" ? listLostSteps(base, head, { ...options, simulated }) : []),
+    ...listPropertiesNotPassedInHead(base, head, found, options),
+    ...listRoutesNoLongerTested(base, head),
+    ...listBenchmarksMissingInHead(base, head),
+    ...listMetricsMissingInHead(matches, base, head),
+    ...(base.kind === "lock" && head.kind === "lock"
+      ? listLoadsNoLongerSustained(base, head, { ...options, simulated })
+      : []),
   ];
-  const notRun = listGroupsNotRun(base, head);
-  const conclusion = conclude({ metrics, correctness, rounds, of: head.kind, head }, options);
+  const notRun = listSubjectsMissingInHead(base, head);
+  const conclusion = decideComparisonVerdict({ metrics, correctness, rounds, of: head.kind, head }, options);
   return {
     schema: "harness.result/1",
     kind: "compare",
@@ -91,17 +106,17 @@ export function compareResults(
     metrics: metrics.toSorted(byWeight),
     correctness,
     leftOut: leftOut.length > 0 ? leftOut : undefined,
-    locks: base.kind === "lock" && head.kind === "lock" ? listLockCards(base, head) : undefined,
+    locks: base.kind === "lock" && head.kind === "lock" ? listComparedLockMetrics(base, head) : undefined,
     spectra: base.kind === "lock" && head.kind === "lock" ? spectraOf(base, head) : [],
     sweeps: base.kind === "lock" && head.kind === "lock" ? sweepsOf(base, head) : undefined,
     warnings: [
       ...warnings,
       ...versionWarnings(differences),
       ...thresholdWarnings(metrics, options),
-      ...(notRun.length > 0 ? [`Not compared: the head run did not include ${enumerate(notRun)}.`] : []),
-      ...notRunWarning(brokenAndNotRun(base, head)),
+      ...(notRun.length > 0 ? [`Not compared: the head run did not include ${joinWithAnd(notRun)}.`] : []),
+      ...notRunWarning(listFailuresNotRetested(base, head)),
       ...(base.kind === "explore" && head.kind === "explore"
-        ? searchWarnings(base, head)
+        ? warnOfUnequalSearchCoverage(base, head)
         : machineWarnings(simulated || metrics.some(isAdjustedForMachine) ? [] : differences)),
     ],
   };
@@ -122,7 +137,7 @@ function describeUntested(base: RunResult, head: RunResult, metrics: readonly Co
   const untested = [
     ...(missingTails.length > 0 ? [`${missingTails.join("/")} (too few samples)`] : []),
     ...(hasOtherMethod ? ["peak throughput (measured differently before 0.6)"] : []),
-    ...listSeedDependent(base, head),
+    ...listNotComparableAcrossSeeds(base, head),
   ];
   return untested.length > 0 ? [`Not tested: ${untested.join("; ")}.`] : [];
 }
@@ -134,13 +149,13 @@ function judgeUnpaired(
   options: CompareOptions,
 ): ComparedMetric[] {
   if (base.kind !== "lock" || head.kind !== "lock") return metrics;
-  const judged = judgeStoredSpeed(metrics, base, head, options);
-  return base.seed === head.seed ? judged : ungateSeedDependent(judged);
+  const judged = compareSpeedOfStoredRuns(metrics, base, head, options);
+  return base.seed === head.seed ? judged : excludeSeedDependentMetrics(judged);
 }
 
 /** Whether two Holdfast versions generated different jobs or faults from the same seed and profile. Such rounds cannot be paired. */
 function isPlannedAnew(base: RunResult, head: RunResult): boolean {
-  if (base.kind !== "lock" || head.kind !== "lock" || isSameTool(base, head)) return false;
+  if (base.kind !== "lock" || head.kind !== "lock" || isSameHoldfastBuild(base, head)) return false;
   if (base.plan.faultsText !== head.plan.faultsText)
     return base.plan.profile !== null && base.plan.profile === head.plan.profile;
   const [before, after] = [base, head].map(({ arms }) => arms[0]?.rounds[0]?.backlog?.arrived);
@@ -149,7 +164,7 @@ function isPlannedAnew(base: RunResult, head: RunResult): boolean {
 
 const maxFindings = 40;
 
-function sideOf(result: RunResult, label: string): ComparedSide {
+function sideOf(result: RunResult, label: string): ComparedRunSummary {
   const { id, startedAt, status, statusReason, seed, argv, replay, tool, environment, findings } = result;
   return {
     id,
@@ -170,7 +185,7 @@ const sweepsOf = ({ sweep: base }: LockResult, { sweep: head }: LockResult): Com
   base && head && base.of === head.of ? { base, head } : undefined;
 
 function spectraOf(base: LockResult, head: LockResult): CompareResult["spectra"] {
-  return matchLocks(base, head)
+  return pairBaseAndHeadLocks(base, head)
     .flatMap(([{ arm }, { arm: other }]) => [
       { name: `${arm.name}: acquire`, base: arm.acquire, head: other.acquire },
       { name: `${arm.name}: response`, base: arm.response, head: other.response },
@@ -180,14 +195,14 @@ function spectraOf(base: LockResult, head: LockResult): CompareResult["spectra"]
 
 function appearedFindings(base: RunResult, head: RunResult): CompareResult["findings"] {
   if (base.kind === "explore" && head.kind === "explore") {
-    const known = exploreFailures(base);
+    const known = indexLockSearchFailures(base);
     const places = head.defects.flatMap(({ tag, inherent, findings }) => (inherent || known.has(tag) ? [] : findings));
     return head.findings.filter((_, place) => places.includes(place)).slice(0, maxFindings);
   }
   if (base.kind === "app" && head.kind === "app" && base.trials && head.trials) {
-    const known = base.findings.map(keyAppFinding);
+    const known = base.findings.map(appFindingKey);
     return head.findings
-      .filter((one) => !known.some((key) => coversFinding(key, keyAppFinding(one))))
+      .filter((one) => !known.some((key) => coversFinding(key, appFindingKey(one))))
       .slice(0, maxFindings);
   }
   // Match convergence findings by data type and oracle only, regardless of how they were found.
@@ -208,7 +223,7 @@ function notRunWarning(cells: readonly string[]): string[] {
 
 const shortenCommit = (version: string): string => version.replace(/(?<= [\da-f]{8})[\da-f]+/, "");
 
-const versionWarnings = (differences: readonly Difference[]): string[] =>
+const versionWarnings = (differences: readonly RunSettingDifference[]): string[] =>
   differences
     .filter(({ what }) => what === "Holdfast")
     .map(
@@ -216,7 +231,7 @@ const versionWarnings = (differences: readonly Difference[]): string[] =>
         `Holdfast versions differ (${shortenCommit(base)} vs. ${shortenCommit(head)}), which can affect results.`,
     );
 
-function machineWarnings(differences: readonly Difference[]): string[] {
+function machineWarnings(differences: readonly RunSettingDifference[]): string[] {
   return differences
     .filter(({ what }) => what === "CPU" || what === "cores")
     .map(
@@ -247,8 +262,12 @@ const mayDiffer = new Set(
 );
 
 /** What keeps two results from being compared, and what else differs between them. */
-export function differencesOf(base: RunResult, head: RunResult, sameOption: SameOption = () => false): Difference[] {
-  const list: Difference[] = [];
+export function listRunSettingDifferences(
+  base: RunResult,
+  head: RunResult,
+  sameOption: OptionEqualityCheck = () => false,
+): RunSettingDifference[] {
+  const list: RunSettingDifference[] = [];
   const note = (what: string, a: unknown, b: unknown, blocking: boolean) => {
     const [left, right] = [text(a), text(b)];
     if (left !== right) list.push({ what, base: left, head: right, blocking });
@@ -272,7 +291,7 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
   if (base.kind === "lock" && head.kind === "lock") {
     // Runs must have equal round lengths to be comparable, except with `--sweep`, which chooses each round's length itself.
     if (!base.sweep) note("length of a round, ms", base.plan.roundMs, head.plan.roundMs, true);
-    if (!differsOnlyByDraw(base, head))
+    if (!faultsDifferOnlyBySeed(base, head))
       note("faults as planned", base.plan.faultsText, head.plan.faultsText, !isPlannedAnew(base, head));
     note("topology of the run", base.topology, head.topology, true);
   }
@@ -303,11 +322,12 @@ function hasDefaultRegions(result: RunResult): boolean {
 const hasDefaultQueuePlace = ({ replay }: RunResult): boolean => !replay.includes("--queue-on");
 
 /** The message that says why two results are not comparable. Undefined: they are comparable. */
-export function refusal(differences: readonly Difference[]): string | undefined {
+export function explainWhyNotComparable(differences: readonly RunSettingDifference[]): string | undefined {
   const blocking = differences.filter((difference) => difference.blocking);
   if (blocking.length === 0) return undefined;
   const list = blocking.map(
-    ({ what, base, head }) => `${visible(what, 60)}: ${visible(base, 120)} vs. ${visible(head, 120)}`,
+    ({ what, base, head }) =>
+      `${escapeAndTruncate(what, 60)}: ${escapeAndTruncate(base, 120)} vs. ${escapeAndTruncate(head, 120)}`,
   );
   return `These results are not comparable. They differ in ${list.join("; ")}. Use --force to compare them anyway.`;
 }
@@ -328,10 +348,10 @@ function major(version: string | undefined): string | undefined {
 function thresholdWarnings(metrics: CompareResult["metrics"], { thresholds }: CompareOptions): string[] {
   const raised = metrics.filter(
     ({ metric, judgedBy, threshold }) =>
-      judgedBy === "reference" && (ownThresholdOf(metric, thresholds) ?? threshold) < threshold,
+      judgedBy === "reference" && (userThresholdOfMetric(metric, thresholds) ?? threshold) < threshold,
   );
   if (raised.length === 0) return [];
-  const names = enumerate([...new Set(raised.map(({ metric }) => metric))]);
+  const names = joinWithAnd([...new Set(raised.map(({ metric }) => metric))]);
   return [
     `--threshold was not applied to ${names}, because stored reports are too noisy for such a small limit. Use \`harness compare --run\` to test it.`,
   ];

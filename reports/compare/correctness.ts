@@ -1,6 +1,6 @@
 import type { AppResult } from "../../harness/results/app-schema.ts";
-import { tagOf, uniteFindings } from "../../harness/results/causes.ts";
-import type { Correctness } from "../../harness/results/compare-schema.ts";
+import { findingTag, mergeFindingLists } from "../../harness/results/causes.ts";
+import type { CorrectnessChange } from "../../harness/results/compare-schema.ts";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import type { ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
@@ -12,8 +12,8 @@ import { textOfFinding } from "../evidence/describe.ts";
 import { formatNumber } from "../format.ts";
 import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
 import { compareCauses, compareFindings, NOT_TESTED } from "./findings.ts";
-import { compareMargins } from "./searches.ts";
-import { comparedArms } from "./series.ts";
+import { compareFaultTolerances } from "./searches.ts";
+import { locksToCompare } from "./series.ts";
 
 interface Failure<Result> {
   group: string;
@@ -27,7 +27,7 @@ interface Failure<Result> {
  * Compares the violations, lost jobs and divergences of two runs, without statistics. New ones fail the comparison, and
  * fixed ones are reported.
  */
-export function compareCorrectness(base: RunResult, head: RunResult): Correctness[] {
+export function compareCorrectness(base: RunResult, head: RunResult): CorrectnessChange[] {
   // Compare by root cause, because an accepted defect's symptoms vary between runs, and a new bug can have the same symptoms.
   if (head.known?.some(({ cause }) => cause) && hasCauses(base))
     return [
@@ -40,7 +40,7 @@ export function compareCorrectness(base: RunResult, head: RunResult): Correctnes
 const hasCauses = (result: RunResult): boolean =>
   readFindingsAndCoverage(result)?.found.some(({ cause }) => cause) === true;
 
-function compareByKind(base: RunResult, head: RunResult): Correctness[] {
+function compareByKind(base: RunResult, head: RunResult): CorrectnessChange[] {
   if (base.kind === "lock" && head.kind === "lock")
     return compareFailures(base, head, (result) => lockFailures(result, base));
   if (base.kind === "app" && head.kind === "app")
@@ -49,8 +49,8 @@ function compareByKind(base: RunResult, head: RunResult): Correctness[] {
   if (base.kind === "matrix" && head.kind === "matrix") return compareCells(base, head);
   if (base.kind === "explore" && head.kind === "explore")
     return [
-      ...compareFailures(base, head, exploreFailures),
-      ...(base.seed === head.seed ? compareMargins(base, head) : []),
+      ...compareFailures(base, head, indexLockSearchFailures),
+      ...(base.seed === head.seed ? compareFaultTolerances(base, head) : []),
     ];
   if (base.kind === "simulation" && head.kind === "simulation") return compareFindings(base, head);
   return [];
@@ -60,7 +60,7 @@ function compareFailures<Result extends RunResult>(
   base: Result,
   head: Result,
   failuresOf: (result: Result) => Map<string, Failure<Result>>,
-): Correctness[] {
+): CorrectnessChange[] {
   const [ofBase, ofHead] = [failuresOf(base), failuresOf(head)];
   const hasVerdict = head.status === "passed" || head.status === "failed";
   return [...new Map([...ofBase, ...ofHead])].map(([key, { group, what, shown, isReachedBy }]) => {
@@ -78,10 +78,10 @@ function compareFailures<Result extends RunResult>(
  */
 function lockFailures(result: LockResult, names: LockResult): Map<string, Failure<LockResult>> {
   const found = new Map<string, Failure<LockResult>>();
-  const arms = comparedArms(result);
+  const arms = locksToCompare(result);
   const nameIn = (other: LockResult, arm: string) => {
-    const sole = arms.length === 1 && comparedArms(other).length === 1;
-    return sole && arms[0]?.name === arm ? (comparedArms(other)[0]?.name ?? arm) : arm;
+    const sole = arms.length === 1 && locksToCompare(other).length === 1;
+    return sole && arms[0]?.name === arm ? (locksToCompare(other)[0]?.name ?? arm) : arm;
   };
   const group = (arm: string) => nameIn(names, arm);
   const ranAsLong = (arm: string) => (other: LockResult) =>
@@ -133,7 +133,7 @@ const roundsOf = ({ arms, parts }: LockResult, arm: string): number =>
 /** Indexes the failures of a `harness app` result from version 0.1, whose findings do not record their fault. */
 function olderAppFailures(result: AppResult): Map<string, Failure<AppResult>> {
   return new Map(
-    uniteFindings([result.findings]).map(({ check, class: kind, count }) => [
+    mergeFindingLists([result.findings]).map(({ check, class: kind, count }) => [
       `${check}\n${kind}`,
       {
         group: "app",
@@ -155,7 +155,7 @@ function hadFaultsOf<Result extends AppResult | LockResult>(result: Result, othe
 const listSkipped = ({ skipFaults = [] }: ExploreResult["config"]): string[] =>
   String(skipFaults).match(/[\w-]+/g) ?? [];
 
-export function exploreFailures(result: ExploreResult): Map<string, Failure<ExploreResult>> {
+export function indexLockSearchFailures(result: ExploreResult): Map<string, Failure<ExploreResult>> {
   const own = result.defects.filter(({ inherent }) => !inherent);
   return new Map(
     own.map((defect) => [
@@ -170,7 +170,7 @@ export function exploreFailures(result: ExploreResult): Map<string, Failure<Expl
           seed === result.seed &&
           listSkipped(config).every((name) => listSkipped(result.config).includes(name)) &&
           tried.schedules >= defect.foundAfter &&
-          !findings.some((one) => !one.inherent && tagOf(one) === defect.tag),
+          !findings.some((one) => !one.inherent && findingTag(one) === defect.tag),
       },
     ]),
   );
@@ -210,7 +210,7 @@ function convergeFailures({ crdts, seed }: ConvergeResult): Map<string, Failure<
 }
 
 /** Lists the lock/scenario pairs that failed in the base matrix but were not run in the head matrix. */
-export function brokenAndNotRun(base: RunResult, head: RunResult): string[] {
+export function listFailuresNotRetested(base: RunResult, head: RunResult): string[] {
   if (base.kind !== "matrix" || head.kind !== "matrix") return [];
   const run = new Set(head.cells.map(({ lock, scenario }) => `${lock}\n${scenario}`));
   return base.cells
@@ -221,10 +221,10 @@ export function brokenAndNotRun(base: RunResult, head: RunResult): string[] {
 const bad = new Set(["broke", "hung"]);
 const judged = new Set(["held", ...bad]);
 
-function compareCells(base: MatrixResult, head: MatrixResult): Correctness[] {
+function compareCells(base: MatrixResult, head: MatrixResult): CorrectnessChange[] {
   const onPurpose = new Set(head.locks.filter(({ brokenOnPurpose }) => brokenOnPurpose).map(({ name }) => name));
   const before = new Map(base.cells.map((cell) => [`${cell.lock}\n${cell.scenario}`, cell]));
-  const entries: Correctness[] = [];
+  const entries: CorrectnessChange[] = [];
   for (const cell of head.cells) {
     const old = before.get(`${cell.lock}\n${cell.scenario}`);
     before.delete(`${cell.lock}\n${cell.scenario}`);

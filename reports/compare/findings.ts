@@ -1,34 +1,34 @@
 import { groupBy } from "../../harness/core/collections.ts";
 import type { AppResult } from "../../harness/results/app-schema.ts";
-import type { Correctness } from "../../harness/results/compare-schema.ts";
-import { isCoveredBy, toEntries } from "../../harness/results/known.ts";
+import type { CorrectnessChange } from "../../harness/results/compare-schema.ts";
+import { matchesKnownFinding, toKnownFindingEntries } from "../../harness/results/known.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
-import { type KeyedFinding, readFindingsAndCoverage } from "../../harness/results/tested.ts";
+import { type IdentifiedFinding, readFindingsAndCoverage } from "../../harness/results/tested.ts";
 import { coversFinding, describeFindingKey } from "../../harness/verdict/finding-key.ts";
 
 export const NOT_TESTED = "not tested there";
 
 /** Whether a failure that needed a fault in the base now occurs without one, which makes it a new finding. */
-const needsNoFaultNow = (found: KeyedFinding, old: KeyedFinding): boolean =>
+const needsNoFaultNow = (found: IdentifiedFinding, old: IdentifiedFinding): boolean =>
   found.faults?.length === 0 && (old.faults?.length ?? 0) > 0;
 
 /** Matches two runs' findings by property and fault. A finding counts as absent only if its faults were injected without causing it. */
 export function compareFindings<Result extends AppResult | SimulationResult>(
   base: Result,
   head: Result,
-): Correctness[] {
+): CorrectnessChange[] {
   const [before, after] = [readFindingsAndCoverage(base)!, readFindingsAndCoverage(head)!];
   // If each run tested only one program or simulation, match findings regardless of its name, because paths differ between
   // checkouts.
   const sole = before.subjects.length === 1 && after.subjects.length === 1;
-  const isSame = (one: KeyedFinding, other: KeyedFinding) =>
+  const isSame = (one: IdentifiedFinding, other: IdentifiedFinding) =>
     (sole || one.subject === other.subject) && (coversFinding(one, other) || coversFinding(other, one));
-  const name = (found: KeyedFinding) => ({
+  const name = (found: IdentifiedFinding) => ({
     group: head.kind === "app" ? "app" : found.subject,
     what: describeFindingKey(found),
   });
-  const ofBase = before.found.map((found): Correctness => {
+  const ofBase = before.found.map((found): CorrectnessChange => {
     const row = { ...name(found), base: "violated", fails: false };
     if (after.found.some((other) => isSame(found, other))) return { ...row, change: "remained", head: "violated" };
     return after.hasTried(sole ? { ...found, subject: after.subjects[0]! } : found, base)
@@ -37,11 +37,11 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
   });
   const ofHead = after.found
     .filter((found) => !before.found.some((other) => isSame(found, other) && !needsNoFaultNow(found, other)))
-    .map((found): Correctness => {
+    .map((found): CorrectnessChange => {
       const wasTried = before.hasTried(sole ? { ...found, subject: before.subjects[0]! } : found, head);
       const row = { ...name(found), base: wasTried ? "none" : NOT_TESTED, head: "violated" };
       // An accepted finding is not new if the base never tested it. The base's search may have stopped at an earlier violation.
-      const isExcused = !wasTried && isCoveredBy(head.known ?? [], found);
+      const isExcused = !wasTried && matchesKnownFinding(head.known ?? [], found);
       return { ...row, change: isExcused ? "unknown" : "appeared", fails: !isExcused };
     });
   const rows = groupBy([...ofBase, ...ofHead], ({ group, what }) => `${group}\n${what}`);
@@ -49,23 +49,29 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
 }
 
 /** Matches the findings of two runs of a lock by cause and kind of fault, as if the base's findings had been accepted. */
-export function compareCauses(base: RunResult, head: RunResult): Correctness[] {
+export function compareCauses(base: RunResult, head: RunResult): CorrectnessChange[] {
   const [before, after] = [readFindingsAndCoverage(base)!, readFindingsAndCoverage(head)!];
   const sole = before.subjects.length === 1 && after.subjects.length === 1;
-  const explains = (old: KeyedFinding, found: KeyedFinding): boolean =>
+  const explains = (old: IdentifiedFinding, found: IdentifiedFinding): boolean =>
     (sole || old.subject === found.subject) && coversFinding(old, found);
-  const ofBase = toEntries(before.found);
-  const name = (found: KeyedFinding) => ({ group: found.subject, what: describeFindingKey(found) });
+  const ofBase = toKnownFindingEntries(before.found);
+  const name = (found: IdentifiedFinding) => ({ group: found.subject, what: describeFindingKey(found) });
   return [
-    ...ofBase.map((old): Correctness => {
+    ...ofBase.map((old): CorrectnessChange => {
       const row = { ...name(old), base: "violated", fails: false };
       if (after.found.some((found) => explains(old, found))) return { ...row, change: "remained", head: "violated" };
       return base.seed === head.seed && after.hasTried(old)
         ? { ...row, change: "vanished", head: "none" }
         : { ...row, change: "unknown", head: NOT_TESTED };
     }),
-    ...toEntries(after.found.filter((found) => !ofBase.some((old) => explains(old, found)))).map(
-      (found): Correctness => ({ ...name(found), change: "appeared", base: "none", head: "violated", fails: true }),
+    ...toKnownFindingEntries(after.found.filter((found) => !ofBase.some((old) => explains(old, found)))).map(
+      (found): CorrectnessChange => ({
+        ...name(found),
+        change: "appeared",
+        base: "none",
+        head: "violated",
+        fails: true,
+      }),
     ),
   ];
 }

@@ -2,13 +2,13 @@ import type { ComparedMetric, MetricVerdict } from "../../harness/results/compar
 import { lockThresholdNames } from "../../harness/results/lock-metrics.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import {
+  estimateShiftBetweenSamples,
   hodgesLehmann,
-  holm,
+  holmAdjustPValues,
   medianOf,
   rankSumTest,
   roundsForComparison,
   type ShiftEstimate,
-  shiftBetween,
   signedRankTest,
   smallestRankSumP,
   smallestSignedRankP,
@@ -53,10 +53,10 @@ interface MeasuredPair {
 export function judgeMetrics(pairs: readonly MetricPair[], options: CompareOptions): ComparedMetrics {
   const measured = pairs.map((pair) => measure(pair, options)).filter((one) => one !== undefined);
   const tested = measured.filter(({ by }) => by === "test");
-  const adjusted = holm(tested.map(({ p }) => p));
+  const adjusted = holmAdjustPValues(tested.map(({ p }) => p));
   // Treat improved metrics as p = 1 in Holm's correction. Otherwise improving one metric could turn another into a
   // significant regression.
-  const ofHarm = holm(tested.map((one) => (tendsToHarm(one) ? one.p : 1)));
+  const ofHarm = holmAdjustPValues(tested.map((one) => (tendsToHarm(one) ? one.p : 1)));
   const adjustedOf = new Map(tested.map((one, index) => [one, (tendsToHarm(one) ? ofHarm : adjusted)[index] ?? 1]));
   const metrics = measured.map((one) => judge(one, adjustedOf.get(one), tested.length, options));
   const considered = tested.length > 0 ? tested : measured;
@@ -106,7 +106,7 @@ function measure(pair: MetricPair, options: CompareOptions): MeasuredPair | unde
   const differences = logHead.map((value, index) => value - (logBase[index] ?? value));
   const middle = medianOf(base);
   const threshold = Math.max(
-    thresholdOf(pair.base.metric, options.thresholds),
+    regressionThresholdOf(pair.base.metric, options.thresholds),
     middle > 0 ? pair.base.floor / middle : 0,
   );
   return {
@@ -115,7 +115,7 @@ function measure(pair: MetricPair, options: CompareOptions): MeasuredPair | unde
     base,
     head,
     threshold,
-    shift: paired ? shiftOfPairs(differences, simulated) : shiftBetween(logBase, logHead, level),
+    shift: paired ? shiftOfPairs(differences, simulated) : estimateShiftBetweenSamples(logBase, logHead, level),
     range: paired
       ? [Math.min(...differences), Math.max(...differences)]
       : [Math.min(...logHead) - Math.max(...logBase), Math.max(...logHead) - Math.min(...logBase)],
@@ -232,7 +232,7 @@ function judgeByEnds(one: MeasuredPair, ends: LogRange): Judged {
   if (least > limit) return { verdict: "regressed", note: null };
   if (most < -limit) return { verdict: "improved", note: null };
   if (least > -limit && most < limit) return { verdict: "unchanged", note: null };
-  return { verdict: "inconclusive", note: tooNoisy };
+  return { verdict: "inconclusive", note: TOO_NOISY_NOTE };
 }
 
 function judgeByTest(one: MeasuredPair, pAdjusted: number, options: CompareOptions): Judged {
@@ -243,7 +243,7 @@ function judgeByTest(one: MeasuredPair, pAdjusted: number, options: CompareOptio
     return { verdict: "inconclusive", note: `looks ${verdict}, but the two runs were measured at different times` };
   }
   const whole = judgeByEnds(one, [lo, hi]);
-  return whole.verdict === "unchanged" ? whole : { verdict: "inconclusive", note: tooNoisy };
+  return whole.verdict === "unchanged" ? whole : { verdict: "inconclusive", note: TOO_NOISY_NOTE };
 }
 
 export const mayFailOnSpeed = ({ paired, simulated, gateUnpaired }: CompareOptions): boolean =>
@@ -290,10 +290,10 @@ function looksWorse(one: MeasuredPair): boolean {
   return Math.min(base.length, head.length) > 1 && harmOf(one, range)[0] >= Math.LN2;
 }
 
-export const tooNoisy = "too noisy to tell";
+export const TOO_NOISY_NOTE = "too noisy to tell";
 
 /** Thresholds by metric: `acquire.p99`, or `p99` for the P99 of every latency. */
-export type Thresholds = Readonly<Record<string, number>>;
+export type RegressionThresholds = Readonly<Record<string, number>>;
 
 export interface CompareOptions {
   /** True: rounds with the same number were interleaved (`compare --run`). False: two stored results. */
@@ -303,7 +303,7 @@ export interface CompareOptions {
   /** The number of initial warm-up rounds to discard from both runs. */
   warmupRounds?: number;
   /** The smallest relative changes that count, 0.05 for 5 %. They override the defaults. */
-  thresholds?: Thresholds;
+  thresholds?: RegressionThresholds;
   /** True for `--gate-unpaired`: a slowdown can fail the comparison even though base and head were not run interleaved. */
   gateUnpaired?: boolean;
   /** True: an inconclusive comparison does not pass. */
@@ -311,12 +311,12 @@ export interface CompareOptions {
   /** True for `--force`: compare the results even though their configurations make them incomparable. */
   force?: boolean;
   /** Whether two stored values of an option mean the same. Absent: the texts must be equal. */
-  sameOption?: SameOption;
+  sameOption?: OptionEqualityCheck;
 }
 
-export type SameOption = (kind: RunResult["kind"], key: string, base: unknown, head: unknown) => boolean;
+export type OptionEqualityCheck = (kind: RunResult["kind"], key: string, base: unknown, head: unknown) => boolean;
 
-const defaultThresholds: Thresholds = {
+const defaultThresholds: RegressionThresholds = {
   p50: 0.05,
   p90: 0.1,
   p99: 0.1,
@@ -342,10 +342,10 @@ export const thresholdNames: readonly string[] = [
 const level = 0.05;
 
 /** The threshold of a metric. The user's thresholds come first, and `acquire.p99` comes before `p99`. */
-export function thresholdOf(metric: string, own: Thresholds = {}): number {
-  return ownThresholdOf(metric, own) ?? ownThresholdOf(metric, defaultThresholds) ?? 0.05;
+export function regressionThresholdOf(metric: string, own: RegressionThresholds = {}): number {
+  return userThresholdOfMetric(metric, own) ?? userThresholdOfMetric(metric, defaultThresholds) ?? 0.05;
 }
 
 /** Looks up a metric's threshold by its full name and then by its last part, without applying defaults. */
-export const ownThresholdOf = (metric: string, own: Thresholds = {}): number | undefined =>
+export const userThresholdOfMetric = (metric: string, own: RegressionThresholds = {}): number | undefined =>
   own[metric] ?? own[metric.split(".").at(-1) ?? metric];

@@ -6,40 +6,52 @@ import {
   type CountMetric,
   type CpuMetric,
   comparedPercentiles,
-  type ExactMetric,
   type LatencyMetric,
+  type LockMeasurements,
   lockMetrics,
-  type Measurements,
+  type MachineIndependentMetric,
   type RateMetric,
 } from "../../harness/results/lock-metrics.ts";
-import { COUNT_THRESHOLD, type Estimate, intervalOfRatio, rateRatio95 } from "../../harness/statistics/intervals.ts";
+import {
+  COUNT_REGRESSION_THRESHOLD,
+  type EstimateWithInterval,
+  intervalOfRatio,
+  rateRatio95,
+} from "../../harness/statistics/intervals.ts";
 import { formatMs, formatNumber } from "../format.ts";
 import { findSaturation } from "../summary/bottleneck.ts";
-import { isDisturbed } from "../summary/lock-benchmarks.ts";
+import { wasMachineTooNoisy } from "../summary/lock-benchmarks.ts";
 import { summariseThroughput } from "../summary/throughput.ts";
-import { ownThresholdOf, type Thresholds } from "./judge.ts";
-import { hasSameNetwork } from "./seeds.ts";
+import { type RegressionThresholds, userThresholdOfMetric } from "./judge.ts";
+import { hasSameFaultsAndServers } from "./seeds.ts";
 import { compareQuantile, listBenchmarkSlices } from "./stored-tail.ts";
 
 export const DEFAULT_THRESHOLD = 0.15;
 /** Factors that widen a timing's regression limit if the runs used different machines, or if machine stalls affected a benchmark. */
-export const MARGINS = { otherMachine: 1.5, disturbed: 2.5 } as const;
-export const DISTURBED = "the machine disturbed a latency benchmark";
+export const THRESHOLD_WIDENING_FACTORS = { otherMachine: 1.5, disturbed: 2.5 } as const;
+export const NOISY_MACHINE_NOTE = "the machine disturbed a latency benchmark";
 
-export type Sides = readonly [base: Measurements, head: Measurements];
-export type LockRow = Omit<ComparedMetric, "group">;
+export type BaseAndHeadMeasurements = readonly [base: LockMeasurements, head: LockMeasurements];
+export type ComparedLockMetric = Omit<ComparedMetric, "group">;
 
 /** Whether both runs recorded the stalls of their machines. Runs from before 0.7 did not. */
-export const haveStallRecords = (sides: Sides): boolean => sides.every(({ latency }) => latency?.stalls !== undefined);
+export const bothRunsRecordedStalls = (sides: BaseAndHeadMeasurements): boolean =>
+  sides.every(({ latency }) => latency?.stalls !== undefined);
 
-export const judgeCounts = (sides: Sides, thresholds: Thresholds = {}): LockRow[] =>
+export const compareCountMetrics = (
+  sides: BaseAndHeadMeasurements,
+  thresholds: RegressionThresholds = {},
+): ComparedLockMetric[] =>
   allLockMetrics.flatMap((metric) => {
     if (metric.kind === "exact") return judgeExact(metric, sides, thresholds);
     return metric.kind === "count" ? judgeCount(metric, sides, thresholds) : [];
   });
 
-export function judgeTimings(sides: Sides, thresholds: Thresholds = {}): LockRow[] {
-  const judge = (change: Change): LockRow => judgeTiming(change, sides, thresholds);
+export function compareTimingMetrics(
+  sides: BaseAndHeadMeasurements,
+  thresholds: RegressionThresholds = {},
+): ComparedLockMetric[] {
+  const judge = (change: Change): ComparedLockMetric => judgeTiming(change, sides, thresholds);
   const cpu = compareCpu(lockMetrics.cpu, sides)
     .map(judge)
     .map((row) => explainCpu(row, thresholds));
@@ -57,12 +69,15 @@ export function judgeTimings(sides: Sides, thresholds: Thresholds = {}): LockRow
   return [...others, ...cpu];
 }
 
-export function nameRows(rows: readonly LockRow[], sides: Sides): ComparedMetric[] {
+export function prefixMetricsWithLockName(
+  rows: readonly ComparedLockMetric[],
+  sides: BaseAndHeadMeasurements,
+): ComparedMetric[] {
   const locks = [...new Set(sides.map(({ arm }) => arm.name))].join(" → ");
   return rows.map((row) => ({ ...row, group: sides[0].arm.name, name: `${locks}: ${row.name}` }));
 }
 
-interface Change extends Pick<LockRow, "metric" | "name" | "unit" | "divisors"> {
+interface Change extends Pick<ComparedLockMetric, "metric" | "name" | "unit" | "divisors"> {
   better?: "higher";
   threshold?: number | undefined;
   base: number;
@@ -78,7 +93,7 @@ interface Change extends Pick<LockRow, "metric" | "name" | "unit" | "divisors"> 
  * regression is ruled out.
  * @param margin widens the threshold for reporting a change, but not for the "unchanged" verdict
  */
-function judgeChange(change: Change, threshold: number, margin = 1): LockRow {
+function judgeChange(change: Change, threshold: number, margin = 1): ComparedLockMetric {
   const { metric, name, unit, better = "lower", base, head, divisors, interval } = change;
   const [low, high] = interval;
   const [before, after] = [base / (divisors?.base ?? 1), head / (divisors?.head ?? 1)];
@@ -86,7 +101,7 @@ function judgeChange(change: Change, threshold: number, margin = 1): LockRow {
   const [least, likely, most] = better === "lower" ? [low, ratio, high] : [1 / high, 1 / ratio, 1 / low];
   const limit = 1 + threshold;
   const relative = (value: number): number | null => (Number.isFinite(value) ? value - 1 : null);
-  const row: LockRow = {
+  const row: ComparedLockMetric = {
     metric,
     name,
     unit,
@@ -111,10 +126,13 @@ function judgeChange(change: Change, threshold: number, margin = 1): LockRow {
   if (most <= limit) return row;
   if (least > 1 && likely > limit)
     return { ...inconclusive(row, "worse, but perhaps within the threshold"), looksWorse: true };
-  return { ...inconclusive(row, "the interval includes a regression"), isImprecise: most < MARGINS.disturbed };
+  return {
+    ...inconclusive(row, "the interval includes a regression"),
+    isImprecise: most < THRESHOLD_WIDENING_FACTORS.disturbed,
+  };
 }
 
-const inconclusive = (row: LockRow, note: string): LockRow => ({
+const inconclusive = (row: ComparedLockMetric, note: string): ComparedLockMetric => ({
   ...row,
   verdict: "inconclusive",
   looksWorse: false,
@@ -122,12 +140,16 @@ const inconclusive = (row: LockRow, note: string): LockRow => ({
   note,
 });
 
-function judgeExact(metric: ExactMetric, sides: Sides, thresholds: Thresholds): LockRow[] {
+function judgeExact(
+  metric: MachineIndependentMetric,
+  sides: BaseAndHeadMeasurements,
+  thresholds: RegressionThresholds,
+): ComparedLockMetric[] {
   const { name, label, unit, floor, explains = "" } = metric;
   const [base, head] = sides.map(metric.read);
   if (base === undefined || head === undefined) return [];
   const ratio = Math.abs(head - base) < floor ? 1 : Math.max(head, floor) / Math.max(base, floor);
-  const own = ownThresholdOf(name, thresholds);
+  const own = userThresholdOfMetric(name, thresholds);
   const row = judgeChange(
     { metric: name, name: label, unit, base, head, interval: [ratio, ratio] },
     own ?? metric.threshold ?? DEFAULT_THRESHOLD,
@@ -140,17 +162,19 @@ function judgeExact(metric: ExactMetric, sides: Sides, thresholds: Thresholds): 
  * Whether a cost metric, such as round trips per acquire, can fail the comparison. Raising the related timing's threshold exempts
  * the cost, unless the cost has its own threshold.
  */
-const isCauseGated = (name: string, explains: string, thresholds: Thresholds): boolean =>
-  ownThresholdOf(name, thresholds) !== undefined || (ownThresholdOf(explains, thresholds) ?? 0) <= DEFAULT_THRESHOLD;
+const isCauseGated = (name: string, explains: string, thresholds: RegressionThresholds): boolean =>
+  userThresholdOfMetric(name, thresholds) !== undefined ||
+  (userThresholdOfMetric(explains, thresholds) ?? 0) <= DEFAULT_THRESHOLD;
 
 function judgeCount(
   { name, label, phase, read, readStalled }: CountMetric,
-  sides: Sides,
-  thresholds: Thresholds,
-): LockRow[] {
+  sides: BaseAndHeadMeasurements,
+  thresholds: RegressionThresholds,
+): ComparedLockMetric[] {
   const [base, head] = sides.map(read);
-  if (!base || !head || (base.seen + head.seen === 0 && !(phase === "rounds" && haveStallRecords(sides)))) return [];
-  const threshold = ownThresholdOf(name, thresholds) ?? COUNT_THRESHOLD;
+  if (!base || !head || (base.seen + head.seen === 0 && !(phase === "rounds" && bothRunsRecordedStalls(sides))))
+    return [];
+  const threshold = userThresholdOfMetric(name, thresholds) ?? COUNT_REGRESSION_THRESHOLD;
   const change: Change = {
     metric: name,
     name: label,
@@ -160,13 +184,14 @@ function judgeCount(
     divisors: { base: base.n, head: head.n },
     interval: rateRatio95(base, head),
   };
-  const row: LockRow = { ...judgeChange(change, threshold), rule: "count" };
+  const row: ComparedLockMetric = { ...judgeChange(change, threshold), rule: "count" };
   if (row.verdict === "unchanged") return [row];
   // Small failure counts always have wide confidence intervals, so only flag them as imprecise. If the head run had no failures, it
   // cannot be worse.
   if (row.verdict === "inconclusive" && !row.looksWorse)
     return [head.seen === 0 ? { ...row, verdict: "unchanged", note: null } : { ...row, isImprecise: true }];
-  if (!hasSameNetwork(sides[0].result, sides[1].result)) return [inconclusive(row, "the runs had different faults")];
+  if (!hasSameFaultsAndServers(sides[0].result, sides[1].result))
+    return [inconclusive(row, "the runs had different faults")];
   const unexplained = { ...head, seen: head.seen - (readStalled?.(sides[1]) ?? 0) };
   const isExplained = row.verdict === "regressed" && rateRatio95(base, unexplained)[0] <= 1 + threshold;
   return [
@@ -174,27 +199,31 @@ function judgeCount(
   ];
 }
 
-function judgeTiming(change: Change, sides: Sides, thresholds: Thresholds): LockRow {
+function judgeTiming(
+  change: Change,
+  sides: BaseAndHeadMeasurements,
+  thresholds: RegressionThresholds,
+): ComparedLockMetric {
   const { metric, noise, threshold = DEFAULT_THRESHOLD } = change;
   const [before, after] = sides.map(({ result: { environment } }) => `${environment.cpu} ${environment.cores}`);
-  const quietMargin = before !== after || noise === "other speed" ? MARGINS.otherMachine : 1;
-  const margin = noise === "stalls" || noise === "unknown" ? MARGINS.disturbed : quietMargin;
+  const quietMargin = before !== after || noise === "other speed" ? THRESHOLD_WIDENING_FACTORS.otherMachine : 1;
+  const margin = noise === "stalls" || noise === "unknown" ? THRESHOLD_WIDENING_FACTORS.disturbed : quietMargin;
   // If the user raised the median's regression threshold, apply it to the tail percentiles too, because the same slowdown moves
   // them.
-  const inherited = Math.max(threshold, ownThresholdOf(metric.replace(/p9\d$/, "p50"), thresholds) ?? 0);
-  const row: LockRow = {
-    ...judgeChange(change, ownThresholdOf(metric, thresholds) ?? inherited, margin),
+  const inherited = Math.max(threshold, userThresholdOfMetric(metric.replace(/p9\d$/, "p50"), thresholds) ?? 0);
+  const row: ComparedLockMetric = {
+    ...judgeChange(change, userThresholdOfMetric(metric, thresholds) ?? inherited, margin),
     rule: "timing",
   };
   if (noise !== "stalls" || row.verdict === "regressed") return row;
-  return { ...inconclusive(row, DISTURBED), looksWorse: row.looksWorse === true };
+  return { ...inconclusive(row, NOISY_MACHINE_NOTE), looksWorse: row.looksWorse === true };
 }
 
 /** Flags two runs whose reference timings differ enough to indicate different hardware, which also distorts ratios to the reference. */
 const compareSpeeds = (base: number, head: number): Change["noise"] =>
-  Math.max(base / head, head / base) > MARGINS.otherMachine ? "other speed" : undefined;
+  Math.max(base / head, head / base) > THRESHOLD_WIDENING_FACTORS.otherMachine ? "other speed" : undefined;
 
-function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: Sides): Change[] {
+function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: BaseAndHeadMeasurements): Change[] {
   const [base, head] = sides.map(
     ({ latency: { cpu } = {} }) => cpu && { ...cpu, value: cpu.cycleMs / cpu.referenceMs },
   );
@@ -214,13 +243,13 @@ function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: Sides): 
   ];
 }
 
-function explainCpu(row: LockRow, thresholds: Thresholds): LockRow {
+function explainCpu(row: ComparedLockMetric, thresholds: RegressionThresholds): ComparedLockMetric {
   const cause = `each acquire and release now uses ${formatMs(row.head)} of processor time instead of ${formatMs(row.base)}`;
   const gated = ["acquire.p50", "release.p50"].every((timing) => isCauseGated(row.metric, timing, thresholds));
   return { ...row, gated, looksWorse: gated && row.looksWorse, note: row.verdict === "regressed" ? cause : row.note };
 }
 
-function compareLatency(metric: LatencyMetric, sides: Sides): Change[] {
+function compareLatency(metric: LatencyMetric, sides: BaseAndHeadMeasurements): Change[] {
   const { name, label, rule, phase, read } = metric;
   if (rule === undefined) return [];
   const [base = [], head = []] = sides.map((side) => {
@@ -228,7 +257,7 @@ function compareLatency(metric: LatencyMetric, sides: Sides): Change[] {
     const calls = read(side);
     return calls ? [{ calls, reference: undefined }] : [];
   });
-  const noise = phase !== "latency" ? "unknown" : sides.some(isDisturbed) ? "stalls" : undefined;
+  const noise = phase !== "latency" ? "unknown" : sides.some(wasMachineTooNoisy) ? "stalls" : undefined;
   return comparedPercentiles(metric).flatMap((percentile) => {
     const compared = compareQuantile(base, head, percentile / 100, noise === "stalls");
     return compared
@@ -243,7 +272,10 @@ function compareLatency(metric: LatencyMetric, sides: Sides): Change[] {
   });
 }
 
-function comparePlainRate({ name, label, unit, threshold, read }: RateMetric, sides: Sides): Change[] {
+function comparePlainRate(
+  { name, label, unit, threshold, read }: RateMetric,
+  sides: BaseAndHeadMeasurements,
+): Change[] {
   const [base, head] = sides.map(read);
   if (!base || head === undefined) return [];
   const ratio = head / base;
@@ -263,7 +295,7 @@ function comparePlainRate({ name, label, unit, threshold, read }: RateMetric, si
 }
 
 /** Peak throughput is compared as a share of the throughput without the lock, which the same workers measured at the same time. */
-function compareRate(metric: RateMetric, sides: Sides): Change[] {
+function compareRate(metric: RateMetric, sides: BaseAndHeadMeasurements): Change[] {
   const [before, after] = sides.map(estimateShare);
   return comparePlainRate(metric, sides).map((plain): Change => {
     if (metric.phase !== "saturation" || !before || !after) return plain;
@@ -284,7 +316,7 @@ function compareRate(metric: RateMetric, sides: Sides): Change[] {
 /** The lower bound for the ratio of throughput with and without the lock, because the relative error of zero is undefined. */
 const SMALLEST_SHARE = 0.001;
 
-function estimateShare({ fullLoad }: Measurements): (Estimate & { withoutLock: number }) | undefined {
+function estimateShare({ fullLoad }: LockMeasurements): (EstimateWithInterval & { withoutLock: number }) | undefined {
   const throughput = fullLoad?.slices && summariseThroughput(fullLoad.slices);
   if (!throughput?.interval) return undefined;
   const { change, interval, withoutLock } = throughput;

@@ -1,22 +1,27 @@
 // Finds measurements and properties that the base run has and the head run lacks. Otherwise a head could pass by doing nothing.
 
 import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
-import type { Correctness } from "../../harness/results/compare-schema.ts";
-import { allLockMetrics, hasValue, type Measurements, measurementsOf } from "../../harness/results/lock-metrics.ts";
+import type { CorrectnessChange } from "../../harness/results/compare-schema.ts";
+import {
+  allLockMetrics,
+  collectLockMeasurements,
+  isMetricMeasured,
+  type LockMeasurements,
+} from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, LockResult, SweepPoint } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
-import { findKnee } from "../../harness/results/sweep.ts";
+import { findSaturationPoint } from "../../harness/results/sweep.ts";
 import type { Property } from "../../harness/verdict/property.ts";
 import { isNewViolation } from "../../harness/verdict/verdict.ts";
 import { plural } from "../format.ts";
 import { formatSweptValue } from "../summary/sweep.ts";
 import { NOT_TESTED } from "./findings.ts";
-import { type CompareOptions, type MetricPair, mayFailOnSpeed, thresholdOf } from "./judge.ts";
-import { comparedArms, type MetricSeries, seriesOf } from "./series.ts";
+import { type CompareOptions, type MetricPair, mayFailOnSpeed, regressionThresholdOf } from "./judge.ts";
+import { extractMetricSeries, locksToCompare, type MetricSeries } from "./series.ts";
 
 /** A result's locks, data types or benchmark groups, including those without measurements. */
 function listGroups(result: RunResult): string[] {
-  if (result.kind === "lock") return comparedArms(result).map(({ name }) => name);
+  if (result.kind === "lock") return locksToCompare(result).map(({ name }) => name);
   if (result.kind === "converge") return result.crdts.map(({ name }) => name);
   if (result.kind === "bench") return [...new Set(result.benchmarks.map(({ group }) => group))];
   return [...new Set(result.properties?.map(({ arm = "" }) => arm))];
@@ -26,7 +31,7 @@ function listGroups(result: RunResult): string[] {
  * Finds the head's counterpart of a base lock, data type or benchmark group. If each run has only one, they match
  * regardless of name.
  */
-export function findGroup(group: string, base: RunResult, head: RunResult): string | undefined {
+export function findCounterpartInHeadRun(group: string, base: RunResult, head: RunResult): string | undefined {
   const [before, after] = [listGroups(base), listGroups(head)];
   return before.length === 1 && after.length === 1 && before[0] === group
     ? after[0]
@@ -34,30 +39,36 @@ export function findGroup(group: string, base: RunResult, head: RunResult): stri
 }
 
 /** Pairs each lock's measurements in the base run with those in the head run. Locks that the head did not run are skipped. */
-export function matchLocks(base: RunResult, head: RunResult): [base: Measurements, head: Measurements][] {
+export function pairBaseAndHeadLocks(
+  base: RunResult,
+  head: RunResult,
+): [base: LockMeasurements, head: LockMeasurements][] {
   if (base.kind !== "lock" || head.kind !== "lock" || base.sweep || head.sweep) return [];
-  return comparedArms(base).flatMap((arm) => {
-    const other = head.arms.find(({ name }) => name === findGroup(arm.name, base, head));
-    return other ? [[measurementsOf(base, arm), measurementsOf(head, other)]] : [];
+  return locksToCompare(base).flatMap((arm) => {
+    const other = head.arms.find(({ name }) => name === findCounterpartInHeadRun(arm.name, base, head));
+    return other ? [[collectLockMeasurements(base, arm), collectLockMeasurements(head, other)]] : [];
   });
 }
 
 /** Lists the benchmark metrics that the head run lacks. Empty if the head used an older Holdfast version, which may not measure them. */
-export function listLostMeasurements(base: RunResult, head: RunResult): Correctness[] {
+export function listBenchmarksMissingInHead(base: RunResult, head: RunResult): CorrectnessChange[] {
   if (head.tool.version.localeCompare(base.tool.version, "en", { numeric: true }) < 0) return [];
   const lost = { change: "unknown", base: "measured", head: NOT_TESTED, fails: false, blocks: true } as const;
-  return matchLocks(base, head).flatMap(([before, after]) =>
+  return pairBaseAndHeadLocks(base, head).flatMap(([before, after]) =>
     allLockMetrics
       .filter(
         (metric) =>
-          metric.phase !== "rounds" && !metric.isOptional && hasValue(metric, before) && !hasValue(metric, after),
+          metric.phase !== "rounds" &&
+          !metric.isOptional &&
+          isMetricMeasured(metric, before) &&
+          !isMetricMeasured(metric, after),
       )
       .map(({ label }) => ({ ...lost, group: before.arm.name, what: label })),
   );
 }
 
-export const listGroupsNotRun = (base: RunResult, head: RunResult): string[] =>
-  listGroups(base).filter((group) => group !== "" && findGroup(group, base, head) === undefined);
+export const listSubjectsMissingInHead = (base: RunResult, head: RunResult): string[] =>
+  listGroups(base).filter((group) => group !== "" && findCounterpartInHeadRun(group, base, head) === undefined);
 
 interface Match {
   base: MetricSeries;
@@ -66,27 +77,31 @@ interface Match {
 
 /** Pairs each base metric with its head counterpart, skipping groups that the head did not run. */
 export function matchMetrics(base: RunResult, head: RunResult): Match[] {
-  const after = seriesOf(head, "head");
-  return seriesOf(base).flatMap((one) => {
-    const group = findGroup(one.group, base, head);
+  const after = extractMetricSeries(head, "head");
+  return extractMetricSeries(base).flatMap((one) => {
+    const group = findCounterpartInHeadRun(one.group, base, head);
     const same = after.find((other) => other.group === group && other.metric === one.metric && other.name === one.name);
     return group === undefined ? [] : { base: one, head: same };
   });
 }
 
-export const isPair = (match: Match): match is MetricPair => match.head !== undefined;
+export const isMeasuredInBothRuns = (match: Match): match is MetricPair => match.head !== undefined;
 
 /** Metrics that any completed call, job or schedule produces. Others may be missing because a version or lock does not record them. */
 const ALWAYS_MEASURED = /^((acquire|response)\.p50|achieved|cycles|fairness|schedules|benchmark)$/;
 
 /** Lists the metrics that the head measured in fewer rounds than the base. */
-export function listLostFigures(matches: readonly Match[], base: RunResult, head: RunResult): Correctness[] {
+export function listMetricsMissingInHead(
+  matches: readonly Match[],
+  base: RunResult,
+  head: RunResult,
+): CorrectnessChange[] {
   if (head.status === "interrupted") return [];
   const hasSameRounds =
     base.kind === "lock" && head.kind === "lock" && base.arms[0]?.rounds.length === head.arms[0]?.rounds.length;
   // Check only the sweep steps that both runs measured. Two rate sweeps may try different rates while they search for the highest
   // sustainable one.
-  const steps = new Set(matches.filter(isPair).map(({ base: { group, step } }) => `${group}\n${step}`));
+  const steps = new Set(matches.filter(isMeasuredInBothRuns).map(({ base: { group, step } }) => `${group}\n${step}`));
   return matches.flatMap(({ base: { group, step, metric, name, rounds }, head: other }) => {
     const kept = other?.rounds.size ?? 0;
     const isRun = step === undefined ? head.kind !== "bench" || other !== undefined : steps.has(`${group}\n${step}`);
@@ -104,16 +119,22 @@ export function listLostFigures(matches: readonly Match[], base: RunResult, head
 const DRIFT_FACTOR = 2;
 
 /** The loads that the base run sustained and the head run did not. */
-export function listLostSteps(base: LockResult, head: LockResult, options: CompareOptions): Correctness[] {
+export function listLoadsNoLongerSustained(
+  base: LockResult,
+  head: LockResult,
+  options: CompareOptions,
+): CorrectnessChange[] {
   const loadsOf = (result: LockResult): (ArmResult | SweepPoint)[] =>
-    result.sweep?.points.filter(({ role }) => role === "lock") ?? comparedArms(result);
+    result.sweep?.points.filter(({ role }) => role === "lock") ?? locksToCompare(result);
   const readValue = (load: ArmResult | SweepPoint) => ("value" in load ? load.value : 0);
-  const factor = options.simulated ? 1 + thresholdOf("knee", options.thresholds) : DRIFT_FACTOR;
+  const factor = options.simulated ? 1 + regressionThresholdOf("knee", options.thresholds) : DRIFT_FACTOR;
   const fails = mayFailOnSpeed(options);
-  return loadsOf(base).flatMap((load): Correctness[] => {
+  return loadsOf(base).flatMap((load): CorrectnessChange[] => {
     const value = readValue(load);
-    const others = loadsOf(head).filter(({ name }) => name === findGroup(load.name, base, head));
-    const { heldPerSecond, failedPerSecond } = findKnee(others.map((other) => ({ ...other, value: readValue(other) })));
+    const others = loadsOf(head).filter(({ name }) => name === findCounterpartInHeadRun(load.name, base, head));
+    const { heldPerSecond, failedPerSecond } = findSaturationPoint(
+      others.map((other) => ({ ...other, value: readValue(other) })),
+    );
     const isLost =
       base.sweep?.of === "rate"
         ? (failedPerSecond ?? Number.POSITIVE_INFINITY) <= value && factor * (heldPerSecond ?? 0) < value
@@ -132,9 +153,9 @@ function wasHeld(load: ArmResult | SweepPoint, { sweep }: LockResult): boolean {
 }
 
 /** The routes that were tested in the base run but not in the head run. A route that always fails is not even recorded. */
-export function listLostRoutes(base: RunResult, head: RunResult): Correctness[] {
+export function listRoutesNoLongerTested(base: RunResult, head: RunResult): CorrectnessChange[] {
   if (base.kind !== "simulation" || head.kind !== "simulation") return [];
-  return (base.routes ?? []).flatMap(({ route, grade }): Correctness[] => {
+  return (base.routes ?? []).flatMap(({ route, grade }): CorrectnessChange[] => {
     const now = head.routes?.find((row) => row.route === route)?.grade ?? "left out";
     if (grade === "left out" || now !== "left out") return [];
     return [{ change: "unknown", group: "route", what: route, base: grade, head: now, fails: false, blocks: true }];
@@ -152,23 +173,23 @@ const lacksOnlyControl = (row: Property, result: RunResult): boolean =>
  * Lists the properties that the head did not test, and those that passed only in the base.
  * @param found the compared findings. If one is new, it already reports the violation
  */
-export function listLostProperties(
+export function listPropertiesNotPassedInHead(
   base: RunResult,
   head: RunResult,
-  found: readonly Correctness[],
+  found: readonly CorrectnessChange[],
   { paired }: CompareOptions,
-): Correctness[] {
+): CorrectnessChange[] {
   if (found.some(({ change }) => change === "appeared")) return [];
   const [before = [], after = []] = [base.properties, head.properties];
   const isSame = (old: Property, row: Property) =>
-    old.name === row.name && findGroup(old.arm ?? "", base, head) === (row.arm ?? "");
+    old.name === row.name && findCounterpartInHeadRun(old.arm ?? "", base, head) === (row.arm ?? "");
   const describe = ({ arm, name }: Property, old: Property | undefined) => ({
     group: arm ?? "property",
     what: name,
     base: old?.state ?? "none",
   });
   const untested = { change: "unknown", head: NOT_TESTED, fails: false, blocks: true } as const;
-  const changed = after.flatMap((row): Correctness[] => {
+  const changed = after.flatMap((row): CorrectnessChange[] => {
     const old = before.find((one) => isSame(one, row));
     if (isNewViolation(row) && old?.state === "held")
       return [{ ...describe(row, old), change: "appeared", head: "violated", fails: true }];
@@ -186,11 +207,11 @@ export function listLostProperties(
   return [...changed, ...gone.map((old) => ({ ...describe(old, old), ...untested }))];
 }
 
-export const isSameTool = ({ tool: one }: RunResult, { tool: other }: RunResult): boolean =>
+export const isSameHoldfastBuild = ({ tool: one }: RunResult, { tool: other }: RunResult): boolean =>
   one.version === other.version && one.commit === other.commit;
 
 /** Whether the head should have a property of the same name. Names change with the version, the lock or an assertion's code. */
 function keepsName({ arm = "" }: Property, base: RunResult, head: RunResult): boolean {
-  if (!isSameTool(base, head) || !listGroups(head).includes(arm)) return false;
+  if (!isSameHoldfastBuild(base, head) || !listGroups(head).includes(arm)) return false;
   return head.kind !== "simulation" || head.isApp === true || head.status === "failed";
 }

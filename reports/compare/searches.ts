@@ -1,6 +1,6 @@
-import type { Correctness } from "../../harness/results/compare-schema.ts";
+import type { CorrectnessChange } from "../../harness/results/compare-schema.ts";
 import type { ExploreResult } from "../../harness/results/explore-schema.ts";
-import { enumerate, formatNumber, plural } from "../format.ts";
+import { formatNumber, joinWithAnd, plural } from "../format.ts";
 
 /** How long a fault may last before the lock fails (its safety margin), normalized for comparing two searches. */
 interface Margin {
@@ -20,7 +20,7 @@ const NOISE_MS = 50;
  * Lists the changes in how long each fault may last before the lock fails. These times come from virtual time, so they need no
  * statistics.
  */
-export function compareMargins(base: ExploreResult, head: ExploreResult): Correctness[] {
+export function compareFaultTolerances(base: ExploreResult, head: ExploreResult): CorrectnessChange[] {
   const ofBase = marginsOf(base);
   return [...marginsOf(head)].flatMap(([fault, { what, shown, rankMs }]) => {
     const before = ofBase.get(fault);
@@ -49,7 +49,7 @@ function marginsOf({ margins, ttlMs }: ExploreResult): Map<string, Margin> {
 }
 
 /** Warns about fault tolerances and defects that only one of two compared lock searches covered. */
-export function searchWarnings(base: ExploreResult, head: ExploreResult): string[] {
+export function warnOfUnequalSearchCoverage(base: ExploreResult, head: ExploreResult): string[] {
   return [...lacks("base", base, head), ...lacks("head", head, base)];
 }
 
@@ -64,7 +64,7 @@ function lacks(side: string, own: ExploreResult, other: ExploreResult): string[]
   return [
     ...(faults.length === 0
       ? []
-      : [`Not compared: the ${side} run did not measure the lock's tolerance for ${enumerate(faults)}.`]),
+      : [`Not compared: the ${side} run did not measure the lock's tolerance for ${joinWithAnd(faults)}.`]),
     ...late.map(
       ({ tag, foundAfter }) =>
         `The ${side} version may also have the defect "${tag}". Its search ran only ${plural(schedules, "schedule")}, and the other search needed ${formatNumber(foundAfter)} to find it.`,

@@ -10,7 +10,7 @@ const withoutTargets = ({ plan }: LockResult): string => plan.faultsText.replace
  * Whether two runs' faults differ only because of their seeds. Faults from a file, which may have been edited, must
  * match except for their targets.
  */
-export function differsOnlyByDraw(base: LockResult, head: LockResult): boolean {
+export function faultsDifferOnlyBySeed(base: LockResult, head: LockResult): boolean {
   const [asked, askedNow] = [base, head].map(({ config }) => [config.faults ?? []].flat().join("\n"));
   if (base.seed === head.seed || asked !== askedNow) return false;
   const namesFile = /\.(ya?ml|json)$/im.test(asked ?? "");
@@ -18,14 +18,14 @@ export function differsOnlyByDraw(base: LockResult, head: LockResult): boolean {
 }
 
 /** Whether both runs injected the same kinds and sizes of faults, with the same server layout. */
-export const hasSameNetwork = (base: LockResult, head: LockResult): boolean =>
+export const hasSameFaultsAndServers = (base: LockResult, head: LockResult): boolean =>
   withoutTargets(base) === withoutTargets(head) && base.config.queueOn === head.config.queueOn;
 
 /** Metrics that depend on the seed, which determines each job's duration and key. */
 const SEED_DEPENDENT = /^(response|grant)\./;
 
 /** Excludes seed-dependent metrics from the verdict. */
-export const ungateSeedDependent = (metrics: readonly ComparedMetric[]): ComparedMetric[] =>
+export const excludeSeedDependentMetrics = (metrics: readonly ComparedMetric[]): ComparedMetric[] =>
   metrics.map((metric) => {
     if (!SEED_DEPENDENT.test(metric.metric)) return metric;
     const { requests: _, ...rest } = metric;
@@ -41,7 +41,7 @@ const LEFT_OUT: Partial<Record<RunResult["kind"], string>> = {
 };
 
 /** Lists what cannot be compared across seeds. `harness app` is barely affected, because its faults are triggered by jobs. */
-export function listSeedDependent(base: RunResult, head: RunResult): string[] {
+export function listNotComparableAcrossSeeds(base: RunResult, head: RunResult): string[] {
   const leftOut = LEFT_OUT[base.kind];
   if (base.seed === head.seed || leftOut === undefined) return [];
   if (base.kind === "converge" && base.findings.length === 0) return [];

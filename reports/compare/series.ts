@@ -6,22 +6,22 @@ import { lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type {
   ArmFigures,
   ArmResult,
-  Knee,
   Latency,
   LockResult,
-  Sweep,
+  ParameterSweep,
+  SaturationPoint,
   SweepPoint,
 } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
-import { findKnee } from "../../harness/results/sweep.ts";
+import { findSaturationPoint } from "../../harness/results/sweep.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
-import { medianOf, SAMPLES_FOR } from "../../harness/statistics/significance.ts";
+import { MIN_SAMPLES_PER_PERCENTILE, medianOf } from "../../harness/statistics/significance.ts";
 import { sum } from "../../harness/statistics/sums.ts";
-import { chooseFigures, labelFigure } from "../summary/load-figures.ts";
+import { chooseLoadMetrics, loadMetricLabel } from "../summary/load-figures.ts";
 import { formatSweptValue } from "../summary/sweep.ts";
 
 /** The smallest latency change, in ms, that a comparison can report as a regression or an improvement. */
-export const latencyFloorMs = 0.05;
+export const MIN_LATENCY_CHANGE_MS = 0.05;
 
 /** One metric of one result, with a value for each round. The statistical sample is a round, and never a request. */
 export interface MetricSeries {
@@ -55,7 +55,7 @@ export interface MetricSeries {
 type Side = "base" | "head";
 
 /** Extracts the per-round values of every metric from the base or head result of a comparison. */
-export function seriesOf(result: RunResult, side: Side = "base"): MetricSeries[] {
+export function extractMetricSeries(result: RunResult, side: Side = "base"): MetricSeries[] {
   switch (result.kind) {
     case "lock":
       return lockSeries(result, side);
@@ -72,7 +72,7 @@ export function seriesOf(result: RunResult, side: Side = "base"): MetricSeries[]
 }
 
 /** The results to compare from a lock run: its locks, or its no-lock baselines if it tested no lock. */
-export function comparedArms({ arms }: LockResult): ArmResult[] {
+export function locksToCompare({ arms }: LockResult): ArmResult[] {
   const locks = arms.filter(({ role }) => role === "lock");
   return locks.length > 0 ? locks : arms;
 }
@@ -87,8 +87,8 @@ const percentiles = [
 
 function lockSeries(result: LockResult, side: Side): MetricSeries[] {
   if (result.sweep) return sweepSeries(result.sweep, side);
-  if (result.plan.hotKeys) return comparedArms(result).flatMap((arm) => figureSeries(arm));
-  return comparedArms(result).flatMap((arm) => [
+  if (result.plan.hotKeys) return locksToCompare(result).flatMap((arm) => figureSeries(arm));
+  return locksToCompare(result).flatMap((arm) => [
     ...latencySeries(arm, "acquire", ({ acquire }) => acquire, true),
     ...latencySeries(arm, "release", ({ release }) => release, true),
     ...latencySeries(arm, "response", ({ response }) => response, true),
@@ -115,7 +115,7 @@ const WAIT = "grant.p99";
  * Extracts each lock's highest sustained rate, and its metrics at each sweep step. Under overload, latency only reflects the round's
  * length, so only steps that the base run sustained are compared, even if the head run did not sustain them.
  */
-function sweepSeries({ of, points, knees = [] }: Sweep, side: Side): MetricSeries[] {
+function sweepSeries({ of, points, knees = [] }: ParameterSweep, side: Side): MetricSeries[] {
   const locks = points.filter(({ role }) => role === "lock");
   return [
     ...knees.flatMap((knee) =>
@@ -134,7 +134,7 @@ function sweepSeries({ of, points, knees = [] }: Sweep, side: Side): MetricSerie
  * The highest sustained job rate in each round of a sweep. The overall value is omitted, because it moves in steps and can hide
  * changes in the rounds.
  */
-function kneeSeries({ arm }: Knee, points: readonly SweepPoint[]): MetricSeries[] {
+function kneeSeries({ arm }: SaturationPoint, points: readonly SweepPoint[]): MetricSeries[] {
   if (points.length === 0) return [];
   const measured = points.flatMap(({ value, rounds }) =>
     rounds.map(({ round, backlog }) => ({ round, value, backlog })),
@@ -149,7 +149,7 @@ function kneeSeries({ arm }: Knee, points: readonly SweepPoint[]): MetricSeries[
       better: "higher",
       gated: true,
       floor: 0,
-      rounds: new Map(byRound.map(([round, own]) => [round, findKnee(own).heldPerSecond ?? 0])),
+      rounds: new Map(byRound.map(([round, own]) => [round, findSaturationPoint(own).heldPerSecond ?? 0])),
     },
   ];
 }
@@ -158,7 +158,7 @@ function kneeSeries({ arm }: Knee, points: readonly SweepPoint[]): MetricSeries[
 const GATED_FIGURES = new Set(["cycles", "fairness", "commands", "acquire.p50", "response.p50"]);
 
 function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[] {
-  const figures = chooseFigures([arm]).filter(({ metric }) => metric !== WAIT);
+  const figures = chooseLoadMetrics([arm]).filter(({ metric }) => metric !== WAIT);
   const series = figures.flatMap((figure) => {
     const { metric, unit, better, read } = figure;
     const values = arm.rounds.flatMap((round) => {
@@ -170,7 +170,7 @@ function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[
     return {
       group: arm.name,
       metric,
-      name: step ? `${labelFigure(figure)} at ${step}` : labelFigure(figure),
+      name: step ? `${loadMetricLabel(figure)} at ${step}` : loadMetricLabel(figure),
       step,
       unit: unit === "ms" ? "ms" : "",
       better,
@@ -179,7 +179,7 @@ function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[
       // Compare Redis commands as an exact count only without contention. With contention, their number depends on how long workers
       // wait.
       isCount: metric === "commands" && !arm.hotKeys,
-      floor: unit === "ms" ? latencyFloorMs : 0,
+      floor: unit === "ms" ? MIN_LATENCY_CHANGE_MS : 0,
       overall: read(arm) ?? undefined,
       rounds: new Map(values),
     };
@@ -208,7 +208,10 @@ function latencySeries(
       if (value > 0) rounds.set(round.round, value);
     }
     if (rounds.size === 0) return [];
-    const needed = gatedKind && metric in SAMPLES_FOR ? SAMPLES_FOR[metric as keyof typeof SAMPLES_FOR] : undefined;
+    const needed =
+      gatedKind && metric in MIN_SAMPLES_PER_PERCENTILE
+        ? MIN_SAMPLES_PER_PERCENTILE[metric as keyof typeof MIN_SAMPLES_PER_PERCENTILE]
+        : undefined;
     const perRound = medianOf(arm.rounds.map((round) => pick(round)?.count ?? 0));
     const count = sum(arm.rounds, (round) => pick(round)?.count ?? 0);
     const hasTooFewSamples = share !== undefined && !hasEnoughSamples(count, share);
@@ -222,7 +225,7 @@ function latencySeries(
         gated: needed !== undefined && perRound >= needed && !hasTooFewSamples,
         hasTooFewSamples,
         requests: needed === undefined ? undefined : { perRound, needed: arm.rounds.length > 1 ? needed : 2 * needed },
-        floor: latencyFloorMs,
+        floor: MIN_LATENCY_CHANGE_MS,
         rounds,
       },
     ];

@@ -7,13 +7,18 @@ import { latencyAtPercentiles } from "../../harness/statistics/histogram.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import { medianOf } from "../../harness/statistics/significance.ts";
 import { sum } from "../../harness/statistics/sums.ts";
-import { callsWithReference, type LockCall } from "../summary/reference.ts";
-import { type CompareOptions, ownThresholdOf } from "./judge.ts";
-import { haveStallRecords, judgeTimings, type LockRow, nameRows } from "./lock-rules.ts";
-import { findGroup, matchLocks } from "./losses.ts";
-import { hasSameNetwork } from "./seeds.ts";
-import { comparedArms } from "./series.ts";
-import { compareTail, type TimedCalls } from "./stored-tail.ts";
+import { type LockCall, lockAndPingLatencies } from "../summary/reference.ts";
+import { type CompareOptions, userThresholdOfMetric } from "./judge.ts";
+import {
+  bothRunsRecordedStalls,
+  type ComparedLockMetric,
+  compareTimingMetrics,
+  prefixMetricsWithLockName,
+} from "./lock-rules.ts";
+import { findCounterpartInHeadRun, pairBaseAndHeadLocks } from "./losses.ts";
+import { hasSameFaultsAndServers } from "./seeds.ts";
+import { locksToCompare } from "./series.ts";
+import { compareTailLatency, type LockAndPingLatencies } from "./stored-tail.ts";
 
 interface LockRun {
   arm: ArmResult;
@@ -26,10 +31,10 @@ interface LockRun {
  * The latencies of a lock call in each round, or each time slice of the benchmark. Real timings are dropped if no plain Redis round
  * trips were timed with them.
  */
-function listTimedCalls({ arm, result, benchmark }: LockRun, call: LockCall): TimedCalls[] {
+function listTimedCalls({ arm, result, benchmark }: LockRun, call: LockCall): LockAndPingLatencies[] {
   const slices = benchmark?.slices.map((slice) => ({ ...slice, acquireOutsideFaults: slice.acquire })) ?? arm.rounds;
-  return slices.flatMap((slice): TimedCalls[] => {
-    const { calls, reference } = callsWithReference(slice, call);
+  return slices.flatMap((slice): LockAndPingLatencies[] => {
+    const { calls, reference } = lockAndPingLatencies(slice, call);
     if (!calls?.count) return [];
     if (result.simulated) return [{ calls, reference: undefined }];
     return reference?.count ? [{ calls, reference }] : [];
@@ -93,7 +98,7 @@ const latencyFigure = (call: LockCall, percentile: Percentile, threshold: number
       if (!ms || !referenceMs) return [];
       return { ms, referenceMs, count: Math.min(calls.count, reference?.count ?? calls.count) };
     }),
-  overall: ({ arm, benchmark }) => readMs(benchmark?.[call] ?? callsWithReference(arm, call).calls, percentile),
+  overall: ({ arm, benchmark }) => readMs(benchmark?.[call] ?? lockAndPingLatencies(arm, call).calls, percentile),
 });
 
 const VIRTUAL_REFERENCE_MS = 0.1;
@@ -131,17 +136,21 @@ const FIGURES: readonly ReferencedFigure[] = [
  * large for any machine difference fails.
  * @param metrics the metrics as judged by their raw values
  */
-export function judgeStoredSpeed(
+export function compareSpeedOfStoredRuns(
   metrics: readonly ComparedMetric[],
   base: LockResult,
   head: LockResult,
   options: CompareOptions,
 ): ComparedMetric[] {
-  const locks = matchLocks(base, head).filter(([{ lock }]) => lock && canUseReference(base, head));
+  const locks = pairBaseAndHeadLocks(base, head).filter(([{ lock }]) => lock && canUseReference(base, head));
   const referenced = locks.flatMap((sides) => {
-    if (haveStallRecords(sides)) return nameRows(judgeTimings(sides, options.thresholds), sides);
+    if (bothRunsRecordedStalls(sides))
+      return prefixMetricsWithLockName(compareTimingMetrics(sides, options.thresholds), sides);
     const [before, after] = findBenchmarks([base, sides[0].arm], [head, sides[1].arm]);
-    return nameRows(judgeLock({ ...sides[0], benchmark: before }, { ...sides[1], benchmark: after }, options), sides);
+    return prefixMetricsWithLockName(
+      judgeLock({ ...sides[0], benchmark: before }, { ...sides[1], benchmark: after }, options),
+      sides,
+    );
   });
   const isSame = (one: ComparedMetric, other: ComparedMetric) =>
     one.group === other.group && one.metric.replace("OutsideFaults", "") === other.metric;
@@ -167,7 +176,8 @@ function allowForRedeliveries(metric: ComparedMetric, base: LockResult, head: Lo
     const { rounds = [] } = arms.find(({ name }) => name === group) ?? {};
     return sum(rounds, ({ redisUsage }) => redisUsage?.commands ?? 0) / sum(rounds, ({ acquire }) => acquire.count);
   };
-  const change = perAcquire(head, findGroup(metric.group, base, head)) / perAcquire(base, metric.group) - 1;
+  const change =
+    perAcquire(head, findCounterpartInHeadRun(metric.group, base, head)) / perAcquire(base, metric.group) - 1;
   if (change > metric.threshold / 2) return metric;
   return {
     ...metric,
@@ -177,7 +187,7 @@ function allowForRedeliveries(metric: ComparedMetric, base: LockResult, head: Lo
   };
 }
 
-function judgeLock(base: LockRun, head: LockRun, options: CompareOptions): LockRow[] {
+function judgeLock(base: LockRun, head: LockRun, options: CompareOptions): ComparedLockMetric[] {
   const figures = FIGURES.filter(
     ({ isThroughput }) => !isThroughput || hasSameThroughputMethod(base.result, head.result),
   );
@@ -215,7 +225,7 @@ export function hasSameThroughputMethod(base: LockResult, head: LockResult): boo
  */
 function canUseReference(base: LockResult, head: LockResult): boolean {
   if (![base, head].every(hasSteadyLoad) || base.simulated !== head.simulated) return false;
-  return !base.simulated || hasSameNetwork(base, head);
+  return !base.simulated || hasSameFaultsAndServers(base, head);
 }
 
 /** Whether jobs arrive at one fixed rate, which is required for comparing stored runs by their reference timings. */
@@ -229,14 +239,19 @@ const TAIL_THRESHOLD = 1.5;
  * Compares the p95 and p99 latencies of two runs. It reports only regressions, because a shorter tail usually means a quieter
  * machine.
  */
-function judgeTails(base: LockRun, head: LockRun, call: LockCall, { thresholds }: CompareOptions): LockRow[] {
-  return TAIL_PERCENTILES.flatMap((percentile): LockRow[] => {
-    const tail = compareTail(listTimedCalls(base, call), listTimedCalls(head, call), percentile / 100);
+function judgeTails(
+  base: LockRun,
+  head: LockRun,
+  call: LockCall,
+  { thresholds }: CompareOptions,
+): ComparedLockMetric[] {
+  return TAIL_PERCENTILES.flatMap((percentile): ComparedLockMetric[] => {
+    const tail = compareTailLatency(listTimedCalls(base, call), listTimedCalls(head, call), percentile / 100);
     if (!tail) return [];
     const { baseMs, headMs, expectedAtMostMs, headAtLeastMs } = tail;
     // If the user raised the regression threshold of another percentile, apply it here too, because the same slowdown moves the
     // tail.
-    const allowed = ["p50", "p90", "p99"].map((name) => ownThresholdOf(`${call}.${name}`, thresholds) ?? 0);
+    const allowed = ["p50", "p90", "p99"].map((name) => userThresholdOfMetric(`${call}.${name}`, thresholds) ?? 0);
     const threshold = Math.max(TAIL_THRESHOLD, ...allowed);
     const limitMs = expectedAtMostMs * (1 + threshold);
     const verdict = headAtLeastMs > limitMs ? "regressed" : headMs > limitMs ? "inconclusive" : "unchanged";
@@ -283,7 +298,7 @@ function judgeFigure(
   if (base.length === 0 || head.length === 0 || !figure.isEnough(count)) return undefined;
   const measured = (1 + figure.threshold) ** Math.sqrt(Math.max(1, MEASURED_COUNT / count)) - 1;
   // The user's threshold for the median also applies to p10.
-  const threshold = Math.max(measured, ownThresholdOf(metric.replace("p10", "p50"), thresholds) ?? 0);
+  const threshold = Math.max(measured, userThresholdOfMetric(metric.replace("p10", "p50"), thresholds) ?? 0);
   const expectedAt = expectation(base, isThroughput);
   const harms = head.map(({ ms, referenceMs }) => harmOf(ms, expectedAt(referenceMs)));
   const harm = medianOf(harms);
@@ -366,7 +381,7 @@ function besideReferences(metric: ComparedMetric): ComparedMetric {
  * The regression limit for runs that cannot be normalized for machine speed: every head round must be `factor` times as slow as
  * every base round, and latency must rise by `ms`.
  */
-export const BEYOND_ANY_MACHINE = { factor: 20, ms: 10 } as const;
+export const CROSS_MACHINE_SLOWDOWN_LIMIT = { factor: 20, ms: 10 } as const;
 
 const BY_FACTOR = /^(acquire(OutsideFaults)?\.p50|(release|grant)\.p50|cycles)$/;
 
@@ -378,8 +393,8 @@ function byFactor(metric: ComparedMetric, base: LockResult, head: LockResult): C
   const isCopy = metric.metric === "acquireOutsideFaults.p50" && ![base, head].some(hasPausedCalls);
   if (metric.base === null || !BY_FACTOR.test(metric.metric) || mayBePause || isCopy || verdict === "regressed")
     return metric;
-  const { ms } = BEYOND_ANY_MACHINE;
-  const factor = Math.max(BEYOND_ANY_MACHINE.factor, 1 + metric.threshold);
+  const { ms } = CROSS_MACHINE_SLOWDOWN_LIMIT;
+  const factor = Math.max(CROSS_MACHINE_SLOWDOWN_LIMIT.factor, 1 + metric.threshold);
   const slowest = better === "lower" ? Math.max(...baseRounds) : Math.min(...baseRounds);
   const limit = better === "lower" ? Math.max(factor * slowest, slowest + ms) : slowest / factor;
   const judged = { ...metric, judgedBy: "factor", smallestSeen: { from: slowest, to: limit } } as const;
@@ -399,4 +414,5 @@ const hasPausedCalls = ({ arms }: LockResult): boolean =>
 
 /** Whether the head's lock is so slow that every acquire overlaps a pause. Excluding paused calls would then hide the regression. */
 const outlastsEveryGap = (base: LockResult, head: LockResult): boolean =>
-  hasSameNetwork(base, head) && comparedArms(head).some(({ acquireOutsideFaults }) => acquireOutsideFaults.count === 0);
+  hasSameFaultsAndServers(base, head) &&
+  locksToCompare(head).some(({ acquireOutsideFaults }) => acquireOutsideFaults.count === 0);

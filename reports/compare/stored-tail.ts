@@ -5,11 +5,11 @@
 
 import type { Latency, LatencyBenchmark } from "../../harness/results/lock-schema.ts";
 import { latencyAtPercentiles, mergeLatencies } from "../../harness/statistics/histogram.ts";
-import { confidenceShares, hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
+import { hasEnoughSamples, quantileConfidenceBounds } from "../../harness/statistics/quantiles.ts";
 import type { LockCall } from "../summary/reference.ts";
 
 /** The lock calls of one round or benchmark slice, and the PING round trips sent with them. Virtual time has no PINGs. */
-export interface TimedCalls {
+export interface LockAndPingLatencies {
   calls: Latency;
   reference: Latency | undefined;
 }
@@ -24,9 +24,9 @@ export interface TailComparison {
 }
 
 /** Compares a tail latency quantile between base and head. Undefined if either run has too few samples, or lacks a histogram. */
-export function compareTail(
-  baseSlices: readonly TimedCalls[],
-  headSlices: readonly TimedCalls[],
+export function compareTailLatency(
+  baseSlices: readonly LockAndPingLatencies[],
+  headSlices: readonly LockAndPingLatencies[],
   share: number,
 ): TailComparison | undefined {
   const [base, head] = [pool(baseSlices), pool(headSlices)];
@@ -44,8 +44,8 @@ export function compareTail(
  * changes in PING latency.
  */
 export function compareQuantile(
-  baseSlices: readonly TimedCalls[],
-  headSlices: readonly TimedCalls[],
+  baseSlices: readonly LockAndPingLatencies[],
+  headSlices: readonly LockAndPingLatencies[],
   share: number,
   includesStalls: boolean,
 ): { base: number; head: number; interval: [number, number] } | undefined {
@@ -54,7 +54,8 @@ export function compareQuantile(
   const [baseLow, baseHigh] = boundsMs(base, baseSlices, share);
   const [headLow, headHigh] = boundsMs(head, headSlices, share);
   // Estimate the machine's speed from the PING latency at p90 or below, because there are too few PINGs for a p99.
-  const pingMs = ({ reference }: TimedCalls): number => (reference ? quantileMs(reference, Math.min(share, 0.9)) : 0);
+  const pingMs = ({ reference }: LockAndPingLatencies): number =>
+    reference ? quantileMs(reference, Math.min(share, 0.9)) : 0;
   const machine = pingMs(base) && pingMs(head) ? pingMs(head) / pingMs(base) : 1;
   const expectedAtMostMs = Math.max(
     baseHigh,
@@ -69,12 +70,16 @@ export function compareQuantile(
  * The confidence bounds of a latency quantile, widened to be consistent with every time slice of the run. A machine stall delays
  * calls in only one slice, while slower code shows in all.
  */
-const boundsMs = (all: TimedCalls, slices: readonly TimedCalls[], share: number): [low: number, high: number] => [
+const boundsMs = (
+  all: LockAndPingLatencies,
+  slices: readonly LockAndPingLatencies[],
+  share: number,
+): [low: number, high: number] => [
   Math.min(lowerBoundMs(all.calls, share), ...slices.map(({ calls }) => upperBoundMs(calls, share))),
   Math.max(upperBoundMs(all.calls, share), ...slices.map(({ calls }) => lowerBoundMs(calls, share))),
 ];
 
-export const listBenchmarkSlices = (benchmark: LatencyBenchmark | undefined, call: LockCall): TimedCalls[] =>
+export const listBenchmarkSlices = (benchmark: LatencyBenchmark | undefined, call: LockCall): LockAndPingLatencies[] =>
   (benchmark?.slices ?? [])
     .map((slice) => ({
       calls: slice[call],
@@ -86,13 +91,13 @@ export const listBenchmarkSlices = (benchmark: LatencyBenchmark | undefined, cal
  * The highest tail latency that stalls of the head's machine can explain. A call that lasts n round trips is n times as likely as a
  * PING to be hit by a stall, and can be hit n times.
  */
-function explainedByMachineMs(base: TimedCalls, head: TimedCalls, share: number): number {
+function explainedByMachineMs(base: LockAndPingLatencies, head: LockAndPingLatencies, share: number): number {
   if (!base.reference || !head.reference) return 0;
   const roundTrips = Math.max(1, quantileMs(base.calls, 0.5) / quantileMs(base.reference, 0.5));
   return roundTrips * upperBoundMs(head.reference, 1 - (1 - share) / roundTrips);
 }
 
-function pool(slices: readonly TimedCalls[]): TimedCalls | undefined {
+function pool(slices: readonly LockAndPingLatencies[]): LockAndPingLatencies | undefined {
   const references = slices.flatMap(({ reference }) => reference ?? []);
   const calls = slices.map((slice) => slice.calls);
   if ([...calls, ...references].some(({ hdr }) => !hdr)) return undefined;
@@ -105,10 +110,10 @@ function pool(slices: readonly TimedCalls[]): TimedCalls | undefined {
 }
 
 const lowerBoundMs = (latency: Latency, share: number): number =>
-  quantileMs(latency, confidenceShares(latency.count, share)[0]);
+  quantileMs(latency, quantileConfidenceBounds(latency.count, share)[0]);
 
 const upperBoundMs = (latency: Latency, share: number): number =>
-  quantileMs(latency, confidenceShares(latency.count, share)[1]);
+  quantileMs(latency, quantileConfidenceBounds(latency.count, share)[1]);
 
 const quantileMs = ({ hdr }: Latency, share: number): number =>
   latencyAtPercentiles(hdr, [100 * share])[0]?.valueMs ?? 0;

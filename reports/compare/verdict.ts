@@ -1,15 +1,20 @@
 import { groupBy } from "../../harness/core/collections.ts";
-import { capital } from "../../harness/results/causes.ts";
+import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
-import type { Calibration, ComparedMetric, CompareResult, Correctness } from "../../harness/results/compare-schema.ts";
+import type {
+  ComparedMetric,
+  CompareResult,
+  CorrectnessChange,
+  MetricNoiseCalibration,
+} from "../../harness/results/compare-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
-import { enumerate, formatNumber, plural } from "../format.ts";
+import { formatNumber, joinWithAnd, plural } from "../format.ts";
 import { NOT_TESTED } from "./findings.ts";
-import { type CompareOptions, type Thresholds, thresholdOf, tooNoisy } from "./judge.ts";
+import { type CompareOptions, type RegressionThresholds, regressionThresholdOf, TOO_NOISY_NOTE } from "./judge.ts";
 
 interface Compared {
   metrics: readonly ComparedMetric[];
-  correctness: readonly Correctness[];
+  correctness: readonly CorrectnessChange[];
   rounds: CompareResult["rounds"];
   of: RunResult["kind"];
   head: Pick<RunResult, "status">;
@@ -21,8 +26,11 @@ type Conclusion = Pick<CompareResult, "verdict" | "status" | "statusReason">;
  * Decides a comparison's verdict from correctness first, and then from performance. An inconclusive comparison passes, unless
  * `strict` is set. It never passes if the head was interrupted, or did not test what it must.
  */
-export function conclude({ metrics, correctness, rounds, of, head }: Compared, options: CompareOptions): Conclusion {
-  const having = (wanted: Correctness["change"]) => correctness.filter(({ change }) => change === wanted);
+export function decideComparisonVerdict(
+  { metrics, correctness, rounds, of, head }: Compared,
+  options: CompareOptions,
+): Conclusion {
+  const having = (wanted: CorrectnessChange["change"]) => correctness.filter(({ change }) => change === wanted);
   const [broken, betterMargins] = [having("appeared"), having("improved")];
   const worsened = having("worsened").filter(({ blocks }) => !blocks);
   const gated = metrics.filter((metric) => metric.gated);
@@ -128,7 +136,7 @@ function listMetrics(metrics: readonly ComparedMetric[]): string {
   const labels = labelsOf(metrics.map((one) => ({ ...one, name: one.name.replace(` at ${one.step}`, "") })));
   const percentile = /\bP[\d.]+/i;
   const calls = [...groupBy(labels, (label) => label.replace(percentile, "")).values()];
-  return enumerate(
+  return joinWithAnd(
     calls.map(([first = "", ...others]) =>
       first.replace(percentile, [first, ...others].map((label) => percentile.exec(label)?.[0].toLowerCase()).join("/")),
     ),
@@ -171,17 +179,17 @@ function whyInconclusive(
   }
   const open = gated.filter(isOpen);
   const reasons = [...new Set(open.map(({ note }) => note ?? ""))].map((reason) => {
-    return `${capital(reason)}: ${listMetrics(open.filter(({ note }) => (note ?? "") === reason))}.`;
+    return `${capitalizeFirstWord(reason)}: ${listMetrics(open.filter(({ note }) => (note ?? "") === reason))}.`;
   });
   const more =
-    paired && open.some(({ note }) => note === tooNoisy)
+    paired && open.some(({ note }) => note === TOO_NOISY_NOTE)
       ? ["For a clearer result, use more --pairs or longer rounds."]
       : [];
   return sentences([...reasons, ...more]);
 }
 
 /** Whether `compare --run` must repeat its rounds to confirm a regression. That is needed only if machine noise may have caused it. */
-export function needsConfirmation({ verdict, simulated, metrics }: CompareResult): boolean {
+export function regressionNeedsConfirmation({ verdict, simulated, metrics }: CompareResult): boolean {
   const hasMoreCommands = metrics.some((one) => isCounted(one) && one.verdict === "regressed");
   return verdict === "regressed" && !simulated && !hasMoreCommands;
 }
@@ -205,7 +213,7 @@ export function confirmComparison(first: CompareResult, second: CompareResult, o
     ),
     ...second.correctness.filter(({ change, group, what }) => change !== "worsened" && !known.has(`${group}\n${what}`)),
   ];
-  const conclusion = conclude({ ...first, metrics, correctness }, options);
+  const conclusion = decideComparisonVerdict({ ...first, metrics, correctness }, options);
   return { ...first, metrics, correctness, ...conclusion, confirmed: conclusion.verdict === "regressed" };
 }
 
@@ -214,11 +222,19 @@ export function confirmComparison(first: CompareResult, second: CompareResult, o
  * confidence interval. The suggested threshold is twice that noise, rounded up to a whole percent, and never below the
  * current threshold.
  */
-export function calibrationOf({ metrics }: CompareResult, own?: Thresholds): Calibration[] {
+export function suggestThresholdsFromNoise(
+  { metrics }: CompareResult,
+  own?: RegressionThresholds,
+): MetricNoiseCalibration[] {
   return metrics
     .filter(({ gated, rule, isRange, lo, hi }) => gated && !rule && !isRange && lo !== null && hi !== null)
     .map(({ name, metric, lo, hi }) => {
       const noise = Math.max(Math.abs(lo ?? 0), Math.abs(hi ?? 0));
-      return { name, metric, noise, threshold: Math.max(thresholdOf(metric, own), Math.ceil(noise * 200) / 100) };
+      return {
+        name,
+        metric,
+        noise,
+        threshold: Math.max(regressionThresholdOf(metric, own), Math.ceil(noise * 200) / 100),
+      };
     });
 }

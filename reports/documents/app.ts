@@ -3,41 +3,44 @@ import {
   type AppResult,
   type CrashSteps,
   type FaultOutcome,
+  type FaultTrialOutcome,
   isCrashFailure,
   listCrashes,
-  type TrialRow,
 } from "../../harness/results/app-schema.ts";
-import { capital, tagOf } from "../../harness/results/causes.ts";
-import type { Block, Cell, ReportDocument, ShownCause } from "../document.ts";
-import { causesOf } from "../evidence/describe.ts";
+import { capitalizeFirstWord, findingTag } from "../../harness/results/causes.ts";
+import type { DisplayedFailureCause, ReportBlock, ReportDocument, TableCell } from "../document.ts";
+import { groupFindingsByCause } from "../evidence/describe.ts";
 import {
-  enumerate,
+  escapeAndTruncate,
   formatDuration,
-  formatLength,
   formatNumber,
+  formatRunDuration,
   interruptedHeadline,
+  joinWithAnd,
   plural,
-  visible,
 } from "../format.ts";
-import { runOverTime } from "../html/charts/over-time.ts";
+import { drawRunTimeChart } from "../html/charts/over-time.ts";
 import { html, type Markup } from "../html/markup.ts";
-import { namePropertiesIn } from "../summary/properties.ts";
-import { causeBlocks, faultDetails } from "./lock.ts";
+import { listPropertyNamesInState } from "../summary/properties.ts";
+import { faultDetails, splitWorstAndOtherCauses } from "./lock.ts";
 import { showFindings } from "./simulation.ts";
 
 /** The report of `harness app`. */
 export function appDocument(result: AppResult): ReportDocument {
   const { status, program, workers, roles, trials, seed, durationMs, locks, faults, faultsReason } = result;
   const causes = causesWithTrials(result);
-  const { worst, others } = causeBlocks(status, causes);
+  const { worst, others } = splitWorstAndOtherCauses(status, causes);
   const processes =
     roles
-      ?.map((role) => `${role.processes} × ${visible(role.name, 40)} (${visible(role.program.join(" "), 100)})`)
-      .join(", ") ?? `${plural(workers, "worker", "workers")} of ${visible(program.join(" "), 200)}`;
+      ?.map(
+        (role) =>
+          `${role.processes} × ${escapeAndTruncate(role.name, 40)} (${escapeAndTruncate(role.program.join(" "), 100)})`,
+      )
+      .join(", ") ?? `${plural(workers, "worker", "workers")} of ${escapeAndTruncate(program.join(" "), 200)}`;
   const table = trials ? trialTable(result, trials) : outcomeTable(result);
   return {
     kind: "app report",
-    setting: `${processes}, seed ${seed}, ${formatLength(durationMs)}.`,
+    setting: `${processes}, seed ${seed}, ${formatRunDuration(durationMs)}.`,
     evidence: [...worst, ...showRedelivery(result)],
     causes,
     sections: [
@@ -66,22 +69,22 @@ export function appDocument(result: AppResult): ReportDocument {
   };
 }
 
-function showRedelivery({ redelivery }: AppResult): Block[] {
+function showRedelivery({ redelivery }: AppResult): ReportBlock[] {
   const { counterexample, further = [] } = redelivery ?? {};
   if (!counterexample) return [];
   return [...showFindings([counterexample, ...further], true), { list: [`Rerun: ${counterexample.replay}`] }];
 }
 
-const nameOfTrial = ({ fault, role }: TrialRow): string =>
-  `${visible(fault ?? "no fault", 40)}${role === undefined ? "" : `, ${visible(role, 40)}`}`;
+const nameOfTrial = ({ fault, role }: FaultTrialOutcome): string =>
+  `${escapeAndTruncate(fault ?? "no fault", 40)}${role === undefined ? "" : `, ${escapeAndTruncate(role, 40)}`}`;
 
 /**
  * Groups the findings of `harness app` by kind of violation. Each group shows its first occurrence, and names the other faults that
  * caused it.
  */
-function causesWithTrials({ findings, trials = [] }: AppResult): ShownCause[] {
-  return [...groupBy(findings, tagOf).values()].map((same) => {
-    const [cause] = causesOf(same.slice(0, 1)) as [ShownCause];
+function causesWithTrials({ findings, trials = [] }: AppResult): DisplayedFailureCause[] {
+  return [...groupBy(findings, findingTag).values()].map((same) => {
+    const [cause] = groupFindingsByCause(same.slice(0, 1)) as [DisplayedFailureCause];
     const names = new Set(
       trials.flatMap((row) =>
         same
@@ -100,29 +103,31 @@ const MARKS = {
   limit: { text: "not guaranteed", tone: "plain" },
 } as const;
 
-function stepTable(crashes: CrashSteps): Block[] {
+function stepTable(crashes: CrashSteps): ReportBlock[] {
   const steps = listCrashes(crashes);
   const failure = crashes.isPartial ? "not confirmed" : MARKS.violation;
-  const rows = steps.map((step): Cell[] => [
-    visible(step.after, 60),
+  const rows = steps.map((step): TableCell[] => [
+    escapeAndTruncate(step.after, 60),
     step.outcome,
     step.backAfterMs === undefined ? "" : formatDuration(step.backAfterMs),
     isCrashFailure(step) ? failure : step.excuse ? MARKS.limit : "",
   ]);
   const note =
     '"Back within" is an upper bound. Holdfast advances the clocks in jumps, so the job may be picked up again much sooner.';
-  const table: Block = { table: { head: ["Killed after", "Job", "Back within", "Failure"], align: "tlrl", rows } };
+  const table: ReportBlock = {
+    table: { head: ["Killed after", "Job", "Back within", "Failure"], align: "tlrl", rows },
+  };
   const { ignored = [] } = crashes;
   const ignoredLines = [...new Set(ignored.map(({ reason }) => reason))].map((reason) => {
-    const fields = ignored.filter((one) => one.reason === reason).map(({ field }) => visible(field, 80));
+    const fields = ignored.filter((one) => one.reason === reason).map(({ field }) => escapeAndTruncate(field, 80));
     return `Ignored (${reason}): ${fields.join(", ")}.`;
   });
   return [table, ...(steps.some(({ backAfterMs }) => backAfterMs !== undefined) ? [note] : []), ...ignoredLines];
 }
 
-function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): Block[] {
+function trialTable({ outcomes = [] }: AppResult, trials: readonly FaultTrialOutcome[]): ReportBlock[] {
   if (trials.length === 0) return [];
-  const rows = trials.map((trial): Cell[] => {
+  const rows = trials.map((trial): TableCell[] => {
     const { offered, refused, lost, twice, recoveredAfterMs, harm, struck, sharesWith } = trial;
     return [
       nameOfTrial(trial),
@@ -133,7 +138,7 @@ function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): 
     ];
   });
   const head = ["Trial", "Jobs", "Rejected", "Lost", "Duplicated", "Recovered after", "Failure"];
-  const isShared = ({ id, harm }: TrialRow) => harm && trials.some(({ sharesWith }) => sharesWith === id);
+  const isShared = ({ id, harm }: FaultTrialOutcome) => harm && trials.some(({ sharesWith }) => sharesWith === id);
   const overlap = trials.some(isShared)
     ? ["″ marks faults that overlapped. A failure that cannot be attributed to one of them is listed under the first."]
     : [];
@@ -145,13 +150,13 @@ function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): 
 const MAX_ROWS = 30;
 
 /** What the program did during each fault, and how soon it worked again. */
-function outcomeTable({ outcomes = [] }: Pick<AppResult, "outcomes">): Block[] {
+function outcomeTable({ outcomes = [] }: Pick<AppResult, "outcomes">): ReportBlock[] {
   if (outcomes.length === 0) return [];
   const hasRequests = outcomes.some(({ requests }) => requests);
   const rows = outcomes
     .slice(0, MAX_ROWS)
-    .map(({ name, target, did, recoveredAfterMs, requests }): Cell[] => [
-      `${visible(name, 40)}${/^(worker|client):\d+$/.test(target) ? `, worker ${target.split(":")[1]}` : ""}`,
+    .map(({ name, target, did, recoveredAfterMs, requests }): TableCell[] => [
+      `${escapeAndTruncate(name, 40)}${/^(worker|client):\d+$/.test(target) ? `, worker ${target.split(":")[1]}` : ""}`,
       { text: did, tone: did === "crashed" ? "bad" : "plain" },
       recoveredAfterMs === null ? { text: "never", tone: "bad" } : formatDuration(recoveredAfterMs ?? null),
       ...(hasRequests ? requestCells(requests) : []),
@@ -160,10 +165,10 @@ function outcomeTable({ outcomes = [] }: Pick<AppResult, "outcomes">): Block[] {
   return [{ table: { head, align: hasRequests ? "llrrt" : "llr", rows } }];
 }
 
-function requestCells(requests: FaultOutcome["requests"]): Cell[] {
+function requestCells(requests: FaultOutcome["requests"]): TableCell[] {
   if (!requests) return ["", ""];
   const statuses = Object.entries(requests.statuses).map(
-    ([status, count]) => `${formatNumber(count)} × ${status === "0" ? "none" : visible(status, 10)}`,
+    ([status, count]) => `${formatNumber(count)} × ${status === "0" ? "none" : escapeAndTruncate(status, 10)}`,
   );
   return [
     requests.p99Ms === 0 ? "" : `${formatDuration(requests.p50Ms)} / ${formatDuration(requests.p99Ms)}`,
@@ -171,7 +176,7 @@ function requestCells(requests: FaultOutcome["requests"]): Cell[] {
   ];
 }
 
-function outputLinks({ output = [] }: AppResult): Block[] {
+function outputLinks({ output = [] }: AppResult): ReportBlock[] {
   const files = output.filter((file) => /^output\/[\w.-]+$/.test(file));
   if (files.length === 0) return [];
   const links = () => html`<p>${files.map((file) => html`<a href="${file}">${file.slice("output/".length)}</a> `)}</p>`;
@@ -182,7 +187,7 @@ function overTime({ series, seriesStepMs, jobs, faults }: AppResult): Markup {
   const counts = { offered: jobs.done, duplicated: jobs.twice };
   const arm = { name: "app", role: "lock" as const, series, seriesStepMs, jobs: counts };
   const ofRound = faults.filter(({ round }) => round === series[0]?.round);
-  return runOverTime([{ arm, series: "s1", label: "all workers" }], ofRound, 0);
+  return drawRunTimeChart([{ arm, series: "s1", label: "all workers" }], ofRound, 0);
 }
 
 /** The one-line verdict of a `harness app` report. */
@@ -190,7 +195,7 @@ export function appHeadline(result: AppResult): string {
   const { status, jobs, faults, properties, findings } = result;
   const { expected, done, twice, lost } = jobs;
   if (status === "interrupted") return interruptedHeadline;
-  if (status === "unknown") return `Not tested: ${namePropertiesIn("not tested", properties)}.`;
+  if (status === "unknown") return `Not tested: ${listPropertyNamesInState("not tested", properties)}.`;
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
     const crashPoints = listCrashes(result.crashSteps).length;
@@ -237,7 +242,7 @@ export function appHeadline(result: AppResult): string {
     has("crashes") && "a worker crashed",
     has("producer") && "the producer failed",
   ].filter((text) => typeof text === "string");
-  return `${capital(enumerate(wrong))}.`;
+  return `${capitalizeFirstWord(joinWithAnd(wrong))}.`;
 }
 
 /** Describes each lock that the tested program used, with its TTL and its acquire and release counts. */
@@ -250,6 +255,6 @@ function lockSentences({ locks }: AppResult): string[] {
       ...(extended > 0 ? [`renewed ${formatNumber(extended)} ×`] : []),
       released > 0 ? `released ${formatNumber(released)} ×` : "never released",
     ];
-    return `${visible(name, 80)}${of === null ? "" : ` (${visible(of, 40)})`}: ${lease}, ${steps.join(", ")}.`;
+    return `${escapeAndTruncate(name, 80)}${of === null ? "" : ` (${escapeAndTruncate(of, 40)})`}: ${lease}, ${steps.join(", ")}.`;
   });
 }

@@ -1,44 +1,47 @@
 import type { Benchmark, BenchResult } from "../../harness/results/bench-schema.ts";
-import type { ReportDocument, Table } from "../document.ts";
+import type { ReportDocument, ReportTable } from "../document.ts";
 import {
-  enumerate,
+  escapeAndTruncate,
   formatDuration,
-  formatFigure,
   formatNumber,
+  formatValueWithUnit,
   interruptedHeadline,
+  joinWithAnd,
   plural,
-  visible,
 } from "../format.ts";
-import { benchmarkDots } from "../html/charts/bars.ts";
+import { benchmarkDotPlot } from "../html/charts/bars.ts";
 
 /** The report of `harness bench`: figures, ratios within the run, goals. */
 export function benchDocument(result: BenchResult): ReportDocument {
   const { benchmarks, durationMs, environment } = result;
   return {
     kind: "benchmarks",
-    setting: `${plural(benchmarks.length, "benchmark")} on ${visible(environment.cpu, 80)}, ${plural(environment.cores, "core")}, ${formatDuration(durationMs)} in all.`,
+    setting: `${plural(benchmarks.length, "benchmark")} on ${escapeAndTruncate(environment.cpu, 80)}, ${plural(environment.cores, "core")}, ${formatDuration(durationMs)} in all.`,
     evidence: [],
-    sections: [...groupsOf(benchmarks)].map(([group, all], index) => ({
+    sections: [...groupBenchmarks(benchmarks)].map(([group, all], index) => ({
       id: `group-${index}`,
-      title: visible(group, 40),
-      blocks: [{ picture: () => benchmarkDots(all) }, { table: benchmarkTable(all) }],
+      title: escapeAndTruncate(group, 40),
+      blocks: [{ picture: () => benchmarkDotPlot(all) }, { table: benchmarkTable(all) }],
     })),
   };
 }
 
-function benchmarkTable(benchmarks: readonly Benchmark[]): Table {
+function benchmarkTable(benchmarks: readonly Benchmark[]): ReportTable {
   return {
     head: ["Benchmark", "p50", "p99", "Samples", "Ratio", "Goal"],
     align: "lrrrtt",
     rows: benchmarks.map((one) => [
-      visible(one.name, 60),
-      formatFigure(one.p50, one.unit),
-      formatFigure(one.p99, one.unit),
+      escapeAndTruncate(one.name, 60),
+      formatValueWithUnit(one.p50, one.unit),
+      formatValueWithUnit(one.p99, one.unit),
       formatNumber(one.samples),
-      ratioText(one),
+      formatBenchmarkRatio(one),
       one.goal === null
         ? ""
-        : { text: `${one.goal.met ? "✓" : "✗"} ${visible(one.goal.text, 80)}`, tone: one.goal.met ? "good" : "bad" },
+        : {
+            text: `${one.goal.met ? "✓" : "✗"} ${escapeAndTruncate(one.goal.text, 80)}`,
+            tone: one.goal.met ? "good" : "bad",
+          },
     ]),
   };
 }
@@ -50,15 +53,15 @@ export function benchHeadline({ benchmarks, status }: BenchResult): string {
   const missed = judged.filter(({ goal }) => goal?.met === false);
   if (judged.length === 0) return `${plural(benchmarks.length, "benchmark")} ran.`;
   if (missed.length === 0) return `All ${plural(judged.length, "goal")} were reached.`;
-  const names = missed.slice(0, 3).map(({ name }) => visible(name, 60));
+  const names = missed.slice(0, 3).map(({ name }) => escapeAndTruncate(name, 60));
   const more = missed.length > 3 ? [`${missed.length - 3} more`] : [];
-  return `${missed.length} of ${plural(judged.length, "goal")} were missed: ${enumerate([...names, ...more])}.`;
+  return `${missed.length} of ${plural(judged.length, "goal")} were missed: ${joinWithAnd([...names, ...more])}.`;
 }
 
 /** Formats a benchmark's ratio to its baseline benchmark, with the confidence interval if there are enough rounds. */
-export function ratioText({ ratioTo }: Benchmark): string {
+export function formatBenchmarkRatio({ ratioTo }: Benchmark): string {
   if (ratioTo === null) return "";
-  const peer = visible(ratioTo.name, 60);
+  const peer = escapeAndTruncate(ratioTo.name, 60);
   const { ratio, range } = ratioTo;
   if (range === null || range === undefined) return `too few rounds to compare with ${peer}`;
   const interval = `(${formatRatio(range[0])} to ${formatRatio(range[1])})`;
@@ -68,7 +71,7 @@ export function ratioText({ ratioTo }: Benchmark): string {
 
 const formatRatio = (ratio: number): string => formatNumber(ratio, ratio < 10 ? 2 : 0);
 
-export function groupsOf(benchmarks: readonly Benchmark[]): Map<string, Benchmark[]> {
+export function groupBenchmarks(benchmarks: readonly Benchmark[]): Map<string, Benchmark[]> {
   const groups = new Map<string, Benchmark[]>();
   for (const one of benchmarks) groups.set(one.group, [...(groups.get(one.group) ?? []), one]);
   return groups;

@@ -1,19 +1,19 @@
 import { groupBy } from "../../harness/core/collections.ts";
 import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
-import type { Section, Table } from "../document.ts";
-import { enumerate, formatDuration, formatMs, formatNumber, plural } from "../format.ts";
-import { dotsWithRanges } from "../html/charts/bars.ts";
-import { choice } from "../html/components.ts";
+import type { ReportSection, ReportTable } from "../document.ts";
+import { formatDuration, formatMs, formatNumber, joinWithAnd, plural } from "../format.ts";
+import { dotPlotWithRanges } from "../html/charts/bars.ts";
+import { renderTabGroup } from "../html/components.ts";
 import { findBottleneck } from "../summary/bottleneck.ts";
 import {
-  chooseFigures,
+  chooseLoadMetrics,
+  formatLoadMetric,
   formatValue,
-  type LoadFigure,
-  labelFigure,
-  showFigure,
+  type LoadMetric,
+  loadMetricLabel,
   spreadOverRounds,
 } from "../summary/load-figures.ts";
-import { nameColumn } from "../summary/lock-figures.ts";
+import { lockColumnHeading } from "../summary/lock-figures.ts";
 
 // The parts of a report that only `--rate max` has.
 
@@ -21,11 +21,14 @@ export const isClosedLoop = ({ arms }: LockResult): boolean =>
   arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null);
 
 /** Builds the results table of `--rate max`, with a row for each metric and a column for each lock. */
-export function closedLoopTable({ arms }: LockResult): Table {
+export function closedLoopTable({ arms }: LockResult): ReportTable {
   return {
-    head: ["", ...arms.map(nameColumn)],
+    head: ["", ...arms.map(lockColumnHeading)],
     align: `l${"r".repeat(arms.length)}`,
-    rows: chooseFigures(arms).map((figure) => [labelFigure(figure), ...arms.map((arm) => showFigure(figure, arm))]),
+    rows: chooseLoadMetrics(arms).map((figure) => [
+      loadMetricLabel(figure),
+      ...arms.map((arm) => formatLoadMetric(figure, arm)),
+    ]),
   };
 }
 
@@ -47,8 +50,8 @@ export function describeBenchmarkConditions({ arms }: LockResult): string[] {
   // Omit the note on command batching for results without machine usage. They come from older versions, which batched only the
   // built-in locks.
   if (arms.some(({ machine }) => machine === undefined)) return [];
-  const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(nameColumn);
-  const wrapper = ` Holdfast calls ${enumerate(wrapped)} through a wrapper (--call or using), whose overhead is included in "Worker CPU".`;
+  const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(lockColumnHeading);
+  const wrapper = ` Holdfast calls ${joinWithAnd(wrapped)} through a wrapper (--call or using), whose overhead is included in "Worker CPU".`;
   return [
     `For every lock in JavaScript, commands from the same event loop iteration are batched into one socket write.${wrapped.length > 0 ? wrapper : ""}`,
   ];
@@ -69,7 +72,7 @@ export function describeRetries(
   arms: readonly Pick<ArmResult, "name" | "role" | "lock" | "hotKeys">[],
   afterMs: number,
 ): string[] {
-  const retried = new Set(arms.filter(({ hotKeys }) => hotKeys?.retries).map(nameColumn));
+  const retried = new Set(arms.filter(({ hotKeys }) => hotKeys?.retries).map(lockColumnHeading));
   if (retried.size === 0) return [];
   const pause = `${formatDuration(0.5 * afterMs)} to ${formatDuration(1.5 * afterMs)}`;
   return [
@@ -83,10 +86,10 @@ const UNFAIR = 0.8;
 function nameUnfair(arms: readonly ArmResult[]): string[] {
   const unfair = arms.filter(({ hotKeys }) => (hotKeys?.fairness ?? 1) < UNFAIR);
   if (unfair.length > 3)
-    return [`Unfair, with a fairness index below ${UNFAIR}: ${enumerate(unfair.map(nameColumn))}.`];
+    return [`Unfair, with a fairness index below ${UNFAIR}: ${joinWithAnd(unfair.map(lockColumnHeading))}.`];
   return unfair.map((arm) => {
     const share = `${formatNumber(100 * (arm.hotKeys?.fairness ?? 0))}%`;
-    return `${nameColumn(arm)} was unfair: its fairness index is the same as if only ${share} of the workers ever got the lock. One worker waited at least ${formatMs(arm.hotKeys?.longestStarvationMs)}.`;
+    return `${lockColumnHeading(arm)} was unfair: its fairness index is the same as if only ${share} of the workers ever got the lock. One worker waited at least ${formatMs(arm.hotKeys?.longestStarvationMs)}.`;
   });
 }
 
@@ -95,39 +98,41 @@ function nameEmptyRounds(arms: readonly ArmResult[]): string[] {
   return arms.flatMap((arm) => {
     const empty = arm.rounds.filter(({ cyclesPerSecond }) => cyclesPerSecond === 0).length;
     if (empty === 0) return [];
-    return `With ${nameColumn(arm)}, no worker acquired and released the lock in ${formatNumber(empty)} of ${plural(arm.rounds.length, "round")}.`;
+    return `With ${lockColumnHeading(arm)}, no worker acquired and released the lock in ${formatNumber(empty)} of ${plural(arm.rounds.length, "round")}.`;
   });
 }
 
 function nameBottlenecks({ arms, plan }: LockResult): string[] {
   const limited = arms.flatMap((arm) => {
     const bottleneck = findBottleneck(arm, plan.hotKeys?.holdMs);
-    return bottleneck ? [{ ...bottleneck, name: nameColumn(arm) }] : [];
+    return bottleneck ? [{ ...bottleneck, name: lockColumnHeading(arm) }] : [];
   });
   return [...groupBy(limited, ({ what }) => what)].map(([what, own]) => {
-    const names = own.length > 3 ? plural(own.length, "lock") : enumerate(own.map(({ name }) => name));
+    const names = own.length > 3 ? plural(own.length, "lock") : joinWithAnd(own.map(({ name }) => name));
     const example = own.length > 1 ? `with ${own[0]!.name}, ` : "";
     return `The ${what} was the bottleneck for ${names}: ${example}${own[0]!.why}.`;
   });
 }
 
 /** Builds the chart section of a `--rate max` report, with one chart per metric that compares all locks. */
-export function closedLoopSection({ arms }: LockResult): Section {
-  const chart = (figure: LoadFigure) => ({
-    title: labelFigure(figure),
-    content: dotsWithRanges({
-      title: `${labelFigure(figure)}, ${figure.better} is better`,
+export function closedLoopSection({ arms }: LockResult): ReportSection {
+  const chart = (figure: LoadMetric) => ({
+    title: loadMetricLabel(figure),
+    content: dotPlotWithRanges({
+      title: `${loadMetricLabel(figure)}, ${figure.better} is better`,
       note: "Dot: all rounds together. Line: from the lowest round to the highest.",
       format: (value) => formatValue(figure, value),
       rows: arms.flatMap((arm) => {
         const value = figure.read(arm) ?? undefined;
-        return value === undefined ? [] : { name: nameColumn(arm), value, range: spreadOverRounds(figure, arm.rounds) };
+        return value === undefined
+          ? []
+          : { name: lockColumnHeading(arm), value, range: spreadOverRounds(figure, arm.rounds) };
       }),
     }),
   });
   return {
     id: "locks",
     title: "Lock by lock",
-    blocks: [{ picture: () => choice("figure-of", chooseFigures(arms).map(chart)) }],
+    blocks: [{ picture: () => renderTabGroup("figure-of", chooseLoadMetrics(arms).map(chart)) }],
   };
 }

@@ -1,25 +1,25 @@
 // The headline charts of a lock comparison: duplicates, acquire latency and throughput, for base and head.
 
-import type { ComparedLock, CompareResult, LockCard } from "../../harness/results/compare-schema.ts";
+import type { ComparedLock, CompareResult, LockHeadlineMetrics } from "../../harness/results/compare-schema.ts";
 import { lockMetrics } from "../../harness/results/lock-metrics.ts";
-import type { Block, Table } from "../document.ts";
-import { formatMs, formatNumber, nothing, visible } from "../format.ts";
-import { duplicateBars, throughputBars, valueBars } from "../html/charts/bars.ts";
+import type { ReportBlock, ReportTable } from "../document.ts";
+import { escapeAndTruncate, formatMs, formatNumber, MISSING_VALUE_DASH } from "../format.ts";
+import { duplicateRateBarChart, horizontalBarChart, throughputBars } from "../html/charts/bars.ts";
 import { CARD_WIDTH, latencyHistogram } from "../html/charts/histogram.ts";
 import { html, type Markup } from "../html/markup.ts";
-import { type Duplicates, describeDuplicates } from "../summary/lock-figures.ts";
-import { formatMultiple, inRoundTrips, type LockCall } from "../summary/reference.ts";
+import { type DuplicateJobCounts, describeDuplicates } from "../summary/lock-figures.ts";
+import { formatMultiple, type LockCall, latencyInRoundTrips } from "../summary/reference.ts";
 import { formatJobsPerSecond, summariseThroughput } from "../summary/throughput.ts";
 
 /** The labels and colours of the base and head runs in every chart. */
-export const SIDES = [
+export const BASE_AND_HEAD_CHART_STYLES = [
   { side: "base", label: "Base", series: "s-control" },
   { side: "head", label: "Head", series: "s1" },
 ] as const;
 
-export function lockCards({ locks = [] }: CompareResult): Block[] {
+export function lockComparisonCharts({ locks = [] }: CompareResult): ReportBlock[] {
   return locks.map((lock, index) => {
-    const title = locks.length > 1 ? visible(lock.head.name, 60) : "";
+    const title = locks.length > 1 ? escapeAndTruncate(lock.head.name, 60) : "";
     return {
       picture: () =>
         html`${title !== "" && html`<h2 class="card-title">${title}</h2>`}<div class="cards">${duplicates(lock)}${histogram(lock, index)}${throughput(lock)}</div>`,
@@ -30,8 +30,8 @@ export function lockCards({ locks = [] }: CompareResult): Block[] {
 
 function duplicates(lock: ComparedLock): Markup {
   if (lock.base.withLock.executed + lock.head.withLock.executed === 0) return html``;
-  return duplicateBars(
-    SIDES.flatMap(({ side, label, series }) => {
+  return duplicateRateBarChart(
+    BASE_AND_HEAD_CHART_STYLES.flatMap(({ side, label, series }) => {
       const { withLock, withoutLock } = lock[side];
       const baseline = withoutLock ? [{ jobs: withoutLock, series, label: "without the lock", isBaseline: true }] : [];
       return [{ jobs: withLock, series, label }, ...baseline];
@@ -43,12 +43,16 @@ const acquireTitle = ({ base, head }: ComparedLock): string =>
   base.hasPausedCalls || head.hasPausedCalls ? lockMetrics.acquireOutsideFaults.label : lockMetrics.acquire.label;
 
 function histogram(lock: ComparedLock, index: number): Markup {
-  const [before, after] = SIDES.map(({ side }) => inRoundTrips(lock[side], "acquire"));
+  const [before, after] = BASE_AND_HEAD_CHART_STYLES.map(({ side }) => latencyInRoundTrips(lock[side], "acquire"));
   const note =
     before && after ? `p50 in PING round trips: ${formatMultiple(before)} → ${formatMultiple(after)}` : undefined;
   return latencyHistogram(
     { id: `histogram-${index}`, title: acquireTitle(lock), note, width: CARD_WIDTH },
-    SIDES.map(({ side, label, series }) => ({ label, series, latency: lock[side].acquireOutsideFaults })),
+    BASE_AND_HEAD_CHART_STYLES.map(({ side, label, series }) => ({
+      label,
+      series,
+      latency: lock[side].acquireOutsideFaults,
+    })),
   );
 }
 
@@ -56,13 +60,13 @@ const hasFullLoad = ({ base, head }: ComparedLock): boolean =>
   base.fullLoad !== undefined && head.fullLoad !== undefined;
 
 /** The throughput at the configured load, shown if a run did not measure peak throughput. */
-function ownRate({ base }: ComparedLock): { title: string; read(card: LockCard): number } {
+function ownRate({ base }: ComparedLock): { title: string; read(card: LockHeadlineMetrics): number } {
   return base.cyclesPerSecond === null
     ? { title: "Done during the load, jobs/min", read: ({ throughputPerMin }) => throughputPerMin }
     : { title: "Cycles/s of acquire and release", read: ({ cyclesPerSecond }) => cyclesPerSecond ?? 0 };
 }
 
-function readFullLoad({ fullLoad, jobsPerSecondWithoutLock }: LockCard) {
+function readFullLoad({ fullLoad, jobsPerSecondWithoutLock }: LockHeadlineMetrics) {
   const measured = fullLoad?.slices && summariseThroughput(fullLoad.slices);
   return measured ?? { withLock: fullLoad?.jobsPerSecond ?? 0, withoutLock: jobsPerSecondWithoutLock };
 }
@@ -70,30 +74,34 @@ function readFullLoad({ fullLoad, jobsPerSecondWithoutLock }: LockCard) {
 function throughput(lock: ComparedLock): Markup {
   if (hasFullLoad(lock))
     return throughputBars(
-      SIDES.map(({ side, label, series }) => ({ label, series, throughput: readFullLoad(lock[side]) })),
+      BASE_AND_HEAD_CHART_STYLES.map(({ side, label, series }) => ({
+        label,
+        series,
+        throughput: readFullLoad(lock[side]),
+      })),
     );
   const { title, read } = ownRate(lock);
-  const bars = SIDES.map(({ side, label, series }) => {
+  const bars = BASE_AND_HEAD_CHART_STYLES.map(({ side, label, series }) => {
     const value = read(lock[side]);
     return { label, series, value, text: formatNumber(value) };
   });
-  return valueBars({ title, bars, leastEnd: 4, formatTick: formatNumber });
+  return horizontalBarChart({ title, bars, leastEnd: 4, formatTick: formatNumber });
 }
 
-function describeCall(card: LockCard, call: LockCall): string {
+function describeCall(card: LockHeadlineMetrics, call: LockCall): string {
   const latency = call === "acquire" ? card.acquireOutsideFaults : card.release;
-  const multiple = inRoundTrips(card, call);
+  const multiple = latencyInRoundTrips(card, call);
   return `${formatMs(latency?.p50Ms)}${multiple === undefined ? "" : ` (${formatMultiple(multiple)})`}`;
 }
 
 /** The headline charts' figures as a table, for Markdown. */
-function cardTable(lock: ComparedLock, title: string): Table {
+function cardTable(lock: ComparedLock, title: string): ReportTable {
   const cards = [lock.base, lock.head];
-  const row = (label: string, cell: (card: LockCard) => string | undefined): string[][] => {
+  const row = (label: string, cell: (card: LockHeadlineMetrics) => string | undefined): string[][] => {
     const cells = cards.map(cell);
-    return cells.every((one) => one === undefined) ? [] : [[label, ...cells.map((one) => one ?? nothing)]];
+    return cells.every((one) => one === undefined) ? [] : [[label, ...cells.map((one) => one ?? MISSING_VALUE_DASH)]];
   };
-  const ifJobs = (jobs: Duplicates | undefined) => (jobs?.executed ? describeDuplicates(jobs) : undefined);
+  const ifJobs = (jobs: DuplicateJobCounts | undefined) => (jobs?.executed ? describeDuplicates(jobs) : undefined);
   const WITHOUT = "\u00a0\u00a0without the lock";
   const rates = hasFullLoad(lock)
     ? [
@@ -102,7 +110,7 @@ function cardTable(lock: ComparedLock, title: string): Table {
       ]
     : row(ownRate(lock).title, (card) => formatNumber(ownRate(lock).read(card)));
   return {
-    head: [title, ...SIDES.map(({ label }) => label)],
+    head: [title, ...BASE_AND_HEAD_CHART_STYLES.map(({ label }) => label)],
     align: "lrr",
     rows: [
       ...row(lockMetrics.duplicates.label, ({ withLock }) => ifJobs(withLock)),

@@ -1,20 +1,20 @@
 // The table of a comparison, and the single screen that a passing comparison prints.
-import type { ComparedMetric, CompareResult, Correctness } from "../../harness/results/compare-schema.ts";
-import type { Block, Cell, TerminalSummary, Tone } from "../document.ts";
-import { formatChange, visible } from "../format.ts";
+import type { ComparedMetric, CompareResult, CorrectnessChange } from "../../harness/results/compare-schema.ts";
+import type { ReportBlock, TableCell, TerminalSummary, TextTone } from "../document.ts";
+import { escapeAndTruncate, formatChange } from "../format.ts";
 import {
-  describeSensitivity,
-  effectText,
-  failureWords,
-  largestFirst,
+  byLargestChangeFirst,
+  describeDetectableSlowdowns,
+  FAILURE_CHANGE_LABELS,
+  formatBaseOrHeadValue,
+  formatChangeWithInterval,
   mediansContradictEffect,
   metricTones,
-  shortNames,
-  sideValue,
-  spreadName,
+  shortMetricNames,
   thresholdFlags,
+  uncertaintyLabel,
 } from "../summary/compare.ts";
-import { stateLabel } from "../summary/properties.ts";
+import { propertyStateLabel } from "../summary/properties.ts";
 
 /** The row limit up to which a comparison's terminal table also lists unchanged metrics. */
 const MAX_ROWS = 9;
@@ -42,25 +42,25 @@ export function summariseComparison(result: CompareResult): TerminalSummary {
   const flags = thresholdFlags(result);
   const forced = differences.filter(({ blocking }) => blocking).map(({ what }) => what);
   return {
-    figures: changeTable(result, MAX_ROWS),
+    figures: comparisonChangeTable(result, MAX_ROWS),
     notes: [
       ...(correctness.length > MAX_ROWS ? [`The report lists all ${correctness.length} findings.`] : []),
       ...(flags.length > 0 ? [`Suggested thresholds: ${flags.join(" ")}`] : []),
       ...(forced.length > 0 ? [`Compared with --force. The runs differ in: ${forced.join("; ")}.`] : []),
-      ...describeSensitivity(result),
+      ...describeDetectableSlowdowns(result),
       ...leftOut,
     ],
   };
 }
 
 /** Base, head, change and verdict for each failure and metric, the worst first. */
-export function changeTable(result: CompareResult, maxRows?: number): Block[] {
+export function comparisonChangeTable(result: CompareResult, maxRows?: number): ReportBlock[] {
   const failures = result.correctness.toSorted((a, b) => Number(b.fails) - Number(a.fails));
   const metrics = result.metrics
     .filter(({ gated, looksWorse, metric }) => gated || looksWorse || metric === "schedules")
-    .toSorted((a, b) => rank(a) - rank(b) || (rank(a) < 0 ? largestFirst(a, b) : 0))
+    .toSorted((a, b) => rank(a) - rank(b) || (rank(a) < 0 ? byLargestChangeFirst(a, b) : 0))
     .filter((metric, index) => rank(metric) < 0 || index < MAX_ROWS);
-  const names = shortNames(metrics);
+  const names = shortMetricNames(metrics);
   const rows = [...failures.map(failureRow), ...metrics.map((metric, index) => metricRow(metric, names[index]))].slice(
     0,
     maxRows,
@@ -69,33 +69,40 @@ export function changeTable(result: CompareResult, maxRows?: number): Block[] {
   const change = isAdjusted
     ? "Change (adjusted)"
     : metrics.some(({ gated }) => gated)
-      ? `${result.paired || result.simulated ? "Change per pair" : "Change"} (${spreadName(result)})`
+      ? `${result.paired || result.simulated ? "Change per pair" : "Change"} (${uncertaintyLabel(result)})`
       : "";
   return rows.length === 0 ? [] : [{ table: { head: ["", "Base", "Head", change, "Verdict"], align: "trrrl", rows } }];
 }
 
-function failureRow({ change, group, what, base, head, fails, blocks }: Correctness): Cell[] {
+function failureRow({ change, group, what, base, head, fails, blocks }: CorrectnessChange): TableCell[] {
   const isGood = change === "vanished" || change === "improved";
-  const tone: Tone = fails ? "bad" : blocks ? "strong" : isGood ? "good" : "plain";
+  const tone: TextTone = fails ? "bad" : blocks ? "strong" : isGood ? "good" : "plain";
   // Reword the stored value "not held", which means that a job rate was not sustained and has nothing to do with holding a lock.
   const values =
-    head === "not held" ? ["sustained", "not sustained"] : [base, head].map((one) => visible(stateLabel(one), 40));
-  return [`${visible(group, 60)}: ${visible(what, 120)}`, ...values, "", { text: failureWords[change], tone }];
+    head === "not held"
+      ? ["sustained", "not sustained"]
+      : [base, head].map((one) => escapeAndTruncate(propertyStateLabel(one), 40));
+  return [
+    `${escapeAndTruncate(group, 60)}: ${escapeAndTruncate(what, 120)}`,
+    ...values,
+    "",
+    { text: FAILURE_CHANGE_LABELS[change], tone },
+  ];
 }
 
 const METRIC_WORDS = { regressed: "Worse", improved: "Better", unchanged: "Same", inconclusive: "Unclear" } as const;
 
-function metricRow(metric: ComparedMetric, name = metric.name): Cell[] {
+function metricRow(metric: ComparedMetric, name = metric.name): TableCell[] {
   const { gated, looksWorse, verdict, judgedBy, effect, base, head } = metric;
   const isTested = gated || looksWorse;
   const values = (["base", "head"] as const).map((side) =>
-    isTested && mediansContradictEffect(metric) ? "" : sideValue(metric, side),
+    isTested && mediansContradictEffect(metric) ? "" : formatBaseOrHeadValue(metric, side),
   );
-  if (!isTested) return [visible(name, 80), ...values, "", "Not tested"];
+  if (!isTested) return [escapeAndTruncate(name, 80), ...values, "", "Not tested"];
   const plain = base && head !== null ? `${formatChange(head / base - 1)} ` : "";
-  const change = judgedBy === "reference" ? `${plain}(${formatChange(effect ?? 0)})` : effectText(metric);
+  const change = judgedBy === "reference" ? `${plain}(${formatChange(effect ?? 0)})` : formatChangeWithInterval(metric);
   return [
-    visible(name, 80),
+    escapeAndTruncate(name, 80),
     ...values,
     change,
     { text: looksWorse ? "Looks worse" : METRIC_WORDS[verdict], tone: metricTones[verdict] },

@@ -1,42 +1,47 @@
 import { scaleLinear } from "d3-scale";
-import type { ComparedMetric, ComparedSide, CompareResult } from "../../harness/results/compare-schema.ts";
+import type { ComparedMetric, ComparedRunSummary, CompareResult } from "../../harness/results/compare-schema.ts";
 import { isAdjustedForMachine } from "../compare/verdict.ts";
-import type { Block, Cell, ReportDocument, Section, Table } from "../document.ts";
-import { causesOf } from "../evidence/describe.ts";
-import { formatChange, formatInstant, formatNumber, formatShare, plural, visible } from "../format.ts";
-import { areaSwatch, type ChartSize, drawing, figure } from "../html/charts/figure.ts";
+import type { ReportBlock, ReportDocument, ReportSection, ReportTable, TableCell } from "../document.ts";
+import { groupFindingsByCause } from "../evidence/describe.ts";
+import { escapeAndTruncate, formatChange, formatInstant, formatNumber, formatPercent, plural } from "../format.ts";
+import { areaSwatch, type ChartSize, chartSvg, renderChartFigure } from "../html/charts/figure.ts";
 import { percentileSpectrum } from "../html/charts/percentiles.ts";
-import { clip, html, type Markup } from "../html/markup.ts";
+import { html, type Markup, truncateChartLabel } from "../html/markup.ts";
 import {
-  compareSetting,
-  describeSensitivity,
-  effectText,
+  baseAndHeadLabels,
+  describeComparisonSetup,
+  describeDetectableSlowdowns,
+  formatBaseOrHeadValue,
+  formatChangeWithInterval,
+  formatMetricValue,
+  formatPValue,
   metricsToShow,
   metricTones,
-  metricValue,
-  pText,
-  shortNames,
-  sideNames,
-  sideValue,
-  spreadName,
+  shortMetricNames,
   thresholdFlags,
+  uncertaintyLabel,
 } from "../summary/compare.ts";
-import { nameColumn } from "../summary/lock-figures.ts";
-import { listArms } from "../summary/sweep.ts";
-import { lockCards, SIDES } from "./compare-cards.ts";
-import { changeTable, summariseComparison } from "./compare-summary.ts";
-import { plotSection } from "./sweep.ts";
+import { lockColumnHeading } from "../summary/lock-figures.ts";
+import { listSweepSeries } from "../summary/sweep.ts";
+import { BASE_AND_HEAD_CHART_STYLES, lockComparisonCharts } from "./compare-cards.ts";
+import { comparisonChangeTable, summariseComparison } from "./compare-summary.ts";
+import { sweepChartSection } from "./sweep.ts";
 
 /** The report of `harness compare`: the headline figures of base and head, the changes (worst first), and then the details. */
 export function compareDocument(result: CompareResult): ReportDocument {
   const { findings, base, head, calibration = [] } = result;
   return {
     kind: "comparison",
-    about: sideNames(result)
-      .map((side, index) => `${SIDES[index]!.label}: ${side}`)
+    about: baseAndHeadLabels(result)
+      .map((side, index) => `${BASE_AND_HEAD_CHART_STYLES[index]!.label}: ${side}`)
       .join(" · "),
-    setting: compareSetting(result),
-    evidence: [...lockCards(result), ...changeTable(result), ...describeSensitivity(result), ...(result.leftOut ?? [])],
+    setting: describeComparisonSetup(result),
+    evidence: [
+      ...lockComparisonCharts(result),
+      ...comparisonChangeTable(result),
+      ...describeDetectableSlowdowns(result),
+      ...(result.leftOut ?? []),
+    ],
     terminalSummary: summariseComparison(result),
     sections: [
       {
@@ -49,7 +54,7 @@ export function compareDocument(result: CompareResult): ReportDocument {
         id: "failures",
         title: "Failures",
         lead: "A new correctness failure always fails the comparison.",
-        blocks: [{ causes: causesOf(findings) }, ...findingsOf(base), ...findingsOf(head)],
+        blocks: [{ causes: groupFindingsByCause(findings) }, ...findingsOf(base), ...findingsOf(head)],
       },
       {
         id: "metrics",
@@ -77,26 +82,29 @@ export function compareDocument(result: CompareResult): ReportDocument {
 }
 
 /** Plots the base and head sweeps together, with one line per lock and run. */
-function bothSweeps(result: CompareResult): Section[] {
+function bothSweeps(result: CompareResult): ReportSection[] {
   if (!result.sweeps) return [];
   const locks = [result.sweeps.base, result.sweeps.head].flatMap((sweep, side) =>
-    listArms(sweep)
+    listSweepSeries(sweep)
       .filter(([first]) => first?.role === "lock")
-      .map((points) => ({ points, label: `${SIDES[side]!.label}: ${nameColumn(points[0]!)}` })),
+      .map((points) => ({
+        points,
+        label: `${BASE_AND_HEAD_CHART_STYLES[side]!.label}: ${lockColumnHeading(points[0]!)}`,
+      })),
   );
-  return [plotSection(result.sweeps.base.of, locks)];
+  return [sweepChartSection(result.sweeps.base.of, locks)];
 }
 
 const hasPairs = ({ paired, simulated }: CompareResult): boolean => paired || simulated === true;
 
 /** The result of a calibration: the noise of each metric, and the thresholds to use. */
-function noise(result: CompareResult): Block[] {
+function noise(result: CompareResult): ReportBlock[] {
   const { calibration = [] } = result;
   const flags = thresholdFlags(result);
   const rows = calibration.map(({ name, noise: reaches, threshold }) => [
-    visible(name, 100),
-    `±${formatShare(reaches)}`,
-    `±${formatShare(threshold)}`,
+    escapeAndTruncate(name, 100),
+    `±${formatPercent(reaches)}`,
+    `±${formatPercent(threshold)}`,
   ]);
   return [
     { table: { head: ["Metric", "Noise", "Suggested threshold"], align: "lrr", rows } },
@@ -106,17 +114,17 @@ function noise(result: CompareResult): Block[] {
   ];
 }
 
-const findingsOf = ({ label, findings }: ComparedSide): Block[] =>
+const findingsOf = ({ label, findings }: ComparedRunSummary): ReportBlock[] =>
   findings.length === 0
     ? []
     : [
         {
-          details: `All findings of ${visible(label, 80)} (${findings.length})`,
-          blocks: [{ causes: causesOf(findings) }],
+          details: `All findings of ${escapeAndTruncate(label, 80)} (${findings.length})`,
+          blocks: [{ causes: groupFindingsByCause(findings) }],
         },
       ];
 
-function metrics(result: CompareResult): Block[] {
+function metrics(result: CompareResult): ReportBlock[] {
   const { metrics: all, rounds, simulated } = result;
   const paired = hasPairs(result);
   const shown = metricsToShow(all);
@@ -141,7 +149,7 @@ function metrics(result: CompareResult): Block[] {
   ];
   const plotted = shown.length > 0 ? shown : others;
   return [
-    { picture: () => forestPlot("forest", "Effects and thresholds", plotted, spreadName(result)) },
+    { picture: () => forestPlot("forest", "Effects and thresholds", plotted, uncertaintyLabel(result)) },
     ...(shown.length > 0
       ? [{ details: "Thresholds and p-values", blocks: [{ table: metricTable(shown, result) }, { list: method }] }]
       : []),
@@ -151,11 +159,11 @@ function metrics(result: CompareResult): Block[] {
   ];
 }
 
-const metricTable = (metrics: readonly ComparedMetric[], result: CompareResult): Table => ({
+const metricTable = (metrics: readonly ComparedMetric[], result: CompareResult): ReportTable => ({
   head: [
     "Metric",
-    ...SIDES.map(({ label }) => label),
-    `Effect (${spreadName(result)})`,
+    ...BASE_AND_HEAD_CHART_STYLES.map(({ label }) => label),
+    `Effect (${uncertaintyLabel(result)})`,
     "Threshold",
     "p",
     "Verdict",
@@ -163,22 +171,22 @@ const metricTable = (metrics: readonly ComparedMetric[], result: CompareResult):
   ],
   align: "lrrrrrlt",
   rows: metrics.map((metric) => [
-    visible(metric.name, 100),
-    sideValue(metric, "base"),
-    sideValue(metric, "head"),
-    effectText(metric),
-    `±${formatShare(metric.threshold)}`,
-    pText(metric),
+    escapeAndTruncate(metric.name, 100),
+    formatBaseOrHeadValue(metric, "base"),
+    formatBaseOrHeadValue(metric, "head"),
+    formatChangeWithInterval(metric),
+    `±${formatPercent(metric.threshold)}`,
+    formatPValue(metric),
     { text: metric.verdict, tone: metricTones[metric.verdict] },
-    visible(metric.note ?? "", 120),
+    escapeAndTruncate(metric.note ?? "", 120),
   ]),
 });
 
 function spectra(result: CompareResult) {
   const charts = result.spectra.slice(0, 8).map((spectrum, index) =>
     percentileSpectrum(
-      { id: `spectrum-${index}`, title: visible(spectrum.name, 80), width: 500 },
-      SIDES.map(({ side, label, series }) => ({ label, series, latency: spectrum[side] })),
+      { id: `spectrum-${index}`, title: escapeAndTruncate(spectrum.name, 80), width: 500 },
+      BASE_AND_HEAD_CHART_STYLES.map(({ side, label, series }) => ({ label, series, latency: spectrum[side] })),
     ),
   );
   return charts.length === 0 ? html`` : html`<div class="pair">${charts}</div>`;
@@ -190,33 +198,36 @@ function rounds(result: CompareResult) {
 }
 
 /** Describes the base and head runs side by side, and lists their differences. */
-function sides(result: CompareResult): Block[] {
+function sides(result: CompareResult): ReportBlock[] {
   const both = [result.base, result.head];
-  const row = (what: string, of: (side: ComparedSide) => Cell): Cell[] => [what, ...both.map(of)];
-  const names = sideNames(result);
+  const row = (what: string, of: (side: ComparedRunSummary) => TableCell): TableCell[] => [what, ...both.map(of)];
+  const names = baseAndHeadLabels(result);
   const rows = [
     ["Name", ...names],
     row("Verdict", ({ status }) => ({
       text: status,
       tone: status === "passed" ? "good" : status === "failed" ? "bad" : "plain",
     })),
-    row("Why", ({ statusReason }) => visible(statusReason, 400)),
-    row("Run", ({ id, startedAt }) => `${visible(id, 60)}, ${formatInstant(visible(startedAt, 60))}`),
+    row("Why", ({ statusReason }) => escapeAndTruncate(statusReason, 400)),
+    row(
+      "Run",
+      ({ id, startedAt }) => `${escapeAndTruncate(id, 60)}, ${formatInstant(escapeAndTruncate(startedAt, 60))}`,
+    ),
     row("Holdfast", ({ tool: { version, commit } }) =>
       [version, commit?.slice(0, 12)]
-        .map((one = "") => visible(one, 40))
+        .map((one = "") => escapeAndTruncate(one, 40))
         .join(" ")
         .trim(),
     ),
-    row("Machine", ({ environment: { cpu, cores } }) => `${visible(cpu, 60)}, ${plural(cores, "core")}`),
-    ...result.differences.map(({ what, base, head, blocking }): Cell[] => [
-      blocking ? { text: `${visible(what, 60)}: not comparable`, tone: "bad" } : visible(what, 60),
-      visible(base, 300),
-      visible(head, 300),
+    row("Machine", ({ environment: { cpu, cores } }) => `${escapeAndTruncate(cpu, 60)}, ${plural(cores, "core")}`),
+    ...result.differences.map(({ what, base, head, blocking }): TableCell[] => [
+      blocking ? { text: `${escapeAndTruncate(what, 60)}: not comparable`, tone: "bad" } : escapeAndTruncate(what, 60),
+      escapeAndTruncate(base, 300),
+      escapeAndTruncate(head, 300),
     ]),
   ];
   return [
-    { table: { head: ["", ...SIDES.map(({ label }) => label)], align: "ltt", rows } },
+    { table: { head: ["", ...BASE_AND_HEAD_CHART_STYLES.map(({ label }) => label)], align: "ltt", rows } },
     { details: "Rerun either side", blocks: both.map(({ replay }) => ({ code: replay })) },
   ];
 }
@@ -230,7 +241,7 @@ const maxEffects = 40;
 export function forestPlot(id: string, title: string, metrics: readonly ComparedMetric[], spread = "95% CI"): Markup {
   const shown = metrics.filter(({ effect }) => effect !== null).slice(0, maxEffects);
   if (shown.length === 0) return html``;
-  return figure({
+  return renderChartFigure({
     id,
     title,
     note: `Dot: the change. Line: its spread (${spread}). Band: the threshold. Further right is worse.`,
@@ -253,7 +264,7 @@ function drawForest(size: ChartSize, title: string, metrics: readonly ComparedMe
   const reach = Math.min(Math.max(...values, 0.02) * 1.15, Math.log(10_000));
   const scale = scaleLinear().domain([-reach, reach]).range([left, right]).clamp(true);
   const ticks = percentTicks(reach, scale);
-  const names = shortNames(metrics);
+  const names = shortMetricNames(metrics);
   const rows = metrics.map((metric, index) => {
     const shown = names[index] ?? metric.name;
     const y = 10 + index * rowHeight + rowHeight / 2 + (size.compact ? 9 : 0);
@@ -264,16 +275,16 @@ function drawForest(size: ChartSize, title: string, metrics: readonly ComparedMe
         ? html`<path class="interval open" d="M${left} ${y}H${right}"/>`
         : html`<path class="interval" d="M${scale(harm(metric, metric.lo))} ${y}H${scale(harm(metric, metric.hi))}M${scale(harm(metric, metric.lo))} ${y - 5}v10M${scale(harm(metric, metric.hi))} ${y - 5}v10"/>`;
     const label = size.compact
-      ? html`<text class="label" x="8" y="${y - 14}">${clip(shown, 34)}</text>`
-      : html`<text class="label strong" x="${left - 12}" y="${y + 4}" text-anchor="end">${clip(shown, 40)}</text><text class="label" x="${right + 12}" y="${y + 4}">${metric.effect === null ? "" : formatChange(metric.effect)} ${metric.verdict}</text>`;
-    return html`<g class="m-${tone}"><rect class="threshold" x="${scale(-band)}" y="${y - 11}" width="${scale(band) - scale(-band)}" height="22"/>${interval}<circle class="effect-dot" cx="${scale(harm(metric, metric.effect ?? 0))}" cy="${y}" r="5"><title>${metric.name}: ${effectText(metric)}, ${metric.verdict}</title></circle>${label}</g>`;
+      ? html`<text class="label" x="8" y="${y - 14}">${truncateChartLabel(shown, 34)}</text>`
+      : html`<text class="label strong" x="${left - 12}" y="${y + 4}" text-anchor="end">${truncateChartLabel(shown, 40)}</text><text class="label" x="${right + 12}" y="${y + 4}">${metric.effect === null ? "" : formatChange(metric.effect)} ${metric.verdict}</text>`;
+    return html`<g class="m-${tone}"><rect class="threshold" x="${scale(-band)}" y="${y - 11}" width="${scale(band) - scale(-band)}" height="22"/>${interval}<circle class="effect-dot" cx="${scale(harm(metric, metric.effect ?? 0))}" cy="${y}" r="5"><title>${metric.name}: ${formatChangeWithInterval(metric)}, ${metric.verdict}</title></circle>${label}</g>`;
   });
   const axis = ticks.map(
     ({ harm: at, label }) =>
       html`<line class="grid" x1="${scale(at)}" x2="${scale(at)}" y1="4" y2="${bottom}"/><text class="tick" x="${scale(at)}" y="${bottom + 18}" text-anchor="${anchorAt(scale(at), size.width)}">${label}</text>`,
   );
   const zero = html`<line class="axis" x1="${scale(0)}" x2="${scale(0)}" y1="4" y2="${bottom}"/>`;
-  return drawing(size, bottom + 26, title, html`${axis}${zero}${rows}`);
+  return chartSvg(size, bottom + 26, title, html`${axis}${zero}${rows}`);
 }
 
 /** Chooses a label's SVG text anchor, so that a label near the edge stays inside the chart. */
@@ -315,22 +326,22 @@ function roundPairs(metrics: readonly ComparedMetric[], paired: boolean): Markup
   const shown = metrics
     .filter(({ baseRounds, headRounds }) => baseRounds.length > 1 && headRounds.length > 1)
     .slice(0, maxMetrics);
-  const names = shortNames(shown);
+  const names = shortMetricNames(shown);
   const charts = shown.map((metric, index) =>
-    figure({
+    renderChartFigure({
       id: `rounds-${index}`,
-      title: clip(names[index] ?? metric.name, 80),
+      title: truncateChartLabel(names[index] ?? metric.name, 80),
       width: 320,
-      legend: SIDES.map(({ label, series }) => ({ label, swatch: areaSwatch(`bar ${series}`) })),
+      legend: BASE_AND_HEAD_CHART_STYLES.map(({ label, series }) => ({ label, swatch: areaSwatch(`bar ${series}`) })),
       draw: (size) => drawRounds(size, metric, paired),
       table: {
-        head: [paired ? "Pair" : "Round", ...SIDES.map(({ label }) => label)],
+        head: [paired ? "Pair" : "Round", ...BASE_AND_HEAD_CHART_STYLES.map(({ label }) => label)],
         rows: Array.from(
           { length: Math.min(maxRounds, Math.max(metric.baseRounds.length, metric.headRounds.length)) },
           (_, round) => [
             String(round + 1),
-            metricValue(metric, metric.baseRounds[round] ?? null),
-            metricValue(metric, metric.headRounds[round] ?? null),
+            formatMetricValue(metric, metric.baseRounds[round] ?? null),
+            formatMetricValue(metric, metric.headRounds[round] ?? null),
           ],
         ),
       },
@@ -353,10 +364,13 @@ function drawRounds(size: ChartSize, metric: ComparedMetric, paired: boolean): M
     .range([bottom, top]);
   const ticks = y
     .ticks(3)
-    .filter((tick, index, ticks) => index === 0 || metricValue(metric, tick) !== metricValue(metric, ticks[index - 1]!))
+    .filter(
+      (tick, index, ticks) =>
+        index === 0 || formatMetricValue(metric, tick) !== formatMetricValue(metric, ticks[index - 1]!),
+    )
     .map(
       (tick) =>
-        html`<line class="grid" x1="${left}" x2="${right}" y1="${y(tick)}" y2="${y(tick)}"/><text class="tick" x="${left - 6}" y="${y(tick) + 4}" text-anchor="end">${metricValue(metric, tick)}</text>`,
+        html`<line class="grid" x1="${left}" x2="${right}" y1="${y(tick)}" y2="${y(tick)}"/><text class="tick" x="${left - 6}" y="${y(tick) + 4}" text-anchor="end">${formatMetricValue(metric, tick)}</text>`,
     );
   const columns = Math.max(base.length, head.length);
   const x = (round: number) => left + 8 + ((right - left - 16) * (round + 0.5)) / columns;
@@ -369,10 +383,10 @@ function drawRounds(size: ChartSize, metric: ComparedMetric, paired: boolean): M
         html`<line class="pair-link" x1="${x(round)}" x2="${x(round)}" y1="${y(value)}" y2="${y(head[round] ?? value)}"/>`,
     );
   const dots = html`<g class="s-control">${base.map((value, round) => html`<circle class="ring" cx="${x(round) - shift}" cy="${y(value)}" r="3.5"/>`)}</g><g class="s1">${head.map((value, round) => html`<circle class="dot" cx="${x(round) + shift}" cy="${y(value)}" r="3.5"/>`)}</g>`;
-  return drawing(
+  return chartSvg(
     size,
     height,
-    `${clip(metric.name, 80)}, by round`,
+    `${truncateChartLabel(metric.name, 80)}, by round`,
     html`${ticks}${links}${dots}<text class="label" x="${(left + right) / 2}" y="${height - 4}" text-anchor="middle">${paired ? "pair of rounds" : metric.metric === "fullLoad" ? "slice" : "round"}</text>`,
   );
 }

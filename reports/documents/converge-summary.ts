@@ -1,7 +1,7 @@
 // Builds the one-screen terminal summary of a passing `harness converge` run.
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
-import type { Table, TerminalSummary } from "../document.ts";
-import { formatNumber, plural, visible } from "../format.ts";
+import type { ReportTable, TerminalSummary } from "../document.ts";
+import { escapeAndTruncate, formatNumber, plural } from "../format.ts";
 import { describeExhaustiveCoverage } from "../summary/converge.ts";
 import { propertyTableOf } from "../summary/properties.ts";
 
@@ -38,23 +38,23 @@ function listBriefly(label: string, items: readonly string[]): string[] {
   return [`${label}: ${shown.join("; ")}${more}.`];
 }
 
-function baselineTable({ baseline, crdts: [crdt] }: ConvergeResult): Table | undefined {
+function baselineTable({ baseline, crdts: [crdt] }: ConvergeResult): ReportTable | undefined {
   if (!baseline || !crdt) return undefined;
   const rows = baseline.faults.map(({ fault, baseline: lost, subject }) => [
-    `\u00a0\u00a0${fault === "none" ? "no fault" : visible(fault, 60)}`,
+    `\u00a0\u00a0${fault === "none" ? "no fault" : escapeAndTruncate(fault, 60)}`,
     formatNumber(lost),
     formatNumber(subject),
   ]);
   return {
-    head: ["", "last writer wins", `${visible(crdt.name, 60)} (CRDT)`],
+    head: ["", "last writer wins", `${escapeAndTruncate(crdt.name, 60)} (CRDT)`],
     align: "lrr",
     rows: [[`Schedules with a lost update, of ${formatNumber(baseline.schedules)}`], ...rows],
   };
 }
 
-function typeTable({ crdts }: ConvergeResult): Table {
+function typeTable({ crdts }: ConvergeResult): ReportTable {
   const rows = crdts.map(({ name, schedules, events, schedulesPerSecond }) => [
-    visible(name, 60),
+    escapeAndTruncate(name, 60),
     ...[schedules, events, schedulesPerSecond].map((count) => formatNumber(count)),
   ]);
   const more = [`${plural(rows.length - MAX_ROWS + 1, "more data type")} in the report`];

@@ -1,5 +1,5 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
-import { skipCommonStart } from "../../harness/results/common-start.ts";
+import { elideCommonPrefix } from "../../harness/results/common-start.ts";
 import { keepFirstFailurePerCause } from "../../harness/results/converge-causes.ts";
 import type {
   ConvergeCrdt,
@@ -8,11 +8,19 @@ import type {
   ConvergeStep,
 } from "../../harness/results/converge-schema.ts";
 import { addCountsByName } from "../../harness/statistics/sums.ts";
-import type { Block, Cell, Paint, ReportDocument, Section, ShownCause, Table } from "../document.ts";
-import { causesOf } from "../evidence/describe.ts";
-import { formatDuration, formatNumber, nothing, plural, visible } from "../format.ts";
-import { countBars } from "../html/charts/bars.ts";
-import { clip, html, type Markup, name } from "../html/markup.ts";
+import type {
+  DisplayedFailureCause,
+  ReportBlock,
+  ReportDocument,
+  ReportSection,
+  ReportTable,
+  TableCell,
+  TerminalStyles,
+} from "../document.ts";
+import { groupFindingsByCause } from "../evidence/describe.ts";
+import { escapeAndTruncate, formatDuration, formatNumber, MISSING_VALUE_DASH, plural } from "../format.ts";
+import { countBarChart } from "../html/charts/bars.ts";
+import { html, type Markup, sanitizeName, truncateChartLabel } from "../html/markup.ts";
 import {
   type CrdtCounterexample,
   changesOfStep,
@@ -39,7 +47,7 @@ import {
   pickFeaturedCounterexample,
   regionIdsOf,
 } from "../summary/converge.ts";
-import { columns, padEnd, paragraph } from "../terminal/text.ts";
+import { padEnd, terminalWidthOf, wrapParagraph } from "../terminal/text.ts";
 import { summariseConvergence } from "./converge-summary.ts";
 
 /** The report of `harness converge`: what ran, the counterexamples, and what the schedules contained. */
@@ -87,37 +95,40 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
   };
 }
 
-function agreementSections(result: ConvergeResult): Section[] {
+function agreementSections(result: ConvergeResult): ReportSection[] {
   const sentences = describeConvergenceTimes(result);
   if (sentences.length === 0) return [];
   const note = "In a round, each replica syncs once with each peer, and its timers fire. Messages take no time.";
-  const charts = result.crdts.slice(0, maxCharts).flatMap(({ name, agreement }, index): Block[] => {
+  const charts = result.crdts.slice(0, maxCharts).flatMap(({ name, agreement }, index): ReportBlock[] => {
     const counts = Object.entries(agreement?.schedulesByRounds ?? {}).map(
       ([rounds, schedules]) => [plural(Number(rounds), "round"), schedules] as const,
     );
-    const title = `${visible(name, 60)}: schedules by the number of sync rounds needed to converge`;
-    return agreement ? [{ picture: () => countBars(`agreement-${index}`, title, note, counts) }] : [];
+    const title = `${escapeAndTruncate(name, 60)}: schedules by the number of sync rounds needed to converge`;
+    return agreement ? [{ picture: () => countBarChart(`agreement-${index}`, title, note, counts) }] : [];
   });
   return [{ id: "agreement", title: "Time to agree", blocks: [{ list: sentences }, ...charts] }];
 }
 
-function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): Section[] {
+function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): ReportSection[] {
   if (baseline === undefined || crdt === undefined) return [];
   const { name: rows, schedules, writes, faults, example } = baseline;
-  const cell = (lost: number): Cell => ({ text: formatNumber(lost), tone: lost > 0 ? "bad" : "good" });
-  const table: Table = {
-    head: ["Fault", `Last writer wins (${visible(rows, 60)})`, `CRDT (${visible(crdt.name, 60)})`],
+  const cell = (lost: number): TableCell => ({ text: formatNumber(lost), tone: lost > 0 ? "bad" : "good" });
+  const table: ReportTable = {
+    head: ["Fault", `Last writer wins (${escapeAndTruncate(rows, 60)})`, `CRDT (${escapeAndTruncate(crdt.name, 60)})`],
     align: "lrr",
-    rows: faults.map((each) => [visible(each.fault, 60), cell(each.baseline), cell(each.subject)]),
+    rows: faults.map((each) => [escapeAndTruncate(each.fault, 60), cell(each.baseline), cell(each.subject)]),
   };
-  const steps = example?.steps.map(({ text }, at) => `${at + 1}. ${visible(text, 200)}`) ?? [];
-  const story: Block[] = example
+  const steps = example?.steps.map(({ text }, at) => `${at + 1}. ${escapeAndTruncate(text, 200)}`) ?? [];
+  const story: ReportBlock[] = example
     ? [
-        `This counterexample shows the baseline, ${visible(rows, 60)}, not ${visible(crdt.name, 60)}. One replica's row overwrites every field of the other's:`,
+        `This counterexample shows the baseline, ${escapeAndTruncate(rows, 60)}, not ${escapeAndTruncate(crdt.name, 60)}. One replica's row overwrites every field of the other's:`,
         {
           picture: () => spaceTime(example, regionIdsOf(crdt, example)),
           instead: {
-            list: [...steps, `Expected: ${visible(example.expected, 200)}. Shown: ${visible(example.actual, 200)}.`],
+            list: [
+              ...steps,
+              `Expected: ${escapeAndTruncate(example.expected, 200)}. Shown: ${escapeAndTruncate(example.actual, 200)}.`,
+            ],
           },
         },
       ]
@@ -126,14 +137,14 @@ function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): Section[
   return [{ id: "baseline", title: "Schedules that lost an update", lead, blocks: [{ table }, ...story] }];
 }
 
-const folded = (details: string, examples: readonly CrdtCounterexample[]): Block[] =>
+const folded = (details: string, examples: readonly CrdtCounterexample[]): ReportBlock[] =>
   examples.length === 0 ? [] : [{ details, blocks: [{ causes: examples.map(presentCounterexample) }] }];
 
 /**
  * Converts a CRDT counterexample to the form in which reports show a finding. Its timeline has schedule steps instead of history
  * events.
  */
-export function presentCounterexample({ crdt, failure }: CrdtCounterexample): ShownCause {
+export function presentCounterexample({ crdt, failure }: CrdtCounterexample): DisplayedFailureCause {
   const { oracle, index, seed, replay } = failure;
   // Failed schedules are counted per check, not per defect, so show the count only if the check found a single defect.
   const isOnlyCause = counterexamplesOf([crdt]).first.filter((other) => other.failure.oracle === oracle).length <= 1;
@@ -146,7 +157,7 @@ export function presentCounterexample({ crdt, failure }: CrdtCounterexample): Sh
     evidence: [],
   };
   return {
-    ...causesOf([finding])[0]!,
+    ...groupFindingsByCause([finding])[0]!,
     fix: diagnose(failure, crdt.regionIds)?.fix,
     id: anchorOf(crdt, crdt.failures.indexOf(failure)),
     replay,
@@ -173,11 +184,11 @@ const describeStepCount = ({ steps, eventsAfter }: ConvergeFailure): string =>
 const anchorOf = ({ name }: ConvergeCrdt, index: number): string =>
   `counterexample-${name.replace(/[^a-zA-Z0-9-]+/g, "-").slice(0, 60)}${index > 0 ? `-${index + 1}` : ""}`;
 
-const typeTable = (crdts: readonly ConvergeCrdt[], { status }: ConvergeResult): Table => ({
+const typeTable = (crdts: readonly ConvergeCrdt[], { status }: ConvergeResult): ReportTable => ({
   head: ["Data type", "Verdict", "Schedules", "Events", "Schedules/s", "Time", "Found"],
   align: "llrrrrt",
   rows: crdts.map((crdt) => [
-    visible(crdt.name, 60),
+    escapeAndTruncate(crdt.name, 60),
     crdtVerdict(crdt) === "held" && (status === "interrupted" || status === "unknown")
       ? "? no failure yet"
       : verdictCell(crdt),
@@ -190,29 +201,31 @@ const typeTable = (crdts: readonly ConvergeCrdt[], { status }: ConvergeResult): 
 });
 
 /** The table of the data types that are broken on purpose. */
-const mutantTable = (crdts: readonly ConvergeCrdt[]): Table => ({
+const mutantTable = (crdts: readonly ConvergeCrdt[]): ReportTable => ({
   head: ["Broken on purpose", "Verdict", "Oracle", "Schedules until found", "Shrunk to"],
   align: "lltrr",
   rows: crdts.map((crdt) => {
     const { name, mutant, failures, schedules } = crdt;
-    const shouldBe = (mutant?.caughtBy ?? []).map((oracle) => visible(oracle, 60)).join(" or ");
+    const shouldBe = (mutant?.caughtBy ?? []).map((oracle) => escapeAndTruncate(oracle, 60)).join(" or ");
     return [
       {
-        text: visible(name, 60),
-        small: visible(mutant?.wrongThought ?? "", 300),
+        text: escapeAndTruncate(name, 60),
+        small: escapeAndTruncate(mutant?.wrongThought ?? "", 300),
         href: failures.length > 0 ? anchorOf(crdt, 0) : undefined,
       },
       verdictCell(crdt),
-      mutant?.killed === false ? `${nothing} (should be ${shouldBe})` : visible(mutant?.oracle ?? nothing, 60),
+      mutant?.killed === false
+        ? `${MISSING_VALUE_DASH} (should be ${shouldBe})`
+        : escapeAndTruncate(mutant?.oracle ?? MISSING_VALUE_DASH, 60),
       formatNumber(mutant?.schedulesUntilFound ?? schedules),
-      mutant?.shrunkTo == null ? nothing : plural(mutant.shrunkTo, "event"),
+      mutant?.shrunkTo == null ? MISSING_VALUE_DASH : plural(mutant.shrunkTo, "event"),
     ];
   }),
 });
 
 const VERDICT_WORDS = { held: "passed", broke: "failed", killed: "killed", survived: "survived" } as const;
 
-function verdictCell(crdt: ConvergeCrdt): Cell {
+function verdictCell(crdt: ConvergeCrdt): TableCell {
   const verdict = crdtVerdict(crdt);
   const isGood = verdict === "held" || verdict === "killed";
   return { text: `${isGood ? "✓" : "✗"} ${VERDICT_WORDS[verdict]}`, tone: isGood ? "good" : "bad" };
@@ -222,7 +235,7 @@ const maxCharts = 6;
 
 type Counted = Pick<ConvergeCrdt, "name" | "sometimes" | "histogram">;
 
-function coverage(result: ConvergeResult): Block[] {
+function coverage(result: ConvergeResult): ReportBlock[] {
   const { crdts, oracles } = result;
   const shown = crdts.filter(({ mutant }) => mutant === undefined);
   const all: readonly Counted[] = shown.length > 0 ? shown : [together(crdts)];
@@ -235,9 +248,9 @@ function coverage(result: ConvergeResult): Block[] {
         ...describeCoverageGaps(result),
       ],
     },
-    ...all.slice(0, maxCharts).flatMap((crdt, index): Block[] => {
+    ...all.slice(0, maxCharts).flatMap((crdt, index): ReportBlock[] => {
       const counts = countsOf(crdt, index);
-      return index === 0 ? counts : [{ details: `Coverage of ${visible(crdt.name, 60)}`, blocks: counts }];
+      return index === 0 ? counts : [{ details: `Coverage of ${escapeAndTruncate(crdt.name, 60)}`, blocks: counts }];
     }),
     ...(left > 0 ? [{ details: "More", blocks: [`The coverage of ${left} more data types is in result.json.`] }] : []),
     ...(oracles.length > 0 ? [{ details: "Oracles", blocks: [{ list: oracles }] }] : []),
@@ -245,11 +258,16 @@ function coverage(result: ConvergeResult): Block[] {
 }
 
 /** Coverage charts for the HTML report. Other formats list only the situations that never occurred. */
-function countsOf({ name, sometimes, histogram }: Counted, index: number): Block[] {
+function countsOf({ name, sometimes, histogram }: Counted, index: number): ReportBlock[] {
   const met = Object.entries(sometimes);
   const kinds = Object.entries(histogram).map(([kind, count]) => [kindWords[kind] ?? kind, count] as const);
-  const block = (id: string, title: string, note: string, counts: readonly (readonly [string, number])[]): Block => ({
-    picture: () => countBars(`${id}-${index}`, `${visible(name, 60)}: ${title}`, note, counts),
+  const block = (
+    id: string,
+    title: string,
+    note: string,
+    counts: readonly (readonly [string, number])[],
+  ): ReportBlock => ({
+    picture: () => countBarChart(`${id}-${index}`, `${escapeAndTruncate(name, 60)}: ${title}`, note, counts),
   });
   return [
     block("sometimes", "situations met", "A pass does not cover situations that never occurred.", met),
@@ -311,9 +329,9 @@ function chooseSteps(failure: ConvergeFailure, all: readonly DisplayedScheduleSt
 }
 
 /** The steps of a counterexample as text, with a column for each replica. The failed step is marked. */
-function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint, width: number): string[] {
-  const ids = regionIdsOf(crdt, failure).map((id) => visible(id, 20));
-  const laneWidth = Math.max(4, ...ids.map(columns)) + 2;
+function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: TerminalStyles, width: number): string[] {
+  const ids = regionIdsOf(crdt, failure).map((id) => escapeAndTruncate(id, 20));
+  const laneWidth = Math.max(4, ...ids.map(terminalWidthOf)) + 2;
   const all = collapseRepeatedSteps(failure);
   const chosen = chooseSteps(failure, all);
   const left = all.length - chosen.length;
@@ -321,15 +339,21 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint
   const lines = chosen.map(({ step, index }) => {
     const sign = index === failure.failedAt ? paint.tone("bad", "✗") : "●";
     const lanes = ids.map((_, lane) => padEnd(lane === step.region ? sign : paint.quiet("│"), laneWidth));
-    const refused = step.refused === undefined ? "" : `refused: ${visible(step.refused, 60)}`;
-    const text = [visible(step.text, 200), refused, clockLabel(step)].filter((fact) => fact !== "").join("  ");
+    const refused = step.refused === undefined ? "" : `refused: ${escapeAndTruncate(step.refused, 60)}`;
+    const text = [escapeAndTruncate(step.text, 200), refused, clockLabel(step)]
+      .filter((fact) => fact !== "")
+      .join("  ");
     const changes = describeChanges(failure, index).map((line) => paint.quiet(indent + line));
     const lead = `    ${String(index + 1).padStart(3)} ${lanes.join("")} `;
     const content =
       step.content === undefined
         ? []
-        : [paint.quiet(paragraph(visible(step.content, failure.needs ? 350 : 220), width, indent, indent))];
-    return [paragraph(text, width, indent, lead), ...content, ...changes].join("\n");
+        : [
+            paint.quiet(
+              wrapParagraph(escapeAndTruncate(step.content, failure.needs ? 350 : 220), width, indent, indent),
+            ),
+          ];
+    return [wrapParagraph(text, width, indent, lead), ...content, ...changes].join("\n");
   });
   if (
     failure.failedAt >= failure.steps.length &&
@@ -338,11 +362,11 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint
     const lanes = ids.map((_, lane) =>
       padEnd(lane === failure.region ? paint.tone("bad", "✗") : paint.quiet("│"), laneWidth),
     );
-    lines.push(paragraph(describeFinalStateFailure(failure, ids), width, indent, `        ${lanes.join("")} `));
+    lines.push(wrapParagraph(describeFinalStateFailure(failure, ids), width, indent, `        ${lanes.join("")} `));
   }
   if (failure.failedAt >= failure.steps.length) {
     const differences = describeDifferences(failure, ids).slice(0, MAX_DIFFERENCES_SHOWN);
-    lines.push(...differences.map((line) => paragraph(line, width, indent, indent)));
+    lines.push(...differences.map((line) => wrapParagraph(line, width, indent, indent)));
   }
   return [
     `        ${ids.map((id) => padEnd(id, laneWidth)).join("")}`.trimEnd(),
@@ -378,7 +402,7 @@ function spaceTime(failure: ConvergeFailure, regionIds: readonly string[]): Mark
   const regions = touchedRegions(rows, failure.region);
   const atEnd = failure.failedAt >= failure.steps.length;
   const count = rows.length + (atEnd ? 1 : 0);
-  const nameOf = (region: number) => clip(regionIds[region] ?? String(region), LONGEST_LANE_NAME);
+  const nameOf = (region: number) => truncateChartLabel(regionIds[region] ?? String(region), LONGEST_LANE_NAME);
   // Make each region's column wide enough for its name, at about 7 px per character.
   const laneWidth = Math.max(50, ...regions.map((region) => 8 + 7 * nameOf(region).length));
   const layout: Layout = {
@@ -416,23 +440,24 @@ const MAX_CHANGES_IN_TERMINAL = 2;
 function describeChanges(failure: ConvergeFailure, index: number): string[] {
   const lines = changesOfStep(failure, index).map(
     ({ place, before, after }) =>
-      `${visible(place || "value", 40)}: ${formatReplicaValue(before)} → ${formatReplicaValue(after)}`,
+      `${escapeAndTruncate(place || "value", 40)}: ${formatReplicaValue(before)} → ${formatReplicaValue(after)}`,
   );
   return lines.length > MAX_CHANGES_IN_TERMINAL ? [...lines.slice(0, MAX_CHANGES_IN_TERMINAL), "…"] : lines;
 }
 
 function stepItem(failure: ConvergeFailure, { step, index }: DisplayedScheduleStep, number: number): Markup {
   const clock = clockLabel(step);
-  const refused = step.refused !== undefined && html` <span class="quiet">refused: ${name(step.refused)}</span>`;
-  const text = html`<span class="n">${number}</span> ${name(step.text, 160)}${clock !== "" && html` <span class="quiet">${clock}</span>`}${refused}${step.content !== undefined && html` <code class="quiet">${name(step.content, 90)}</code>`}`;
+  const refused =
+    step.refused !== undefined && html` <span class="quiet">refused: ${sanitizeName(step.refused)}</span>`;
+  const text = html`<span class="n">${number}</span> ${sanitizeName(step.text, 160)}${clock !== "" && html` <span class="quiet">${clock}</span>`}${refused}${step.content !== undefined && html` <code class="quiet">${sanitizeName(step.content, 90)}</code>`}`;
   if (index === failure.failedAt) return html`<li class="faulty" data-n="${number}">${expectation(failure, text)}</li>`;
   const changes = changesOfStep(failure, index).slice(0, maxChanges);
-  return html`<li data-n="${number}">${text}${changes.map(({ place, before, after }) => html`<br><code class="change">${name(place === "" ? "value" : place, 40)}: ${before !== undefined && html`<del>${formatReplicaValue(before)}</del> → `}<ins>${formatReplicaValue(after)}</ins></code>`)}</li>`;
+  return html`<li data-n="${number}">${text}${changes.map(({ place, before, after }) => html`<br><code class="change">${sanitizeName(place === "" ? "value" : place, 40)}: ${before !== undefined && html`<del>${formatReplicaValue(before)}</del> → `}<ins>${formatReplicaValue(after)}</ins></code>`)}</li>`;
 }
 
 function expectation(failure: ConvergeFailure, text: Markup | string): Markup {
-  const [expected, actual] = skipCommonStart(failure.expected, failure.actual, 200);
-  return html`${text}<br><code class="change"><span class="good">expected: ${name(expected, 200)}</span><br><span class="bad">shown: ${name(actual, 200)}</span></code>`;
+  const [expected, actual] = elideCommonPrefix(failure.expected, failure.actual, 200);
+  return html`${text}<br><code class="change"><span class="good">expected: ${sanitizeName(expected, 200)}</span><br><span class="bad">shown: ${sanitizeName(actual, 200)}</span></code>`;
 }
 
 function drawMark(step: ConvergeStep, { x, y }: Layout, row: number, faulty: boolean): Markup {

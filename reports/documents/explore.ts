@@ -1,10 +1,10 @@
 import type { Finding } from "../../harness/contracts/check.ts";
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
-import type { ReportDocument, ShownCause } from "../document.ts";
-import { causesOf, textOfFinding, titleOfFinding, withBlockedTime } from "../evidence/describe.ts";
-import { cellFaultsNear } from "../evidence/lanes.ts";
-import { causeInSchedule } from "../evidence/schedule-cause.ts";
-import { formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
+import type { DisplayedFailureCause, ReportDocument } from "../document.ts";
+import { appendKeyBlockedDuration, groupFindingsByCause, textOfFinding, titleOfFinding } from "../evidence/describe.ts";
+import { clipFaultsToEvidence } from "../evidence/lanes.ts";
+import { rootCauseOfSchedule } from "../evidence/schedule-cause.ts";
+import { escapeAndTruncate, formatDuration, formatNumber, interruptedHeadline, plural } from "../format.ts";
 
 /** The report of `harness explore`: each defect with its steps, and the faults that the lock tolerates. */
 export function exploreDocument(result: ExploreResult): ReportDocument {
@@ -17,10 +17,10 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
   const where = result.realTrials
     ? "on real processes"
     : `in virtual time, lease ${formatDuration(result.ownTtlMs ?? ttlMs)}`;
-  const client = result.client === undefined ? "" : ` with a client of ${visible(result.client, 60)},`;
+  const client = result.client === undefined ? "" : ` with a client of ${escapeAndTruncate(result.client, 60)},`;
   return {
     kind: "search for defects",
-    setting: `${visible(lock, 60)}${client} ${where}, seed ${result.seed}, ${formatDuration(durationMs)} in all.`,
+    setting: `${escapeAndTruncate(lock, 60)}${client} ${where}, seed ${result.seed}, ${formatDuration(durationMs)} in all.`,
     causes: [...causesOfDefects(result), ...loose],
     sources: defects.flatMap(({ sources = [] }) => sources),
     warnings: suspicions.map(warningOf),
@@ -42,7 +42,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
         blocks: [
           {
             list: suspicions.map(({ steps, message, replay }) =>
-              visible([...steps, message, `Rerun: ${replay}`].join(" "), 2_000),
+              escapeAndTruncate([...steps, message, `Rerun: ${replay}`].join(" "), 2_000),
             ),
           },
         ],
@@ -67,20 +67,20 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
 function warningOf({ tag, message, blockedMs }: NonNullable<ExploreResult["suspicions"]>[number]): string {
   const [check = "", kind = ""] = tag.split(": ");
   const title = textOfFinding({ check, class: kind })?.title;
-  return `${title === undefined ? message : `${withBlockedTime(title, { blockedMs })}.`} This alone does not fail the run.`;
+  return `${title === undefined ? message : `${appendKeyBlockedDuration(title, { blockedMs })}.`} This alone does not fail the run.`;
 }
 
-function causesWithoutDefect({ defects, findings }: ExploreResult): ShownCause[] {
+function causesWithoutDefect({ defects, findings }: ExploreResult): DisplayedFailureCause[] {
   const told = defects.flatMap((defect) => [...defect.findings, ...(defect.consequences ?? [])]);
-  return causesOf(findings.filter((_, place) => !told.includes(place)));
+  return groupFindingsByCause(findings.filter((_, place) => !told.includes(place)));
 }
 
-function causesOfDefects(result: ExploreResult): ShownCause[] {
+function causesOfDefects(result: ExploreResult): DisplayedFailureCause[] {
   const { defects, findings } = result;
   return defects.flatMap((defect) => {
     const cause = causeOfDefect(result, defect);
     // List the defect's secondary symptoms separately, so that each keeps the evidence from the schedule in which it occurred.
-    const consequences = (defect.consequences ?? []).flatMap((place) => causesOf([findings[place]!]));
+    const consequences = (defect.consequences ?? []).flatMap((place) => groupFindingsByCause([findings[place]!]));
     const why = `It follows from another violation. ${titleOfFinding(cause.root)}.`;
     return [cause, ...consequences.map((one) => ({ ...one, why, explanation: why, fix: cause.fix }))];
   });
@@ -90,7 +90,7 @@ export function exploreHeadline(result: ExploreResult): string {
   if (result.status === "interrupted") return interruptedHeadline;
   if (result.status === "unknown" || result.realTrials) return result.statusReason;
   if (result.status === "passed")
-    return `${visible(result.lock, 60)} violated no property in ${plural(result.tried.schedules, "schedule")}.`;
+    return `${escapeAndTruncate(result.lock, 60)} violated no property in ${plural(result.tried.schedules, "schedule")}.`;
   const worst = worstDefect(result);
   if (worst === undefined) return result.statusReason;
   const count = result.defects.filter(({ inherent }) => !inherent).length;
@@ -99,7 +99,7 @@ export function exploreHeadline(result: ExploreResult): string {
 }
 
 /** The causes that fail the run, the worst first. */
-export const failuresOfSearch = (result: ExploreResult): ShownCause[] =>
+export const failuresOfSearch = (result: ExploreResult): DisplayedFailureCause[] =>
   [...result.defects.map((defect) => causeOfDefect(result, defect)), ...causesWithoutDefect(result)].filter(
     ({ inherent }) => !inherent,
   );
@@ -110,7 +110,7 @@ export const worstDefect = ({ defects }: ExploreResult): ExploredDefect | undefi
 
 /** Describes the search's coverage, so that a reader can judge what a pass is worth. */
 function triedSentence({ tried, realTrials }: ExploreResult): string {
-  if (realTrials) return `These trials ran on real processes: ${visible(realTrials.join(", "), 600)}.`;
+  if (realTrials) return `These trials ran on real processes: ${escapeAndTruncate(realTrials.join(", "), 600)}.`;
   const { schedules, takeOverOrders, lastNewOrder } = tried;
   return (
     `${plural(schedules, "schedule")} ran, with ${plural(takeOverOrders, "different order")} of lock acquisition; ` +
@@ -121,8 +121,8 @@ function triedSentence({ tried, realTrials }: ExploreResult): string {
 const SEARCH_AGAIN = "Then search again, because one defect can hide another.";
 
 /** The root cause shared by a defect's findings, with its steps and rerun command. */
-export function causeOfDefect(result: ExploreResult, defect: ExploredDefect): ShownCause {
-  const cause = causeInSchedule(defect.findings.map((place) => result.findings[place] as Finding));
+export function causeOfDefect(result: ExploreResult, defect: ExploredDefect): DisplayedFailureCause {
+  const cause = rootCauseOfSchedule(defect.findings.map((place) => result.findings[place] as Finding));
   const { inherent, steps, faults = [], replay, test } = defect;
   const fix = inherent ? undefined : cause.fix;
   return {
@@ -131,7 +131,7 @@ export function causeOfDefect(result: ExploreResult, defect: ExploredDefect): Sh
     sources: defect.sources,
     steps: [...steps, foundSentence(defect)],
     consequences: (defect.consequences ?? []).map((place) => result.findings[place]!),
-    faults: cellFaultsNear(faults, cause.findings[0]),
+    faults: clipFaultsToEvidence(faults, cause.findings[0]),
     replay,
     test: inherent ? undefined : test,
   };

@@ -1,39 +1,44 @@
 // The charts of duplicates, acquire latency and throughput, without and with the lock.
-import { type LatencyMetric, lockMetrics, measurementsOf } from "../../harness/results/lock-metrics.ts";
+import { collectLockMeasurements, type LatencyMetric, lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
 import type { ReportDocument } from "../document.ts";
 import { formatMs, formatNumber } from "../format.ts";
-import { type Bar, throughputBars, valueBars } from "../html/charts/bars.ts";
+import { type ChartBar, horizontalBarChart, throughputBars } from "../html/charts/bars.ts";
 import { CARD_WIDTH, type HistogramSeries, latencyHistogram } from "../html/charts/histogram.ts";
-import type { TimedArm } from "../html/charts/over-time.ts";
+import type { LockChartSeries } from "../html/charts/over-time.ts";
 import { html, type Markup } from "../html/markup.ts";
-import { describePhase, explainPause } from "../summary/lock-benchmarks.ts";
-import { headlineArms } from "../summary/lock-figures.ts";
+import { describeMeasurementPhase, describeRedisPauseBenchmark } from "../summary/lock-benchmarks.ts";
+import { locksAndMainBaseline } from "../summary/lock-figures.ts";
 import { summariseThroughput } from "../summary/throughput.ts";
-import { drawDuplicateExample, drawHandlerGrid } from "./lock-duplicates.ts";
-import { chooseAcquire, chooseTail, nameSide, TAIL_NAMES } from "./lock-metric-table.ts";
+import { drawDuplicateExample, drawDuplicateJobsTable } from "./lock-duplicates.ts";
+import {
+  chooseAcquireLatencyMetric,
+  chooseTailPercentile,
+  lockOrBaselineLabel,
+  TAIL_PERCENTILE_LABELS,
+} from "./lock-metric-table.ts";
 
-type DrawnArms = readonly TimedArm<ArmResult>[];
+type DrawnArms = readonly LockChartSeries<ArmResult>[];
 
 /**
  * The charts at the top of a lock report, or undefined if the run had no jobs. A failed run shows its finding instead of the example
  * duplicate.
  */
 export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocument["charts"] {
-  const arms = timed.filter(({ arm }) => headlineArms(result).includes(arm));
+  const arms = timed.filter(({ arm }) => locksAndMainBaseline(result).includes(arm));
   const locks = arms.filter(({ arm }) => arm.role === "lock");
   if (!arms.some(({ arm }) => arm.jobs.offered > 0)) return undefined;
   // Order the locks before the no-lock baseline, to match the throughput chart.
   const compared = [...locks, ...arms.filter((one) => !locks.includes(one))];
-  const acquire = chooseAcquire(result);
+  const acquire = chooseAcquireLatencyMetric(result);
   const card = {
     id: "histogram",
     title: acquire.label,
-    note: `${describePhase(acquire.phase, result)}.`,
+    note: `${describeMeasurementPhase(acquire.phase, result)}.`,
     width: CARD_WIDTH,
   };
   const draw = (): Markup[] => [
-    drawHandlerGrid(result),
+    drawDuplicateJobsTable(result),
     latencyHistogram(card, histogramSeries(acquire, result, locks)),
     result.fullLoad ? drawFullLoad(result, locks) : drawRate(result, compared),
   ];
@@ -44,7 +49,7 @@ export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocu
  * Draws two acquire latency histograms: one with the Redis pause, and one including machine stalls. Empty without a
  * latency benchmark.
  */
-export function drawDisturbedAcquires(result: LockResult, arms: DrawnArms): Markup {
+export function drawPauseAndStallHistograms(result: LockResult, arms: DrawnArms): Markup {
   const draw = (metric: LatencyMetric, note: string | undefined): Markup =>
     latencyHistogram(
       { id: `histogram-${metric.name}`, title: metric.label, note },
@@ -52,27 +57,27 @@ export function drawDisturbedAcquires(result: LockResult, arms: DrawnArms): Mark
     );
   const unfiltered =
     "Every call of the latency benchmark, including those that were set aside because the machine stalled.";
-  return html`${draw(lockMetrics.pause, result.latency?.map(explainPause).find(Boolean))}${draw(lockMetrics.unfilteredAcquire, unfiltered)}`;
+  return html`${draw(lockMetrics.pause, result.latency?.map(describeRedisPauseBenchmark).find(Boolean))}${draw(lockMetrics.unfilteredAcquire, unfiltered)}`;
 }
 
 function histogramSeries({ read }: LatencyMetric, result: LockResult, arms: DrawnArms): HistogramSeries[] {
   return arms.flatMap(({ arm, label, series }) => {
-    const latency = read(measurementsOf(result, arm));
+    const latency = read(collectLockMeasurements(result, arm));
     if (!latency) return [];
-    const tail = chooseTail([latency]);
-    return { label, series, latency, more: `${TAIL_NAMES[tail]} ${formatMs(latency[tail])}` };
+    const tail = chooseTailPercentile([latency]);
+    return { label, series, latency, more: `${TAIL_PERCENTILE_LABELS[tail]} ${formatMs(latency[tail])}` };
   });
 }
 
 function drawFullLoad(result: LockResult, locks: DrawnArms): Markup {
-  const baseline = headlineArms(result).find(({ role }) => role === "control");
-  const withoutLock = baseline && lockMetrics.fullLoad.read(measurementsOf(result, baseline));
+  const baseline = locksAndMainBaseline(result).find(({ role }) => role === "control");
+  const withoutLock = baseline && lockMetrics.fullLoad.read(collectLockMeasurements(result, baseline));
   const bars = locks.flatMap(({ arm, series }) => {
-    const { fullLoad } = measurementsOf(result, arm);
+    const { fullLoad } = collectLockMeasurements(result, arm);
     if (!fullLoad) return [];
     const throughput = fullLoad.slices && summariseThroughput(fullLoad.slices);
     return {
-      label: nameSide(arm),
+      label: lockOrBaselineLabel(arm),
       series,
       throughput: throughput ?? { withLock: fullLoad.jobsPerSecond, withoutLock },
     };
@@ -83,10 +88,10 @@ function drawFullLoad(result: LockResult, locks: DrawnArms): Markup {
 /** Charts the sustained job rate, for runs that did not measure peak throughput. */
 function drawRate(result: LockResult, arms: DrawnArms): Markup {
   const { label: title, read } = lockMetrics.rate;
-  const bars = arms.map(({ arm, series }): Bar => {
-    const value = read(measurementsOf(result, arm)) ?? 0;
-    return { label: nameSide(arm), series, value, text: formatNumber(value) };
+  const bars = arms.map(({ arm, series }): ChartBar => {
+    const value = read(collectLockMeasurements(result, arm)) ?? 0;
+    return { label: lockOrBaselineLabel(arm), series, value, text: formatNumber(value) };
   });
   const note = "At the requested rate. This run did not measure peak throughput.";
-  return valueBars({ title, note, bars, leastEnd: 4, formatTick: formatNumber });
+  return horizontalBarChart({ title, note, bars, leastEnd: 4, formatTick: formatNumber });
 }

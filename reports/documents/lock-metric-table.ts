@@ -2,24 +2,30 @@
 import {
   allLockMetrics,
   type CountMetric,
-  hasValue,
+  collectLockMeasurements,
+  isMetricMeasured,
   type LatencyMetric,
+  type LockMeasurements,
   type LockMetric,
   lockMetrics,
-  type Measurements,
-  measurementsOf,
-  PHASES,
+  MEASUREMENT_PHASES,
 } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
-import type { Cell, Table } from "../document.ts";
+import type { ReportTable, TableCell } from "../document.ts";
 import { formatMs, formatNumber, formatPercentile } from "../format.ts";
-import { DONE_CHECK } from "../summary/handler.ts";
-import { binLatencies, writeHistogram } from "../summary/histogram.ts";
-import { describePhase } from "../summary/lock-benchmarks.ts";
-import { describeDuplicates, headlineArms, listCauses, nameCause, nameColumn } from "../summary/lock-figures.ts";
+import { ALREADY_DONE_CHECK_LABEL } from "../summary/handler.ts";
+import { binLatencies, formatTextHistogram } from "../summary/histogram.ts";
+import { describeMeasurementPhase } from "../summary/lock-benchmarks.ts";
+import {
+  describeDuplicates,
+  duplicateCauseLabel,
+  listDuplicateCauses,
+  lockColumnHeading,
+  locksAndMainBaseline,
+} from "../summary/lock-figures.ts";
 import { describeThroughputChange, formatJobsPerSecond, summariseThroughput } from "../summary/throughput.ts";
-import { count, plain, quiet, toneOfDuplicates } from "./lock-tables.ts";
+import { countTableCell, emptyTableCell, plainTableCell, toneOfDuplicates } from "./lock-tables.ts";
 
 /**
  * The indent of a table's sub-rows. It uses no-break spaces, because HTML and Markdown would drop ordinary ones. The terminal prints
@@ -28,93 +34,110 @@ import { count, plain, quiet, toneOfDuplicates } from "./lock-tables.ts";
 const INDENT = "\u00a0\u00a0";
 
 /** The table of headline metrics. Undefined if nothing was measured. */
-export const headlineTable = (result: LockResult): Table | undefined =>
+export const headlineTable = (result: LockResult): ReportTable | undefined =>
   tableOf(
     result,
     allLockMetrics.filter((metric) => isOnScreen(metric, result)),
   );
 
 /** Builds a lock report's detailed table: every metric, and the duplicate jobs by cause. */
-export const metricTable = (result: LockResult): Table | undefined => tableOf(result, allLockMetrics, true);
+export const metricTable = (result: LockResult): ReportTable | undefined => tableOf(result, allLockMetrics, true);
 
-export const nameSide = (arm: ArmResult): string => (arm.role === "lock" ? nameColumn(arm) : "no lock");
+export const lockOrBaselineLabel = (arm: ArmResult): string =>
+  arm.role === "lock" ? lockColumnHeading(arm) : "no lock";
 
 /** Chooses the acquire latency for the report's histogram: from the latency benchmark if there was one, or else from the job rounds. */
-export function chooseAcquire(result: LockResult): LatencyMetric {
+export function chooseAcquireLatencyMetric(result: LockResult): LatencyMetric {
   const { acquire, acquireOutsideFaults, acquireInRounds } = lockMetrics;
   return [acquire, acquireOutsideFaults].find((metric) => isOnScreen(metric, result)) ?? acquireInRounds;
 }
 
-const columnsOf = (result: LockResult): Measurements[] =>
-  headlineArms(result).map((arm) => measurementsOf(result, arm));
+const columnsOf = (result: LockResult): LockMeasurements[] =>
+  locksAndMainBaseline(result).map((arm) => collectLockMeasurements(result, arm));
 
 const isOnScreen = (metric: LockMetric, result: LockResult): boolean =>
   columnsOf(result).some((from) => metric.read(from) !== undefined && metric.isOnScreen?.(from));
 
-type Row = [label: string, ...cells: Cell[]];
+type Row = [label: string, ...cells: TableCell[]];
 
-function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed = false): Table | undefined {
+function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed = false): ReportTable | undefined {
   const columns = columnsOf(result);
   const detailsOf = (metric: LockMetric): Row[] => {
     // Omit the text histogram from the detailed table, because the HTML report draws it as a chart.
-    if (metric === chooseAcquire(result) && !isDetailed) return histogramRows(metric, columns);
+    if (metric === chooseAcquireLatencyMetric(result) && !isDetailed) return histogramRows(metric, columns);
     if (metric === lockMetrics.fullLoad) return changeRows(columns);
     if (metric !== lockMetrics.duplicates) return [];
-    return [...(isDetailed ? causeRows(headlineArms(result)) : []), ...plainHandlerRows(result)];
+    return [...(isDetailed ? causeRows(locksAndMainBaseline(result)) : []), ...plainHandlerRows(result)];
   };
   const indent = ([label, ...cells]: Row): Row => [INDENT + label, ...cells];
-  const rows = PHASES.flatMap((phase): Cell[][] => {
+  const rows = MEASUREMENT_PHASES.flatMap((phase): TableCell[][] => {
     const own = metrics
-      .filter((metric) => metric.phase === phase && columns.some((from) => hasValue(metric, from)))
+      .filter((metric) => metric.phase === phase && columns.some((from) => isMetricMeasured(metric, from)))
       .flatMap((metric) => [...rowsOf(metric, columns), ...detailsOf(metric).map(indent)]);
-    return own.length === 0 ? [] : [[{ text: describePhase(phase, result), tone: "strong" }], ...own.map(indent)];
+    return own.length === 0
+      ? []
+      : [[{ text: describeMeasurementPhase(phase, result), tone: "strong" }], ...own.map(indent)];
   });
   if (rows.length === 0) return undefined;
-  const table = { head: ["", ...headlineArms(result).map(nameSide)], align: `l${"r".repeat(columns.length)}`, rows };
+  const table = {
+    head: ["", ...locksAndMainBaseline(result).map(lockOrBaselineLabel)],
+    align: `l${"r".repeat(columns.length)}`,
+    rows,
+  };
   return { ...table, narrow: { ...table, align: table.align.replace("l", "t") } };
 }
 
-function rowsOf(metric: LockMetric, columns: readonly Measurements[]): Row[] {
+function rowsOf(metric: LockMetric, columns: readonly LockMeasurements[]): Row[] {
   if (metric.kind === "latency") return latencyRows(metric, columns);
-  const cells = columns.map((from): Cell => {
+  const cells = columns.map((from): TableCell => {
     if (metric.kind === "count") return countCell(metric, from);
     const value = metric.read(from);
-    if (value === undefined) return quiet();
-    if (metric.kind !== "rate") return plain(`${formatNumber(value, 2)} ${metric.unit}`.trim());
-    return plain(metric.phase === "saturation" ? formatJobsPerSecond(value) : formatNumber(value));
+    if (value === undefined) return emptyTableCell();
+    if (metric.kind !== "rate") return plainTableCell(`${formatNumber(value, 2)} ${metric.unit}`.trim());
+    return plainTableCell(metric.phase === "saturation" ? formatJobsPerSecond(value) : formatNumber(value));
   });
   return [[metric.label, ...cells]];
 }
 
-function countCell(metric: CountMetric, from: Measurements): Cell {
+function countCell(metric: CountMetric, from: LockMeasurements): TableCell {
   const value = metric.read(from);
-  if (!value) return quiet();
+  if (!value) return emptyTableCell();
   if (metric === lockMetrics.duplicates)
     return { text: describeDuplicates(from.arm.jobs), tone: toneOfDuplicates(from.arm) };
-  return count(value.seen, metric.phase === "rounds");
+  return countTableCell(value.seen, metric.phase === "rounds");
 }
 
 function plainHandlerRows(result: LockResult): Row[] {
-  const counts = headlineArms(result).map(({ name }) => result.plainHandler?.find(({ arm }) => arm === name));
+  const counts = locksAndMainBaseline(result).map(({ name }) => result.plainHandler?.find(({ arm }) => arm === name));
   if (!counts.some(Boolean)) return [];
-  return [[`without ${DONE_CHECK}`, ...counts.map((jobs) => (jobs ? plain(describeDuplicates(jobs)) : quiet()))]];
+  return [
+    [
+      `without ${ALREADY_DONE_CHECK_LABEL}`,
+      ...counts.map((jobs) => (jobs ? plainTableCell(describeDuplicates(jobs)) : emptyTableCell())),
+    ],
+  ];
 }
 
 const causeRows = (arms: readonly ArmResult[]): Row[] =>
-  listCauses(arms).map((cause) => [
-    nameCause(cause),
-    ...arms.map(({ jobs }) => count(jobs.duplicatesByCause?.[cause] ?? 0, false)),
+  listDuplicateCauses(arms).map((cause) => [
+    duplicateCauseLabel(cause),
+    ...arms.map(({ jobs }) => countTableCell(jobs.duplicatesByCause?.[cause] ?? 0, false)),
   ]);
 
-function changeRows(columns: readonly Measurements[]): Row[] {
+function changeRows(columns: readonly LockMeasurements[]): Row[] {
   const changes = columns.map(({ fullLoad }) => fullLoad?.slices && summariseThroughput(fullLoad.slices));
   if (!changes.some(Boolean)) return [];
-  return [["change with the lock", ...changes.map((one) => (one ? plain(describeThroughputChange(one)) : quiet()))]];
+  return [
+    [
+      "change with the lock",
+      ...changes.map((one) => (one ? plainTableCell(describeThroughputChange(one)) : emptyTableCell())),
+    ],
+  ];
 }
 
 const TEXT_BINS = 16;
 
-function histogramRows({ read }: LatencyMetric, columns: readonly Measurements[]): Row[] {
+function histogramRows({ read }: LatencyMetric, columns: readonly LockMeasurements[]): Row[] {
   const timed = columns.filter((from) => read(from)?.count);
   const bins = binLatencies(
     timed.flatMap((from) => read(from) ?? []),
@@ -123,39 +146,39 @@ function histogramRows({ read }: LatencyMetric, columns: readonly Measurements[]
   if (!bins) return [];
   const cells = columns.map((from) => {
     const shares = bins.shares[timed.indexOf(from)];
-    return shares?.some(Boolean) ? plain(writeHistogram(shares)) : quiet();
+    return shares?.some(Boolean) ? plainTableCell(formatTextHistogram(shares)) : emptyTableCell();
   });
   return [[`histogram, ${formatMs(bins.edgesMs[0])} to ${formatMs(bins.edgesMs.at(-1))}`, ...cells]];
 }
 
-export const TAIL_NAMES = { p99Ms: "p99", p90Ms: "p90", maxMs: "max" } as const;
-type Tail = keyof typeof TAIL_NAMES;
+export const TAIL_PERCENTILE_LABELS = { p99Ms: "p99", p90Ms: "p90", maxMs: "max" } as const;
+type Tail = keyof typeof TAIL_PERCENTILE_LABELS;
 
 /** The highest percentile for which every distribution has enough samples, or else the maximum. */
-export function chooseTail(latencies: readonly Latency[]): Tail {
+export function chooseTailPercentile(latencies: readonly Latency[]): Tail {
   const fewest = Math.min(...latencies.map(({ count }) => count));
   if (hasEnoughSamples(fewest, 0.99)) return "p99Ms";
   return hasEnoughSamples(fewest, 0.9) ? "p90Ms" : "maxMs";
 }
 
-function latencyRows(metric: LatencyMetric, columns: readonly Measurements[]): Row[] {
+function latencyRows(metric: LatencyMetric, columns: readonly LockMeasurements[]): Row[] {
   const measured = columns.flatMap((from) => metric.read(from) ?? []).filter(({ count }) => count > 0);
   if (measured.length === 0) return [];
-  const key = metric.showsMaximum ? "maxMs" : chooseTail(measured);
+  const key = metric.showsMaximum ? "maxMs" : chooseTailPercentile(measured);
   const cells = columns.map(metric.read).map((latency) => {
-    if (latency === undefined || latency.count === 0) return quiet();
+    if (latency === undefined || latency.count === 0) return emptyTableCell();
     const [middle, tail] = [formatPercentile(latency, "p50Ms"), formatMs(latency[key])];
     const hasOneUnit = middle.split(" ")[1] === tail.split(" ")[1];
-    return plain(`${hasOneUnit ? middle.split(" ")[0] : middle} / ${tail}`);
+    return plainTableCell(`${hasOneUnit ? middle.split(" ")[0] : middle} / ${tail}`);
   });
-  return [[`${metric.label}${describeMissingJobs(metric, columns)} p50 / ${TAIL_NAMES[key]}`, ...cells]];
+  return [[`${metric.label}${describeMissingJobs(metric, columns)} p50 / ${TAIL_PERCENTILE_LABELS[key]}`, ...cells]];
 }
 
 /**
  * A label suffix that counts jobs without a latency sample. They are the slowest jobs, so omitting them silently would flatter the
  * percentiles.
  */
-function describeMissingJobs({ read, isPerJob }: LatencyMetric, columns: readonly Measurements[]): string {
+function describeMissingJobs({ read, isPerJob }: LatencyMetric, columns: readonly LockMeasurements[]): string {
   const missing = Math.max(
     ...columns.map((from) => from.arm.jobs.offered - (read(from)?.count ?? from.arm.jobs.offered)),
   );

@@ -1,32 +1,32 @@
 // The first line of a lock report, and the single screen that a run prints.
 
 import { groupBy } from "../../harness/core/collections.ts";
-import { LIMIT_LINES } from "../../harness/results/lock-limits.ts";
-import { loadMinutesOf } from "../../harness/results/lock-metrics.ts";
+import { NOT_GUARANTEED_MESSAGES } from "../../harness/results/lock-limits.ts";
+import { loadDurationMinutes } from "../../harness/results/lock-metrics.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
-import type { ShownCause, TerminalSummary } from "../document.ts";
-import { enumerate, formatDuration, formatLength, formatNumber, plural, visible } from "../format.ts";
-import { adviseOnHandler, describeQueueSettings } from "../summary/handler.ts";
+import type { DisplayedFailureCause, TerminalSummary } from "../document.ts";
+import { escapeAndTruncate, formatDuration, formatNumber, formatRunDuration, joinWithAnd, plural } from "../format.ts";
+import { adviseOnJobHandler, describeQueueSettings } from "../summary/handler.ts";
 import { describeTtl } from "../summary/injected.ts";
-import { lockArms } from "../summary/lock.ts";
-import { explainMissingPeak } from "../summary/lock-benchmarks.ts";
-import { explainBacklog, nameColumn } from "../summary/lock-figures.ts";
+import { locksWithoutBaselines } from "../summary/lock.ts";
+import { explainMissingPeakThroughput } from "../summary/lock-benchmarks.ts";
+import { explainBacklog, lockColumnHeading } from "../summary/lock-figures.ts";
 import { isClosedLoop } from "./closed-loop.ts";
 import { headlineTable } from "./lock-metric-table.ts";
 
 const MAX_NAMED_LOCKS = 3;
 
 /** Describes a lock run in one line: "Lock set-nx, 4 workers, 1,200 jobs/min, TTL 15 s (ran for 54 s)". */
-export function describeSetting(result: LockResult): string {
+export function describeLockRunSetup(result: LockResult): string {
   const { config, status, durationMs, parts } = result;
   if (isClosedLoop(result) || status === "interrupted" || parts) return describeRounds(result);
-  const names = lockArms(result).map(nameColumn);
+  const names = locksWithoutBaselines(result).map(lockColumnHeading);
   const locks =
     names.length > MAX_NAMED_LOCKS
       ? plural(names.length, "lock")
-      : `Lock${names.length > 1 ? "s" : ""} ${enumerate(names)}`;
+      : `Lock${names.length > 1 ? "s" : ""} ${joinWithAnd(names)}`;
   const workers = config.workers !== undefined && plural(Number(config.workers), "worker");
-  const perMinute = Math.max(0, ...result.arms.map(({ jobs }) => jobs.offered)) / loadMinutesOf(result);
+  const perMinute = Math.max(0, ...result.arms.map(({ jobs }) => jobs.offered)) / loadDurationMinutes(result);
   const facts = [locks, workers, `${formatNumber(perMinute)} jobs/min`, describeTtl(result)].filter(Boolean);
   return `${facts.join(", ")} (ran for ${formatDuration(Math.ceil(durationMs / 1_000) * 1_000)})`;
 }
@@ -36,8 +36,8 @@ export function describeRounds({ plan, parts, trials = [], seed, durationMs }: L
   const rounds = `${plural(plan.rounds * (parts?.done ?? 1), "round")} of ${formatDuration(plan.roundMs)}`;
   const andTrials = trials.length > 0 ? ` and ${plural(trials.length, "trial")}` : "";
   const keys = hotKeys ? ` on ${plural(hotKeys.count, "key")}, held for ${formatDuration(hotKeys.holdMs)}` : "";
-  const faults = PROFILE_WORDS.get(profile) ?? visible(profile ?? "", 60);
-  return `${rounds}${andTrials}${keys}, ${faults} faults, seed ${seed}, ${formatLength(durationMs)}.${describeParts(parts)}`;
+  const faults = PROFILE_WORDS.get(profile) ?? escapeAndTruncate(profile ?? "", 60);
+  return `${rounds}${andTrials}${keys}, ${faults} faults, seed ${seed}, ${formatRunDuration(durationMs)}.${describeParts(parts)}`;
 }
 
 const PROFILE_WORDS = new Map<string | null, string>([
@@ -57,14 +57,18 @@ function describeParts(parts: LockResult["parts"]): string {
  * The one-screen terminal summary of a lock run.
  * @param causes sorted worst first
  */
-export function summariseForTerminal(result: LockResult, causes: readonly ShownCause[]): TerminalSummary {
+export function summariseForTerminal(result: LockResult, causes: readonly DisplayedFailureCause[]): TerminalSummary {
   const table = headlineTable(result);
   const figures = table ? [{ table }] : [];
-  const conditions = [...describeQueueSettings(result), ...explainBacklog(result), ...explainMissingPeak(result)];
+  const conditions = [
+    ...describeQueueSettings(result),
+    ...explainBacklog(result),
+    ...explainMissingPeakThroughput(result),
+  ];
   if (result.status === "passed")
     return {
       figures,
-      notes: [...adviseOnHandler(result), ...listNotGuaranteed(result), ...conditions, ...listNotTested(result)],
+      notes: [...adviseOnJobHandler(result), ...listNotGuaranteed(result), ...conditions, ...listNotTested(result)],
     };
   const [worst, ...others] = result.status === "failed" ? causes.filter(({ inherent }) => !inherent) : [];
   return {
@@ -72,23 +76,35 @@ export function summariseForTerminal(result: LockResult, causes: readonly ShownC
     isForEveryVerdict: true,
     // Omit the events of a duplicate finding: they show only that a job ran twice, which the verdict already states.
     finding: worst?.findings[0].check === "duplicates" ? undefined : worst,
-    notes: [...others.map(({ arm, title }) => `Also in the report: ${visible(arm, 60)}: ${title}.`), ...conditions],
+    notes: [
+      ...others.map(({ arm, title }) => `Also in the report: ${escapeAndTruncate(arm, 60)}: ${title}.`),
+      ...conditions,
+    ],
   };
 }
 
 /** The tolerated failures that nearly all TTL locks share, which the terminal summarizes in one line. */
-const USUAL_LIMITS = [LIMIT_LINES["outlived lease"], LIMIT_LINES["late grant"], LIMIT_LINES["lost writes"]];
+const USUAL_LIMITS = [
+  NOT_GUARANTEED_MESSAGES["outlived lease"],
+  NOT_GUARANTEED_MESSAGES["late grant"],
+  NOT_GUARANTEED_MESSAGES["lost writes"],
+];
 const USUAL_LIMITS_LINE =
   "Not guaranteed: exclusion if a job, a pause or an acquire outlasts the TTL, or Redis loses writes.";
 
 /** The tolerated failures of each lock in one sentence, without the advice that the report adds. */
 function listNotGuaranteed(result: LockResult): string[] {
   const byMessage = groupBy(result.limits ?? [], ({ message }) => message);
-  const hasUsual = USUAL_LIMITS.every((message) => byMessage.get(message)?.length === lockArms(result).length);
+  const hasUsual = USUAL_LIMITS.every(
+    (message) => byMessage.get(message)?.length === locksWithoutBaselines(result).length,
+  );
   const others = [...byMessage].filter(([message]) => !(hasUsual && USUAL_LIMITS.includes(message)));
   const limits = others.map(([message, same]) => {
     const [what = ""] = message.split(/\.(?: |$)/);
-    const locks = same.length < lockArms(result).length ? ` by ${enumerate(same.flatMap(({ arm }) => arm ?? []))}` : "";
+    const locks =
+      same.length < locksWithoutBaselines(result).length
+        ? ` by ${joinWithAnd(same.flatMap(({ arm }) => arm ?? []))}`
+        : "";
     const [guarantee, ...condition] = what.split(" if ");
     return { lead: `Not guaranteed${locks}: ${guarantee}`, condition: condition.map((part) => ` if ${part}`).join("") };
   });

@@ -1,11 +1,11 @@
 import { commandsPerJob } from "../../harness/results/add-figures.ts";
 import { lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
-import type { Cell, Table, Tone } from "../document.ts";
-import { formatMs, formatNumber, formatPercentile, nothing } from "../format.ts";
-import { armTitle } from "../summary/lock.ts";
+import type { ReportTable, TableCell, TextTone } from "../document.ts";
+import { formatMs, formatNumber, formatPercentile, MISSING_VALUE_DASH } from "../format.ts";
+import { lockOrBaselineTitle } from "../summary/lock.ts";
 import { describeDuplicates } from "../summary/lock-figures.ts";
-import { formatMultiple, inRoundTrips, type LockCall } from "../summary/reference.ts";
+import { formatMultiple, type LockCall, latencyInRoundTrips } from "../summary/reference.ts";
 
 interface Measure {
   label: string;
@@ -15,35 +15,39 @@ interface Measure {
   part?: boolean;
   /** True: the central figure of the run, shown in bold. */
   key?: boolean;
-  cell(arm: ArmResult): Cell;
+  cell(arm: ArmResult): TableCell;
   /** Whether the table row applies to a lock or baseline. A row that applies to none is omitted. */
   shown?(arm: ArmResult): boolean;
 }
 
 /** Builds the table of job outcomes for every lock and baseline, including the baseline without the "already done?" check. */
-export const comparisonTable = (result: LockResult): Table => tableOf(result.arms, measures());
+export const jobOutcomeTable = (result: LockResult): ReportTable => tableOf(result.arms, measures());
 
-const hasMultiples = (arm: ArmResult): boolean => arm.role === "lock" && inRoundTrips(arm, "acquire") !== undefined;
+const hasMultiples = (arm: ArmResult): boolean =>
+  arm.role === "lock" && latencyInRoundTrips(arm, "acquire") !== undefined;
 
 /** The P50 of acquire and of release, as multiples of a plain round trip. */
-function multiples(arm: ArmResult): Cell {
-  if (!hasMultiples(arm)) return quiet();
+function multiples(arm: ArmResult): TableCell {
+  if (!hasMultiples(arm)) return emptyTableCell();
   const describe = (call: LockCall) => {
-    const multiple = inRoundTrips(arm, call);
-    return multiple === undefined ? nothing : formatMultiple(multiple);
+    const multiple = latencyInRoundTrips(arm, call);
+    return multiple === undefined ? MISSING_VALUE_DASH : formatMultiple(multiple);
   };
-  return plain(`${describe("acquire")} / ${describe("release")}`);
+  return plainTableCell(`${describe("acquire")} / ${describe("release")}`);
 }
 
-export function toneOfDuplicates({ jobs, role }: ArmResult): Tone {
+export function toneOfDuplicates({ jobs, role }: ArmResult): TextTone {
   if (jobs.duplicated === 0) return "good";
   return role === "lock" && jobs.duplicated > jobs.inherentDuplicates ? "bad" : "plain";
 }
 
-function tableOf(arms: readonly ArmResult[], all: readonly Measure[]): Table {
+function tableOf(arms: readonly ArmResult[], all: readonly Measure[]): ReportTable {
   const rows = all.filter(({ shown }) => shown === undefined || arms.some(shown));
   return {
-    head: ["In the rounds", ...arms.map((arm) => ({ text: armTitle(arm).name, small: armTitle(arm).role }))],
+    head: [
+      "In the rounds",
+      ...arms.map((arm) => ({ text: lockOrBaselineTitle(arm).name, small: lockOrBaselineTitle(arm).role })),
+    ],
     align: `l${"r".repeat(arms.length)}`,
     rows: rows.map(({ label, hint, part, key, cell }) => [
       { text: part ? `\u00a0\u00a0${label}` : label, small: hint, tone: key ? "strong" : "plain" },
@@ -55,7 +59,7 @@ function tableOf(arms: readonly ArmResult[], all: readonly Measure[]): Table {
 function measures(): Measure[] {
   const hadJobs = (arm: ArmResult) => arm.jobs.offered > 0;
   return [
-    { label: "Jobs", cell: ({ jobs }) => plain(formatNumber(jobs.offered)), shown: hadJobs },
+    { label: "Jobs", cell: ({ jobs }) => plainTableCell(formatNumber(jobs.offered)), shown: hadJobs },
     {
       label: lockMetrics.duplicates.label,
       key: true,
@@ -66,7 +70,7 @@ function measures(): Measure[] {
       label: "at the same time",
       hint: "two executions of one job overlapped",
       part: true,
-      cell: ({ jobs, role }) => count(jobs.concurrentDuplicates, role === "lock"),
+      cell: ({ jobs, role }) => countTableCell(jobs.concurrentDuplicates, role === "lock"),
       shown: ({ jobs }) => jobs.duplicated > 0,
     },
     {
@@ -74,64 +78,68 @@ function measures(): Measure[] {
       hint: "the job's second execution began after the first had ended",
       part: true,
       cell: ({ jobs, role }) =>
-        count(jobs.sequentialDuplicates, role === "lock" && jobs.sequentialDuplicates > jobs.inherentDuplicates),
+        countTableCell(
+          jobs.sequentialDuplicates,
+          role === "lock" && jobs.sequentialDuplicates > jobs.inherentDuplicates,
+        ),
       shown: ({ jobs }) => jobs.duplicated > 0,
     },
     {
       label: "that no lock prevents",
       hint: "after an injected crash, or an acknowledgement whose result is unknown",
       part: true,
-      cell: ({ jobs }) => count(jobs.inherentDuplicates, false),
+      cell: ({ jobs }) => countTableCell(jobs.inherentDuplicates, false),
       shown: ({ jobs }) => jobs.inherentDuplicates > 0,
     },
     {
       label: "Most runs of one job",
-      cell: ({ jobs }) => plain(formatNumber(jobs.maxExecutionsOfOneJob)),
+      cell: ({ jobs }) => plainTableCell(formatNumber(jobs.maxExecutionsOfOneJob)),
       shown: ({ jobs }) => jobs.maxExecutionsOfOneJob > 1,
     },
-    { label: lockMetrics.lost.label, cell: ({ jobs }) => count(jobs.lost, true), shown: hadJobs },
+    { label: lockMetrics.lost.label, cell: ({ jobs }) => countTableCell(jobs.lost, true), shown: hadJobs },
     {
       label: "Dropped by policy",
-      cell: ({ jobs }) => count(jobs.dropped, false),
+      cell: ({ jobs }) => countTableCell(jobs.dropped, false),
       shown: ({ jobs }) => jobs.dropped > 0,
     },
     {
       label: "Refused by the lock",
-      cell: ({ jobs, role }) => (role === "control" ? quiet() : plain(formatNumber(jobs.skipped))),
+      cell: ({ jobs, role }) => (role === "control" ? emptyTableCell() : plainTableCell(formatNumber(jobs.skipped))),
       shown: ({ jobs, role }) => role === "lock" && jobs.skipped > 0,
     },
     {
       label: "Stopped by the redelivery check",
       hint: "before the job began, the queue had handed it to another worker",
-      cell: (arm) => plain(formatNumber(arm.refusedDeliveries)),
+      cell: (arm) => plainTableCell(formatNumber(arm.refusedDeliveries)),
       shown: (arm) => arm.refusedDeliveries > 0,
     },
     {
       label: "Plain round trip p50",
       hint: "a PING sent by the same workers over the same network path, just after an acquire",
-      cell: ({ role, reference }) => (role === "lock" ? plain(formatMs(reference?.besideAcquire.p50Ms)) : quiet()),
+      cell: ({ role, reference }) =>
+        role === "lock" ? plainTableCell(formatMs(reference?.besideAcquire.p50Ms)) : emptyTableCell(),
       shown: hasMultiples,
     },
     { label: "Acquire / release p50, as multiples", part: true, cell: multiples, shown: hasMultiples },
     {
       label: "Done before the load ended, jobs/min",
       hint: "capped by --rate, so it does not show the lock's overhead",
-      cell: (arm) => plain(formatNumber(arm.throughputPerMin)),
+      cell: (arm) => plainTableCell(formatNumber(arm.throughputPerMin)),
       shown: hadJobs,
     },
     {
       label: "Acquire + release, cycles/s",
-      cell: (arm) => plain(formatNumber(arm.cyclesPerSecond)),
+      cell: (arm) => plainTableCell(formatNumber(arm.cyclesPerSecond)),
       shown: (arm) => arm.cyclesPerSecond !== null,
     },
     {
       label: "Redis commands per job",
       hint: "sent by the lock, including commands inside its scripts",
-      cell: (arm) => (arm.role === "control" ? quiet() : plain(formatNumber(commandsPerJob(arm), 2))),
+      cell: (arm) => (arm.role === "control" ? emptyTableCell() : plainTableCell(formatNumber(commandsPerJob(arm), 2))),
       shown: (arm) => arm.role === "lock" && commandsPerJob(arm) !== undefined,
     },
     ...contention,
-    { label: "Crashed workers", cell: (arm) => count(arm.crashes, true), shown: (arm) => arm.crashes > 0 },
+    { label: "Crashed workers", cell: (arm) => countTableCell(arm.crashes, true), shown: (arm) => arm.crashes > 0 },
   ];
 }
 
@@ -152,7 +160,8 @@ const contention: Measure[] = [
   {
     label: "Split votes",
     hint: "several workers asked for a free key concurrently, and none got it",
-    cell: ({ contention: own }) => (own === undefined ? quiet() : plain(formatNumber(own.splitVotes))),
+    cell: ({ contention: own }) =>
+      own === undefined ? emptyTableCell() : plainTableCell(formatNumber(own.splitVotes)),
     shown: ({ contention: own }) => (own?.splitVotes ?? 0) > 0,
   },
   {
@@ -160,46 +169,48 @@ const contention: Measure[] = [
     hint: "on the busiest node",
     cell: ({ contention: own }) => {
       const commands = own?.commandsPerHold ?? undefined;
-      if (commands === undefined || commands.holds === 0) return quiet();
-      return plain(`${formatNumber(commands.total / commands.holds, 1)} / ${formatNumber(commands.most)}`);
+      if (commands === undefined || commands.holds === 0) return emptyTableCell();
+      return plainTableCell(`${formatNumber(commands.total / commands.holds, 1)} / ${formatNumber(commands.most)}`);
     },
     shown: ({ contention: own }) => (own?.commandsPerHold?.holds ?? 0) > 0,
   },
   {
     label: "Expired before the grant arrived",
     hint: "the lease had expired when the worker got the answer, after a pause that no lock can notice",
-    cell: ({ contention: own }) => (own === undefined ? quiet() : plain(formatNumber(own.unseenDeadGrants))),
+    cell: ({ contention: own }) =>
+      own === undefined ? emptyTableCell() : plainTableCell(formatNumber(own.unseenDeadGrants)),
     shown: ({ contention: own }) => (own?.unseenDeadGrants ?? 0) > 0,
   },
   {
     label: "Key without a holder, longest",
     hint: "how long the key stayed in Redis while no worker held the lock; a time above the TTL is reported as a finding",
-    cell: ({ contention: own }) => (own === undefined ? quiet() : plain(formatMs(own.longestOrphanMs))),
+    cell: ({ contention: own }) =>
+      own === undefined ? emptyTableCell() : plainTableCell(formatMs(own.longestOrphanMs)),
     shown: ({ contention: own }) => (own?.longestOrphanMs ?? 0) > 0,
   },
 ];
 
-function spread(latency: Latency | undefined): Cell {
-  if (latency === undefined || latency.count === 0) return quiet();
-  return plain(`${formatMs(latency.p50Ms)} / ${formatMs(latency.maxMs)}`);
+function spread(latency: Latency | undefined): TableCell {
+  if (latency === undefined || latency.count === 0) return emptyTableCell();
+  return plainTableCell(`${formatMs(latency.p50Ms)} / ${formatMs(latency.maxMs)}`);
 }
 
-export function count(value: number, badIfAny: boolean): Cell {
+export function countTableCell(value: number, badIfAny: boolean): TableCell {
   if (value === 0) return { text: "0", tone: badIfAny ? "good" : "plain" };
   return { text: formatNumber(value), tone: badIfAny ? "bad" : "plain" };
 }
 
-export function plain(text: string): Cell {
-  return { text, tone: text === nothing ? "quiet" : "plain" };
+export function plainTableCell(text: string): TableCell {
+  return { text, tone: text === MISSING_VALUE_DASH ? "quiet" : "plain" };
 }
 
-export function quiet(): Cell {
-  return { text: nothing, tone: "quiet" };
+export function emptyTableCell(): TableCell {
+  return { text: MISSING_VALUE_DASH, tone: "quiet" };
 }
 
 const maxRounds = 400;
 
-export const roundsTable = ({ arms }: LockResult): Table => ({
+export const roundsTable = ({ arms }: LockResult): ReportTable => ({
   head: [
     "Lock and round",
     "Jobs",
@@ -214,7 +225,7 @@ export const roundsTable = ({ arms }: LockResult): Table => ({
   ],
   align: "lrrrrrrrrr",
   rows: arms
-    .flatMap((arm) => arm.rounds.map((round) => ({ ...round, name: armTitle(arm).name })))
+    .flatMap((arm) => arm.rounds.map((round) => ({ ...round, name: lockOrBaselineTitle(arm).name })))
     .slice(0, maxRounds)
     .map(({ name, round, jobs, acquire, response, throughputPerMin, starts }) => [
       `${name}, round ${round}`,

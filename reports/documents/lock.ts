@@ -1,61 +1,66 @@
 import type { Status } from "../../harness/results/common-schema.ts";
-import { lockMetrics, measurementsOf } from "../../harness/results/lock-metrics.ts";
+import { collectLockMeasurements, lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, FaultRecord, Latency, LockResult } from "../../harness/results/lock-schema.ts";
-import type { Block, ReportDocument, Section, ShownCause } from "../document.ts";
-import { causesOf, withBlockedTime } from "../evidence/describe.ts";
-import { faultsNear } from "../evidence/lanes.ts";
-import { formatDuration, formatNumber, targetText, visible } from "../format.ts";
-import { runOverTime, type TimedArm } from "../html/charts/over-time.ts";
+import type { DisplayedFailureCause, ReportBlock, ReportDocument, ReportSection } from "../document.ts";
+import { appendKeyBlockedDuration, groupFindingsByCause } from "../evidence/describe.ts";
+import { faultsDuringFinding } from "../evidence/lanes.ts";
+import { escapeAndTruncate, formatDuration, formatFaultTargets, formatNumber } from "../format.ts";
+import { drawRunTimeChart, type LockChartSeries } from "../html/charts/over-time.ts";
 import { percentileSpectrum } from "../html/charts/percentiles.ts";
-import { choice, sentences } from "../html/components.ts";
+import { renderSentenceList, renderTabGroup } from "../html/components.ts";
 import { html, type Markup } from "../html/markup.ts";
 import type { SeriesName } from "../html/style.ts";
-import { adviseOnHandler, describeQueueSettings } from "../summary/handler.ts";
+import { adviseOnJobHandler, describeQueueSettings } from "../summary/handler.ts";
 import {
-  adviceSentences,
-  armTitle,
-  boundsSentences,
-  footnotes,
-  isUncheckedBaseline,
-  removedSentences,
-  trialSentences,
+  describeDuplicateRateBounds,
+  describeFailureTrials,
+  describeLockAdvice,
+  describePreventedDuplicates,
+  isBaselineWithoutDoneCheck,
+  lockOrBaselineTitle,
+  lockReportFootnotes,
 } from "../summary/lock.ts";
 import { warnOfFailedCalls, warnOfStalls } from "../summary/lock-benchmarks.ts";
-import { explainBacklog, explainFigures } from "../summary/lock-figures.ts";
+import { explainBacklog, explainMeasurementMethods } from "../summary/lock-figures.ts";
 import { closedLoopSection, closedLoopTable, explainClosedLoop, isClosedLoop } from "./closed-loop.ts";
-import { drawDisturbedAcquires, headlineCharts } from "./lock-charts.ts";
+import { drawPauseAndStallHistograms, headlineCharts } from "./lock-charts.ts";
 import { headlineTable, metricTable } from "./lock-metric-table.ts";
-import { describeRounds, describeSetting, summariseForTerminal } from "./lock-screen.ts";
-import { comparisonTable, roundsTable } from "./lock-tables.ts";
+import { describeLockRunSetup, describeRounds, summariseForTerminal } from "./lock-screen.ts";
+import { jobOutcomeTable, roundsTable } from "./lock-tables.ts";
 
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
 export function lockDocument(result: LockResult): ReportDocument {
   const { status, plan, findings, suspicions = [] } = result;
-  const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
-  const { worst, others } = causeBlocks(status, causes);
+  const causes = groupFindingsByCause(findings).map((cause) => ({
+    ...cause,
+    faults: faultsDuringFinding(result, cause.findings[0]),
+  }));
+  const { worst, others } = splitWorstAndOtherCauses(status, causes);
   const metrics = metricTable(result);
-  const method = isClosedLoop(result) ? [] : explainFigures(result);
+  const method = isClosedLoop(result) ? [] : explainMeasurementMethods(result);
   return {
     kind: "lock report",
-    setting: describeSetting(result),
+    setting: describeLockRunSetup(result),
     ...(isClosedLoop(result)
       ? { figures: closedLoopTable(result), figureNotes: explainClosedLoop(result) }
       : {
           charts: headlineCharts(result, timedArms(result)),
           figures: headlineTable(result),
-          figureNotes: [...adviseOnHandler(result), ...describeQueueSettings(result), ...explainBacklog(result)],
+          figureNotes: [...adviseOnJobHandler(result), ...describeQueueSettings(result), ...explainBacklog(result)],
           // With `--sweep`, print the full report instead of the one-screen summary, which would show only one step.
           terminalSummary: result.sweep ? undefined : summariseForTerminal(result, causes),
         }),
     causes,
     warnings: [
       // Skip warnings about a check that also failed the run, for example in a trial or the search.
-      ...causesOf(
+      ...groupFindingsByCause(
         suspicions.filter(
           (warning) =>
             !findings.some(({ arm, check, inherent }) => !inherent && arm === warning.arm && check === warning.check),
         ),
-      ).map(({ arm, title, root }) => `${arm}: ${withBlockedTime(title, root)}. This alone does not fail the run.`),
+      ).map(
+        ({ arm, title, root }) => `${arm}: ${appendKeyBlockedDuration(title, root)}. This alone does not fail the run.`,
+      ),
       ...warnOfFailedCalls(result),
       ...warnOfStalls(result),
     ],
@@ -74,8 +79,14 @@ export function lockDocument(result: LockResult): ReportDocument {
             details: "Every figure",
             blocks: [
               ...(metrics ? [{ table: metrics }] : []),
-              { table: comparisonTable(result) },
-              { list: [...removedSentences(result), ...boundsSentences(result), ...footnotes(result)] },
+              { table: jobOutcomeTable(result) },
+              {
+                list: [
+                  ...describePreventedDuplicates(result),
+                  ...describeDuplicateRateBounds(result),
+                  ...lockReportFootnotes(result),
+                ],
+              },
             ],
           },
           { details: "Every round", blocks: [{ table: roundsTable(result) }] },
@@ -87,18 +98,18 @@ export function lockDocument(result: LockResult): ReportDocument {
         title: "Trials",
         lead: "Harder cases for the lock. They count for the verdict, but not in the figures. To test your own worker, use `harness app`.",
         notInTerminal: true,
-        blocks: [{ list: trialSentences(result) }],
+        blocks: [{ list: describeFailureTrials(result) }],
       },
       {
         id: "pause",
         title: "Latency with pauses",
-        blocks: [{ picture: () => drawDisturbedAcquires(result, timedArms(result)) }],
+        blocks: [{ picture: () => drawPauseAndStallHistograms(result, timedArms(result)) }],
       },
       {
         id: "time",
         title: "Over time",
         lead: "Each dot is one acquire call. Higher dots took longer.",
-        blocks: [{ picture: () => runOverTime(timedArms(result), result.faults, plan.roundMs) }],
+        blocks: [{ picture: () => drawRunTimeChart(timedArms(result), result.faults, plan.roundMs) }],
       },
       {
         id: "latency",
@@ -113,7 +124,10 @@ export function lockDocument(result: LockResult): ReportDocument {
 }
 
 /** If the worst cause failed the run, it is shown beside the verdict. The other causes have a section. */
-export function causeBlocks(status: Status, causes: readonly ShownCause[]): { worst: Block[]; others: Section } {
+export function splitWorstAndOtherCauses(
+  status: Status,
+  causes: readonly DisplayedFailureCause[],
+): { worst: ReportBlock[]; others: ReportSection } {
   const withVerdict = status === "failed" && causes[0]?.inherent === false ? 1 : 0;
   return {
     worst: withVerdict > 0 ? [{ causes: causes.slice(0, withVerdict) }] : [],
@@ -129,17 +143,17 @@ export function causeBlocks(status: Status, causes: readonly ShownCause[]): { wo
  * Builds the report's recommendations, such as a suitable TTL. They appear only in HTML and Markdown, because the terminal has no
  * room.
  */
-function advice(result: LockResult): Block[] {
-  const list = adviceSentences(result).map(({ topic, text }) => `${topic}: ${text}`);
+function advice(result: LockResult): ReportBlock[] {
+  const list = describeLockAdvice(result).map(({ topic, text }) => `${topic}: ${text}`);
   return [
     {
-      picture: () => sentences(list),
+      picture: () => renderSentenceList(list),
       instead: { details: "Computed from what this run measured", blocks: [{ list }] },
     },
   ];
 }
 
-function planned(result: LockResult): Block[] {
+function planned(result: LockResult): ReportBlock[] {
   const { plan, topology, config, faults } = result;
   const { file, sha256, faultsText } = plan;
   return [
@@ -150,7 +164,7 @@ function planned(result: LockResult): Block[] {
           list: [
             describeRounds(result),
             `Topology: ${topology}${config.queueOn === "own" ? ", with a separate server for the queue" : ""}.`,
-            `File: ${visible(file, 100)}, SHA-256 ${visible(sha256.slice(0, 16))}…`,
+            `File: ${escapeAndTruncate(file, 100)}, SHA-256 ${escapeAndTruncate(sha256.slice(0, 16))}…`,
             "The seed determines job arrivals, job times, keys and faults, but not how the operating system schedules the processes.",
           ],
         },
@@ -162,12 +176,12 @@ function planned(result: LockResult): Block[] {
 }
 
 /** The percentile charts, with a tab for each kind of latency. */
-function latencies(result: LockResult, arms: readonly TimedArm<ArmResult>[]): Markup {
+function latencies(result: LockResult, arms: readonly LockChartSeries<ArmResult>[]): Markup {
   const locks = arms.filter(({ arm }) => arm.role === "lock");
   const spectrum = (
     id: string,
     title: string,
-    of: readonly TimedArm<ArmResult>[],
+    of: readonly LockChartSeries<ArmResult>[],
     pick: (arm: ArmResult) => Latency | undefined,
   ) => {
     const series = of.flatMap(({ arm, label, series: colour }) => {
@@ -179,7 +193,7 @@ function latencies(result: LockResult, arms: readonly TimedArm<ArmResult>[]): Ma
   const competing = locks.filter(({ arm }) => arm.hotKeys);
   const charts = [
     spectrum("benchmark", lockMetrics.acquire.label, locks, (arm) =>
-      lockMetrics.acquire.read(measurementsOf(result, arm)),
+      lockMetrics.acquire.read(collectLockMeasurements(result, arm)),
     ),
     spectrum("grant", lockMetrics.grant.label, competing, ({ grant }) => grant),
     spectrum("hand-over", "Hand-over", competing, ({ hotKeys }) => hotKeys?.handOver),
@@ -188,44 +202,44 @@ function latencies(result: LockResult, arms: readonly TimedArm<ArmResult>[]): Ma
     spectrum("response", "From arrival to acknowledgement", arms, ({ response }) => response),
     spectrum("service", "From delivery to acknowledgement", arms, ({ service }) => service),
   ].filter(({ content }) => content.text !== "");
-  return charts.length === 0 ? html`` : choice("latency-of", charts);
+  return charts.length === 0 ? html`` : renderTabGroup("latency-of", charts);
 }
 
 const maxArms = 8;
 
-function timedArms({ arms }: LockResult): TimedArm<ArmResult>[] {
+function timedArms({ arms }: LockResult): LockChartSeries<ArmResult>[] {
   let locks = 0;
   return arms.slice(0, maxArms).map((arm) => {
     const series: SeriesName =
       arm.role === "lock"
         ? (`s${(locks++ % 6) + 1}` as SeriesName)
-        : isUncheckedBaseline(arm)
+        : isBaselineWithoutDoneCheck(arm)
           ? "s-literal"
           : "s-control";
-    const control = isUncheckedBaseline(arm) ? "No lock, no redelivery check" : "No lock";
-    return { arm, series, label: arm.role === "lock" ? armTitle(arm).name : control };
+    const control = isBaselineWithoutDoneCheck(arm) ? "No lock, no redelivery check" : "No lock";
+    return { arm, series, label: arm.role === "lock" ? lockOrBaselineTitle(arm).name : control };
   });
 }
 
 const maxFaults = 200;
 
 /** A collapsible table of the run's faults. */
-export function faultDetails(faults: readonly FaultRecord[]): Block[] {
+export function faultDetails(faults: readonly FaultRecord[]): ReportBlock[] {
   if (faults.length === 0) return [];
   const left = faults.length - maxFaults;
   const rows = faults
     .slice(0, maxFaults)
     .map(({ name, arm, round, target, params, plannedAtMs, injectedAtMs, healedAtMs, error = "" }) => [
-      visible(name, 60),
-      `${visible(arm, 60)}, round ${round}`,
-      targetText(visible(target, 2000)),
+      escapeAndTruncate(name, 60),
+      `${escapeAndTruncate(arm, 60)}, round ${round}`,
+      formatFaultTargets(escapeAndTruncate(target, 2000)),
       Object.entries(params)
-        .map(([key, value]) => `${visible(key, 60)} ${visible(String(value), 60)}`)
+        .map(([key, value]) => `${escapeAndTruncate(key, 60)} ${escapeAndTruncate(String(value), 60)}`)
         .join(", "),
       plannedAtMs === null ? "on an event" : formatDuration(plannedAtMs),
       formatDuration(injectedAtMs),
       formatDuration(healedAtMs),
-      visible(error, 300),
+      escapeAndTruncate(error, 300),
     ]);
   const head = ["Fault", "Round", "Target", "Parameters", "Planned", "Injected", "Healed", "Error"];
   return [

@@ -1,10 +1,10 @@
-import type { SimulationResult, SuiteMember } from "../../harness/results/simulation-schema.ts";
-import type { Block, Cell, ReportDocument, Tone } from "../document.ts";
-import { formatNumber, visible } from "../format.ts";
+import type { SimulationResult, SuiteSimulationResult } from "../../harness/results/simulation-schema.ts";
+import type { ReportBlock, ReportDocument, TableCell, TextTone } from "../document.ts";
+import { escapeAndTruncate, formatNumber } from "../format.ts";
 import { coverageSection, describeCoverage } from "../summary/coverage.ts";
 import { simulationDocument } from "./simulation.ts";
 
-const TONES: Record<SuiteMember["status"], Tone> = {
+const TONES: Record<SuiteSimulationResult["status"], TextTone> = {
   passed: "good",
   failed: "bad",
   unknown: "strong",
@@ -12,9 +12,9 @@ const TONES: Record<SuiteMember["status"], Tone> = {
 };
 
 /** The report on several simulations: the verdict of each, and each counterexample. */
-export function suiteDocument(result: SimulationResult, members: readonly SuiteMember[]): ReportDocument {
-  const rows = members.map(({ simulation, status, schedules }): Cell[] => [
-    visible(simulation, 200),
+export function suiteDocument(result: SimulationResult, members: readonly SuiteSimulationResult[]): ReportDocument {
+  const rows = members.map(({ simulation, status, schedules }): TableCell[] => [
+    escapeAndTruncate(simulation, 200),
     { text: status, tone: TONES[status] },
     formatNumber(schedules),
   ]);
@@ -31,7 +31,7 @@ export function suiteDocument(result: SimulationResult, members: readonly SuiteM
   };
 }
 
-function showCounterexample(member: SuiteMember): Block[] {
+function showCounterexample(member: SuiteSimulationResult): ReportBlock[] {
   const { simulation, statusReason, counterexample, folder } = member;
   if (!counterexample) return [];
   const test = counterexample.test && ` The run's folder has a regression test, ${folder}/${counterexample.test}.`;

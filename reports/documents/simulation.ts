@@ -1,16 +1,16 @@
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../harness/contracts/app-scenario.ts";
 import { NO_BUSY_LOOP, writeFault } from "../../harness/contracts/command-fault.ts";
-import { shardText } from "../../harness/results/shards.ts";
+import { formatShard } from "../../harness/results/shards.ts";
 import type {
-  RouteRow,
+  HttpRouteOutcome,
   SimulationCounterexample,
   SimulationResult,
   TimelineEntry,
 } from "../../harness/results/simulation-schema.ts";
-import type { Block, ReportDocument, SpokenVerdict, Table, Tone } from "../document.ts";
-import { formatFrame, showPlace } from "../evidence/source.ts";
-import { formatLength, formatNumber, interruptedHeadline, visible } from "../format.ts";
-import { drawSources } from "../html/source.ts";
+import type { ReportBlock, ReportDocument, ReportTable, TextTone, VerdictWording } from "../document.ts";
+import { formatFrame, sourceLocationCell } from "../evidence/source.ts";
+import { escapeAndTruncate, formatNumber, formatRunDuration, interruptedHeadline } from "../format.ts";
+import { renderSourceExcerpts } from "../html/source.ts";
 import { describeParallelism } from "../summary/converge.ts";
 import { coverageSection, describeCoverage, describeShallowSearch } from "../summary/coverage.ts";
 
@@ -24,7 +24,7 @@ export function simulationDocument(result: SimulationResult): ReportDocument {
       : "in virtual time";
   return {
     kind: result.isWarm ? "scenario" : "simulation",
-    setting: `${visible(simulation, 200)} ${where}, seed ${seed}, ${describeShards(result)}${formatLength(durationMs)}.`,
+    setting: `${escapeAndTruncate(simulation, 200)} ${where}, seed ${seed}, ${describeShards(result)}${formatRunDuration(durationMs)}.`,
     evidence: counterexample ? showFindings([counterexample, ...further], result.isApp) : [],
     overview: result.routes && showRoutes(result.routes),
     hasOwnEvidence: isOfScenario(counterexample, result.isApp),
@@ -36,14 +36,14 @@ export function simulationDocument(result: SimulationResult): ReportDocument {
 const isOfScenario = (finding: SimulationCounterexample | undefined, isApp = false): boolean =>
   isApp && [SERIALIZABLE, ATOMIC, IDEMPOTENT].includes(finding?.property ?? "");
 
-const GRADE_LABELS: Partial<Record<RouteRow["grade"], string>> = {
+const GRADE_LABELS: Partial<Record<HttpRouteOutcome["grade"], string>> = {
   "wrong answers": "wrong responses",
   "only an error": "5xx, data correct",
   "left out": "not tested",
   held: "passed",
 };
 
-const GRADE_TONES: Record<RouteRow["grade"], Tone> = {
+const GRADE_TONES: Record<HttpRouteOutcome["grade"], TextTone> = {
   "wrong data": "bad",
   "wrong answers": "bad",
   "only an error": "strong",
@@ -52,14 +52,14 @@ const GRADE_TONES: Record<RouteRow["grade"], Tone> = {
 };
 
 /** The table of route outcomes. A racing pair's second route goes in the reason column, so that route names fit on one line. */
-function showRoutes(routes: readonly RouteRow[]): Table {
+function showRoutes(routes: readonly HttpRouteOutcome[]): ReportTable {
   const head = ["route", "result", "why"];
   const rows = routes.map(({ route, grade, detail = "", isPending }) => {
     const [first, second] = route.split(" + ");
     return [
-      visible(second ? `${first} (pair)` : route, 200),
+      escapeAndTruncate(second ? `${first} (pair)` : route, 200),
       { text: isPending ? "not yet tested" : (GRADE_LABELS[grade] ?? grade), tone: GRADE_TONES[grade] },
-      visible(second ? `Raced with ${second}. ${detail}` : detail, 400),
+      escapeAndTruncate(second ? `Raced with ${second}. ${detail}` : detail, 400),
     ];
   });
   return { head, rows, align: "llt", narrow: { head, rows, align: "tlt" } };
@@ -69,27 +69,27 @@ function showRoutes(routes: readonly RouteRow[]): Table {
 const MOST_OPEN_TIMELINES = 3;
 
 /** Renders a numbered list of findings. Each timeline appears once, even if it violates several properties. */
-export function showFindings(findings: readonly SimulationCounterexample[], isApp?: boolean): Block[] {
+export function showFindings(findings: readonly SimulationCounterexample[], isApp?: boolean): ReportBlock[] {
   const beginsWithHarm = isOfScenario(findings[0], isApp);
   if (findings.length === 1 && !beginsWithHarm) return counterexampleBlocks(findings[0]!, isApp);
-  return findings.flatMap((finding, index): Block[] => {
+  return findings.flatMap((finding, index): ReportBlock[] => {
     const { property, message, replay } = finding;
     const findFirst = (name: (one: SimulationCounterexample) => string) =>
       findings.findIndex((other) => name(other) === name(finding));
     const [summary, ...evidence] = message.split("\n");
     const isInTable = !beginsWithHarm && findFirst((one) => one.property) === index;
     const sameSchedule = findFirst(nameSchedule);
-    function showTimeline(): Block[] {
+    function showTimeline(): ReportBlock[] {
       if (sameSchedule < index) return [{ list: [`The schedule is the same as for finding ${sameSchedule + 1}.`] }];
       const blocks = counterexampleBlocks(finding, isApp);
       return beginsWithHarm && index >= MOST_OPEN_TIMELINES ? [{ details: "Its statements", blocks }] : blocks;
     }
     return [
-      visible(
+      escapeAndTruncate(
         `Finding ${index + 1} of ${findings.length}${beginsWithHarm ? "" : `, "${property}"`}: ${summary}`,
         1_000,
       ),
-      ...(isInTable || evidence.length === 0 ? [] : [{ list: evidence.map((line) => visible(line, 400)) }]),
+      ...(isInTable || evidence.length === 0 ? [] : [{ list: evidence.map((line) => escapeAndTruncate(line, 400)) }]),
       ...showTimeline(),
       ...(index === 0 ? [] : [{ list: [`Rerun: ${replay}`] }]),
     ];
@@ -100,11 +100,11 @@ const nameSchedule = ({ schedule: { faults, trial, startMs } }: SimulationCounte
   JSON.stringify([faults, trial, startMs]);
 
 function describeShards({ shard, shards }: SimulationResult): string {
-  if (shard) return `shard ${shardText(shard)}, `;
+  if (shard) return `shard ${formatShard(shard)}, `;
   return shards ? `${describeParallelism({ shards, threads: 0 })}, ` : "";
 }
 
-export function simulationVerdict(result: SimulationResult): SpokenVerdict {
+export function simulationVerdict(result: SimulationResult): VerdictWording {
   const { status, statusReason, counterexample, mode } = result;
   if (status === "interrupted") return { word: undefined, headline: interruptedHeadline, reason: statusReason };
   const found = counterexample && mode !== "real" && foundSentences(counterexample, result);
@@ -114,13 +114,13 @@ export function simulationVerdict(result: SimulationResult): SpokenVerdict {
       ? counterexample!.message.split("\n", 1)[0]
       : undefined;
   const inAll = result.further ? ` There are ${result.further.length + 1} findings in total.` : "";
-  return { word: undefined, headline: visible(harm ?? statusReason, 400) + inAll, reason };
+  return { word: undefined, headline: escapeAndTruncate(harm ?? statusReason, 400) + inAll, reason };
 }
 
 export function counterexampleBlocks(
   { property, schedule, steps, timeline, place, sources }: SimulationCounterexample,
   isApp = false,
-): Block[] {
+): ReportBlock[] {
   const faults = describeSteps(steps, schedule, isApp ? property : undefined);
   if (schedule.startMs !== undefined)
     faults.push(`Start: the clocks began at ${new Date(schedule.startMs).toISOString()}.`);
@@ -130,7 +130,7 @@ export function counterexampleBlocks(
     ...(faults.length > 0 ? [{ list: faults }] : []),
     { table: lanesOf(timeline, place) },
     ...showStacks(timeline),
-    { picture: () => drawSources(sources) },
+    { picture: () => renderSourceExcerpts(sources) },
   ];
 }
 
@@ -158,9 +158,9 @@ function describeSteps(
 }
 
 /** Lists each distinct stack trace once, so that a crash loop does not repeat it. */
-function showStacks(timeline: readonly TimelineEntry[]): Block[] {
+function showStacks(timeline: readonly TimelineEntry[]): ReportBlock[] {
   const crashes = new Map(timeline.map((entry) => [JSON.stringify(entry.stack ?? []), entry]));
-  return [...crashes.values()].flatMap(({ kind, process, text, stack = [] }): Block[] => {
+  return [...crashes.values()].flatMap(({ kind, process, text, stack = [] }): ReportBlock[] => {
     if (stack.length === 0) return [];
     const title = kind === "violation" ? "The stack of the error:" : `${process} ${text}`;
     return [{ list: [title, ...stack.map(formatFrame)] }];
@@ -183,7 +183,7 @@ function foundSentences(
     .join(" ");
 }
 
-const MARKS: Record<TimelineEntry["kind"], { sign: string; tone: Tone }> = {
+const MARKS: Record<TimelineEntry["kind"], { sign: string; tone: TextTone }> = {
   command: { sign: "", tone: "plain" },
   reply: { sign: "← ", tone: "plain" },
   output: { sign: "» ", tone: "strong" },
@@ -197,7 +197,7 @@ const findMark = ({ kind, fault }: TimelineEntry) => MARKS[fault === undefined ?
 function textOf(entry: TimelineEntry): string {
   const { text, reply, isSentAgain, fault } = entry;
   const command = `${text}${reply === undefined ? "" : ` → ${reply}`}${isSentAgain ? " (sent again)" : ""}`;
-  return visible(`${findMark(entry).sign}${command}${fault === undefined ? "" : `: ${fault}`}`, 400);
+  return escapeAndTruncate(`${findMark(entry).sign}${command}${fault === undefined ? "" : `: ${fault}`}`, 400);
 }
 
 const timeOf = ({ atMs }: TimelineEntry): string => `${(atMs / 1_000).toFixed(3)} s`;
@@ -206,7 +206,7 @@ const timeOf = ({ atMs }: TimelineEntry): string => `${(atMs / 1_000).toFixed(3)
  * The timeline as a table with a column per process. A violation detected by the simulation's own code goes in the last active
  * process's column.
  */
-function lanesOf(timeline: readonly TimelineEntry[], place: string | undefined): Table {
+function lanesOf(timeline: readonly TimelineEntry[], place: string | undefined): ReportTable {
   const acting = timeline.filter(({ kind }) => kind !== "violation");
   const lanes = [...new Set((acting.length > 0 ? acting : timeline).map(({ process }) => process))];
   lanes.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
@@ -215,15 +215,15 @@ function lanesOf(timeline: readonly TimelineEntry[], place: string | undefined):
     return {
       time: `${entry.skipped ? "… " : ""}${timeOf(entry)}`,
       lane: isViolation && !lanes.includes(entry.process) ? acting.at(-1)?.process : entry.process,
-      process: visible(entry.process, 40),
+      process: escapeAndTruncate(entry.process, 40),
       cell: { text: isViolation ? "✗ violated" : textOf(entry), tone: findMark(entry).tone },
-      line: showPlace(isViolation ? place : entry.place),
+      line: sourceLocationCell(isViolation ? place : entry.place),
     };
   });
   // Leave the "line" column's heading empty if there are no source locations, as with a service that is not written in JavaScript.
   const lineHead = timeline.some((entry) => entry.place) || place ? "line" : "";
   return {
-    head: ["", ...lanes.map((name) => visible(name, 40)), lineHead],
+    head: ["", ...lanes.map((name) => escapeAndTruncate(name, 40)), lineHead],
     align: `r${"t".repeat(lanes.length)}l`,
     rows: rows.map(({ time, lane, cell, line }) => [time, ...lanes.map((name) => (name === lane ? cell : "")), line]),
     narrow: {
@@ -241,6 +241,6 @@ export const timelineText = (entries: readonly TimelineEntry[]): string =>
       const { process, place, stack = [] } = entry;
       const line = `${timeOf(entry).padStart(12)}  ${process.padEnd(12)}  ${textOf(entry)}`;
       const frames = stack.map((frame) => `${" ".repeat(32)}${formatFrame(frame)}\n`);
-      return `${line}${place ? `  (${visible(place, 400)})` : ""}\n${frames.join("")}`;
+      return `${line}${place ? `  (${escapeAndTruncate(place, 400)})` : ""}\n${frames.join("")}`;
     })
     .join("");

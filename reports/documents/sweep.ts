@@ -1,20 +1,26 @@
 import { groupBy } from "../../harness/core/collections.ts";
 import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
-import type { LockResult, Sweep, SweepPoint } from "../../harness/results/lock-schema.ts";
-import type { Block, ReportDocument, Section, Table } from "../document.ts";
-import { enumerate, formatLength, nothing, visible } from "../format.ts";
+import type { LockResult, ParameterSweep, SweepPoint } from "../../harness/results/lock-schema.ts";
+import type { ReportBlock, ReportDocument, ReportSection, ReportTable } from "../document.ts";
+import { escapeAndTruncate, formatRunDuration, joinWithAnd, MISSING_VALUE_DASH } from "../format.ts";
 import { type SweepLine, sweepChart } from "../html/charts/sweep.ts";
-import { choice } from "../html/components.ts";
+import { renderTabGroup } from "../html/components.ts";
 import type { SeriesName } from "../html/style.ts";
 import { findBottleneck } from "../summary/bottleneck.ts";
-import { chooseFigures, fitsArm, labelFigure, showFigure } from "../summary/load-figures.ts";
-import { nameColumn } from "../summary/lock-figures.ts";
-import { describeSweep, findKneeBottleneck, formatSweptValue, listArms, nameKnee } from "../summary/sweep.ts";
+import { chooseLoadMetrics, formatLoadMetric, isMetricApplicable, loadMetricLabel } from "../summary/load-figures.ts";
+import { lockColumnHeading } from "../summary/lock-figures.ts";
+import {
+  describeSweep,
+  findBottleneckAtSaturation,
+  formatHighestSustainedRate,
+  formatSweptValue,
+  listSweepSeries,
+} from "../summary/sweep.ts";
 import { describeBenchmarkConditions, describeRetries, isClosedLoop } from "./closed-loop.ts";
 import { lockDocument } from "./lock.ts";
 
 /** The report of `harness lock --sweep`. Its findings are shown as those of any run. */
-export function sweepDocument(result: LockResult, sweep: Sweep): ReportDocument {
+export function sweepDocument(result: LockResult, sweep: ParameterSweep): ReportDocument {
   const { seed, durationMs, plan, status } = result;
   const usual = lockDocument(result);
   const stored =
@@ -25,7 +31,7 @@ export function sweepDocument(result: LockResult, sweep: Sweep): ReportDocument 
   return {
     ...usual,
     kind: "sweep",
-    setting: `${visible(describeSweep(result, sweep), 400)}, seed ${seed}, ${formatLength(durationMs)}.${stored}`,
+    setting: `${escapeAndTruncate(describeSweep(result, sweep), 400)}, seed ${seed}, ${formatRunDuration(durationMs)}.${stored}`,
     charts: undefined,
     figures: kneeTable(sweep),
     figureNotes: [
@@ -36,47 +42,47 @@ export function sweepDocument(result: LockResult, sweep: Sweep): ReportDocument 
     evidence: status === "failed" ? usual.evidence : [],
     sections: [
       ...usual.sections.filter(({ id }) => id === "findings"),
-      plotSection(
+      sweepChartSection(
         sweep.of,
-        listArms(sweep).map((points) => ({ points, label: nameColumn(points[0]!) })),
+        listSweepSeries(sweep).map((points) => ({ points, label: lockColumnHeading(points[0]!) })),
       ),
       {
         id: "steps",
         title: "Step by step",
-        blocks: listArms(sweep).map((points): Block => ({ table: stepTable(sweep, points) })),
+        blocks: listSweepSeries(sweep).map((points): ReportBlock => ({ table: stepTable(sweep, points) })),
       },
     ],
   };
 }
 
 /** Plots each metric against the swept option. */
-export function plotSection(of: Sweep["of"], arms: readonly Omit<SweepLine, "series">[]): Section {
+export function sweepChartSection(of: ParameterSweep["of"], arms: readonly Omit<SweepLine, "series">[]): ReportSection {
   let locks = 0;
   const lines = arms.map((arm) => ({
     ...arm,
     series: arm.points[0]?.role === "lock" ? (`s${(locks++ % 6) + 1}` as SeriesName) : "s-control",
   }));
-  const figures = chooseFigures(lines.flatMap(({ points }) => points));
+  const figures = chooseLoadMetrics(lines.flatMap(({ points }) => points));
   const charts = () =>
     figures.map((shown, index) => ({
-      title: labelFigure(shown),
+      title: loadMetricLabel(shown),
       content: sweepChart(`sweep-${index}`, of, shown, lines),
     }));
   return {
     id: "sweep",
     title: `Against the ${of}`,
-    blocks: figures.length === 0 ? [] : [{ picture: () => choice("sweep-of", charts()) }],
+    blocks: figures.length === 0 ? [] : [{ picture: () => renderTabGroup("sweep-of", charts()) }],
   };
 }
 
-function stepTable({ of }: Sweep, points: readonly SweepPoint[]): Table {
-  const figures = chooseFigures(points).filter((figure) => fitsArm(figure, points[0]!));
+function stepTable({ of }: ParameterSweep, points: readonly SweepPoint[]): ReportTable {
+  const figures = chooseLoadMetrics(points).filter((figure) => isMetricApplicable(figure, points[0]!));
   const hasJobs = points.some(({ jobs }) => jobs.offered > 0);
   const backlog = (point: SweepPoint) =>
     hasGrowingBacklog(point) ? ({ text: "not sustained", tone: "strong" } as const) : "sustained";
   return {
     head: [
-      nameColumn(points[0]!),
+      lockColumnHeading(points[0]!),
       ...(hasJobs ? [""] : []),
       ...figures.map(({ name: [small, text] }) => ({ small, text })),
     ],
@@ -84,18 +90,25 @@ function stepTable({ of }: Sweep, points: readonly SweepPoint[]): Table {
     rows: points.map((point) => [
       formatSweptValue(of, point.value),
       ...(hasJobs ? [backlog(point)] : []),
-      ...figures.map((figure) => showFigure(figure, point)),
+      ...figures.map((figure) => formatLoadMetric(figure, point)),
     ]),
   };
 }
 
-function kneeTable(sweep: Sweep): Table | undefined {
-  const rows = listArms(sweep).flatMap(([point]) => {
+function kneeTable(sweep: ParameterSweep): ReportTable | undefined {
+  const rows = listSweepSeries(sweep).flatMap(([point]) => {
     const knee = sweep.knees?.find(({ arm }) => arm === point!.name);
     if (!knee) return [];
     const { failedPerSecond: failed } = knee;
-    const limit = failed === null ? nothing : (findKneeBottleneck(sweep, knee)?.what ?? "lock");
-    return [[nameColumn(point!), nameKnee(knee), failed === null ? nothing : formatSweptValue("rate", failed), limit]];
+    const limit = failed === null ? MISSING_VALUE_DASH : (findBottleneckAtSaturation(sweep, knee)?.what ?? "lock");
+    return [
+      [
+        lockColumnHeading(point!),
+        formatHighestSustainedRate(knee),
+        failed === null ? MISSING_VALUE_DASH : formatSweptValue("rate", failed),
+        limit,
+      ],
+    ];
   });
   return rows.length === 0
     ? undefined
@@ -103,34 +116,34 @@ function kneeTable(sweep: Sweep): Table | undefined {
 }
 
 /** Explains that at a fixed rate, a refused job waits for the queue's redelivery, so that the lock is not blamed for the delay. */
-function describeRedelivery({ config }: LockResult, { points }: Sweep): string[] {
+function describeRedelivery({ config }: LockResult, { points }: ParameterSweep): string[] {
   const isRedelivered = ({ jobs }: SweepPoint) => jobs.offered > 0 && jobs.skipped > jobs.dropped;
   if (!points.some(isRedelivered)) return [];
   return [
-    `A job whose lock is already held waits until the queue delivers it again, after ${visible(String(config.visibility))} (--visibility). The times and the backlog include this wait. With --rate max, workers use the lock's own retry logic instead.`,
+    `A job whose lock is already held waits until the queue delivers it again, after ${escapeAndTruncate(String(config.visibility))} (--visibility). The times and the backlog include this wait. With --rate max, workers use the lock's own retry logic instead.`,
   ];
 }
 
-function nameLimitsOfKnees(sweep: Sweep): string[] {
-  return listArms(sweep).flatMap(([point]) => {
+function nameLimitsOfKnees(sweep: ParameterSweep): string[] {
+  return listSweepSeries(sweep).flatMap(([point]) => {
     const knee = sweep.knees?.find(({ arm }) => arm === point!.name);
     if (!knee?.failedPerSecond) return [];
-    const [limit, name] = [findKneeBottleneck(sweep, knee), nameColumn(point!)];
+    const [limit, name] = [findBottleneckAtSaturation(sweep, knee), lockColumnHeading(point!)];
     if (limit)
       return `${name} at ${formatSweptValue("rate", knee.failedPerSecond)}: the ${limit.what} was the bottleneck: ${limit.why}.`;
     return `${name}: a job takes up a worker's slot while it waits for the lock, so more workers or a higher concurrency may sustain a higher rate.`;
   });
 }
 
-function nameLimitedPoints({ plan }: LockResult, sweep: Sweep): string[] {
-  return listArms(sweep).flatMap((points) => {
+function nameLimitedPoints({ plan }: LockResult, sweep: ParameterSweep): string[] {
+  return listSweepSeries(sweep).flatMap((points) => {
     const limited = points.flatMap((point) => {
       const bottleneck = findBottleneck(point, plan.hotKeys?.holdMs);
       return bottleneck ? [{ ...bottleneck, at: formatSweptValue(sweep.of, point.value) }] : [];
     });
     return [...groupBy(limited, ({ what }) => what)].map(
       ([what, own]) =>
-        `The ${what} was the bottleneck for ${nameColumn(points[0]!)} with ${enumerate(own.map(({ at }) => at))}. With ${own[0]!.at}, ${own[0]!.why}.`,
+        `The ${what} was the bottleneck for ${lockColumnHeading(points[0]!)} with ${joinWithAnd(own.map(({ at }) => at))}. With ${own[0]!.at}, ${own[0]!.why}.`,
     );
   });
 }

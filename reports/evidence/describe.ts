@@ -3,34 +3,47 @@ import type { Evidence, FindingClass } from "../../harness/contracts/check.ts";
 import { commandText, type TraceDetail } from "../../harness/contracts/history.ts";
 import { ORACLES } from "../../harness/converge/oracles/registry.ts";
 import { checkRegistry, findingClassOf } from "../../harness/lock/checks/registry.ts";
-import { type Cause, capital, groupByCause, type ShownFinding, sentence, tagOf } from "../../harness/results/causes.ts";
-import { formatDuration, visible } from "../format.ts";
-import { type Classified, olderTextOf } from "./older-classes.ts";
+import {
+  capitalizeFirstWord,
+  type FailureCause,
+  findingTag,
+  groupByCause,
+  type ShownFinding,
+  toSentence,
+} from "../../harness/results/causes.ts";
+import { escapeAndTruncate, formatDuration } from "../format.ts";
+import { type FindingTextLookup, legacyFindingText } from "./older-classes.ts";
 
 /** Groups the findings of any kind of result by their cause. */
-export function causesOf(findings: readonly ShownFinding[]): Cause[] {
+export function groupFindingsByCause(findings: readonly ShownFinding[]): FailureCause[] {
   return groupByCause(findings, (finding) => {
     const title = titleOfOracle(finding.check);
     return (
-      textOfFinding(finding) ?? (title === undefined ? undefined : { title: capital(title), why: finding.message })
+      textOfFinding(finding) ??
+      (title === undefined ? undefined : { title: capitalizeFirstWord(title), why: finding.message })
     );
   });
 }
 
 /** A finding's title, explanation and fix. Undefined if only older versions produce this kind of finding. */
-export function textOfFinding(finding: Classified): FindingClass | undefined {
+export function textOfFinding(finding: FindingTextLookup): FindingClass | undefined {
   const text = findingClassOf(finding);
   // The cast is needed because `harness app` finding texts have no `fix` unless the cause is proven.
-  return text ? { ...text, ...olderTextOf(finding) } : (appFindingTexts[finding.class] as FindingClass | undefined);
+  return text
+    ? { ...text, ...legacyFindingText(finding) }
+    : (appFindingTexts[finding.class] as FindingClass | undefined);
 }
 
 export const titleOfFinding = (finding: ShownFinding): string =>
-  finding.title ?? textOfFinding(finding)?.title ?? tagOf(finding);
+  finding.title ?? textOfFinding(finding)?.title ?? findingTag(finding);
 
 /** Lists a cause's root finding and then its consequences, one per line. Empty if there are no consequences. */
-export function listConsequences({ root, findings }: Cause, ofOtherSchedules: readonly ShownFinding[] = []): string[] {
+export function listConsequences(
+  { root, findings }: FailureCause,
+  ofOtherSchedules: readonly ShownFinding[] = [],
+): string[] {
   const countLinks = (finding: ShownFinding, left = findings.length): number => {
-    const reason = findings.find((other) => tagOf(other) === finding.causedBy);
+    const reason = findings.find((other) => findingTag(other) === finding.causedBy);
     return reason && left > 0 ? 1 + countLinks(reason, left - 1) : 0;
   };
   const later = findings
@@ -45,11 +58,11 @@ export function listConsequences({ root, findings }: Cause, ofOtherSchedules: re
 }
 
 /** Explains the name of a check in a report: its rule, and the title of the finding. */
-export function meaningOf(finding: { check: string; class: string }): string | undefined {
+export function explainCheckOfFinding(finding: { check: string; class: string }): string | undefined {
   const rule = checkRegistry.find(({ name }) => name === finding.check)?.summary;
   const oracle = ORACLES.find(({ name }) => name === finding.check)?.summary;
   const said = [rule, textOfFinding(finding)?.title, oracle].flatMap((text) =>
-    text === undefined ? [] : [sentence(text)],
+    text === undefined ? [] : [toSentence(text)],
   );
   return said.length === 0 ? undefined : said.join(" ");
 }
@@ -92,13 +105,13 @@ export function describeEvidence(evidence: readonly Evidence[]): DescribedEviden
       withKey: common.key === undefined,
       withToken: isTokenOfRedis(event, evidence),
     }),
-    note: event.note === undefined ? undefined : brief(visible(event.note, 400)),
+    note: event.note === undefined ? undefined : brief(escapeAndTruncate(event.note, 400)),
   }));
   const named = Object.entries(common).flatMap(([name, value]) =>
     // Round 0 marks events from a virtual-time search, so it is not shown.
     value === undefined || value === 0 || (name === "job" && value === common.key)
       ? []
-      : [`${name} ${visible(String(value), 80)}`],
+      : [`${name} ${escapeAndTruncate(String(value), 80)}`],
   );
   return { common: named, events };
 }
@@ -128,11 +141,11 @@ function actorOf(event: Evidence): string {
 
 /** Labels a worker by its role and number, or as "worker N" if it has no role. */
 const nameOfWorker = ({ worker, role = "worker" }: { worker: number; role?: unknown }): string =>
-  `${visible(String(role), 40)} ${worker}`;
+  `${escapeAndTruncate(String(role), 40)} ${worker}`;
 
 /** Describes a history event as a phrase, such as "adds the job". The caller prints who did it. */
 export function describeEvent(event: Evidence): string {
-  const outcome = event.outcome === undefined ? "" : visible(event.outcome, 60);
+  const outcome = event.outcome === undefined ? "" : escapeAndTruncate(event.outcome, 60);
   switch (event.op) {
     case "arrive":
       return byPhase(
@@ -206,10 +219,10 @@ export function describeEvent(event: Evidence): string {
     case "fault":
       return describeFault(event, outcome);
     case "worker":
-      if (outcome === "shared-key") return visible(`sends ${event.detail?.text}`, 200);
+      if (outcome === "shared-key") return escapeAndTruncate(`sends ${event.detail?.text}`, 200);
       if (typeof event.detail?.text === "string") {
         const { command, text } = event.detail;
-        return visible(command === undefined ? `prints: ${text}` : `${command} → ${text}`, 200);
+        return escapeAndTruncate(command === undefined ? `prints: ${text}` : `${command} → ${text}`, 200);
       }
       return outcome === "" ? `process: ${event.phase}` : `process ${outcome}`;
     case "round":
@@ -223,12 +236,12 @@ export function describeEvent(event: Evidence): string {
     case "witness":
       return "records an effect";
     case "trace":
-      return visible(
+      return escapeAndTruncate(
         `${describeTrace(event.detail as TraceDetail | undefined, nameOfWorker({ ...event, worker: Number(event.detail?.worker) }))}${replyOf(event)}`,
         200,
       );
     default:
-      return `${visible(String(event.op), 40)} ${event.phase}${suffix(outcome)}`;
+      return `${escapeAndTruncate(String(event.op), 40)} ${event.phase}${suffix(outcome)}`;
   }
 }
 
@@ -236,7 +249,10 @@ const replyOf = ({ detail }: Evidence): string => (typeof detail?.reply === "str
 
 function describeAnswer({ request, status, tookMs, body }: Record<string, unknown>): string {
   const answer = status === 0 ? "no answer" : `status ${status}`;
-  return visible(`${request}: ${answer} after ${formatDuration(Number(tookMs))}${body ? `, "${body}"` : ""}`, 200);
+  return escapeAndTruncate(
+    `${request}: ${answer} after ${formatDuration(Number(tookMs))}${body ? `, "${body}"` : ""}`,
+    200,
+  );
 }
 
 function describeTrace(detail: TraceDetail | undefined, worker: string): string {
@@ -272,7 +288,7 @@ function describeFault(event: Evidence, outcome: string): string {
   const name = textOf(event.detail?.name) ?? textOf(event.detail?.id) ?? "a fault";
   if (outcome === "hit") {
     const { worker, command = "command" } = event.detail ?? {};
-    return visible(`${name} hits worker ${worker}'s ${command}${replyOf(event)}`, 200);
+    return escapeAndTruncate(`${name} hits worker ${worker}'s ${command}${replyOf(event)}`, 200);
   }
   const target = textOf(event.detail?.target);
   const verb =
@@ -288,7 +304,7 @@ const faultWords = new Map([
 ]);
 
 function textOf(value: unknown): string | undefined {
-  return typeof value === "string" ? visible(value, 80) : undefined;
+  return typeof value === "string" ? escapeAndTruncate(value, 80) : undefined;
 }
 
 const tokenMatters = new Set(["acquire", "extend", "release", "lost"]);
@@ -298,30 +314,31 @@ function factsOf(
   { withJob, withKey, withToken }: { withJob: boolean; withKey: boolean; withToken: boolean },
 ): string[] {
   const facts: string[] = [];
-  if (withJob && event.job !== undefined) facts.push(`job ${visible(event.job, 60)}`);
-  if (withKey && event.key !== undefined && event.key !== event.job) facts.push(`key ${visible(event.key, 60)}`);
+  if (withJob && event.job !== undefined) facts.push(`job ${escapeAndTruncate(event.job, 60)}`);
+  if (withKey && event.key !== undefined && event.key !== event.job)
+    facts.push(`key ${escapeAndTruncate(event.key, 60)}`);
   if (withToken && event.token !== undefined && tokenMatters.has(event.op))
     facts.push(`token ${shortToken(event.token)}`);
   if (event.fencingToken !== undefined) facts.push(`fence ${event.fencingToken}`);
   if (event.validUntilMs !== undefined && event.wallMs !== undefined)
     facts.push(`valid ${formatDuration(event.validUntilMs - event.wallMs)} more`);
-  if (typeof event.detail?.place === "string") facts.push(`at ${visible(event.detail.place, 200)}`);
-  if (event.error !== undefined) facts.push(`error: ${visible(event.error, 160)}`);
+  if (typeof event.detail?.place === "string") facts.push(`at ${escapeAndTruncate(event.detail.place, 200)}`);
+  if (event.error !== undefined) facts.push(`error: ${escapeAndTruncate(event.error, 160)}`);
   return facts;
 }
 
 function shortToken(token: string): string {
-  return token.length > 12 ? `${visible(token.slice(0, 8))}…` : visible(token);
+  return token.length > 12 ? `${escapeAndTruncate(token.slice(0, 8))}…` : escapeAndTruncate(token);
 }
 
 /** The title of a warning, with the time for which its leftover key keeps other workers out. */
-export const withBlockedTime = (title: string, { blockedMs }: Pick<ShownFinding, "blockedMs">): string =>
+export const appendKeyBlockedDuration = (title: string, { blockedMs }: Pick<ShownFinding, "blockedMs">): string =>
   blockedMs === undefined ? title : `${title}. The key blocked other workers for ${formatDuration(blockedMs)}`;
 
 /** What a lock in another language wrote to stderr, as lines under a heading. Empty if it wrote nothing. */
-export function listStderr({ findings }: Pick<Cause, "findings">): string[] {
+export function listStderr({ findings }: Pick<FailureCause, "findings">): string[] {
   const stderr = findings.find((finding) => finding.stderr)?.stderr;
   return stderr
-    ? ["The lock's process wrote to stderr:", ...stderr.split("\n").map((line) => `  ${visible(line, 300)}`)]
+    ? ["The lock's process wrote to stderr:", ...stderr.split("\n").map((line) => `  ${escapeAndTruncate(line, 300)}`)]
     : [];
 }

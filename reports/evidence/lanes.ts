@@ -1,14 +1,14 @@
 import type { Evidence } from "../../harness/contracts/check.ts";
 import { parseTargets } from "../../harness/contracts/fault.ts";
 import type { FaultRecord, LockResult } from "../../harness/results/lock-schema.ts";
-import type { CellFault } from "../../harness/results/matrix-schema.ts";
+import type { FaultTimeSpan } from "../../harness/results/matrix-schema.ts";
 
-export interface Span {
+export interface TimelineSpan {
   fromMs: number;
   toMs: number;
 }
 
-export interface LaneHold extends Span {
+export interface TimelineLockHold extends TimelineSpan {
   key: string | undefined;
   /** The lock's expiry time according to its library, in ms. Undefined if the library reported none. */
   claimEndsMs: number | undefined;
@@ -19,7 +19,7 @@ export interface LaneHold extends Span {
   open: boolean;
 }
 
-export interface LaneMark {
+export interface TimelineEventMarker {
   atMs: number;
   kind: "grant" | "refused" | "effect" | "release" | "lost" | "ack" | "other";
   /** Number of the event in the excerpt, from 1. */
@@ -28,14 +28,14 @@ export interface LaneMark {
   command: string | undefined;
 }
 
-export interface Lane {
+export interface WorkerTimelineLane {
   worker: number;
   execution: string | undefined;
-  holds: LaneHold[];
-  marks: LaneMark[];
+  holds: TimelineLockHold[];
+  marks: TimelineEventMarker[];
 }
 
-export interface FaultSpan extends Span {
+export interface FaultSpan extends TimelineSpan {
   name: string;
   target: string;
   /** The worker that the fault hits. Undefined: it hits all workers. */
@@ -44,21 +44,21 @@ export interface FaultSpan extends Span {
 
 interface LaneDiagram {
   endMs: number;
-  lanes: Lane[];
+  lanes: WorkerTimelineLane[];
   faults: FaultSpan[];
   /** The time spans in which the same lock had two holders. Holds with an unknown end are excluded. */
-  overlaps: Span[];
+  overlaps: TimelineSpan[];
 }
 
 /**
  * Lays out a history excerpt as a swimlane diagram, with one lane per job execution, with its lock holds and events. Times are ms
  * since the first event.
  */
-export function laneDiagram(evidence: readonly Evidence[]): LaneDiagram {
+export function layOutWorkerTimeline(evidence: readonly Evidence[]): LaneDiagram {
   const first = Math.min(...evidence.map(({ atNs }) => atNs));
   const ms = (event: Evidence) => (event.atNs - first) / 1e6;
   const endMs = Math.max(0, ...evidence.map(ms));
-  const lanes = new Map<string, Lane>();
+  const lanes = new Map<string, WorkerTimelineLane>();
   for (const [index, event] of evidence.entries()) {
     const worker = event.op === "trace" ? Number(event.detail?.worker ?? 0) : event.worker;
     if (worker === 0 || event.op === "fault" || event.op === "witness") continue;
@@ -72,7 +72,7 @@ export function laneDiagram(evidence: readonly Evidence[]): LaneDiagram {
 }
 
 /** Moves events that belong to no job execution into the timeline row of their worker's first execution, if there is one. */
-function withoutStrays(lanes: readonly Lane[]): Lane[] {
+function withoutStrays(lanes: readonly WorkerTimelineLane[]): WorkerTimelineLane[] {
   return lanes.filter((lane) => {
     const home = lanes.find((other) => other !== lane && other.worker === lane.worker && other.execution !== undefined);
     if (lane.execution !== undefined || home === undefined) return true;
@@ -82,16 +82,16 @@ function withoutStrays(lanes: readonly Lane[]): Lane[] {
   });
 }
 
-function laneOf(lanes: Map<string, Lane>, event: Evidence): Lane {
+function laneOf(lanes: Map<string, WorkerTimelineLane>, event: Evidence): WorkerTimelineLane {
   const place = `${event.worker} ${event.execution ?? ""}`;
   const known = lanes.get(place);
   if (known !== undefined) return known;
-  const lane: Lane = { worker: event.worker, execution: event.execution, holds: [], marks: [] };
+  const lane: WorkerTimelineLane = { worker: event.worker, execution: event.execution, holds: [], marks: [] };
   lanes.set(place, lane);
   return lane;
 }
 
-function addToLane(lane: Lane, event: Evidence, atMs: number, number: number): void {
+function addToLane(lane: WorkerTimelineLane, event: Evidence, atMs: number, number: number): void {
   const current = lane.holds.findLast(({ toMs }) => toMs > atMs);
   const granted =
     event.op === "acquire" && event.phase === "ok" && event.outcome !== "refused" && event.outcome !== "failed";
@@ -124,7 +124,7 @@ function claimEnd({ atNs, promiseEndsAtNs, validUntilMs, wallMs }: Evidence, atM
   return validUntilMs === undefined || wallMs === undefined ? undefined : atMs + (validUntilMs - wallMs);
 }
 
-function markKind({ op, outcome }: Evidence, granted: boolean): LaneMark["kind"] {
+function markKind({ op, outcome }: Evidence, granted: boolean): TimelineEventMarker["kind"] {
   if (granted) return "grant";
   if (op === "acquire" && outcome === "refused") return "refused";
   return op === "effect" || op === "release" || op === "lost" || op === "ack" ? op : "other";
@@ -146,7 +146,7 @@ function faultSpans(evidence: readonly Evidence[], ms: (event: Evidence) => numb
         id: place,
         name: typeof name === "string" ? name : "fault",
         target: typeof target === "string" ? target : "",
-        worker: workerOf(target),
+        worker: workerOfFaultTarget(target),
         fromMs,
         toMs: endMs,
         healed: false,
@@ -157,12 +157,12 @@ function faultSpans(evidence: readonly Evidence[], ms: (event: Evidence) => numb
 }
 
 /** Extracts the worker's number from a fault target such as `worker:2` or `client:2`. */
-export function workerOf(target: unknown): number | undefined {
+export function workerOfFaultTarget(target: unknown): number | undefined {
   const { targets, workers } = parseTargets(String(target));
   return targets.flat().length === 1 ? workers[0] : undefined;
 }
 
-function overlapsOf(lanes: readonly Lane[]): Span[] {
+function overlapsOf(lanes: readonly WorkerTimelineLane[]): TimelineSpan[] {
   const holds = lanes.flatMap((lane) => lane.holds.filter(({ open }) => !open));
   return holds.flatMap((one, index) =>
     holds.slice(index + 1).flatMap((other) => {
@@ -182,7 +182,7 @@ interface Excerpt {
  * The pauses, stops and cuts that lasted while an excerpt of the history happened, in ms since its first event.
  * Faults that last a whole round, such as jitter or a clock offset, are left out.
  */
-export function faultsNear(
+export function faultsDuringFinding(
   result: Pick<LockResult, "arms" | "faults" | "plan" | "trials">,
   { arm, evidence }: Excerpt,
 ): FaultSpan[] {
@@ -194,23 +194,28 @@ export function faultsNear(
   const { loadStartNs } = round;
   const faults = (trial ?? result).faults
     .filter((fault) => fault.arm === arm && fault.round === first.round && !lastsTheRound(fault, roundMs))
-    .flatMap(({ name, target, injectedAtMs, healedAtMs }): CellFault[] => {
+    .flatMap(({ name, target, injectedAtMs, healedAtMs }): FaultTimeSpan[] => {
       if (injectedAtMs === null) return [];
       const fromNs = loadStartNs + injectedAtMs * 1e6;
       return [{ name, target, fromNs, toNs: healedAtMs === null ? fromNs : loadStartNs + healedAtMs * 1e6 }];
     });
-  return cellFaultsNear(faults, { evidence });
+  return clipFaultsToEvidence(faults, { evidence });
 }
 
 /** The faults that overlap the evidence, in ms since its first event. */
-export function cellFaultsNear(faults: readonly CellFault[], { evidence }: Pick<Excerpt, "evidence">): FaultSpan[] {
+export function clipFaultsToEvidence(
+  faults: readonly FaultTimeSpan[],
+  { evidence }: Pick<Excerpt, "evidence">,
+): FaultSpan[] {
   const [first] = evidence;
   if (first === undefined) return [];
   const endMs = Math.max(...evidence.map(({ atNs }) => (atNs - first.atNs) / 1e6));
   return faults.flatMap(({ name, target, fromNs, toNs }) => {
     const [fromMs, toMs] = [(fromNs - first.atNs) / 1e6, (toNs - first.atNs) / 1e6];
     if (toMs < 0 || fromMs > endMs) return [];
-    return [{ name, target, worker: workerOf(target), fromMs: Math.max(0, fromMs), toMs: Math.min(endMs, toMs) }];
+    return [
+      { name, target, worker: workerOfFaultTarget(target), fromMs: Math.max(0, fromMs), toMs: Math.min(endMs, toMs) },
+    ];
   });
 }
 

@@ -1,8 +1,8 @@
 import type { FindingClass } from "../../harness/contracts/check.ts";
-import { tagOf } from "../../harness/results/causes.ts";
+import { findingTag } from "../../harness/results/causes.ts";
 
 /** The finding fields needed to look up its title and explanation. */
-export interface Classified {
+export interface FindingTextLookup {
   check: string;
   class: string;
   /** The finding's kind. Its absence identifies a result from an older version. */
@@ -42,11 +42,11 @@ const OLDER: Readonly<Record<string, Partial<FindingClass>>> = {
 };
 
 /** Returns the text overrides for a finding that an older version stored, if any apply. */
-export function olderTextOf(finding: Classified): Partial<FindingClass> | undefined {
+export function legacyFindingText(finding: FindingTextLookup): Partial<FindingClass> | undefined {
   const { check, kind, evidence } = finding;
   if (kind !== undefined || evidence === undefined) return undefined;
   const holder = evidence.find(({ op, phase }) => op === "acquire" && phase === "ok")?.worker;
   const sender = evidence.findLast(({ op }) => op === "trace")?.detail?.worker;
   const showsTheft = holder !== undefined && sender !== undefined && sender !== holder;
-  return check === "ownership" && showsTheft ? undefined : OLDER[tagOf(finding)];
+  return check === "ownership" && showsTheft ? undefined : OLDER[findingTag(finding)];
 }

@@ -1,5 +1,5 @@
 import type { Evidence, Finding, FindingText } from "../../harness/contracts/check.ts";
-import { type Cause, groupByCause, type ShownFinding, tagOf } from "../../harness/results/causes.ts";
+import { type FailureCause, findingTag, groupByCause, type ShownFinding } from "../../harness/results/causes.ts";
 import { textOfFinding } from "./describe.ts";
 
 const HELD = "Two jobs of one worker held the same lock";
@@ -26,11 +26,11 @@ const ONE_WORKER: Readonly<Record<string, Partial<FindingText>>> = {
 };
 
 /** The root cause of one schedule's findings. They all describe one incident, so the title can be more specific than for a whole run. */
-export function causeInSchedule(findings: readonly Finding[]): Cause {
+export function rootCauseOfSchedule(findings: readonly Finding[]): FailureCause {
   const isOneWorker = isWithinOneWorker(findings);
   const wording = (finding: ShownFinding) => {
     const text = textOfFinding(finding);
-    return text && isOneWorker ? { ...text, ...ONE_WORKER[tagOf(finding)] } : text;
+    return text && isOneWorker ? { ...text, ...ONE_WORKER[findingTag(finding)] } : text;
   };
   const cause = groupByCause(isOneWorker ? withDiagnosesOfOneWorker(findings) : findings, wording)[0]!;
   const { root, told, explanation } = cause;
@@ -63,7 +63,7 @@ function isWithinOneWorker(findings: readonly Finding[]): boolean {
 
 /** Rewords the diagnoses that quote a two-worker explanation, for an incident within one worker. */
 function withDiagnosesOfOneWorker(findings: readonly Finding[]): Finding[] {
-  const explanations = new Map(findings.map((one) => [textOfFinding(one)?.why, ONE_WORKER[tagOf(one)]?.why]));
+  const explanations = new Map(findings.map((one) => [textOfFinding(one)?.why, ONE_WORKER[findingTag(one)]?.why]));
   return findings.map((finding) => {
     const { diagnosis } = finding;
     const cause = diagnosis && explanations.get(diagnosis.cause);

@@ -1,15 +1,15 @@
 import type { SourceExcerpt, StackFrame } from "../../harness/results/common-schema.ts";
-import type { Cell } from "../document.ts";
-import { visible } from "../format.ts";
+import type { TableCell } from "../document.ts";
+import { escapeAndTruncate } from "../format.ts";
 
 /** Shortens a source location to `api.ts:12`, or to the package name for a dependency. */
-export function showPlace(place = ""): Cell {
+export function sourceLocationCell(place = ""): TableCell {
   // The `^` anchors prevent quadratic matching time on long paths.
   const name = /^.*node_modules[/\\](?!holdfast[/\\])((?:@[^/\\]+[/\\])?[^/\\]+)/m.exec(place)?.[1];
-  return { text: visible(name ?? place.replace(/^.*[/\\]/m, ""), 60), tone: "quiet" };
+  return { text: escapeAndTruncate(name ?? place.replace(/^.*[/\\]/m, ""), 60), tone: "quiet" };
 }
 
 export const formatFrame = ({ name, place }: StackFrame): string =>
-  visible(name ? `at ${name} (${place})` : `at ${place}`, 400);
+  escapeAndTruncate(name ? `at ${name} (${place})` : `at ${place}`, 400);
 
 export const readLineNumber = ({ place }: SourceExcerpt): number => Number(/\d+$/.exec(place));

@@ -1,25 +1,30 @@
 import type { Evidence } from "../../harness/contracts/check.ts";
-import { capital, tagOf, timesText } from "../../harness/results/causes.ts";
+import { capitalizeFirstWord, findingTag, formatOccurrenceCount } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
-import { type ShownCause, type SpokenVerdict, says } from "../document.ts";
-import { describeEvidence, listConsequences, listStderr, meaningOf } from "../evidence/describe.ts";
-import { formatMs, formatNumber, plural, unbroken } from "../format.ts";
-import { type PropertyRow, type PropertyTable, stateLabel, stateMarks } from "../summary/properties.ts";
+import { type DisplayedFailureCause, includesIgnoringCase, type VerdictWording } from "../document.ts";
+import { describeEvidence, explainCheckOfFinding, listConsequences, listStderr } from "../evidence/describe.ts";
+import { formatMs, formatNumber, plural, withNoBreakSpaces } from "../format.ts";
+import {
+  PROPERTY_STATE_SYMBOLS,
+  type PropertyRow,
+  type PropertyTable,
+  propertyStateLabel,
+} from "../summary/properties.ts";
 import { eventTimeline } from "./charts/timeline.ts";
-import { type Fragment, html, type Markup, name, render } from "./markup.ts";
-import { drawSources } from "./source.ts";
+import { type HtmlFragment, html, type Markup, renderHtmlFragment, sanitizeName } from "./markup.ts";
+import { renderSourceExcerpts } from "./source.ts";
 
-interface Verdict extends SpokenVerdict {
+interface Verdict extends VerdictWording {
   status: Status;
   /** A one-line description of the run, such as its lock, workers and job rate. */
   setting: string;
   /** A subtitle beside the status badge, such as the names of two compared runs. */
   about?: string | undefined;
   /** The verdict banner's tables of headline metrics and checked properties. */
-  tables?: Fragment;
+  tables?: HtmlFragment;
   /** A drawing of the worst finding. */
-  picture?: Fragment;
+  picture?: HtmlFragment;
   /** The rerun command. Absent on a page with several results. */
   replay?: string;
 }
@@ -27,23 +32,24 @@ interface Verdict extends SpokenVerdict {
 /** The banner at the top of a report: the verdict, its reason, the evidence, the fix and the rerun command. */
 export function verdictBanner(verdict: Verdict): Markup {
   const { status, word, headline, reason, fix, setting, about, tables, picture, replay } = verdict;
-  const say = html`<div class="verdict-say"><span class="badge">${word === undefined && signs[status]}${word ?? status}</span>${about !== undefined && html`<span class="about">${about}</span>`}<h1>${wholeWords(unbroken(headline))}</h1>${reason !== undefined && html`<p class="why">${withCode(unbroken(reason))}</p>`}</div>`;
-  const help = fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${withCode(unbroken(fix))}</p>`;
-  const again = replay !== undefined && html`<p class="again">Run it again</p>${command(replay)}`;
-  const first = render(tables) !== "" && html`<div class="verdict-do">${tables}</div>`;
-  const shown = render(picture) !== "" && html`<div class="picture">${picture}</div>`;
+  const say = html`<div class="verdict-say"><span class="badge">${word === undefined && signs[status]}${word ?? status}</span>${about !== undefined && html`<span class="about">${about}</span>`}<h1>${wholeWords(withNoBreakSpaces(headline))}</h1>${reason !== undefined && html`<p class="why">${renderInlineCode(withNoBreakSpaces(reason))}</p>`}</div>`;
+  const help =
+    fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${renderInlineCode(withNoBreakSpaces(fix))}</p>`;
+  const again = replay !== undefined && html`<p class="again">Run it again</p>${copyableCommand(replay)}`;
+  const first = renderHtmlFragment(tables) !== "" && html`<div class="verdict-do">${tables}</div>`;
+  const shown = renderHtmlFragment(picture) !== "" && html`<div class="picture">${picture}</div>`;
   return html`<div class="verdict is-${word === undefined ? status : "neutral"}">${say}${first}${shown}<div class="verdict-do">${help}${again}<p class="small quiet">${setting}</p></div></div>`;
 }
 
 /** Shows text between backticks as code. */
-export const withCode = (text: string): Fragment =>
+export const renderInlineCode = (text: string): HtmlFragment =>
   text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 1 ? html`<code>${part}</code>` : part));
 
 /**
  * Prevents line breaks inside hyphenated names such as `set-nx`, before the punctuation that follows them, and inside short
  * quotations.
  */
-const wholeWords = (text: string): Fragment =>
+const wholeWords = (text: string): HtmlFragment =>
   text
     .split(/(\(?[\w./]+(?:-[\w./]+)+[,:;)]*|"[\w ?]{1,16}")/)
     .map((part, index) => (index % 2 === 1 ? html`<span class="whole">${part}</span>` : part));
@@ -68,41 +74,41 @@ const maxEvents = 60;
  * Renders a card for each cause, with its explanation, evidence and fix. The first card's evidence is expanded.
  * @param id the prefix of the cards' anchors
  */
-export function causeCards(causes: readonly ShownCause[], id: string): Markup {
+export function renderFailureCauseCards(causes: readonly DisplayedFailureCause[], id: string): Markup {
   const left = causes.length - maxCauses;
   return html`${causes.slice(0, maxCauses).map((cause, index) => card(cause, `${id}-${index + 1}`, index === 0))}${left > 0 && html`<p class="quiet">${formatNumber(left)} more findings are in result.json.</p>`}`;
 }
 
-function card(cause: ShownCause, place: string, open: boolean): Markup {
+function card(cause: DisplayedFailureCause, place: string, open: boolean): Markup {
   const { arm, title, why, fix, inherent, id = place } = cause;
   const limit = inherent && " No lock with a TTL can prevent this, so it does not fail the run.";
-  return html`<article class="finding${inherent && " inherent"}" id="${id}" aria-labelledby="${id}-title"><h3 id="${id}-title">${title}${timesText(cause)}</h3><p class="why"><strong>${name(arm)}</strong> ${why}${limit}</p>${causePicture(cause, open, why)}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${withCode(fix)}</p>`}</article>`;
+  return html`<article class="finding${inherent && " inherent"}" id="${id}" aria-labelledby="${id}-title"><h3 id="${id}-title">${title}${formatOccurrenceCount(cause)}</h3><p class="why"><strong>${sanitizeName(arm)}</strong> ${why}${limit}</p>${renderFailureEvidence(cause, open, why)}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${renderInlineCode(fix)}</p>`}</article>`;
 }
 
 /** Renders a violation inside its expanded row of the property table: the evidence, then the explanation and the fix. */
-function causeInRow(cause: ShownCause, alreadySaid: string): Markup {
+function causeInRow(cause: DisplayedFailureCause, alreadySaid: string): Markup {
   const { why, fix } = cause;
-  return html`${causePicture(cause, true, alreadySaid)}${!says(alreadySaid, why) && html`<p class="why">${why}</p>`}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${withCode(fix)}</p>`}`;
+  return html`${renderFailureEvidence(cause, true, alreadySaid)}${!includesIgnoringCase(alreadySaid, why) && html`<p class="why">${why}</p>`}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${renderInlineCode(fix)}</p>`}`;
 }
 
 /**
  * The evidence of a cause: the timeline, the events in order, and the checks that found it.
  * @param alreadySaid the text that the reader has seen; it is not repeated
  */
-export function causePicture(cause: ShownCause, open: boolean, alreadySaid: string): Markup {
+export function renderFailureEvidence(cause: DisplayedFailureCause, open: boolean, alreadySaid: string): Markup {
   const { findings, steps = [], consequences, replay, test } = cause;
   const [{ message }] = findings;
   const stderr = listStderr(cause).join("\n");
   const tags = findings.map((found) =>
     tag(
       found,
-      html`${name(tagOf(found), 100)}${found.count > 1 && html` <small>${formatNumber(found.count)} ×</small>`}`,
+      html`${sanitizeName(findingTag(found), 100)}${found.count > 1 && html` <small>${formatNumber(found.count)} ×</small>`}`,
     ),
   );
-  return html`${!says(alreadySaid, message) && html`<p class="case">${capital(message)}</p>`}${sentences(steps)}${proof(cause, open)}${stderr && html`<pre>${stderr}</pre>`}${drawSources(cause.sources)}${sentences(listConsequences(cause, consequences))}<ul class="tags" aria-label="Finding type">${tags}</ul>${replay !== undefined && command(replay)}${test !== undefined && html`<p class="small">A regression test with these steps: <a href="${test}">${test}</a></p>`}`;
+  return html`${!includesIgnoringCase(alreadySaid, message) && html`<p class="case">${capitalizeFirstWord(message)}</p>`}${renderSentenceList(steps)}${proof(cause, open)}${stderr && html`<pre>${stderr}</pre>`}${renderSourceExcerpts(cause.sources)}${renderSentenceList(listConsequences(cause, consequences))}<ul class="tags" aria-label="Finding type">${tags}</ul>${replay !== undefined && copyableCommand(replay)}${test !== undefined && html`<p class="small">A regression test with these steps: <a href="${test}">${test}</a></p>`}`;
 }
 
-function proof({ title, findings, faults, example }: ShownCause, open: boolean): Markup {
+function proof({ title, findings, faults, example }: DisplayedFailureCause, open: boolean): Markup {
   if (example) return example.picture();
   const evidence = findings[0].evidence as readonly Evidence[];
   const timeline = eventTimeline(evidence, title, faults);
@@ -110,8 +116,8 @@ function proof({ title, findings, faults, example }: ShownCause, open: boolean):
 }
 
 /** Renders a check's name as an element that expands to explain the check. */
-function tag(finding: { check: string; class: string }, label: Fragment): Markup {
-  const meaning = meaningOf(finding);
+function tag(finding: { check: string; class: string }, label: HtmlFragment): Markup {
+  const meaning = explainCheckOfFinding(finding);
   return meaning === undefined
     ? html`<li>${label}</li>`
     : html`<li><details><summary>${label}</summary><p>${meaning}</p></details></li>`;
@@ -130,12 +136,12 @@ function eventList(evidence: readonly Evidence[], open: boolean): Markup {
 }
 
 /** A region that scrolls sideways, so that the whole page does not. It can get the keyboard focus. */
-export function scrolling(label: string, content: Fragment): Markup {
+export function scrollableRegion(label: string, content: HtmlFragment): Markup {
   return html`<div class="scroll" tabindex="0" role="region" aria-label="${label}">${content}</div>`;
 }
 
 /** Renders a shell command with a Copy button. */
-export function command(text: string): Markup {
+export function copyableCommand(text: string): Markup {
   return html`<div class="command"><code>${text}</code><button type="button" class="js-only" data-copy>Copy</button></div>`;
 }
 
@@ -143,14 +149,14 @@ export function command(text: string): Markup {
  * Defers rendering of a large collapsed section until the reader expands it. Without JavaScript, the content is
  * rendered immediately.
  */
-export const folded = (content: Fragment): Markup => html`<noscript>${content}</noscript>`;
+export const renderOnExpand = (content: HtmlFragment): Markup => html`<noscript>${content}</noscript>`;
 
-export function disclosure(summary: Fragment, content: Fragment, open = false): Markup {
+export function disclosure(summary: HtmlFragment, content: HtmlFragment, open = false): Markup {
   return html`<details${open && html` open`}><summary>${summary}</summary>${content}</details>`;
 }
 
 /** A group of at most twelve tabs. Printing shows the content of every tab. */
-export function choice(id: string, all: readonly { title: string; content: Fragment }[]): Markup {
+export function renderTabGroup(id: string, all: readonly { title: string; content: HtmlFragment }[]): Markup {
   const options = all.map(
     ({ title }, index) =>
       html`<label><input type="radio" name="${id}"${index === 0 && html` checked`}><span>${title}</span></label>`,
@@ -158,44 +164,46 @@ export function choice(id: string, all: readonly { title: string; content: Fragm
   return html`<div class="choice"><div class="options" role="radiogroup" aria-label="What is shown">${options}</div>${all.map(({ content }) => html`<div class="chosen">${content}</div>`)}</div>`;
 }
 
-export function sentences(list: readonly Fragment[]): Markup {
+export function renderSentenceList(list: readonly HtmlFragment[]): Markup {
   if (list.length === 0) return html``;
-  return html`<ul class="plainlist">${list.map((sentence) => html`<li>${typeof sentence === "string" ? withCode(unbroken(sentence)) : sentence}</li>`)}</ul>`;
+  return html`<ul class="plainlist">${list.map((sentence) => html`<li>${typeof sentence === "string" ? renderInlineCode(withNoBreakSpaces(sentence)) : sentence}</li>`)}</ul>`;
 }
 
-export function warnings(list: readonly string[]): Markup {
-  return html`${list.map((text) => html`<p class="warning"><strong>Warning.</strong> ${withCode(text)}</p>`)}`;
+export function renderWarningList(list: readonly string[]): Markup {
+  return html`${list.map((text) => html`<p class="warning"><strong>Warning.</strong> ${renderInlineCode(text)}</p>`)}`;
 }
 
 /** Renders name-value pairs as a definition list. */
-export function facts(entries: readonly (readonly [string, Fragment])[]): Markup {
+export function renderDefinitionList(entries: readonly (readonly [string, HtmlFragment])[]): Markup {
   return html`<dl class="facts">${entries.map(([term, value]) => html`<div><dt>${term}</dt><dd>${value}</dd></div>`)}</dl>`;
 }
 
 type Run = Pick<Result, "argv" | "tool" | "environment" | "config">;
 
 /** The machine and the configuration of the run, at the end of every report. */
-export function runFacts({ argv, tool, environment, config }: Run): Markup {
+export function renderRunMetadata({ argv, tool, environment, config }: Run): Markup {
   const { redis } = environment;
   const typed = `harness ${argv.join(" ")}`;
   return html`<p class="small quiet">As it was typed: <code>${typed}</code></p>
-${facts([
+${renderDefinitionList([
   [
     "Holdfast",
-    `${name(tool.version)}${tool.commit === null ? "" : `, ${name(tool.commit.slice(0, 12))}`}${tool.dirty === true ? ", with local changes" : ""}`,
+    `${sanitizeName(tool.version)}${tool.commit === null ? "" : `, ${sanitizeName(tool.commit.slice(0, 12))}`}${tool.dirty === true ? ", with local changes" : ""}`,
   ],
-  ["Node and system", `Node ${name(environment.node)}, ${name(environment.os)}`],
-  ["Machine", `${name(environment.cpu)}, ${plural(environment.cores, "core")}`],
+  ["Node and system", `Node ${sanitizeName(environment.node)}, ${sanitizeName(environment.os)}`],
+  ["Machine", `${sanitizeName(environment.cpu)}, ${plural(environment.cores, "core")}`],
   ...(redis === undefined
     ? []
-    : ([["Redis", `${name(redis.version)}: ${name(redis.source)} (${name(redis.how, 300)})`]] as const)),
+    : ([
+        ["Redis", `${sanitizeName(redis.version)}: ${sanitizeName(redis.source)} (${sanitizeName(redis.how, 300)})`],
+      ] as const)),
 ])}${disclosure("Configuration", configuration(config))}`;
 }
 
 function configuration(config: Readonly<Record<string, unknown>>): Markup {
   const lines = (JSON.stringify(config, null, 2) ?? "").split("\n");
   const left = lines.length - 400;
-  return html`<pre class="scroll pad" tabindex="0">${lines.slice(0, 400).map((line) => html`${name(line, 300)}\n`)}${left > 0 && `... ${left} more lines in result.json`}</pre>`;
+  return html`<pre class="scroll pad" tabindex="0">${lines.slice(0, 400).map((line) => html`${sanitizeName(line, 300)}\n`)}${left > 0 && `... ${left} more lines in result.json`}</pre>`;
 }
 
 /** Renders the checked properties as HTML rows, each of which expands to show its evidence. */
@@ -207,16 +215,16 @@ export function propertyRows({ groups, leftOut }: PropertyTable): Markup {
   return html`<div class="properties">${lists}${leftOut !== undefined && html`<p class="small quiet">${leftOut}</p>`}</div>`;
 }
 
-export const limitLines = ({ limits, assumptions, known }: PropertyTable): Markup =>
+export const renderVerdictCaveats = ({ limits, assumptions, known }: PropertyTable): Markup =>
   html`${limits.map((limit) => html`<p class="limit"><strong>Not guaranteed:</strong> ${limit}</p>`)}${assumptions.map((line) => html`<p class="limit"><strong>Assumed:</strong> ${line}</p>`)}${known.map(({ label, text }) => html`<p class="limit"><strong>${label}:</strong> ${text}</p>`)}`;
 
 function renderRow({ name, state, detail, causes, evidence, limits }: PropertyRow): Markup {
-  const { sign, tone } = stateMarks[state];
-  const summary = html`<span class="${tone}" aria-hidden="true">${sign}</span> ${name} <span class="state ${tone}">${stateLabel(state)}</span>`;
-  const said = state === "held" ? `No violation was found${detail && ` in ${detail}`}.` : capital(detail);
+  const { sign, tone } = PROPERTY_STATE_SYMBOLS[state];
+  const summary = html`<span class="${tone}" aria-hidden="true">${sign}</span> ${name} <span class="state ${tone}">${propertyStateLabel(state)}</span>`;
+  const said = state === "held" ? `No violation was found${detail && ` in ${detail}`}.` : capitalizeFirstWord(detail);
   const lines =
     evidence.length > 0 && html`<pre class="scroll pad" tabindex="0">${evidence.map((line) => html`${line}\n`)}</pre>`;
-  const content = html`<p>${withCode(said)}</p>${lines}${causes.map((cause) => causeInRow(cause, detail))}${limits.map((limit) => html`<p class="small">Not guaranteed: ${limit}</p>`)}`;
+  const content = html`<p>${renderInlineCode(said)}</p>${lines}${causes.map((cause) => causeInRow(cause, detail))}${limits.map((limit) => html`<p class="small">Not guaranteed: ${limit}</p>`)}`;
   // Expand untested properties by default, so that the reason is visible.
   return html`<li>${disclosure(summary, content, state === "not tested")}</li>`;
 }

@@ -7,7 +7,7 @@ const MARKERS = { copy: "data-copy", readout: "data-rows", timeline: "timeline",
  * What JavaScript adds to a page. Everything essential is there without it. A page gets only the scripts that it uses,
  * and its content security policy holds the hash of their text.
  */
-export function scriptFor(page: string): string {
+export function browserScriptForPage(page: string): string {
   // Load the bundled browser scripts, which build/browser-scripts.mjs generates.
   const scripts: Record<string, string> = createRequire(import.meta.url)("#browser-scripts");
   const used = Object.entries(MARKERS).flatMap(([name, marker]) => (page.includes(marker) ? name : []));

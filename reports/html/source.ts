@@ -3,7 +3,7 @@ import { readLineNumber } from "../evidence/source.ts";
 import { html, type Markup } from "./markup.ts";
 
 /** Renders a finding's source excerpts. Those at a fault or the violation are expanded, and the rest are collapsed. */
-export function drawSources(sources: readonly SourceExcerpt[] = []): Markup {
+export function renderSourceExcerpts(sources: readonly SourceExcerpt[] = []): Markup {
   const quoted = sources.filter(({ lines }) => lines.length > 0);
   const noted = quoted.filter(({ notes }) => notes.length > 0).map(drawSource);
   const others = quoted.filter(({ notes }) => notes.length === 0).map(drawSource);

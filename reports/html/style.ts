@@ -71,7 +71,7 @@ const declare = (tokens: Record<string, string>) =>
     .map(([token, value]) => `--${token}:${value}`)
     .join(";");
 
-export const tokens = `
+export const themeVariablesCss = `
 :root{color-scheme:light dark;${declare(light)}}
 @media (prefers-color-scheme:dark){:root:not([data-theme=light]){${declare(dark)}}}
 :root[data-theme=dark]{color-scheme:dark;${declare(dark)}}
@@ -79,7 +79,7 @@ export const tokens = `
 @media print{:root,:root[data-theme=dark],:root:not([data-theme=light]){color-scheme:light;${declare({ ...light, bg: "#ffffff" })}}}
 `;
 
-export const base = `
+export const baseCss = `
 *,*::before,*::after{box-sizing:border-box}
 html{-webkit-text-size-adjust:100%;scroll-padding-top:3.5rem}
 body{margin:0;background:var(--bg);color:var(--ink);font:400 1rem/1.55 ui-sans-serif,system-ui,-apple-system,"Segoe UI",Roboto,"Helvetica Neue","Noto Sans",Arial,sans-serif;font-variant-numeric:tabular-nums;overflow-wrap:anywhere}
@@ -146,7 +146,7 @@ const choicePlaces = Array.from({ length: 12 }, (_, index) => index + 1);
 
 const statuses = ["passed", "failed", "unknown", "interrupted"];
 
-export const components = `
+export const componentsCss = `
 .verdict{margin-top:1.75rem;border:1px solid var(--rule);border-radius:12px;background:var(--surface);overflow:hidden}
 .verdict-say{padding:1.35rem 1.5rem 1.25rem;background:var(--tint);border-left:6px solid var(--tone)}
 .badge{display:inline-flex;align-items:center;gap:.45rem;color:var(--tone);font-weight:750;font-size:.875rem;letter-spacing:.06em;text-transform:uppercase}

@@ -1,18 +1,18 @@
-import { capital } from "../../harness/results/causes.ts";
-import type { ComparedMetric, ComparedSide, CompareResult } from "../../harness/results/compare-schema.ts";
-import { thresholdOf } from "../compare/judge.ts";
-import { DISTURBED, MARGINS } from "../compare/lock-rules.ts";
-import { BEYOND_ANY_MACHINE } from "../compare/stored-speed.ts";
+import { capitalizeFirstWord } from "../../harness/results/causes.ts";
+import type { ComparedMetric, ComparedRunSummary, CompareResult } from "../../harness/results/compare-schema.ts";
+import { regressionThresholdOf } from "../compare/judge.ts";
+import { NOISY_MACHINE_NOTE, THRESHOLD_WIDENING_FACTORS } from "../compare/lock-rules.ts";
+import { CROSS_MACHINE_SLOWDOWN_LIMIT } from "../compare/stored-speed.ts";
 import {
-  enumerate,
+  escapeAndTruncate,
   formatChange,
   formatDuration,
   formatMs,
   formatNumber,
-  formatShare,
-  nothing,
+  formatPercent,
+  joinWithAnd,
+  MISSING_VALUE_DASH,
   plural,
-  visible,
 } from "../format.ts";
 
 export const metricTones = { regressed: "bad", improved: "good", unchanged: "plain", inconclusive: "quiet" } as const;
@@ -27,7 +27,7 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
     result.metrics.filter((metric) => metric.gated && metric.verdict === verdict);
   switch (result.verdict) {
     case "broke":
-      return `New failures: ${enumerate(shorten(brokenByGroup(result)))}.`;
+      return `New failures: ${joinWithAnd(shorten(brokenByGroup(result)))}.`;
     case "regressed":
       if (result.correctness.some(({ change, fails }) => change === "worsened" && fails))
         return `Worse: ${margins(result, "worsened")}.`;
@@ -52,35 +52,37 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
 /** Describes a comparison's worst regression, and the costs that explain it, such as extra round trips or CPU time. */
 function describeRegression(regressed: readonly ComparedMetric[]): string {
   const isCause = ({ rule, metric }: ComparedMetric): boolean => rule === "exact" || metric === "cpu";
-  const causes = enumerate(shorten(regressed.flatMap((one) => (isCause(one) && one.note) || [])));
-  const [worst] = regressed.filter((one) => !isCause(one)).sort(largestFirst);
+  const causes = joinWithAnd(shorten(regressed.flatMap((one) => (isCause(one) && one.note) || [])));
+  const [worst] = regressed.filter((one) => !isCause(one)).sort(byLargestChangeFirst);
   if (causes === "") return inBrief(regressed);
-  return worst ? `${inBrief([worst])}. ${capital(causes)}` : causes;
+  return worst ? `${inBrief([worst])}. ${capitalizeFirstWord(causes)}` : causes;
 }
 
 /** What broke, each lock or data type once: `set-nx (exclusion, duplicates)`. */
 function brokenByGroup({ correctness }: CompareResult): string[] {
   const groups = new Map<string, string[]>();
   for (const { group, what, change, fails } of correctness) {
-    if (fails && change !== "worsened") groups.set(group, [...(groups.get(group) ?? []), visible(what, 80)]);
+    if (fails && change !== "worsened") groups.set(group, [...(groups.get(group) ?? []), escapeAndTruncate(what, 80)]);
   }
-  return [...groups].map(([group, whats]) => `${visible(group, 60)} (${enumerate(shorten(whats))})`);
+  return [...groups].map(([group, whats]) => `${escapeAndTruncate(group, 60)} (${joinWithAnd(shorten(whats))})`);
 }
 
 function margins({ correctness }: CompareResult, wanted: "worsened" | "improved"): string {
   const changed = correctness.filter(({ change }) => change === wanted);
-  return enumerate(shorten(changed.map(({ what, base, head }) => visible(`${what} ${base} → ${head}`, 120))));
+  return joinWithAnd(
+    shorten(changed.map(({ what, base, head }) => escapeAndTruncate(`${what} ${base} → ${head}`, 120))),
+  );
 }
 
 function describeBlocking(result: CompareResult): string {
   const untested = result.correctness.filter(({ blocks, change }) => blocks && change === "unknown");
   if (untested.length === 0) return `${margins(result, "worsened")}.`;
-  const names = new Set(untested.map(({ what }) => `"${visible(what, 80)}"`));
-  return `the head did not test ${enumerate(shorten([...names]))}.`;
+  const names = new Set(untested.map(({ what }) => `"${escapeAndTruncate(what, 80)}"`));
+  return `the head did not test ${joinWithAnd(shorten([...names]))}.`;
 }
 
 function begin(word: string, sentence: string, withWord: boolean): string {
-  return withWord ? `${word}: ${sentence}` : capital(sentence);
+  return withWord ? `${word}: ${sentence}` : capitalizeFirstWord(sentence);
 }
 
 /** Whether a comparison was interrupted before base and head had each completed a round. */
@@ -94,7 +96,8 @@ function unclearMetrics({ metrics }: CompareResult): string {
   if (gated.length === 0) return ", and no metric could be tested";
   const open = gated.filter(({ verdict }) => verdict === "inconclusive");
   if (open.length === 0) return "";
-  const what = open.length === 1 ? visible(open[0]!.name, 80) : `${open.length} of ${plural(gated.length, "metric")}`;
+  const what =
+    open.length === 1 ? escapeAndTruncate(open[0]!.name, 80) : `${open.length} of ${plural(gated.length, "metric")}`;
   return `, and ${what} gave no clear result`;
 }
 
@@ -111,12 +114,12 @@ function failuresNow({ correctness }: CompareResult): string {
 function calibrationHeadline({ calibration = [] }: CompareResult): string {
   const worst = calibration.toSorted((a, b) => b.noise - a.noise)[0];
   if (worst === undefined) return "too few rounds to measure this machine's noise.";
-  const wider = calibration.filter(({ metric, threshold }) => threshold > thresholdOf(metric)).length;
+  const wider = calibration.filter(({ metric, threshold }) => threshold > regressionThresholdOf(metric)).length;
   const consequence =
     wider === 0
       ? "the default thresholds are sufficient"
       : `${plural(wider, "metric")} of ${calibration.length} need a wider threshold`;
-  return `noise reaches ±${formatShare(worst.noise)} (${visible(worst.name, 80)}); ${consequence}.`;
+  return `noise reaches ±${formatPercent(worst.noise)} (${escapeAndTruncate(worst.name, 80)}); ${consequence}.`;
 }
 
 /**
@@ -127,14 +130,14 @@ export function thresholdFlags({ calibration = [] }: CompareResult): string[] {
   const widest = new Map<string, number>();
   for (const { metric, threshold } of calibration) widest.set(metric, Math.max(threshold, widest.get(metric) ?? 0));
   return [...widest]
-    .filter(([metric, threshold]) => threshold > thresholdOf(metric))
+    .filter(([metric, threshold]) => threshold > regressionThresholdOf(metric))
     .map(([metric, threshold]) => `--threshold ${metric}=${Math.round(threshold * 100)}`);
 }
 
 /** Describes the two compared runs and the method: `old.html → new.html, 8 pairs of rounds interleaved on one machine.` */
-export function compareSetting(result: CompareResult): string {
+export function describeComparisonSetup(result: CompareResult): string {
   const { paired, simulated, rounds, confirmed } = result;
-  const [base, head] = sideNames(result);
+  const [base, head] = baseAndHeadLabels(result);
   if (rounds.base + rounds.head === 0) return `${base} → ${head}.`;
   const how =
     paired || simulated
@@ -146,12 +149,12 @@ export function compareSetting(result: CompareResult): string {
 }
 
 /** The names that the user gave the base and head runs. If their commits differ, each has its branch and commit, too. */
-export function sideNames({ base, head }: Pick<CompareResult, "base" | "head">): [string, string] {
+export function baseAndHeadLabels({ base, head }: Pick<CompareResult, "base" | "head">): [string, string] {
   const differ = commitOf(base) !== commitOf(head);
-  const nameOf = (side: ComparedSide) => {
-    const label = visible(side.label, 80);
+  const nameOf = (side: ComparedRunSummary) => {
+    const label = escapeAndTruncate(side.label, 80);
     const known = differ ? [side.environment.code?.branch, commitOf(side)?.slice(0, 7)] : [];
-    const more = known.flatMap((word) => (word && !side.label.includes(word) ? visible(word, 80) : []));
+    const more = known.flatMap((word) => (word && !side.label.includes(word) ? escapeAndTruncate(word, 80) : []));
     return more.length === 0 ? label : `${label} (${more.join(" ")})`;
   };
   return [nameOf(base), nameOf(head)];
@@ -161,12 +164,12 @@ export function sideNames({ base, head }: Pick<CompareResult, "base" | "head">):
 export function suggestGitDiff({ base, head }: Pick<CompareResult, "base" | "head">): string | undefined {
   const [before, after] = [base, head].map(commitOf);
   if (before == null || after == null || before === after) return undefined;
-  return `Review the changes: git diff ${visible(before.slice(0, 7))} ${visible(after.slice(0, 7))}`;
+  return `Review the changes: git diff ${escapeAndTruncate(before.slice(0, 7))} ${escapeAndTruncate(after.slice(0, 7))}`;
 }
 
-const commitOf = ({ environment: { code } }: ComparedSide) => code?.commit;
+const commitOf = ({ environment: { code } }: ComparedRunSummary) => code?.commit;
 
-export const failureWords = {
+export const FAILURE_CHANGE_LABELS = {
   appeared: "New failure",
   vanished: "Fixed",
   unknown: "Not tested",
@@ -187,12 +190,14 @@ const RATIOS: Readonly<Record<string, string>> = {
 };
 
 /** The smallest slowdowns that a comparison of stored runs could have detected. With several locks, the least sensitive one counts. */
-export function describeSensitivity({ metrics, differences }: CompareResult): string[] {
+export function describeDetectableSlowdowns({ metrics, differences }: CompareResult): string[] {
   const timing = metrics.find(({ rule, metric }) => rule === "timing" && metric === "acquire.p50");
   if (timing) {
-    const wasDisturbed = metrics.some(({ note }) => note === DISTURBED);
+    const wasDisturbed = metrics.some(({ note }) => note === NOISY_MACHINE_NOTE);
     const isOther = !wasDisturbed && differences.some(({ what }) => what === "CPU" || what === "cores");
-    const margin = isOther ? `, which includes a margin of ${MARGINS.otherMachine} times for different machines` : "";
+    const margin = isOther
+      ? `, which includes a margin of ${THRESHOLD_WIDENING_FACTORS.otherMachine} times for different machines`
+      : "";
     const ratios = [...new Set(metrics.flatMap(({ metric, divisors }) => (divisors && RATIOS[metric]) || []))];
     return [
       ...(wasDisturbed
@@ -210,7 +215,7 @@ export function describeSensitivity({ metrics, differences }: CompareResult): st
       ? `throughput −${formatNumber(100 * Math.max(...limits.map(({ from, to }) => 1 - to / from)))}%`
       : `${name.replace("acquire.", "")} +${formatMs(Math.max(...limits.map(({ from, to }) => to - from)))}`;
   });
-  const { factor, ms } = BEYOND_ANY_MACHINE;
+  const { factor, ms } = CROSS_MACHINE_SLOWDOWN_LIMIT;
   return [
     ...(sizes.length > 0 ? [`Failure thresholds: acquire ${sizes.join(", ")}.`] : []),
     ...(metrics.some(({ judgedBy }) => judgedBy === "factor")
@@ -224,10 +229,10 @@ export function describeSensitivity({ metrics, differences }: CompareResult): st
 /** The size of a metric's change, for sorting. A change in the number of failed jobs or calls outranks any slowdown. */
 const sizeOf = ({ effect, rule }: ComparedMetric): number =>
   rule === "count" ? Number.MAX_VALUE : Math.abs(Math.log1p(effect ?? 0));
-export const largestFirst = (a: ComparedMetric, b: ComparedMetric): number => sizeOf(b) - sizeOf(a);
+export const byLargestChangeFirst = (a: ComparedMetric, b: ComparedMetric): number => sizeOf(b) - sizeOf(a);
 
 /** The label for the spread shown after each change: "95% CI" or "range". */
-export const spreadName = ({ paired, simulated, metrics }: CompareResult): string =>
+export const uncertaintyLabel = ({ paired, simulated, metrics }: CompareResult): string =>
   metrics.some(({ rule }) => rule === "timing") ||
   !metrics.some(({ isRange, metric }) => isRange && (metric !== "commands" || !(paired || simulated)))
     ? "95% CI"
@@ -244,7 +249,12 @@ const LONGEST_MS = 6 * 3_600_000;
  * Estimates how many pairs of base and head rounds would give a clear result. The interval shrinks with the square root of their
  * number.
  */
-export function suggestMorePairs({ metrics, rounds, paired, durationMs }: CompareResult): string | undefined {
+export function suggestMoreComparisonRounds({
+  metrics,
+  rounds,
+  paired,
+  durationMs,
+}: CompareResult): string | undefined {
   const open = metrics.filter(
     ({ gated, verdict, lo, hi }) => gated && verdict === "inconclusive" && lo !== null && hi !== null,
   );
@@ -258,7 +268,7 @@ export function suggestMorePairs({ metrics, rounds, paired, durationMs }: Compar
   const pairs = Math.ceil((rounds.base * factor) / 5) * 5;
   const threshold = Math.min(...open.map((metric) => metric.threshold));
   if (durationMs * factor > LONGEST_MS) return "This machine is too noisy for a clear result. Use a quieter one.";
-  return `About ${plural(pairs, "pair")} (${formatDuration(Math.ceil((durationMs * factor) / 60_000) * 60_000)}) would detect a change of ±${formatShare(threshold)}.`;
+  return `About ${plural(pairs, "pair")} (${formatDuration(Math.ceil((durationMs * factor) / 60_000) * 60_000)}) would detect a change of ±${formatPercent(threshold)}.`;
 }
 
 /** Signs that something became worse, although they are too weak for a verdict. */
@@ -272,27 +282,27 @@ export function metricsToShow(metrics: readonly ComparedMetric[]): ComparedMetri
 }
 
 /** Replaces "passed" where it would mislead: an inconclusive comparison passes, but proves nothing. */
-export function verdictWord(result: CompareResult): string | undefined {
+export function comparisonVerdictLabel(result: CompareResult): string | undefined {
   if (result.calibration !== undefined) return "calibrated";
   return result.status === "passed" && result.verdict === "inconclusive" ? "inconclusive" : undefined;
 }
 
 /** The metrics with their changes, worst first. If all belong to one lock or data type, its name stands only once. */
 function inBrief(metrics: readonly ComparedMetric[]): string {
-  const ordered = metrics.toSorted(largestFirst);
+  const ordered = metrics.toSorted(byLargestChangeFirst);
   const owners = new Set(ordered.map(({ name }) => ownerOf(name)));
   const [owner = ""] = owners;
   const sole = owners.size === 1 && owner !== "";
   const list = ordered.map(({ name, effect, rule, base, head }) => {
-    const shown = visible(sole ? name.slice(owner.length + 2) : name, 80);
+    const shown = escapeAndTruncate(sole ? name.slice(owner.length + 2) : name, 80);
     if (rule === "count") return `${shown} ${formatNumber(base)} → ${formatNumber(head)}`;
     return effect === null ? shown : `${shown} ${formatChange(effect)}`;
   });
-  return `${sole ? `${visible(owner, 80)}, ` : ""}${enumerate(shorten(list))}`;
+  return `${sole ? `${escapeAndTruncate(owner, 80)}, ` : ""}${joinWithAnd(shorten(list))}`;
 }
 
 /** The names of the metrics, without the lock or data type if all share it: "acquire P50". */
-export function shortNames(metrics: readonly ComparedMetric[]): string[] {
+export function shortMetricNames(metrics: readonly ComparedMetric[]): string[] {
   const owners = new Set(metrics.map(({ name }) => ownerOf(name)));
   const [owner = ""] = owners;
   return metrics.map(({ name }) => (owners.size === 1 && owner !== "" ? name.slice(owner.length + 2) : name));
@@ -301,13 +311,13 @@ export function shortNames(metrics: readonly ComparedMetric[]): string[] {
 const ownerOf = (name: string): string => name.slice(0, Math.max(0, name.lastIndexOf(": ")));
 
 /** Formats a metric's name with its change and interval, such as "set-nx: acquire p50 +21.0% (+15.2% to +28.1%)". */
-export function metricWithEffect(metric: ComparedMetric): string {
-  return `${visible(metric.name, 80)} ${effectText(metric)}`;
+export function formatMetricWithChange(metric: ComparedMetric): string {
+  return `${escapeAndTruncate(metric.name, 80)} ${formatChangeWithInterval(metric)}`;
 }
 
 /** Formats a metric's relative change from base to head, with its confidence interval or its range over the rounds. */
-export function effectText({ metric, effect, lo, hi, isRange, rule }: ComparedMetric): string {
-  if (effect === null) return nothing;
+export function formatChangeWithInterval({ metric, effect, lo, hi, isRange, rule }: ComparedMetric): string {
+  if (effect === null) return MISSING_VALUE_DASH;
   if (rule === "exact") return `${formatChange(effect)} (exact)`;
   if (rule && (lo === hi || hi === null)) return formatChange(effect);
   if (lo === null || hi === null) return `${formatChange(effect)} (no interval: too few rounds)`;
@@ -320,25 +330,25 @@ export function effectText({ metric, effect, lo, hi, isRange, rule }: ComparedMe
 }
 
 /** A value of a metric in its unit. */
-export function metricValue({ unit }: Pick<ComparedMetric, "unit">, value: number | null): string {
-  if (value === null) return nothing;
+export function formatMetricValue({ unit }: Pick<ComparedMetric, "unit">, value: number | null): string {
+  if (value === null) return MISSING_VALUE_DASH;
   if (unit === "ms") return formatMs(value);
   const size = Math.abs(value);
-  return `${formatNumber(value, size >= 100 ? 0 : size >= 1 ? 2 : 4)} ${visible(unit, 20)}`.trim();
+  return `${formatNumber(value, size >= 100 ? 0 : size >= 1 ? 2 : 4)} ${escapeAndTruncate(unit, 20)}`.trim();
 }
 
 /** Formats a metric's base or head value, with the ratio from which the change is computed: "2,800 (70.0%)". */
-export function sideValue(metric: ComparedMetric, side: "base" | "head"): string {
+export function formatBaseOrHeadValue(metric: ComparedMetric, side: "base" | "head"): string {
   const [value, divisor] = [metric[side], metric.divisors?.[side]];
-  if (value === null || divisor === undefined) return metricValue(metric, value);
+  if (value === null || divisor === undefined) return formatMetricValue(metric, value);
   if (metric.rule === "count") return `${formatNumber(value)} of ${formatNumber(divisor)}`;
   if (metric.unit === "ms") return `${formatMs(value)} (${formatNumber(value / divisor, 2)}×)`;
-  return `${formatNumber(value)} (${formatShare(value / divisor)})`;
+  return `${formatNumber(value)} (${formatPercent(value / divisor)})`;
 }
 
-export function pText({ p, pAdjusted }: ComparedMetric): string {
+export function formatPValue({ p, pAdjusted }: ComparedMetric): string {
   const shown = pAdjusted ?? p;
-  if (shown === null) return nothing;
+  if (shown === null) return MISSING_VALUE_DASH;
   return shown < 0.001 ? "< 0.001" : shown.toFixed(3);
 }
 

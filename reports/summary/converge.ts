@@ -1,6 +1,6 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { NOT_REPEATABLE, REFUSED } from "../../harness/converge/oracles/registry.ts";
-import { skipCommonStart } from "../../harness/results/common-start.ts";
+import { elideCommonPrefix } from "../../harness/results/common-start.ts";
 import { failsWithoutFaults, listDistinctCauses } from "../../harness/results/converge-causes.ts";
 import type {
   ConvergeCrdt,
@@ -10,7 +10,14 @@ import type {
   ViewChange,
 } from "../../harness/results/converge-schema.ts";
 import { titleOfOracle } from "../evidence/describe.ts";
-import { enumerate, formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
+import {
+  escapeAndTruncate,
+  formatDuration,
+  formatNumber,
+  interruptedHeadline,
+  joinWithAnd,
+  plural,
+} from "../format.ts";
 
 type CrdtVerdict = "held" | "broke" | "killed" | "survived";
 
@@ -28,13 +35,15 @@ export function convergeHeadline(result: ConvergeResult): string {
   const sentences: string[] = [];
   if (mutants.length > 0) {
     const killed = mutants.filter((crdt) => crdtVerdict(crdt) === "killed");
-    const survivors = mutants.filter((crdt) => crdtVerdict(crdt) === "survived").map(({ name }) => visible(name, 60));
+    const survivors = mutants
+      .filter((crdt) => crdtVerdict(crdt) === "survived")
+      .map(({ name }) => escapeAndTruncate(name, 60));
     sentences.push(
       survivors.length === 0
         ? mutants.length === 1
           ? "The broken implementation was found."
           : `All ${plural(mutants.length, "broken implementation")} were found.`
-        : `${formatNumber(killed.length)} of ${plural(mutants.length, "broken implementation")} were found; not found: ${enumerate(survivors.slice(0, 3))}${survivors.length > 3 ? ` and ${survivors.length - 3} more` : ""}.`,
+        : `${formatNumber(killed.length)} of ${plural(mutants.length, "broken implementation")} were found; not found: ${joinWithAnd(survivors.slice(0, 3))}${survivors.length > 3 ? ` and ${survivors.length - 3} more` : ""}.`,
     );
   }
   const broke = others.filter((crdt) => crdtVerdict(crdt) === "broke");
@@ -42,7 +51,7 @@ export function convergeHeadline(result: ConvergeResult): string {
   if (worst !== undefined) {
     const [oracle, count] = oracleCounts(worst)[0] ?? ["", 0];
     const often = count > 0 ? ` (in ${formatNumber(count)} of ${plural(worst.schedules, "schedule")})` : "";
-    sentences.push(`${visible(worst.name, 60)}: ${oracleTitle(oracle)}${often}.`);
+    sentences.push(`${escapeAndTruncate(worst.name, 60)}: ${oracleTitle(oracle)}${often}.`);
   }
   if (broke.length > 1) sentences.push(`${broke.length} of ${others.length} data types failed.`);
   const held = others.filter(
@@ -51,7 +60,9 @@ export function convergeHeadline(result: ConvergeResult): string {
   if (held.length > 0) {
     const schedules = held.reduce((sum, crdt) => sum + crdt.schedules, 0);
     const who =
-      held.length > 3 ? plural(held.length, "data type") : enumerate(held.map(({ name }) => visible(name, 60)));
+      held.length > 3
+        ? plural(held.length, "data type")
+        : joinWithAnd(held.map(({ name }) => escapeAndTruncate(name, 60)));
     sentences.push(`${who} converged in all ${plural(schedules, "schedule")}${describeLosses(held)}.`);
   }
   return [...sentences, ...others.flatMap(describeModuleControl)].join(" ") || "No verdict.";
@@ -61,7 +72,7 @@ function describeModuleControl({ name, withSeparateModules }: ConvergeCrdt): str
   if (withSeparateModules === undefined) return [];
   const outcome = withSeparateModules === "failed" ? "some of these schedules fail" : "the reported schedules pass";
   return [
-    `But ${visible(name, 60)} shares module-level state between its replicas: with separate modules, as on real devices, ${outcome}. Add \`environment: "node"\` or "browser" to the definition.`,
+    `But ${escapeAndTruncate(name, 60)} shares module-level state between its replicas: with separate modules, as on real devices, ${outcome}. Add \`environment: "node"\` or "browser" to the definition.`,
   ];
 }
 
@@ -71,13 +82,13 @@ function describeLosses(crdts: readonly ConvergeCrdt[]): string {
   const update = limits.find(({ kind }) => kind !== "restore");
   const losses = [
     ...(limits.some(({ kind }) => kind === "restore") ? ["restoring the server from a backup loses data"] : []),
-    ...(update ? [`with a lost update: ${visible(update.example, 400)}`] : []),
+    ...(update ? [`with a lost update: ${escapeAndTruncate(update.example, 400)}`] : []),
   ];
   return losses.length === 0 ? "" : `, but ${losses.join(", and ")}`;
 }
 
 /** The title of an oracle. For a user's oracle, this is its name. */
-export const oracleTitle = (oracle: string): string => titleOfOracle(oracle) ?? visible(oracle, 60);
+export const oracleTitle = (oracle: string): string => titleOfOracle(oracle) ?? escapeAndTruncate(oracle, 60);
 
 /** Picks the counterexample to feature: a fault-free one if possible, or else the shortest one of the most frequent failure. */
 export function pickFeaturedCounterexample(result: ConvergeResult): CrdtCounterexample | undefined {
@@ -109,12 +120,12 @@ export function explainCounterexample(example: CrdtCounterexample): string {
 export function describeFailureWithCause({ crdt, failure }: CrdtCounterexample): string {
   const cause = diagnose(failure, crdt.regionIds)?.cause;
   const happened = describeFailingStep(failure, crdt.regionIds);
-  return cause === undefined ? happened : `${happened} ${visible(cause, 300)}`;
+  return cause === undefined ? happened : `${happened} ${escapeAndTruncate(cause, 300)}`;
 }
 
 function replicasSentence({ crdt, failure }: CrdtCounterexample): string {
-  const ids = regionIdsOf(crdt, failure).map((id) => visible(id, 20));
-  return ids.length === 1 ? `${ids[0]} is a replica.` : `${enumerate(ids)} are replicas of the same data.`;
+  const ids = regionIdsOf(crdt, failure).map((id) => escapeAndTruncate(id, 20));
+  return ids.length === 1 ? `${ids[0]} is a replica.` : `${joinWithAnd(ids)} are replicas of the same data.`;
 }
 
 /** Describes what happened in a counterexample's failing step, and what was expected instead. */
@@ -135,21 +146,21 @@ export function describeFailingStep(
   regionIds: readonly string[],
 ): string {
   const { oracle, steps, failedAt } = failure;
-  const [expected, actual] = skipCommonStart(failure.expected, failure.actual, 200);
+  const [expected, actual] = elideCommonPrefix(failure.expected, failure.actual, 200);
   const step = steps[failedAt];
-  const where = failure.place === undefined ? "" : ` (${visible(failure.about ?? failure.place, 300)})`;
-  const values = `Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}${where}.`;
+  const where = failure.place === undefined ? "" : ` (${escapeAndTruncate(failure.about ?? failure.place, 300)})`;
+  const values = `Expected: ${escapeAndTruncate(expected, 200)}. Shown: ${escapeAndTruncate(actual, 200)}${where}.`;
   if (steps.length === 0) return values;
   if (step === undefined) return `${describeFinalStateFailure(failure, regionIds)}. ${values}`;
   if (oracle === "CRASH" || oracle === "VIEW-CHECK" || oracle === REFUSED)
-    return `When ${visible(step.text, 200)}, ${visible(actual, 200)}${where}. Expected: ${visible(expected, 200)}.`;
+    return `When ${escapeAndTruncate(step.text, 200)}, ${escapeAndTruncate(actual, 200)}${where}. Expected: ${escapeAndTruncate(expected, 200)}.`;
   const change = changesOfStep(failure, failedAt).find(({ place }) => place !== "" && expected.startsWith(place));
   const changed =
     change === undefined
       ? ""
-      : `, ${visible(change.place, 60)} changes from ${formatReplicaValue(change.before)} to ${formatReplicaValue(change.after)}`;
-  const shown = change === undefined ? ` Shown: ${visible(actual, 200)}.` : "";
-  return `When ${visible(step.text, 200)}${changed || ", the result is wrong"}. Expected: ${visible(expected, 200)}.${shown}`;
+      : `, ${escapeAndTruncate(change.place, 60)} changes from ${formatReplicaValue(change.before)} to ${formatReplicaValue(change.after)}`;
+  const shown = change === undefined ? ` Shown: ${escapeAndTruncate(actual, 200)}.` : "";
+  return `When ${escapeAndTruncate(step.text, 200)}${changed || ", the result is wrong"}. Expected: ${escapeAndTruncate(expected, 200)}.${shown}`;
 }
 
 /** The checks that inspect the final converged value. Their failures are reported as "all replicas agree on a wrong view". */
@@ -168,7 +179,7 @@ export function describeFinalStateFailure(
   if (merges.length === 0) return "After the last step";
   // Use generic wording for results from 0.1, which recorded neither the individual merges nor which replica was wrong.
   if (merges.every(({ received }) => received === undefined)) return "After all replicas had exchanged everything";
-  const [id, other] = [region, comparedWith].map((index) => visible(regionIds[index ?? -1] ?? "", 20));
+  const [id, other] = [region, comparedWith].map((index) => escapeAndTruncate(regionIds[index ?? -1] ?? "", 20));
   const isNew = steps.some((step) => step.kind === "join" && step.region === region);
   return `After the final exchange, ${isNew ? "the new replica " : ""}${id} ${comparedWith === undefined ? "is wrong" : `differs from ${other}`}`;
 }
@@ -238,24 +249,24 @@ export function describeDifferences(
   { differences = [], region, comparedWith }: ConvergeFailure,
   ids: readonly string[],
 ): string[] {
-  const [wrong, other] = [region, comparedWith].map((index) => visible(ids[index ?? -1] ?? "", 20));
+  const [wrong, other] = [region, comparedWith].map((index) => escapeAndTruncate(ids[index ?? -1] ?? "", 20));
   return differences.map(toChange).map(({ place, before, after }) => {
     const values =
       comparedWith === undefined
         ? `${formatReplicaValue(after)}, expected ${formatReplicaValue(before)}`
         : `${formatReplicaValue(after)} at ${wrong}, ${formatReplicaValue(before)} at ${other}`;
-    return `${visible(place, 80) || "view"}: ${values}`;
+    return `${escapeAndTruncate(place, 80) || "view"}: ${values}`;
   });
 }
 
 function focusChange(change: Change): Change {
   if (change.before === undefined || change.after === undefined) return change;
-  const [before, after] = skipCommonStart(change.before, change.after, LONGEST_VALUE);
+  const [before, after] = elideCommonPrefix(change.before, change.after, LONGEST_VALUE);
   return { ...change, before, after };
 }
 
 export const formatReplicaValue = (value: string | undefined): string =>
-  value === undefined ? "nothing" : visible(value, LONGEST_VALUE);
+  value === undefined ? "nothing" : escapeAndTruncate(value, LONGEST_VALUE);
 
 /**
  * How many schedules each oracle failed, the most frequent first. NOT-REPEATABLE always comes first, because it may
@@ -278,7 +289,7 @@ export function formatFailedOracleCounts(crdt: ConvergeCrdt): string {
   const left = known.length - shown.length;
   const list = shown.map(
     ([oracle, count], index) =>
-      `${visible(oracle, 40)} (${index === 0 ? plural(count, "schedule") : formatNumber(count)})`,
+      `${escapeAndTruncate(oracle, 40)} (${index === 0 ? plural(count, "schedule") : formatNumber(count)})`,
   );
   return [...list, ...(left > 0 ? [`${left} more`] : [])].join(", ");
 }
@@ -304,11 +315,11 @@ export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): {
 /** Describes a `harness converge` run in one line: its search mode, regions, parallelism, seed and duration. */
 export function describeConvergeSetup(result: ConvergeResult): string {
   if (result.crdts.length === 0)
-    return `${visible(result.mode, 40)}, seed ${result.seed}; no data type finished its search.`;
+    return `${escapeAndTruncate(result.mode, 40)}, seed ${result.seed}; no data type finished its search.`;
   const regions = [...new Set(result.crdts.map(({ regions }) => regions))].join(" or ");
   // Without --regions, the number of regions varies between random schedules.
   const most = result.config.regions === undefined && result.mode === "fuzz" ? "up to " : "";
-  const search = result.mode === "fuzz" ? "Random schedules" : visible(result.mode, 40);
+  const search = result.mode === "fuzz" ? "Random schedules" : escapeAndTruncate(result.mode, 40);
   return `${search}, ${plural(result.crdts.length, "data type")}, ${most}${regions} regions, ${describeParallelism(result)}, seed ${result.seed} (${formatDuration(result.durationMs)})`;
 }
 
@@ -336,7 +347,7 @@ export function describeLargestSchedules({ crdts, mode }: ConvergeResult): strin
     if (mode !== "fuzz" || !reached?.operations) return [];
     const [operation, row, where] = evidence?.actions ? ["action", "row", "a view"] : ["operation", "key", "one field"];
     const rows = reached.rows > 1 ? `, and ${plural(reached.rows, row)} of ${where}` : "";
-    return `${visible(name, 60)}: the largest schedules reached ${plural(reached.operations, operation)}${rows}.`;
+    return `${escapeAndTruncate(name, 60)}: the largest schedules reached ${plural(reached.operations, operation)}${rows}.`;
   });
 }
 
@@ -351,7 +362,7 @@ export function describeConvergenceTimes({ crdts }: ConvergeResult): string[] {
       agreement.longestMs > 0
         ? `, after waiting at most ${formatDuration(agreement.longestMs)} for their own timers`
         : "";
-    return `${visible(name, 60)}: after the network healed, the regions agreed ${syncs}${time}.`;
+    return `${escapeAndTruncate(name, 60)}: after the network healed, the regions agreed ${syncs}${time}.`;
   });
 }
 
@@ -362,11 +373,11 @@ export function describeCoverageGaps(result: ConvergeResult): string[] {
     if (mutant !== undefined) continue;
     const missing = Object.entries(sometimes).filter(([, count]) => count === 0);
     if (missing.length === 0) continue;
-    const what = enumerate(missing.map(([never]) => visible(never, 120)));
-    gaps.set(what, [...(gaps.get(what) ?? []), visible(name, 60)]);
+    const what = joinWithAnd(missing.map(([never]) => escapeAndTruncate(never, 120)));
+    gaps.set(what, [...(gaps.get(what) ?? []), escapeAndTruncate(name, 60)]);
   }
   return [...gaps].map(
-    ([what, names]) => `${enumerate(names)}: not tested, because there was no schedule in which ${what}.`,
+    ([what, names]) => `${joinWithAnd(names)}: not tested, because there was no schedule in which ${what}.`,
   );
 }
 
@@ -378,7 +389,9 @@ export function describeWriteWaits(result: ConvergeResult): string[] {
   return result.crdts.flatMap(({ name, writesWaitFor }) =>
     writesWaitFor === undefined
       ? []
-      : [`${visible(name, 60)} trades latency for consistency. A write waits for ${visible(writesWaitFor, 300)}.`],
+      : [
+          `${escapeAndTruncate(name, 60)} trades latency for consistency. A write waits for ${escapeAndTruncate(writesWaitFor, 300)}.`,
+        ],
   );
 }
 
@@ -387,7 +400,7 @@ export function describeExhaustiveCoverage(result: ConvergeResult): string[] {
   return result.crdts.flatMap(({ name, exhaustive }) => {
     if (exhaustive === undefined) return [];
     const { depth, schedules, pruned, exhausted, estimatedSchedules, symmetry, notes } = exhaustive;
-    const covered = `${visible(name, 60)}: ${exhausted ? "every" : "not every"} schedule of up to ${plural(depth, "event")} was run: ${formatNumber(schedules)}${estimatedSchedules === undefined ? "" : ` of about ${formatNumber(estimatedSchedules)}`}, with ${formatNumber(pruned)} more skipped as equivalent. ${exhausted ? "The search space was fully covered." : "The search space was not fully covered."}`;
+    const covered = `${escapeAndTruncate(name, 60)}: ${exhausted ? "every" : "not every"} schedule of up to ${plural(depth, "event")} was run: ${formatNumber(schedules)}${estimatedSchedules === undefined ? "" : ` of about ${formatNumber(estimatedSchedules)}`}, with ${formatNumber(pruned)} more skipped as equivalent. ${exhausted ? "The search space was fully covered." : "The search space was not fully covered."}`;
     return [
       covered,
       ...(symmetry
@@ -395,7 +408,7 @@ export function describeExhaustiveCoverage(result: ConvergeResult): string[] {
             "Schedules that only swap the regions' roles were run once, so bugs that depend on the order of ids may be missed. --no-symmetry runs them all.",
           ]
         : []),
-      ...notes.map((note) => visible(note, 300)),
+      ...notes.map((note) => escapeAndTruncate(note, 300)),
     ];
   });
 }

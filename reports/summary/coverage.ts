@@ -1,11 +1,11 @@
 // Describes a simulation search's coverage, so that a reader can judge what a pass is worth.
 import { COMMAND_FAULTS, nameFault, SEARCH_FAULTS } from "../../harness/contracts/command-fault.ts";
 import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
-import type { Section } from "../document.ts";
-import { enumerate, formatNumber, plural, visible } from "../format.ts";
+import type { ReportSection } from "../document.ts";
+import { escapeAndTruncate, formatNumber, joinWithAnd, plural } from "../format.ts";
 
 /** Builds the report section on the search's coverage. The terminal omits it, to keep the output short. */
-export const coverageSection = (sentences: readonly string[]): Section => ({
+export const coverageSection = (sentences: readonly string[]): ReportSection => ({
   id: "covered",
   title: "What the search tried",
   notInTerminal: true,
@@ -13,7 +13,7 @@ export const coverageSection = (sentences: readonly string[]): Section => ({
 });
 
 export function describeCoverage(result: SimulationResult): string[] {
-  return [describeDepth(result), describeCommands(result)].filter((sentence) => sentence !== undefined);
+  return [describeFaultsPerSchedule(result), describeCommands(result)].filter((sentence) => sentence !== undefined);
 }
 
 /**
@@ -36,7 +36,7 @@ export function describeShallowSearch({
 }
 
 /** Counts the schedules by their number of faults, including depths that the search never reached. */
-export function describeDepth({ schedulesByFaults = [] }: SimulationResult): string | undefined {
+export function describeFaultsPerSchedule({ schedulesByFaults = [] }: SimulationResult): string | undefined {
   if (schedulesByFaults.length < 2) return undefined;
   const [none = 0, one = 0, two = 0, three = 0, ...deeper] = schedulesByFaults;
   const more = deeper.reduce((all, count) => all + count, 0);
@@ -48,7 +48,7 @@ export function describeDepth({ schedulesByFaults = [] }: SimulationResult): str
   if (more > 0) counts.push(`${formatNumber(more)} had more`);
   // Every search has one fault-free schedule, so report the count only if there were more, with other start times or seeds.
   if (none > 1) counts.push(`${formatNumber(none)} had none`);
-  return `${enumerate(counts)}.`;
+  return `${joinWithAnd(counts)}.`;
 }
 
 function describeCommands({ covered, isApp, shards }: SimulationResult): string | undefined {
@@ -75,5 +75,5 @@ function nameKind(stored: string, isApp = false): string {
   // shorter.
   if (isApp && stored === "worker-terminate") return stored;
   const name = COMMAND_FAULTS.find((known) => known === stored);
-  return name ? nameFault({ name }) : visible(stored, 40);
+  return name ? nameFault({ name }) : escapeAndTruncate(stored, 40);
 }

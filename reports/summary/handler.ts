@@ -1,14 +1,14 @@
 // What a lock report says about the job handler: which one the verdict judges, and what the lock achieves without it.
-import type { Handler, LockResult } from "../../harness/results/lock-schema.ts";
+import type { JobHandlerKind, LockResult } from "../../harness/results/lock-schema.ts";
 import { formatDuration } from "../format.ts";
 
-export const DONE_CHECK = 'the "already done?" check';
+export const ALREADY_DONE_CHECK_LABEL = 'the "already done?" check';
 
 /** The job handler that the run tested. Results before 0.8 do not store it, so it is inferred from `--ack`. */
-export const judgedHandler = ({ plan, config }: LockResult): Handler =>
+export const testedJobHandler = ({ plan, config }: LockResult): JobHandlerKind =>
   plan.handler ?? (config.ack === "after" ? "plain" : "redelivery check");
 
-const STEPS: Readonly<Record<Exclude<Handler, "plain">, string>> = {
+const STEPS: Readonly<Record<Exclude<JobHandlerKind, "plain">, string>> = {
   "redelivery check": "check that the job is still pending, and acknowledge it.",
   "done marker": 'skip a job with a "done" marker; set it after the work.',
 };
@@ -17,9 +17,9 @@ const MARKER_CAVEATS =
   "If the lock is busy, throw; set attempts and backoff. A crash before the marker repeats the job.";
 
 /** Tells users what their own job handler must do to be as safe as the handler that passed. */
-export function adviseOnHandler(result: LockResult): string[] {
+export function adviseOnJobHandler(result: LockResult): string[] {
   const { status, power, arms, plainHandler = [] } = result;
-  const handler = judgedHandler(result);
+  const handler = testedJobHandler(result);
   if (status !== "passed" || power === null || handler === "plain") return [];
   const hasPlainDuplicates = plainHandler.some(
     ({ arm, duplicated }) => duplicated > 0 && arms.some(({ name, role }) => name === arm && role === "lock"),

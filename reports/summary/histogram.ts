@@ -49,7 +49,7 @@ function readValuesMs({ hdr, count }: Latency): number[] {
 const LEVELS = "▁▂▃▄▅▆▇█";
 
 /** A histogram as one line of text. A dot is an empty bin. */
-export function writeHistogram(shares: readonly number[]): string {
+export function formatTextHistogram(shares: readonly number[]): string {
   const most = Math.max(...shares);
   return shares.map((share) => (share === 0 ? "·" : LEVELS[Math.ceil(LEVELS.length * (share / most)) - 1])).join("");
 }

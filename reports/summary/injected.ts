@@ -1,19 +1,19 @@
 // The conditions of a lock run in one line: the faults that happened, with their sizes.
 import { groupBy } from "../../harness/core/collections.ts";
 import type { FaultRecord, LockResult } from "../../harness/results/lock-schema.ts";
-import { enumerate, formatDuration, formatNumber, visible } from "../format.ts";
-import { lockArms } from "./lock.ts";
+import { escapeAndTruncate, formatDuration, formatNumber, joinWithAnd } from "../format.ts";
+import { locksWithoutBaselines } from "./lock.ts";
 
 const MOST_KINDS = 6;
 
 /** Describes the faults that a lock run injected, such as "With 1.5 ms jitter (p99), 2 s Redis pause". */
-export function describeConditions(result: LockResult): string {
+export function describeInjectedFaults(result: LockResult): string {
   const described = listInjected(result).toSorted(byDisplayRank).map(describeFault);
   const kinds = groupBy(described, ({ kind, unit }) => `${kind}\n${unit}`);
   const named = [...kinds.values()].map((same) => {
     const { kind, unit, write = writeMs } = same[0]!;
     const sizes = [...new Set(same.flatMap(({ sizeMs }) => sizeMs ?? []))].sort((a, b) => a - b);
-    const size = sizes.length > 2 ? `${write(sizes[0]!)} to ${write(sizes.at(-1)!)}` : enumerate(sizes.map(write));
+    const size = sizes.length > 2 ? `${write(sizes[0]!)} to ${write(sizes.at(-1)!)}` : joinWithAnd(sizes.map(write));
     return [size, kind, unit].filter(Boolean).join(" ");
   });
   const more = named.length > MOST_KINDS ? ` and ${named.length - MOST_KINDS} more` : "";
@@ -23,11 +23,11 @@ export function describeConditions(result: LockResult): string {
 /** Describes the locks' TTLs, such as "TTL 15 s". Undefined if the result records none. */
 export function describeTtl(result: LockResult): string | undefined {
   const ttlsMs = new Set(
-    lockArms(result).flatMap(({ givenTtlMs, ttlMs = result.plan.ttlMs }) =>
+    locksWithoutBaselines(result).flatMap(({ givenTtlMs, ttlMs = result.plan.ttlMs }) =>
       givenTtlMs === undefined ? (ttlMs ?? []) : (givenTtlMs ?? []),
     ),
   );
-  return ttlsMs.size === 0 ? undefined : `TTL ${enumerate([...ttlsMs].map(writeMs))}`;
+  return ttlsMs.size === 0 ? undefined : `TTL ${joinWithAnd([...ttlsMs].map(writeMs))}`;
 }
 
 /** The faults of the default run come first, so that they are always named, and in one order. */
@@ -79,7 +79,7 @@ function describeFault(fault: FaultRecord): DescribedFault {
       write: writeOffset,
     };
   const sizeMs = lengthOfFaultMs(fault);
-  return { kind: pauseNames.get(name) ?? visible(name, 40), sizeMs };
+  return { kind: pauseNames.get(name) ?? escapeAndTruncate(name, 40), sizeMs };
 }
 
 const writeMs = (ms: number): string => (ms < 1_000 ? `${formatNumber(ms, 3)} ms` : formatDuration(ms));

@@ -1,10 +1,10 @@
-import { commandsPerJob, perJob } from "../../harness/results/add-figures.ts";
+import { averagePerJob, commandsPerJob } from "../../harness/results/add-figures.ts";
 import type { ArmFigures, ArmResult, Latency } from "../../harness/results/lock-schema.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
-import { formatMs, formatNumber, formatShare, nothing } from "../format.ts";
+import { formatMs, formatNumber, formatPercent, MISSING_VALUE_DASH } from "../format.ts";
 
 /** The definition of one load-test metric, shared by tables, plots and comparisons. */
-export interface LoadFigure {
+export interface LoadMetric {
   /** The metric's name in `--threshold`. */
   metric: string;
   /** The metric's label, split into two lines for a table heading. */
@@ -17,17 +17,17 @@ export interface LoadFigure {
   read(figures: ArmFigures): number | null | undefined;
 }
 
-export const labelFigure = ({ name }: LoadFigure): string => name.join(" ").trim();
+export const loadMetricLabel = ({ name }: LoadMetric): string => name.join(" ").trim();
 
-export function formatValue({ unit }: Pick<LoadFigure, "unit">, value: number | null | undefined): string {
-  if (value === null || value === undefined) return nothing;
+export function formatValue({ unit }: Pick<LoadMetric, "unit">, value: number | null | undefined): string {
+  if (value === null || value === undefined) return MISSING_VALUE_DASH;
   if (unit === "ms") return formatMs(value);
-  if (unit === "share") return formatShare(value);
+  if (unit === "share") return formatPercent(value);
   if (unit === "index") return value.toFixed(3);
   return formatNumber(value, value >= 100 ? 0 : value >= 10 ? 1 : 2);
 }
 
-export const showFigure = (figure: LoadFigure, figures: ArmFigures): string =>
+export const formatLoadMetric = (figure: LoadMetric, figures: ArmFigures): string =>
   formatValue(figure, figure.read(figures));
 
 /**
@@ -37,7 +37,7 @@ export const showFigure = (figure: LoadFigure, figures: ArmFigures): string =>
 const MIN_COUNT_FOR_ROUND_P99 = 100;
 
 function percentiles(metric: string, name: string, pick: (figures: ArmFigures) => Latency | undefined) {
-  const of = (key: "p50" | "p99" | "max", label: string): LoadFigure => ({
+  const of = (key: "p50" | "p99" | "max", label: string): LoadMetric => ({
     metric: `${metric}.${key}`,
     name: [name, label],
     unit: "ms",
@@ -55,7 +55,7 @@ function percentiles(metric: string, name: string, pick: (figures: ArmFigures) =
 
 const grant = percentiles("grant", "To grant", ({ grant }) => grant);
 
-const commands = (each: string): LoadFigure => ({
+const commands = (each: string): LoadMetric => ({
   metric: "commands",
   name: ["Commands", `per ${each}`],
   unit: "count",
@@ -63,15 +63,15 @@ const commands = (each: string): LoadFigure => ({
   read: commandsPerJob,
 });
 
-const redisCpu = (each: string): LoadFigure => ({
+const redisCpu = (each: string): LoadMetric => ({
   metric: "redisCpu",
   name: ["Redis CPU", `per ${each}`],
   unit: "ms",
   better: "lower",
-  read: (figures) => perJob(figures.redisUsage?.cpuMs, figures),
+  read: (figures) => averagePerJob(figures.redisUsage?.cpuMs, figures),
 });
 
-const cycles = (name: string): LoadFigure => ({
+const cycles = (name: string): LoadMetric => ({
   metric: "cycles",
   name: ["", name],
   unit: "count",
@@ -80,7 +80,7 @@ const cycles = (name: string): LoadFigure => ({
 });
 
 /** The metrics for workers that compete for a few hot keys. */
-export const hotKeyFigures = {
+export const hotKeyMetrics = {
   grants: cycles("Grants/s"),
   share: {
     metric: "share",
@@ -112,16 +112,16 @@ export const hotKeyFigures = {
     name: ["Retries", "per grant"],
     unit: "count",
     better: "lower",
-    read: (figures) => perJob(figures.hotKeys?.retries, figures),
+    read: (figures) => averagePerJob(figures.hotKeys?.retries, figures),
   },
   commands: commands("grant"),
   redisCpu: redisCpu("grant"),
-} as const satisfies Record<string, LoadFigure>;
+} as const satisfies Record<string, LoadMetric>;
 
 const acquire = percentiles("acquire", "Acquire", ({ acquire }) => acquire);
 
 /** The metrics for `--rate max` with a separate key for each acquire/release cycle. */
-export const cycleFigures = {
+export const acquireReleaseMetrics = {
   cycles: cycles("Cycles/s"),
   acquireP50: acquire.p50,
   acquireP99: acquire.p99,
@@ -132,14 +132,14 @@ export const cycleFigures = {
     name: ["Worker CPU", "per cycle"],
     unit: "ms",
     better: "lower",
-    read: (figures) => perJob(figures.machine?.workerCpuMs, figures),
+    read: (figures) => averagePerJob(figures.machine?.workerCpuMs, figures),
   },
-} as const satisfies Record<string, LoadFigure>;
+} as const satisfies Record<string, LoadMetric>;
 
 const response = percentiles("response", "Response", ({ response }) => response);
 
 /** The metrics for jobs that arrive at a fixed rate. */
-export const jobFigures = {
+export const fixedRateJobMetrics = {
   responseP50: response.p50,
   responseP99: response.p99,
   // Measure backlog growth directly. A count of completed jobs would miss those still running at the end of a short round.
@@ -153,20 +153,24 @@ export const jobFigures = {
   grantP50: { ...grant.p50, needsLock: true },
   grantP99: { ...grant.p99, needsLock: true },
   commands: { ...commands("job"), needsLock: true },
-} as const satisfies Record<string, LoadFigure>;
+} as const satisfies Record<string, LoadMetric>;
 
 /** Selects the metrics for this kind of load (hot keys, `--rate max` or a fixed rate), omitting those that were never measured. */
-export function chooseFigures(arms: readonly ArmFigures[]): LoadFigure[] {
+export function chooseLoadMetrics(arms: readonly ArmFigures[]): LoadMetric[] {
   const isClosedLoop = arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null);
-  const all = arms.some(({ hotKeys }) => hotKeys) ? hotKeyFigures : isClosedLoop ? cycleFigures : jobFigures;
-  return Object.values<LoadFigure>(all).filter(({ read }) => arms.some((arm) => typeof read(arm) === "number"));
+  const all = arms.some(({ hotKeys }) => hotKeys)
+    ? hotKeyMetrics
+    : isClosedLoop
+      ? acquireReleaseMetrics
+      : fixedRateJobMetrics;
+  return Object.values<LoadMetric>(all).filter(({ read }) => arms.some((arm) => typeof read(arm) === "number"));
 }
 
-export const fitsArm = ({ needsLock }: LoadFigure, { role }: Pick<ArmResult, "role">): boolean =>
+export const isMetricApplicable = ({ needsLock }: LoadMetric, { role }: Pick<ArmResult, "role">): boolean =>
   role === "lock" || !needsLock;
 
 /** The lowest and the highest value of the rounds. Undefined: no round has the figure. */
-export function spreadOverRounds({ read }: LoadFigure, rounds: readonly ArmFigures[]): [number, number] | undefined {
+export function spreadOverRounds({ read }: LoadMetric, rounds: readonly ArmFigures[]): [number, number] | undefined {
   const values = rounds.flatMap((round) => read(round) ?? []);
   return values.length === 0 ? undefined : [Math.min(...values), Math.max(...values)];
 }

@@ -1,24 +1,24 @@
 // How the latency and throughput of a lock run were measured, and what limited them.
-import { sentence } from "../../harness/results/causes.ts";
-import type { Phase } from "../../harness/results/lock-metrics.ts";
-import type { FullLoad, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
-import { formatDuration, formatNumber, formatShare, plural, visible } from "../format.ts";
+import { toSentence } from "../../harness/results/causes.ts";
+import type { MeasurementPhase } from "../../harness/results/lock-metrics.ts";
+import type { LatencyBenchmark, LockResult, PeakThroughput } from "../../harness/results/lock-schema.ts";
+import { escapeAndTruncate, formatDuration, formatNumber, formatPercent, plural } from "../format.ts";
 import { findSaturation } from "./bottleneck.ts";
-import { describeConditions } from "./injected.ts";
+import { describeInjectedFaults } from "./injected.ts";
 
 /** Describes the conditions of one measurement phase, such as the latency benchmark, as the heading above its metrics. */
-export function describePhase(phase: Phase, result: LockResult): string {
+export function describeMeasurementPhase(phase: MeasurementPhase, result: LockResult): string {
   const { latency = [], faults, plan } = result;
   switch (phase) {
     case "rounds":
-      return describeConditions(result);
+      return describeInjectedFaults(result);
     case "latency": {
       const hasJitter = faults.some(
         ({ name, plannedAtMs, plannedForMs = plan.roundMs }) =>
           name === "latency" && plannedAtMs === 0 && plannedForMs >= plan.roundMs,
       );
       const shares = latency.flatMap(({ stalls }) => (stalls?.isFiltered ? stalls.disturbedShare : []));
-      const share = `${latency.length > 1 ? "up to " : ""}${formatShare(Math.max(...shares))}`;
+      const share = `${latency.length > 1 ? "up to " : ""}${formatPercent(Math.max(...shares))}`;
       const setAside = shares.length === 0 ? "" : ` (${share} of calls set aside for machine stalls)`;
       const includesStalls = latency.some(({ stalls }) => stalls?.isFiltered === false);
       return `On free keys, with ${hasJitter ? "jitter only" : "no faults"}${includesStalls ? " (including machine stalls)" : setAside}`;
@@ -35,25 +35,25 @@ export function describePhase(phase: Phase, result: LockResult): string {
 /** If stalls affected more than this fraction of the latency benchmark, the machine is considered busy with other work. */
 const MAX_DISTURBED_SHARE = 0.4;
 
-export const isDisturbed = ({ latency }: { latency: LatencyBenchmark | undefined }): boolean =>
+export const wasMachineTooNoisy = ({ latency }: { latency: LatencyBenchmark | undefined }): boolean =>
   latency?.stalls?.isFiltered === false || (latency?.stalls?.disturbedShare ?? 0) > MAX_DISTURBED_SHARE;
 
 export const warnOfStalls = (result: LockResult): string[] =>
   (result.latency ?? [])
-    .filter((latency) => latency.acquire.count > 0 && isDisturbed({ latency }))
+    .filter((latency) => latency.acquire.count > 0 && wasMachineTooNoisy({ latency }))
     .map(
       ({ arm, stalls }) =>
-        `A busy machine stalled ${formatShare(stalls?.disturbedShare)} of the calls, so the latency of ${visible(arm, 60)} ${stalls?.isFiltered ? "is unreliable" : "is overstated"}.`,
+        `A busy machine stalled ${formatPercent(stalls?.disturbedShare)} of the calls, so the latency of ${escapeAndTruncate(arm, 60)} ${stalls?.isFiltered ? "is unreliable" : "is overstated"}.`,
     );
 
 export const warnOfFailedCalls = ({ latency = [] }: LockResult): string[] =>
   latency.flatMap(({ arm, failures, lastingFailure }) =>
     failures?.first === undefined || lastingFailure !== undefined
       ? []
-      : `In the latency benchmark of ${visible(arm, 60)}, ${formatNumber(failures.count)} of ${plural(failures.cycles, "attempt")} did not succeed. ${sentence(`In the first, ${visible(failures.first, 200)}`)}`,
+      : `In the latency benchmark of ${escapeAndTruncate(arm, 60)}, ${formatNumber(failures.count)} of ${plural(failures.cycles, "attempt")} did not succeed. ${toSentence(`In the first, ${escapeAndTruncate(failures.first, 200)}`)}`,
   );
 
-export const explainMissingPeak = ({ topology, latency, config }: LockResult): string[] =>
+export const explainMissingPeakThroughput = ({ topology, latency, config }: LockResult): string[] =>
   topology === "external" && latency && !config.allowSaturation
     ? ["Not measured: peak throughput, which saturates your server. Add --allow-saturation to allow that."]
     : [];
@@ -64,22 +64,22 @@ export function explainBenchmarks({ latency = [], fullLoad = [] }: LockResult): 
 
 function explainLatency({ arm, acquire, perSecond, notGranted = 0 }: LatencyBenchmark): string {
   const missing = notGranted > 0 ? ` Another ${formatNumber(notGranted)} attempts did not get the lock.` : "";
-  return `Latency of ${visible(arm, 60)}: ${plural(acquire.count, "acquire")} of free keys at ${formatNumber(perSecond)}/s, in a separate phase with the same jitter and no other fault.${missing}`;
+  return `Latency of ${escapeAndTruncate(arm, 60)}: ${plural(acquire.count, "acquire")} of free keys at ${formatNumber(perSecond)}/s, in a separate phase with the same jitter and no other fault.${missing}`;
 }
 
-function explainThroughput({ arm, slices, sliceMs, machine }: FullLoad): string[] {
+function explainThroughput({ arm, slices, sliceMs, machine }: PeakThroughput): string[] {
   if (!slices || sliceMs === undefined || !machine) return [];
   const saturation = findSaturation(machine);
   const limit = saturation
     ? `The ${saturation.what === "machine" ? "machine" : "workers"} limited the throughput: ${saturation.why}.`
     : "Jobs spent their time waiting, so a higher --concurrency may raise throughput.";
   return [
-    `Peak throughput of ${visible(arm, 60)}: measured with empty jobs and no faults, in ${plural(slices.withLock.length, "pair")} of ${formatNumber(sliceMs)} ms intervals with and without the lock. ${limit}`,
+    `Peak throughput of ${escapeAndTruncate(arm, 60)}: measured with empty jobs and no faults, in ${plural(slices.withLock.length, "pair")} of ${formatNumber(sliceMs)} ms intervals with and without the lock. ${limit}`,
   ];
 }
 
 /** The caption of the histogram that includes the Redis pause. */
-export function explainPause({ perSecond, underPause }: LatencyBenchmark): string | undefined {
+export function describeRedisPauseBenchmark({ perSecond, underPause }: LatencyBenchmark): string | undefined {
   if (!underPause) return undefined;
   return `${formatNumber(perSecond)} requests/s for ${formatDuration(underPause.phaseMs)}, with a ${formatDuration(underPause.pauseMs)} Redis pause in the middle. Each request is timed from when it was due, so the wait for a free worker slot counts.`;
 }

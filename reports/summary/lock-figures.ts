@@ -1,21 +1,21 @@
 import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
-import { capital } from "../../harness/results/causes.ts";
+import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import {
   type ArmResult,
   type JobCounts,
-  LONG_JOB,
+  LONG_JOB_DUPLICATE_CAUSE,
   type LockResult,
   UNKNOWN_CAUSE,
 } from "../../harness/results/lock-schema.ts";
-import { enumerate, formatNumber, formatShare, plural, visible } from "../format.ts";
+import { escapeAndTruncate, formatNumber, formatPercent, joinWithAnd, plural } from "../format.ts";
 import { findSaturation } from "./bottleneck.ts";
-import { judgedHandler } from "./handler.ts";
+import { testedJobHandler } from "./handler.ts";
 import { isPause, lengthOfFaultMs } from "./injected.ts";
-import { armTitle, isUncheckedBaseline, lockArms, mainBaseline } from "./lock.ts";
-import { explainBenchmarks, explainMissingPeak } from "./lock-benchmarks.ts";
+import { isBaselineWithoutDoneCheck, lockOrBaselineTitle, locksWithoutBaselines, mainBaseline } from "./lock.ts";
+import { explainBenchmarks, explainMissingPeakThroughput } from "./lock-benchmarks.ts";
 
 const causeNames = new Map([
-  [LONG_JOB, "a long job"],
+  [LONG_JOB_DUPLICATE_CAUSE, "a long job"],
   ["redis-pause", "a Redis pause"],
   ["worker-stop", "a paused worker"],
   ["worker-kill", "a killed worker"],
@@ -26,48 +26,48 @@ const causeNames = new Map([
 ]);
 
 /** A cause of duplicates in words. Rare faults keep their names. */
-export const nameCause = (cause: string): string => causeNames.get(cause) ?? visible(cause, 40);
+export const duplicateCauseLabel = (cause: string): string => causeNames.get(cause) ?? escapeAndTruncate(cause, 40);
 
 /** Lists the causes of duplicate jobs seen with any of these locks or baselines, in a fixed order. */
-export function listCauses(arms: readonly ArmResult[]): string[] {
+export function listDuplicateCauses(arms: readonly ArmResult[]): string[] {
   const seen = new Set(arms.flatMap(({ jobs }) => Object.keys(jobs.duplicatesByCause ?? {})));
-  const faults = [...seen].filter((cause) => cause !== LONG_JOB && cause !== UNKNOWN_CAUSE).sort();
-  return [LONG_JOB, ...faults, UNKNOWN_CAUSE].filter((cause) => seen.has(cause));
+  const faults = [...seen].filter((cause) => cause !== LONG_JOB_DUPLICATE_CAUSE && cause !== UNKNOWN_CAUSE).sort();
+  return [LONG_JOB_DUPLICATE_CAUSE, ...faults, UNKNOWN_CAUSE].filter((cause) => seen.has(cause));
 }
 
 /** The locks and the main no-lock baseline, which the report's summary shows. */
-export const headlineArms = (result: LockResult): ArmResult[] =>
+export const locksAndMainBaseline = (result: LockResult): ArmResult[] =>
   result.arms.filter((arm) => arm.role === "lock" || arm === mainBaseline(result));
 
 /** The column heading for a lock or baseline, such as `set-nx` or `no lock`. */
-export const nameColumn = (arm: Pick<ArmResult, "name" | "role" | "lock">): string =>
-  arm.role === "lock" ? armTitle(arm).name : armTitle(arm).role;
+export const lockColumnHeading = (arm: Pick<ArmResult, "name" | "role" | "lock">): string =>
+  arm.role === "lock" ? lockOrBaselineTitle(arm).name : lockOrBaselineTitle(arm).role;
 
-export type Duplicates = Pick<JobCounts, "executed" | "duplicated">;
+export type DuplicateJobCounts = Pick<JobCounts, "executed" | "duplicated">;
 
-export const shareOfDuplicates = ({ executed, duplicated }: Duplicates): number =>
+export const shareOfDuplicates = ({ executed, duplicated }: DuplicateJobCounts): number =>
   executed === 0 ? 0 : duplicated / executed;
 
 /** Formats the number and share of duplicated jobs: "58 of 300 (19.3%)". */
-export const describeDuplicates = (jobs: Duplicates): string =>
-  `${formatNumber(jobs.duplicated)} of ${formatNumber(jobs.executed)}${jobs.duplicated > 0 ? ` (${formatShare(shareOfDuplicates(jobs))})` : ""}`;
+export const describeDuplicates = (jobs: DuplicateJobCounts): string =>
+  `${formatNumber(jobs.duplicated)} of ${formatNumber(jobs.executed)}${jobs.duplicated > 0 ? ` (${formatPercent(shareOfDuplicates(jobs))})` : ""}`;
 
 /**
  * Whether acquires overlapped the burst of jobs after a Redis pause, but never the pause itself. A queue that pauses with Redis
  * delivers no jobs, so only an in-flight acquire can be caught, and it would wait for the whole pause.
  */
 function hasOnlyBursts(result: LockResult): boolean {
-  const slowestMs = lockArms(result).flatMap(({ acquireInBursts }) => acquireInBursts?.maxMs ?? []);
+  const slowestMs = locksWithoutBaselines(result).flatMap(({ acquireInBursts }) => acquireInBursts?.maxMs ?? []);
   const pausesMs = result.faults.filter(isPause).flatMap((fault) => lengthOfFaultMs(fault) ?? []);
   if (result.config.queueOn !== "lock" || slowestMs.length === 0 || pausesMs.length === 0) return false;
   return Math.max(...slowestMs) < Math.min(...pausesMs) / 2;
 }
 
 /** Builds the notes that explain how a lock report's metrics were measured. */
-export function explainFigures(result: LockResult): string[] {
+export function explainMeasurementMethods(result: LockResult): string[] {
   return [
     ...explainBenchmarks(result),
-    ...explainMissingPeak(result),
+    ...explainMissingPeakThroughput(result),
     ...explainBursts(result),
     ...explainRedeliveryCheck(result),
     ...nameHarmlessFaults(result),
@@ -80,14 +80,14 @@ const explainBursts = (result: LockResult): string[] =>
     : [];
 
 function explainRedeliveryCheck(result: LockResult): string[] {
-  const [literal, control] = [result.arms.find(isUncheckedBaseline), mainBaseline(result)];
+  const [literal, control] = [result.arms.find(isBaselineWithoutDoneCheck), mainBaseline(result)];
   if (!literal || !control || literal === control || literal.jobs.duplicated === 0) return [];
-  const stopped = listCauses([literal]).filter(
-    (cause) => cause !== UNKNOWN_CAUSE && !listCauses([control]).includes(cause),
+  const stopped = listDuplicateCauses([literal]).filter(
+    (cause) => cause !== UNKNOWN_CAUSE && !listDuplicateCauses([control]).includes(cause),
   );
-  const also = stopped.length === 0 ? "" : `, some because of ${enumerate(stopped.map(nameCause))}`;
+  const also = stopped.length === 0 ? "" : `, some because of ${joinWithAnd(stopped.map(duplicateCauseLabel))}`;
   return [
-    `The handler skips a job that is already done${judgedHandler(result) === "done marker" ? "" : ", or was redelivered to another worker"}. Without this check and without a lock, ${plural(literal.jobs.duplicated, "job")} ran twice${also}.`,
+    `The handler skips a job that is already done${testedJobHandler(result) === "done marker" ? "" : ", or was redelivered to another worker"}. Without this check and without a lock, ${plural(literal.jobs.duplicated, "job")} ran twice${also}.`,
   ];
 }
 
@@ -95,25 +95,25 @@ function nameHarmlessFaults(result: LockResult): string[] {
   const { arms, faults } = result;
   // Call no fault harmless unless a no-lock baseline ran: the lock may simply have prevented that fault's duplicates.
   if (mainBaseline(result)?.jobs.duplicatesByCause === undefined) return [];
-  const causes = listCauses(arms);
+  const causes = listDuplicateCauses(arms);
   const injected = new Set(faults.filter(({ injectedAtMs }) => injectedAtMs !== null).map(({ name }) => name));
   const harmless = [...injected].filter((name) => !causes.includes(name));
   if (harmless.length === 0) return [];
-  const timedByRedis = lockArms(result).filter(({ sendsTimeOfDay }) => sendsTimeOfDay === false);
-  const names = enumerate(timedByRedis.map(nameColumn));
+  const timedByRedis = locksWithoutBaselines(result).filter(({ sendsTimeOfDay }) => sendsTimeOfDay === false);
+  const names = joinWithAnd(timedByRedis.map(lockColumnHeading));
   const why =
     harmless.includes("worker-clock") && timedByRedis.length > 0
       ? ` The commands of ${names} contain no timestamp, so only Redis's clock decides when the lock expires.`
       : "";
-  return [`${capital(enumerate(harmless.map(nameCause)))} caused no duplicate.${why}`];
+  return [`${capitalizeFirstWord(joinWithAnd(harmless.map(duplicateCauseLabel)))} caused no duplicate.${why}`];
 }
 
 export function explainBacklog(result: LockResult): string[] {
-  const behind = result.arms.filter((arm) => !isUncheckedBaseline(arm) && hasGrowingBacklog(arm));
+  const behind = result.arms.filter((arm) => !isBaselineWithoutDoneCheck(arm) && hasGrowingBacklog(arm));
   if (behind.length === 0) return [];
   const shares = behind.map((arm) => {
     const { grewBy = 0, arrived = 0 } = arm.backlog ?? {};
-    return `${nameColumn(arm)}: by ${formatNumber(grewBy)} while ${formatNumber(arrived)} jobs arrived`;
+    return `${lockColumnHeading(arm)}: by ${formatNumber(grewBy)} while ${formatNumber(arrived)} jobs arrived`;
   });
   return [`The backlog grew (${shares.join("; ")}). ${adviseOnBacklog(result)}`];
 }

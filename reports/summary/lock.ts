@@ -1,37 +1,48 @@
-import { type Cause, capital, tagOf, timesText } from "../../harness/results/causes.ts";
-import type { ArmResult, Bounds, ExploredLock, LockResult, TrialResult } from "../../harness/results/lock-schema.ts";
-import { causesOf } from "../evidence/describe.ts";
 import {
-  enumerate,
+  capitalizeFirstWord,
+  type FailureCause,
+  findingTag,
+  formatOccurrenceCount,
+} from "../../harness/results/causes.ts";
+import type {
+  ArmResult,
+  DuplicateRateBounds,
+  LockResult,
+  LockSearchSummary,
+  TrialResult,
+} from "../../harness/results/lock-schema.ts";
+import { groupFindingsByCause } from "../evidence/describe.ts";
+import {
+  escapeAndTruncate,
   formatDuration,
   formatMs,
   formatNumber,
-  formatShare,
+  formatPercent,
   interruptedHeadline,
+  joinWithAnd,
   plural,
-  visible,
 } from "../format.ts";
-import { DONE_CHECK, judgedHandler } from "./handler.ts";
-import { namePropertiesIn } from "./properties.ts";
+import { ALREADY_DONE_CHECK_LABEL, testedJobHandler } from "./handler.ts";
+import { listPropertyNamesInState } from "./properties.ts";
 import { sweepHeadline } from "./sweep.ts";
 
 /** The one-line verdict of a `harness lock` report. */
-export function headline(result: LockResult): string {
+export function lockRunHeadline(result: LockResult): string {
   const control = mainBaseline(result);
-  const locks = lockArms(result);
-  const names = enumerate(locks.map(({ name }) => visible(name, 60)));
+  const locks = locksWithoutBaselines(result);
+  const names = joinWithAnd(locks.map(({ name }) => escapeAndTruncate(name, 60)));
   if (result.status === "interrupted") return interruptedHeadline;
   if (result.status === "failed") return failure(result);
   if (result.status === "unknown") {
     const { power, doubts = [], properties = [] } = result;
-    const untested = namePropertiesIn("not tested", properties);
+    const untested = listPropertyNamesInState("not tested", properties);
     return power !== null && !power.enough && doubts.length === 0
       ? "No verdict: this run could not have detected a broken lock."
       : untested === ""
         ? "No verdict."
         : `Not tested: ${untested}.`;
   }
-  if (result.sweep) return sweepHeadline(result.sweep, (point) => armTitle(point).name);
+  if (result.sweep) return sweepHeadline(result.sweep, (point) => lockOrBaselineTitle(point).name);
   if (result.plan.hotKeys && locks.length > 0) {
     const who = locks.length > 3 ? plural(locks.length, "lock") : names;
     return `The performance of ${who} under contention was measured.`;
@@ -44,7 +55,7 @@ export function headline(result: LockResult): string {
   const twice = locks.reduce((sum, { jobs }) => sum + jobs.duplicated, 0);
   const outcome =
     twice === 0
-      ? `No duplicates with ${names}${judgedHandler(result) === "plain" ? "" : ` plus ${DONE_CHECK}`}`
+      ? `No duplicates with ${names}${testedJobHandler(result) === "plain" ? "" : ` plus ${ALREADY_DONE_CHECK_LABEL}`}`
       : `${formatNumber(twice)} of ${plural(offered * locks.length, "job")} ran twice with ${names}, which no lock could prevent`;
   if (isIncident(result))
     return `${outcome}. Without a lock, one job ran ${formatNumber(maxExecutionsOfOneJob)} times, and ${formatNumber(duplicated)} ran more than once.`;
@@ -61,28 +72,29 @@ function isIncident({ config }: LockResult): boolean {
 function failure(result: LockResult): string {
   const causes = failuresOf(result);
   const [worst] = causes;
-  if (worst === undefined) return `Violated: ${namePropertiesIn("violated", result.properties)}.`;
+  if (worst === undefined) return `Violated: ${listPropertyNamesInState("violated", result.properties)}.`;
   const broken = new Set(causes.map(({ arm }) => arm)).size;
   const jobs = result.arms.find(({ name }) => name === worst.arm)?.jobs;
   // Show "N of M jobs" only if all duplicates came from the regular rounds, because the job total excludes failure trials.
   const isOfComparison = worst.told.check === "duplicates" && jobs?.duplicated === worst.told.count;
   const often = isOfComparison
     ? ` (${formatNumber(worst.told.count)} of ${plural(jobs.offered, "job")})`
-    : timesText(worst);
-  const locks = lockArms(result);
+    : formatOccurrenceCount(worst);
+  const locks = locksWithoutBaselines(result);
   const others =
-    broken > 1 ? ` ${broken} of ${locks.length} locks failed; ${visible(worst.arm, 60)} is shown here.` : "";
-  return `${visible(worst.title)}${often}.${others}`;
+    broken > 1 ? ` ${broken} of ${locks.length} locks failed; ${escapeAndTruncate(worst.arm, 60)} is shown here.` : "";
+  return `${escapeAndTruncate(worst.title)}${often}.${others}`;
 }
 
-const failuresOf = ({ findings }: LockResult): Cause[] => causesOf(findings).filter(({ inherent }) => !inherent);
+const failuresOf = ({ findings }: LockResult): FailureCause[] =>
+  groupFindingsByCause(findings).filter(({ inherent }) => !inherent);
 
 /** Explains the worst cause and its fix. If the lease was too short, the text has the lease and the job times. */
 export function explainFailure(result: LockResult): { why: string; fix: string | undefined } | undefined {
   const [worst] = failuresOf(result);
   if (worst === undefined) return undefined;
   const { plan, advice } = result;
-  const isLease = worst.findings.some((finding) => tagOf(finding) === "exclusion: expired hold");
+  const isLease = worst.findings.some((finding) => findingTag(finding) === "exclusion: expired hold");
   const tooShort = isLease && plan.ttlMs !== undefined && plan.ttlMs < (advice.jobTimeP999Ms ?? 0);
   const why = tooShort
     ? `The lease was ${formatDuration(plan.ttlMs)}, and jobs held the lock for up to ${formatDuration(advice.jobTimeP999Ms)}. ${worst.why}`
@@ -92,7 +104,7 @@ export function explainFailure(result: LockResult): { why: string; fix: string |
       ? ` For this run's jobs, use --ttl ${ttlOption(advice.suggestedTtlMs)} or more.`
       : "";
   return {
-    why: `${visible(worst.arm, 60)}: ${visible(`${why} ${capital(worst.findings[0].message)}`, 1500)}`,
+    why: `${escapeAndTruncate(worst.arm, 60)}: ${escapeAndTruncate(`${why} ${capitalizeFirstWord(worst.findings[0].message)}`, 1500)}`,
     fix: worst.fix && `${worst.fix}${ttl}`,
   };
 }
@@ -101,7 +113,7 @@ export function explainFailure(result: LockResult): { why: string; fix: string |
 const ttlOption = (ms: number): string => `${Math.ceil(ms / 100) / 10}s`;
 
 /** The explanation below the headline of a lock run without violations. Undefined for a run that passed under faults. */
-export const lockReason = ({ status, power, statusReason }: LockResult): string | undefined =>
+export const lockVerdictReason = ({ status, power, statusReason }: LockResult): string | undefined =>
   status === "passed" && power !== null ? undefined : statusReason;
 
 const trialNames: Readonly<Record<string, (lease: string) => string>> = {
@@ -112,25 +124,27 @@ const trialNames: Readonly<Record<string, (lease: string) => string>> = {
 };
 
 /** Summarizes each extra failure scenario, and each lock's virtual-time search, in one line. */
-export function trialSentences(result: LockResult): string[] {
+export function describeFailureTrials(result: LockResult): string[] {
   return [...realTrialSentences(result), ...(result.explored ?? []).map(exploredSentence)];
 }
 
-function exploredSentence({ arm, schedules, mistakes, harmless, command }: ExploredLock): string {
-  const found = mistakes.length === 0 ? "No check failed" : `Found: ${visible(mistakes.join(". "), 600)}`;
+function exploredSentence({ arm, schedules, mistakes, harmless, command }: LockSearchSummary): string {
+  const found = mistakes.length === 0 ? "No check failed" : `Found: ${escapeAndTruncate(mistakes.join(". "), 600)}`;
   const said = schedules === 0 ? "no schedule ran within the time limit" : `${plural(schedules, "schedule")}. ${found}`;
-  return `Virtual time, ${visible(arm, 60)}: ${said}.${harmless ? ` ${visible(harmless, 600)}` : ""} To search longer: ${visible(command, 600)}`;
+  return `Virtual time, ${escapeAndTruncate(arm, 60)}: ${said}.${harmless ? ` ${escapeAndTruncate(harmless, 600)}` : ""} To search longer: ${escapeAndTruncate(command, 600)}`;
 }
 
 /** Whether a defect from virtual time was also found anywhere in the run on real processes. */
 function isSeenElsewhere({ findings }: LockResult, { arm, defect }: TrialResult): boolean {
   const isOverlap = defect?.tag.startsWith("exclusion") === true;
-  return causesOf(findings).some(
+  return groupFindingsByCause(findings).some(
     (cause) =>
       cause.arm === arm &&
       !cause.inherent &&
       (cause.title === defect?.title ||
-        cause.findings.some((found) => tagOf(found) === defect?.tag || (isOverlap && found.check === "exclusion"))),
+        cause.findings.some(
+          (found) => findingTag(found) === defect?.tag || (isOverlap && found.check === "exclusion"),
+        )),
   );
 }
 
@@ -145,12 +159,12 @@ function realTrialSentences(result: LockResult): string[] {
   return (result.trials ?? []).map((trial) => {
     const { scenario, defect, arm, ttlMs, givenTtlMs, verdict, doubt = "", takeOvers, outlivedLeases } = trial;
     const name = trialNames[scenario]?.(formatDuration(ttlMs)) ?? scenario;
-    const who = several ? `, ${visible(arm, 60)}` : "";
+    const who = several ? `, ${escapeAndTruncate(arm, 60)}` : "";
     if (defect && verdict !== "broke" && isSeenElsewhere(result, trial))
-      return `Found in virtual time${who}: ${visible(defect.title)}. It also occurred with real processes, in another part of this run.`;
+      return `Found in virtual time${who}: ${escapeAndTruncate(defect.title)}. It also occurred with real processes, in another part of this run.`;
     if (defect)
-      return `Found in virtual time${who}: ${visible(defect.title)}. ${onRealProcesses[verdict]} ${visible(doubt, 600)}`.trimEnd();
-    if (verdict === "unknown") return `${name}${who}: no verdict. ${visible(doubt, 600)}`.trimEnd();
+      return `Found in virtual time${who}: ${escapeAndTruncate(defect.title)}. ${onRealProcesses[verdict]} ${escapeAndTruncate(doubt, 600)}`.trimEnd();
+    if (verdict === "unknown") return `${name}${who}: no verdict. ${escapeAndTruncate(doubt, 600)}`.trimEnd();
     if (scenario === "slow-network") {
       if (verdict === "broke") return `${name}${who}: the lock failed.`;
       if (givenTtlMs !== undefined && givenTtlMs > ttlMs && !trial.renewed)
@@ -180,9 +194,9 @@ function twice({ ranTwice, fenced }: TrialResult): string {
 }
 
 /** Reports how many duplicates the redelivery check and each lock prevented. */
-export function removedSentences(result: LockResult): string[] {
+export function describePreventedDuplicates(result: LockResult): string[] {
   const control = mainBaseline(result);
-  const literal = result.arms.find(isUncheckedBaseline);
+  const literal = result.arms.find(isBaselineWithoutDoneCheck);
   const sentences: string[] = [];
   if (result.removed.byLook !== null && literal !== undefined && control !== undefined && control !== literal) {
     sentences.push(
@@ -193,7 +207,7 @@ export function removedSentences(result: LockResult): string[] {
     const lock = result.arms.find(({ name }) => name === arm);
     if (lock === undefined || control === undefined) continue;
     sentences.push(
-      `The lock ${visible(arm, 60)} ${changed(jobs)} (${formatNumber(control.jobs.duplicated)} → ${formatNumber(lock.jobs.duplicated)}).`,
+      `The lock ${escapeAndTruncate(arm, 60)} ${changed(jobs)} (${formatNumber(control.jobs.duplicated)} → ${formatNumber(lock.jobs.duplicated)}).`,
     );
   }
   return sentences;
@@ -208,13 +222,13 @@ function changed(jobs: number): string {
  * Describes each lock's upper confidence bound on the duplicate rate. Each period with a fault counts as an independent sample, but
  * jobs do not.
  */
-export function boundsSentences(result: LockResult): string[] {
-  const locks = new Set(lockArms(result).map(({ name }) => name));
+export function describeDuplicateRateBounds(result: LockResult): string[] {
+  const locks = new Set(locksWithoutBaselines(result).map(({ name }) => name));
   return result.bounds.filter(({ arm }) => locks.has(arm)).map(boundsSentence);
 }
 
-function boundsSentence({ arm, faultWindows, jobs, jobsInFlightDuringFaults }: Bounds): string {
-  const name = visible(arm, 60);
+function boundsSentence({ arm, faultWindows, jobs, jobsInFlightDuringFaults }: DuplicateRateBounds): string {
+  const name = escapeAndTruncate(arm, 60);
   if (faultWindows.n === 0) {
     const seen =
       jobs.duplicated === 0
@@ -226,13 +240,13 @@ function boundsSentence({ arm, faultWindows, jobs, jobsInFlightDuringFaults }: B
     return `${name}: duplicates occurred in ${formatNumber(faultWindows.withDuplicates)} of ${plural(faultWindows.n, "fault window")} (periods with an active fault), and in ${formatNumber(jobsInFlightDuringFaults.duplicated)} of ${plural(jobsInFlightDuringFaults.n, "job")} in flight during a fault.`;
   }
   return (
-    `${name}: none of ${plural(faultWindows.n, "fault window")} (periods with an active fault) showed a duplicate, so at most ${formatShare(faultWindows.upper95)} of such windows would (one-sided 95% confidence). ` +
-    `Jobs in flight during a fault: 0 of ${formatNumber(jobsInFlightDuringFaults.n)}, upper bound ${formatShare(jobsInFlightDuringFaults.upper95)}; all jobs: 0 of ${formatNumber(jobs.n)}, upper bound ${formatShare(jobs.upper95)}. Both bounds assume independent jobs, but jobs hit by the same pause are correlated.`
+    `${name}: none of ${plural(faultWindows.n, "fault window")} (periods with an active fault) showed a duplicate, so at most ${formatPercent(faultWindows.upper95)} of such windows would (one-sided 95% confidence). ` +
+    `Jobs in flight during a fault: 0 of ${formatNumber(jobsInFlightDuringFaults.n)}, upper bound ${formatPercent(jobsInFlightDuringFaults.upper95)}; all jobs: 0 of ${formatNumber(jobs.n)}, upper bound ${formatPercent(jobs.upper95)}. Both bounds assume independent jobs, but jobs hit by the same pause are correlated.`
   );
 }
 
 /** The advice on TTL and on whether a lock is worth it, from what was measured. */
-export function adviceSentences(result: LockResult): { topic: string; text: string }[] {
+export function describeLockAdvice(result: LockResult): { topic: string; text: string }[] {
   const { advice, arms, faults, config } = result;
   const sentences: { topic: string; text: string }[] = [];
   if (advice.jobTimeP999Ms !== null && !String(config.jobTime).startsWith("recorded")) {
@@ -252,7 +266,10 @@ export function adviceSentences(result: LockResult): { topic: string; text: stri
   return [
     ...sentences,
     ...recoverySentences({ arms, faults }),
-    ...advice.notes.map(({ topic, text }) => ({ topic: topicName(visible(topic, 60)), text: visible(text, 600) })),
+    ...advice.notes.map(({ topic, text }) => ({
+      topic: topicName(escapeAndTruncate(topic, 60)),
+      text: escapeAndTruncate(text, 600),
+    })),
   ];
 }
 
@@ -278,12 +295,12 @@ function topicName(topic: string): string {
 }
 
 /** Caveats on the figures: jobs enqueued late, idempotent jobs and non-default library options. */
-export function footnotes(result: LockResult): string[] {
+export function lockReportFootnotes(result: LockResult): string[] {
   const notes: string[] = [];
-  const late = lockArms(result).filter(({ starts }) => starts.dropped > starts.droppedInFaults);
+  const late = locksWithoutBaselines(result).filter(({ starts }) => starts.dropped > starts.droppedInFaults);
   for (const arm of late) {
     notes.push(
-      `${visible(arm.name, 60)}: ${plural(arm.starts.dropped - arm.starts.droppedInFaults, "job")} could not be enqueued on time while no fault was active: this machine was too slow for the load.`,
+      `${escapeAndTruncate(arm.name, 60)}: ${plural(arm.starts.dropped - arm.starts.droppedInFaults, "job")} could not be enqueued on time while no fault was active: this machine was too slow for the load.`,
     );
   }
   notes.push(...harmSentences(result), ...changedDefaultSentences(result));
@@ -306,13 +323,13 @@ function harmSentences({ arms }: LockResult): string[] {
 }
 
 function changedDefaultSentences(result: LockResult): string[] {
-  return lockArms(result).flatMap(({ name, changedDefaults = [] }) => {
+  return locksWithoutBaselines(result).flatMap(({ name, changedDefaults = [] }) => {
     if (changedDefaults.length === 0) return [];
     const changes = changedDefaults.map(({ option, libraryDefault, used, why }) => {
       const instead = libraryDefault === null ? "which has no default" : `instead of ${String(libraryDefault)}`;
-      return visible(`${option} ${String(used)}, ${instead} (${why})`, 200);
+      return escapeAndTruncate(`${option} ${String(used)}, ${instead} (${why})`, 200);
     });
-    return [`${visible(name, 60)} runs with non-default library options: ${changes.join("; ")}.`];
+    return [`${escapeAndTruncate(name, 60)} runs with non-default library options: ${changes.join("; ")}.`];
   });
 }
 
@@ -335,22 +352,25 @@ function recoverySentences({ arms, faults }: Pick<LockResult, "arms" | "faults">
         : formatDuration(times[0] ?? null);
     const again = times.length === 0 ? "" : `acquisitions resumed ${range} after it (${plural(times.length, "time")})`;
     const lost = never === 0 ? "" : `${again === "" ? "" : "; "}${plural(never, "time")} acquisitions never resumed`;
-    return { topic: "Recovery", text: `After ${visible(fault, 60)}, ${visible(arm, 60)}: ${again}${lost}.` };
+    return {
+      topic: "Recovery",
+      text: `After ${escapeAndTruncate(fault, 60)}, ${escapeAndTruncate(arm, 60)}: ${again}${lost}.`,
+    };
   });
 }
 
 /** Finds the no-lock baseline that differs from a lock's run only by skipping acquire and release. Undefined with `--rate max`. */
 export function mainBaseline(result: LockResult): ArmResult | undefined {
   const controls = result.arms.filter((arm) => arm.role === "control");
-  return controls.find((arm) => !isUncheckedBaseline(arm)) ?? controls[0];
+  return controls.find((arm) => !isBaselineWithoutDoneCheck(arm)) ?? controls[0];
 }
 
-export function lockArms(result: LockResult): ArmResult[] {
+export function locksWithoutBaselines(result: LockResult): ArmResult[] {
   return result.arms.filter((arm) => arm.role === "lock");
 }
 
 /** Whether a result belongs to the baseline that has neither a lock nor the "already done?" check. */
-export function isUncheckedBaseline(arm: NamedArm): boolean {
+export function isBaselineWithoutDoneCheck(arm: NamedArm): boolean {
   return arm.role === "control" && (arm.lock === "none-literal" || arm.name === "none-literal");
 }
 
@@ -361,8 +381,8 @@ interface ArmTitle {
   name: string;
 }
 
-export function armTitle(arm: NamedArm): ArmTitle {
+export function lockOrBaselineTitle(arm: NamedArm): ArmTitle {
   const role =
-    arm.role === "lock" ? "with lock" : isUncheckedBaseline(arm) ? "no lock, no redelivery check" : "no lock";
-  return { role, name: visible(arm.name, 40) };
+    arm.role === "lock" ? "with lock" : isBaselineWithoutDoneCheck(arm) ? "no lock, no redelivery check" : "no lock";
+  return { role, name: escapeAndTruncate(arm.name, 40) };
 }

@@ -1,10 +1,10 @@
-import { type Cause, tagOf } from "../../harness/results/causes.ts";
-import type { CellVerdict, MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
-import { causesOf } from "../evidence/describe.ts";
-import { enumerate, formatDuration, interruptedHeadline, plural, visible } from "../format.ts";
+import { type FailureCause, findingTag } from "../../harness/results/causes.ts";
+import type { MatrixCell, MatrixCellVerdict, MatrixResult } from "../../harness/results/matrix-schema.ts";
+import { groupFindingsByCause } from "../evidence/describe.ts";
+import { escapeAndTruncate, formatDuration, interruptedHeadline, joinWithAnd, plural } from "../format.ts";
 
-export const verdictWords: Record<
-  CellVerdict,
+export const MATRIX_VERDICT_LABELS: Record<
+  MatrixCellVerdict,
   { sign: string; word: string; tone: "good" | "bad" | "plain" | "quiet" }
 > = {
   held: { sign: "✓", word: "passed", tone: "good" },
@@ -15,12 +15,12 @@ export const verdictWords: Record<
 };
 
 /** Finds the matrix's result for one lock in one scenario. Undefined if that pair was not requested. */
-export function cellOf({ cells }: MatrixResult, lock: string, scenario: string): MatrixCell | undefined {
+export function findMatrixCell({ cells }: MatrixResult, lock: string, scenario: string): MatrixCell | undefined {
   return cells.find((cell) => cell.lock === lock && cell.scenario === scenario);
 }
 
 /** Replaces "passed" with "finished" if the matrix completed but not every lock passed. */
-export function matrixWord(result: MatrixResult): string | undefined {
+export function matrixStatusLabel(result: MatrixResult): string | undefined {
   const open = result.cells.some(({ verdict }) => verdict !== "held" && verdict !== "not-applicable");
   return result.status === "passed" && (open || unjudgedLocks(result).length > 0) ? "finished" : undefined;
 }
@@ -29,7 +29,7 @@ export function matrixWord(result: MatrixResult): string | undefined {
  * Summarizes a `harness matrix` run, the most important sentence first. It also names the locks that have no verdict in any
  * scenario.
  */
-export function matrixSentences(result: MatrixResult): string[] {
+export function summarizeMatrixResult(result: MatrixResult): string[] {
   const { locks } = result;
   if (result.status === "interrupted") return [interruptedHeadline];
   const unjudged = unjudgedLocks(result);
@@ -62,21 +62,22 @@ const COMMON_LIMITS = [
 ];
 
 /** A cause's priority. 0: a defect with a known reason. 1: a defect with an unknown reason. 2: a failure that correct locks have too. */
-function rankOf({ root }: Cause): number {
-  if (COMMON_LIMITS.includes(root.check) || COMMON_LIMITS.includes(tagOf(root))) return 2;
-  return tagOf(root) === "exclusion: broken promise" ? 1 : 0;
+function rankOf({ root }: FailureCause): number {
+  if (COMMON_LIMITS.includes(root.check) || COMMON_LIMITS.includes(findingTag(root))) return 2;
+  return findingTag(root) === "exclusion: broken promise" ? 1 : 0;
 }
 
 /**
  * Picks the failure cause that a matrix report highlights: the most frequent one, preferring diagnosed defects. Deliberately broken
  * locks are excluded.
  */
-export function mainCause(result: MatrixResult): Cause | undefined {
+export function mainMatrixFailureCause(result: MatrixResult): FailureCause | undefined {
   const onPurpose = deliberatelyBrokenLocks(result);
   const causes = result.cells
-    .filter((cell) => isFailedCell(cell) && !onPurpose.has(cell.lock))
-    .flatMap(({ evidence }) => causesOf(evidence).slice(0, 1));
-  const times = ({ title, why }: Cause) => causes.filter((other) => other.title === title && other.why === why).length;
+    .filter((cell) => isFailedMatrixCell(cell) && !onPurpose.has(cell.lock))
+    .flatMap(({ evidence }) => groupFindingsByCause(evidence).slice(0, 1));
+  const times = ({ title, why }: FailureCause) =>
+    causes.filter((other) => other.title === title && other.why === why).length;
   return causes.toSorted((a, b) => rankOf(a) - rankOf(b) || times(b) - times(a))[0];
 }
 
@@ -85,7 +86,7 @@ export const deliberatelyBrokenLocks = ({ locks }: Pick<MatrixResult, "locks">):
   new Set(locks.filter(({ brokenOnPurpose }) => brokenOnPurpose).map(({ name }) => name));
 
 /** Counts the matrix's lock/scenario pairs by verdict, excluding deliberately broken locks. */
-function cellCounts(result: MatrixResult): Record<CellVerdict, number> {
+function cellCounts(result: MatrixResult): Record<MatrixCellVerdict, number> {
   const onPurpose = deliberatelyBrokenLocks(result);
   const counts = { held: 0, broke: 0, hung: 0, unknown: 0, "not-applicable": 0 };
   for (const { lock, verdict } of result.cells) if (!onPurpose.has(lock)) counts[verdict] += 1;
@@ -99,7 +100,10 @@ function countDetected(result: MatrixResult): { found: number; judged: number } 
       .length;
   const isExpected = ({ lock, scenario }: MatrixCell) =>
     result.selfTest?.some((one) => one.lock === lock && one.scenario === scenario && one.verdict === "as expected");
-  return { found: breaks((cell) => isFailedCell(cell) || isExpected(cell) === true), judged: breaks(isJudged) };
+  return {
+    found: breaks((cell) => isFailedMatrixCell(cell) || isExpected(cell) === true),
+    judged: breaks(hasPassOrFailVerdict),
+  };
 }
 
 /** Says which locks passed, and how often the others failed. Deliberately broken locks are excluded. */
@@ -109,19 +113,23 @@ function describeLockOutcomes(result: MatrixResult): string[] {
   const own = locks
     .filter(({ name }) => !onPurpose.has(name))
     .map(({ name }) => ({ name, cells: cells.filter((cell) => cell.lock === name) }))
-    .filter((lock) => lock.cells.some(isJudged));
+    .filter((lock) => lock.cells.some(hasPassOrFailVerdict));
   if (own.length === 0) return [];
-  const held = own.filter((lock) => !lock.cells.some(isFailedCell));
+  const held = own.filter((lock) => !lock.cells.some(isFailedMatrixCell));
   if (held.length === own.length) return [`${plural(own.length, "lock")} passed every test that reached a verdict.`];
   const partly = held.some((lock) => lock.cells.some(({ verdict }) => verdict === "unknown"));
   const failed = own
     .filter((lock) => !held.includes(lock))
-    .map(({ name, cells: all }) => ({ name, times: all.filter(isFailedCell).length, of: all.filter(isJudged).length }))
+    .map(({ name, cells: all }) => ({
+      name,
+      times: all.filter(isFailedMatrixCell).length,
+      of: all.filter(hasPassOrFailVerdict).length,
+    }))
     .toSorted((a, b) => a.times - b.times);
   const [first, ...others] = failed.slice(0, 4);
   const left = failed.length - 4;
   if (own.length === 1 && first !== undefined)
-    return [`${visible(first.name, 60)} failed in ${first.times} of ${plural(first.of, "case")}.`];
+    return [`${escapeAndTruncate(first.name, 60)} failed in ${first.times} of ${plural(first.of, "case")}.`];
   return [
     held.length === 0
       ? "No lock passed every case."
@@ -129,45 +137,50 @@ function describeLockOutcomes(result: MatrixResult): string[] {
     ...(first === undefined
       ? []
       : [
-          `${enumerate([
-            `${visible(first.name, 60)} failed in ${first.times} of ${plural(first.of, "case")}`,
-            ...others.map(({ name, times, of }) => `${visible(name, 60)} in ${times} of ${of}`),
+          `${joinWithAnd([
+            `${escapeAndTruncate(first.name, 60)} failed in ${first.times} of ${plural(first.of, "case")}`,
+            ...others.map(({ name, times, of }) => `${escapeAndTruncate(name, 60)} in ${times} of ${of}`),
             ...(left > 0 ? [`${plural(left, "more lock")} in ${failed[4]?.times} or more`] : []),
           ])}.`,
         ]),
   ];
 }
 
-export const isFailedCell = ({ verdict }: MatrixCell) => verdict === "broke" || verdict === "hung";
-export const isJudged = (cell: MatrixCell) => cell.verdict === "held" || isFailedCell(cell);
+export const isFailedMatrixCell = ({ verdict }: MatrixCell) => verdict === "broke" || verdict === "hung";
+export const hasPassOrFailVerdict = (cell: MatrixCell) => cell.verdict === "held" || isFailedMatrixCell(cell);
 
 /** The locks that neither passed nor failed in any scenario of the matrix. */
 function unjudgedLocks({ cells, locks }: MatrixResult): { name: string }[] {
-  return locks.filter(({ name }) => !cells.some((cell) => cell.lock === name && isJudged(cell)));
+  return locks.filter(({ name }) => !cells.some((cell) => cell.lock === name && hasPassOrFailVerdict(cell)));
 }
 
-export function matrixSetting({ locks, scenarios, cells, seed, durationMs }: MatrixResult): string {
+export function describeMatrixSetup({ locks, scenarios, cells, seed, durationMs }: MatrixResult): string {
   return `${plural(locks.length, "lock")} × ${plural(scenarios.length, "case")}, ${plural(cells.length, "cell")}, seed ${seed}, ${formatDuration(durationMs)} in all.`;
 }
 
 /** Lists the checks that a lock failed in one scenario, such as "exclusion, fencing (in 3 of 5 runs)". */
-export function cellDetail({ verdict, checks, n, broke }: MatrixCell): string {
+export function describeFailedChecks({ verdict, checks, n, broke }: MatrixCell): string {
   const times = n > 1 && verdict !== "not-applicable" ? ` (in ${broke} of ${n} runs)` : "";
-  return `${checks.map((check) => visible(check, 40)).join(", ")}${times}`.trim();
+  return `${checks.map((check) => escapeAndTruncate(check, 40)).join(", ")}${times}`.trim();
 }
 
 function names(locks: readonly { name: string }[]): string {
-  const shown = locks.slice(0, 6).map(({ name }) => visible(name, 60));
-  return enumerate([...shown, ...(locks.length > 6 ? [`${locks.length - 6} more`] : [])]);
+  const shown = locks.slice(0, 6).map(({ name }) => escapeAndTruncate(name, 60));
+  return joinWithAnd([...shown, ...(locks.length > 6 ? [`${locks.length - 6} more`] : [])]);
 }
 
 /**
  * How one lock/scenario result affects the matrix's status. It `fails` the run if `--fail-on` selects it, or if a self-test expected
  * another verdict. `open` leaves the run without a verdict.
  */
-export type CellWeight = "fails" | "open" | "counts not";
+export type MatrixCellStatusImpact = "fails" | "open" | "counts not";
 
-export function cellWeights({ locks, selfTest, config, status }: MatrixResult): (cell: MatrixCell) => CellWeight {
+export function matrixCellStatusImpacts({
+  locks,
+  selfTest,
+  config,
+  status,
+}: MatrixResult): (cell: MatrixCell) => MatrixCellStatusImpact {
   if (selfTest !== undefined) {
     return ({ lock, scenario }) => {
       const expected = selfTest.find((one) => one.lock === lock && one.scenario === scenario);

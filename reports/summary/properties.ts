@@ -1,12 +1,12 @@
 import { groupBy } from "../../harness/core/collections.ts";
-import { tagOf } from "../../harness/results/causes.ts";
+import { findingTag } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { describeFindingKey, type KnownFinding } from "../../harness/verdict/finding-key.ts";
 import type { Limit, Property } from "../../harness/verdict/property.ts";
 import { isKnownViolation } from "../../harness/verdict/verdict.ts";
-import type { ReportDocument, ShownCause, Tone } from "../document.ts";
-import { causesOf } from "../evidence/describe.ts";
-import { enumerate, plural, visible } from "../format.ts";
+import type { DisplayedFailureCause, ReportDocument, TextTone } from "../document.ts";
+import { groupFindingsByCause } from "../evidence/describe.ts";
+import { escapeAndTruncate, joinWithAnd, plural } from "../format.ts";
 
 /** The table of properties, as every report shows it. */
 export interface PropertyTable {
@@ -18,10 +18,10 @@ export interface PropertyTable {
   /** The assumptions that affected a verdict, one line each. */
   assumptions: readonly string[];
   /** The known findings. Those that differ only in their faults share a line. */
-  known: readonly KnownLine[];
+  known: readonly KnownFindingLine[];
 }
 
-export interface KnownLine {
+export interface KnownFindingLine {
   outcome: KnownFinding["outcome"];
   label: string;
   text: string;
@@ -42,14 +42,14 @@ export interface PropertyRow {
   /** The property's test count, its violation, or the reason why it was not tested. */
   detail: string;
   /** The causes of a violation, each with the events that prove this property's finding. */
-  causes: readonly ShownCause[];
+  causes: readonly DisplayedFailureCause[];
   /** Lines of evidence other than history events. */
   evidence: readonly string[];
   limits: readonly string[];
 }
 
 /** A sign for each state, so that colour is not the only signal. */
-export const stateMarks: Readonly<Record<PropertyRow["state"], { sign: string; tone: Tone }>> = {
+export const PROPERTY_STATE_SYMBOLS: Readonly<Record<PropertyRow["state"], { sign: string; tone: TextTone }>> = {
   held: { sign: "✓", tone: "good" },
   violated: { sign: "✗", tone: "bad" },
   "known violation": { sign: "!", tone: "strong" },
@@ -57,10 +57,10 @@ export const stateMarks: Readonly<Record<PropertyRow["state"], { sign: string; t
 };
 
 /** Displays the stored state "held" as "passed", because a reader would confuse it with holding a lock. */
-export const stateLabel = (state: string): string => (state === "held" ? "passed" : state);
+export const propertyStateLabel = (state: string): string => (state === "held" ? "passed" : state);
 
 /** Displays the property name "calm run" as "sequential baseline". The stored name cannot change, because users' scripts read it. */
-export const nameLabel = (name: string): string => name.replace(/^calm run(?=s?$)/, "sequential baseline");
+export const propertyDisplayName = (name: string): string => name.replace(/^calm run(?=s?$)/, "sequential baseline");
 
 /** An extra "not tested" row, so that an interrupted run's table does not look like a pass. */
 const REST_OF_RUN: PropertyRow = {
@@ -84,34 +84,34 @@ export function propertyTableOf(
 ): PropertyTable | undefined {
   const { properties = [], leftOut = [], limits = [], assumptions = [] } = result;
   if (properties.length === 0) return undefined;
-  const known = causes ?? causesOf(result.findings);
+  const known = causes ?? groupFindingsByCause(result.findings);
   const arms = groupBy(properties, ({ arm = "" }) => arm);
   const lineOf = ({ arm, message }: Limit) =>
-    visible(arms.size > 1 && arm !== undefined ? `${arm}: ${message}` : message, 1000);
+    escapeAndTruncate(arms.size > 1 && arm !== undefined ? `${arm}: ${message}` : message, 1000);
   const rowOf = (property: Property): PropertyRow => ({
-    name: visible(nameLabel(property.name)),
+    name: escapeAndTruncate(propertyDisplayName(property.name)),
     state: isKnownViolation(property) ? "known violation" : property.state,
-    detail: property.state === "held" ? testedText([property]) : visible(property.message, 1500),
+    detail: property.state === "held" ? testedText([property]) : escapeAndTruncate(property.message, 1500),
     causes: causesFor(property, known).slice(0, MAX_CAUSES),
     evidence:
       property.state === "violated" && (property.isKnown || !hasOwnEvidence)
-        ? (property.evidence ?? []).map((line) => visible(line, 1000))
+        ? (property.evidence ?? []).map((line) => escapeAndTruncate(line, 1000))
         : [],
     limits: limits
       .filter(({ arm = property.arm, property: name }) => arm === property.arm && name === property.name)
-      .map(({ message }) => visible(message, 1000)),
+      .map(({ message }) => escapeAndTruncate(message, 1000)),
   });
   const groups: PropertyGroup[] = [...arms].map(([arm, own]) => ({
-    arm: arms.size > 1 && arm !== "" ? visible(arm, 200) : undefined,
+    arm: arms.size > 1 && arm !== "" ? escapeAndTruncate(arm, 200) : undefined,
     rows: own.map(rowOf),
     tested: testedText(own, unitsOf(own).size > MAX_UNITS ? own.find(({ state }) => state === "held") : undefined),
   }));
   return {
     groups: result.status === "interrupted" ? addRestOfRun(groups) : groups,
-    leftOut: leftOut.length === 0 ? undefined : `Not covered: ${visible(leftOut.join("; "), 1000)}.`,
+    leftOut: leftOut.length === 0 ? undefined : `Not covered: ${escapeAndTruncate(leftOut.join("; "), 1000)}.`,
     limits: [...new Set(limits.map(lineOf))],
     assumptions: assumptions.map(({ message, override }) =>
-      visible(`${message} To replace this assumption: ${override}`, 1000),
+      escapeAndTruncate(`${message} To replace this assumption: ${override}`, 1000),
     ),
     known: listKnown(result.known ?? [], arms.size > 1),
   };
@@ -126,7 +126,7 @@ const KNOWN_WORDS = {
   "not tested": { label: "Known, and not tested", says: "" },
 } as const;
 
-function listKnown(known: readonly KnownFinding[], namesSubjects: boolean): KnownLine[] {
+function listKnown(known: readonly KnownFinding[], namesSubjects: boolean): KnownFindingLine[] {
   const alike = groupBy(known, ({ outcome, subject, property, kind, cause, causes, reason, faults }) =>
     JSON.stringify([outcome, subject, property, kind, cause, causes, reason, Boolean(faults?.length)]),
   );
@@ -135,7 +135,7 @@ function listKnown(known: readonly KnownFinding[], namesSubjects: boolean): Know
     const others = same.slice(1).map(({ faults }) => (faults?.length ? `, ${faults.join(" + ")}` : ""));
     const { label, says } = KNOWN_WORDS[outcome];
     const text = `${namesSubjects ? `${subject}: ` : ""}${describeFindingKey(key)}${others.join("")}.${says}`;
-    return { outcome, label, text: visible(reason ? `${text} Reason: ${reason}` : text, 1500) };
+    return { outcome, label, text: escapeAndTruncate(reason ? `${text} Reason: ${reason}` : text, 1500) };
   });
 }
 
@@ -162,23 +162,31 @@ function testedText(properties: readonly Property[], sample?: Property): string 
   return [...unitsOf(properties)]
     .filter(([unit]) => named.get(unit))
     .map(([unit, count]) =>
-      plural(count, visible(nameLabel(unit).replace(/s\b/, ""), 60), visible(nameLabel(unit), 60)),
+      plural(
+        count,
+        escapeAndTruncate(propertyDisplayName(unit).replace(/s\b/, ""), 60),
+        escapeAndTruncate(propertyDisplayName(unit), 60),
+      ),
     )
     .join(", ");
 }
 
-function causesFor(property: Property, causes: readonly ShownCause[]): ShownCause[] {
+function causesFor(property: Property, causes: readonly DisplayedFailureCause[]): DisplayedFailureCause[] {
   if (property.state !== "violated") return [];
   const { arm, findings: tags = [] } = property;
   return causes.flatMap((cause) => {
-    const own = cause.findings.find((finding) => tags.includes(tagOf(finding)) || tags.includes(finding.check));
+    const own = cause.findings.find((finding) => tags.includes(findingTag(finding)) || tags.includes(finding.check));
     if (!own || cause.inherent || (arm !== undefined && cause.arm !== arm)) return [];
     return [{ ...cause, findings: [own, ...cause.findings.filter((other) => other !== own)] }];
   });
 }
 
 /** Lists the names of the properties in a given state, such as `mutual exclusion and jobs`. */
-export const namePropertiesIn = (state: Property["state"], properties: readonly Property[] = []): string =>
-  enumerate([
-    ...new Set(properties.filter((one) => one.state === state).map(({ name }) => visible(nameLabel(name), 80))),
+export const listPropertyNamesInState = (state: Property["state"], properties: readonly Property[] = []): string =>
+  joinWithAnd([
+    ...new Set(
+      properties
+        .filter((one) => one.state === state)
+        .map(({ name }) => escapeAndTruncate(propertyDisplayName(name), 80)),
+    ),
   ]);

@@ -6,7 +6,7 @@ export type LockCall = "acquire" | "release";
 type Timed = Pick<ArmFigures, "acquireOutsideFaults" | "release" | "reference">;
 
 /** Returns the latency of a lock's acquires or releases, and that of the plain Redis round trips timed alongside them. */
-export function callsWithReference(
+export function lockAndPingLatencies(
   { acquireOutsideFaults, release, reference }: Timed,
   call: LockCall,
 ): { calls: Latency | undefined; reference: Latency | undefined } {
@@ -16,8 +16,8 @@ export function callsWithReference(
 }
 
 /** The P50 of a call as a multiple of the P50 of a plain round trip. Undefined: one of them was not measured. */
-export function inRoundTrips(figures: Timed, call: LockCall): number | undefined {
-  const { calls, reference } = callsWithReference(figures, call);
+export function latencyInRoundTrips(figures: Timed, call: LockCall): number | undefined {
+  const { calls, reference } = lockAndPingLatencies(figures, call);
   return calls?.p50Ms && reference?.p50Ms ? calls.p50Ms / reference.p50Ms : undefined;
 }
 

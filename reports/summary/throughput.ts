@@ -1,4 +1,4 @@
-import type { FullLoadSlices } from "../../harness/results/lock-schema.ts";
+import type { PeakThroughputSamples } from "../../harness/results/lock-schema.ts";
 import { ratioMargin95 } from "../../harness/statistics/intervals.ts";
 import { mean } from "../../harness/statistics/quantiles.ts";
 import { formatNumber } from "../format.ts";
@@ -14,7 +14,7 @@ export interface Throughput {
 }
 
 /** Averages the throughput samples taken with and without the lock. Undefined if no job completed without the lock. */
-export function summariseThroughput(slices: FullLoadSlices): Throughput | undefined {
+export function summariseThroughput(slices: PeakThroughputSamples): Throughput | undefined {
   const [withLock, withoutLock] = [mean(slices.withLock), mean(slices.withoutLock)];
   if (withLock === null || !withoutLock) return undefined;
   const ratio = withLock / withoutLock;

@@ -1,20 +1,20 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
-import { capital, GRANT_WITHOUT_KEY } from "../../harness/results/causes.ts";
-import { listNewFindings, toEntries } from "../../harness/results/known.ts";
+import { capitalizeFirstWord, GRANT_WITHOUT_KEY } from "../../harness/results/causes.ts";
+import { listNewFindings, toKnownFindingEntries } from "../../harness/results/known.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { describeFindingKey } from "../../harness/verdict/finding-key.ts";
-import type { SpokenVerdict } from "../document.ts";
+import type { VerdictWording } from "../document.ts";
 import { appHeadline } from "../documents/app.ts";
 import { benchHeadline } from "../documents/bench.ts";
 import { exploreHeadline, failuresOfSearch } from "../documents/explore.ts";
 import { simulationVerdict } from "../documents/simulation.ts";
-import { enumerate, visible } from "../format.ts";
-import { compareHeadline, suggestGitDiff, suggestMorePairs, verdictWord } from "./compare.ts";
+import { escapeAndTruncate, joinWithAnd } from "../format.ts";
+import { compareHeadline, comparisonVerdictLabel, suggestGitDiff, suggestMoreComparisonRounds } from "./compare.ts";
 import { convergeHeadline, explainCounterexample, pickFeaturedCounterexample } from "./converge.ts";
-import { explainFailure, headline as lockHeadline, lockReason } from "./lock.ts";
-import { mainCause, matrixSentences, matrixWord } from "./matrix.ts";
+import { explainFailure, lockRunHeadline as lockHeadline, lockVerdictReason } from "./lock.ts";
+import { mainMatrixFailureCause, matrixStatusLabel, summarizeMatrixResult } from "./matrix.ts";
 
-export function spokenVerdict(result: Result): SpokenVerdict {
+export function verdictWordingOf(result: Result): VerdictWording {
   const spoken = offerAccept(speakOfFindings(result), result);
   if (result.kind !== "lock" || !result.lacksRedis) return spoken;
   return { ...spoken, headline: `${spoken.headline} This run was in virtual time, because no Redis was found.` };
@@ -24,7 +24,7 @@ export function spokenVerdict(result: Result): SpokenVerdict {
  * Suggests `harness accept` for a lock that fails open, as many do by design. That command accepts all of a run's findings, so it is
  * suggested only if there are no others.
  */
-function offerAccept(spoken: SpokenVerdict, result: Result): SpokenVerdict {
+function offerAccept(spoken: VerdictWording, result: Result): VerdictWording {
   const found = result.status === "failed" ? listNewFindings(result) : [];
   const failsOpen = found.every(
     ({ cause, faults }) => cause === GRANT_WITHOUT_KEY && faults?.includes("redis-unavailable"),
@@ -36,24 +36,24 @@ function offerAccept(spoken: SpokenVerdict, result: Result): SpokenVerdict {
   return { ...spoken, fix: `${fix} ${offer}` };
 }
 
-function speakOfFindings(result: Result): SpokenVerdict {
+function speakOfFindings(result: Result): VerdictWording {
   const hasKnown = result.known?.some(({ outcome }) => outcome === "occurred");
   // A simulation's verdict needs no rewording for known findings, because it already describes only the new one.
   if (!hasKnown || result.kind === "simulation" || result.status === "interrupted") return speakByKind(result);
   if (result.status !== "failed")
-    return { word: undefined, headline: visible(result.statusReason, 1000), reason: undefined };
-  const found = toEntries(listNewFindings(result));
+    return { word: undefined, headline: escapeAndTruncate(result.statusReason, 1000), reason: undefined };
+  const found = toKnownFindingEntries(listNewFindings(result));
   return {
     word: undefined,
-    headline: visible(
-      `New, in addition to the known findings: ${enumerate([...new Set(found.map(describeFindingKey))])}.`,
+    headline: escapeAndTruncate(
+      `New, in addition to the known findings: ${joinWithAnd([...new Set(found.map(describeFindingKey))])}.`,
       400,
     ),
-    reason: found[0] && capital(found[0].message),
+    reason: found[0] && capitalizeFirstWord(found[0].message),
   };
 }
 
-function speakByKind(result: Result): SpokenVerdict {
+function speakByKind(result: Result): VerdictWording {
   const { statusReason: reason } = result;
   switch (result.kind) {
     case "app":
@@ -63,7 +63,7 @@ function speakByKind(result: Result): SpokenVerdict {
       return {
         word: undefined,
         headline: lockHeadline(result),
-        reason: failure?.why ?? lockReason(result),
+        reason: failure?.why ?? lockVerdictReason(result),
         fix: failure?.fix,
       };
     }
@@ -79,17 +79,17 @@ function speakByKind(result: Result): SpokenVerdict {
       };
     }
     case "matrix": {
-      const word = matrixWord(result);
-      const [headline = "", ...more] = matrixSentences(result);
-      const cause = result.status === "interrupted" ? undefined : mainCause(result);
-      const where = cause && result.locks.length > 1 ? `, in ${visible(cause.arm, 60)}` : "";
+      const word = matrixStatusLabel(result);
+      const [headline = "", ...more] = summarizeMatrixResult(result);
+      const cause = result.status === "interrupted" ? undefined : mainMatrixFailureCause(result);
+      const where = cause && result.locks.length > 1 ? `, in ${escapeAndTruncate(cause.arm, 60)}` : "";
       const why = cause && `Look at this first${where}: ${cause.title}. ${cause.why}`;
       const said = [...more, why, word === undefined ? reason : cause && exitCodeSentence].filter(Boolean).join(" ");
       return { word, headline, reason: said === "" ? undefined : said, fix: cause?.fix };
     }
     case "compare": {
-      const word = verdictWord(result);
-      const settle = word === "inconclusive" ? suggestMorePairs(result) : undefined;
+      const word = comparisonVerdictLabel(result);
+      const settle = word === "inconclusive" ? suggestMoreComparisonRounds(result) : undefined;
       return {
         word,
         headline: compareHeadline(result, word === undefined),
@@ -102,7 +102,9 @@ function speakByKind(result: Result): SpokenVerdict {
       return {
         word: undefined,
         headline: exploreHeadline(result),
-        reason: cause && `${visible(result.lock, 60)}: ${cause.why} ${capital(cause.findings[0].message)}`,
+        reason:
+          cause &&
+          `${escapeAndTruncate(result.lock, 60)}: ${cause.why} ${capitalizeFirstWord(cause.findings[0].message)}`,
         fix: cause?.fix,
       };
     }

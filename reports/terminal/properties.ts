@@ -1,7 +1,12 @@
 import { groupBy } from "../../harness/core/collections.ts";
-import { type Paint, says } from "../document.ts";
-import { type PropertyGroup, type PropertyRow, type PropertyTable, stateMarks } from "../summary/properties.ts";
-import { columns, paragraph } from "./text.ts";
+import { includesIgnoringCase, type TerminalStyles } from "../document.ts";
+import {
+  PROPERTY_STATE_SYMBOLS,
+  type PropertyGroup,
+  type PropertyRow,
+  type PropertyTable,
+} from "../summary/properties.ts";
+import { terminalWidthOf, wrapParagraph } from "./text.ts";
 
 const maxEvidenceLines = 12;
 
@@ -9,9 +14,9 @@ const maxEvidenceLines = 12;
  * Prints the passed properties on a shared line, and each other property on its own line with the reason.
  * @param alreadySaid text shown elsewhere, whose reasons are not repeated
  */
-export function renderProperties(table: PropertyTable, paint: Paint, width: number, alreadySaid = ""): string {
+export function renderProperties(table: PropertyTable, paint: TerminalStyles, width: number, alreadySaid = ""): string {
   const signed = ({ state, name }: PropertyRow) =>
-    `${paint.tone(stateMarks[state].tone, stateMarks[state].sign)} ${name}`;
+    `${paint.tone(PROPERTY_STATE_SYMBOLS[state].tone, PROPERTY_STATE_SYMBOLS[state].sign)} ${name}`;
   const renderGroup = ({ arm, rows, tested }: PropertyGroup) => {
     const held = rows.filter(({ state }) => state === "held");
     // Untested properties usually share one reason, so group them.
@@ -20,16 +25,21 @@ export function renderProperties(table: PropertyTable, paint: Paint, width: numb
       ({ state, detail, evidence }) => [state, detail, ...evidence].join("\n"),
     );
     return [
-      ...(arm === undefined ? [] : [paint.strong(paragraph(arm, width))]),
+      ...(arm === undefined ? [] : [paint.strong(wrapParagraph(arm, width))]),
       ...flow(held.map(signed), width),
-      ...(held.length === 0 || tested === "" ? [] : [paint.quiet(paragraph(tested, width, "  "))]),
+      ...(held.length === 0 || tested === "" ? [] : [paint.quiet(wrapParagraph(tested, width, "  "))]),
       ...[...others.values()].flatMap((same) => {
         const { state, detail, evidence } = same[0]!;
-        const reason = says(alreadySaid, detail) ? "" : ` ${detail}`;
+        const reason = includesIgnoringCase(alreadySaid, detail) ? "" : ` ${detail}`;
         const left = evidence.length - maxEvidenceLines;
         return [
-          paragraph(`${same.map((row) => unbreakable(signed(row))).join("  ")}: ${state}.${reason}`, width, "  ", ""),
-          ...evidence.slice(0, maxEvidenceLines).map((line) => paragraph(line, width, "      ", "    ")),
+          wrapParagraph(
+            `${same.map((row) => unbreakable(signed(row))).join("  ")}: ${state}.${reason}`,
+            width,
+            "  ",
+            "",
+          ),
+          ...evidence.slice(0, maxEvidenceLines).map((line) => wrapParagraph(line, width, "      ", "    ")),
           ...(left > 0 ? [paint.quiet(`    ... ${left} more lines in the report`)] : []),
         ];
       }),
@@ -37,10 +47,10 @@ export function renderProperties(table: PropertyTable, paint: Paint, width: numb
   };
   return [
     ...joinAlike(table.groups).flatMap(renderGroup),
-    ...(table.leftOut === undefined ? [] : [paint.quiet(paragraph(table.leftOut, width, "  ", ""))]),
-    ...table.limits.map((limit) => paragraph(`Not guaranteed: ${limit}`, width, "  ", "")),
-    ...table.assumptions.map((line) => paragraph(`Assumed: ${line}`, width, "  ", "")),
-    ...table.known.map(({ label, text }) => paragraph(`${label}: ${text}`, width, "  ", "")),
+    ...(table.leftOut === undefined ? [] : [paint.quiet(wrapParagraph(table.leftOut, width, "  ", ""))]),
+    ...table.limits.map((limit) => wrapParagraph(`Not guaranteed: ${limit}`, width, "  ", "")),
+    ...table.assumptions.map((line) => wrapParagraph(`Assumed: ${line}`, width, "  ", "")),
+    ...table.known.map(({ label, text }) => wrapParagraph(`${label}: ${text}`, width, "  ", "")),
   ].join("\n");
 }
 
@@ -64,8 +74,9 @@ function flow(items: readonly string[], width: number): string[] {
   const lines: string[] = [];
   for (const item of items) {
     const last = lines.at(-1);
-    if (last !== undefined && columns(last) + 2 + columns(item) <= width) lines[lines.length - 1] = `${last}  ${item}`;
+    if (last !== undefined && terminalWidthOf(last) + 2 + terminalWidthOf(item) <= width)
+      lines[lines.length - 1] = `${last}  ${item}`;
     else lines.push(item);
   }
-  return lines.map((line) => (columns(line) > width ? paragraph(line, width, "  ", "") : line));
+  return lines.map((line) => (terminalWidthOf(line) > width ? wrapParagraph(line, width, "  ", "") : line));
 }

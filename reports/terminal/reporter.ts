@@ -1,34 +1,34 @@
 import type { Evidence } from "../../harness/contracts/check.ts";
 import { findingClassOf } from "../../harness/lock/checks/registry.ts";
-import { tagOf, timesText } from "../../harness/results/causes.ts";
+import { findingTag, formatOccurrenceCount } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import {
-  type Block,
   type BuiltInReporter,
-  type Paint,
+  type DisplayedFailureCause,
+  includesIgnoringCase,
+  type ReportBlock,
   type ReportDocument,
-  type Section,
-  type ShownCause,
-  type SpokenVerdict,
-  says,
+  type ReportSection,
+  type TerminalStyles,
   type TerminalSummary,
+  type VerdictWording,
 } from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
 import { describeEvidence, listConsequences, listStderr } from "../evidence/describe.ts";
-import { formatMs, formatNumber, shownFolder, visible } from "../format.ts";
+import { escapeAndTruncate, formatMs, formatNumber, formatRunFolderPath } from "../format.ts";
 import { propertyTableOf } from "../summary/properties.ts";
-import { spokenVerdict } from "../summary/verdict.ts";
+import { verdictWordingOf } from "../summary/verdict.ts";
 import { renderProperties } from "./properties.ts";
-import { columns, createPaint, padEnd, padStart, paragraph, renderTable } from "./text.ts";
+import { createTerminalStyles, padEnd, padStart, renderTable, terminalWidthOf, wrapParagraph } from "./text.ts";
 
-export const terminal: BuiltInReporter = {
+export const terminalReporter: BuiltInReporter = {
   name: "terminal",
   summary: "The verdict, the results table, findings with their evidence, and the command to repeat the run",
   writes: "stdout",
   onResult: (result, context) => {
-    const paint = createPaint(context.colour);
+    const paint = createTerminalStyles(context.colour);
     const width = Math.max(40, Math.min(context.width, 120));
-    const folder = context.hasPage === false ? undefined : shownFolder(context);
+    const folder = context.hasPage === false ? undefined : formatRunFolderPath(context);
     const screen = { paint, width, folder };
     const document = documentOf(result);
     const { terminalSummary } = document;
@@ -40,7 +40,7 @@ export const terminal: BuiltInReporter = {
 };
 
 interface Screen {
-  paint: Paint;
+  paint: TerminalStyles;
   width: number;
   /** The folder that contains report.html, if the run wrote one. */
   folder: string | undefined;
@@ -52,17 +52,17 @@ function renderSummary(
   { figures, finding, notes }: TerminalSummary,
   { paint, width, folder }: Screen,
 ): string[] {
-  const verdict = spokenVerdict(result);
+  const verdict = verdictWordingOf(result);
   const { assumptions = [], known = [] } = propertyTableOf(result) ?? {};
   const remarks = [
     ...notes,
     ...assumptions.map((text) => `Assumed: ${text}`),
     ...known.map(({ label, text }) => `${label}: ${text}`),
-    ...[...result.warnings, ...warnings].map((text) => `Warning: ${visible(text, 600)}`),
+    ...[...result.warnings, ...warnings].map((text) => `Warning: ${escapeAndTruncate(text, 600)}`),
   ];
   return [
-    [paint.quiet(paragraph(setting, width)), ...figures.map((block) => renderBlock(block, paint, width))],
-    finding ? proofLines(finding, paint, width, true) : [],
+    [paint.quiet(wrapParagraph(setting, width)), ...figures.map((block) => renderBlock(block, paint, width))],
+    finding ? formatEvidenceLines(finding, paint, width, true) : [],
     [
       renderVerdict(result, verdict, paint, width),
       renderBlock({ list: remarks }, paint, width),
@@ -77,18 +77,18 @@ function renderSummary(
  */
 function renderDocument(result: Result, document: ReportDocument, { paint, width, folder }: Screen): string[] {
   const { setting, sections, evidence, overview, figures, figureNotes = [], warnings = [] } = document;
-  const verdict = spokenVerdict(result);
+  const verdict = verdictWordingOf(result);
   const verdictText = [verdict.headline, verdict.reason].join(" ");
   const properties = propertyTableOf(result, document);
   const { furtherCauses, causes = [] } = document;
   const listed = furtherCauses ? causes.flatMap(({ findings }) => findings.map(({ message }) => message)) : [];
   return [
-    paint.quiet(paragraph(setting, width)),
+    paint.quiet(wrapParagraph(setting, width)),
     ...sections.filter(({ notInTerminal }) => !notInTerminal).map((section) => renderSection(section, paint, width)),
     [...result.warnings, ...warnings]
-      .map((text) => paragraph(`Warning: ${visible(text, 600)}`, width, "  ", ""))
+      .map((text) => wrapParagraph(`Warning: ${escapeAndTruncate(text, 600)}`, width, "  ", ""))
       .join("\n"),
-    [figures ? renderTable(figures, paint, width) : "", ...figureNotes.map((note) => paragraph(note, width))].join(
+    [figures ? renderTable(figures, paint, width) : "", ...figureNotes.map((note) => wrapParagraph(note, width))].join(
       "\n",
     ),
     ...evidence.map((block) => renderBlock(block, paint, width, verdictText)),
@@ -100,10 +100,13 @@ function renderDocument(result: Result, document: ReportDocument, { paint, width
   ];
 }
 
-function renderSection({ title, lead, blocks }: Section, paint: Paint, width: number): string {
+function renderSection({ title, lead, blocks }: ReportSection, paint: TerminalStyles, width: number): string {
   const shown = blocks.map((block) => renderBlock(block, paint, width)).filter((block) => block !== "");
   if (shown.length === 0) return "";
-  const heading = [paint.strong(visible(title)), ...(lead === undefined ? [] : [paragraph(visible(lead, 600), width)])];
+  const heading = [
+    paint.strong(escapeAndTruncate(title)),
+    ...(lead === undefined ? [] : [wrapParagraph(escapeAndTruncate(lead, 600), width)]),
+  ];
   return `${heading.join("\n")}\n${shown.join("\n\n")}`;
 }
 
@@ -111,41 +114,49 @@ function renderSection({ title, lead, blocks }: Section, paint: Paint, width: nu
  * Renders one block of a report for the terminal.
  * @param verdictText the text of the verdict, if the block is shown beside it
  */
-export function renderBlock(block: Block, paint: Paint, width: number, verdictText?: string): string {
-  if (typeof block === "string") return paragraph(visible(block, 1500), width);
-  if ("list" in block) return block.list.map((text) => paragraph(visible(text, 1500), width, "  ", "")).join("\n");
+export function renderBlock(block: ReportBlock, paint: TerminalStyles, width: number, verdictText?: string): string {
+  if (typeof block === "string") return wrapParagraph(escapeAndTruncate(block, 1500), width);
+  if ("list" in block)
+    return block.list.map((text) => wrapParagraph(escapeAndTruncate(text, 1500), width, "  ", "")).join("\n");
   if ("table" in block) return renderTable(block.table, paint, width);
   // The terminal prints history events only for the failure beside the verdict. The HTML report has them for every failure.
   if ("causes" in block)
     return renderCauses(block.causes, paint, width, { verdictText, brief: verdictText === undefined });
-  if ("code" in block) return `  ${paint.link(visible(block.code, 2000))}`;
+  if ("code" in block) return `  ${paint.link(escapeAndTruncate(block.code, 2000))}`;
   return "picture" in block && block.instead ? renderBlock(block.instead, paint, width, verdictText) : "";
 }
 
 /** Prints the status, the headline and the reason. */
-function renderVerdict({ status }: Result, { word, headline, reason }: SpokenVerdict, paint: Paint, width: number) {
+function renderVerdict(
+  { status }: Result,
+  { word, headline, reason }: VerdictWording,
+  paint: TerminalStyles,
+  width: number,
+) {
   const badge = word === undefined ? paint.status(status) : paint.strong(word.toUpperCase());
-  const indent = " ".repeat(columns(badge) + 2);
+  const indent = " ".repeat(terminalWidthOf(badge) + 2);
   return [
-    paragraph(paint.strong(headline), width, indent, `${badge}  `),
-    ...(reason === undefined ? [] : [paragraph(visible(reason, 1000), width, indent)]),
+    wrapParagraph(paint.strong(headline), width, indent, `${badge}  `),
+    ...(reason === undefined ? [] : [wrapParagraph(escapeAndTruncate(reason, 1000), width, indent)]),
   ].join("\n");
 }
 
 /** The fix, the command that repeats the run, and the path of the page if there is one. */
 function renderEnding(
   { replay }: Result,
-  { fix }: SpokenVerdict,
+  { fix }: VerdictWording,
   folder: string | undefined,
-  paint: Paint,
+  paint: TerminalStyles,
   width: number,
 ) {
   return [
-    ...(fix === undefined ? [] : [paragraph(visible(fix, 1000), width, "         ", paint.strong("Fix:     "))]),
-    `Rerun:   ${paint.link(visible(replay, 2000))}`,
+    ...(fix === undefined
+      ? []
+      : [wrapParagraph(escapeAndTruncate(fix, 1000), width, "         ", paint.strong("Fix:     "))]),
+    `Rerun:   ${paint.link(escapeAndTruncate(replay, 2000))}`,
     ...(folder === undefined
       ? []
-      : [`Report:  ${paint.link(visible(`${folder.replace(/\/$/, "")}/report.html`, 1000))}`]),
+      : [`Report:  ${paint.link(escapeAndTruncate(`${folder.replace(/\/$/, "")}/report.html`, 1000))}`]),
   ].join("\n");
 }
 
@@ -161,8 +172,8 @@ interface CauseDisplayOptions {
 
 /** What went wrong, a block for each cause with the excerpt of the history that proves it. */
 export function renderCauses(
-  causes: readonly ShownCause[],
-  paint: Paint,
+  causes: readonly DisplayedFailureCause[],
+  paint: TerminalStyles,
   width: number,
   shown: CauseDisplayOptions = {},
 ): string {
@@ -173,14 +184,14 @@ export function renderCauses(
   ].join("\n\n");
 }
 
-function renderFurtherCause({ arm, title, fix }: ShownCause, paint: Paint, width: number): string {
-  const text = `${visible(arm, 60)}: ${title}.${fix === undefined ? "" : ` Fix: ${fix}`}`;
-  return paragraph(visible(text, 1500), width, "  ", `${paint.tone("bad", "✗")} `);
+function renderFurtherCause({ arm, title, fix }: DisplayedFailureCause, paint: TerminalStyles, width: number): string {
+  const text = `${escapeAndTruncate(arm, 60)}: ${title}.${fix === undefined ? "" : ` Fix: ${fix}`}`;
+  return wrapParagraph(escapeAndTruncate(text, 1500), width, "  ", `${paint.tone("bad", "✗")} `);
 }
 
 function renderCause(
-  cause: ShownCause,
-  paint: Paint,
+  cause: DisplayedFailureCause,
+  paint: TerminalStyles,
   width: number,
   { verdictText, brief = false }: CauseDisplayOptions,
 ): string {
@@ -188,30 +199,39 @@ function renderCause(
   const [{ message }] = findings;
   const sign = inherent ? paint.quiet("•") : paint.tone("bad", "✗");
   const limit = inherent ? " No lock with a TTL can prevent this, so it does not fail the run." : "";
-  const title = paragraph(
-    paint.strong(`${visible(arm, 60)}: ${visible(cause.title)}${timesText(cause)}`),
+  const title = wrapParagraph(
+    paint.strong(`${escapeAndTruncate(arm, 60)}: ${escapeAndTruncate(cause.title)}${formatOccurrenceCount(cause)}`),
     width,
     "  ",
     `${sign} `,
   );
-  const again = replay === undefined ? [] : [`  Rerun: ${paint.link(visible(replay, 1000))}`];
+  const again = replay === undefined ? [] : [`  Rerun: ${paint.link(escapeAndTruncate(replay, 1000))}`];
   // In brief mode, omit a counterexample's steps and fix. The HTML report includes them.
-  if (brief && example !== undefined) return [title, paragraph(visible(why, 1500), width, "  "), ...again].join("\n");
+  if (brief && example !== undefined)
+    return [title, wrapParagraph(escapeAndTruncate(why, 1500), width, "  "), ...again].join("\n");
   const said = [
     ...(steps ?? []),
     ...(verdictText === undefined ? [`${why}${limit}`] : []),
-    ...(says(verdictText ?? why, message) ? [] : [message]),
+    ...(includesIgnoringCase(verdictText ?? why, message) ? [] : [message]),
     ...(verdictText !== undefined || fix === undefined ? [] : [`Fix: ${fix}`]),
     ...(test === undefined ? [] : [`A regression test with these steps is next to the report: ${test}.`]),
   ];
   return [
     title,
-    ...said.map((sentence) => paragraph(visible(sentence, 1500), width, "  ")),
+    ...said.map((sentence) => wrapParagraph(escapeAndTruncate(sentence, 1500), width, "  ")),
     // To keep the terminal output short, a defect with reproduction steps also prints its history events only if it is the first
     // defect.
-    ...(brief ? [] : proofLines(cause, paint, width, verdictText !== undefined)),
-    ...listConsequences(cause, consequences).map((line) => paragraph(visible(line, 300), width, "    ", "  ")),
-    paint.quiet(paragraph(`Finding type: ${findings.map((found) => visible(tagOf(found))).join(", ")}`, width, "  ")),
+    ...(brief ? [] : formatEvidenceLines(cause, paint, width, verdictText !== undefined)),
+    ...listConsequences(cause, consequences).map((line) =>
+      wrapParagraph(escapeAndTruncate(line, 300), width, "    ", "  "),
+    ),
+    paint.quiet(
+      wrapParagraph(
+        `Finding type: ${findings.map((found) => escapeAndTruncate(findingTag(found))).join(", ")}`,
+        width,
+        "  ",
+      ),
+    ),
     ...again,
   ].join("\n");
 }
@@ -224,9 +244,9 @@ const RESTATES_EVENT =
  * Formats a failure's evidence for the terminal: a counterexample's steps, or the first finding's events. Lines are indented by four
  * spaces.
  */
-export function proofLines(
-  { findings, steps, example }: ShownCause,
-  paint: Paint,
+export function formatEvidenceLines(
+  { findings, steps, example }: DisplayedFailureCause,
+  paint: TerminalStyles,
   width: number,
   isFirst = false,
 ): readonly string[] {
@@ -235,15 +255,15 @@ export function proofLines(
   const evidence = findings[0].evidence as readonly Evidence[];
   const { common, events: described } = describeEvidence(evidence.slice(0, maxEvents));
   const times = described.map(({ sinceFirstMs }, index) => (index === 0 ? "0 ms" : `+${formatMs(sinceFirstMs)}`));
-  const timeWidth = Math.max(...times.map(columns), 0);
-  const actorWidth = Math.max(...described.map(({ actor }) => columns(actor)), 0);
+  const timeWidth = Math.max(...times.map(terminalWidthOf), 0);
+  const actorWidth = Math.max(...described.map(({ actor }) => terminalWidthOf(actor)), 0);
   const indent = " ".repeat(4 + timeWidth + 2 + actorWidth + 2);
   const lines = described.flatMap(({ actor, what, facts, note }, index) => {
     const lead = `    ${padStart(times[index] ?? "", timeWidth)}  ${padEnd(actor, actorWidth)}  `;
-    const line = paragraph([what, ...facts].join(", "), width, indent, paint.quiet(lead));
+    const line = wrapParagraph([what, ...facts].join(", "), width, indent, paint.quiet(lead));
     return note === undefined || RESTATES_EVENT.test(note)
       ? [line]
-      : [line, paint.strong(paragraph(`← ${note}`, width, indent))];
+      : [line, paint.strong(wrapParagraph(`← ${note}`, width, indent))];
   });
   // Omit the round number of a lock finding. It is useful only for searching the history, and the HTML report shows it.
   const heading = findingClassOf(findings[0]) ? common.filter((part) => !part.startsWith("round ")) : common;

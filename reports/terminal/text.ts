@@ -2,36 +2,43 @@ import pc from "picocolors";
 import stringWidth from "string-width";
 import wrapAnsi from "wrap-ansi";
 import type { Status } from "../../harness/results/common-schema.ts";
-import { type Cell, cellText, isHeadingRow, type Paint, type Table, type Tone } from "../document.ts";
-import { unbroken } from "../format.ts";
+import {
+  cellText,
+  isHeadingRow,
+  type ReportTable,
+  type TableCell,
+  type TerminalStyles,
+  type TextTone,
+} from "../document.ts";
+import { withNoBreakSpaces } from "../format.ts";
 
 /** Columns that a text takes on a terminal, colour codes not counted. */
-export const columns = (text: string): number => stringWidth(text);
+export const terminalWidthOf = (text: string): number => stringWidth(text);
 
 export function padEnd(text: string, width: number): string {
-  return text + " ".repeat(Math.max(0, width - columns(text)));
+  return text + " ".repeat(Math.max(0, width - terminalWidthOf(text)));
 }
 
 export function padStart(text: string, width: number): string {
-  return " ".repeat(Math.max(0, width - columns(text))) + text;
+  return " ".repeat(Math.max(0, width - terminalWidthOf(text))) + text;
 }
 
 /** Breaks at spaces; a word longer than a line is broken where the line ends. */
 export function wrap(text: string, width: number): string[] {
-  const lines = wrapAnsi(unbroken(text), Math.max(10, width), { hard: true }).split("\n");
+  const lines = wrapAnsi(withNoBreakSpaces(text), Math.max(10, width), { hard: true }).split("\n");
   return lines.map((line) => line.replaceAll("\u00a0", " "));
 }
 
 /** Wraps a text. The first line begins with `lead`, and the other lines with `indent`. */
-export function paragraph(text: string, width: number, indent = "", lead = indent): string {
-  const lines = wrap(text, width - columns(indent));
+export function wrapParagraph(text: string, width: number, indent = "", lead = indent): string {
+  const lines = wrap(text, width - terminalWidthOf(indent));
   return lines.map((line, index) => (index === 0 ? lead : indent) + line).join("\n");
 }
 
 type Colours = ReturnType<typeof pc.createColors>;
 
 /** Colours of the terminal reports. The caller decides whether there are any (NO_COLOR, FORCE_COLOR, no TTY). */
-export function createPaint(colour: boolean): Paint {
+export function createTerminalStyles(colour: boolean): TerminalStyles {
   const colours = pc.createColors(colour);
   return {
     strong: colours.bold,
@@ -42,7 +49,7 @@ export function createPaint(colour: boolean): Paint {
   };
 }
 
-function tones(colours: Colours): Record<Tone, (text: string) => string> {
+function tones(colours: Colours): Record<TextTone, (text: string) => string> {
   return {
     plain: (text) => text,
     strong: colours.bold,
@@ -71,19 +78,19 @@ const narrowestText = 16;
  * Renders a table for the terminal. If it is too wide, text columns wrap, and columns that still do not fit continue below with the
  * first column repeated.
  */
-export function renderTable({ head, align, rows, narrow }: Table, paint: Paint, width: number): string {
+export function renderTable({ head, align, rows, narrow }: ReportTable, paint: TerminalStyles, width: number): string {
   // Build an extra header line for the small text that some column headings have above them.
   const above = head.map((cell) => (typeof cell === "object" && cell.small ? cell.small : ""));
   const lines = [above, head, ...rows.filter((row) => !isHeadingRow(row, head))];
-  const widths = head.map((_, index) => Math.max(...lines.map((row) => columns(cellText(row[index])))));
+  const widths = head.map((_, index) => Math.max(...lines.map((row) => terminalWidthOf(cellText(row[index])))));
   shrinkTexts(widths, align, width);
   const parts = splitColumns(widths, width);
   if (narrow && parts.length > 1) return renderTable(narrow, paint, width);
   return parts
     .map((part) => {
-      const line = (row: readonly Cell[]) =>
+      const line = (row: readonly TableCell[]) =>
         isHeadingRow(row, head)
-          ? paint.strong(paragraph(cellText(row[0]), width))
+          ? paint.strong(wrapParagraph(cellText(row[0]), width))
           : renderRow(row, part, widths, align, paint);
       const rule = "─".repeat(part.reduce((sum, index) => sum + widths[index]! + gap, -gap));
       const heads = above.some((text) => text !== "")
@@ -123,11 +130,11 @@ function splitColumns([first = 0, ...others]: readonly number[], width: number):
 }
 
 function renderRow(
-  row: readonly Cell[],
+  row: readonly TableCell[],
   part: readonly number[],
   widths: readonly number[],
   align: string,
-  paint: Paint,
+  paint: TerminalStyles,
 ): string {
   const cells = part.map((index) => {
     const cell = row[index] ?? "";

@@ -4,7 +4,7 @@ import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
-import { identify } from "../../harness/core/supervisor/process-identity.ts";
+import { identifyProcess } from "../../harness/core/supervisor/process-identity.ts";
 import { shareCommand } from "../support/shared-command.ts";
 
 const bin = resolve("dist/harness/cli/bin.js");
@@ -157,7 +157,7 @@ describe("a module that does not come back from being loaded", () => {
     expect(exitCode).toBe(64);
     const started = Number(readFileSync(join(folder, "started"), "utf8"));
     expect(started).toBeGreaterThan(1);
-    while (identify(started)) await new Promise((resolve) => setTimeout(resolve, 20));
+    while (identifyProcess(started)) await new Promise((resolve) => setTimeout(resolve, 20));
   });
 
   test("Ctrl-C ends one that loops", async () => {
@@ -447,7 +447,7 @@ test("the proxy ends with the npx that started it", async () => {
   const proxy = Number((await lines.next()).value);
   expect((await lines.next()).value).toMatch(/^http:/);
   shell.kill("SIGTERM");
-  while (identify(proxy)) await new Promise((resolve) => setTimeout(resolve, 50));
+  while (identifyProcess(proxy)) await new Promise((resolve) => setTimeout(resolve, 50));
 });
 
 test("the proxy also ends if its npx was gone before it had started", async () => {
@@ -459,5 +459,5 @@ test("the proxy also ends if its npx was gone before it had started", async () =
   });
   const lines = createInterface({ input: shell.stdout })[Symbol.asyncIterator]();
   const proxy = Number((await lines.next()).value);
-  while (identify(proxy)) await new Promise((resolve) => setTimeout(resolve, 50));
+  while (identifyProcess(proxy)) await new Promise((resolve) => setTimeout(resolve, 50));
 });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { headlineTable, metricTable } from "../../reports/documents/lock-metric-table.ts";
-import { describeConditions } from "../../reports/summary/injected.ts";
+import { describeInjectedFaults } from "../../reports/summary/injected.ts";
 import { explainBacklog } from "../../reports/summary/lock-figures.ts";
 import { runLock } from "../support/run-harness.ts";
 
@@ -52,7 +52,7 @@ test("the first screen names the sizes that were asked for, and says whether a c
     "9s",
   ];
   const screen = await readScreen(...sizes, "--queue-on", "own");
-  expect(describeConditions(screen)).toBe(
+  expect(describeInjectedFaults(screen)).toBe(
     "With 50 ms jitter (p99), 1.25 s Redis pause, 2.4 s worker pause, −5 s clock offset",
   );
   expect(screen.details["Acquire in or after pauses p50 / max"]).toMatch(/ [12][\d.]* s$/);

@@ -3,7 +3,7 @@ import net from "node:net";
 import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, expect, onTestFinished, test } from "vitest";
-import { openGuard } from "../../harness/core/own-servers/guard.ts";
+import { openConnectionGuard } from "../../harness/core/own-servers/guard.ts";
 import { interceptConnect } from "../../harness/core/own-servers/intercept-connect.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { terminateTls } from "../../harness/core/tls/terminate.ts";
@@ -33,7 +33,7 @@ async function runGuarded(code, { isTls, isUnix, kinds = ["redis", "postgres"], 
   await once(isUnix ? server.listen(path) : server.listen(0, "127.0.0.1"), "listening");
   const to = isUnix ? { path } : { host: "127.0.0.1", port: server.address().port };
   const onRefusal = ({ message }) => (seen.refusal = message);
-  const guard = openGuard({
+  const guard = openConnectionGuard({
     project: { cwd, environment: {}, commands: [], given: give?.(to) },
     kinds,
     addresses: [],

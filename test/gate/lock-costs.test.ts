@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { afterEach, expect, onTestFinished, test, vi } from "vitest";
-import { subjectOf } from "../../harness/commands/explore/explore.ts";
+import { prepareLockForSearch } from "../../harness/commands/explore/explore.ts";
 import { findMatrixLocks } from "../../harness/commands/workloads.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { countCosts } from "../../harness/lock/explore/explore.ts";
@@ -21,7 +21,10 @@ test.each([
     const supervisor = await startSupervisor({ runId: `costs-${process.pid}-${change}` });
     onTestFinished(() => supervisor.close());
     const [lock] = await findMatrixLocks([LOCK], ".");
-    const costs = await countCosts(await subjectOf(lock), { supervisor, signal: new AbortController().signal });
+    const costs = await countCosts(await prepareLockForSearch(lock), {
+      supervisor,
+      signal: new AbortController().signal,
+    });
     expect(costs).toMatchObject({ acquire, release: { commands: 3, roundTrips: 1, sleepMs: 0 } });
     expect(Math.abs(costs.busyKeyWaitMs / halfRetryMs - 1)).toBeLessThan(0.25);
   },

@@ -6,8 +6,8 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
 import { afterEach, describe, expect, it } from "vitest";
-import { makeOwnedFolder, spawnOwned, startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { identify, RUN_ID_VARIABLE } from "../../harness/core/supervisor/process-identity.ts";
+import { makeSupervisedTempFolder, spawnSupervised, startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { identifyProcess, RUN_ID_VARIABLE } from "../../harness/core/supervisor/process-identity.ts";
 
 const fixture = join(import.meta.dirname, "../fixtures/supervisor/orchestrator.ts");
 
@@ -44,7 +44,7 @@ async function until(fact: () => boolean): Promise<void> {
 }
 
 function gone(pid: number): boolean {
-  return identify(pid) === undefined;
+  return identifyProcess(pid) === undefined;
 }
 
 describe("the supervisor", () => {
@@ -96,7 +96,7 @@ describe("the supervisor", () => {
 
   it("close() cleans nothing if all resources were unregistered, and is idempotent", async () => {
     const supervisor = await startSupervisor({ runId: newRunId() });
-    const child = spawnOwned(supervisor, "true", [], { stdio: "ignore" });
+    const child = spawnSupervised(supervisor, "true", [], { stdio: "ignore" });
     await until(() => child.exitCode !== null);
     expect(await supervisor.close()).toEqual({ killed: [], removed: [], failed: [] });
     expect(await supervisor.close()).toEqual({ killed: [], removed: [], failed: [] });
@@ -105,8 +105,8 @@ describe("the supervisor", () => {
 
   it("throws if the system rejects a start, and reports a missing program in its result", async () => {
     const supervisor = await startSupervisor({ runId: newRunId() });
-    expect(() => spawnOwned(supervisor, join(process.execPath, "below-a-file"), [])).toThrow("refused to start");
-    expect((await spawnOwned(supervisor, "no-such-program", [])).code).toBe("ENOENT");
+    expect(() => spawnSupervised(supervisor, join(process.execPath, "below-a-file"), [])).toThrow("refused to start");
+    expect((await spawnSupervised(supervisor, "no-such-program", [])).code).toBe("ENOENT");
     await supervisor.close();
   });
 
@@ -129,8 +129,8 @@ describe("the supervisor", () => {
     process.kill(supervisor.pid, "SIGKILL");
     expect((await supervisor.lost).message).toMatch(/was killed externally \(SIGKILL\)/);
     // The orchestrator takes its place.
-    const child = spawnOwned(supervisor, "sleep", ["60"], { stdio: "ignore" });
-    const folder = makeOwnedFolder(supervisor);
+    const child = spawnSupervised(supervisor, "sleep", ["60"], { stdio: "ignore" });
+    const folder = makeSupervisedTempFolder(supervisor);
     const report = await supervisor.close();
     expect(report).toMatchObject({ killed: [child.pid], removed: [folder], failed: [] });
     expect(existsSync(folder)).toBe(false);

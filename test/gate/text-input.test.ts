@@ -2,11 +2,11 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { runLock } from "../../harness/api/library.ts";
-import { readConfigFile, unreadConfigFiles } from "../../harness/commands/config/config-file.ts";
-import { lockTable, makeLockRequest } from "../../harness/commands/lock/request.ts";
+import { readConfigFile, warnOfMisnamedConfigFiles } from "../../harness/commands/config/config-file.ts";
+import { lockOptionTable, makeLockRequest } from "../../harness/commands/lock/request.ts";
 import { isSimulationCounterexample, readCounterexample } from "../../harness/commands/simulation/counterexample.ts";
 import { parseWorkloadText } from "../../harness/commands/workloads.ts";
-import { fromFlags, resolveOptions } from "../../harness/core/config/option.ts";
+import { optionSourceFromFlags, resolveOptions } from "../../harness/core/config/option.ts";
 import { parseRate } from "../../harness/core/config/units.ts";
 import { loadModule } from "../../harness/core/load-module.ts";
 import { parseRedisUrl } from "../../harness/core/redis-url.ts";
@@ -22,7 +22,7 @@ function saved(name, content) {
 }
 
 async function planOf(flags, cwd = ".") {
-  const options = resolveOptions(lockTable, [fromFlags({ seed: ["1"], rounds: ["1"], ...flags })]);
+  const options = resolveOptions(lockOptionTable, [optionSourceFromFlags({ seed: ["1"], rounds: ["1"], ...flags })]);
   return (await makeLockRequest(options, { cwd, argv: [], file: undefined })).plan;
 }
 
@@ -122,10 +122,10 @@ test.each(["", "# later\n", "---\n"])(
 );
 
 test("a misnamed configuration file causes a warning", () => {
-  expect(unreadConfigFiles(saved("harness.config.toml", "").folder)).toEqual([
+  expect(warnOfMisnamedConfigFiles(saved("harness.config.toml", "").folder)).toEqual([
     expect.stringContaining(".toml is ignored"),
   ]);
-  expect(unreadConfigFiles(saved("harness.config.schema.json", "").folder)).toEqual([]);
+  expect(warnOfMisnamedConfigFiles(saved("harness.config.schema.json", "").folder)).toEqual([]);
 });
 
 test("a UTF-16 module is rejected with advice to save it as UTF-8", async () => {

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { parse } from "yaml";
 import { readProject } from "../../harness/cli/init/project.ts";
 import { makeWorkflow } from "../../harness/cli/init/workflow.ts";
-import { readSide } from "../../harness/commands/compare/request.ts";
+import { parseBaseOrHeadArgument } from "../../harness/commands/compare/request.ts";
 import { folderForTest } from "../support/run-harness.ts";
 
 const lock = { id: "lock", name: "the lock", gate: "lock", nightly: [], program: "" };
@@ -43,7 +43,7 @@ test.each([
     expect([exitCode, stdout.includes("::warning")]).toEqual([code, warns]);
     if (STORED !== "inconclusive") return;
     const [side, common] = readFileSync(join(cwd, "sides"), "utf8").split("\n");
-    expect(readSide(side, common, cwd)).toMatchObject({
+    expect(parseBaseOrHeadArgument(side, common, cwd)).toMatchObject({
       cwd: base,
       args: ["--call", 'run("a", work)', "--job", env.JOB],
     });

@@ -3,7 +3,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symli
 import { dirname, join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
-import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { isAlive } from "../../harness/core/supervisor/process-identity.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
@@ -17,7 +17,7 @@ let redis: string;
 
 beforeAll(async () => {
   supervisor = await startSupervisor({ runId: `test-${randomBytes(4).toString("hex")}` });
-  const folder = makeOwnedFolder(supervisor);
+  const folder = makeSupervisedTempFolder(supervisor);
   server = await startRedisServer({ redis: await findRedis(), supervisor, folder, name: "agents" });
   redis = `redis://127.0.0.1:${server.port}`;
 });

@@ -2,7 +2,7 @@ import { mkdirSync, readdirSync, readFileSync, realpathSync, symlinkSync, writeF
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
-import { tagOf } from "../../harness/results/causes.ts";
+import { findingTag } from "../../harness/results/causes.ts";
 import { exploreResultSchema } from "../../harness/results/explore-schema.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { bin, folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
@@ -148,7 +148,9 @@ test.each([
   const [defect, ...others] = defects.filter(({ inherent }) => !inherent);
   expect([defect.tag, others]).toEqual([tag, []]);
   expect(findings[defect.findings[0]].diagnosis.cause).toContain(cause);
-  expect([...defect.findings, ...defect.consequences].map((place) => tagOf(findings[place]))).toContain(consequence);
+  expect([...defect.findings, ...defect.consequences].map((place) => findingTag(findings[place]))).toContain(
+    consequence,
+  );
   expect(suspicions.map((one) => one.tag)).not.toContain("hygiene: token used again");
 });
 

@@ -5,7 +5,7 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { freePort } from "../../harness/core/ports.ts";
-import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
@@ -24,7 +24,7 @@ let unusedPort: number;
 let certificate: string;
 beforeAll(async () => {
   supervisor = await startSupervisor({ runId: `test-${randomBytes(4).toString("hex")}` });
-  folder = makeOwnedFolder(supervisor);
+  folder = makeSupervisedTempFolder(supervisor);
   certificate = join(folder, "cert.pem");
   const key = join(folder, "key.pem");
   const subject = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"];

@@ -6,7 +6,7 @@ import { setTimeout } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { freePort } from "../../harness/core/ports.ts";
-import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { adminClient, answers } from "../../harness/redis/admin-client.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
@@ -16,7 +16,7 @@ let server: RedisServer;
 
 beforeAll(async () => {
   supervisor = await startSupervisor({ runId: `test-${randomBytes(4).toString("hex")}` });
-  const folder = makeOwnedFolder(supervisor);
+  const folder = makeSupervisedTempFolder(supervisor);
   server = await startRedisServer({ redis: await findRedis(), supervisor, folder, name: "node:1" });
 });
 afterAll(async () => {

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { processState } from "../../harness/core/process-state.ts";
-import { makeOwnedFolder, startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { type RedisInstallation, thisMachine } from "../../harness/redis/find-system.ts";
 import { startRedisServer } from "../../harness/redis/server.ts";
@@ -43,7 +43,12 @@ afterAll(() => {
 
 async function withServer(use: (server: Awaited<ReturnType<typeof startRedisServer>>) => Promise<void>) {
   const supervisor = await startSupervisor({ runId: `test-${randomBytes(4).toString("hex")}` });
-  const server = await startRedisServer({ redis, supervisor, folder: makeOwnedFolder(supervisor), name: "node:1" });
+  const server = await startRedisServer({
+    redis,
+    supervisor,
+    folder: makeSupervisedTempFolder(supervisor),
+    name: "node:1",
+  });
   try {
     await use(server);
   } finally {

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vites
 import { UnavailableError, UsageError } from "../../harness/core/errors.ts";
 import { freePort } from "../../harness/core/ports.ts";
 import { parseRedisUrl } from "../../harness/core/redis-url.ts";
-import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import type { RedisInstallation } from "../../harness/redis/find-system.ts";
 import { deleteOwnKeys } from "../../harness/redis/leftover-keys.ts";
@@ -22,7 +22,7 @@ let servers = 0;
 
 beforeAll(async () => {
   supervisor = await startSupervisor({ runId: `test-${randomBytes(4).toString("hex")}` });
-  folder = makeOwnedFolder(supervisor);
+  folder = makeSupervisedTempFolder(supervisor);
   redis = await findRedis();
 });
 afterAll(() => supervisor.close());

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
-import { killGroupOf } from "../../harness/core/supervisor/process-identity.ts";
+import { killProcessGroup } from "../../harness/core/supervisor/process-identity.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { thisMachine } from "../../harness/redis/find-system.ts";
 import { hasApt } from "../../harness/redis/private-copy.ts";
@@ -67,7 +67,7 @@ describe.runIf(hasApt(thisMachine()))("a private copy from this system's package
     const packages = () => pieces().some((name) => existsSync(join(cache, "redis", name, "packages")));
     await until(() => packages() || child.exitCode !== null);
     // The group: apt-get would go on writing for a moment, as there is no supervisor here.
-    killGroupOf(child);
+    killProcessGroup(child);
     await until(() => child.exitCode !== null || child.signalCode !== null);
     if (pieces().length > 0) expect(copies()).toEqual(pieces());
 

@@ -8,7 +8,7 @@ import { createInterface } from "node:readline";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { UnavailableError } from "../../harness/core/errors.ts";
 import { processState } from "../../harness/core/process-state.ts";
-import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import type { RedisInstallation } from "../../harness/redis/find-system.ts";
 import { type RedisServer, type RedisServerOptions, startRedisServer } from "../../harness/redis/server.ts";
@@ -20,7 +20,7 @@ let servers = 0;
 
 beforeAll(async () => {
   supervisor = await startSupervisor({ runId: `test-${randomBytes(4).toString("hex")}` });
-  folder = makeOwnedFolder(supervisor);
+  folder = makeSupervisedTempFolder(supervisor);
   redis = await findRedis();
 });
 afterAll(async () => {

@@ -3,7 +3,7 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import type { TopologyName } from "../../harness/contracts/fault.ts";
-import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { roleOf } from "../../harness/redis/admin-client.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import type { RedisInstallation } from "../../harness/redis/find-system.ts";
@@ -27,7 +27,12 @@ async function start(
   name: Exclude<TopologyName, "external">,
   options: Partial<TopologyContext> = {},
 ): Promise<RunningTopology> {
-  const topology = await startTopology[name]({ redis, supervisor, folder: makeOwnedFolder(supervisor), ...options });
+  const topology = await startTopology[name]({
+    redis,
+    supervisor,
+    folder: makeSupervisedTempFolder(supervisor),
+    ...options,
+  });
   onTestFinished(() => topology.stop());
   return topology;
 }

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { spokenVerdict } from "../../reports/summary/verdict.ts";
+import { verdictWordingOf } from "../../reports/summary/verdict.ts";
 import { exampleResults } from "../fixtures/results/all.ts";
 import { chromiumPath, withoutBrowser } from "../support/browser.ts";
 import { useReportPages } from "../support/report-pages.ts";
@@ -46,7 +46,7 @@ describe.skipIf(chromiumPath === undefined)(`the layout of each HTML report${wit
       const { page } = await open(name, make(), { javaScriptEnabled: false });
       const result = make();
       const text = (await page.locator("body").textContent())?.replaceAll("\u00a0", " ");
-      const { headline, reason } = spokenVerdict(result);
+      const { headline, reason } = verdictWordingOf(result);
       expect(text).toContain(headline);
       expect(text).toContain((reason ?? headline).replaceAll("`", ""));
       expect(text).toContain(result.replay);

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { subjectOf } from "../../harness/commands/explore/explore.ts";
+import { prepareLockForSearch } from "../../harness/commands/explore/explore.ts";
 import { findMatrixLocks } from "../../harness/commands/workloads.ts";
 import { bundleProgram } from "../bundle.ts";
 
@@ -46,7 +46,7 @@ beforeAll(async () => {
     files.map((file) => (file === "with-metrics.ts" ? writeLockWithMetrics() : join(folder, file))),
     folder,
   );
-  const subjects = await Promise.all(locks.map((lock) => subjectOf(lock)));
+  const subjects = await Promise.all(locks.map((lock) => prepareLockForSearch(lock)));
   const { stdout } = await execa("node", [program, JSON.stringify(subjects)]);
   searched = stdout.split("\n").map((line) => JSON.parse(line) as Searched);
 }, 900_000);

@@ -3,12 +3,12 @@
 
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { sameOption } from "../../harness/commands/compare/request.ts";
+import { isSameOptionValue } from "../../harness/commands/compare/request.ts";
 import { findResult } from "../../harness/commands/stored-run.ts";
 import { groupBy } from "../../harness/core/collections.ts";
 import type { CompareResult } from "../../harness/results/compare-schema.ts";
-import { compareResults, refusal } from "../../reports/compare/compare.ts";
-import { formatMs, formatShare } from "../../reports/format.ts";
+import { compareResults, explainWhyNotComparable } from "../../reports/compare/compare.ts";
+import { formatMs, formatPercent } from "../../reports/format.ts";
 import { describeThroughputChange, summariseThroughput } from "../../reports/summary/throughput.ts";
 import { compareMeta } from "../fixtures/results/compare-result.ts";
 import { type PlannedRun, readRuns, type StoredRun, storeRun } from "./compare-runs.ts";
@@ -77,8 +77,13 @@ const load = (run: StoredRun) => ({ ...run, result: findResult(run.report, { cwd
 type LoadedRun = ReturnType<typeof load>;
 
 function judge(base: LoadedRun, head: LoadedRun): CompareResult {
-  const result = compareResults(base.result, head.result, { paired: false, sameOption }, compareMeta);
-  const refused = refusal(result.differences);
+  const result = compareResults(
+    base.result,
+    head.result,
+    { paired: false, sameOption: isSameOptionValue },
+    compareMeta,
+  );
+  const refused = explainWhyNotComparable(result.differences);
   if (refused !== undefined) throw new Error(refused);
   return result;
 }
@@ -90,7 +95,7 @@ function describeRun(run: LoadedRun): string {
     `${nameOf(run)}: exit ${run.exitCode}`,
     `${run.meanRunnable.toFixed(1)} runnable`,
     `acquire ${formatMs(acquire?.p50Ms)} / ${formatMs(acquire?.p99Ms)}`,
-    `${formatShare(stalls?.disturbedShare)} disturbed`,
+    `${formatPercent(stalls?.disturbedShare)} disturbed`,
     `CPU ${formatMs(cpu?.cycleMs)} against ${formatMs(cpu?.referenceMs)}`,
     `throughput ${slices && describeThroughputChange(summariseThroughput(slices))}`,
   ].join(", ");

@@ -1,7 +1,7 @@
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { execa } from "execa";
-import { tagOf } from "../../harness/results/causes.ts";
+import { findingTag } from "../../harness/results/causes.ts";
 import { type ExploredDefect, type ExploreResult, exploreResultSchema } from "../../harness/results/explore-schema.ts";
 import { lockRegistry } from "../../workloads/locks/registry.ts";
 
@@ -86,7 +86,7 @@ function howFound(known: string, result: ExploreResult, isBroken: boolean): stri
 }
 
 const tagsOf = (defect: ExploredDefect, { findings }: ExploreResult) =>
-  defect.findings.map((at) => tagOf(findings[at]!));
+  defect.findings.map((at) => findingTag(findings[at]!));
 
 /** A replay mostly waits, so several run at the same time. */
 async function replayAll(plans: readonly string[], atOnce: number): Promise<boolean[]> {

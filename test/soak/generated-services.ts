@@ -7,7 +7,7 @@ import { execa } from "execa";
 import { groupBy } from "../../harness/core/collections.ts";
 import { MAIN_DATABASE, SUPERUSER } from "../../harness/postgres/address.ts";
 import { startAndSetUp } from "../../harness/postgres/start-plain.ts";
-import type { RouteRow } from "../../harness/results/simulation-schema.ts";
+import type { HttpRouteOutcome } from "../../harness/results/simulation-schema.ts";
 import { withRedis } from "../bench/redis.ts";
 import { writeSchema } from "../fixtures/generated-services/data.mjs";
 import { drawRecipes, type Recipe } from "../fixtures/generated-services/recipes.ts";
@@ -40,7 +40,7 @@ function askJudge(cwd: string): Promise<Record<string, Answer["conviction"]>> {
 }
 
 /** A service gets the verdict that a run with only its routes would have. With none in the table, nothing speaks against it. */
-function readVerdict(routes: RouteRow[], { name }: Recipe): Pick<Answer, "verdict" | "detail"> {
+function readVerdict(routes: HttpRouteOutcome[], { name }: Recipe): Pick<Answer, "verdict" | "detail"> {
   const own = routes.filter(({ route }) => route.includes(`/${name}/`));
   const wrong = own.find(({ grade }) => grade.startsWith("wrong"));
   if (wrong) return { verdict: "FAILED", detail: wrong.detail };

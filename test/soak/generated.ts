@@ -1,7 +1,7 @@
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
 import { execa } from "execa";
-import { subjectOf } from "../../harness/commands/explore/explore.ts";
+import { prepareLockForSearch } from "../../harness/commands/explore/explore.ts";
 import { findMatrixLocks } from "../../harness/commands/workloads.ts";
 import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
 import { bundleProgram } from "../bundle.ts";
@@ -19,7 +19,7 @@ export async function* judgeGeneratedLocks(count: number, seed: number): AsyncGe
   const program = await bundleProgram("test/soak/programs/judge-generated.ts");
   // The bundle counts as a package, so it is not loaded again for each schedule. It has no state of its own.
   const [lock] = await findMatrixLocks([await bundleProgram("test/fixtures/locks/generated.ts")], process.cwd());
-  const args = [program, JSON.stringify(await subjectOf(lock!)), String(seed), String(count)];
+  const args = [program, JSON.stringify(await prepareLockForSearch(lock!)), String(seed), String(count)];
   const run = execa(process.execPath, [...FOR_SHORT_RUNS, ...args], { buffer: false, stderr: "inherit" });
   try {
     for await (const line of createInterface({ input: run.stdout })) yield JSON.parse(line) as Answer;

@@ -2,7 +2,7 @@ import { availableParallelism } from "node:os";
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
 import { execa } from "execa";
-import { subjectOf } from "../../harness/commands/explore/explore.ts";
+import { prepareLockForSearch } from "../../harness/commands/explore/explore.ts";
 import { findMatrixLocks } from "../../harness/commands/workloads.ts";
 import type { Schedule } from "../../harness/lock/explore/schedule.ts";
 import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
@@ -35,7 +35,7 @@ export async function soakVirtual(args: string[]): Promise<number> {
   });
   const program = await bundleProgram("test/soak/programs/play-schedules.ts");
   const [lock] = await findMatrixLocks([values.lock], process.cwd());
-  const subject = JSON.stringify(await subjectOf(lock!));
+  const subject = JSON.stringify(await prepareLockForSearch(lock!));
   const tally = { played: 0, found: 0, different: 0 };
   const count = Number(values.schedules);
   const parts = Array.from({ length: Math.ceil(count / SCHEDULES_EACH) }, (_, index) => ({

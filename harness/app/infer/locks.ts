@@ -1,5 +1,5 @@
 import { groupBy } from "../../core/collections.ts";
-import { count } from "../../core/words.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 import { hasRole, queueWith } from "../../program/queues.ts";
 import {
   type AppEvent,
@@ -113,7 +113,7 @@ export const lockAssumptionName = ({ name }: Pick<LockStats, "name">): string =>
 /** Explains why a key was or was not classified as a per-job lock. Only such locks are checked for deletion by other workers. */
 export function makeJobLockAssumption(lock: LockStats): Guess {
   const { name, granted, released, ofJobs } = lock;
-  const counts = `It was acquired ${count(granted, "time")}, and released ${count(released, "time")}.`;
+  const counts = `It was acquired ${formatCountWithNoun(granted, "time")}, and released ${formatCountWithNoun(released, "time")}.`;
   const evidence = `${name} was ${ofJobs ? "" : "not "}treated as a job lock (one that its holder releases at least half of the time). ${counts}`;
   return { name: lockAssumptionName(lock), isAssumed: ofJobs, evidence };
 }

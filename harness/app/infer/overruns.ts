@@ -1,7 +1,7 @@
 // Finds locks that expired while their holders were still working. Keys that are meant to expire, such as a cron job's "already ran" marker,
 // are excluded, because nobody tries to release them.
 import { groupBy } from "../../core/collections.ts";
-import { count } from "../../core/words.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 import { hasRole } from "../../program/queues.ts";
 import { type AppEvent, isLockEvent, listEffects, listMarks, processOf } from "../../program/record/events.ts";
 import { keyPattern } from "../../redis/commands.ts";
@@ -112,5 +112,5 @@ function mapAcquiresToEffects(events: readonly AppEvent[], pattern: string): Map
 const makeLockAssumption = (name: string, granted: number, returned: number): Guess => ({
   name: lockAssumptionName({ name }),
   isAssumed: true,
-  evidence: `${name} was treated as a lock that must not expire during a job, because its holder tried to release it in ${returned} of ${count(granted, "acquisition")}.`,
+  evidence: `${name} was treated as a lock that must not expire during a job, because its holder tried to release it in ${returned} of ${formatCountWithNoun(granted, "acquisition")}.`,
 });

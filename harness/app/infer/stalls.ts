@@ -1,6 +1,6 @@
 // Guesses whether an overloaded test machine, and not the program, caused an expired lease, a slow response or a failed recovery.
 
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import {
   type AnswerEvent,
   type AppEvent,
@@ -39,7 +39,7 @@ export function findMachineStalls(
     .filter(({ forNs }) => forNs > leaseNs * MAX_STALL_FRACTION_OF_TTL);
   if (long.length === 0) return { stalls: [] };
   const longestNs = Math.max(...long.map(({ forNs }) => forNs));
-  const evidence = `This machine stalled for ${duration(longestNs)}, which may have caused the expiry of a lease of ${duration(leaseNs)}.`;
+  const evidence = `This machine stalled for ${formatNanoseconds(longestNs)}, which may have caused the expiry of a lease of ${formatNanoseconds(leaseNs)}.`;
   return {
     stalls: long.map(({ atNs, forNs }) => ({ startNs: atNs - forNs, endNs: atNs + leaseNs })),
     guess: { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence },
@@ -72,7 +72,7 @@ export function blameExpiryOnCpuLoad(
   const mayMissRenewal =
     mayRenew && sumDelaysNs(renewal.atNs, leaseEndNs) > (leaseEndNs - renewal.atNs) * MAX_STALL_FRACTION_OF_TTL;
   if (doneNs - delayNs > leaseEndNs && !mayMissRenewal) return undefined;
-  const evidence = `Load on this machine may have delayed a lock holder by ${duration(delayNs)}, which may be why its lease expired.`;
+  const evidence = `Load on this machine may have delayed a lock holder by ${formatNanoseconds(delayNs)}, which may be why its lease expired.`;
   return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };
 }
 
@@ -86,7 +86,7 @@ export function blameCrashOnCpuLoad(
   const fromNs = atNs - PRE_CRASH_WINDOW_MS * 1e6;
   const waitedMs = sum(listMarks(events, "waited"), (wait) => measureOverlapMs(wait, fromNs, atNs));
   if (waitedMs <= PRE_CRASH_WINDOW_MS * MAX_CPU_WAIT_SHARE) return undefined;
-  const evidence = `Before worker ${worker} crashed, one of the run's processes was starved of CPU for ${duration(waitedMs * 1e6)}. That may have caused the worker's timeout.`;
+  const evidence = `Before worker ${worker} crashed, one of the run's processes was starved of CPU for ${formatNanoseconds(waitedMs * 1e6)}. That may have caused the worker's timeout.`;
   return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };
 }
 
@@ -114,7 +114,7 @@ export function blameSlowRecoveryOnCpuLoad(events: readonly AppEvent[], stated: 
   const wholeNs = attempt.atNs - healing.atNs;
   const wasInTime = wholeNs <= healing.detail.boundMs * 1e6;
   if (wasInTime || waitedNs <= wholeNs * MAX_CPU_WAIT_SHARE || isCronJobLockedOut(events)) return undefined;
-  const evidence = `For ${duration(waitedNs)} of the ${duration(wholeNs)} after a fault, one of the run's processes was starved of CPU. That may be why work did not resume.`;
+  const evidence = `For ${formatNanoseconds(waitedNs)} of the ${formatNanoseconds(wholeNs)} after a fault, one of the run's processes was starved of CPU. That may be why work did not resume.`;
   return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };
 }
 
@@ -138,7 +138,7 @@ export function createStallDelayEstimator(
 export const blameDelayOnCpuLoad = (delayMs: number): Guess => ({
   name: MACHINE_STALLS_ASSUMPTION,
   isAssumed: true,
-  evidence: `Load on this machine delayed the run by ${duration(delayMs * 1e6)}, which may explain a late response.`,
+  evidence: `Load on this machine delayed the run by ${formatNanoseconds(delayMs * 1e6)}, which may explain a late response.`,
 });
 
 /** Maps each response to the time since which its worker continuously had pending requests. */

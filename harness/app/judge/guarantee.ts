@@ -1,5 +1,5 @@
 import { groupBy } from "../../core/collections.ts";
-import { count, duration } from "../../core/words.ts";
+import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import type { AppRecord, Effect, Failure, InvariantResult, JobRecord, Trial } from "./record.ts";
 
 export const lacksEffect = ({ owesEffect, effects }: JobRecord): boolean => owesEffect && effects.length === 0;
@@ -72,7 +72,9 @@ export function checkDeliveryGuarantee(record: AppRecord, guarantee: string): In
         "A job ran twice, but a stall of this machine may have caused that. Rerun the test on a less busy machine.",
       );
     if (mayCome && undone.length > 0)
-      inconclusiveReasons.push(`${count(undone.length, "job")} remained in the queue when the test ended.`);
+      inconclusiveReasons.push(
+        `${formatCountWithNoun(undone.length, "job")} remained in the queue when the test ended.`,
+      );
     if (trial.missed && (trial.aimed || trial.fault === null)) inconclusiveReasons.push(trial.missed);
   }
   const jobs = ledger.filter(({ effects }) => effects.length > 0).length;
@@ -95,8 +97,8 @@ const describeNoJobHit = (fault: string): string =>
 
 function describeJobsLeftInTables(units: readonly JobRecord[]): string {
   const { tables, longTimeoutMs } = units[0]!.inRow!;
-  const length = longTimeoutMs ? `of ${duration(longTimeoutMs * 1e6)}` : "whose length the run cannot read";
-  return `${count(units.length, "job")} may still be waiting in ${tables.join(", ")}, where the program seems to have a timeout ${length}. Shorten that timeout for the test, and set --recover-within to the longest acceptable wait.`;
+  const length = longTimeoutMs ? `of ${formatNanoseconds(longTimeoutMs * 1e6)}` : "whose length the run cannot read";
+  return `${formatCountWithNoun(units.length, "job")} may still be waiting in ${tables.join(", ")}, where the program seems to have a timeout ${length}. Shorten that timeout for the test, and set --recover-within to the longest acceptable wait.`;
 }
 
 function whyLossIsAllowed({ offeredNs, tick }: JobRecord, trial: Trial, guarantee: string): Failure["excuse"] {

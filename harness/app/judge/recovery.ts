@@ -1,4 +1,4 @@
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { lacksEffect } from "./guarantee.ts";
 import type {
   AppRecord,
@@ -114,7 +114,7 @@ function judgeTrialRecovery(record: AppRecord, trial: Trial, healing: Recovery):
   if (cures.includes(undefined)) {
     if (healing.stillStored && !failed.includes(works)) return healing.stillStored;
     if (healing.longTimeoutMs && !hasOwnBound && !failed.includes(works))
-      return `Jobs were still waiting, and the program has a timeout of ${duration(healing.longTimeoutMs * 1e6)}. Shorten that timeout for the test, or set --recover-within to a longer time.`;
+      return `Jobs were still waiting, and the program has a timeout of ${formatNanoseconds(healing.longTimeoutMs * 1e6)}. Shorten that timeout for the test, or set --recover-within to a longer time.`;
     return harm(later.some((one) => one.probe || !isDrained(one)) ? "stuck data" : "stuck");
   }
   if (cures.length > 0) return harm("stuck data", hasOwnBound ? undefined : "long timeout");

@@ -4,7 +4,7 @@ import { quotedAnswers } from "../../program/http.ts";
 import { listRoles, servesHttp } from "../../program/plan.ts";
 import { listAnswers } from "../../program/record/events.ts";
 import { quotedLines } from "../../program/shell.ts";
-import { capital } from "../../results/causes.ts";
+import { capitalizeFirstWord } from "../../results/causes.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import { formatWorkerName } from "../record/evidence.ts";
 import { waitForLateJobs } from "../trial/late-jobs.ts";
@@ -155,7 +155,7 @@ function explainWhyNoJobRan({ plan, servers, workers, observation, recorder }: R
   const names = away.flatMap(({ name, workers }) => workers.map((worker) => formatWorkerName({ worker, role: name })));
   const absent =
     names.length > 0
-      ? ` ${capital(names.join(" and "))} ${names.length === 1 ? "has" : "have"} not connected to Redis. If start-up takes longer, raise --start-within.`
+      ? ` ${capitalizeFirstWord(names.join(" and "))} ${names.length === 1 ? "has" : "have"} not connected to Redis. If start-up takes longer, raise --start-within.`
       : "";
   function findHint(): string {
     if (failed.length > 0) return "";

@@ -2,7 +2,7 @@ import { writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import type { TopologyName } from "../../contracts/fault.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
-import { impossible } from "../../core/errors.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
 import type { MovedClock } from "../../program/moved-clock.ts";
 import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesHttp } from "../../program/plan.ts";
@@ -72,7 +72,7 @@ export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTri
   const unfit = only.find((fault) => !all.some((trial) => trial.fault === fault));
   if (unfit !== undefined) {
     const others = [...new Set(all.map(({ fault }) => fault))].join(", ");
-    throw impossible(
+    throw invalidOptionsError(
       `--only-faults ${unfit}: this fault does not apply to this program and topology. Choose from ${others}.`,
     );
   }

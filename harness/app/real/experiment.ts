@@ -1,6 +1,6 @@
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { makeFolders, writing } from "../../core/storage-error.ts";
+import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { JOURNALS_FOLDER, journalPath } from "../../history/journal.ts";
 import { jobsOf } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
@@ -67,7 +67,7 @@ interface BaselineMeasurements {
 export async function runAppExperiment(options: ExperimentOptions): Promise<Outcome> {
   const { folder } = options;
   const startedMs = performance.now();
-  writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
+  withStorageErrors(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
   let lastId = options.usedIds ?? 0;
   let scripts: ReadonlyMap<string, string> | undefined;
   let checking = Promise.resolve();

@@ -1,6 +1,6 @@
 // Adapts the `--faults` syntax to `harness app`, whose workers are the user's program and may use PostgreSQL.
 import { numbered, type PlannedFault, type TopologyName } from "../../contracts/fault.ts";
-import { impossible } from "../../core/errors.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../faults/registry.ts";
@@ -37,7 +37,7 @@ export function makeFaultContext(run: {
 /** Expands a fault plan into concrete faults, each targeting only the servers to which it applies. @throws UsageError */
 export function expandAppFaults(plan: FaultPlan, context: AppFaultContext, seed: number): PlannedFault[] {
   const { postgresNode, topology, counts } = context;
-  const fitting = keepFittingTargets(plan, postgresNode, (what) => impossible(`--faults: ${what}.`));
+  const fitting = keepFittingTargets(plan, postgresNode, (what) => invalidOptionsError(`--faults: ${what}.`));
   // `random(...)` injects only Redis faults, so its node count excludes PostgreSQL.
   const nodes = countRedisNodes(topology);
   const ofRedis = { ...context, counts: { ...counts, nodes } };

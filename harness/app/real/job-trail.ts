@@ -1,6 +1,6 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
-import { blankSecrets } from "../../core/secrets.ts";
+import { redactSecrets } from "../../core/secrets.ts";
 import type { CommandEvent } from "../../program/record/events.ts";
 import { isScript } from "../../redis/commands.ts";
 import { findJobRows, type JobRows, listTextAndItsWords } from "../infer/job-rows.ts";
@@ -271,13 +271,13 @@ function toHistoryEvent(
       : (value ?? (onlyReads(request) ? texts[0] : undefined));
   const command: CommandEvent["detail"] = {
     command: name,
-    args: shown.map((arg) => blankSecrets(arg).slice(0, MAX_ARGUMENT_LENGTH)),
+    args: shown.map((arg) => redactSecrets(arg).slice(0, MAX_ARGUMENT_LENGTH)),
     keys,
     does,
     gets: deliversJob,
     ...(isStatement(request) && { isStatement: true }),
     kindOfRequest: kindOf(request),
-    reply: reply === undefined ? undefined : blankSecrets(String(reply)).slice(0, MAX_ARGUMENT_LENGTH),
+    reply: reply === undefined ? undefined : redactSecrets(String(reply)).slice(0, MAX_ARGUMENT_LENGTH),
     ids:
       deliversJob && !isStatement(request)
         ? texts.filter((text) => /^[\w-]{1,60}$/.test(text) && /\d/.test(text)).slice(0, 20)

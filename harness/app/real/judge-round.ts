@@ -3,7 +3,7 @@ import { journalPath } from "../../history/journal.ts";
 import { readHistoryFiles } from "../../history/read.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { AppEvent } from "../../program/record/events.ts";
-import { nameHarmKind } from "../../results/tested.ts";
+import { checkNameOfViolationKind } from "../../results/tested.ts";
 import { coversFinding, type FindingKey } from "../../verdict/finding-key.ts";
 import { isCronJobLockedOut } from "../infer/stalls.ts";
 import { computeVerdict, type FailureWithEvents } from "../judge/judge.ts";
@@ -47,7 +47,7 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
   const violations = harms.filter(({ excuse }) => !excuse);
   const own = violations.filter((harm) => !findLibraryDefect(harm, record));
   const fresh = own.filter(({ property, kind, trial: { fault } }) => {
-    const found = { property, kind: nameHarmKind(kind), faults: fault === null ? [] : [fault] };
+    const found = { property, kind: checkNameOfViolationKind(kind), faults: fault === null ? [] : [fault] };
     return !known.some((finding) => coversFinding(finding, found));
   });
   // Ignore signs of CPU overload from the fault-free run, because rerunning this fault test cannot change them.

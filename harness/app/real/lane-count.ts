@@ -1,7 +1,7 @@
 // Decides how many faults can be tested in parallel, each on its own copy of the program and its servers.
 import { availableParallelism } from "node:os";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
-import { hasProc } from "../../core/process-state.ts";
+import { hasProcFileSystem } from "../../core/process-state.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { Profile } from "../infer/profile.ts";
 import type { ResourceUsage } from "./footprint.ts";
@@ -44,7 +44,7 @@ export function chooseParallelism(
   const budgetMb = MEMORY_BUDGET_MB["command" in plan.work ? "withCommands" : "without"];
   const byMemory = Math.min(budgetMb, machine.freeMb / 2) / footprint.memoryMb;
   const byCores = machine.cores / footprint.cores;
-  const lanes = Math.floor(Math.min(byMemory, byCores, rounds, hasProc() ? MAX_PARALLEL_ROUNDS : 2));
+  const lanes = Math.floor(Math.min(byMemory, byCores, rounds, hasProcFileSystem() ? MAX_PARALLEL_ROUNDS : 2));
   if (lanes <= 1)
     return inRow(
       byMemory < 2 ? `each needs ${Math.round(footprint.memoryMb)} MB` : "a single trial saturates the CPUs",
@@ -65,7 +65,7 @@ function findSharedResource({ plan, profile, topology, hasPostgres }: Parallelis
 }
 
 function guessSharedResource({ plan, profile, footprint }: ParallelismInputs): string | undefined {
-  if (!hasProc()) return "Holdfast can detect shared files and servers only on Linux";
+  if (!hasProcFileSystem()) return "Holdfast can detect shared files and servers only on Linux";
   if (footprint.shared) return `the program ${footprint.shared}`;
   if (plan.effects?.in === "command") return "they may share the data that --effect-command reads";
   return profile.skipsKnownJobs

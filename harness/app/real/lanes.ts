@@ -1,7 +1,7 @@
 // A pool of server sets (lanes), each with its own Redis and PostgreSQL. Each set runs one fault test at a time, so several sets allow parallel tests.
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { reservePort } from "../../core/ports.ts";
-import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import { findTimetable } from "../../program/plan.ts";
 import type { KeysLeftByBaseline } from "../infer/stored-work.ts";
 import type { RoundOptions } from "./round.ts";
@@ -82,7 +82,7 @@ export class ServerSetPool {
       const { close, ...surroundings } = await own.openForLane(supervisor);
       closers.push(close);
       Object.assign(own, surroundings, { supervisor, runId: `${own.runId}-${number}` });
-      own.temporaryFolder = makeOwnedFolder(supervisor);
+      own.temporaryFolder = makeSupervisedTempFolder(supervisor);
     }
     const { plan, listen } = own;
     async function takePort(): Promise<number> {

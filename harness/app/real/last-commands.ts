@@ -1,6 +1,6 @@
 // Remembers the last command of each process, so that a finding can say after which one a worker died.
 
-import { cut } from "../../core/secrets.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
 import { listWorkerEvents, processOf } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
 import { isScript } from "../../redis/commands.ts";
@@ -41,7 +41,7 @@ export function trackLastCommands(
       for (const process of new Set(deaths.map(processOf))) {
         const request = latest.get(process);
         if (!request) continue;
-        const command = cut(request.commands.map(showCommand).join("; "), MAX_COMMAND_LENGTH);
+        const command = redactAndTruncate(request.commands.map(showCommand).join("; "), MAX_COMMAND_LENGTH);
         recorder.noteWorker(request.worker, "last-command", { command }, request.incarnation);
       }
     },

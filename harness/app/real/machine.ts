@@ -1,7 +1,7 @@
 import { readProcFile } from "../../core/open-files.ts";
 import { waitedForProcessorMs } from "../../core/process-state.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import { descendantsOf, groupOf } from "../../core/supervisor/process-identity.ts";
+import { descendantsOf, readProcessGroupTag } from "../../core/supervisor/process-identity.ts";
 import type { Journal } from "../../history/journal.ts";
 import { type AppPlan, listWorkers } from "../../program/plan.ts";
 import { type Usage, WAITS_EVERY_MS } from "../../program/record/events.ts";
@@ -35,7 +35,7 @@ export function monitorCpuStalls(
   }, STALL_POLL_MS);
 
   // Monitor this test's processes and Holdfast itself, which proxies their HTTP and SQL. Skip the processes of tests that run in parallel.
-  const isOwn = ({ pid }: { pid: number }) => (groupOf(pid, runId) ?? group) === group;
+  const isOwn = ({ pid }: { pid: number }) => (readProcessGroupTag(pid, runId) ?? group) === group;
   const listOwn = () => [
     process.pid,
     ...descendantsOf([{ pid: process.pid, startTime: "" }], isOwn).map(({ pid }) => pid),

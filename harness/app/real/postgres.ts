@@ -3,8 +3,8 @@
 
 import net from "node:net";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
-import type { Accept, Wire } from "../../core/wire.ts";
-import { pipe, wireOf } from "../../core/wire.ts";
+import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
+import { pipe, wrapSocketAsWire } from "../../core/wire.ts";
 import type { FaultDefinition } from "../../faults/fault.ts";
 import type { FaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { ConnectionOwners } from "../../faults/proxy/owners.ts";
@@ -41,7 +41,7 @@ export async function proxyPostgres(
   const listeners = new Set<StatementListener>();
   function acceptWatched(client: Wire, source: string): Wire {
     const read = createStatementReader();
-    const accept: Accept = (watched) => server.accept(watched, source);
+    const accept: ConnectionAcceptor = (watched) => server.accept(watched, source);
     return watchStatements(client, accept, (batch) => {
       const statement = read(batch);
       if (statement) for (const listener of listeners) listener(workers.indexOf(source) + 1, statement);
@@ -52,7 +52,7 @@ export async function proxyPostgres(
   );
   const upstream = { host: address.host, port: exitPort };
   const entrances = await Promise.all(
-    workers.map(async (source): Promise<Accept> => {
+    workers.map(async (source): Promise<ConnectionAcceptor> => {
       const listen = { host: address.host, port: await takePort() };
       const entrance = await proxy.addNode({ name: node, upstream, listen, source });
       return (client) => enterTunnel(client, source, dial(entrance));
@@ -87,9 +87,9 @@ export async function proxyPostgres(
 }
 
 const dial =
-  (address: { host: string; port: number }): Accept =>
+  (address: { host: string; port: number }): ConnectionAcceptor =>
   (client) => {
     const socket = net.connect({ ...address, noDelay: true });
     pipe(socket, client);
-    return wireOf(socket);
+    return wrapSocketAsWire(socket);
   };

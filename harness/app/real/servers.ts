@@ -1,7 +1,7 @@
 import type { Redis } from "ioredis";
 import type { PlannedFault, TopologyName } from "../../contracts/fault.ts";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
-import { isFree } from "../../core/ports.ts";
+import { isPortFree } from "../../core/ports.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { createFailureChannel } from "../../core/waiting.ts";
@@ -292,7 +292,7 @@ function isAtDefaultPort({ owned, direct }: RedisNodeHandle): boolean {
 
 /** Port 6379, or 0 for no extra port if a server without data has taken it. A server with data must stop the run, as in `serveUsualPort`. */
 export const chooseExtraPort = async (): Promise<number> =>
-  (await isFree("127.0.0.1", DEFAULT_REDIS_PORT)) || (await hasRedisDataAtPort(DEFAULT_REDIS_PORT))
+  (await isPortFree("127.0.0.1", DEFAULT_REDIS_PORT)) || (await hasRedisDataAtPort(DEFAULT_REDIS_PORT))
     ? DEFAULT_REDIS_PORT
     : 0;
 

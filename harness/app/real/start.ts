@@ -1,6 +1,6 @@
 import { UsageError } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { measureSlowdown } from "../../program/clock.ts";
 import { connectTo } from "../../program/http.ts";
 import { findTimetable, listRoles, servesHttp } from "../../program/plan.ts";
@@ -41,7 +41,7 @@ export async function untilStarted(
   const waitMs = plan.http || profile ? startTimeoutMs(testbed) : soonMs;
   if (servesHttp(plan) && !(await until(signal, areListening, waitMs)) && plan.http) {
     throw new UsageError(
-      `${plan.roles && listeners.length === 0 ? "No role listened" : `${programName(testbed)} did not listen`} on the port given in PORT within ${duration(waitMs * 1e6)}. If it needs more time, raise --start-within. ` +
+      `${plan.roles && listeners.length === 0 ? "No role listened" : `${programName(testbed)} did not listen`} on the port given in PORT within ${formatNanoseconds(waitMs * 1e6)}. If it needs more time, raise --start-within. ` +
         `If it reads another variable, add --env 'NAME={http}'.${quotedLines(workers.lastLines())}`,
       { code: "NEVER_CONNECTED" },
     );

@@ -1,12 +1,12 @@
 // The fault-free run of a cron job on a fake clock. It measures how early the workers must start, and then lets the job run twice in a row.
 
 import { UsageError } from "../../core/errors.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { explainFixedProcesses } from "../../program/fixed-clock.ts";
 import { listRoles } from "../../program/plan.ts";
 import { quotedLines } from "../../program/shell.ts";
 import { formatTime } from "../../program/timetable.ts";
-import { capital } from "../../results/causes.ts";
+import { capitalizeFirstWord } from "../../results/causes.ts";
 import { findCronClaimWrites } from "../infer/tick-profile.ts";
 import { nsToMs } from "../trial/testbed.ts";
 import { listWorkerPids } from "./machine.ts";
@@ -77,7 +77,9 @@ function hasUnstartedWorker({ plan, servers }: RealTestbed, { effects }: CronRun
 function throwIfClockNotFakeable(testbed: RealTestbed): void {
   const reason = explainFixedProcesses(listWorkerPids(testbed));
   if (reason === undefined) return;
-  throw new UsageError(`${describeClockError(reason)} ${capital(SHORTEN_CRON_PERIOD_HINT)}.`, { code: "IMPOSSIBLE" });
+  throw new UsageError(`${describeClockError(reason)} ${capitalizeFirstWord(SHORTEN_CRON_PERIOD_HINT)}.`, {
+    code: "IMPOSSIBLE",
+  });
 }
 
 function missedCronRunError(
@@ -86,7 +88,7 @@ function missedCronRunError(
   { tick }: CronRunResult,
 ): UsageError {
   const lines = [
-    `The cron job was due at ${formatTime(ticker.timetable, tick.wallMs)}, but no effect was seen. The workers had started ${duration(tickProfile.leadMs * 1e6)} earlier, on a fake clock.`,
+    `The cron job was due at ${formatTime(ticker.timetable, tick.wallMs)}, but no effect was seen. The workers had started ${formatNanoseconds(tickProfile.leadMs * 1e6)} earlier, on a fake clock.`,
     "Check --due, its time zone and your --effect option. For a slow start-up, raise --start-within. For a slow job, raise --recover-within.",
     "If the scheduler keeps its last run in a file, as Celery beat does, remove that file.",
     `The fake clock does not affect interval timers such as setInterval, Go programs, static binaries or containers. For these, ${SHORTEN_CRON_PERIOD_HINT}.`,

@@ -1,6 +1,6 @@
 // Decides whether the program, a fault or machine load caused each lock that expired while its holder was still working.
 import type { Evidence } from "../../contracts/check.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { type AppEvent, listEffects, listMarks, listWorkerEvents, processOf } from "../../program/record/events.ts";
 import type { Guess, UserAssumptions } from "../infer/guess.ts";
 import { MAX_STDOUT_LAG_NS } from "../infer/locks.ts";
@@ -53,8 +53,8 @@ function describeLockExpiry(
   const rival = next && next.grant.atNs < sign.atNs ? next.grant : undefined;
   const did = sign.op === "effect" ? `did job ${sign.job}` : "tried to release it";
   const text = [
-    `the lock ${key} expired after ${duration(leaseEndNs - grant.atNs)}, while ${round.nameWorker(sign.worker)} was still working`,
-    `It ${did} ${duration(sign.atNs - leaseEndNs)} later`,
+    `the lock ${key} expired after ${formatNanoseconds(leaseEndNs - grant.atNs)}, while ${round.nameWorker(sign.worker)} was still working`,
+    `It ${did} ${formatNanoseconds(sign.atNs - leaseEndNs)} later`,
     ...(rival ? [`Meanwhile, ${round.nameWorker(rival.worker)} had acquired the lock`] : []),
   ].join(". ");
   const effects = listEffects(round.events).filter(

@@ -1,7 +1,7 @@
 // Formats faults, exits and lock events for the report, and selects the events that form one job's timeline.
 import type { Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
 import {
   type AppEvent,
@@ -35,7 +35,7 @@ export const formatWorkerName = ({ worker, role = "worker" }: WorkerIdentity): s
 /** Describes a fault as a clause, such as `the test paused worker 1 for 31 s`. */
 export function describeFault({ name, effects, workers, role, startNs, endNs }: AppFault): string {
   const worker = formatWorkerName({ worker: workers[0] ?? 0, role });
-  const lasted = duration(endNs - startNs);
+  const lasted = formatNanoseconds(endNs - startNs);
   if (effects.worker === "stopped") return `the test paused ${worker} for ${lasted}`;
   if (effects.worker === "killed") return `the test killed ${worker}`;
   if (effects.worker !== undefined) return `the test told ${worker} to shut down`;

@@ -1,6 +1,6 @@
 // Finds the single events that violate a property, such as a crash. Real and virtual runs share these rules.
 import type { Evidence } from "../../contracts/check.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import {
   type AppEvent,
@@ -11,7 +11,7 @@ import {
   listWorkerEvents,
   sentNs,
 } from "../../program/record/events.ts";
-import { capital } from "../../results/causes.ts";
+import { capitalizeFirstWord } from "../../results/causes.ts";
 import type { PropertyEvidence } from "../../verdict/evidence.ts";
 import type { Guess } from "../infer/guess.ts";
 import { blameCrashOnCpuLoad, blameDelayOnCpuLoad, createStallDelayEstimator } from "../infer/stalls.ts";
@@ -139,7 +139,7 @@ function checkResponseTimes({ answerWithinMs, assume }: AppPlan, rounds: Rounds)
       .filter(({ detail }) => detail.tookMs > answerWithinMs)
       .map((event) => {
         const { request, status, tookMs } = event.detail;
-        const text = `${request} ${status === 0 ? "had no answer" : "was answered"} after ${duration(tookMs * 1e6)}`;
+        const text = `${request} ${status === 0 ? "had no answer" : "was answered"} after ${formatNanoseconds(tookMs * 1e6)}`;
         const isUnavoidable = wasInterrupted(event.worker, sentNs(event), event.atNs);
         const delayMs = measureDelayMs(event);
         const isInconclusive = !isUnavoidable && tookMs - delayMs <= answerWithinMs;
@@ -147,7 +147,7 @@ function checkResponseTimes({ answerWithinMs, assume }: AppPlan, rounds: Rounds)
       });
   });
   const incidentCheck: PropertyCheck = {
-    name: `answer within ${duration(answerWithinMs * 1e6)}`,
+    name: `answer within ${formatNanoseconds(answerWithinMs * 1e6)}`,
     check: "answers",
     class: "late answer",
     found: late.filter(({ isInconclusive }) => !isInconclusive).map(({ found }) => found),
@@ -184,7 +184,7 @@ function checkLockOwnership({ assume }: AppPlan, rounds: Rounds): PropertyCheck 
     found: [...tooShort, ...stolen],
     inconclusiveReason:
       inconclusive &&
-      `${capital(inconclusive.text)}. Load on this machine may have delayed the lock holder. Rerun the test on a less busy machine.`,
+      `${capitalizeFirstWord(inconclusive.text)}. Load on this machine may have delayed the lock holder. Rerun the test on a less busy machine.`,
     guesses: ended.map(({ guess }) => guess),
     support: { claim: "app: ownership", evidence: { locks } },
   };

@@ -3,7 +3,7 @@ import { type AppPlan, GIVEN_STEP } from "../../program/plan.ts";
 import { type AppEvent, isWork, listAnswers, listMarks, processOf, sentNs } from "../../program/record/events.ts";
 import { listStops } from "../../program/stops.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import { capital } from "../../results/causes.ts";
+import { capitalizeFirstWord } from "../../results/causes.ts";
 import type { Guess } from "../infer/guess.ts";
 import { type JobIdFormat, learnJobNames } from "../infer/job-names.ts";
 import { listLockHolds, makeJobLockAssumption } from "../infer/locks.ts";
@@ -167,7 +167,7 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobIdFormat, firs
         kind.losesWrites ||
         round.faults.some(({ injected }) => injected?.outcome === "observed" && !hasUserRequestedDataLossFault(round)),
       startNs: round.faults.find(isOwn)?.startNs,
-      missed: why === undefined ? undefined : capital(`the fault ${name} ${why}.`),
+      missed: why === undefined ? undefined : capitalizeFirstWord(`the fault ${name} ${why}.`),
       ...(index === lead ? { healing: readRecovery(plan, round.events), late } : { sharesWith: firstId + lead }),
     };
   });

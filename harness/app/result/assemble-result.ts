@@ -2,12 +2,12 @@ import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import type { ArmRound } from "../../contracts/check.ts";
 import { groupBy } from "../../core/collections.ts";
 import { shellQuote } from "../../core/config/option.ts";
-import { count, duration } from "../../core/words.ts";
+import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { describeAnswer } from "../../program/http.ts";
 import { type AppPlan, GIVEN_STEP } from "../../program/plan.ts";
 import { listAnswers, sentNs } from "../../program/record/events.ts";
-import type { AppResult, TrialRow } from "../../results/app-schema.ts";
-import { sentence, tagOf } from "../../results/causes.ts";
+import type { AppResult, FaultTrialOutcome } from "../../results/app-schema.ts";
+import { findingTag, toSentence } from "../../results/causes.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { appliedEffects, interruptedNoJob, isMissing, isRepeated } from "../judge/guarantee.ts";
@@ -77,7 +77,7 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
       if (property.state !== "violated") return property;
       const own = findings.filter((finding) => finding.property === property.name);
       const lines = violations.find((harm) => harm.property === property.name)?.incidents?.[0]?.lines ?? [];
-      const words = { message: joinFirstMessagePerCheck(own), findings: [...new Set(own.map(tagOf))] };
+      const words = { message: joinFirstMessagePerCheck(own), findings: [...new Set(own.map(findingTag))] };
       return { ...property, ...words, ...(lines.length > 0 && { evidence: [...lines] }) };
     },
   );
@@ -109,7 +109,7 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
     ...envelope,
     ...(notTested.length > 0 && { leftOut: [...(meta.leftOut ?? []), ...notTested] }),
     status: interrupted === undefined ? verdictOf(properties) : "interrupted",
-    statusReason: interrupted === undefined ? reason : sentence(interrupted),
+    statusReason: interrupted === undefined ? reason : toSentence(interrupted),
     seed: plan.seed,
     program: [...plan.command],
     workers: plan.workers,
@@ -134,7 +134,7 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
     ...makeTimeSeries(record, violations[0]?.trial.round),
     output: [...new Set(record.rounds.flatMap(({ marks }) => marks("load-start")[0]?.detail.output ?? []))],
     warnings: [
-      ...missed.map(({ name, target, error }) => sentence(`The fault ${name} on ${target} ${error}`)),
+      ...missed.map(({ name, target, error }) => toSentence(`The fault ${name} on ${target} ${error}`)),
       ...warnOfExpiredLease(record.rounds, plan.assume),
       ...warnOfUnrecognizedLock(record.rounds, plan.assume),
       ...findWarnings(rounds, record.trials, hasLostLock ? [] : locks),
@@ -162,7 +162,7 @@ function quoteRejectedRequests({ events, nameWorker }: IndexedRound): string[] {
   const refusals = answers.filter(({ phase }) => phase === "fail").slice(0, 2);
   const firstNs = answers.reduce((leastNs, answer) => Math.min(leastNs, sentNs(answer)), Number.POSITIVE_INFINITY);
   const quoted = refusals.map((refusal) => {
-    const when = `${duration(sentNs(refusal) - firstNs)} after the first request`;
+    const when = `${formatNanoseconds(sentNs(refusal) - firstNs)} after the first request`;
     return `${nameWorker(refusal.worker)}, ${when}: ${describeAnswer(refusal.detail)}`;
   });
   return quoted.length > 0 ? [`${quoted.join("; ")}.`] : [];
@@ -206,7 +206,7 @@ function countJobs(
 
 function describePassingRun(
   { guarantee }: RunRecord,
-  trials: readonly TrialRow[],
+  trials: readonly FaultTrialOutcome[],
   { harmless, expected }: AppResult["jobs"],
 ): string {
   if (trials.length === 0) return "Nothing was recorded.";
@@ -216,7 +216,7 @@ function describePassingRun(
       ? "No faults were injected, so this run does not test failure handling."
       : describeFaults(faults),
     harmless > 0 &&
-      `${count(harmless, "effect")} repeated an earlier idempotency key, and therefore did not count as duplicated.`,
+      `${formatCountWithNoun(harmless, "effect")} repeated an earlier idempotency key, and therefore did not count as duplicated.`,
     guarantee &&
       expected === null &&
       "The run does not know how many jobs were accepted, so it cannot detect a lost job. For a scheduled job, give --due.",

@@ -1,7 +1,7 @@
 // Explains stuck or lost jobs by what a fault left behind: a dead worker's last command, and keys without a TTL.
 import { type PersistentKey, processOf } from "../../program/record/events.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import { capital } from "../../results/causes.ts";
+import { capitalizeFirstWord } from "../../results/causes.ts";
 import { splitKey } from "../infer/locks.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { findLastCommand } from "../record/evidence.ts";
@@ -33,7 +33,9 @@ export function describeWorkerDeaths(
   const sentences = deaths.flatMap((death) => {
     const command = findLastCommand(round.events, death);
     const died = death.outcome === "killed" ? "was killed" : "crashed";
-    return command === undefined ? [] : `${capital(round.nameWorker(death.worker))} ${died} after ${command}.`;
+    return command === undefined
+      ? []
+      : `${capitalizeFirstWord(round.nameWorker(death.worker))} ${died} after ${command}.`;
   });
   return new Set(sentences).size > 1
     ? `The recorded events do not show which of ${deaths.length} worker deaths caused this.`

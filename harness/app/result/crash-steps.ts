@@ -1,15 +1,15 @@
 // Turns the results of killing a worker at each step of a job into findings, properties and a report row.
 import { groupBy } from "../../core/collections.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import {
   type AppResult,
   type CrashStep,
   type CrashSteps,
+  type ExtraCrashOutcome,
+  type FaultTrialOutcome,
   isCrashFailure,
   listCrashes,
-  type OtherCrash,
-  type TrialRow,
 } from "../../results/app-schema.ts";
 import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
@@ -28,7 +28,7 @@ export interface CrashReport {
   findings: (AppResult["findings"][number] & { property: string })[];
   properties: Property[];
   limits: Limit[];
-  row: TrialRow;
+  row: FaultTrialOutcome;
   /** How to fix the first finding, if the general advice for its class would not fit. */
   help: string | undefined;
 }
@@ -80,7 +80,7 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
     return { name, state: "not tested", message };
   });
   const countSteps = (...outcomes: string[]) => steps.filter(({ outcome }) => outcomes.includes(outcome)).length;
-  const row: TrialRow = {
+  const row: FaultTrialOutcome = {
     ...{ id: trial, round: 0, fault: KILL_FAULT, struck: true, offered: steps.length, refused: 0 },
     lost: countSteps("lost", "half-done"),
     twice: countSteps("repeated"),
@@ -90,7 +90,7 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
 }
 
 /** Describes the crash that causes a failure, such as `its worker is killed between BLPOP jobs and ZADD reserved`. */
-function describeCrash(steps: readonly CrashStep[], same: readonly (CrashStep & Partial<OtherCrash>)[]): string {
+function describeCrash(steps: readonly CrashStep[], same: readonly (CrashStep & Partial<ExtraCrashOutcome>)[]): string {
   const first = same[0]!;
   if (first.kind === "child process")
     return "only the child process that runs it is killed, as by an out-of-memory kill";
@@ -154,7 +154,8 @@ function explainRepeat(step: CrashStep, steps: readonly CrashStep[]): string[] {
 function explainCrash(plan: AppPlan, step: CrashStep, { steps, fixedClockReason }: CrashSteps): string[] {
   const { outcome, affected = [], storedIn = [], backAfterMs, waitedMs } = step;
   const places = storedIn.slice(0, 3).join(", ");
-  const back = backAfterMs === undefined ? [] : [`A new worker ran the job within ${duration(backAfterMs * 1e6)}.`];
+  const back =
+    backAfterMs === undefined ? [] : [`A new worker ran the job within ${formatNanoseconds(backAfterMs * 1e6)}.`];
   if (outcome === "late") return back;
   if (outcome === "repeated") return explainRepeat(step, steps);
   if (outcome === "blocks the queue")
@@ -164,7 +165,9 @@ function explainCrash(plan: AppPlan, step: CrashStep, { steps, fixedClockReason 
     `${when}, ${affected.join(" and ")} never happened.`,
     ...showValues(step),
     places ? `The job's data is still in ${places}.` : "The job was not found in any queue.",
-    ...(waitedMs === undefined ? [] : [`A new worker then ran for ${duration(waitedMs * 1e6)} by its own clock.`]),
+    ...(waitedMs === undefined
+      ? []
+      : [`A new worker then ran for ${formatNanoseconds(waitedMs * 1e6)} by its own clock.`]),
     ...(places && plan.recoverWithinMs === undefined
       ? [
           `If a periodic task requeues such jobs less often${waitedMs === undefined ? " than every two minutes" : ""}, set --recover-within.`,

@@ -1,7 +1,7 @@
 // Describes jobs that a deployment's SIGTERM interrupted, for both real and virtual runs.
 
-import { cut } from "../../core/secrets.ts";
-import { duration } from "../../core/words.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { listEffects, processOf } from "../../program/record/events.ts";
 import { listStops, type Stop } from "../../program/stops.ts";
 import { keyPattern } from "../../redis/commands.ts";
@@ -17,13 +17,13 @@ const IMMEDIATE_EXIT_THRESHOLD_NS = 10e6;
 
 export function describeShutdown({ startNs, endNs, wasKilled }: Stop, name: string): string {
   const tookNs = endNs - startNs;
-  if (wasKilled) return `${name} got SIGTERM, and was killed after its grace period of ${duration(tookNs)}`;
-  return `${name} got SIGTERM, and ended ${tookNs < IMMEDIATE_EXIT_THRESHOLD_NS ? "at once" : `${duration(tookNs)} later`}`;
+  if (wasKilled) return `${name} got SIGTERM, and was killed after its grace period of ${formatNanoseconds(tookNs)}`;
+  return `${name} got SIGTERM, and ended ${tookNs < IMMEDIATE_EXIT_THRESHOLD_NS ? "at once" : `${formatNanoseconds(tookNs)} later`}`;
 }
 
 /** Builds the warning for a job that SIGTERM interrupted. `key` is the job's lock, if the process still held one when it exited. */
 export function describeAbortedJob(stop: Stop, name: string, key?: string): string {
-  const when = key === undefined ? "before its job had an effect" : `while it still held ${cut(key, 80)}`;
+  const when = key === undefined ? "before its job had an effect" : `while it still held ${redactAndTruncate(key, 80)}`;
   const advice = stop.wasKilled
     ? "Make the job shorter, or give your deployment a longer grace period."
     : "On SIGTERM, take no new jobs, and finish the running ones before you exit.";

@@ -1,6 +1,6 @@
 import type { Evidence } from "../../contracts/check.ts";
 import { commandText } from "../../contracts/history.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { isInterruption, reachesWorker } from "../../history/fault-windows.ts";
 import {
   type AppEvent,
@@ -10,7 +10,7 @@ import {
   processOf,
   type WorkerEvent,
 } from "../../program/record/events.ts";
-import { capital } from "../../results/causes.ts";
+import { capitalizeFirstWord } from "../../results/causes.ts";
 import { type LockHold, listLockHolds } from "../infer/locks.ts";
 import { appliedEffects } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
@@ -111,7 +111,7 @@ function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[])
     first.worker === second.worker && first.worker > 0
       ? "again"
       : `${first.worker > 0 ? "and" : "and then"} ${formatWorkerName(second)} did it again`;
-  const twice = `${capital(formatWorkerName(first))} did job ${job}, ${again === "again" ? "and did it again" : again} ${duration(second.atNs - first.atNs)} later.`;
+  const twice = `${capitalizeFirstWord(formatWorkerName(first))} did job ${job}, ${again === "again" ? "and did it again" : again} ${formatNanoseconds(second.atNs - first.atNs)} later.`;
   const noted = effects.map((effect, index) => (index === 0 ? effect : { ...effect, note: "the same job again" }));
   const isFaultFree = !round.faults.some(({ startNs }) => startNs < second.atNs);
   return {
@@ -136,7 +136,7 @@ function describeDoubleDequeue(commands: readonly CommandEvent[]): string | unde
   return (
     first &&
     second &&
-    `${capital(formatWorkerName(first))} claimed it with ${formatCommand(first)}, and ${formatWorkerName(second)} with ${formatCommand(second)}.`
+    `${capitalizeFirstWord(formatWorkerName(first))} claimed it with ${formatCommand(first)}, and ${formatWorkerName(second)} with ${formatCommand(second)}.`
   );
 }
 
@@ -144,9 +144,9 @@ function describeDoubleDequeue(commands: readonly CommandEvent[]): string | unde
 function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: LockHold): Cause {
   const { key, grant, renewal = grant, release, leaseEndNs } = lost;
   const next = (lost.next as LockHold).grant;
-  const lock = `lock ${key}${Number.isFinite(leaseEndNs) ? ` (${duration(leaseEndNs - renewal.atNs)})` : ""}`;
+  const lock = `lock ${key}${Number.isFinite(leaseEndNs) ? ` (${formatNanoseconds(leaseEndNs - renewal.atNs)})` : ""}`;
   if (release) {
-    const message = `${capital(formatWorkerName(release))} deleted ${formatWorkerName(lost.grant)}'s ${lock}, and ${formatWorkerName(next)} acquired it.`;
+    const message = `${capitalizeFirstWord(formatWorkerName(release))} deleted ${formatWorkerName(lost.grant)}'s ${lock}, and ${formatWorkerName(next)} acquired it.`;
     return { class: "lock removed by another", message };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
@@ -164,18 +164,18 @@ function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: Lo
   const handOver = `The ${lock} of ${formatWorkerName(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "expired"}, and ${formatWorkerName(next)} acquired it.`;
   const exit = workerEvents("exited").find((one) => processOf(one) === processOf(lost));
   if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {
-    const message = `${capital(describeExit(ended))}. It continued its job, but stopped renewing the lock while it shut down. ${handOver}`;
+    const message = `${capitalizeFirstWord(describeExit(ended))}. It continued its job, but stopped renewing the lock while it shut down. ${handOver}`;
     return { class: "renewal stopped", message, fault };
   }
   if (ended)
     return {
       class: "worker ended",
-      message: `${capital(describeExit(ended))} while it was running the job. ${handOver}`,
+      message: `${capitalizeFirstWord(describeExit(ended))} while it was running the job. ${handOver}`,
       fault,
       process: processOf(lost),
     };
   if (!fault) return { class: "lock too short", message: handOver };
-  return { class: classifyFault(fault), message: `${capital(describeFault(fault))}. ${handOver}`, fault };
+  return { class: classifyFault(fault), message: `${capitalizeFirstWord(describeFault(fault))}. ${handOver}`, fault };
 }
 
 function classifyFault({ name, effects }: AppFault): string {
@@ -205,7 +205,7 @@ function explainRedelivery(
       (one) => one.process === process && one.endNs >= last.atNs && one.startNs < next.atNs,
     );
     if (!fault || (fault.effects.worker === "stopped" && fault.endNs < next.atNs)) continue;
-    const message = `${capital(describeFault(fault))} while it was running the job, and ${formatWorkerName(next)} took the job over (${formatCommand(next)}).`;
+    const message = `${capitalizeFirstWord(describeFault(fault))} while it was running the job, and ${formatWorkerName(next)} took the job over (${formatCommand(next)}).`;
     return { class: fault.effects.worker === "stopped" ? "worker stood still" : "worker ended", message, fault };
   }
   return undefined;
@@ -247,7 +247,7 @@ function findDoubleEnqueue(commands: readonly CommandEvent[], holds: readonly Lo
       ? "The producer added the job twice"
       : isFromJob
         ? `The job therefore ran again, and ${formatWorkerName(first)} and ${formatWorkerName(second)} each added a follow-up job`
-        : `${capital(adders)} added the job twice`;
+        : `${capitalizeFirstWord(adders)} added the job twice`;
   return { class: "added twice", message: `${by} (${formatCommand(second)}).` };
 }
 
@@ -291,7 +291,7 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
     const then = later
       ? `Later, ${formatWorkerName(later)} sent ${formatCommand(later)}, but the job still had no effect.`
       : "No other worker picked up the job.";
-    const message = `${capital(formatWorkerName(command))} sent ${formatCommand(command)} for job ${job}. ${capital(describeExit(end))}. ${then}`;
+    const message = `${capitalizeFirstWord(formatWorkerName(command))} sent ${formatCommand(command)} for job ${job}. ${capitalizeFirstWord(describeExit(end))}. ${then}`;
     const { gets, does } = command.detail;
     // Blame the queue for the lost job if the worker died right after dequeuing it, or before seeing the reply. The job's own code cannot have skipped it then.
     const isForgotten = gets || (does === "removes" && command.atNs > (heldSinceNs ?? Infinity));

@@ -1,8 +1,8 @@
 import type { Evidence } from "../../contracts/check.ts";
 import { groupBy } from "../../core/collections.ts";
-import { count, duration } from "../../core/words.ts";
+import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { type AppEvent, isWork, listAnswers, listMarks, processOf } from "../../program/record/events.ts";
-import { capital } from "../../results/causes.ts";
+import { capitalizeFirstWord } from "../../results/causes.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import type { FailureWithEvents } from "../judge/judge.ts";
 import type { Recovery } from "../judge/record.ts";
@@ -48,7 +48,7 @@ export function explainFailure(harm: Failure, record: RunRecord): Explanation {
   const process = best.process ?? best.fault?.process;
   const death = process && describeWorkerDeaths(trial.events, { process });
   const loss = [
-    `${capital(formatJobList(units.length, names))} ${units.length === 1 ? "was" : "were"} ${units[0]!.tick ? "due" : "accepted"} and never done${trial.startNs === undefined ? ", without any fault" : ""}.`,
+    `${capitalizeFirstWord(formatJobList(units.length, names))} ${units.length === 1 ? "was" : "were"} ${units[0]!.tick ? "due" : "accepted"} and never done${trial.startNs === undefined ? ", without any fault" : ""}.`,
     best.message,
     keys.length > 0 ? describeBlockingKeys(trial.events, keys) : (death ?? describeUnknownCause(trial, best)),
     storedIn.length > 0 && `Job data may still be in ${storedIn.join(", ")}.`,
@@ -87,7 +87,7 @@ function explainViolations(incidents: readonly ViolationReport[], { events }: Re
     check: first.check,
     class: first.class,
     count: incidents.length,
-    message: `${capital(first.text)}. ${when}${deaths && ` ${deaths}`}`,
+    message: `${capitalizeFirstWord(first.text)}. ${when}${deaths && ` ${deaths}`}`,
     evidence: sortEvents([...faults.flatMap(eventsOfFault), ...incidents.slice(0, 4).flatMap((one) => one.evidence)]),
   };
 }
@@ -105,19 +105,19 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
   const { events: round } = trial;
   const healing = trial.healing as Recovery;
   const { probe, waiting } = healing.attempts[0]!;
-  const bound = duration(healing.boundMs * 1e6);
+  const bound = formatNanoseconds(healing.boundMs * 1e6);
   const endNs = round.marks("attempt")[0]?.atNs ?? probe?.endNs ?? 0;
   const faults = round.faults.flatMap(eventsOfFault).slice(-12);
   const stillHangs = round.faults.some(({ name, endNs }) => name === "redis-pause" && endNs > healing.healedNs + 1e9);
   const after = stillHangs
     ? "The test froze the primary permanently, and the sentinels promoted a replica"
-    : capital(describeFaults(round.faults));
+    : capitalizeFirstWord(describeFaults(round.faults));
   if (units === trial.late) {
-    const message = `${after}. ${count(units.length, "job")} took effect only after the deadline of ${bound}.`;
+    const message = `${after}. ${formatCountWithNoun(units.length, "job")} took effect only after the deadline of ${bound}.`;
     return { class: "slow recovery", message, evidence: faults };
   }
   if (kind === "slow") {
-    const message = `${after}. Work resumed ${duration(measureRecovery(healing, ledger)! * 1e6)} later, but the deadline is ${bound}.`;
+    const message = `${after}. Work resumed ${formatNanoseconds(measureRecovery(healing, ledger)! * 1e6)} later, but the deadline is ${bound}.`;
     const resumed = round.events.filter((event) => isWork(event) && event.atNs >= probe!.offeredNs).slice(0, 1);
     return { class: "slow recovery", message, evidence: [...faults, ...resumed] };
   }
@@ -125,7 +125,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
   const refused = units.filter(({ accepted }) => accepted === false).length;
   const ofProbe = (wrong: number, what: string) =>
     wrong > 0 &&
-    `${wrong} of ${count(listRecoveryCheckJobs(probe!, ledger).length, "new job")} ${wrong === 1 ? "was" : "were"} ${what}`;
+    `${wrong} of ${formatCountWithNoun(listRecoveryCheckJobs(probe!, ledger).length, "new job")} ${wrong === 1 ? "was" : "were"} ${what}`;
   const silent = (probe?.silentWorkers ?? []).map(round.nameWorker);
   const facts = [
     probe && probe.resumedNs === undefined
@@ -162,15 +162,15 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
     if (defect) return [defect.class, defect.message];
     if (kind === "stuck process") return [ofProcess, RESTART_OUTCOME_MESSAGES[kind], describeWorkerDeaths(round)];
     if (endless) {
-      const lock = `${capital(formatWorkerName(endless.grant))} exited while holding the lock ${endless.key}, which has no TTL.`;
+      const lock = `${capitalizeFirstWord(formatWorkerName(endless.grant))} exited while holding the lock ${endless.key}, which has no TTL.`;
       return ["locked for ever", describeWorkerDeaths(round, { process: processOf(endless) }), lock];
     }
     const keys = findBlockingKeys(round, record.rounds[0]!, stuck);
     const [longest] = holds.toSorted((a, b) => b.leaseEndNs - a.leaseEndNs);
-    const lease = longest && duration(longest.leaseEndNs - (longest.renewal ?? longest.grant).atNs);
+    const lease = longest && formatNanoseconds(longest.leaseEndNs - (longest.renewal ?? longest.grant).atNs);
     const lock =
       longest &&
-      `${capital(formatWorkerName(longest.grant))} exited while holding the lock ${longest.key}, whose TTL is ${lease}.`;
+      `${capitalizeFirstWord(formatWorkerName(longest.grant))} exited while holding the lock ${longest.key}, whose TTL is ${lease}.`;
     return [
       keys.length > 0 ? "key without a TTL" : kind,
       RESTART_OUTCOME_MESSAGES[kind],
@@ -217,11 +217,11 @@ export function describeToleratedFailures(harms: readonly Failure[], record: Run
   const [harm] = harms as [Failure];
   const { kind, excuse, trial, property } = harm;
   const times = harms.reduce((sum, { units, incidents }) => sum + (incidents ?? units).length, 0);
-  const jobs = `${count(times, "job")} ${kind === "twice" ? "ran again" : "had no effect"}`;
+  const jobs = `${formatCountWithNoun(times, "job")} ${kind === "twice" ? "ran again" : "had no effect"}`;
   if (excuse === "guarantee") return `${jobs} after a fault, as ${record.guarantee} delivery allows.`;
   if (excuse === "unavoidable" && kind === "lost") return MISSED_CRON_RUN_MESSAGE;
   if (excuse === "unavoidable")
-    return `${count(times, "request")} waited for a worker that the test had paused or killed.`;
+    return `${formatCountWithNoun(times, "request")} waited for a worker that the test had paused or killed.`;
   if (excuse === "lost writes")
     return `${kind === "incident" ? "The check failed" : jobs} after Redis had lost writes in a failover.`;
   if (excuse === "long timeout")
@@ -247,9 +247,9 @@ export function describeToleratedFailures(harms: readonly Failure[], record: Run
 export function describeLateJob(waitedNs: number, events: readonly AppEvent[]): string {
   const [later] = listMarks(events, "waited-longer");
   if (later)
-    return `A fault can delay a job. The delayed job was done within ${duration(later.detail.elapsedMs * 1e6)}${later.detail.obstacle ? "" : " on a fast-forwarded clock, by restarted workers"}. To set a deadline, use --recover-within.`;
+    return `A fault can delay a job. The delayed job was done within ${formatNanoseconds(later.detail.elapsedMs * 1e6)}${later.detail.obstacle ? "" : " on a fast-forwarded clock, by restarted workers"}. To set a deadline, use --recover-within.`;
   const kept = listMarks(events, "hour-passed")[0]?.detail.kept.join(", ");
-  return `A job waited in ${kept} for more than ${duration(waitedNs)}. It was redelivered after Holdfast aged the Redis data by an hour.`;
+  return `A job waited in ${kept} for more than ${formatNanoseconds(waitedNs)}. It was redelivered after Holdfast aged the Redis data by an hour.`;
 }
 
 /** Returns the suggested fix for a class of findings. It mentions an ioredis option only if the program identified its client as ioredis. */

@@ -1,13 +1,17 @@
 import { groupBy } from "../../core/collections.ts";
 import { reachesWorker } from "../../history/fault-windows.ts";
 import { isWork, listAnswers, listWorkerEvents, sentNs } from "../../program/record/events.ts";
-import type { FaultOutcome, TrialRow } from "../../results/app-schema.ts";
+import type { FaultOutcome, FaultTrialOutcome } from "../../results/app-schema.ts";
 import { isMissing, isRepeated } from "../judge/guarantee.ts";
 import type { Failure } from "../judge/record.ts";
 import { listRoundJobs, measureRecovery } from "../judge/recovery.ts";
 import type { RecordedTrial, RunRecord } from "../record/read-record.ts";
 
-export function makeTrialRow(trial: RecordedTrial, { ledger, trials }: RunRecord, harms: readonly Failure[]): TrialRow {
+export function makeTrialRow(
+  trial: RecordedTrial,
+  { ledger, trials }: RunRecord,
+  harms: readonly Failure[],
+): FaultTrialOutcome {
   const { id, round, fault, role, missed, sharesWith } = trial;
   const lead = trials[sharesWith ?? id]!;
   const units = ledger.filter((unit) => unit.trial === id);
@@ -35,7 +39,7 @@ export function makeTrialRow(trial: RecordedTrial, { ledger, trials }: RunRecord
 /** Summarises how the program behaved under each of a trial's faults: it crashed, returned errors, hung or continued. */
 export function faultOutcomes(
   { faults, events: round }: RecordedTrial,
-  { recoveredAfterMs }: TrialRow,
+  { recoveredAfterMs }: FaultTrialOutcome,
 ): FaultOutcome[] {
   const overNs = round.marks("attempt")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return faults.map((fault) => {

@@ -1,4 +1,4 @@
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { listWorkerEvents } from "../../program/record/events.ts";
 import type { UserAssumptions } from "../infer/guess.ts";
 import type { LockStats } from "../infer/locks.ts";
@@ -53,7 +53,7 @@ function warnOfStoppedPeriodicCommands(trials: readonly RecordedTrial[]): string
   const { kind } = habits[0]!;
   const names = habits.filter((one) => one.kind === kind).map(({ worker }) => trial.events.nameWorker(worker));
   return [
-    `For ${duration(silentMs * 1e6)} after ${trial.fault}, ${names.sort().join(", ")} did not send ${kind}, which was sent periodically before the fault. Look for a loop or a timer that ends at its first error.`,
+    `For ${formatNanoseconds(silentMs * 1e6)} after ${trial.fault}, ${names.sort().join(", ")} did not send ${kind}, which was sent periodically before the fault. Look for a loop or a timer that ends at its first error.`,
   ];
 }
 

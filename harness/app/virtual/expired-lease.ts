@@ -1,6 +1,6 @@
 // Checks whether a job ran twice in a simulation because its lock expired while the first worker was still running it.
-import { cut } from "../../core/secrets.ts";
-import { duration } from "../../core/words.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { hasRole } from "../../program/queues.ts";
 import { listEffects } from "../../program/record/events.ts";
 import type { Service } from "../../program/virtual/service.ts";
@@ -40,7 +40,7 @@ export function describeExpiredLease(
         (one) => one.worker === old.worker && one.atNs > old.atNs && one.atNs < atNs,
       );
       if (!hasFinished && !hasRole("recheck", key) && hasLaterEffect(old.worker) && hasLaterEffect(worker))
-        description = `The lock ${cut(key, 80)} expired after ${duration(old.leaseMs * 1e6)}, while ${nameWorker(old.worker)} was still working, and ${nameWorker(worker)} acquired it.`;
+        description = `The lock ${redactAndTruncate(key, 80)} expired after ${formatNanoseconds(old.leaseMs * 1e6)}, while ${nameWorker(old.worker)} was still working, and ${nameWorker(worker)} acquired it.`;
     }
   }
   return description;

@@ -1,6 +1,6 @@
 // Builds the failure messages of simulated runs. The first line says what went wrong, and later lines give the evidence.
 
-import { count, duration } from "../../core/words.ts";
+import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { describeAnswer } from "../../program/http.ts";
 import { hasSelfReportedEffects } from "../../program/plan.ts";
 import {
@@ -72,7 +72,8 @@ function describeByFailureKind(service: Service, record: AppRecord, harm: Failur
   if (incident) return [`${incident.text.replace(/^the /, "The ")}.`, ...origin, ...incident.lines];
   if (harm.kind === "lost") return describeLoss(service, record, harm);
   if (harm.kind === "twice") return describeDuplicate(service, record, harm);
-  if (isLate(harm)) return [`${describeLateness(harm)} The bound is ${duration(harm.trial.healing!.boundMs * 1e6)}.`];
+  if (isLate(harm))
+    return [`${describeLateness(harm)} The bound is ${formatNanoseconds(harm.trial.healing!.boundMs * 1e6)}.`];
   return describeRecovery(service, record, harm);
 }
 
@@ -83,8 +84,8 @@ function describeLateness({ units }: Failure): string {
     ...units.map(({ effects, tick, offeredNs }) => effects[0]!.atNs - (tick?.dueNs ?? offeredNs)),
   );
   return units[0]!.tick
-    ? `A cron run counts as late, because its effect appeared ${duration(lateNs)} after it was due. ${POSSIBLE_DUPLICATE_HINT}`
-    : `A job was late, but not lost: it had its effect ${duration(lateNs)} after it was accepted.`;
+    ? `A cron run counts as late, because its effect appeared ${formatNanoseconds(lateNs)} after it was due. ${POSSIBLE_DUPLICATE_HINT}`
+    : `A job was late, but not lost: it had its effect ${formatNanoseconds(lateNs)} after it was accepted.`;
 }
 
 /** Describes a tolerated failure for the report's "Not guaranteed" list. Returns undefined for failures that are not listed there. */
@@ -144,7 +145,7 @@ const quoteRejectedRequests = ({ nameWorker }: Service, refusals: readonly Answe
 
 export const describeBaselineErrors = (service: Service, refusals: readonly AnswerEvent[], cause: string): string =>
   [
-    `Without any fault, ${count(refusals.length, "request")} got an error or no answer.`,
+    `Without any fault, ${formatCountWithNoun(refusals.length, "request")} got an error or no answer.`,
     cause,
     ...quoteRejectedRequests(service, refusals),
   ].join("\n");
@@ -182,7 +183,7 @@ function formatJobLabel(service: Service, harm: Failure): string {
 function describeOtherJobsAndGuarantee({ guarantee }: AppRecord, { kind, units, trial }: Failure): string {
   const others =
     units.length > 1
-      ? ` The same goes for ${count(units.length - 1, units[0]!.tick ? "other run" : "other job")}.`
+      ? ` The same goes for ${formatCountWithNoun(units.length - 1, units[0]!.tick ? "other run" : "other job")}.`
       : "";
   if (guarantee !== (kind === "lost" ? "at-most-once" : "at-least-once")) return others;
   const allowed = `${guarantee.replaceAll("-", " ")} allows ${kind === "lost" ? "a loss" : "a repeat"} only after a failure`;
@@ -195,7 +196,9 @@ function describeLoss(service: Service, record: AppRecord, harm: Failure): strin
   const { plan, recorder, nameWorker } = service;
   const hasRunOn = listMarks(recorder.events, "runs-on").length > 0;
   const waited = hasRunOn
-    ? [`The test waited ${duration(recorder.now() - harm.units[0]!.offeredNs)} of virtual time for the effect.`]
+    ? [
+        `The test waited ${formatNanoseconds(recorder.now() - harm.units[0]!.offeredNs)} of virtual time for the effect.`,
+      ]
     : [];
   const lost = `${formatJobLabel(service, harm)} was ${service.ticker ? "due" : "accepted"}, and had no effect.${describeOtherJobsAndGuarantee(record, harm)}`;
   const ignored = listWorkerEvents(recorder.events, "shared-key").find(
@@ -230,7 +233,7 @@ function describeDuplicate(service: Service, record: AppRecord, harm: Failure): 
       .slice(0, MAX_SHOWN_ITEMS)
       .map(
         ({ worker, atNs, text }) =>
-          `${nameWorker(worker)} at ${service.ticker?.formatTime(atNs) ?? duration(atNs)}: ${text}`,
+          `${nameWorker(worker)} at ${service.ticker?.formatTime(atNs) ?? formatNanoseconds(atNs)}: ${text}`,
       ),
     ...(stop ? [`Before the repeat, ${describeShutdown(stop, nameWorker(stop.worker))}.`] : []),
     ...(cause ? [cause] : []),
@@ -246,22 +249,22 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Failure
     listAnswers(recorder.events).filter(({ phase, atNs }) => phase === "fail" && atNs > fromNs && atNs <= untilNs);
   const missed = ledger.findLast((unit) => unit.tick && isMissing(unit));
   if (kind === "slow" && missed) {
-    const since = duration(missed.tick!.dueNs - healedNs);
+    const since = formatNanoseconds(missed.tick!.dueNs - healedNs);
     return [
-      `The run of ${missed.name} was missed, ${since} after the faults were healed. The bound is ${duration(boundMs * 1e6)}.`,
+      `The run of ${missed.name} was missed, ${since} after the faults were healed. The bound is ${formatNanoseconds(boundMs * 1e6)}.`,
     ];
   }
   if (kind === "slow") {
-    const resumed = duration(probe!.resumedNs! - healedNs);
+    const resumed = formatNanoseconds(probe!.resumedNs! - healedNs);
     return [
-      `Work resumed only ${resumed} after the faults were healed. The bound is ${duration(boundMs * 1e6)}.`,
+      `Work resumed only ${resumed} after the faults were healed. The bound is ${formatNanoseconds(boundMs * 1e6)}.`,
       ...quoteRejectedRequests(service, listRefusals(healedNs, probe!.offeredNs).slice(-2)),
     ];
   }
   function sayWhatFailed(): string {
     if (units[0]?.tick) return `the run of ${units[0].name} had not happened`;
     if (probe && units.length > 0)
-      return `${units.length} of ${count(listRecoveryCheckJobs(probe, ledger).length, "fresh job")} were refused or not done`;
+      return `${units.length} of ${formatCountWithNoun(listRecoveryCheckJobs(probe, ledger).length, "fresh job")} were refused or not done`;
     if (probe?.resumedNs === undefined) return "no new work was done";
     if (waiting.length > 0) return `work still waited in ${waiting.join(", ")}`;
     return `${probe.silentWorkers.map(nameWorker).join(" and ")} did not work again`;
@@ -269,7 +272,7 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Failure
   const endNs = probe?.endNs ?? recorder.now();
   const refusals = probe ? listRefusals(probe.offeredNs, endNs) : [];
   return [
-    `${duration(endNs - healedNs)} after ${trial.fault ? "the faults were healed" : "work without any fault"}, ${sayWhatFailed()}.`,
+    `${formatNanoseconds(endNs - healedNs)} after ${trial.fault ? "the faults were healed" : "work without any fault"}, ${sayWhatFailed()}.`,
     ...quoteRejectedRequests(service, refusals),
     kind === "stuck process" && probe ? listInactiveWorkers(service, probe.offeredNs, refusals) : [],
     RESTART_OUTCOME_MESSAGES[kind] ?? [],

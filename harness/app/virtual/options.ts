@@ -1,4 +1,4 @@
-import { duration, flag, option, shard, whole } from "../../core/config/option.ts";
+import { durationParser, flag, integerParser, option, shardParser } from "../../core/config/option.ts";
 
 const group = "Virtual time and searches";
 
@@ -9,26 +9,26 @@ export const virtualOptions = {
   }),
   time: option({
     group,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: "10 s, or until each fault has hit each kind of command",
     summary: "Time for the search: CPU time across all cores with --virtual, otherwise wall time",
   }),
   schedules: option({
     group,
-    type: whole({ max: 100_000_000 }),
+    type: integerParser({ max: 100_000_000 }),
     whenAbsent: "as many as fit into --time",
     summary: "Number of schedules. With the same seed, the findings are the same on any machine",
   }),
   cores: option({
     alias: "threads",
     group,
-    type: whole({ max: 256 }),
+    type: integerParser({ max: 256 }),
     whenAbsent: "all",
     summary: "Number of processes that run schedules",
   }),
   shard: option({
     group,
-    type: shard,
+    type: shardParser,
     examples: ["2/5"],
     summary: "Split the search into n shards, and run one. Combine the results with harness merge",
   }),

@@ -1,5 +1,5 @@
 // Skips hours of virtual time. Simulating a day of polling takes a minute, so programs that poll are paused during long waits.
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { waitUntil } from "../../program/clock.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
@@ -52,7 +52,7 @@ export async function fastForwardUntil(
   const leftMs = () => Math.max(0, nsToMs(endNs - recorder.now()));
   if (!scene.stage.countEvents && !isOver && leftMs() > MAX_REAL_WAIT_MS)
     scene.giveUp(
-      `Real processes would wait ${duration(msToNs(leftMs()))} for the next cron tick. Schedule the job more often for the test.`,
+      `Real processes would wait ${formatNanoseconds(msToNs(leftMs()))} for the next cron tick. Schedule the job more often for the test.`,
     );
   if (leftMs() > 5 * NO_PAUSE_AROUND_CRON_RUN_MS) {
     await fastForwardUntilJobsDone(service, isOver ?? isIdle, leftMs() - NO_PAUSE_AROUND_CRON_RUN_MS);
@@ -99,7 +99,7 @@ async function pauseWorkers({ plan, clock, workers, place: { scene } }: Service,
   const { assumptions } = scene.remarks;
   if (!plan.assume?.[PAUSES_ARE_HARMLESS_ASSUMPTION.name] && !assumptions.includes(PAUSES_ARE_HARMLESS_ASSUMPTION))
     assumptions.push(PAUSES_ARE_HARMLESS_ASSUMPTION);
-  scene.note(TEST, "life", `pauses all processes, and lets ${duration(msToNs(ms))} pass`);
+  scene.note(TEST, "life", `pauses all processes, and lets ${formatNanoseconds(msToNs(ms))} pass`);
   const resumes = workers.map((actor) => actor.pause());
   await clock.sleep(Math.max(0, endMs - clock.nowMs()));
   for (const resume of resumes) resume();

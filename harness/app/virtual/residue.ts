@@ -1,11 +1,11 @@
 // Finds leaked keys, connections, transactions and locks, by comparing the servers' state after a fault with their state after the fault-free run.
 
-import { greatest, groupBy } from "../../core/collections.ts";
-import { cut } from "../../core/secrets.ts";
-import { count, duration, withoutIds } from "../../core/words.ts";
+import { groupBy, maxBy } from "../../core/collections.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
+import { formatCountWithNoun, formatNanoseconds, replaceIdsWithWildcards } from "../../core/words.ts";
 import { showStatement } from "../../postgres/statement-log.ts";
 import type { Connection, Inventory } from "../../program/virtual/inventory.ts";
-import { withScriptTitles } from "../../traffic/timeline.ts";
+import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 
 export interface Leak {
   /** A key that groups the same kind of leak across test runs and processes, so that it is reported once. */
@@ -23,14 +23,16 @@ export const findLeaks = (baseline: Inventory, now: Inventory): Leak[] => [
 ];
 
 function findKeysWithoutTtl(baseline: Inventory, now: Inventory): Leak[] {
-  const lasting = new Set(baseline.keys.filter(({ expires }) => !expires).map(({ key }) => withoutIds(key)));
+  const lasting = new Set(
+    baseline.keys.filter(({ expires }) => !expires).map(({ key }) => replaceIdsWithWildcards(key)),
+  );
   const alwaysExpired = (pattern: string) => baseline.expiring.has(pattern) && !lasting.has(pattern);
   return now.keys
-    .filter(({ key, expires }) => !expires && alwaysExpired(withoutIds(key)))
+    .filter(({ key, expires }) => !expires && alwaysExpired(replaceIdsWithWildcards(key)))
     .map(({ key }) => ({
-      subject: `key ${withoutIds(key)}`,
+      subject: `key ${replaceIdsWithWildcards(key)}`,
       identity: `key ${key}`,
-      text: `The key ${cut(key, 80)} has no TTL, so it never expires. Without faults, such keys always expire. Write a key and its TTL in one command, transaction or script.`,
+      text: `The key ${redactAndTruncate(key, 80)} has no TTL, so it never expires. Without faults, such keys always expire. Write a key and its TTL in one command, transaction or script.`,
     }));
 }
 
@@ -44,7 +46,7 @@ function findAbandonedConnections({ connections, opened }: Inventory): Leak[] {
   const abandoned = connections.filter((old) => old.last?.wasStruck && opened.some((next) => replaces(next, old)));
   return [...groupBy(abandoned, ({ process, server }) => `${process} ${server}`).values()].map((same) => {
     const { process, server, last, openedMs, activeMs } = same[0]!;
-    const which = same.length === 1 ? "a connection" : count(same.length, "connection");
+    const which = same.length === 1 ? "a connection" : formatCountWithNoun(same.length, "connection");
     return {
       subject: `connection ${server} ${last!.kind}`,
       identity: `connection ${process} ${openedMs} ${activeMs}`,
@@ -86,10 +88,10 @@ export function describeInactivity(
 ): string[] {
   const used = opened.filter(({ process, server, last }) => last && isMeant(process, server));
   return [...groupBy(used, ({ process, server }) => `${process} ${server}`).values()].flatMap((same) => {
-    const { process, server, last, activeMs } = greatest(same, (one) => one.activeMs);
+    const { process, server, last, activeMs } = maxBy(same, (one) => one.activeMs);
     if (activeMs >= sinceMs) return [];
     const isOpen = connections.some((one) => one.process === process && one.server === server);
     const connection = isOpen ? ", though it has an open connection" : "";
-    return `${process} has not polled ${server} since ${duration(activeMs * 1e6)}${connection}. Its last command was ${withScriptTitles(stripHashSuffix(last!.kind))}.`;
+    return `${process} has not polled ${server} since ${formatNanoseconds(activeMs * 1e6)}${connection}. Its last command was ${withLuaScriptTitles(stripHashSuffix(last!.kind))}.`;
   });
 }

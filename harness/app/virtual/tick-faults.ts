@@ -6,7 +6,7 @@ import {
   type Moment,
   SEARCH_FAULTS,
 } from "../../contracts/command-fault.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import type { AppPlan, Timetable } from "../../program/plan.ts";
 import { listEffects, listWorkerEvents } from "../../program/record/events.ts";
 import { chooseSkewMs, findNextTick, findPreviousTick, listClockChanges } from "../../program/timetable.ts";
@@ -91,7 +91,7 @@ export function listDstSchedules(plan: AppPlan, timetable: Timetable): UnseededS
     return { trial, faults: [], startMs: chooseStartMs(plan, timetable, ticks[0]) };
   }
   const list = () => listClockChanges(timetable.timeZone, EPOCH_MS).map(offer);
-  return remembered(dstScheduleCache, JSON.stringify([timetable, plan.startWithinMs]), list);
+  return getOrCompute(dstScheduleCache, JSON.stringify([timetable, plan.startWithinMs]), list);
 }
 
 /** Lists the periods in which injected faults kept workers from working, which excuse a missed cron run. */

@@ -2,7 +2,7 @@
 
 import type { Sim } from "../../contracts/simulation.ts";
 import { UsageError } from "../../core/errors.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { waitUntil } from "../../program/clock.ts";
 import { quotedAnswers } from "../../program/http.ts";
 import { type AppPlan, findTimetable } from "../../program/plan.ts";
@@ -47,7 +47,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
         service,
         "The program exited before it listened on PORT. Pass the command that starts its HTTP server.",
       );
-    const limit = duration(msToNs(plan.startWithinMs ?? START_WITHIN_MS));
+    const limit = formatNanoseconds(msToNs(plan.startWithinMs ?? START_WITHIN_MS));
     throw usageError(service, `No process listened within ${limit}. Try --start-within.`);
   }
   place.scene.loads = listWorkloads(service);

@@ -1,11 +1,11 @@
 // Computes the verdict of a simulated run with the same rules as for real processes, and reports it to the fault search.
 
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import { listAnswers, listMarks } from "../../program/record/events.ts";
 import { describeStrays } from "../../program/virtual/inventory.ts";
 import type { Service } from "../../program/virtual/service.ts";
-import { nameHarmKind } from "../../results/tested.ts";
+import { checkNameOfViolationKind } from "../../results/tested.ts";
 import type { Violation } from "../../search/properties.ts";
 import { coversFinding } from "../../verdict/finding-key.ts";
 import { appliedEffects } from "../judge/guarantee.ts";
@@ -70,7 +70,11 @@ export function hasUnreportedJobLoss(service: Service, baseline: Baseline): bool
   );
   return harms.some((harm) => {
     if (harm.kind !== "lost" || harm.excuse || !shouldReport(service, harm)) return false;
-    const found = { property: harm.property, kind: nameHarmKind(harm.kind), causes: findCauses(service, harm) };
+    const found = {
+      property: harm.property,
+      kind: checkNameOfViolationKind(harm.kind),
+      causes: findCauses(service, harm),
+    };
     return !passesOver.some((known) => coversFinding(known, found));
   });
 }
@@ -153,7 +157,7 @@ function blameDuplicatesOnRestarts(service: Service, trial: Trial, units: readon
       startNs,
       graceful: !wasKilled,
     });
-    unit.trial = remembered(restarts, `${startNs} ${wasKilled}`, makeTrial).id;
+    unit.trial = getOrCompute(restarts, `${startNs} ${wasKilled}`, makeTrial).id;
   }
   return [...restarts.values()];
 }
@@ -192,7 +196,14 @@ function reportVerdict(service: Service, readRecord: (plan: AppPlan) => VirtualR
       "A process crashed when a fault hit it during start-up, and was restarted. This does not fail the run.";
   const violate = (property: string, kind: Failure["kind"], message: string, more: Partial<Violation>) => {
     const { nowMs: atMs } = service.sim;
-    scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs, rank: SEVERITY_RANK[kind], ...more });
+    scene.violateUnlessKnown({
+      property,
+      kind: checkNameOfViolationKind(kind),
+      message,
+      atMs,
+      rank: SEVERITY_RANK[kind],
+      ...more,
+    });
   };
   const refusals = listAnswers(recorder.events).filter(({ phase }) => phase === "fail");
   // Count only 5xx and missing responses as errors. A 4xx may be due to a rate limit or a missing header.

@@ -1,12 +1,12 @@
-import { KNOWN_FILE, knownOptions, storedRunOptions } from "../../commands/config/common-options.ts";
-import { pathOf } from "../../commands/config/config-file.ts";
-import { acceptRun } from "../../commands/known/accept.ts";
+import { KNOWN_FINDINGS_FILE, knownFindingsOptions, storedRunOptions } from "../../commands/config/common-options.ts";
+import { resolveOptionPath } from "../../commands/config/config-file.ts";
+import { acceptFindingsOfRun } from "../../commands/known/accept.ts";
 import { findRunFolder } from "../../commands/stored-run.ts";
-import { duration, option, text } from "../../core/config/option.ts";
-import { impossible } from "../../core/errors.ts";
+import { durationParser, option, stringParser } from "../../core/config/option.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
 
-const { group } = knownOptions.known;
+const { group } = knownFindingsOptions.known;
 const { out, config, printConfig } = storedRunOptions;
 
 export const command = defineCommand({
@@ -14,14 +14,14 @@ export const command = defineCommand({
   positionals: [runFolderArgument],
   options: {
     known: {
-      ...knownOptions.known,
-      whenAbsent: `the file that the run used, or ${KNOWN_FILE}`,
+      ...knownFindingsOptions.known,
+      whenAbsent: `the file that the run used, or ${KNOWN_FINDINGS_FILE}`,
       summary: "The known-findings file to update",
     },
-    reason: option({ group, type: text("TEXT"), summary: "Why the findings are accepted" }),
+    reason: option({ group, type: stringParser("TEXT"), summary: "Why the findings are accepted" }),
     time: option({
       group,
-      type: duration(),
+      type: durationParser(),
       whenAbsent: "twice the run's search time",
       summary:
         "For a simulation and app --virtual: CPU time to search for further findings that the first one may hide",
@@ -40,14 +40,14 @@ export const command = defineCommand({
   async run({ options: { values, origins }, positionals: [named], file }, io) {
     const context = { cwd: io.cwd, file };
     if (values.known === "none")
-      throw impossible("--known none gives no file to update. Pass a file name, or remove the option.");
+      throw invalidOptionsError("--known none gives no file to update. Pass a file name, or remove the option.");
     const request = {
-      folder: findRunFolder(named, { cwd: io.cwd, out: pathOf(values.out, origins.out, context) }),
-      path: pathOf(values.known, origins.known, context),
+      folder: findRunFolder(named, { cwd: io.cwd, out: resolveOptionPath(values.out, origins.out, context) }),
+      path: resolveOptionPath(values.known, origins.known, context),
       reason: values.reason ?? "",
       timeMs: values.time,
     };
-    io.stdout(await acceptRun(request, io));
+    io.stdout(await acceptFindingsOfRun(request, io));
     return 0;
   },
 });

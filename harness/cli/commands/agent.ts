@@ -3,13 +3,13 @@ import { defaultAgentName, runAgent } from "../../agents/agent.ts";
 import { agentOptions } from "../../agents/options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
 import { findCrdtOnAgent, openAgentsQueue } from "../../commands/other-machines.ts";
-import { isSimulationOrder, readSimulationOrder } from "../../commands/simulation/agent.ts";
-import { buildName } from "../../commands/version.ts";
+import { isSimulationShardTask, parseSimulationShardTask } from "../../commands/simulation/agent.ts";
+import { holdfastBuildId } from "../../commands/version.ts";
 import { readConvergeOrder } from "../../converge/agent-shards.ts";
 import { type ConvergeOptions, runConverge } from "../../converge/run-converge.ts";
-import { duration, option, redisUrl, whole, word } from "../../core/config/option.ts";
+import { durationParser, integerParser, nameParser, option, redisUrl } from "../../core/config/option.ts";
 import { killUserPrograms, startSupervisor } from "../../core/supervisor/parent.ts";
-import { startMarking } from "../../core/supervisor/process-identity.ts";
+import { startTaggingChildProcesses } from "../../core/supervisor/process-identity.ts";
 import { defineCommand } from "../command.ts";
 
 const group = "Agent";
@@ -25,23 +25,28 @@ export const command = defineCommand({
       summary: "The Redis server that has the work queue. Pass the same URL to --agents in harness converge or explore",
     }),
     agentQueue: agentOptions.agentQueue,
-    name: option({ group, type: word, whenAbsent: "host name and process", summary: "Name of the agent in results" }),
+    name: option({
+      group,
+      type: nameParser,
+      whenAbsent: "host name and process",
+      summary: "Name of the agent in results",
+    }),
     threads: option({
       alias: "cores",
       group,
-      type: whole({ max: 256 }),
+      type: integerParser({ max: 256 }),
       whenAbsent: "one for each core",
       summary: "Number of threads that run schedules. Simulations use processes instead",
     }),
     lease: option({
       group,
-      type: duration(),
+      type: durationParser(),
       default: "30s",
       summary: "Reassign a shard if its agent is unresponsive for this long. All agents need the same value",
     }),
     untilIdle: option({
       group,
-      type: duration(),
+      type: durationParser(),
       whenAbsent: "until a signal",
       summary: "Exit after being idle for this long",
     }),
@@ -59,7 +64,7 @@ export const command = defineCommand({
     const supervisor = await startSupervisor({ runId: `agent-${process.pid}-${Date.now().toString(36)}` });
     const threads = values.threads ?? availableParallelism();
     const run = (options: ConvergeOptions) => {
-      const stopMarking = startMarking(supervisor.runId);
+      const stopMarking = startTaggingChildProcesses(supervisor.runId);
       return runConverge(options).finally(() => {
         stopMarking();
         killUserPrograms(supervisor);
@@ -69,11 +74,11 @@ export const command = defineCommand({
       bullmq,
       connection,
       read: (data) =>
-        isSimulationOrder(data)
-          ? readSimulationOrder(data, { cores: threads, supervisor, io })
+        isSimulationShardTask(data)
+          ? parseSimulationShardTask(data, { cores: threads, supervisor, io })
           : readConvergeOrder(data, { threads, run, find: (ref, sha256) => findCrdtOnAgent(ref, sha256, io.cwd) }),
       signal: io.signal,
-      queue: `${values.agentQueue}-${buildName()}`,
+      queue: `${values.agentQueue}-${holdfastBuildId()}`,
       name: values.name ?? defaultAgentName(),
       leaseMs: values.lease,
       untilIdleMs: values.untilIdle,

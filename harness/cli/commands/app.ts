@@ -1,14 +1,14 @@
-import { describeByMode } from "../../commands/app/describe-modes.ts";
-import { describeChoice, MODES } from "../../commands/app/modes.ts";
+import { addModeNotesToOptionHelp } from "../../commands/app/describe-modes.ts";
+import { APP_RUN_MODES, describeFlagsSelectingMode } from "../../commands/app/modes.ts";
 import { prepareApp } from "../../commands/app/prepare.ts";
-import { appTable } from "../../commands/app/request.ts";
+import { appOptionTable } from "../../commands/app/request.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "app",
   note: "Without --virtual, the program really does its jobs, so use test accounts. The run replaces Redis addresses (and, with --postgres, PostgreSQL addresses) in the environment and in .env files. A Node process that connects to another Redis or PostgreSQL address is stopped. For other languages, add --network private, which --tests and --scenario use by default.",
-  modes: MODES.map((mode) => [mode.name, `${mode.summary} (${describeChoice(mode)})`]),
+  modes: APP_RUN_MODES.map((mode) => [mode.name, `${mode.summary} (${describeFlagsSelectingMode(mode)})`]),
   positionals: [
     {
       name: "COMMAND",
@@ -16,7 +16,7 @@ export const command = defineCommand({
       many: true,
     },
   ],
-  options: describeByMode(appTable),
+  options: addModeNotesToOptionHelp(appOptionTable),
   firstOptions: [
     "virtual",
     "tests",

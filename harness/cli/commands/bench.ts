@@ -2,18 +2,18 @@ import { BenchServers, benchmarkRegistry, chooseBenchmarks } from "../../command
 import { type BenchPlan, type MicroBenchmark, runBenchmarks } from "../../commands/bench/run-benchmarks.ts";
 import { benchOptions } from "../../commands/config/command-options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
-import { pathOf } from "../../commands/config/config-file.ts";
+import { resolveOptionPath } from "../../commands/config/config-file.ts";
 import type { CommandIo } from "../../commands/io.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../../commands/request.ts";
 import { recordRun, reportRun } from "../../commands/run.ts";
-import { type Resolved, shellQuote } from "../../core/config/option.ts";
+import { type ResolvedOptions, shellQuote } from "../../core/config/option.ts";
 import type { Benchmark, BenchResult } from "../../results/bench-schema.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 
 const benchTable = { ...benchOptions, ...commonOptions } as const;
 
-type BenchFlags = Resolved<typeof benchTable>;
+type BenchFlags = ResolvedOptions<typeof benchTable>;
 
 export const command = defineCommand({
   name: "bench",
@@ -66,7 +66,7 @@ async function makeBenchRequest(
     config: names.length === 0 ? request.config : { ...request.config, names },
     names,
     measurement: { rounds: values.rounds, timeMs: values.time },
-    redisBin: pathOf(values.redisBin, origins.redisBin, context),
+    redisBin: resolveOptionPath(values.redisBin, origins.redisBin, context),
   };
 }
 

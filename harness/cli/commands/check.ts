@@ -3,22 +3,22 @@ import { basename, join, resolve } from "node:path";
 import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import { assembleAppResult } from "../../app/result/assemble-result.ts";
 import { storedRunOptions } from "../../commands/config/common-options.ts";
-import { baseFolder } from "../../commands/config/config-file.ts";
+import { baseFolderOfOption } from "../../commands/config/config-file.ts";
 import type { CommandIo } from "../../commands/io.ts";
 import {
-  cellsOfPlan,
-  expectationsOfPlan,
-  failOnOf,
   findScenarios,
+  listPlannedMatrixCells,
+  listSelfTestExpectations,
+  makeMatrixRerunFormatter,
+  readFailOnOption,
   readMatrixPlan,
-  replayOfCell,
 } from "../../commands/matrix/matrix.ts";
 import { loadReporters, runReporters } from "../../commands/reporters.ts";
 import { exitCodeOf } from "../../commands/run.ts";
 import { findNewestRun, findRunFolder } from "../../commands/stored-run.ts";
 import { findMatrixLocks } from "../../commands/workloads.ts";
 import { flag } from "../../core/config/option.ts";
-import { impossible, UsageError } from "../../core/errors.ts";
+import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
 import { explainIncompleteHistory, truncatedLineWarnings } from "../../history/read.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
@@ -28,10 +28,10 @@ import { findChecks } from "../../lock/own-checks.ts";
 import { recheck } from "../../lock/result/recheck.ts";
 import { appPlanSchema } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
-import { applyAccepted, recallAccepted } from "../../results/known.ts";
+import { acceptedFindingsOfResult, applyAcceptedFindings } from "../../results/known.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
-import { PLAN_FILE, RESULT_FILE, readResult, resultText } from "../../results/store.ts";
+import { PLAN_FILE, RESULT_FILE, readResult, serializeResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
 
@@ -51,14 +51,14 @@ export const command = defineCommand({
     const folder = runToCheck(named, { out: values.out, io });
     if (values.write) refuseRunInParts(folder);
     const names = values.write ? values.reporter : values.reporter.filter((name) => name === "terminal");
-    const reporters = await loadReporters(names, baseFolder(origins.reporter, { file, cwd: io.cwd }));
+    const reporters = await loadReporters(names, baseFolderOfOption(origins.reporter, { file, cwd: io.cwd }));
     const judged = await recheckAny(
       folder,
-      await findChecks(values.check, baseFolder(origins.check, { file, cwd: io.cwd })),
+      await findChecks(values.check, baseFolderOfOption(origins.check, { file, cwd: io.cwd })),
       io,
     );
-    const result = applyAccepted(judged, recallAccepted(readResult(folder)));
-    if (values.write) writeFileSync(join(folder, RESULT_FILE), resultText(result));
+    const result = applyAcceptedFindings(judged, acceptedFindingsOfResult(readResult(folder)));
+    if (values.write) writeFileSync(join(folder, RESULT_FILE), serializeResult(result));
     return exitCodeOf(result.status, await runReporters(result, { reporters, folder, json: values.json, io }));
   },
 });
@@ -85,7 +85,7 @@ function runToCheck(named: string | undefined, { out: folder, io }: { out: strin
 function refuseRunInParts(folder: string): void {
   const stored = readResult(folder);
   if (stored.kind !== "lock" || ((stored.parts?.done ?? 1) === 1 && !stored.sweep)) return;
-  throw impossible(
+  throw invalidOptionsError(
     `${basename(folder)} is a long run that was split into parts, and stores only one part's history. Overwriting the result would lose the other parts' measurements. Remove --write.`,
   );
 }
@@ -98,7 +98,7 @@ async function recheckAny(
 ): Promise<AppResult | LockResult | MatrixResult> {
   const stored = readResult(folder);
   if (checks && stored.kind !== "lock")
-    throw impossible(`--check applies only to lock runs, but this run is of kind ${stored.kind}.`);
+    throw invalidOptionsError(`--check applies only to lock runs, but this run is of kind ${stored.kind}.`);
   if (stored.kind === "matrix") return await recheckMatrix(folder, stored);
   if (stored.kind === "app") {
     const plan = readStoredPlan(join(folder, PLAN_FILE), "app", (value) => appPlanSchema.parse(value));
@@ -127,11 +127,11 @@ async function recheckMatrix(folder: string, stored: MatrixResult): Promise<Matr
   const plan = readMatrixPlan(folder);
   const scenarios = findScenarios(plan.scenarios);
   const locks = await findMatrixLocks(plan.locks, ".");
-  const cells = cellsOfPlan(plan, { locks, scenarios });
-  const expectations = expectationsOfPlan(plan);
+  const cells = listPlannedMatrixCells(plan, { locks, scenarios });
+  const expectations = listSelfTestExpectations(plan);
   const outcomes = await recheckCells(folder, cells);
   const { config } = stored;
-  const failOn = failOnOf(config);
+  const failOn = readFailOnOption(config);
   const interrupted =
     stored.status === "interrupted" ? stored.statusReason.replace(/ \d+ cells are still .*$/, "") : undefined;
   return assembleMatrixResult({
@@ -140,6 +140,6 @@ async function recheckMatrix(folder: string, stored: MatrixResult): Promise<Matr
     cells,
     outcomes,
     expectations,
-    meta: { ...stored, failOn, replayOf: replayOfCell(plan), interrupted },
+    meta: { ...stored, failOn, replayOf: makeMatrixRerunFormatter(plan), interrupted },
   });
 }

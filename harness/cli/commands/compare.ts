@@ -1,4 +1,8 @@
-import { compareTable, makeCompareRequest, makeInterleavedRequest } from "../../commands/compare/request.ts";
+import {
+  compareOptionTable,
+  makeCompareRequest,
+  makeInterleavedCompareRequest,
+} from "../../commands/compare/request.ts";
 import { UsageError } from "../../core/errors.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
@@ -14,7 +18,7 @@ export const command = defineCommand({
     },
     { name: "HEAD", summary: "The changed version, in the same form as the base. Default: the latest run" },
   ],
-  options: compareTable,
+  options: compareOptionTable,
   examples: [
     {
       command: "compare base/result.json latest",
@@ -46,21 +50,23 @@ export const command = defineCommand({
     const context = { cwd: io.cwd, argv: io.argv, file };
     const { reportRun } = await import("../../commands/run.ts");
     if (values.run || values.calibrate) {
-      const { compareRun, planOf, validateBothPlans } = await import("../../commands/compare/run.ts");
-      const turns = await makeInterleavedRequest(options, positionals, context);
+      const { runInterleavedComparison, buildComparisonPlan, validateBaseAndHeadPlans } = await import(
+        "../../commands/compare/run.ts"
+      );
+      const turns = await makeInterleavedCompareRequest(options, positionals, context);
       if (values.dryRun) {
-        await validateBothPlans(turns, io);
-        printPlan(serializePlan(planOf(turns)), values.json, io);
+        await validateBaseAndHeadPlans(turns, io);
+        printPlan(serializePlan(buildComparisonPlan(turns)), values.json, io);
         return 0;
       }
-      return await reportRun(await compareRun(turns, io), turns, io);
+      return await reportRun(await runInterleavedComparison(turns, io), turns, io);
     }
-    const { compareStored } = await import("../../commands/compare/run.ts");
+    const { compareStoredResults } = await import("../../commands/compare/run.ts");
     const request = await makeCompareRequest(options, positionals, context);
     if (values.dryRun) {
       printPlan(serializePlan({ base: request.sides[0], head: request.sides[1] ?? "latest" }), values.json, io);
       return 0;
     }
-    return await reportRun(await compareStored(request, io), request, io);
+    return await reportRun(await compareStoredResults(request, io), request, io);
   },
 });

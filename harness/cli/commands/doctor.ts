@@ -1,12 +1,12 @@
 import { cpus, freemem, release, type } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createColors } from "picocolors";
-import { wrap } from "../../commands/terminal.ts";
-import { toolFacts } from "../../commands/version.ts";
-import { flag, listOption, redisUrl, shellQuote, text } from "../../core/config/option.ts";
-import { impossible, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import { wrapAtSpaces } from "../../commands/terminal.ts";
+import { readHoldfastVersionInfo } from "../../commands/version.ts";
+import { flag, listOption, redisUrl, shellQuote, stringParser } from "../../core/config/option.ts";
+import { invalidOptionsError, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { findNamespaceLauncher } from "../../core/own-servers/private-network.ts";
-import { testListen } from "../../core/ports.ts";
+import { assertCanListen } from "../../core/ports.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { type FindPostgresOptions, findInstalledPostgres, HOW_TO_INSTALL } from "../../postgres/find.ts";
@@ -32,7 +32,7 @@ export const command = defineCommand({
     }),
     removeKeysOf: listOption({
       group: servers,
-      type: text("RUN"),
+      type: stringParser("RUN"),
       examples: ["lock-20260131T120005Z-3f9a1c"],
       summary: "Delete the keys that the named run left on the --redis servers. Other keys are kept",
     }),
@@ -51,7 +51,7 @@ export const command = defineCommand({
   async run({ options: { values } }, io) {
     const { redis, removeKeysOf } = values;
     refuseUnknownRuns(removeKeysOf, redis);
-    const tool = toolFacts();
+    const tool = readHoldfastVersionInfo();
     const findings = [
       examineNode(),
       await examineRedis(values.redisBin, (line) => io.progress.note(line)),
@@ -79,7 +79,7 @@ function refuseUnknownRuns(runs: readonly string[], redis: readonly NodeAddress[
     );
   }
   if (runs.length > 0 && redis.length === 0) {
-    throw impossible("--remove-keys-of needs --redis URL, to know which server to delete the keys from.");
+    throw invalidOptionsError("--remove-keys-of needs --redis URL, to know which server to delete the keys from.");
   }
 }
 
@@ -90,7 +90,7 @@ function formatFindings(
   const { green, yellow, red } = createColors(colour);
   const marks = { fine: green("ok     "), mind: yellow("mind   "), missing: red("missing") };
   const lines = findings.flatMap(({ topic, state, text }) => {
-    const [first = "", ...rest] = text.split("\n").flatMap((line) => wrap(line, width - 19));
+    const [first = "", ...rest] = text.split("\n").flatMap((line) => wrapAtSpaces(line, width - 19));
     return [`${marks[state]}  ${topic.padEnd(8)}  ${first}`, ...rest.map((line) => " ".repeat(19) + line)];
   });
   const verdict = findings.some(({ state }) => state === "missing") ? "Not ready yet." : "Ready: harness lock";
@@ -178,7 +178,7 @@ function examineMachine(): DoctorFinding {
 }
 
 /** Checks the ports of loopback, on which servers and proxies listen. The proxy recognises workers by addresses such as 127.0.1.2, or by ports. */
-export async function examinePorts(mayUse: (host: string) => Promise<void> = testListen): Promise<DoctorFinding> {
+export async function examinePorts(mayUse: (host: string) => Promise<void> = assertCanListen): Promise<DoctorFinding> {
   try {
     await mayUse("127.0.0.1");
   } catch (error) {

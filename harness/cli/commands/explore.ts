@@ -1,4 +1,4 @@
-import { exploreTable, makeExploreRequest, recordExploreRun } from "../../commands/explore/explore.ts";
+import { exploreOptionTable, makeExploreRequest, recordExploreRun } from "../../commands/explore/explore.ts";
 import { reportRun } from "../../commands/run.ts";
 import { prepareSimulations } from "../../commands/simulation/prepare.ts";
 import { defineCommand } from "../command.ts";
@@ -14,7 +14,7 @@ export const command = defineCommand({
       many: true,
     },
   ],
-  options: exploreTable,
+  options: exploreOptionTable,
   examples: [
     { command: "explore --lock ./my-lock.ts", does: "tests your lock for ten seconds" },
     { command: "explore --lock redlock-5 --time 1m", does: "tests a library for one minute" },

@@ -4,8 +4,8 @@ import { commonOptions } from "../../commands/config/common-options.ts";
 import type { CommandIo } from "../../commands/io.ts";
 import { findRunFolder } from "../../commands/stored-run.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { listOption, option, text } from "../../core/config/option.ts";
-import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import { listOption, option, stringParser } from "../../core/config/option.ts";
+import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { makeFolders } from "../../core/storage-error.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
 import type { WholeHistory } from "../../history/export/binary.ts";
@@ -25,14 +25,14 @@ export const command = defineCommand({
   options: {
     format: listOption({
       group,
-      type: text(names.join("|")),
+      type: stringParser(names.join("|")),
       default: ["csv"],
       examples: ["csv", "jepsen"],
       summary: `Formats to write: ${formats.map(({ name, summary }) => `${name} (${summary})`).join(", ")}`,
     }),
     to: option({
       group,
-      type: text("DIR"),
+      type: stringParser("DIR"),
       whenAbsent: "the run's folder",
       summary: "Folder to write to",
     }),
@@ -83,7 +83,7 @@ async function readWholeHistory(folder: string, io: CommandIo): Promise<WholeHis
 function readLockResult(folder: string): LockResult {
   const result = readResult(folder);
   if (result.kind === "lock") return result;
-  throw impossible(
+  throw invalidOptionsError(
     `--format hlog needs a run of harness lock, but ${folder} is of kind ${result.kind}. Choose another run.`,
   );
 }

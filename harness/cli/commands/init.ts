@@ -2,10 +2,10 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
-import { shippedFolder } from "../../commands/simulation/find.ts";
+import { builtInSimulationFolder } from "../../commands/simulation/find.ts";
 import { BRIDGED_LANGUAGES } from "../../contracts/module-ref.ts";
-import { flag, isGiven, option, shellQuote, text } from "../../core/config/option.ts";
-import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import { flag, isSetByUser, option, shellQuote, stringParser } from "../../core/config/option.ts";
+import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { shippedBridgeFolder } from "../../lock/bridge/languages.ts";
 import { defineCommand } from "../command.ts";
@@ -28,7 +28,7 @@ export const command = defineCommand({
     },
   ],
   options: {
-    dir: option({ group, type: text("DIR"), default: ".", summary: "Folder to write to" }),
+    dir: option({ group, type: stringParser("DIR"), default: ".", summary: "Folder to write to" }),
     fromApp: flag({ group, summary: "Write only a simulation, based on the latest run of harness app" }),
     ci: flag({
       group,
@@ -47,11 +47,11 @@ export const command = defineCommand({
     const folder = resolve(io.cwd, values.dir);
     const application = applicationCommand(manifestOf(folder));
     const isOfRuns = values.fromApp || values.ci;
-    if (isOfRuns && simulation) throw impossible(`Give either ${simulation}, or --from-app and --ci.`);
+    if (isOfRuns && simulation) throw invalidOptionsError(`Give either ${simulation}, or --from-app and --ci.`);
     const files = isOfRuns
       ? [
           ...(values.fromApp ? [await makeFileOfService(io.cwd, folder)] : []),
-          ...(values.ci ? [await makeFileForCi(io.cwd, isGiven(origins.dir))] : []),
+          ...(values.ci ? [await makeFileForCi(io.cwd, isSetByUser(origins.dir))] : []),
         ]
       : simulation
         ? (languages.includes(simulation) ? filesOfLanguage : filesOfSimulation)(simulation)
@@ -112,7 +112,7 @@ const noRun = (commands: string, cwd: string): UsageError =>
   );
 
 async function makeFileOfService(cwd: string, folder: string): Promise<Template> {
-  const given = (await import("../../commands/app/stored-options.ts")).findLatestApp(cwd);
+  const given = (await import("../../commands/app/stored-options.ts")).findLatestAppArguments(cwd);
   if (!given) throw noRun("harness app", cwd);
   return (await import("../init/service.ts")).makeSimulationFile(given, cwd, folder);
 }
@@ -131,14 +131,14 @@ async function makeFileForCi(cwd: string, isFolderGiven: boolean): Promise<Templ
 const filesOfSimulation = (name: string): Template[] =>
   name === "scenario"
     ? scenarioFiles
-    : readdirSync(shippedFolder(name)).map((file) => ({
+    : readdirSync(builtInSimulationFolder(name)).map((file) => ({
         path: `simulations/${name}/${file}`,
         does: file.endsWith(".sim.ts")
           ? "the simulation"
           : file.endsWith(".sql")
             ? "its tables"
             : "the program that it tests",
-        contents: readFileSync(join(shippedFolder(name), file), "utf8"),
+        contents: readFileSync(join(builtInSimulationFolder(name), file), "utf8"),
       }));
 
 const isBridge = (file: string): boolean => file.startsWith("holdfast-bridge.");

@@ -1,4 +1,4 @@
-import { type Row, table, wrap } from "../../commands/terminal.ts";
+import { formatHelpTable, type HelpTableRow, wrapAtSpaces } from "../../commands/terminal.ts";
 import type { Check } from "../../contracts/check.ts";
 import { type FaultDescription, type MachineNeed, TRIGGER_EVENTS } from "../../contracts/fault.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
@@ -108,7 +108,7 @@ export const command = defineCommand({
   async run({ options, positionals: [what] }, io) {
     const listing = what === undefined ? overview : listings[what];
     const entries = (await listing?.load()) ?? [];
-    const text = listing?.text ?? ((listed, width) => table(listed.map(rowOf), width));
+    const text = listing?.text ?? ((listed, width) => formatHelpTable(listed.map(rowOf), width));
     io.stdout(
       options.values.json ? `${JSON.stringify(entries, null, 2)}\n` : `${text(entries, io.width).join("\n")}\n`,
     );
@@ -128,22 +128,22 @@ const listedScenario = ({ name, summary, correctLock, reach }: Scenario) => ({
   reachedIf: reach.map((condition) => condition.name),
 });
 
-const rowOf = ({ name, summary, ...more }: Listed): Row => {
+const rowOf = ({ name, summary, ...more }: Listed): HelpTableRow => {
   const { needsPackage } = more as { needsPackage?: string };
   return [name, needsPackage === undefined ? summary : `${summary} (needs ${needsPackage})`];
 };
 
 function checkText({ name, summary, classes = {} }: Check, width: number): string[] {
-  const rows = Object.entries(classes).flatMap(([kind, { title, why, fix }]): Row[] => [
+  const rows = Object.entries(classes).flatMap(([kind, { title, why, fix }]): HelpTableRow[] => [
     [`  ${kind}`, `${title}.`],
     ["", why],
-    ...(fix === undefined ? [] : [["", `Fix: ${fix}`] satisfies Row]),
+    ...(fix === undefined ? [] : [["", `Fix: ${fix}`] satisfies HelpTableRow]),
   ]);
-  return [name, ...wrap(`${summary}.`, width - 2).map((line) => `  ${line}`), ...table(rows, width)];
+  return [name, ...wrapAtSpaces(`${summary}.`, width - 2).map((line) => `  ${line}`), ...formatHelpTable(rows, width)];
 }
 
 function faultTexts(faults: readonly FaultDescription[], width: number): string[] {
-  const shared = wrap(
+  const shared = wrapAtSpaces(
     "Every fault also has these parameters: at= (time since the start of the round, default 0s), every=, and for= (default: to the end of the " +
       `round). Instead of a time, a fault can wait for an event: on=${TRIGGER_EVENTS.join("|")}(NAME, key), with nth= and after=. After a ` +
       "command, the fault begins before the client gets the reply, unless there is after=. target= names the targets, joined with +: worker:2, " +
@@ -177,6 +177,6 @@ function faultText(fault: FaultDescription, width: number): string[] {
         : `default ${parameter.default}`;
     return [`  ${key}=${kind}`, preset === "" ? parameter.summary : `${parameter.summary} (${preset})`];
   });
-  const body = wrap(`${summary}. ${facts.join("; ")}.`, width - 2).map((line) => `  ${line}`);
-  return [title, ...body, ...(rows.length > 0 ? table(rows, width) : [])];
+  const body = wrapAtSpaces(`${summary}. ${facts.join("; ")}.`, width - 2).map((line) => `  ${line}`);
+  return [title, ...body, ...(rows.length > 0 ? formatHelpTable(rows, width) : [])];
 }

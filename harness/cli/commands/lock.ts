@@ -1,4 +1,4 @@
-import { lockTable, makeLockRequest } from "../../commands/lock/request.ts";
+import { lockOptionTable, makeLockRequest } from "../../commands/lock/request.ts";
 import { makeRequestWithoutRedis } from "../../commands/lock/without-redis.ts";
 import { messageOf } from "../../core/errors.ts";
 import { faultRegistry } from "../../faults/registry.ts";
@@ -8,7 +8,7 @@ import { defineCommand } from "../command.ts";
 
 export const command = defineCommand({
   name: "lock",
-  options: lockTable,
+  options: lockOptionTable,
   // Earlier releases of `compare --run` look for --no-control and --dry-run in this help.
   firstOptions: [
     "workers",

@@ -1,11 +1,11 @@
-import { describeMatrix, makeMatrixRequest, matrixTable, recordMatrixRun } from "../../commands/matrix/matrix.ts";
+import { describeMatrix, makeMatrixRequest, matrixOptionTable, recordMatrixRun } from "../../commands/matrix/matrix.ts";
 import { reportRun } from "../../commands/run.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 
 export const command = defineCommand({
   name: "matrix",
-  options: matrixTable,
+  options: matrixOptionTable,
   examples: [
     { command: "matrix --lock set-nx --lock redlock-5", does: "tests two locks in every case that applies to them" },
     {

@@ -1,6 +1,6 @@
 import { storedRunOptions } from "../../commands/config/common-options.ts";
 import { mergeResults, readMergeInputs } from "../../commands/merge/merge.ts";
-import { outputRequest } from "../../commands/request.ts";
+import { resolveOutputOptions } from "../../commands/request.ts";
 import { reportRun } from "../../commands/run.ts";
 import { defineCommand } from "../command.ts";
 
@@ -24,7 +24,7 @@ export const command = defineCommand({
   ],
   async run({ options, positionals, file }, io) {
     const inputs = readMergeInputs(positionals, io.cwd);
-    const request = await outputRequest(options, { cwd: io.cwd, argv: io.argv, file });
+    const request = await resolveOutputOptions(options, { cwd: io.cwd, argv: io.argv, file });
     return await reportRun(await mergeResults(inputs, request, io), request, io);
   },
 });

@@ -1,6 +1,6 @@
 import { resolve } from "node:path";
 import { commonOptions } from "../../commands/config/common-options.ts";
-import { flag, option, seed, text, whole } from "../../core/config/option.ts";
+import { flag, integerParser, option, seedParser, stringParser } from "../../core/config/option.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
 import { runProxyServer } from "../../faults/toxiproxy-api/run-proxy-server.ts";
 import { defineCommand } from "../command.ts";
@@ -12,19 +12,19 @@ export const command = defineCommand({
   note: "If started by npx or an npm script, the proxy exits when its parent does. Use setsid to keep it running.",
   untilSignal: true,
   options: {
-    host: option({ group, type: text("HOST"), default: "127.0.0.1", summary: "Address of the API" }),
+    host: option({ group, type: stringParser("HOST"), default: "127.0.0.1", summary: "Address of the API" }),
     port: option({
       group,
-      type: whole({ min: 0, max: 65_535 }),
+      type: integerParser({ min: 0, max: 65_535 }),
       default: "8474",
       summary: "Port for the HTTP API. 0 picks a free port",
     }),
     proxies: option({
       group,
-      type: text("FILE"),
+      type: stringParser("FILE"),
       summary: "File with the proxies to start, in the format of Toxiproxy's -config",
     }),
-    seed: option({ group, type: seed, default: "1", summary: "Random seed for the faults" }),
+    seed: option({ group, type: seedParser, default: "1", summary: "Random seed for the faults" }),
     anyAddress: flag({ group, summary: "Allow proxies to listen on non-loopback addresses" }),
     quiet: commonOptions.quiet,
   },

@@ -1,4 +1,4 @@
-import { makeReplay, replayTable } from "../../commands/replay/request.ts";
+import { makeReplay, replayOptionTable } from "../../commands/replay/request.ts";
 import { reportRun } from "../../commands/run.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
@@ -11,7 +11,7 @@ export const command = defineCommand({
       summary: "A plan.json, a counterexample, a defect, or the folder of a run. Default: the latest run",
     },
   ],
-  options: replayTable,
+  options: replayOptionTable,
   examples: [
     { command: "replay", does: "runs the plan of the latest run again" },
     { command: "replay harness-results/latest/plan.json --dry-run", does: "shows a stored plan" },

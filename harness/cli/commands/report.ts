@@ -2,11 +2,11 @@ import { writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { renderBundleHtml } from "../../../reports/html/page.ts";
 import { storedRunOptions } from "../../commands/config/common-options.ts";
-import { baseFolder } from "../../commands/config/config-file.ts";
+import { baseFolderOfOption } from "../../commands/config/config-file.ts";
 import { loadReporters, REPORT_FAILED_EXIT_CODE, runReporters } from "../../commands/reporters.ts";
 import { findRunFolder } from "../../commands/stored-run.ts";
-import { option, text } from "../../core/config/option.ts";
-import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import { option, stringParser } from "../../core/config/option.ts";
+import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { withRecordedDuration } from "../../lock/result/recheck.ts";
 import { readResult } from "../../results/store.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
@@ -17,7 +17,7 @@ export const command = defineCommand({
   options: {
     bundle: option({
       group: "Output and configuration",
-      type: text("FILE"),
+      type: stringParser("FILE"),
       summary: "Write one HTML file with the reports of all these runs",
     }),
     ...storedRunOptions,
@@ -49,8 +49,8 @@ export const command = defineCommand({
       io.stdout(`${path}\n`);
       return 0;
     }
-    if (values.json && results.length > 1) throw impossible("--json prints one document: name one run.");
-    const reporters = await loadReporters(values.reporter, baseFolder(origins.reporter, { file, cwd: io.cwd }));
+    if (values.json && results.length > 1) throw invalidOptionsError("--json prints one document: name one run.");
+    const reporters = await loadReporters(values.reporter, baseFolderOfOption(origins.reporter, { file, cwd: io.cwd }));
     let isWhole = true;
     for (const [index, result] of results.entries()) {
       const options = { reporters, folder: folders[index] ?? "", json: values.json, io };

@@ -1,13 +1,13 @@
 import { z } from "zod";
 import { configSchema } from "../../commands/config/config-file.ts";
-import { knownFileSchema } from "../../commands/known/file.ts";
+import { knownFindingsFileSchema } from "../../commands/known/file.ts";
 import { resultSchema } from "../../results/result-schema.ts";
 import { defineCommand } from "../command.ts";
 
 const schemas: Readonly<Record<string, () => z.ZodType>> = {
   ...Object.fromEntries(resultSchema.options.map((schema) => [schema.shape.kind.value, () => schema])),
   config: configSchema,
-  known: () => knownFileSchema,
+  known: () => knownFindingsFileSchema,
 };
 
 export const command = defineCommand({

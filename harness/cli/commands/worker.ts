@@ -1,10 +1,10 @@
 import { hostname } from "node:os";
 import { commonOptions } from "../../commands/config/common-options.ts";
-import { findSentModule } from "../../commands/other-machines.ts";
-import { buildName } from "../../commands/version.ts";
-import { address, duration, option, whole, word } from "../../core/config/option.ts";
+import { resolveModuleOnRemoteHost } from "../../commands/other-machines.ts";
+import { holdfastBuildId } from "../../commands/version.ts";
+import { durationParser, hostPortParser, integerParser, nameParser, option } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
-import { makeOwnedFolder, startSupervisor } from "../../core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, startSupervisor } from "../../core/supervisor/parent.ts";
 import { joinToken } from "../../lock/options.ts";
 import { joinRun } from "../../lock/remote/join.ts";
 import { defineCommand } from "../command.ts";
@@ -16,16 +16,16 @@ export const command = defineCommand({
   options: {
     join: option({
       group,
-      type: address,
+      type: hostPortParser,
       examples: ["10.0.0.1:7070"],
       summary: "Address of the run: harness lock --remote-workers prints it",
     }),
     joinToken,
-    slots: option({ group, type: whole({ max: 256 }), default: "1", summary: "How many workers to run here" }),
-    name: option({ group, type: word, whenAbsent: "host name", summary: "Name of this host in messages" }),
+    slots: option({ group, type: integerParser({ max: 256 }), default: "1", summary: "How many workers to run here" }),
+    name: option({ group, type: nameParser, whenAbsent: "host name", summary: "Name of this host in messages" }),
     wait: option({
       group,
-      type: duration(),
+      type: durationParser(),
       default: "30s",
       summary: "How long to wait for the run to begin",
     }),
@@ -57,10 +57,10 @@ export const command = defineCommand({
         signal: io.signal,
         token: values.joinToken,
         waitMs: wait,
-        build: buildName(),
+        build: holdfastBuildId(),
         name: name ?? hostname(),
-        folder: makeOwnedFolder(supervisor),
-        find: (kind, ref, sent) => findSentModule(kind, ref, sent, io.cwd),
+        folder: makeSupervisedTempFolder(supervisor),
+        find: (kind, ref, sent) => resolveModuleOnRemoteHost(kind, ref, sent, io.cwd),
         tell: (line) => (quiet ? undefined : io.stderr(`${line}\n`)),
       });
       return 0;

@@ -2,8 +2,8 @@
 import { existsSync, realpathSync } from "node:fs";
 import { dirname, join, relative, resolve, sep } from "node:path";
 import { z } from "zod";
-import { git } from "../../commands/version.ts";
-import { peekJson } from "../../core/text-file.ts";
+import { tryRunGit } from "../../commands/version.ts";
+import { tryReadJsonFile } from "../../core/text-file.ts";
 
 export interface Project {
   /** The top of the repository. All other paths are relative to it. */
@@ -38,7 +38,7 @@ const manifestSchema = z
   })
   .catch({});
 
-const readManifest = (folder: string) => manifestSchema.parse(peekJson(join(folder, "package.json")));
+const readManifest = (folder: string) => manifestSchema.parse(tryReadJsonFile(join(folder, "package.json")));
 
 /** Node has no Corepack from version 25 on. */
 const COREPACK = "(command -v corepack || npm install --global corepack) && corepack enable";
@@ -56,7 +56,7 @@ const MANAGERS = [
 
 export function readProject(cwd: string): Project {
   const here = realpathSync(cwd);
-  const root = git(here, "rev-parse", "--show-toplevel") ?? here;
+  const root = tryRunGit(here, "rev-parse", "--show-toplevel") ?? here;
   const fromRoot = (path: string) => relative(root, path).replaceAll(sep, "/") || ".";
   const folders = listFoldersUpTo(root, here);
   const { name, install, folder } = findManager(folders);
@@ -81,7 +81,7 @@ function findMissingPackages(folder: string, root: string): MissingPackage[] {
     if (path === undefined) return [];
     const isOutside = path.startsWith("~/") || relative(root, resolve(folder, path)).split(sep)[0] === "..";
     if (isOutside) return [{ name, path, reason: "outside the repository" }];
-    return git(folder, "check-ignore", "--", path) ? [{ name, path, reason: "ignored by git" }] : [];
+    return tryRunGit(folder, "check-ignore", "--", path) ? [{ name, path, reason: "ignored by git" }] : [];
   });
 }
 
@@ -108,7 +108,7 @@ function findVersionFile(folder: string): string | undefined {
 
 /** The user is likely on a branch of their own, so that one comes last. */
 function findMainBranch(cwd: string): string {
-  const ofRemote = git(cwd, "symbolic-ref", "--short", "refs/remotes/origin/HEAD")?.replace(/^origin\//, "");
-  const usual = () => ["main", "master"].find((name) => git(cwd, "rev-parse", "--verify", `refs/heads/${name}`));
-  return ofRemote || usual() || git(cwd, "branch", "--show-current") || "main";
+  const ofRemote = tryRunGit(cwd, "symbolic-ref", "--short", "refs/remotes/origin/HEAD")?.replace(/^origin\//, "");
+  const usual = () => ["main", "master"].find((name) => tryRunGit(cwd, "rev-parse", "--verify", `refs/heads/${name}`));
+  return ofRemote || usual() || tryRunGit(cwd, "branch", "--show-current") || "main";
 }

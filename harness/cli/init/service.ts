@@ -1,23 +1,25 @@
 // The simulation that `harness init` makes from a run of `harness app`.
 import { join, relative, sep } from "node:path";
 import { chooseFaults } from "../../app/virtual/faults.ts";
-import { chooseMode } from "../../commands/app/modes.ts";
-import { listMissingFaults, toRefusal } from "../../commands/app/obstacles.ts";
+import { chooseAppRunMode } from "../../commands/app/modes.ts";
+import { listUnsupportedFaults, unsupportedRunError } from "../../commands/app/obstacles.ts";
 import { readPostgresSetup } from "../../commands/app/postgres.ts";
-import { appTable } from "../../commands/app/request.ts";
-import type { GivenToApp } from "../../commands/app/stored-options.ts";
-import { describeApp } from "../../commands/app/virtual/read-options.ts";
+import { appOptionTable } from "../../commands/app/request.ts";
+import type { StoredAppArguments } from "../../commands/app/stored-options.ts";
+import { extractServiceOptions } from "../../commands/app/virtual/read-options.ts";
 import { flagName, resolveOptions } from "../../core/config/option.ts";
 import type { Template } from "./templates.ts";
 
 /** @param folder where the file goes. The run was started in `cwd` */
-export function makeSimulationFile({ options, command }: GivenToApp, cwd: string, folder: string): Template {
+export function makeSimulationFile({ options, command }: StoredAppArguments, cwd: string, folder: string): Template {
   const wayTo = (path: string) => relative(folder, join(cwd, path)).replaceAll(sep, "/");
-  const { postgres, ...app } = describeApp(options, command);
+  const { postgres, ...app } = extractServiceOptions(options, command);
   const { onlyFaults, skipFaults } = options;
-  const [missing] = listMissingFaults(chooseMode({ ...options, virtual: ["true"] }), options);
-  if (missing) throw toRefusal(missing);
-  const { values } = resolveOptions(appTable, [{ kind: "flag", nameOf: flagName, texts: { onlyFaults, skipFaults } }]);
+  const [missing] = listUnsupportedFaults(chooseAppRunMode({ ...options, virtual: ["true"] }), options);
+  if (missing) throw unsupportedRunError(missing);
+  const { values } = resolveOptions(appOptionTable, [
+    { kind: "flag", nameOf: flagName, texts: { onlyFaults, skipFaults } },
+  ]);
   const setup = typeof postgres === "string" ? readPostgresSetup(postgres, cwd) : undefined;
   const definition = {
     postgres: typeof setup === "string" ? `./${wayTo(setup)}` : setup,

@@ -4,8 +4,8 @@ import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { hasSteadyLoad } from "../../../reports/compare/stored-speed.ts";
 import { appOptions } from "../../app/options.ts";
-import { chooseMode, findCounterpartMode, type Mode } from "../../commands/app/modes.ts";
-import { listObstacles } from "../../commands/app/obstacles.ts";
+import { type AppRunMode, chooseAppRunMode, toggleVirtualTimeMode } from "../../commands/app/modes.ts";
+import { listUnsupportedRunReasons } from "../../commands/app/obstacles.ts";
 import { findLatestAppPlan, readAppPlan } from "../../commands/app/stored-options.ts";
 import { SERVICE_OPTIONS } from "../../commands/app/virtual/read-options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
@@ -138,14 +138,14 @@ async function describeService(cwd: string): Promise<Subject | undefined> {
       appOptions[key].boolean ? `--${text === "false" ? "no-" : ""}${flagName(key)}` : [`--${flagName(key)}`, text],
     ),
   );
-  const app = ({ isVirtual }: Mode, ...more: (string | false)[]) =>
+  const app = ({ isVirtual }: AppRunMode, ...more: (string | false)[]) =>
     ["app", isVirtual && "--virtual", ...more, shellCommand(flags)].filter(Boolean).join(" ");
 
-  const ran = chooseMode(options);
-  const twin = findCounterpartMode(ran);
+  const ran = chooseAppRunMode(options);
+  const twin = toggleVirtualTimeMode(ran);
   const given = Object.fromEntries(REPEATED.map((key) => [key, options[key]]));
   // Jobs run in both modes if they can. Actions stay in theirs: a service that ran on real processes may use what no simulation has.
-  const [obstacle] = ran.work === "jobs" ? await listObstacles(twin, { given, plan, cwd }) : [];
+  const [obstacle] = ran.work === "jobs" ? await listUnsupportedRunReasons(twin, { given, plan, cwd }) : [];
   const modes = ran.work === "jobs" && !obstacle ? [ran, twin] : [ran];
   const gate = modes.find(({ isVirtual }) => isVirtual) ?? ran;
   const search = modes.find(({ runner }) => runner !== "trials");

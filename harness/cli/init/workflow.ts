@@ -1,7 +1,7 @@
 // The workflow for GitHub that `harness init --ci` writes.
 import { posix } from "node:path";
 import { stringify } from "yaml";
-import { enumerate } from "../../../reports/format.ts";
+import { joinWithAnd } from "../../../reports/format.ts";
 import { shellLiteral } from "../../core/config/option.ts";
 import { type LanguageSetup, planLanguageSetup } from "./lock-languages.ts";
 import type { MissingPackage, Project } from "./project.ts";
@@ -60,7 +60,7 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
   };
   return {
     path: `.github/workflows/holdfast${folder === "." ? "" : `-${folder.replace(/[^\p{L}\d]+/gu, "-")}`}.yml`,
-    does: `tests ${enumerate(subjects.map(({ name }) => name))} for each pull request and each night, and compares base and head`,
+    does: `tests ${joinWithAnd(subjects.map(({ name }) => name))} for each pull request and each night, and compares base and head`,
     contents: stringify(workflow, { lineWidth: 0, aliasDuplicateObjects: false }),
     notes: [
       ...(variables.length > 0 ? [`Add these secrets to the repository: ${variables.map(nameSecret).join(", ")}`] : []),

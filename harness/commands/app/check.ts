@@ -1,46 +1,49 @@
 import { randomInt } from "node:crypto";
 import { appOptions } from "../../app/options.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
-import { impossible } from "../../core/errors.ts";
-import { learnSecrets } from "../../core/secrets.ts";
-import { pathOf } from "../config/config-file.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
+import { registerArgumentSecrets } from "../../core/secrets.ts";
+import { resolveOptionPath } from "../config/config-file.ts";
 import type { RequestContext } from "../request.ts";
-import { refuseContradictions, refuseMissingReceiver } from "./contradictions.ts";
-import { chooseMode, type Mode, refusesOption, WARM_MODE } from "./modes.ts";
-import { listRefusedOptions, listUnmetNeeds, refuseObstacles } from "./obstacles.ts";
-import { readPlan } from "./read-plan.ts";
+import { rejectConflictingOptions, rejectUnusableEffectsPlaceholder } from "./contradictions.ts";
+import { type AppRunMode, chooseAppRunMode, modeRejectsOption, REUSED_PROCESSES_MODE } from "./modes.ts";
+import { listUnmetModeRequirements, listUnsupportedOptions, rejectUnsupportedRun } from "./obstacles.ts";
+import { buildAppPlanFromOptions } from "./read-plan.ts";
 import { planRedelivery } from "./redelivery-plan.ts";
-import type { AppOptions, CheckedApp } from "./request.ts";
+import type { AppOptions, ValidatedAppCommand } from "./request.ts";
 
 /**
  * Selects how `harness app` will run (real or virtual time; jobs or scenarios), validates the options for that mode, and builds the
  * plan. It starts no processes.
  * @throws UsageError
  */
-export async function checkApp(
+export async function validateAppOptions(
   resolved: AppOptions,
   command: readonly string[],
   context: RequestContext,
-): Promise<CheckedApp> {
-  learnSecrets(command);
+): Promise<ValidatedAppCommand> {
+  registerArgumentSecrets(command);
   const { texts, origins } = resolved;
   const keys = Object.keys({ ...appOptions, ...virtualOptions }).filter((key) => isSet(resolved, key));
   const given = Object.fromEntries(keys.map((key) => [key, [...(texts[key] ?? [])]]));
-  const mode = chooseMode(given);
-  const options = applyDefaults(resolved, planRedelivery(resolved.values, mode) === "alone" ? WARM_MODE : mode);
+  const mode = chooseAppRunMode(given);
+  const options = applyDefaults(
+    resolved,
+    planRedelivery(resolved.values, mode) === "alone" ? REUSED_PROCESSES_MODE : mode,
+  );
   const { values } = options;
   const seed = values.seed ?? randomInt(2 ** 32);
-  const effectFile = pathOf(values.effectFile, origins.effectFile, context);
-  const plan = readPlan({ ...values, seed, effectFile }, command, mode);
+  const effectFile = resolveOptionPath(values.effectFile, origins.effectFile, context);
+  const plan = buildAppPlanFromOptions({ ...values, seed, effectFile }, command, mode);
   const configured = keys.filter((key) => !/^(flag|code)$/.test(origins[key]!.kind));
   const requested = { given, configured, plan, cwd: context.cwd };
 
   // Report unsupported options first, so that no later error message recommends one of them.
-  await refuseObstacles(listRefusedOptions(mode, requested), mode, requested);
-  refuseContradictions(values, plan, mode);
+  await rejectUnsupportedRun(listUnsupportedOptions(mode, requested), mode, requested);
+  rejectConflictingOptions(values, plan, mode);
   refuseMissingServers(options, mode);
-  refuseMissingReceiver(plan, mode);
-  await refuseObstacles(await listUnmetNeeds(mode, requested), mode, requested);
+  rejectUnusableEffectsPlaceholder(plan, mode);
+  await rejectUnsupportedRun(await listUnmetModeRequirements(mode, requested), mode, requested);
 
   const { shard: _, ...stored } = given;
   return { mode, options, command, context, plan: { ...plan, given: { options: stored, command: [...command] } } };
@@ -52,18 +55,22 @@ const isSet = ({ origins }: AppOptions, key: string): boolean => (origins[key]?.
  * Applies the defaults of the selected `harness app` mode, such as virtual time. `texts` and `origins` keep the user's raw input,
  * which is stored for replays.
  */
-function applyDefaults(options: AppOptions, { defaults }: Mode): AppOptions {
+function applyDefaults(options: AppOptions, { defaults }: AppRunMode): AppOptions {
   const unset = (Object.keys(defaults) as (keyof typeof defaults)[]).filter((key) => !isSet(options, key));
   const values = Object.fromEntries(unset.map((key) => [key, appOptions[key].read([defaults[key]!])]));
   return { ...options, values: { ...options.values, ...values } };
 }
 
-function refuseMissingServers({ values }: AppOptions, mode: Mode): void {
+function refuseMissingServers({ values }: AppOptions, mode: AppRunMode): void {
   if (values.network === "private" && values.redis)
-    throw impossible("A run with --network private cannot reach the --redis server. Remove one of these options.");
+    throw invalidOptionsError(
+      "A run with --network private cannot reach the --redis server. Remove one of these options.",
+    );
   if (values.effectSql === undefined || values.postgres !== undefined) return;
-  const other = refusesOption(mode, "effectCommand")
+  const other = modeRejectsOption(mode, "effectCommand")
     ? ""
     : ", or replace it with --effect-command to read your own database";
-  throw impossible(`--effect-sql queries the run's private PostgreSQL, but this run has none. Add --postgres${other}.`);
+  throw invalidOptionsError(
+    `--effect-sql queries the run's private PostgreSQL, but this run has none. Add --postgres${other}.`,
+  );
 }

@@ -1,12 +1,12 @@
 // Rejects invalid combinations of `harness app` options. Error messages suggest only options that the user can actually add.
 import type { appOptions } from "../../app/options.ts";
 import { flagName, type OptionValues } from "../../core/config/option.ts";
-import { impossible, UsageError } from "../../core/errors.ts";
+import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import { type AppPlan, listCommands, listRoles } from "../../program/plan.ts";
-import { type Mode, refusesOption } from "./modes.ts";
+import { type AppRunMode, modeRejectsOption } from "./modes.ts";
 
-export type AppValues = OptionValues<typeof appOptions>;
-type Key = keyof AppValues;
+export type AppOptionValues = OptionValues<typeof appOptions>;
+type Key = keyof AppOptionValues;
 
 const EFFECT_OPTIONS = ["effect", "effectFile", "effectSql", "effectCommand", "effectHttp"] as const;
 
@@ -21,23 +21,23 @@ const EXCLUSIVE_OPTIONS: readonly (readonly Key[])[] = [
  * Lists the flags among `keys` that an error message may suggest: those that the run's mode supports, and that conflict with no
  * option already set.
  */
-export function listAddable(keys: readonly Key[], values: AppValues, mode: Mode): string[] {
+export function listCompatibleFlags(keys: readonly Key[], values: AppOptionValues, mode: AppRunMode): string[] {
   const hasCompetitor = (key: Key) =>
     EXCLUSIVE_OPTIONS.some(
       (group) => group.includes(key) && group.some((other) => other !== key && values[other] !== undefined),
     );
-  return keys.filter((key) => !refusesOption(mode, key) && !hasCompetitor(key)).map((key) => `--${flagName(key)}`);
+  return keys.filter((key) => !modeRejectsOption(mode, key) && !hasCompetitor(key)).map((key) => `--${flagName(key)}`);
 }
 
 const joinWithOr = (words: readonly string[]): string =>
   words.length > 1 ? `${words.slice(0, -1).join(", ")} or ${words.at(-1)}` : words.join();
 
 /** Rejects `harness app` options that conflict, or that lack an option on which they depend. @throws UsageError */
-export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mode): void {
+export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan, mode: AppRunMode): void {
   const { effects, http } = plan;
   /** Suggests adding one of the `wanted` options, or removing the option that depends on them. */
   const advise = (wanted: readonly Key[], needy: Key) => {
-    const addable = listAddable(wanted, values, mode);
+    const addable = listCompatibleFlags(wanted, values, mode);
     const flag = `--${flagName(needy)}`;
     return addable.length > 0 ? `Add ${joinWithOr(addable)}, or leave out ${flag}.` : `Leave out ${flag}.`;
   };
@@ -90,11 +90,11 @@ export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mod
       "In a test of jobs, --background-within applies only to the faults redeliver and worker-kill (at each step of a job). This run injects neither. Remove --background-within.",
     ],
   ];
-  for (const [isBroken, message] of rules) if (isBroken) throw impossible(message);
+  for (const [isBroken, message] of rules) if (isBroken) throw invalidOptionsError(message);
   requireProperty(values, plan, mode);
 }
 
-function requireProperty(values: AppValues, plan: AppPlan, mode: Mode): void {
+function requireProperty(values: AppOptionValues, plan: AppPlan, mode: AppRunMode): void {
   const { effects, check, never = [], http, command, work } = plan;
   if (effects || check !== undefined || never.length > 0 || http || values.recoverWithin !== undefined) return;
   if (plan.redelivery === "alone") return;
@@ -107,10 +107,10 @@ function requireProperty(values: AppValues, plan: AppPlan, mode: Mode): void {
       },
     );
   const isWorkHidden = mode.needs.includes("visibleWork") && !("jobs" in work);
-  const others = listAddable(isWorkHidden ? ["request"] : ["check", "never", "request"], values, mode);
+  const others = listCompatibleFlags(isWorkHidden ? ["request"] : ["check", "never", "request"], values, mode);
   const sentences = [
     "Say which line of the program's output shows that a job was done: --effect 'sent invoice (\\S+)'.",
-    `If a file, a database or an HTTP request shows that a job was done, use ${joinWithOr(listAddable(EFFECT_OPTIONS.slice(1), values, mode))}.`,
+    `If a file, a database or an HTTP request shows that a job was done, use ${joinWithOr(listCompatibleFlags(EFFECT_OPTIONS.slice(1), values, mode))}.`,
     ...(plan.redelivery ? ["To test only whether a job is idempotent, add --only-faults redeliver."] : []),
     ...(others.length > 0 ? [`Or specify another check with ${joinWithOr(others)}.`] : []),
   ];
@@ -120,7 +120,7 @@ function requireProperty(values: AppValues, plan: AppPlan, mode: Mode): void {
 export const EFFECTS_PLACEHOLDER = "{effects}";
 
 /** Rejects the `{effects}` placeholder if the run has no HTTP endpoint to substitute for it. @throws UsageError */
-export function refuseMissingReceiver(plan: AppPlan, mode: Mode): void {
+export function rejectUnusableEffectsPlaceholder(plan: AppPlan, mode: AppRunMode): void {
   const { effects, env, work } = plan;
   if (effects?.in === "requests") return;
   // Search the --start and --check commands for `{effects}` only in virtual time, because real runs do not expand it there.
@@ -133,10 +133,10 @@ export function refuseMissingReceiver(plan: AppPlan, mode: Mode): void {
   const [place] = places.find(([, text]) => text.includes(EFFECTS_PLACEHOLDER)) ?? [];
   if (place === undefined) return;
   const remedy = effects ? "Use --effect-http as the only effect option" : "Add --effect-http";
-  const advice = refusesOption(mode, "effectHttp")
+  const advice = modeRejectsOption(mode, "effectHttp")
     ? `Replace ${EFFECTS_PLACEHOLDER} with an address, and add a stub for that address to the scenario file.`
     : `${remedy}, or replace ${EFFECTS_PLACEHOLDER} with an address.`;
-  throw impossible(
+  throw invalidOptionsError(
     `${place} contains ${EFFECTS_PLACEHOLDER}, but this run has no HTTP endpoint that records effects. ${advice}`,
   );
 }

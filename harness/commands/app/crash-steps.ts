@@ -1,7 +1,7 @@
 // Kills the worker at each step of one job. This test starts its own servers, and runs before the timed fault trials.
 import { join } from "node:path";
 import { chooseExtraPort } from "../../app/real/servers.ts";
-import { HarnessError, impossible } from "../../core/errors.ts";
+import { HarnessError, invalidOptionsError } from "../../core/errors.ts";
 import { killUserPrograms } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { CrashSteps } from "../../results/app-schema.ts";
@@ -11,8 +11,8 @@ import { JobSource } from "../../scenario/jobs/source.ts";
 import { Deployment } from "../../scenario/real/deployment.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
-import { openSurroundings, type SurroundingsOptions } from "./surroundings.ts";
-import { STUBS_IN_TRIALS_MESSAGE } from "./warm.ts";
+import { type AppTestEnvironmentOptions, openAppTestEnvironment } from "./surroundings.ts";
+import { STUBS_UNSUPPORTED_MESSAGE } from "./warm.ts";
 
 /** A job counts as finished once it has produced its side effect and its worker has then been idle for this long. */
 const JOB_END_IDLE_MS = 2_000;
@@ -22,8 +22,8 @@ const REDRAW_INTERVAL_MS = 1_000;
  * Tests crash recovery by killing the worker at each step of one job. If that is impossible, `leftOut` gives the reason, and the run
  * later kills workers at planned times instead.
  */
-export async function runCrashSteps(
-  request: SurroundingsOptions & { showOutput: boolean },
+export async function testCrashAtEachJobStep(
+  request: AppTestEnvironmentOptions & { showOutput: boolean },
   redis: RedisInstallation,
   run: Run<"app">,
   io: CommandIo,
@@ -34,9 +34,9 @@ export async function runCrashSteps(
   const roles = request.plan.roles?.map((role) => ({ ...role, processes: 1 }));
   const plan = { ...request.plan, roles, workers: roles?.length ?? 1 };
   const source = await JobSource.open(plan, cwd);
-  if (source.hosts.length > 0) throw impossible(STUBS_IN_TRIALS_MESSAGE);
+  if (source.hosts.length > 0) throw invalidOptionsError(STUBS_UNSUPPORTED_MESSAGE);
   const { ignore = [] } = await source.load();
-  const surroundings = await openSurroundings({ ...request, plan, movesClock: true }, run, io);
+  const surroundings = await openAppTestEnvironment({ ...request, plan, movesClock: true }, run, io);
   const redisEnv = await surroundings.clock?.makeRedisEnvironment(redis).catch(() => undefined);
   const deployment = await Deployment.open(
     {

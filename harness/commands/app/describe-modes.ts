@@ -1,11 +1,17 @@
 // Generates the mode-specific text of `harness app --help` and `--dry-run` from the table of modes.
-import { flagName, type OptionTable, type Resolved } from "../../core/config/option.ts";
-import { type AppOptionKey, HARMLESS_VALUES, MODES, type Mode, refusesOption } from "./modes.ts";
+import { flagName, type OptionTable, type ResolvedOptions } from "../../core/config/option.ts";
+import {
+  ALWAYS_ACCEPTED_OPTION_VALUES,
+  APP_RUN_MODES,
+  type AppOptionKey,
+  type AppRunMode,
+  modeRejectsOption,
+} from "./modes.ts";
 
 /** Describes a set of one to three modes for the help, such as `for jobs` or `in virtual time`. */
-function nameModes(some: readonly Mode[]): string {
-  const [first] = some as [Mode];
-  const others = MODES.filter((mode) => !some.includes(mode));
+function nameModes(some: readonly AppRunMode[]): string {
+  const [first] = some as [AppRunMode];
+  const others = APP_RUN_MODES.filter((mode) => !some.includes(mode));
   if (others.length === 1) return `in all modes but ${others[0]!.name}`;
   if (some.length > 1 && some.every(({ work }) => work === first.work)) return `for ${first.work}`;
   if (some.length > 1 && some.every(({ isVirtual }) => isVirtual === first.isVirtual))
@@ -13,26 +19,27 @@ function nameModes(some: readonly Mode[]): string {
   return `for ${some.map(({ name }) => name).join(" and ")}`;
 }
 
-const usesOption = (mode: Mode, key: AppOptionKey): boolean => !refusesOption(mode, key) && !mode.ignores.includes(key);
+const usesOption = (mode: AppRunMode, key: AppOptionKey): boolean =>
+  !modeRejectsOption(mode, key) && !mode.ignores.includes(key);
 
 function describeUse(key: AppOptionKey): string[] {
-  const [users, others] = [true, false].map((uses) => MODES.filter((mode) => usesOption(mode, key) === uses));
+  const [users, others] = [true, false].map((uses) => APP_RUN_MODES.filter((mode) => usesOption(mode, key) === uses));
   if (others!.length === 0) return [];
   const scope = others!.length === 1 ? `Not ${nameModes(others!)}` : `Only ${nameModes(users!)}`;
-  const harmless = HARMLESS_VALUES[key];
+  const harmless = ALWAYS_ACCEPTED_OPTION_VALUES[key];
   return [harmless === undefined ? scope : `${scope}, but every mode takes ${harmless}`];
 }
 
 /** Describes each mode-specific default of an option, such as `2 in virtual time`. */
 function listDefaults(key: string): string[] {
-  const defaultOf = ({ defaults }: Mode): string | undefined => Reflect.get(defaults, key);
-  return [...new Set(MODES.flatMap((mode) => defaultOf(mode) ?? []))].map(
-    (value) => `${value} ${nameModes(MODES.filter((mode) => defaultOf(mode) === value))}`,
+  const defaultOf = ({ defaults }: AppRunMode): string | undefined => Reflect.get(defaults, key);
+  return [...new Set(APP_RUN_MODES.flatMap((mode) => defaultOf(mode) ?? []))].map(
+    (value) => `${value} ${nameModes(APP_RUN_MODES.filter((mode) => defaultOf(mode) === value))}`,
   );
 }
 
 /** Extends each option's help text with the modes that support it and their defaults. */
-export function describeByMode<Table extends OptionTable>(table: Table): Table {
+export function addModeNotesToOptionHelp<Table extends OptionTable>(table: Table): Table {
   const described = Object.entries(table).map(([key, option]) => {
     const defaults = listDefaults(key);
     const isOnlyDefault = defaults.length > 0 && option.default === undefined;
@@ -50,5 +57,5 @@ export function describeByMode<Table extends OptionTable>(table: Table): Table {
 }
 
 /** Lists the user's flags that have no effect in the selected mode of `harness app`. */
-export const listIgnoredFlags = (mode: Mode, origins: Resolved<OptionTable>["origins"]): string[] =>
+export const listIgnoredFlags = (mode: AppRunMode, origins: ResolvedOptions<OptionTable>["origins"]): string[] =>
   mode.ignores.filter((key) => origins[key]?.kind === "flag").map((key) => `--${flagName(key)}`);

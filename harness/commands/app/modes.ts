@@ -9,10 +9,10 @@ import { listScenarioFaults } from "../../scenario/search/faults.ts";
 export type AppOptionKey = keyof typeof appOptions | keyof typeof virtualOptions;
 
 /** The unparsed option values from the user's input or from a stored plan. */
-export type GivenOptions = Readonly<Record<string, readonly string[] | undefined>>;
+export type RawAppOptions = Readonly<Record<string, readonly string[] | undefined>>;
 
 /** A group of options that a mode of `harness app` does not support, with the reason for the error message. */
-export interface RefusedOptions {
+export interface UnsupportedOptionGroup {
   options: readonly AppOptionKey[];
   /** The error text that follows the option's name. It suggests no fix, because the right fix depends on the other options. */
   reason: string;
@@ -26,7 +26,7 @@ export interface RefusedOptions {
 }
 
 /** The requirements that a mode of `harness app` can place on the tested program, worded for the docs. `obstacles.ts` checks them. */
-export const NEEDS = {
+export const APP_MODE_REQUIREMENTS = {
   reachableTicks:
     "if a cron job (`--due`) runs less often than every 10 s: Linux, no `--redis`, and a dynamically linked program that is not written in Go",
   nodeCommands: "each command must start a single Node process",
@@ -34,7 +34,7 @@ export const NEEDS = {
     "jobs must be visible through an `--effect` option, `--request`, `--http`, `--bullmq` or `--start` with `{id}`",
 } as const;
 
-export interface Mode {
+export interface AppRunMode {
   name: string;
   /** The workload that the mode tests: `actions` from `--scenario` or `--tests`, or otherwise `jobs`. */
   work: "jobs" | "actions";
@@ -42,9 +42,9 @@ export interface Mode {
   /** The mode's one-line description in `harness app --help`. */
   summary: string;
   /** The options that this mode of `harness app` rejects. Options in neither `refuses` nor `ignores` are supported. */
-  refuses: readonly RefusedOptions[];
+  refuses: readonly UnsupportedOptionGroup[];
   ignores: readonly AppOptionKey[];
-  needs: readonly (keyof typeof NEEDS)[];
+  needs: readonly (keyof typeof APP_MODE_REQUIREMENTS)[];
   /** Mode-specific option defaults, in command-line syntax. */
   defaults: { network: "host" | "private"; workers?: string; jobs?: string };
   /** The faults that the mode can inject, by their names in `--only-faults`. */
@@ -59,9 +59,12 @@ export interface Mode {
 }
 
 /** Values that turn an option off, such as `--faults none`. They are accepted even where the option is otherwise unsupported. */
-export const HARMLESS_VALUES: Partial<Record<AppOptionKey, string>> = { topology: "single", faults: "none" };
+export const ALWAYS_ACCEPTED_OPTION_VALUES: Partial<Record<AppOptionKey, string>> = {
+  topology: "single",
+  faults: "none",
+};
 
-export const ONLY_FOR_JOBS: RefusedOptions = {
+export const JOB_ONLY_OPTIONS: UnsupportedOptionGroup = {
   options: [
     ...(["start", "due", "bullmq", "jobOptions", "http", "request", "header"] as const),
     ...(["effect", "effectFile", "effectCommand", "effectSql", "effectHttp"] as const),
@@ -69,17 +72,17 @@ export const ONLY_FOR_JOBS: RefusedOptions = {
   ],
   reason: "applies only to tests of jobs. --scenario and --tests define their own requests and properties",
 };
-const ONLY_FOR_SEARCHES: RefusedOptions = {
+const ONLY_FOR_SEARCHES: UnsupportedOptionGroup = {
   options: ["time", "schedules", "cores", "shard"],
   reason: "applies only with --virtual, --scenario or --tests",
   mayBeConfigured: true,
 };
-const NOT_IN_VIRTUAL_TIME: RefusedOptions = {
+const NOT_IN_VIRTUAL_TIME: UnsupportedOptionGroup = {
   options: ["effectCommand", "faults", "topology", "redis", "tests", "backgroundWithin"],
   reason: "does not work in virtual time",
   code: "NOT_VIRTUAL",
 };
-const NOT_ON_WARM_PROCESSES: RefusedOptions = {
+const NOT_ON_WARM_PROCESSES: UnsupportedOptionGroup = {
   options: ["faults", "topology", "redis"],
   reason: "does not work with --scenario or --tests, which use one private Redis and their own set of faults",
 };
@@ -97,7 +100,7 @@ const VIRTUAL_ACTION_FAULTS = findFaultsWith(listScenarioFaults("virtual"));
  * The modes of `harness app`. Searches default to few workers and jobs: each one slows every schedule, and two workers suffice for a
  * race.
  */
-export const MODES: readonly Mode[] = [
+export const APP_RUN_MODES: readonly AppRunMode[] = [
   {
     name: "jobs on real processes",
     work: "jobs",
@@ -129,7 +132,7 @@ export const MODES: readonly Mode[] = [
     work: "actions",
     isVirtual: false,
     summary: "Race conditions between requests, in any language",
-    refuses: [ONLY_FOR_JOBS, NOT_ON_WARM_PROCESSES],
+    refuses: [JOB_ONLY_OPTIONS, NOT_ON_WARM_PROCESSES],
     ignores: [...IGNORED_BY_ACTIONS, "duration", "sentinelName", "cores"],
     needs: [],
     defaults: { network: "private", workers: "2" },
@@ -142,7 +145,7 @@ export const MODES: readonly Mode[] = [
     work: "actions",
     isVirtual: true,
     summary: "Race conditions, with more faults, for Node",
-    refuses: [ONLY_FOR_JOBS, NOT_IN_VIRTUAL_TIME],
+    refuses: [JOB_ONLY_OPTIONS, NOT_IN_VIRTUAL_TIME],
     ignores: [...IGNORED_BY_ACTIONS, ...IGNORED_IN_VIRTUAL_TIME],
     needs: ["nodeCommands"],
     defaults: { network: "host", workers: "2" },
@@ -152,10 +155,10 @@ export const MODES: readonly Mode[] = [
   },
 ];
 
-const findMode = (work: Mode["work"], isVirtual: boolean): Mode =>
-  MODES.find((mode) => mode.work === work && mode.isVirtual === isVirtual)!;
+const findMode = (work: AppRunMode["work"], isVirtual: boolean): AppRunMode =>
+  APP_RUN_MODES.find((mode) => mode.work === work && mode.isVirtual === isVirtual)!;
 
-export function chooseMode({ scenario, tests, virtual, start, bullmq }: GivenOptions): Mode {
+export function chooseAppRunMode({ scenario, tests, virtual, start, bullmq }: RawAppOptions): AppRunMode {
   const isVirtual = virtualOptions.virtual.read(virtual);
   // With --start or --bullmq on real processes, the run still tests jobs: a --scenario file then supplies only stubs and ignore
   // rules.
@@ -168,17 +171,19 @@ export function chooseMode({ scenario, tests, virtual, start, bullmq }: GivenOpt
  * The `harness app` mode that runs many schedules on the same real processes. `--only-faults redeliver` also uses its search and
  * defaults.
  */
-export const WARM_MODE: Mode = findMode("actions", false);
+export const REUSED_PROCESSES_MODE: AppRunMode = findMode("actions", false);
 
 /** The mode that a user gets by adding `--virtual`, or by leaving it out. */
-export const findCounterpartMode = ({ work, isVirtual }: Mode): Mode => findMode(work, !isVirtual);
+export const toggleVirtualTimeMode = ({ work, isVirtual }: AppRunMode): AppRunMode => findMode(work, !isVirtual);
 
-export const refusesOption = (mode: Mode, key: AppOptionKey): boolean =>
+export const modeRejectsOption = (mode: AppRunMode, key: AppOptionKey): boolean =>
   mode.refuses.some(({ options }) => options.includes(key));
 
 /** Describes the flags that select a mode of `harness app`, such as `--virtual with --scenario`. */
-export function describeChoice(mode: Mode): string {
+export function describeFlagsSelectingMode(mode: AppRunMode): string {
   if (mode.work === "jobs") return mode.isVirtual ? "--virtual" : "the default";
-  const sources = (["scenario", "tests"] as const).filter((key) => !refusesOption(mode, key)).map((key) => `--${key}`);
+  const sources = (["scenario", "tests"] as const)
+    .filter((key) => !modeRejectsOption(mode, key))
+    .map((key) => `--${key}`);
   return `${mode.isVirtual ? "--virtual with " : ""}${sources.join(" or ")}`;
 }

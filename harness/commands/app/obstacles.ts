@@ -10,15 +10,15 @@ import { explainFixedClock } from "../../program/fixed-clock.ts";
 import { type AppPlan, listRoles } from "../../program/plan.ts";
 import { onPath, thisMachine } from "../../redis/find-system.ts";
 import {
-  findCounterpartMode,
-  type GivenOptions,
-  HARMLESS_VALUES,
-  type Mode,
-  type NEEDS,
-  type RefusedOptions,
+  ALWAYS_ACCEPTED_OPTION_VALUES,
+  type APP_MODE_REQUIREMENTS,
+  type AppRunMode,
+  type RawAppOptions,
+  toggleVirtualTimeMode,
+  type UnsupportedOptionGroup,
 } from "./modes.ts";
 
-export interface Obstacle {
+export interface UnsupportedRunReason {
   /** Why the selected mode of `harness app` cannot run the program, as a complete sentence. */
   problem: string;
   /** The fix to suggest in the error message, other than toggling `--virtual`. A lowercase clause, such as `leave out --redis`. */
@@ -30,19 +30,19 @@ export interface Obstacle {
 
 /** The user's `harness app` options and plan, as input to the check that the selected mode supports them. */
 export interface RequestedRun {
-  given: GivenOptions;
+  given: RawAppOptions;
   /** The options that were set by a configuration file or environment variable, rather than by a flag. */
   configured?: readonly string[];
   plan: AppPlan;
   cwd: string;
 }
 
-export function listRefused(
-  rule: RefusedOptions,
+export function listRejectedOptionsOfGroup(
+  rule: UnsupportedOptionGroup,
   { given, configured = [] }: Omit<RequestedRun, "plan" | "cwd">,
-): Obstacle[] {
+): UnsupportedRunReason[] {
   return rule.options.flatMap((key) => {
-    const [texts, harmless, flag] = [given[key] ?? [], HARMLESS_VALUES[key], `--${flagName(key)}`];
+    const [texts, harmless, flag] = [given[key] ?? [], ALWAYS_ACCEPTED_OPTION_VALUES[key], `--${flagName(key)}`];
     const isOff = texts.length === 0 || texts.join() === harmless || (key === "http" && !appOptions.http.read(texts));
     if (isOff || (rule.mayBeConfigured && configured.includes(key))) return [];
     const what = harmless === undefined ? flag : `${flag} ${texts.join(" ")}`;
@@ -50,7 +50,7 @@ export function listRefused(
   });
 }
 
-export function listMissingFaults(mode: Mode, given: GivenOptions): Obstacle[] {
+export function listUnsupportedFaults(mode: AppRunMode, given: RawAppOptions): UnsupportedRunReason[] {
   const isTaken = (name: DefaultFaultName) => mode.faults.includes(name) || mode.ignoredFaults.includes(name);
   const missing = appOptions.onlyFaults.read(given.onlyFaults).filter((name) => !isTaken(name));
   return missing.map((name) => {
@@ -65,7 +65,7 @@ export function listMissingFaults(mode: Mode, given: GivenOptions): Obstacle[] {
   });
 }
 
-function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefined {
+function findFixedClock({ plan, given, cwd }: RequestedRun): UnsupportedRunReason | undefined {
   if (findLongCronIntervalMs(plan) === undefined) return undefined;
   const refuse = (why: string, remedy = SHORTEN_CRON_PERIOD_HINT) => ({
     problem: describeClockError(why),
@@ -89,7 +89,7 @@ function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefine
   return refuse("the --redis server uses the real clock", `leave out --redis, or ${SHORTEN_CRON_PERIOD_HINT}`);
 }
 
-async function findOtherCommand({ plan, cwd }: RequestedRun): Promise<Obstacle | undefined> {
+async function findOtherCommand({ plan, cwd }: RequestedRun): Promise<UnsupportedRunReason | undefined> {
   // Imported lazily, because it pulls in the simulation's module loader, which real processes do not need.
   const { explainNonNode, NODE_REMEDY } = await import("../../program/virtual/node-command.ts");
   const lines = ["command" in plan.work ? plan.work.command : undefined, plan.check].flatMap((line) => line ?? []);
@@ -100,7 +100,7 @@ async function findOtherCommand({ plan, cwd }: RequestedRun): Promise<Obstacle |
   return undefined;
 }
 
-export function findHiddenWork({ plan }: Pick<RequestedRun, "plan">): Obstacle | undefined {
+export function checkJobsAreObservable({ plan }: Pick<RequestedRun, "plan">): UnsupportedRunReason | undefined {
   if (plan.effects || plan.http || "jobs" in plan.work) return undefined;
   return {
     problem: "A run in virtual time needs effects or HTTP requests to tell whether the program does its jobs.",
@@ -110,20 +110,23 @@ export function findHiddenWork({ plan }: Pick<RequestedRun, "plan">): Obstacle |
 }
 
 const CHECKS: Record<
-  keyof typeof NEEDS,
-  (requested: RequestedRun) => Obstacle | undefined | Promise<Obstacle | undefined>
+  keyof typeof APP_MODE_REQUIREMENTS,
+  (requested: RequestedRun) => UnsupportedRunReason | undefined | Promise<UnsupportedRunReason | undefined>
 > = {
   reachableTicks: findFixedClock,
   nodeCommands: findOtherCommand,
-  visibleWork: findHiddenWork,
+  visibleWork: checkJobsAreObservable,
 };
 
-export const listRefusedOptions = (mode: Mode, requested: RequestedRun): Obstacle[] => [
-  ...mode.refuses.flatMap((rule) => listRefused(rule, requested)),
-  ...listMissingFaults(mode, requested.given),
+export const listUnsupportedOptions = (mode: AppRunMode, requested: RequestedRun): UnsupportedRunReason[] => [
+  ...mode.refuses.flatMap((rule) => listRejectedOptionsOfGroup(rule, requested)),
+  ...listUnsupportedFaults(mode, requested.given),
 ];
 
-export async function listUnmetNeeds(mode: Mode, requested: RequestedRun): Promise<Obstacle[]> {
+export async function listUnmetModeRequirements(
+  mode: AppRunMode,
+  requested: RequestedRun,
+): Promise<UnsupportedRunReason[]> {
   const found = await Promise.all(mode.needs.map((need) => CHECKS[need](requested)));
   return found.filter((obstacle) => obstacle !== undefined);
 }
@@ -132,16 +135,19 @@ export async function listUnmetNeeds(mode: Mode, requested: RequestedRun): Promi
  * Lists every reason why a mode of `harness app` cannot run this request: unsupported options, and requirements that the program
  * does not meet.
  */
-export const listObstacles = async (mode: Mode, requested: RequestedRun): Promise<Obstacle[]> => [
-  ...listRefusedOptions(mode, requested),
-  ...(await listUnmetNeeds(mode, requested)),
+export const listUnsupportedRunReasons = async (
+  mode: AppRunMode,
+  requested: RequestedRun,
+): Promise<UnsupportedRunReason[]> => [
+  ...listUnsupportedOptions(mode, requested),
+  ...(await listUnmetModeRequirements(mode, requested)),
 ];
 
-const describeObstacle = ({ problem, remedy }: Obstacle): string =>
+const describeObstacle = ({ problem, remedy }: UnsupportedRunReason): string =>
   `${problem} ${remedy[0]!.toUpperCase()}${remedy.slice(1)}.`;
 
 /** Builds the usage error for an unsupported option or program, without suggesting that the user add or remove `--virtual`. */
-export const toRefusal = (obstacle: Obstacle): UsageError =>
+export const unsupportedRunError = (obstacle: UnsupportedRunReason): UsageError =>
   new UsageError(describeObstacle(obstacle), { code: obstacle.code });
 
 /**
@@ -149,18 +155,18 @@ export const toRefusal = (obstacle: Obstacle): UsageError =>
  * `--virtual` only if the run would then work.
  * @throws UsageError
  */
-export async function refuseObstacles(
-  [obstacle]: readonly Obstacle[],
-  mode: Mode,
+export async function rejectUnsupportedRun(
+  [obstacle]: readonly UnsupportedRunReason[],
+  mode: AppRunMode,
   requested: RequestedRun,
 ): Promise<void> {
   if (!obstacle) return;
   const { problem, remedy, code } = obstacle;
-  const twin = findCounterpartMode(mode);
-  const ofTwin = await listObstacles(twin, requested);
+  const twin = toggleVirtualTimeMode(mode);
+  const ofTwin = await listUnsupportedRunReasons(twin, requested);
   if (ofTwin.length === 0)
     throw new UsageError(`${problem} ${twin.isVirtual ? "Add" : "Leave out"} --virtual, or ${remedy}.`, { code });
-  if (ofTwin.some((other) => other.remedy === remedy)) throw toRefusal(obstacle);
+  if (ofTwin.some((other) => other.remedy === remedy)) throw unsupportedRunError(obstacle);
   if (!twin.isVirtual && ofTwin.every(({ flag }) => flag)) {
     const flags = ["--virtual", ...ofTwin.map(({ flag }) => flag)].join(" and ");
     throw new UsageError(`${problem} Leave out ${flags}, or ${remedy}.`, { code });

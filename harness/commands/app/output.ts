@@ -4,7 +4,7 @@ import { HarnessError } from "../../core/errors.ts";
 import type { RunFolder } from "../../results/store.ts";
 
 /** Discards the run folder of an untestable program, but keeps its full output, because the error quotes only the last lines. */
-export function keepOutput(error: unknown, folder: RunFolder, cwd: string): void {
+export function discardRunButKeepOutput(error: unknown, folder: RunFolder, cwd: string): void {
   if (!(error instanceof HarnessError)) return;
   const kept = moveOutput(folder.path);
   if (kept) error.message += `\nThe whole output of the program is in ${relative(cwd, kept)}.`;

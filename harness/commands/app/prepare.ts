@@ -1,35 +1,40 @@
-import { isGiven } from "../../core/config/option.ts";
+import { isSetByUser } from "../../core/config/option.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { serializePlan } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
-import { type NetworkNeeds, recordInNetwork } from "../private-network/record.ts";
+import { type NetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
 import type { RequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
-import { checkApp } from "./check.ts";
+import { validateAppOptions } from "./check.ts";
 import { listIgnoredFlags } from "./describe-modes.ts";
-import type { Mode } from "./modes.ts";
-import { REDELIVER } from "./redelivery-plan.ts";
-import { type AppOptions, type CheckedApp, makeAppRequest } from "./request.ts";
+import type { AppRunMode } from "./modes.ts";
+import { REDELIVER_FAULT } from "./redelivery-plan.ts";
+import { type AppOptions, makeAppRequest, type ValidatedAppCommand } from "./request.ts";
 
 export interface PreparedApp extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<AppResult | SimulationResult>>;
 }
 
 /** The functions that prepare each kind of `harness app` run. Search code is imported only when a run needs it. */
-const RUNNERS: Record<Mode["runner"], (app: CheckedApp) => Promise<PreparedApp>> = {
+const RUNNERS: Record<AppRunMode["runner"], (app: ValidatedAppCommand) => Promise<PreparedApp>> = {
   async trials(app) {
     if (app.plan.redelivery === "alone") return await RUNNERS.warmSearch(app);
     const request = await makeAppRequest(app);
     if (app.plan.redelivery) request.redelivery = await (await import("./warm-request.ts")).makeRedeliveryRequest(app);
-    const { avoidSharedPort } = await import("./shared-port.ts");
+    const { avoidRedisPortConflict } = await import("./shared-port.ts");
     return {
       request,
       planText: () => formatPlan(app, { faults: request.given?.faults }),
       record: (io) =>
-        avoidSharedPort(app, io, (isPrivate) =>
-          recordInNetwork("app", request, io, { ...readNeeds(app), isPrivate, redis: request, movesClock: true }),
+        avoidRedisPortConflict(app, io, (isPrivate) =>
+          runWithOptionalNetworkIsolation("app", request, io, {
+            ...readNeeds(app),
+            isPrivate,
+            redis: request,
+            movesClock: true,
+          }),
         ),
     };
   },
@@ -38,8 +43,8 @@ const RUNNERS: Record<Mode["runner"], (app: CheckedApp) => Promise<PreparedApp>>
     return prepareSearch(app, await makeVirtualAppRequest(app));
   },
   async warmSearch(app) {
-    const { makeWarmAppRequest } = await import("./warm-request.ts");
-    return prepareSearch(app, await makeWarmAppRequest(app));
+    const { makeReusedProcessRequest } = await import("./warm-request.ts");
+    return prepareSearch(app, await makeReusedProcessRequest(app));
   },
 };
 
@@ -49,29 +54,32 @@ export async function prepareApp(
   command: readonly string[],
   context: RequestContext,
 ): Promise<PreparedApp> {
-  const app = await checkApp(options, command, context);
+  const app = await validateAppOptions(options, command, context);
   return await RUNNERS[app.mode.runner](app);
 }
 
-const prepareSearch = (app: CheckedApp, request: SimulationRequest): PreparedApp => ({
+const prepareSearch = (app: ValidatedAppCommand, request: SimulationRequest): PreparedApp => ({
   request,
   planText: () => formatPlan(app),
   record: (io) =>
-    recordInNetwork("simulation", request, io, { ...readNeeds(app, request.warm !== undefined), redis: request.warm }),
+    runWithOptionalNetworkIsolation("simulation", request, io, {
+      ...readNeeds(app, request.warm !== undefined),
+      redis: request.warm,
+    }),
 });
 
-const readNeeds = ({ options: { values, origins } }: CheckedApp, isWarm = false): NetworkNeeds => ({
+const readNeeds = ({ options: { values, origins } }: ValidatedAppCommand, isWarm = false): NetworkIsolationOptions => ({
   isPrivate: values.network === "private",
-  hasSubstitute: isWarm && !isGiven(origins.network),
+  hasSubstitute: isWarm && !isSetByUser(origins.network),
   hasPostgres: values.postgres !== undefined,
 });
 
 /** Formats the `--dry-run` output: the plan, plus the mode's name, network, possible faults and ignored flags. */
-function formatPlan({ mode, options, plan }: CheckedApp, ofRunner: object = {}): string {
+function formatPlan({ mode, options, plan }: ValidatedAppCommand, ofRunner: object = {}): string {
   const { schema, kind, ...rest } = plan;
   const { network, faults, onlyFaults, skipFaults } = options.values;
-  const isWanted = (name: Mode["faults"][number]) =>
-    (name !== REDELIVER || mode.work === "actions" || plan.redelivery !== undefined) &&
+  const isWanted = (name: AppRunMode["faults"][number]) =>
+    (name !== REDELIVER_FAULT || mode.work === "actions" || plan.redelivery !== undefined) &&
     faults.length === 0 &&
     !skipFaults.includes(name) &&
     (onlyFaults.length === 0 || onlyFaults.includes(name));

@@ -1,18 +1,22 @@
 import { z } from "zod";
 import { OVERRIDABLE_ASSUMPTION_NAMES } from "../../app/infer/guess.ts";
-import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../program/plan.ts";
 import { parseTimetable } from "../../program/timetable.ts";
-import { type AppValues, listAddable } from "./contradictions.ts";
-import type { Mode } from "./modes.ts";
-import { planRedelivery, planSteppedKills } from "./redelivery-plan.ts";
+import { type AppOptionValues, listCompatibleFlags } from "./contradictions.ts";
+import type { AppRunMode } from "./modes.ts";
+import { planRedelivery, shouldKillAtEachJobStep } from "./redelivery-plan.ts";
 
 /**
- * Parses the option values into a plan. `refuseContradictions` validates their combination.
+ * Parses the option values into a plan. `rejectConflictingOptions` validates their combination.
  * @param command the program and its arguments
  * @throws UsageError
  */
-export function readPlan(values: AppValues, command: readonly string[], mode: Mode): AppPlan {
+export function buildAppPlanFromOptions(
+  values: AppOptionValues,
+  command: readonly string[],
+  mode: AppRunMode,
+): AppPlan {
   const roles = readRoles(values, command);
   return {
     schema: "harness.plan/1",
@@ -32,7 +36,7 @@ export function readPlan(values: AppValues, command: readonly string[], mode: Mo
     backgroundWithinMs: values.backgroundWithin,
     http: values.http || values.request !== undefined || mode.work === "actions",
     redelivery: planRedelivery(values, mode),
-    killsAtEachStep: mode.runner === "trials" ? planSteppedKills(values) : undefined,
+    killsAtEachStep: mode.runner === "trials" ? shouldKillAtEachJobStep(values) : undefined,
     answerWithinMs: values.answerWithin,
     recoverWithinMs: values.recoverWithin,
     startWithinMs: values.startWithin,
@@ -43,7 +47,7 @@ export function readPlan(values: AppValues, command: readonly string[], mode: Mo
 const MAX_WORKERS = 64;
 
 /** Parses the `--role` options. If there are any, the command after `--` becomes an additional role named `worker`. */
-function readRoles({ role, workers }: AppValues, command: readonly string[]): AppPlan["roles"] {
+function readRoles({ role, workers }: AppOptionValues, command: readonly string[]): AppPlan["roles"] {
   if (role.length === 0) {
     if (command.length > 0) return undefined;
     throw new UsageError(
@@ -99,11 +103,11 @@ function readDue(written: string, env: readonly string[]): Work {
   }
 }
 
-function readWork({ due, env, start, bullmq, request, header, data, jobOptions, jobs, rate }: AppValues): Work {
+function readWork({ due, env, start, bullmq, request, header, data, jobOptions, jobs, rate }: AppOptionValues): Work {
   const [one, other] = Object.entries({ start, bullmq, request, due }).flatMap(([flag, value]) =>
     value === undefined ? [] : [flag],
   );
-  if (other !== undefined) throw impossible(`--${one} and --${other} both add jobs. Remove one of them.`);
+  if (other !== undefined) throw invalidOptionsError(`--${one} and --${other} both add jobs. Remove one of them.`);
   if (due !== undefined) return readDue(due, env);
   const perSecond = rate === "max" ? MAX_PER_SECOND : rate.perMinute / 60;
   if (request !== undefined) {
@@ -151,16 +155,17 @@ function readHeader(written: string): [string, string] {
   return [name, value];
 }
 
-function readEffects(values: AppValues, mode: Mode): EffectSource | undefined {
+function readEffects(values: AppOptionValues, mode: AppRunMode): EffectSource | undefined {
   const { due, effect, effectHttp, effectCommand, effectFile, effectSql } = values;
   const sources = { file: effectFile, command: effectCommand, sql: effectSql, http: effectHttp };
   const [one, other] = Object.entries(sources).flatMap(([name, value]) =>
     value === undefined ? [] : `--effect-${name}`,
   );
-  if (other !== undefined) throw impossible(`${one} and ${other} both show which jobs were done. Remove one of them.`);
+  if (other !== undefined)
+    throw invalidOptionsError(`${one} and ${other} both show which jobs were done. Remove one of them.`);
   if (effectHttp !== undefined) {
     if (effect !== undefined)
-      throw impossible("With --effect-http, HTTP requests show which jobs were done: leave out --effect.");
+      throw invalidOptionsError("With --effect-http, HTTP requests show which jobs were done: leave out --effect.");
     return { in: "requests", identity: readIdentity(effectHttp) };
   }
   const pattern = effect ?? "^.+$";
@@ -169,7 +174,7 @@ function readEffects(values: AppValues, mode: Mode): EffectSource | undefined {
     effect !== undefined && new RegExp(`${readPattern("effect", effect).source}|`).exec("")?.length === 1;
   if (lacksName && due === undefined) {
     const advice = "put the part that identifies the job in parentheses, as in 'sent invoice (\\S+)'";
-    const mayBeDue = listAddable(["due"], values, mode).length > 0;
+    const mayBeDue = listCompatibleFlags(["due"], values, mode).length > 0;
     throw badValue(
       "effect",
       pattern,

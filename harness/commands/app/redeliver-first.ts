@@ -2,31 +2,31 @@
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
 import type { AppResult } from "../../results/app-schema.ts";
-import { makeInnerFolder, type RunFolder } from "../../results/store.ts";
+import { makeRunSubfolder, type RunFolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import { recordSimulationRun } from "../simulation/run.ts";
-import { REDELIVER } from "./redelivery-plan.ts";
-import { STUBS_IN_TRIALS_MESSAGE } from "./warm.ts";
+import { REDELIVER_FAULT } from "./redelivery-plan.ts";
+import { STUBS_UNSUPPORTED_MESSAGE } from "./warm.ts";
 
 /**
  * Runs the redelivery test. If the job cannot be tested, the test is skipped and the later trials diagnose the program.
  * With `--only-faults redeliver`, the error is thrown instead.
  */
-export async function redeliverFirst(
+export async function runRedeliveryTest(
   request: SimulationRequest,
   folder: RunFolder,
   io: CommandIo,
 ): Promise<Pick<AppResult, "redelivery" | "leftOut">> {
-  const isNamed = request.warm?.namedFaults?.includes(REDELIVER) === true;
-  const leaveOut = (reason: string) => ({ leftOut: [`${REDELIVER} (${reason.split(/\.( |\n|$)/, 1)[0]})`] });
+  const isNamed = request.warm?.namedFaults?.includes(REDELIVER_FAULT) === true;
+  const leaveOut = (reason: string) => ({ leftOut: [`${REDELIVER_FAULT} (${reason.split(/\.( |\n|$)/, 1)[0]})`] });
   const { result, error } = await recordSimulationRun(
     request,
     { ...io, setRunFolder() {} },
-    makeInnerFolder(folder, REDELIVER),
+    makeRunSubfolder(folder, REDELIVER_FAULT),
   );
   if (error !== undefined) {
-    if (isNamed || !(error instanceof HarnessError) || error.message === STUBS_IN_TRIALS_MESSAGE) throw error;
+    if (isNamed || !(error instanceof HarnessError) || error.message === STUBS_UNSUPPORTED_MESSAGE) throw error;
     return leaveOut(error.message);
   }
   const { properties = [] } = result;

@@ -2,47 +2,47 @@ import type { DefaultFaultName } from "../../app/default-faults.ts";
 import { appOptions } from "../../app/options.ts";
 import { expandAppFaults, makeFaultContext } from "../../app/real/fault-language.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
-import { type Resolved, shellCommand } from "../../core/config/option.ts";
+import { type ResolvedOptions, shellCommand } from "../../core/config/option.ts";
 import { replayCommand } from "../../core/config/rerun-command.ts";
-import { impossible } from "../../core/errors.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import { resolvePostgresTarget } from "../../postgres/faults.ts";
 import type { AppPlan } from "../../program/plan.ts";
-import { commonOptions, knownOptions } from "../config/common-options.ts";
-import { baseFolder, pathOf } from "../config/config-file.ts";
+import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
+import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
 import { readFaults } from "../lock/request.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
-import type { Mode } from "./modes.ts";
-import { findSteppingObstacle, REDELIVER, wantsFault } from "./redelivery-plan.ts";
+import type { AppRunMode } from "./modes.ts";
+import { explainWhyNoPerStepFaults, REDELIVER_FAULT, wantsFault } from "./redelivery-plan.ts";
 import type { AppRequest } from "./run.ts";
-import type { GivenToApp } from "./stored-options.ts";
+import type { StoredAppArguments } from "./stored-options.ts";
 
-export const appTable = { ...appOptions, ...virtualOptions, ...knownOptions, ...commonOptions } as const;
-export type AppOptions = Resolved<typeof appTable>;
+export const appOptionTable = { ...appOptions, ...virtualOptions, ...knownFindingsOptions, ...commonOptions } as const;
+export type AppOptions = ResolvedOptions<typeof appOptionTable>;
 
 /** A command line of `harness app` that its mode has accepted. */
-export interface CheckedApp {
-  mode: Mode;
+export interface ValidatedAppCommand {
+  mode: AppRunMode;
   /** The resolved options, with the mode's defaults applied. */
   options: AppOptions;
   /** The program and its arguments. */
   command: readonly string[];
   context: RequestContext;
-  plan: AppPlan & { given: GivenToApp };
+  plan: AppPlan & { given: StoredAppArguments };
 }
 
 /** Formats the ` -- PROGRAM ARGS` suffix of a command line. */
-export const formatProgram = (command: readonly string[]): string =>
+export const formatProgramArguments = (command: readonly string[]): string =>
   command.length > 0 ? ` -- ${shellCommand(command)}` : "";
 
 /**
  * Builds the request for a `harness app` run that injects faults into jobs on real processes, without starting it.
  * @throws UsageError
  */
-export async function makeAppRequest({ options, command, context, plan }: CheckedApp): Promise<AppRequest> {
+export async function makeAppRequest({ options, command, context, plan }: ValidatedAppCommand): Promise<AppRequest> {
   const { values, origins } = options;
   const { seed } = plan;
   if (values.redis?.tls) {
-    throw impossible(
+    throw invalidOptionsError(
       "--redis: harness app does not support servers that require TLS. Use a server without TLS for the test.",
     );
   }
@@ -56,15 +56,15 @@ export async function makeAppRequest({ options, command, context, plan }: Checke
   const faultTexts = values.faults.map((text) => resolvePostgresTarget(text, planContext.postgresNode));
   const faults =
     values.faults.length > 0 &&
-    (await readFaults(faultTexts, baseFolder(origins.faults, context), planContext, context.cwd));
-  const request = await resolveRequest("app", appTable, options, context, { seed });
-  const program = formatProgram(command);
+    (await readFaults(faultTexts, baseFolderOfOption(origins.faults, context), planContext, context.cwd));
+  const request = await resolveRequest("app", appOptionTable, options, context, { seed });
+  const program = formatProgramArguments(command);
   const hasQueue = (values.start ?? values.bullmq) !== undefined && !values.http;
   const describeSkipped = (fault: DefaultFaultName, name: string = fault) => {
-    const obstacle = hasQueue && wantsFault(values, fault) && findSteppingObstacle(values, fault);
+    const obstacle = hasQueue && wantsFault(values, fault) && explainWhyNoPerStepFaults(values, fault);
     return obstacle ? [`${name} (${obstacle})`] : [];
   };
-  const { skipFaults: _, onlyFaults: __, bail: ___, ...ofAllFaults } = appTable;
+  const { skipFaults: _, onlyFaults: __, bail: ___, ...ofAllFaults } = appOptionTable;
   return {
     ...request,
     plan,
@@ -78,8 +78,8 @@ export async function makeAppRequest({ options, command, context, plan }: Checke
         }
       : undefined,
     skipped: values.skipFaults,
-    only: values.onlyFaults.filter((name) => name !== REDELIVER),
-    leftOut: [...describeSkipped(REDELIVER), ...describeSkipped("worker-kill", "worker-kill at every step")],
+    only: values.onlyFaults.filter((name) => name !== REDELIVER_FAULT),
+    leftOut: [...describeSkipped(REDELIVER_FAULT), ...describeSkipped("worker-kill", "worker-kill at every step")],
     bail: values.bail,
     topology,
     primaryName: values.sentinelName,
@@ -87,6 +87,6 @@ export async function makeAppRequest({ options, command, context, plan }: Checke
     postgres: values.postgres,
     externalServer: values.redis,
     listen: values.listen,
-    redisBin: pathOf(values.redisBin, origins.redisBin, context),
+    redisBin: resolveOptionPath(values.redisBin, origins.redisBin, context),
   };
 }

@@ -5,21 +5,21 @@ import { assembleAppResult } from "../../app/result/assemble-result.ts";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { HarnessError } from "../../core/errors.ts";
-import { count } from "../../core/words.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
 import { CRASH_IDS, REDELIVERED_ID, roleOf } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
-import { isCoveredBy, selectAccepted } from "../../results/known.ts";
+import { matchesKnownFinding, selectAcceptedFindings } from "../../results/known.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
-import { nameProgram, readFindingsAndCoverage } from "../../results/tested.ts";
+import { formatProgramName, readFindingsAndCoverage } from "../../results/tested.ts";
 import type { CommandIo } from "../io.ts";
 import type { ResolvedRequest } from "../request.ts";
-import { NOT_JUDGED, type RecordedRun, type Run, recordRun } from "../run.ts";
+import { HISTORY_NOT_CHECKED_MESSAGE, type RecordedRun, type Run, recordRun } from "../run.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
-import { keepOutput } from "./output.ts";
-import { openSurroundings, type Surroundings } from "./surroundings.ts";
+import { discardRunButKeepOutput } from "./output.ts";
+import { type AppTestEnvironment, openAppTestEnvironment } from "./surroundings.ts";
 
 /** The checked options of `harness app`. */
 export interface AppRequest
@@ -67,28 +67,30 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     run.begin((reason) => resultOf([], reason));
     const startedAtMonotonicNs = String(process.hrtime.bigint());
     const shown = showProgress(io);
-    let surroundings: Surroundings | undefined;
+    let surroundings: AppTestEnvironment | undefined;
     try {
       if (request.redelivery)
-        first = await (await import("./redeliver-first.ts")).redeliverFirst(request.redelivery, folder, io);
+        first = await (await import("./redeliver-first.ts")).runRedeliveryTest(request.redelivery, folder, io);
       io.signal.throwIfAborted();
-      const known = selectAccepted(request.accepted ?? [], "app", [nameProgram(plan.command, config.role)]);
+      const known = selectAcceptedFindings(request.accepted ?? [], "app", [
+        formatProgramName(plan.command, config.role),
+      ]);
       const shouldBail = () =>
         request.bail &&
-        readFindingsAndCoverage(resultOf([], undefined))!.found.some((found) => !isCoveredBy(known, found));
+        readFindingsAndCoverage(resultOf([], undefined))!.found.some((found) => !matchesKnownFinding(known, found));
       if (plan.killsAtEachStep && redis && !shouldBail()) {
-        const { runCrashSteps } = await import("./crash-steps.ts");
-        const { crashSteps, leftOut } = await runCrashSteps(request, redis, run, io, (steps) => {
+        const { testCrashAtEachJobStep } = await import("./crash-steps.ts");
+        const { crashSteps, leftOut } = await testCrashAtEachJobStep(request, redis, run, io, (steps) => {
           first.crashSteps = { steps, isPartial: true, sampledCommands: [] };
         });
         first = { ...first, crashSteps, leftOut: [...(first.leftOut ?? []), ...leftOut] };
-        run.save(NOT_JUDGED);
+        run.save(HISTORY_NOT_CHECKED_MESSAGE);
       }
       if (shouldBail()) {
         decided.leftOut = ["all trials (--bail)"];
         return resultOf([], undefined);
       }
-      surroundings = await openSurroundings({ ...request, movesClock: true }, run, io);
+      surroundings = await openAppTestEnvironment({ ...request, movesClock: true }, run, io);
       const { guard, stopped, requireDatabaseUse } = surroundings;
       decided = await runAppExperiment({
         ...request,
@@ -125,7 +127,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
       surroundings?.guard.check();
       const error = surroundings?.stopped.reason ?? thrown;
       if (error instanceof HarnessError && !io.signal.aborted) {
-        keepOutput(error, folder, io.cwd);
+        discardRunButKeepOutput(error, folder, io.cwd);
         throw error;
       }
       run.breakOff(error);
@@ -134,7 +136,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
       await surroundings?.close();
     }
     await mergeHistory(run, startedAtMonotonicNs);
-    run.save(run.interruption() ?? NOT_JUDGED);
+    run.save(run.interruption() ?? HISTORY_NOT_CHECKED_MESSAGE);
     const { armRounds } = await readStoredHistory(folder.path);
     return resultOf(armRounds, run.interruption());
   });
@@ -166,7 +168,7 @@ function showProgress({ progress }: CommandIo) {
     const beside = others.length > 0 ? `${others.length} more in parallel` : undefined;
     progress.update({
       phase: `${oldest.step.name === "calm" ? "baseline" : oldest.step.name}: ${oldest.activity}`,
-      done: leftMs === undefined ? count(oldest.effects(), "effect") : beside,
+      done: leftMs === undefined ? formatCountWithNoun(oldest.effects(), "effect") : beside,
       elapsedMs,
       totalMs: leftMs === undefined ? undefined : elapsedMs + leftMs,
       violations,

@@ -4,8 +4,8 @@ import { chooseFaults } from "../../app/virtual/faults.ts";
 import { resolveRequest } from "../request.ts";
 import { findSimulation } from "../simulation/find.ts";
 import { readShard, type SimulationRequest } from "../simulation/request.ts";
-import { appTable, type CheckedApp, formatProgram } from "./request.ts";
-import { describeApp, readService } from "./virtual/read-options.ts";
+import { appOptionTable, formatProgramArguments, type ValidatedAppCommand } from "./request.ts";
+import { extractServiceOptions, parseServiceOptions } from "./virtual/read-options.ts";
 
 const DEFAULT_TIME_MS = 10_000;
 
@@ -15,7 +15,7 @@ const DEFAULT_TIME_MS = 10_000;
  * @throws UsageError
  */
 export async function makeSearchRequest(
-  { mode, options, command, context, plan }: CheckedApp,
+  { mode, options, command, context, plan }: ValidatedAppCommand,
   ofRunner: object = {},
 ): Promise<SimulationRequest> {
   const { values } = options;
@@ -23,15 +23,15 @@ export async function makeSearchRequest(
   const hasActions = mode.work === "actions";
   const hasNoFaults = values.faults.join() === "none";
   const effectFile = plan.effects?.in === "file" && { effectFile: [relative(context.cwd, plan.effects.path)] };
-  const app = describeApp({ ...plan.given.options, ...effectFile }, command);
+  const app = extractServiceOptions({ ...plan.given.options, ...effectFile }, command);
   const { postgres: _, ...service } = app;
-  readService(service, context.cwd, mode);
-  const request = await resolveRequest("app", appTable, options, context, { seed });
+  parseServiceOptions(service, context.cwd, mode);
+  const request = await resolveRequest("app", appOptionTable, options, context, { seed });
   const stored = { ...app, ...(values.network === "private" && { network: values.network }), ...ofRunner };
   return {
     ...request,
     config: { ...request.config, program: [...command] },
-    replay: request.replay + formatProgram(command),
+    replay: request.replay + formatProgramArguments(command),
     simulation: findSimulation({ app: stored }, context.cwd),
     plan,
     search: {

@@ -3,24 +3,24 @@
 
 import type { ServerSetOptions } from "../../app/real/lanes.ts";
 import { openMovedClock } from "../../app/real/ticks.ts";
-import { learnProjectSecrets } from "../../core/env-files.ts";
+import { registerEnvFileSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
-import { nameAddress } from "../../core/host-names.ts";
-import type { PrivateServer, Variables } from "../../core/own-servers/addresses.ts";
+import { normalizeHostPort } from "../../core/host-names.ts";
+import type { EnvVariables, TestServerAddress } from "../../core/own-servers/addresses.ts";
 import { listRedisDatabases } from "../../core/own-servers/addresses.ts";
-import { type Guard, openGuard } from "../../core/own-servers/guard.ts";
+import { type ConnectionGuard, openConnectionGuard } from "../../core/own-servers/guard.ts";
 import {
-  checkOwnAddresses,
+  assertAddressesRedirectable,
   findDatabaseScheme,
-  findOwnAddresses,
-  type OwnAddress,
+  findUserServerAddresses,
   type Project,
   redirectAddresses,
+  type UserServerAddress,
 } from "../../core/own-servers/own-servers.ts";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
-import { describeUnguarded } from "../../core/own-servers/unguarded.ts";
+import { warnOfUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
-import { keepSecret } from "../../core/secrets.ts";
+import { registerSecret } from "../../core/secrets.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../postgres/address.ts";
 import { type Gateway, type GatewayOptions, openGateway } from "../../postgres/gateway.ts";
@@ -34,7 +34,7 @@ import { setUpDatabase } from "./set-up-database.ts";
 
 type Owner = Pick<Run<"app">, "supervisor" | "breakOff">;
 
-export interface SurroundingsOptions {
+export interface AppTestEnvironmentOptions {
   plan: AppPlan;
   postgres?: string | undefined;
   topology: string;
@@ -46,10 +46,10 @@ export interface SurroundingsOptions {
   movesClock?: boolean;
 }
 
-export interface Surroundings {
+export interface AppTestEnvironment {
   /** An in-memory copy of the plan, with added environment variables that point to the test servers. */
   plan: AppPlan;
-  environment: Variables;
+  environment: EnvVariables;
   /** The test PostgreSQL's direct address, which Holdfast's own queries use to bypass the proxy. */
   database: Database | undefined;
   /** The proxy through which the tested programs reach the private PostgreSQL. */
@@ -59,7 +59,7 @@ export interface Surroundings {
   /** Creates another private PostgreSQL and fake clock, if the run uses them, for a parallel trial. The connection guard is shared. */
   openForLane: ServerSetOptions["openForLane"];
   /** Blocks connections to the user's own servers. Call `allow` for each port on which the run serves Redis. */
-  guard: Pick<Guard, "allow" | "check">;
+  guard: Pick<ConnectionGuard, "allow" | "check">;
   /** Aborts with a UsageError if the tested programs use a server other than the test servers. */
   stopped: AbortSignal;
   /** Stops the run if no program has connected to the test PostgreSQL. Call this after the first jobs have completed. */
@@ -79,13 +79,19 @@ const warned = new WeakSet<CommandIo["progress"]>();
  * Sets up the tested program's environment: its test PostgreSQL, redirected variables and connection guard.
  * @throws UsageError before any user command runs, if one would reach the user's real Redis or PostgreSQL
  */
-export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, io: CommandIo): Promise<Surroundings> {
+export async function openAppTestEnvironment(
+  wanted: AppTestEnvironmentOptions,
+  run: Owner,
+  io: CommandIo,
+): Promise<AppTestEnvironment> {
   const { plan, postgres, externalServer, refusesOutside } = wanted;
   const { cwd, environment, progress } = io;
-  const allowed = externalServer ? [externalServer.path ?? nameAddress(externalServer.host, externalServer.port)] : [];
+  const allowed = externalServer
+    ? [externalServer.path ?? normalizeHostPort(externalServer.host, externalServer.port)]
+    : [];
   const project = { cwd, environment, commands: listCommands(plan), given: plan.env, allowed };
   const addresses = listProtectedAddresses(wanted, project, io);
-  const unguarded = describeUnguarded(project);
+  const unguarded = warnOfUnisolatedPrograms(project);
   if (unguarded && !warned.has(progress)) progress.note(unguarded);
   warned.add(progress);
   const stop = new AbortController();
@@ -95,7 +101,7 @@ export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, 
     run.breakOff(error);
   };
   const supervisor = await run.supervisor();
-  const guard = openGuard({ project, kinds, addresses, refusesOutside, supervisor, onRefusal: fail });
+  const guard = openConnectionGuard({ project, kinds, addresses, refusesOutside, supervisor, onRefusal: fail });
   const hooks = { fail, onListen: guard.allow, scheme: findDatabaseScheme(addresses) };
   // Keep the database numbers of the user's Redis URLs, except on a cluster, which has only database 0, or an external server, where
   // only the given database may be used.
@@ -111,7 +117,7 @@ export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, 
     progress.note(
       `Your environment variables refer to the Redis databases ${databases.join(", ")}. With --redis or a cluster, Holdfast maps them all to one database.`,
     );
-  const redis: PrivateServer = { ...REDIS_PLACES, password: externalServer?.password, keepsDatabase };
+  const redis: TestServerAddress = { ...REDIS_PLACES, password: externalServer?.password, keepsDatabase };
   async function openForLane(owner: Supervisor, shown: CommandIo) {
     const clock = wanted.movesClock
       ? await openMovedClock(plan, owner, (line) => shown.progress.note(line))
@@ -161,13 +167,20 @@ const POSTGRES_UNUSED_MESSAGE =
   "Make the program read the address from DATABASE_URL, or from PGHOST and PGPORT. If it needs no database, remove --postgres.";
 
 /** Lists the addresses of the user's own servers that this run replaces with test servers. */
-function listProtectedAddresses(wanted: SurroundingsOptions, project: Project, { progress }: CommandIo): OwnAddress[] {
+function listProtectedAddresses(
+  wanted: AppTestEnvironmentOptions,
+  project: Project,
+  { progress }: CommandIo,
+): UserServerAddress[] {
   const { postgres, listen = USUAL_REDIS_PORT } = wanted;
-  learnProjectSecrets(project.cwd, project.commands);
+  registerEnvFileSecrets(project.cwd, project.commands);
   // Exempt the port that the run will listen on. The guard allows connections to it only once the run has bound it.
-  const all = findOwnAddresses({ ...project, allowed: [...(project.allowed ?? []), nameAddress("localhost", listen)] });
+  const all = findUserServerAddresses({
+    ...project,
+    allowed: [...(project.allowed ?? []), normalizeHostPort("localhost", listen)],
+  });
   const addresses = all.filter(({ kind }) => kind === "redis" || postgres !== undefined);
-  checkOwnAddresses(addresses, project);
+  assertAddressesRedirectable(addresses, project);
   const used = all.find((one) => !addresses.includes(one) && one.isInUse && one.file?.isLoaded !== false);
   if (used && !isInPrivateNetwork())
     progress.note(
@@ -186,7 +199,7 @@ async function startDatabase(
   const { environment, progress } = io;
   const server = await setUpDatabase(written, supervisor, io, clock?.serverEnvironment);
   const gateway = await openGateway(server.folder, { isParallel: true, ...hooks }, environment);
-  keepSecret(gateway.password);
+  registerSecret(gateway.password);
   if (await hasPolicies(server.folder, MAIN_DATABASE)) progress.note(BYPASSES_ROW_SECURITY_WARNING);
   // Holdfast's own queries bypass the PostgreSQL proxy, so that they are not counted as the program's database traffic.
   const socket = { host: server.folder, port: POSTGRES_PORT };

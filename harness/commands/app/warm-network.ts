@@ -2,7 +2,7 @@
 // private network.
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import { findNamespaceLauncher, isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
-import { listUnguarded } from "../../core/own-servers/unguarded.ts";
+import { listUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
 import { type AppPlan, listRoles } from "../../program/plan.ts";
 import type { CommandIo } from "../io.ts";
 
@@ -14,13 +14,17 @@ const REACHES_PROVIDERS =
  * @param network the requested `--network` value
  * @throws UnavailableError if the service has processes that the guard cannot cover
  */
-export async function checkNetwork(network: unknown, plan: AppPlan, { cwd, progress }: CommandIo): Promise<boolean> {
+export async function mustBlockExternalHosts(
+  network: unknown,
+  plan: AppPlan,
+  { cwd, progress }: CommandIo,
+): Promise<boolean> {
   if (isInPrivateNetwork()) return false;
   if (network !== "private") {
     progress.note(`Warning: ${REACHES_PROVIDERS}`);
     return false;
   }
-  const unguarded = listUnguarded({ commands: listRoles(plan).map(({ command }) => command.join(" ")), cwd });
+  const unguarded = listUnisolatedPrograms({ commands: listRoles(plan).map(({ command }) => command.join(" ")), cwd });
   if (unguarded.length === 0) {
     progress.note(
       "This system does not allow Holdfast to create a private network. Instead, Holdfast blocks connections from Node processes to external hosts that have no stub.",

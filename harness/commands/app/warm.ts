@@ -4,8 +4,8 @@
 import { join } from "node:path";
 import { chooseExtraPort } from "../../app/real/servers.ts";
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
-import { fillSecretsIn } from "../../core/config/secret-variables.ts";
-import { impossible } from "../../core/errors.ts";
+import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import { JobSource, UntestableJob } from "../../scenario/jobs/source.ts";
 import { type ActionSource, RealTimeRunner } from "../../scenario/real/runner.ts";
 import { openScenarioFile } from "../../scenario/real/scenario-source.ts";
@@ -21,23 +21,23 @@ import type { SimulationSearchOptions } from "../../simulation/explore/search.ts
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
-import { keepOutput } from "./output.ts";
-import { openSurroundings } from "./surroundings.ts";
-import { readService } from "./virtual/read-options.ts";
-import { checkNetwork } from "./warm-network.ts";
+import { discardRunButKeepOutput } from "./output.ts";
+import { openAppTestEnvironment } from "./surroundings.ts";
+import { parseServiceOptions } from "./virtual/read-options.ts";
+import { mustBlockExternalHosts } from "./warm-network.ts";
 
-export const STUBS_IN_TRIALS_MESSAGE =
+export const STUBS_UNSUPPORTED_MESSAGE =
   "The stubs in the --scenario file work only with the fault redeliver, so tests of other faults would call your real providers. Add --only-faults redeliver, or remove `services` from the file.";
 
 /** Options for a run on reused processes. Counterexample files do not store these options. */
-export interface WarmRequest extends JobRedeliveryOptions {
+export interface ReusedProcessOptions extends JobRedeliveryOptions {
   redisBin?: string | undefined;
   showOutput?: boolean | undefined;
   /** True if other faults are tested after this redelivery search. Those tests do not support stubs of third-party services. */
   isBeforeTrials?: boolean | undefined;
 }
 
-export interface WarmContext extends WarmRequest {
+export interface ReusedProcessContext extends ReusedProcessOptions {
   /** Overrides the `--network` value stored with the service. */
   network?: string | undefined;
   simulation: SimulationRef;
@@ -49,8 +49,8 @@ export interface WarmContext extends WarmRequest {
  * Searches for failing schedules on real processes, which are reused between schedules.
  * @param live receives `listRoutes`, for reporting route coverage during the search
  */
-export async function searchWarm(
-  context: WarmContext,
+export async function searchOnReusedProcesses(
+  context: ReusedProcessContext,
   options: SimulationSearchOptions,
   live: { listRoutes?(): Explored["routes"] },
 ): Promise<Explored> {
@@ -80,13 +80,13 @@ export async function searchWarm(
   });
 }
 
-export function replayWarm(context: WarmContext, schedule: FaultSchedule): Promise<Observed> {
+export function replayOnReusedProcesses(context: ReusedProcessContext, schedule: FaultSchedule): Promise<Observed> {
   const own = { seed: schedule.seed, killsSlowStarters: true, replayed: schedule };
   return withRunner(context, own, async (runner) => (await replayScenario(runner, schedule)).run);
 }
 
 async function withRunner<Result>(
-  { simulation, run, io, redisBin, showOutput, network, isBeforeTrials }: WarmContext,
+  { simulation, run, io, redisBin, showOutput, network, isBeforeTrials }: ReusedProcessContext,
   {
     replayed,
     onTestsOpened,
@@ -100,12 +100,12 @@ async function withRunner<Result>(
   work: (runner: RealTimeRunner, source: ActionSource) => Promise<Result>,
 ): Promise<Result> {
   const { cwd, signal, progress } = io;
-  const { postgres, listen: port, warm: _, network: stored, ...service } = fillSecretsIn(simulation.app!);
-  const { plan } = readService(service, cwd, { isVirtual: false });
+  const { postgres, listen: port, warm: _, network: stored, ...service } = expandSecretPlaceholders(simulation.app!);
+  const { plan } = parseServiceOptions(service, cwd, { isVirtual: false });
   // A worker with a hard-coded port 6379 must reach the test's Redis, not the user's.
   const listen = port === undefined ? plan.redelivery && (await chooseExtraPort()) : Number(port);
   // Do not block outside connections if tests of other faults follow, because those run the same jobs without that protection.
-  const refusesOutside = !isBeforeTrials && (await checkNetwork(network ?? stored, plan, io));
+  const refusesOutside = !isBeforeTrials && (await mustBlockExternalHosts(network ?? stored, plan, io));
   const wanted = {
     plan,
     listen,
@@ -120,14 +120,14 @@ async function withRunner<Result>(
   if (tests) onTestsOpened?.(tests);
   if (replayed) tests?.stopAt(replayed);
   const job = plan.redelivery && (await JobSource.open(plan, cwd));
-  if (job?.hosts.length && isBeforeTrials) throw impossible(STUBS_IN_TRIALS_MESSAGE);
+  if (job?.hosts.length && isBeforeTrials) throw invalidOptionsError(STUBS_UNSUPPORTED_MESSAGE);
   const source = tests ?? job ?? (await openScenarioFile(plan.scenario!, cwd));
   const runner = new RealTimeRunner(source, {
     ...{ ...own, plan, cwd, signal, listen, tell },
     redis: await run.findRedis({ redisBin }),
     supervisor: await run.supervisor(),
     outputFolder: join(run.folder.path, "output"),
-    openSurroundings: () => openSurroundings({ ...wanted, listen: listen ?? 0 }, run, io),
+    openSurroundings: () => openAppTestEnvironment({ ...wanted, listen: listen ?? 0 }, run, io),
     onLine: showOutput ? (name, line) => tell(`${name} | ${line}`) : undefined,
   });
   try {
@@ -148,7 +148,7 @@ async function withRunner<Result>(
     return await work(runner, source).finally(() => runner.stop());
   } catch (error) {
     if (runner.spentMs === 0 && !signal.aborted && !(error instanceof UntestableJob) && !isBeforeTrials)
-      keepOutput(error, run.folder, cwd);
+      discardRunButKeepOutput(error, run.folder, cwd);
     throw error;
   }
 }

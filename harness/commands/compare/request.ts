@@ -2,12 +2,12 @@ import { randomInt } from "node:crypto";
 import { existsSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { type SameOption, thresholdNames } from "../../../reports/compare/judge.ts";
+import { type OptionEqualityCheck, thresholdNames } from "../../../reports/compare/judge.ts";
 import { appOptions } from "../../app/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { flagName, isGiven, type OptionTable, type Resolved, shellQuote } from "../../core/config/option.ts";
-import { impossible, UsageError } from "../../core/errors.ts";
+import { flagName, isSetByUser, type OptionTable, type ResolvedOptions, shellQuote } from "../../core/config/option.ts";
+import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { lockOptions } from "../../lock/options.ts";
@@ -16,11 +16,11 @@ import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "../
 import { commonOptions } from "../config/common-options.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
 import { parseWorkloadText } from "../workloads.ts";
-import type { ComparedKind, CompareRequest, ComparisonSide, InterleavedRequest } from "./run.ts";
+import type { ComparedCommandName, CompareRequest, ComparisonSide, InterleavedCompareRequest } from "./run.ts";
 
-export const compareTable = { ...compareOptions, ...commonOptions } as const;
+export const compareOptionTable = { ...compareOptions, ...commonOptions } as const;
 
-type CompareFlags = Resolved<typeof compareTable>;
+type CompareFlags = ResolvedOptions<typeof compareOptionTable>;
 
 /** Validates the options of `harness compare`, without running anything. @throws UsageError */
 export async function makeCompareRequest(
@@ -34,7 +34,7 @@ export async function makeCompareRequest(
   return {
     ...(await resolveRequest(
       ["compare", ...sides.map(shellQuote)].join(" "),
-      compareTable,
+      compareOptionTable,
       options,
       context,
       decided as Record<string, number>,
@@ -46,17 +46,17 @@ export async function makeCompareRequest(
       gateUnpaired: values.gateUnpaired,
       strict: values.strict,
       force: values.force,
-      sameOption,
+      sameOption: isSameOptionValue,
     },
   };
 }
 
 /** Validates the options of `harness compare --run` and `--calibrate`, which run base and head alternately. */
-export async function makeInterleavedRequest(
+export async function makeInterleavedCompareRequest(
   options: CompareFlags,
   sides: readonly string[],
   context: RequestContext,
-): Promise<InterleavedRequest> {
+): Promise<InterleavedCompareRequest> {
   const { values } = options;
   const { calibrate, common, round, seed = randomInt(2 ** 32) } = values;
   const request = await makeCompareRequest(options, sides, context, { seed });
@@ -69,7 +69,10 @@ export async function makeInterleavedRequest(
       { code: "MISSING_ARGUMENT" },
     );
   }
-  const [base, head] = [readSide(first, common, context.cwd), readSide(second, common, context.cwd)];
+  const [base, head] = [
+    parseBaseOrHeadArgument(first, common, context.cwd),
+    parseBaseOrHeadArgument(second, common, context.cwd),
+  ];
   if (base.kind !== head.kind) {
     throw new UsageError(`A ${base.kind} run cannot be compared with a ${head.kind} run.`, { code: "NOT_COMPARABLE" });
   }
@@ -95,13 +98,13 @@ function thresholdsOf(list: CompareFlags["values"]["threshold"]): Record<string,
 function refuseImpossible({ values, origins }: CompareFlags): void {
   const runs = values.run || values.calibrate;
   const pointless = (["common", "pairs", "round", "seed"] as const).find(
-    (key) => !runs && isGiven(origins[key]) && origins[key]?.kind !== "file",
+    (key) => !runs && isSetByUser(origins[key]) && origins[key]?.kind !== "file",
   );
   if (pointless !== undefined) {
-    throw impossible(`--${pointless} works only with --run or --calibrate. Add one of them.`);
+    throw invalidOptionsError(`--${pointless} works only with --run or --calibrate. Add one of them.`);
   }
   if (runs && values.gateUnpaired) {
-    throw impossible("--gate-unpaired applies only to two stored results. Remove it.");
+    throw invalidOptionsError("--gate-unpaired applies only to two stored results. Remove it.");
   }
 }
 
@@ -119,7 +122,7 @@ const optionsOf: Readonly<Record<RunResult["kind"], OptionTable>> = {
  * Whether an option has the same value in the two compared runs. 1200 and 1200/min are the same rate, and a missing option has its
  * default.
  */
-export const sameOption: SameOption = (kind, key, base, head) => {
+export const isSameOptionValue: OptionEqualityCheck = (kind, key, base, head) => {
   const option = optionsOf[kind][key];
   if (option === undefined) return false;
   const read = (text: string) => {
@@ -132,10 +135,10 @@ export const sameOption: SameOption = (kind, key, base, head) => {
   return tryOr(() => isDeepStrictEqual(valuesOf(base), valuesOf(head)), false);
 };
 
-const comparedKinds = ["lock", "converge", "matrix", "bench"] as const satisfies readonly ComparedKind[];
+const comparedKinds = ["lock", "converge", "matrix", "bench"] as const satisfies readonly ComparedCommandName[];
 
 /** The options that `harness compare` sets itself for both the base and the head run. */
-const decided: Readonly<Record<ComparedKind, readonly string[]>> = {
+const decided: Readonly<Record<ComparedCommandName, readonly string[]>> = {
   lock: ["rounds", "duration", "control"],
   converge: ["time"],
   matrix: [],
@@ -149,11 +152,11 @@ const always = ["seed", "json", "out", "reporter", "dryRun", "printConfig", "qui
  * [OPTIONS]`. The `--common` options come first. A build is the folder of a built checkout, or a `bin.js`. The path of any other
  * folder names a project, in which the command runs.
  */
-export function readSide(text: string, common: string | undefined, cwd: string): ComparisonSide {
-  const [shared, own] = [readWords(splitWords(common ?? ""), cwd), readWords(splitWords(text), cwd)];
+export function parseBaseOrHeadArgument(text: string, common: string | undefined, cwd: string): ComparisonSide {
+  const [shared, own] = [readWords(splitShellWords(common ?? ""), cwd), readWords(splitShellWords(text), cwd)];
   const kinds = [...new Set([shared.kind, own.kind].filter((kind) => kind !== undefined))];
   if (kinds.length > 1)
-    throw impossible(
+    throw invalidOptionsError(
       `${text}: --common selects the command ${shared.kind}, but this argument selects ${own.kind}. Use the same command in both.`,
     );
   const kind = kinds[0] ?? "lock";
@@ -174,7 +177,7 @@ export function readSide(text: string, common: string | undefined, cwd: string):
 interface Words {
   bin: string | undefined;
   project: string | undefined;
-  kind: ComparedKind | undefined;
+  kind: ComparedCommandName | undefined;
   args: string[];
 }
 
@@ -217,20 +220,20 @@ function isFile(path: string): boolean {
   return existsSync(path) && statSync(path).isFile();
 }
 
-function refuseDecided(kind: ComparedKind, args: readonly string[]): void {
+function refuseDecided(kind: ComparedCommandName, args: readonly string[]): void {
   for (const key of [...always, ...decided[kind]]) {
     const flag = `--${flagName(key)}`;
     if (!args.some((word) => word === flag || word === `--no-${flagName(key)}` || word.startsWith(`${flag}=`)))
       continue;
     const instead = { rounds: "--pairs", duration: "--round", time: "--round", seed: "--seed" }[key];
-    throw impossible(
+    throw invalidOptionsError(
       `The comparison sets ${flag} itself${instead === undefined ? "" : `. Pass ${instead} to harness compare instead`}.`,
     );
   }
 }
 
 /** Splits a text into words, as a POSIX shell does. Quotes work, but variables and patterns are not replaced. */
-export function splitWords(text: string): string[] {
+export function splitShellWords(text: string): string[] {
   const words: string[] = [];
   let word: string | undefined;
   let quote: string | undefined;

@@ -1,23 +1,32 @@
 import { readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type CompareMeta, compareResults, differencesOf, refusal } from "../../../reports/compare/compare.ts";
+import {
+  type CompareMeta,
+  compareResults,
+  explainWhyNotComparable,
+  listRunSettingDifferences,
+} from "../../../reports/compare/compare.ts";
 import type { CompareOptions } from "../../../reports/compare/judge.ts";
-import { calibrationOf, confirmComparison, needsConfirmation } from "../../../reports/compare/verdict.ts";
+import {
+  confirmComparison,
+  regressionNeedsConfirmation,
+  suggestThresholdsFromNoise,
+} from "../../../reports/compare/verdict.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { HarnessError, UnavailableError, UsageError } from "../../core/errors.ts";
-import { makeFolders, writing } from "../../core/storage-error.ts";
-import { type Supervisor, spawnOwned, startSupervisor } from "../../core/supervisor/parent.ts";
+import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
+import { type Supervisor, spawnSupervised, startSupervisor } from "../../core/supervisor/parent.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import type { CompareResult } from "../../results/compare-schema.ts";
-import { measurementsOf } from "../../results/lock-metrics.ts";
+import { collectLockMeasurements } from "../../results/lock-metrics.ts";
 import { parseResult, type Result, type RunResult } from "../../results/result-schema.ts";
-import { uniteRounds } from "../../results/unite-rounds.ts";
+import { mergeRunsAsRounds } from "../../results/unite-rounds.ts";
 import { roundsForComparison } from "../../statistics/significance.ts";
 import type { CommandIo } from "../io.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
-import { type FoundResult, findResult } from "../stored-run.ts";
+import { findResult, type LabelledStoredResult } from "../stored-run.ts";
 import type { Progress } from "../terminal.ts";
 
 /** The validated options of `harness compare`, whether it compares stored results or runs both versions with `--run`. */
@@ -26,10 +35,10 @@ export interface CompareRequest extends ResolvedRequest {
   sides: readonly string[];
 }
 
-export type ComparedKind = "lock" | "converge" | "matrix" | "bench";
+export type ComparedCommandName = "lock" | "converge" | "matrix" | "bench";
 
 /** The checked options of `harness compare --run`. */
-export interface InterleavedRequest extends CompareRequest {
+export interface InterleavedCompareRequest extends CompareRequest {
   base: ComparisonSide;
   head: ComparisonSide;
   pairs: number;
@@ -42,7 +51,7 @@ export interface InterleavedRequest extends CompareRequest {
 export interface ComparisonSide {
   /** The name of the base or head in reports: the argument as the user wrote it. */
   label: string;
-  kind: ComparedKind;
+  kind: ComparedCommandName;
   /** The absolute path of the `harness` executable to run. */
   bin: string;
   /** True if the user named another Holdfast build to run, which may lack some of this version's options. */
@@ -57,7 +66,10 @@ export interface ComparisonSide {
  * Interleaves base and head, and compares them pair by pair. If there is a regression, a second batch of pairs must confirm it before the comparison
  * fails.
  */
-export async function compareRun(request: InterleavedRequest, io: CommandIo): Promise<RecordedRun<CompareResult>> {
+export async function runInterleavedComparison(
+  request: InterleavedCompareRequest,
+  io: CommandIo,
+): Promise<RecordedRun<CompareResult>> {
   const startedMs = performance.now();
   const { seed, pairs } = request;
   return await recordRun({ kind: "compare", request, io }, async (run) => {
@@ -76,7 +88,7 @@ export async function compareRun(request: InterleavedRequest, io: CommandIo): Pr
       );
     }
     const { folder } = run;
-    folder.writePlan(planOf(request));
+    folder.writePlan(buildComparisonPlan(request));
     const judge = (played: readonly PlayedPair[]) => judged(request, played, metaOf(request, run));
     const cutShort = (played: readonly PlayedPair[], reason: string): CompareResult => ({
       ...(played.length > 0 ? judge(played) : noPair(request, metaOf(request, run))),
@@ -109,7 +121,7 @@ export async function compareRun(request: InterleavedRequest, io: CommandIo): Pr
     const reason = run.interruption();
     if (reason !== undefined) return cutShort(first, reason);
     const result = judge(first);
-    if (!needsConfirmation(result) || request.calibrate) return result;
+    if (!regressionNeedsConfirmation(result) || request.calibrate) return result;
     io.progress.note("Possible regression. Running a second batch of rounds to confirm it.");
     const second = await playAll(batch(2), context);
     const confirmed = second.length === pairs ? confirmComparison(result, judge(second), request.statistics) : result;
@@ -120,8 +132,8 @@ export async function compareRun(request: InterleavedRequest, io: CommandIo): Pr
 }
 
 /** Implements `harness compare --run --dry-run`: checks that the options of both base and head are valid. */
-export async function validateBothPlans(
-  request: InterleavedRequest,
+export async function validateBaseAndHeadPlans(
+  request: InterleavedCompareRequest,
   { cwd, environment, signal }: CommandIo,
 ): Promise<void> {
   const supervisor = await startSupervisor({ runId: `compare-${process.pid}-planned` });
@@ -149,7 +161,7 @@ async function refuseUnplannable(
 }
 
 /** Builds the plan of `harness compare --run`, which --dry-run prints and plan.json stores. */
-export function planOf({ base, head, roundMs, calibrate, seed, pairs }: InterleavedRequest) {
+export function buildComparisonPlan({ base, head, roundMs, calibrate, seed, pairs }: InterleavedCompareRequest) {
   const side = ({ label, kind, bin, cwd, args }: ComparisonSide) => ({ label, kind, bin, cwd, args: [...args] });
   return {
     schema: "harness.plan/1",
@@ -167,12 +179,12 @@ export function planOf({ base, head, roundMs, calibrate, seed, pairs }: Interlea
 /** How many pairs of base and head rounds to discard as warm-up: the first, unless it is the only one. */
 const warmupOf = (pairs: number): number => (pairs > 1 ? 1 : 0);
 
-function judged(request: InterleavedRequest, played: readonly PlayedPair[], meta: CompareMeta): CompareResult {
+function judged(request: InterleavedCompareRequest, played: readonly PlayedPair[], meta: CompareMeta): CompareResult {
   const [base, head] = [unite(played, "base"), unite(played, "head")];
   const options: CompareOptions = { ...request.statistics, paired: true, warmupRounds: warmupOf(played.length) };
   const result = compareResults(base, head, options, meta);
   if (!request.calibrate) return result;
-  const calibration = calibrationOf(result, options.thresholds);
+  const calibration = suggestThresholdsFromNoise(result, options.thresholds);
   const own = Object.fromEntries(calibration.map(({ metric, threshold }) => [metric, threshold]));
   // Compare again with the calibrated thresholds, so that a calibration does not report noise as a regression.
   return {
@@ -182,7 +194,7 @@ function judged(request: InterleavedRequest, played: readonly PlayedPair[], meta
 }
 
 function unite(played: readonly PlayedPair[], side: "base" | "head"): RunResult {
-  return uniteRounds(
+  return mergeRunsAsRounds(
     played.map((pair) => (played.every(hasBenchmarks) ? withBenchmarkTimings(pair[side]) : pair[side])) as [
       RunResult,
       ...RunResult[],
@@ -190,7 +202,7 @@ function unite(played: readonly PlayedPair[], side: "base" | "head"): RunResult 
   );
 }
 
-function metaOf(request: InterleavedRequest, run: Run<"compare">): CompareMeta {
+function metaOf(request: InterleavedCompareRequest, run: Run<"compare">): CompareMeta {
   const { base, head, calibrate } = request;
   return {
     ...run.envelope(),
@@ -213,7 +225,7 @@ function interruption(reason: string, played: number, pairs: number): Pick<Compa
 
 /** The placeholder result of a comparison that ended before base and head had each completed a round. */
 function noPair(
-  { base, head, statistics }: InterleavedRequest,
+  { base, head, statistics }: InterleavedCompareRequest,
   { labels, ...meta }: CompareMeta,
 ): Omit<CompareResult, "status" | "statusReason"> {
   const side = ({ kind, args }: ComparisonSide, label: string): CompareResult["base"] => ({
@@ -252,11 +264,16 @@ function noPair(
 }
 
 /** Compares two stored results, and stores the comparison. */
-export async function compareStored(request: CompareRequest, io: CommandIo): Promise<RecordedRun<CompareResult>> {
+export async function compareStoredResults(
+  request: CompareRequest,
+  io: CommandIo,
+): Promise<RecordedRun<CompareResult>> {
   const place = { cwd: io.cwd, out: request.outFolder };
   const [baseName = "", headName = "latest"] = request.sides;
   const [base, head] = [findResult(baseName, place), findResult(headName, place)];
-  const refused = refusal(differencesOf(base.result, head.result, request.statistics.sameOption));
+  const refused = explainWhyNotComparable(
+    listRunSettingDifferences(base.result, head.result, request.statistics.sameOption),
+  );
   if (base.result.kind !== head.result.kind)
     throw new UsageError(
       `A ${base.result.kind} result cannot be compared with a ${head.result.kind} result (${base.label}, ${head.label}).`,
@@ -277,7 +294,7 @@ export async function compareStored(request: CompareRequest, io: CommandIo): Pro
 }
 
 /** Warns if a compared run was interrupted or has no verdict, because its findings may then be incomplete. */
-function warningsAbout(side: "base" | "head", { result }: FoundResult): string[] {
+function warningsAbout(side: "base" | "head", { result }: LabelledStoredResult): string[] {
   if (result.status === "interrupted") return [`The ${side} was interrupted, so its findings may be incomplete.`];
   if (result.status === "unknown") return [`The ${side} has no verdict: ${result.statusReason}`];
   return [];
@@ -321,7 +338,7 @@ async function* playPairs(
     const number = plan.firstNumber + index;
     const results: Partial<PlayedPair> = {};
     try {
-      for (const name of orderOf(number)) {
+      for (const name of baseHeadRunOrder(number)) {
         const done = 2 * (number - 1) + Object.keys(results).length;
         const elapsedMs = performance.now() - startedMs;
         progress.update({
@@ -359,7 +376,7 @@ async function playAll(plan: PairPlan, context: PairContext): Promise<PlayedPair
 }
 
 /** Whether base or head runs first in a pair of rounds. The order alternates (ABBA). */
-export function orderOf(number: number): readonly ("base" | "head")[] {
+export function baseHeadRunOrder(number: number): readonly ("base" | "head")[] {
   return number % 2 === 1 ? ["base", "head"] : ["head", "base"];
 }
 
@@ -391,7 +408,7 @@ interface ProcessContext {
 /** Runs one base or head round in a child process, using that version's Holdfast build, and returns its result. */
 async function runSide(order: RoundOrder, context: ProcessContext): Promise<Result> {
   const { side, folder } = order;
-  writing(folder, () => makeFolders(folder));
+  withStorageErrors(folder, () => makeFolders(folder));
   const { code, stdout, stderr } = await run(side, [...side.args, ...roundArgs(order)], context);
   context.signal.throwIfAborted();
   if (stdout.trim() === "") throw failureOf(side, code, stderr);
@@ -457,7 +474,7 @@ async function run(
     exitCode = null,
     stdout,
     stderr,
-  } = await spawnOwned(supervisor, process.execPath, [side.bin, side.kind, ...args], options);
+  } = await spawnSupervised(supervisor, process.execPath, [side.bin, side.kind, ...args], options);
   return { code: exitCode, stdout: String(stdout), stderr: String(stderr) };
 }
 
@@ -487,7 +504,7 @@ const hasBenchmarks = ({ base, head }: Record<"base" | "head", RunResult>): bool
 function withBenchmarkTimings(result: RunResult): RunResult {
   if (result.kind !== "lock") return result;
   const arms = result.arms.map((arm) => {
-    const { latency } = measurementsOf(result, arm);
+    const { latency } = collectLockMeasurements(result, arm);
     if (!latency) return arm;
     const { acquire, release, reference } = latency;
     return {

@@ -1,17 +1,17 @@
 import { agentOptions } from "../../agents/options.ts";
 import { COMMAND_FAULTS, LOCK_SEARCH_FAULTS } from "../../contracts/command-fault.ts";
 import {
-  duration,
+  durationParser,
   flag,
+  integerParser,
   listOption,
   type OptionTable,
+  type OptionValueParser,
   oneOf,
   option,
-  seed,
-  shard,
-  text,
-  type ValueType,
-  whole,
+  seedParser,
+  shardParser,
+  stringParser,
 } from "../../core/config/option.ts";
 import { UnitError } from "../../core/config/units.ts";
 import { lockOptions } from "../../lock/options.ts";
@@ -25,7 +25,7 @@ export interface MetricThreshold {
   share: number;
 }
 
-const metricThreshold: ValueType<MetricThreshold> = {
+const metricThreshold: OptionValueParser<MetricThreshold> = {
   argument: "METRIC=PCT",
   parse(written) {
     const [, metric = "", percent = ""] = /^\s*([\w.]+)\s*=\s*(\d+(?:\.\d+)?)\s*%?\s*$/.exec(written) ?? [];
@@ -64,25 +64,25 @@ export const compareOptions = {
   }),
   common: option({
     group: runs,
-    type: text("OPTIONS"),
+    type: stringParser("OPTIONS"),
     examples: ["'lock --rate 600 --faults none'", "'converge --crdt document'"],
     summary: "Options for both sides",
   }),
   pairs: option({
     group: runs,
-    type: whole({ max: 1_000 }),
+    type: integerParser({ max: 1_000 }),
     default: "12",
     summary: "Number of rounds that BASE and HEAD each run. The first pair is a warm-up, unless there is only one",
   }),
   round: option({
     group: runs,
-    type: duration(),
+    type: durationParser(),
     whenAbsent: "5s for lock, 2s for converge, 100ms for each benchmark",
     summary: "How long one round takes",
   }),
   seed: option({
     group: runs,
-    type: seed,
+    type: seedParser,
     whenAbsent: "random",
     summary: "Random seed. In each pair of rounds, BASE and HEAD use the same seed",
   }),
@@ -92,10 +92,10 @@ const group = "Measurement";
 
 /** Options of `harness bench`. */
 export const benchOptions = {
-  time: option({ group, type: duration(), default: "100ms", summary: "Time for each benchmark in each round" }),
+  time: option({ group, type: durationParser(), default: "100ms", summary: "Time for each benchmark in each round" }),
   rounds: option({
     group,
-    type: whole({ max: 1_000 }),
+    type: integerParser({ max: 1_000 }),
     default: "10",
     summary: "Number of times that each benchmark is repeated",
   }),
@@ -106,7 +106,7 @@ export const benchOptions = {
 export const exploreOptions = {
   lock: option({
     group: "Search",
-    type: text("NAME|FILE"),
+    type: stringParser("NAME|FILE"),
     default: "set-nx",
     examples: ["set-nx", "./my-lock.ts"],
     summary: "The lock to test: a name, or a module of your own",
@@ -116,25 +116,25 @@ export const exploreOptions = {
   check: { ...lockOptions.check, group: "Search" },
   time: option({
     group: "Search",
-    type: duration(),
+    type: durationParser(),
     default: "10s",
     summary:
       "CPU time for the search, summed over all cores. For a lock, a fixed set of schedules always runs, even if that takes longer",
   }),
   schedules: option({
     group: "Search",
-    type: whole({ max: 100_000_000 }),
+    type: integerParser({ max: 100_000_000 }),
     whenAbsent: "as many as fit into --time",
     summary: "Number of schedules. With the same seed, the findings are the same on any machine",
   }),
   cores: option({
     alias: "threads",
     group: "Search",
-    type: whole({ max: 256 }),
+    type: integerParser({ max: 256 }),
     whenAbsent: "one per core, if the search is long enough",
     summary: "Number of processes that run schedules",
   }),
-  seed: option({ group: "Search", type: seed, whenAbsent: "random", summary: "Seed for all random choices" }),
+  seed: option({ group: "Search", type: seedParser, whenAbsent: "random", summary: "Seed for all random choices" }),
   faults: listOption({
     group: "Search",
     type: { ...oneOf("none", ...COMMAND_FAULTS), argument: "NAME" },
@@ -149,7 +149,7 @@ export const exploreOptions = {
   }),
   shard: option({
     group: "Search",
-    type: shard,
+    type: shardParser,
     examples: ["2/5"],
     summary: "For simulations: split each search into n shards, and run one. Combine the results with harness merge",
   }),
@@ -163,7 +163,7 @@ const course = "Course";
 export const matrixOptions = {
   lock: listOption({
     group: tested,
-    type: text("NAME|FILE"),
+    type: stringParser("NAME|FILE"),
     whenAbsent: "all built-in locks",
     examples: ["set-nx", "./my-lock.ts"],
     summary: "The lock to test: a name, or a module of your own",
@@ -173,7 +173,7 @@ export const matrixOptions = {
   scenario: listOption({
     variable: "HARNESS_MATRIX_CASE",
     group: tested,
-    type: text("NAME"),
+    type: stringParser("NAME"),
     whenAbsent: "every case",
     examples: ["slow-job", "pause-after-grant"],
     summary: "The matrix case to run",
@@ -182,23 +182,28 @@ export const matrixOptions = {
     group: tested,
     summary: "Test Holdfast's own checks: they must detect the deliberately broken locks, and pass the correct ones",
   }),
-  repeat: option({ group: course, type: whole({ max: 1_000 }), default: "1", summary: "How often each cell runs" }),
-  seed: option({ group: course, type: seed, whenAbsent: "random", summary: "Random seed for the plans" }),
+  repeat: option({
+    group: course,
+    type: integerParser({ max: 1_000 }),
+    default: "1",
+    summary: "How often each cell runs",
+  }),
+  seed: option({ group: course, type: seedParser, whenAbsent: "random", summary: "Random seed for the plans" }),
   sideBySide: option({
     group: course,
-    type: whole({ max: 256 }),
+    type: integerParser({ max: 256 }),
     whenAbsent: "4 for each core",
     summary: "Number of matrix cells (one lock in one failure case) to run in parallel",
   }),
   shard: option({
     group: course,
-    type: shard,
+    type: shardParser,
     examples: ["2/5"],
     summary: "Split the run into n shards, and run one. Combine the results with harness merge",
   }),
   resume: option({
     group: course,
-    type: text("DIR"),
+    type: stringParser("DIR"),
     examples: ["harness-results/latest"],
     summary: "Run the missing cells of an interrupted matrix",
   }),

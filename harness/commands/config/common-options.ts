@@ -1,4 +1,4 @@
-import { flag, listOption, option, text } from "../../core/config/option.ts";
+import { flag, listOption, option, stringParser } from "../../core/config/option.ts";
 
 const group = "Output and configuration";
 
@@ -6,20 +6,20 @@ const group = "Output and configuration";
 export const commonOptions = {
   out: option({
     group,
-    type: text("DIR"),
+    type: stringParser("DIR"),
     default: "harness-results",
     summary: "Folder for results. Each run creates its own subfolder",
   }),
   json: flag({ group, summary: "Print the result as one JSON document on stdout" }),
   reporter: listOption({
     group,
-    type: text("NAME|FILE"),
+    type: stringParser("NAME|FILE"),
     default: ["terminal", "html"],
     summary: "Reports to generate: names, or a module of your own",
   }),
   config: option({
     group,
-    type: text("FILE"),
+    type: stringParser("FILE"),
     whenAbsent: "harness.config.{ts,js,json}, or harness in package.json",
     summary: "Configuration file",
   }),
@@ -29,14 +29,14 @@ export const commonOptions = {
   color: flag({ group, default: "true", summary: "Use no colours (the variables NO_COLOR and FORCE_COLOR work too)" }),
 } as const;
 
-export const KNOWN_FILE = "harness.known.yaml";
+export const KNOWN_FINDINGS_FILE = "harness.known.yaml";
 
 /** The `--known` option, shared by the commands that can tolerate known findings. In a configuration file, it is at the top level. */
-export const knownOptions = {
+export const knownFindingsOptions = {
   known: option({
     group,
-    type: text("FILE"),
-    whenAbsent: `${KNOWN_FILE}, if it exists in the working folder`,
+    type: stringParser("FILE"),
+    whenAbsent: `${KNOWN_FINDINGS_FILE}, if it exists in the working folder`,
     summary: "File of known findings, which do not fail the run. With --known none, every finding fails the run",
   }),
 } as const;

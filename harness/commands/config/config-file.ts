@@ -6,21 +6,21 @@ import { virtualOptions } from "../../app/virtual/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import {
-  fileKey,
+  configFileKey,
   flagName,
   type Option,
+  type OptionOrigin,
   type OptionSource,
   type OptionTable,
-  type Origin,
 } from "../../core/config/option.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { loadModule, reasonNotLoaded } from "../../core/load-module.ts";
-import { parseJson, peekJson, readTextFile } from "../../core/text-file.ts";
+import { parseJson, readTextFile, tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { whyNotLoadable } from "../module-probe.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "./command-options.ts";
-import { commonOptions, knownOptions } from "./common-options.ts";
+import { commonOptions, knownFindingsOptions } from "./common-options.ts";
 
 /** The commands that have a section in the configuration file. */
 const sections: Readonly<Record<string, OptionTable>> = {
@@ -34,7 +34,7 @@ const sections: Readonly<Record<string, OptionTable>> = {
 };
 
 /** The options at the top level of the file. They apply to every command. */
-const topOptions: OptionTable = { ...commonOptions, ...knownOptions, seed: lockOptions.seed };
+const topOptions: OptionTable = { ...commonOptions, ...knownFindingsOptions, seed: lockOptions.seed };
 
 export interface ConfigFile {
   /** The absolute path of the file. Paths in the file are relative to its folder. */
@@ -48,7 +48,7 @@ const fileNames = ["ts", "mts", "js", "mjs", "cjs", "json", "cts", "jsonc", "jso
 );
 
 /** Warnings of files that look like a configuration, but have a name that is not read. */
-export function unreadConfigFiles(folder: string): string[] {
+export function warnOfMisnamedConfigFiles(folder: string): string[] {
   return tryOr(() => readdirSync(folder), [])
     .filter((name) => /^(harness|holdfast)\.config(\.\w+)?(\.txt)?$/i.test(name))
     .map(
@@ -115,7 +115,7 @@ function findConfigFile(folder: string): string | undefined {
 }
 
 /** Whether package.json has a `harness` key. An unparsable file counts as having none, because npm reports that error. */
-const hasSection = (manifest: string): boolean => "harness" in Object(peekJson(manifest));
+const hasSection = (manifest: string): boolean => "harness" in Object(tryReadJsonFile(manifest));
 
 async function load(path: string, shown: string): Promise<unknown> {
   try {
@@ -166,7 +166,7 @@ function tableSchema(table: OptionTable): z.ZodObject {
         const { summary, repeatable, boolean, inFile } = option;
         const one = repeatable ? many : boolean ? z.union([z.boolean(), z.string()]) : single;
         const type = inFile?.map ? z.union([z.record(z.string(), single), one]) : one;
-        return [fileKey(key, option), type.describe(summary).optional()];
+        return [configFileKey(key, option), type.describe(summary).optional()];
       }),
     ),
   );
@@ -178,7 +178,7 @@ function explain(issue: z.core.$ZodIssue): string {
     const key = issue.keys[0] ?? "";
     const section = issue.path[0] === undefined ? undefined : sections[String(issue.path[0])];
     const known = section
-      ? Object.entries(section).map(([name, option]) => fileKey(name, option))
+      ? Object.entries(section).map(([name, option]) => configFileKey(name, option))
       : [...Object.keys(commonOptions).filter((name) => !flagsOnly.has(name)), ...Object.keys(sections)];
     return `there is no option "${place === "" ? key : `${place}.${key}`}".${elsewhere(key, section) ?? didYouMean(key, known)}`;
   }
@@ -190,7 +190,7 @@ function explain(issue: z.core.$ZodIssue): string {
 function elsewhere(key: string, section: OptionTable | undefined): string | undefined {
   for (const [name, table] of Object.entries(sections)) {
     const meant = Object.entries(table).find(([option]) => option === key || flagName(option) === key);
-    if (meant) return ` It is written ${name}: { ${fileKey(...meant)}: ... }.`;
+    if (meant) return ` It is written ${name}: { ${configFileKey(...meant)}: ... }.`;
   }
   const common = section && Object.keys(commonOptions).find((option) => option === key || flagName(option) === key);
   return common === undefined ? undefined : ` ${common} belongs at the top level, not under a command.`;
@@ -198,7 +198,7 @@ function elsewhere(key: string, section: OptionTable | undefined): string | unde
 
 /** Maps a key in the configuration file to its option's key. */
 function optionKey(table: OptionTable, key: string): string {
-  return Object.entries(table).find(([name, option]) => fileKey(name, option) === key)?.[0] ?? key;
+  return Object.entries(table).find(([name, option]) => configFileKey(name, option) === key)?.[0] ?? key;
 }
 
 function textsOf(value: unknown, isMap = false): string[] {
@@ -212,7 +212,7 @@ function textsOf(value: unknown, isMap = false): string[] {
 /**
  * The base of an option's relative paths: the folder of the configuration file that set it, or the working directory.
  */
-export function baseFolder(origin: Origin | undefined, { file, cwd }: PathContext): string {
+export function baseFolderOfOption(origin: OptionOrigin | undefined, { file, cwd }: PathContext): string {
   return origin?.kind === "file" && file ? dirname(file.path) : cwd;
 }
 
@@ -222,8 +222,11 @@ interface PathContext {
 }
 
 /** The absolute path of the file that an option names, if any. */
-export const pathOf = <Path extends string | undefined>(path: Path, origin: Origin | undefined, context: PathContext) =>
-  (path === undefined ? undefined : resolve(baseFolder(origin, context), path)) as Path;
+export const resolveOptionPath = <Path extends string | undefined>(
+  path: Path,
+  origin: OptionOrigin | undefined,
+  context: PathContext,
+) => (path === undefined ? undefined : resolve(baseFolderOfOption(origin, context), path)) as Path;
 
 /** The type that a configuration file accepts for an option value. Numbers may also be strings in command-line syntax, such as `15s`. */
 type Written<Value> = Value extends boolean
@@ -238,7 +241,7 @@ type Written<Value> = Value extends boolean
 type WrittenFault = string | Readonly<Record<string, unknown>>;
 
 /** The type of one command's section in the configuration file, derived from the command's option definitions. */
-export type Section<Table extends OptionTable> = {
+export type ConfigFileSection<Table extends OptionTable> = {
   readonly [Key in Exclude<keyof Table, "config" | "printConfig">]?: Key extends "faults"
     ? WrittenFault | readonly WrittenFault[]
     : Table[Key] extends Option<infer Value>
@@ -249,15 +252,15 @@ export type Section<Table extends OptionTable> = {
 };
 
 /** The contents of `harness.config.ts`: options of every command at the top, those of one command under its name. */
-export interface Config extends Section<typeof commonOptions & typeof knownOptions> {
+export interface Config extends ConfigFileSection<typeof commonOptions & typeof knownFindingsOptions> {
   readonly seed?: number;
-  readonly app?: Section<typeof appOptions & typeof virtualOptions>;
-  readonly lock?: Section<typeof lockOptions>;
-  readonly matrix?: Section<typeof matrixOptions>;
-  readonly explore?: Section<typeof exploreOptions>;
-  readonly converge?: Section<typeof convergeOptions>;
-  readonly bench?: Section<typeof benchOptions>;
-  readonly compare?: Omit<Section<typeof compareOptions>, "threshold"> & {
+  readonly app?: ConfigFileSection<typeof appOptions & typeof virtualOptions>;
+  readonly lock?: ConfigFileSection<typeof lockOptions>;
+  readonly matrix?: ConfigFileSection<typeof matrixOptions>;
+  readonly explore?: ConfigFileSection<typeof exploreOptions>;
+  readonly converge?: ConfigFileSection<typeof convergeOptions>;
+  readonly bench?: ConfigFileSection<typeof benchOptions>;
+  readonly compare?: Omit<ConfigFileSection<typeof compareOptions>, "threshold"> & {
     /** The slowdown, in percent, at which each metric fails a comparison: `{ p99: 15, "acquire.p50": 8 }`. */
     readonly thresholds?: Readonly<Record<string, number | string>>;
   };

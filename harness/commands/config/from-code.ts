@@ -1,6 +1,6 @@
 import { fileURLToPath } from "node:url";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { fileKey, type OptionSource, type OptionTable } from "../../core/config/option.ts";
+import { configFileKey, type OptionSource, type OptionTable } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { UsageError } from "../../core/errors.ts";
 
@@ -10,10 +10,10 @@ const aboutTheCall: ReadonlySet<string> = new Set(["config", "cwd", "signal", "o
 const commandLineOnly: ReadonlySet<string> = new Set(["json", "dryRun", "quiet", "color", "printConfig"]);
 
 /** Converts the options of a JavaScript API call to command-line strings, so that the CLI's parsers can validate them. */
-export function fromCode(table: OptionTable, given: object, caller: string): OptionSource {
+export function optionSourceFromApiCall(table: OptionTable, given: object, caller: string): OptionSource {
   const texts: Record<string, readonly string[]> = {};
   const options = Object.entries(table).filter(([key]) => !commandLineOnly.has(key));
-  const byName = new Map(options.map(([key, option]) => [fileKey(key, option), { key, option }]));
+  const byName = new Map(options.map(([key, option]) => [configFileKey(key, option), { key, option }]));
   for (const [name, value] of Object.entries(given)) {
     if (value === undefined || aboutTheCall.has(name)) continue;
     const found = byName.get(name);

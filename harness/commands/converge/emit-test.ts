@@ -6,8 +6,8 @@ import type { CrdtRef } from "../../converge/plan.ts";
 import { type AnyContent, contentOf, formatReplayFile } from "../../converge/replay-file.ts";
 import { UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
-import { markSecretsInFile } from "../../core/secrets.ts";
-import { makeFolders, writing } from "../../core/storage-error.ts";
+import { withSecretPlaceholdersInText } from "../../core/secrets.ts";
+import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { keepFirstFailurePerCause } from "../../results/converge-causes.ts";
 import { writeAtomically } from "../../results/store.ts";
 import {
@@ -34,7 +34,7 @@ export function checkTestFileCreatable(path: string | undefined): void {
     });
   }
   if (!existsSync(dirname(path))) return;
-  writing(path, () => writeFileSync(path, "", { flag: "wx" }), ELSEWHERE);
+  withStorageErrors(path, () => writeFileSync(path, "", { flag: "wx" }), ELSEWHERE);
   rmSync(path);
 }
 
@@ -60,9 +60,9 @@ export function writeRegressionTests(
     return `${status === "failed" ? "No failure is reproducible" : "Nothing failed"}, so ${path} was not written.\n`;
   const write = () => {
     makeFolders(dirname(path));
-    writeAtomically(path, markSecretsInFile(formatTestFile(testFile, tests)));
+    writeAtomically(path, withSecretPlaceholdersInText(formatTestFile(testFile, tests)));
   };
-  writing(path, write, ELSEWHERE);
+  withStorageErrors(path, write, ELSEWHERE);
   return `${path}: ${plural(tests.length, "test")} for ${testFile.runner}.\n`;
 }
 

@@ -7,34 +7,34 @@ import { convergeDefaults, convergeOptions } from "../../converge/options.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
 import {
   flagName,
-  type Origin,
-  type Overrides,
-  type Resolved,
+  type OptionOrigin,
+  type OptionOverrideRules,
+  type ResolvedOptions,
+  resetOverriddenOptions,
   splitList,
-  withoutOverridden,
 } from "../../core/config/option.ts";
 import { replayCommand } from "../../core/config/rerun-command.ts";
-import { impossible } from "../../core/errors.ts";
-import { commonOptions, knownOptions } from "../config/common-options.ts";
-import { baseFolder, pathOf } from "../config/config-file.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
+import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
+import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
-import { findWorkload, refuseUnloadable } from "../workloads.ts";
+import { findWorkload, rejectUnloadableModule } from "../workloads.ts";
 import { checkTestFileCreatable, userModulePath } from "./emit-test.ts";
 import type { ConvergeRequest } from "./run.ts";
 
-export const convergeOptionTable = { ...convergeOptions, ...knownOptions, ...commonOptions } as const;
+export const convergeOptionTable = { ...convergeOptions, ...knownFindingsOptions, ...commonOptions } as const;
 
-type ConvergeFlags = Resolved<typeof convergeOptionTable>;
+type ConvergeFlags = ResolvedOptions<typeof convergeOptionTable>;
 
 /** Validates the options of `harness converge` and builds its plan, without starting the run. @throws UsageError */
 export async function makeConvergeRequest(asked: ConvergeFlags, context: RequestContext): Promise<ConvergeRequest> {
-  const options = withoutOverridden(convergeOptionTable, asked, OVERRIDES);
+  const options = resetOverriddenOptions(convergeOptionTable, asked, OVERRIDES);
   const { origins } = options;
   const values = { ...options.values, crdt: options.values.crdt.flatMap(splitCrdts) };
   refuseImpossible(values, origins);
   refuseOtherGenerator(values.generator);
-  const crdtFolder = baseFolder(origins.crdt, context);
-  for (const text of values.crdt) await refuseUnloadable("crdt", findWorkload("crdt", text, crdtFolder));
+  const crdtFolder = baseFolderOfOption(origins.crdt, context);
+  for (const text of values.crdt) await rejectUnloadableModule("crdt", findWorkload("crdt", text, crdtFolder));
   const { regions, ops, schedules, shard, oracles, index, depth, alphabet, symmetry } = values;
   const regionNames = typeof regions === "object" ? regions.names : undefined;
   const named = (ref: CrdtRef): CrdtRef => (regionNames ? { ...ref, regionNames } : ref);
@@ -59,11 +59,11 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
     threads: values.threads ?? convergeDefaults.threads,
     exhaustive: values.exhaustive ? { depth: depth ?? convergeDefaults.depth, symmetry, alphabet } : undefined,
     zoo: values.zoo || undefined,
-    journal: pathOf(values.journal, origins.journal, context),
+    journal: resolveOptionPath(values.journal, origins.journal, context),
   };
   const request = await resolveRequest("converge", convergeOptionTable, options, context, { seed, generator });
   const { agents: address, shards = DEFAULT_SHARDS, agentQueue: queue } = values;
-  const emitTest = pathOf(values.emitTest, origins.emitTest, context);
+  const emitTest = resolveOptionPath(values.emitTest, origins.emitTest, context);
   checkTestFileCreatable(emitTest);
   const isDefaultRun =
     origins.crdt?.kind === "default" && !values.zoo && !values.exhaustive && !shard && index === undefined;
@@ -91,7 +91,7 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
   };
 }
 
-const CRDT_FLAG: Origin = { kind: "flag", detail: "--crdt" };
+const CRDT_FLAG: OptionOrigin = { kind: "flag", detail: "--crdt" };
 /** Removes the options that select and distribute schedules from the command that reruns a single schedule. */
 const WITHOUT_CAMPAIGN_OPTIONS = { schedules: undefined, time: undefined, shard: undefined, threads: undefined };
 
@@ -99,7 +99,7 @@ const WITHOUT_CAMPAIGN_OPTIONS = { schedules: undefined, time: undefined, shard:
  * The options that each option resets in lower-precedence sources. For example, `--schedules` resets the configuration file's
  * `time`.
  */
-const OVERRIDES: Overrides<typeof convergeOptionTable> = {
+const OVERRIDES: OptionOverrideRules<typeof convergeOptionTable> = {
   index: ["schedules", "time", "shard", "agents"],
   schedules: ["time"],
   time: ["schedules"],
@@ -128,7 +128,7 @@ function splitCrdts(text: string): string[] {
 /** Resolves the CRDTs to test: those that the user named or, for `--zoo` without names, all deliberately broken ones. */
 function crdtsOf(
   { crdt, crdtArgs, zoo }: ConvergeValues,
-  origins: Readonly<Record<string, Origin>>,
+  origins: Readonly<Record<string, OptionOrigin>>,
   folder: string,
 ): CrdtRef[] {
   const broken = crdtRegistry.filter(({ family }) => family === "broken").map(({ name }) => name);
@@ -137,7 +137,7 @@ function crdtsOf(
     const { ref, options: own } = findWorkload("crdt", text, folder);
     const isSound = crdtRegistry.some(({ name, expected }) => name === text && expected === "correct");
     if (zoo && isSound) {
-      throw impossible(
+      throw invalidOptionsError(
         `--zoo works only with CRDTs that are broken on purpose, and ${text} is not one of them. Name one that begins with broken/ (\`harness list crdts\`), or remove --zoo.`,
       );
     }
@@ -159,7 +159,7 @@ const AGENTS_REFUSE = {
   threads: "each agent has its own --threads",
 } as const;
 
-function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<string, Origin>>): void {
+function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<string, OptionOrigin>>): void {
   const isGiven = (key: keyof ConvergeValues) => origins[key]?.kind !== "default";
   /** Whether the user set this option explicitly. The configuration file does not count, because other runs share it. */
   const isAskedFor = (key: keyof ConvergeValues) => isGiven(key) && origins[key]?.kind !== "file";
@@ -200,5 +200,5 @@ function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<strin
       : undefined,
     crdt.length === 0 ? "There is no CRDT to test: give --crdt NAME or a file." : undefined,
   ].find((text) => text !== undefined);
-  if (problem !== undefined) throw impossible(problem);
+  if (problem !== undefined) throw invalidOptionsError(problem);
 }

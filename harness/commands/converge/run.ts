@@ -11,12 +11,12 @@ import { contentOf, counterexampleText, placeReplayFile } from "../../converge/r
 import { runConverge } from "../../converge/run-converge.ts";
 import { findingsOf } from "../../converge/verdict.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
-import { makeFolders, writing } from "../../core/storage-error.ts";
-import { startMarking } from "../../core/supervisor/process-identity.ts";
+import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
+import { startTaggingChildProcesses } from "../../core/supervisor/process-identity.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../../results/converge-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { sum } from "../../statistics/sums.ts";
-import { type Agents, askAgents } from "../ask-agents.ts";
+import { distributeShardsToAgents, type RemoteAgentOptions } from "../ask-agents.ts";
 import type { CommandIo } from "../io.ts";
 import { moduleHashes, openAgentsQueue } from "../other-machines.ts";
 import type { ResolvedRequest } from "../request.ts";
@@ -30,7 +30,7 @@ export interface ConvergeRequest extends ResolvedRequest {
   /** The command that repeats one schedule of a data type, or all of them. Absent in the run of a stored plan. */
   rerunOf?(ref: CrdtRef, index: number | undefined): string;
   /** The queue that distributes shards to remote agents. Undefined for a local run. */
-  agents?: Agents | undefined;
+  agents?: RemoteAgentOptions | undefined;
   /** The path from `--emit-test`, to which regression tests for the counterexamples are written. */
   emitTest?: string | undefined;
   /** The last-writer-wins data type that the default run's report uses as a baseline. */
@@ -84,7 +84,7 @@ export async function recordConvergeRun(
  */
 export async function superviseAdapterProcesses(run: Run<"converge">, refs: readonly CrdtRef[]): Promise<() => void> {
   if (refs.every((ref) => userModulePath(ref) === undefined)) return () => {};
-  return startMarking((await run.supervisor()).runId);
+  return startTaggingChildProcesses((await run.supervisor()).runId);
 }
 
 /**
@@ -176,7 +176,7 @@ function writeCounterexamples(
 ): void {
   for (const [name, counterexample] of Object.entries(files)) {
     const path = join(folder.path, name);
-    writing(name, () => makeFolders(dirname(path)));
+    withStorageErrors(name, () => makeFolders(dirname(path)));
     const crdt = crdts.find(({ failures }) => failures.some(({ file }) => file === name));
     const module = userModulePath(refs.find((ref) => ref.name === crdt?.name));
     folder.writeFile(
@@ -215,7 +215,7 @@ function formatExhaustiveProgress(schedules: number, about: number): string {
 /** Distributes the schedules to agents on other machines, and merges their results into one. */
 async function recordOnAgents(
   request: ConvergeRequest,
-  agents: Agents,
+  agents: RemoteAgentOptions,
   io: CommandIo,
 ): Promise<RecordedRun<ConvergeResult>> {
   const queue = await openAgentsQueue(agents.address);
@@ -225,7 +225,7 @@ async function recordOnAgents(
   return await recordRun({ kind: "converge", request, io }, async (run) => {
     beginConvergeRun(request, run, io);
     const plan = { ...campaign, crdts: campaign.crdts.map((crdt) => ({ ...crdt, options: { ...crdt.options } })) };
-    const answered = await askAgents(run, io, {
+    const answered = await distributeShardsToAgents(run, io, {
       ...queue,
       queue: agents.queue,
       shards: Math.min(agents.shards, schedules ?? agents.shards),

@@ -4,7 +4,7 @@ import type { Defect } from "../../lock/explore/defects.ts";
 import { serializeFault } from "../../lock/explore/faults.ts";
 import { describeScheduleSteps } from "../../lock/explore/schedule.ts";
 import type { ExploredDefect } from "../../results/explore-schema.ts";
-import { mentionCall, nameCall, quoteSource } from "../../traffic/places/quote-source.ts";
+import { annotateCallSite, formatCallSite, quoteSource } from "../../traffic/places/quote-source.ts";
 
 const readPlace = ({ detail }: Evidence): string | undefined =>
   typeof detail?.place === "string" ? detail.place : undefined;
@@ -17,14 +17,14 @@ export function explainDefect(
   const struck = schedule.faults.map((fault, index) => ({ told: serializeFault(fault).told, call: faultCalls[index] }));
   const steps = describeScheduleSteps(schedule).map((step) => {
     const { call } = struck.find(({ told }) => told === step) ?? {};
-    return call?.place ? `${step} That ${call.command} is sent at ${nameCall(call, cwd)}.` : step;
+    return call?.place ? `${step} That ${call.command} is sent at ${formatCallSite(call, cwd)}.` : step;
   });
   const evidence = findings[0]?.evidence ?? [];
   // Highlight the last annotated Redis command in the evidence, which causes the violation. Earlier ones are context.
   const harm = evidence.findLast((event) => event.note !== undefined && readPlace(event) !== undefined);
   const sources = quoteSource(
     [
-      ...struck.flatMap(({ told, call = {} }) => mentionCall(call, `Fault: ${told}`, cwd)),
+      ...struck.flatMap(({ told, call = {} }) => annotateCallSite(call, `Fault: ${told}`, cwd)),
       { place: harm && readPlace(harm), note: `${harm?.detail?.command}: ${harm?.note}.` },
       ...evidence.map((event) => ({ place: readPlace(event) })),
     ],
@@ -34,7 +34,7 @@ export function explainDefect(
 }
 
 /** Makes the source locations in a finding's evidence relative to the working directory. */
-export const withRelativePlaces = (finding: Finding, cwd: string): Finding => ({
+export const withRelativeSourceLocations = (finding: Finding, cwd: string): Finding => ({
   ...finding,
   evidence: finding.evidence.map((event) => {
     const place = readPlace(event);

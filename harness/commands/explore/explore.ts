@@ -1,13 +1,13 @@
 import { randomInt } from "node:crypto";
 import { join, relative, sep } from "node:path";
-import { causeInSchedule } from "../../../reports/evidence/schedule-cause.ts";
+import { rootCauseOfSchedule } from "../../../reports/evidence/schedule-cause.ts";
 import { plural } from "../../../reports/format.ts";
 import type { Finding } from "../../contracts/check.ts";
 import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { isGiven, type Resolved } from "../../core/config/option.ts";
+import { isSetByUser, type ResolvedOptions } from "../../core/config/option.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
-import { impossible } from "../../core/errors.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import { sortBySeverity } from "../../lock/checks/registry.ts";
 import type { Defect } from "../../lock/explore/defects.ts";
 import { type ExploreOptions, explore, type LockExploration } from "../../lock/explore/explore.ts";
@@ -25,17 +25,17 @@ import { listNotGuaranteed } from "../../lock/judge.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { findChecks } from "../../lock/own-checks.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
-import { defectFile, serializePlan } from "../../results/store.ts";
+import { defectPlanFileName, serializePlan } from "../../results/store.ts";
 import type { Budget } from "../../search/pool.ts";
 import type { Limit } from "../../verdict/property.ts";
 import { exploreOptions } from "../config/command-options.ts";
-import { commonOptions, knownOptions } from "../config/common-options.ts";
-import { baseFolder } from "../config/config-file.ts";
+import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
+import { baseFolderOfOption } from "../config/config-file.ts";
 import type { CommandIo } from "../io.ts";
 import {
-  callExplore,
   findTestRunner,
   formatTestFile,
+  generateExploreTestBody,
   nameTestFile,
   type RegressionTest,
   type TestRunner,
@@ -43,11 +43,17 @@ import {
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { toSearchProgressState } from "../search-progress.ts";
-import { addCall, addRenewal, commandWithoutLock, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
-import { explainDefect, withRelativePlaces } from "./defect-source.ts";
+import {
+  applyCallOptionToLocks,
+  applyRenewsOptionToLocks,
+  commandWithoutLock,
+  findMatrixLocks,
+  matrixWorkloads,
+} from "../workloads.ts";
+import { explainDefect, withRelativeSourceLocations } from "./defect-source.ts";
 import { statusOfSearch, storedFinding } from "./status.ts";
 
-export const exploreTable = { ...exploreOptions, ...knownOptions, ...commonOptions } as const;
+export const exploreOptionTable = { ...exploreOptions, ...knownFindingsOptions, ...commonOptions } as const;
 
 interface ExploreRequest extends ResolvedRequest {
   subject: LockUnderSearch;
@@ -70,44 +76,47 @@ interface ExploreRequest extends ResolvedRequest {
  * @throws UsageError if the lock does not exist, or the schedule cannot be replayed
  */
 export async function makeExploreRequest(
-  options: Resolved<typeof exploreTable>,
+  options: ResolvedOptions<typeof exploreOptionTable>,
   context: RequestContext,
   given: { schedule?: unknown; defect?: unknown } = {},
 ): Promise<ExploreRequest> {
   const { values, origins } = options;
   const [lock] = await findMatrixLocks(
-    addRenewal(addCall([values.lock], values.call, origins), values.renews, origins),
-    baseFolder(origins.lock, context),
+    applyRenewsOptionToLocks(applyCallOptionToLocks([values.lock], values.call, origins), values.renews, origins),
+    baseFolderOfOption(origins.lock, context),
     true,
-    commandWithoutLock("explore", exploreTable, options),
+    commandWithoutLock("explore", exploreOptionTable, options),
   );
   if (lock!.queue) {
-    throw impossible(
+    throw invalidOptionsError(
       `${lock!.name} is a queue's built-in lock, which harness explore does not support yet. Test it with \`harness matrix --lock ${lock!.name}\`.`,
     );
   }
-  const subject = await subjectOf(lock!, await findChecks(values.check, baseFolder(origins.check, context)));
+  const subject = await prepareLockForSearch(
+    lock!,
+    await findChecks(values.check, baseFolderOfOption(origins.check, context)),
+  );
   const schedule = given.schedule === undefined ? undefined : parseSchedule(given.schedule);
   const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect, subject.checks !== undefined);
   // Require both options. If the lock's commands change, `schedule` no longer triggers its faults, and the test must
   // search for `defect`.
   if (!defect !== !schedule)
-    throw impossible(
+    throw invalidOptionsError(
       "The options `schedule` and `defect` must be used together. `harness explore` writes a test that has both.",
     );
   if (schedule) planOfSchedule(schedule, subject);
   if (origins.faults?.kind === "flag" || origins.faults?.kind === "code")
-    throw impossible("--faults is for a simulation. For a lock, name the faults to skip with --skip-faults.");
+    throw invalidOptionsError("--faults is for a simulation. For a lock, name the faults to skip with --skip-faults.");
   for (const key of ["shard", "agents", "shards"] as const)
     if (origins[key]?.kind === "flag" || origins[key]?.kind === "code")
-      throw impossible(
+      throw invalidOptionsError(
         `--${key} is for simulations: a lock search cannot be sharded. Remove it, or name a simulation.`,
       );
-  if (values.schedules !== undefined && isGiven(origins.time))
-    throw impossible("--schedules and --time both limit the search: use only one of them.");
+  if (values.schedules !== undefined && isSetByUser(origins.time))
+    throw invalidOptionsError("--schedules and --time both limit the search: use only one of them.");
   const seed = values.seed ?? randomInt(2 ** 32);
   return {
-    ...(await resolveRequest("explore", exploreTable, options, context, { seed })),
+    ...(await resolveRequest("explore", exploreOptionTable, options, context, { seed })),
     // Ignore known findings in a regression test, which must fail until the defect is fixed.
     ...(schedule && { accepted: undefined }),
     subject,
@@ -117,12 +126,12 @@ export async function makeExploreRequest(
     cores: values.cores,
     schedule,
     defect,
-    lockInTests: lockTextIn(lock!, context.cwd),
+    lockInTests: formatLockArgument(lock!, context.cwd),
     testRunner: findTestRunner(context.cwd),
   };
 }
 
-export async function subjectOf(lock: MatrixLock, checks?: readonly string[]): Promise<LockUnderSearch> {
+export async function prepareLockForSearch(lock: MatrixLock, checks?: readonly string[]): Promise<LockUnderSearch> {
   const workloads = await matrixWorkloads();
   const jobs = Object.fromEntries(["webhook", "invoice", "fails-once"].map((name) => [name, workloads.job(name)]));
   return { lock, queue: workloads.queue("streams").module, jobs, checks };
@@ -132,7 +141,7 @@ export async function subjectOf(lock: MatrixLock, checks?: readonly string[]): P
  * Returns a check of whether the lock also fails on real processes. Undefined for built-in locks, which are known to
  * simulate correctly.
  */
-export function controlRunOf(
+export function makeRealProcessCrossCheck(
   subject: LockUnderSearch,
   run: Run<"lock"> | Run<"explore">,
   io: CommandIo,
@@ -142,7 +151,7 @@ export function controlRunOf(
 }
 
 /** The `--lock` value for printed commands and generated tests. A user's module path is made relative to `cwd`. */
-export function lockTextIn({ family, text, module: { path } }: MatrixLock, cwd: string): string {
+export function formatLockArgument({ family, text, module: { path } }: MatrixLock, cwd: string): string {
   const way = relative(cwd, path).replaceAll(sep, "/");
   return family === "own" && text.startsWith(path) ? text.replace(path, way.startsWith(".") ? way : `./${way}`) : text;
 }
@@ -183,7 +192,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     cores,
     hasKnownFindings: run.hasKnownFindings(subject.lock.name),
     known: schedule && named && { schedule, defect: named },
-    failsOnRealProcesses: schedule ? undefined : controlRunOf(subject, run, io),
+    failsOnRealProcesses: schedule ? undefined : makeRealProcessCrossCheck(subject, run, io),
     signal: io.signal,
     supervisor: await run.supervisor(),
     onDefects(all) {
@@ -193,7 +202,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
       stored = storeDefects(defects, request, run, io.cwd);
       if (!defect || defect.inherent) return;
       io.progress.announce(
-        `Found: ${causeInSchedule(defect.findings).title}. ${describeScheduleSteps(defect.schedule).join(" ")}`.trim(),
+        `Found: ${rootCauseOfSchedule(defect.findings).title}. ${describeScheduleSteps(defect.schedule).join(" ")}`.trim(),
       );
     },
     onProgress: (progress) =>
@@ -206,7 +215,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
   const { status, statusReason } = statusOfSearch(properties, plural(tried.schedules, "schedule"));
   const assumptions = [subject.lock.suppliedClient?.warning ?? []].flat();
   if (explored.gap && status !== "failed" && !schedule) {
-    const judged = await (await import("./real-trials.ts")).judgeByRealTrials(request, explored.gap, run, io);
+    const judged = await (await import("./real-trials.ts")).judgeLockOnRealProcesses(request, explored.gap, run, io);
     if (judged)
       return { ...unfinished(statusReason), ...judged, warnings: [...assumptions, ...(judged.warnings ?? [])] };
   }
@@ -253,7 +262,7 @@ const isUncertain = ({ needsExactTiming, schedule, findings }: Defect): boolean 
  * Sorts defects: diagnosed ones first, and those inherent to all TTL locks last. Within a group, fault-free ones come first and
  * uncertain ones last.
  */
-export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
+export function sortDefectsBySeverity(defects: readonly Defect[]): Defect[] {
   const ranked = sortBySeverity(defects.map(({ findings }) => findings[0]!));
   const group = ({ inherent, findings }: Defect) =>
     inherent ? 2 : findings.some(({ diagnosis }) => diagnosis) ? 0 : 1;
@@ -273,11 +282,11 @@ function storeDefects(
   cwd: string,
 ): Pick<ExploreResult, "defects" | "findings"> {
   const isAsked = ({ tag, inherent }: Defect) => Number(!inherent && tag === request.defect?.tag);
-  const inOrder = gravestDefectsFirst(defects).toSorted((a, b) => isAsked(b) - isAsked(a));
+  const inOrder = sortDefectsBySeverity(defects).toSorted((a, b) => isAsked(b) - isAsked(a));
   const findings = inOrder.flatMap((defect) => [...defect.findings, ...defect.consequences]);
   return {
     defects: inOrder.map((defect, index) => store(defect, { number: index + 1, findings, request, run, cwd })),
-    findings: findings.map((finding) => storedFinding(withRelativePlaces(finding, cwd))),
+    findings: findings.map((finding) => storedFinding(withRelativeSourceLocations(finding, cwd))),
   };
 }
 
@@ -298,12 +307,12 @@ function store(
     cwd: string;
   },
 ): ExploredDefect {
-  const file = defectFile(number);
+  const file = defectPlanFileName(number);
   const test = makeDefectTest({
     lock: lockInTests,
     check: subject.checks?.map((path) => relative(cwd, path).replaceAll(sep, "/")),
     skipFaults: skipFaults.length > 0 ? skipFaults : undefined,
-    title: `${subject.lock.name}: ${causeInSchedule(findings).title}`,
+    title: `${subject.lock.name}: ${rootCauseOfSchedule(findings).title}`,
     schedule,
     defect: { tag: defect.tag, seed: known?.seed ?? seed, foundAfter: defect.foundAfter },
   });
@@ -347,5 +356,5 @@ export const makeDefectTest = ({ title, schedule, defect, ...options }: TestedDe
     "This replays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may have changed its commands since the schedule was recorded.",
   ],
   timeoutMs: 120_000,
-  ...callExplore(options, { schedule: writtenSchedule(schedule), defect }),
+  ...generateExploreTestBody(options, { schedule: writtenSchedule(schedule), defect }),
 });

@@ -8,21 +8,26 @@ import { listUnsearched } from "../../lock/judge-trials.ts";
 import { loadChecks } from "../../lock/own-checks.ts";
 import type { ExploreResult } from "../../results/explore-schema.ts";
 import type { CommandIo } from "../io.ts";
-import { lacksRedis, planPlainUse, planTrialsWithoutSearch, playOnRealProcesses } from "../lock/unsearched.ts";
+import {
+  isRedisMissingError,
+  planFallbackLockTrials,
+  planUncontendedLockRun,
+  runPlanOnRealProcesses,
+} from "../lock/unsearched.ts";
 import type { Run } from "../run.ts";
 import { statusOfSearch, storedFinding } from "./status.ts";
 
 /** Tests a lock on real processes because it cannot be simulated, and returns the verdict. Undefined if no Redis is available. */
-export async function judgeByRealTrials(
+export async function judgeLockOnRealProcesses(
   { subject, seed }: { subject: LockUnderSearch; seed: number },
   reason: string,
   run: Run<"explore">,
   io: CommandIo,
 ): Promise<Partial<ExploreResult> | undefined> {
-  const plan = { ...planPlainUse(subject), trials: await planTrialsWithoutSearch(subject.lock, { seed }, 1) };
+  const plan = { ...planUncontendedLockRun(subject), trials: await planFallbackLockTrials(subject.lock, { seed }, 1) };
   io.progress.announce(`${withoutAdvice(reason)} Trials on real processes take up to two minutes.`);
-  const played = await playOnRealProcesses(plan, run, io).catch((error: unknown) => {
-    if (!lacksRedis(error)) throw error;
+  const played = await runPlanOnRealProcesses(plan, run, io).catch((error: unknown) => {
+    if (!isRedisMissingError(error)) throw error;
   });
   if (!played) return undefined;
   const judged = judgeRun(played, { scenarios: knownScenarios, checks: await loadChecks(plan) });

@@ -1,4 +1,4 @@
-import { namePropertiesIn } from "../../../reports/summary/properties.ts";
+import { listPropertyNamesInState } from "../../../reports/summary/properties.ts";
 import type { Finding } from "../../contracts/check.ts";
 import type { ExploreResult } from "../../results/explore-schema.ts";
 import type { Property } from "../../verdict/property.ts";
@@ -13,7 +13,7 @@ export function statusOfSearch(properties: Property[], tried: string): Pick<Expl
   const reasons = properties.flatMap((row) => (row.state === "not tested" ? [row.message] : []));
   const statusReason = {
     passed: `No property was violated in ${tried}.`,
-    failed: `The lock violated ${namePropertiesIn("violated", properties)}.`,
+    failed: `The lock violated ${listPropertyNamesInState("violated", properties)}.`,
     unknown: [...new Set(reasons)].join(" ") || "No worker got the lock in any schedule.",
   }[status];
   return { status, statusReason };

@@ -1,22 +1,22 @@
 import { existsSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
-import { plural, visible } from "../../../reports/format.ts";
-import { impossible } from "../../core/errors.ts";
-import { blankSecretsIn } from "../../core/secrets.ts";
+import { escapeAndTruncate, plural } from "../../../reports/format.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
+import { redactSecretsIn } from "../../core/secrets.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
-import { isCoveredBy, selectAccepted, toEntries } from "../../results/known.ts";
+import { matchesKnownFinding, selectAcceptedFindings, toKnownFindingEntries } from "../../results/known.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { readResult } from "../../results/store.ts";
-import { type KeyedFinding, readFindingsAndCoverage } from "../../results/tested.ts";
+import { type IdentifiedFinding, readFindingsAndCoverage } from "../../results/tested.ts";
 import { describeFindingKey, type FindingKey, pickFindingKey } from "../../verdict/finding-key.ts";
-import { KNOWN_FILE } from "../config/common-options.ts";
+import { KNOWN_FINDINGS_FILE } from "../config/common-options.ts";
 import type { CommandIo } from "../io.ts";
 import { toSearchProgressState } from "../search-progress.ts";
 import { COUNTEREXAMPLE_FILE, readCounterexample } from "../simulation/counterexample.ts";
 import { searchVirtually } from "../simulation/search.ts";
-import { addToKnownFile, readKnownFile } from "./file.ts";
+import { addToKnownFindingsFile, readKnownFindingsFile } from "./file.ts";
 
-export interface AcceptRequest {
+export interface AcceptFindingsRequest {
   /** The folder of the stored run whose findings are to be accepted as known. */
   folder: string;
   /** The known-findings file to write. Default: the one that the run used. */
@@ -27,19 +27,19 @@ export interface AcceptRequest {
 }
 
 /** Writes the findings of a run into the file of known findings. Resolves with what to tell the user. @throws UsageError */
-export async function acceptRun(request: AcceptRequest, io: CommandIo): Promise<string> {
+export async function acceptFindingsOfRun(request: AcceptFindingsRequest, io: CommandIo): Promise<string> {
   const result = readResult(request.folder);
   const tested = readFindingsAndCoverage(result);
   if (!tested)
-    throw impossible(
+    throw invalidOptionsError(
       `${result.id} has no findings that can be accepted. Pass a run of harness app, explore, lock or converge.`,
     );
   const { known: ofRun = "none" } = result.config;
-  const path = request.path ?? resolve(io.cwd, ofRun === "none" ? KNOWN_FILE : String(ofRun));
+  const path = request.path ?? resolve(io.cwd, ofRun === "none" ? KNOWN_FINDINGS_FILE : String(ofRun));
   if (!existsSync(dirname(path)))
-    throw impossible(`There is no folder ${dirname(path)}. Name another file with --known.`);
+    throw invalidOptionsError(`There is no folder ${dirname(path)}. Name another file with --known.`);
   const shown = relative(io.cwd, path);
-  const entries = selectAccepted(readKnownFile(path), tested.command, tested.subjects);
+  const entries = selectAcceptedFindings(readKnownFindingsFile(path), tested.command, tested.subjects);
   const found = [...tested.found];
   const searches = result.kind === "simulation" ? (result.simulations ?? [{ ...result, folder: "." }]) : [];
   for (const search of searches.filter(
@@ -48,13 +48,13 @@ export async function acceptRun(request: AcceptRequest, io: CommandIo): Promise<
     const known = [...entries, ...found].filter(({ subject }) => subject === search.simulation);
     found.push(...(await searchOn(search, known, { ...request, folder: join(request.folder, search.folder) }, io)));
   }
-  const added = toEntries(blankSecretsIn(found).filter((one) => !isCoveredBy(entries, one)));
+  const added = toKnownFindingEntries(redactSecretsIn(found).filter((one) => !matchesKnownFinding(entries, one)));
   if (added.length === 0)
     return `${result.id} has no ${found.length > 0 ? "new " : ""}finding. ${shown} is unchanged.\n`;
-  addToKnownFile(path, tested.command, added, request.reason);
+  addToKnownFindingsFile(path, tested.command, added, request.reason);
   const lines = added.map(({ subject, message, ...key }) => {
     const about = tested.subjects.length > 1 ? `${subject}: ` : "";
-    return `  ${visible(about + describeFindingKey(key), 300)}: ${visible(message.split("\n")[0]!, 200)}\n`;
+    return `  ${escapeAndTruncate(about + describeFindingKey(key), 300)}: ${escapeAndTruncate(message.split("\n")[0]!, 200)}\n`;
   });
   if (added.some(({ faults }) => faults?.length === 0))
     lines.push("Review each finding without a fault: its entry accepts it under all conditions.\n");
@@ -68,14 +68,14 @@ const DEFAULT_TIME_MS = 20_000;
 async function searchOn(
   { simulation: subject, seed, search }: SimulationResult,
   known: readonly FindingKey[],
-  { folder, timeMs }: AcceptRequest,
+  { folder, timeMs }: AcceptFindingsRequest,
   io: CommandIo,
-): Promise<KeyedFinding[]> {
+): Promise<IdentifiedFinding[]> {
   const { simulation } = readCounterexample(join(folder, COUNTEREXAMPLE_FILE), io.cwd);
   const schedules = timeMs === undefined ? search?.schedules : undefined;
   const supervisor = await startSupervisor({ runId: `accept-${process.pid}-${Date.now().toString(36)}` });
   const startedMs = performance.now();
-  io.progress.note(`Searching ${visible(subject, 200)} for further findings that the first one may hide.`);
+  io.progress.note(`Searching ${escapeAndTruncate(subject, 200)} for further findings that the first one may hide.`);
   try {
     const { passedOver = [] } = await searchVirtually(simulation, {
       ...search,

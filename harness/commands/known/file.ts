@@ -2,18 +2,22 @@ import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { type Document, isSeq, parseDocument } from "yaml";
 import { z } from "zod";
 import { groupBy } from "../../core/collections.ts";
-import { describeIssues, messageOf, UsageError } from "../../core/errors.ts";
-import { blankSecretsIn } from "../../core/secrets.ts";
-import { readTextFile, withPlainSpaces } from "../../core/text-file.ts";
-import { type AcceptedFinding, describeSize } from "../../results/known.ts";
+import { describeSchemaIssues, messageOf, UsageError } from "../../core/errors.ts";
+import { redactSecretsIn } from "../../core/secrets.ts";
+import { readTextFile, replaceNoBreakSpacesInYaml } from "../../core/text-file.ts";
+import { type AcceptedFinding, describeAffectedJobCount } from "../../results/known.ts";
 import { writeAtomically } from "../../results/store.ts";
-import { KEYED_COMMANDS, type KeyedCommand, type KeyedFinding } from "../../results/tested.ts";
+import {
+  COMMANDS_WITH_KNOWN_FINDINGS,
+  type CommandWithKnownFindings,
+  type IdentifiedFinding,
+} from "../../results/tested.ts";
 
 const SCHEMA = "harness.known/1";
 const NO_FAULT = "none";
 
 const entrySchema = z.strictObject({
-  command: z.enum(KEYED_COMMANDS),
+  command: z.enum(COMMANDS_WITH_KNOWN_FINDINGS),
   subject: z.string().min(1).describe("The command of the program, or the name of the simulation, lock or data type"),
   property: z.string().min(1),
   kind: z.string().min(1).optional().describe("The kind of violation to accept. If omitted, all kinds are accepted"),
@@ -48,7 +52,7 @@ const entrySchema = z.strictObject({
   reason: z.string().optional().describe("Why the finding is accepted. Shown in reports"),
 });
 
-export const knownFileSchema = z.strictObject({
+export const knownFindingsFileSchema = z.strictObject({
   $schema: z.string().optional(),
   schema: z.literal(SCHEMA),
   // YAML parses `findings:` without entries as an empty string.
@@ -66,7 +70,7 @@ function openFile(path: string): { document: Document; entries: AcceptedFinding[
   let document: Document;
   let value: unknown;
   try {
-    const text = existsSync(path) ? withPlainSpaces(readTextFile(path)) : "";
+    const text = existsSync(path) ? replaceNoBreakSpacesInYaml(readTextFile(path)) : "";
     const hasOnlyComments = text.split("\n").every((line) => /^\s*(#|$)/.test(line));
     document = parseDocument(hasOnlyComments ? `${text}\n${NEW_FILE}`.trimStart() : text, { schema: "failsafe" });
     if (document.errors[0]) throw document.errors[0];
@@ -78,9 +82,11 @@ function openFile(path: string): { document: Document; entries: AcceptedFinding[
   if (/^harness\.known\/\d+$/.test(schema) && schema !== SCHEMA)
     throw refused(`its schema is "${schema}", not "${SCHEMA}"`, "Use the version of Holdfast that wrote it");
   // Validate without the union type, so that Zod's error names the invalid entry.
-  const exact = Array.isArray(findings) ? knownFileSchema.extend({ findings: z.array(entrySchema) }) : knownFileSchema;
+  const exact = Array.isArray(findings)
+    ? knownFindingsFileSchema.extend({ findings: z.array(entrySchema) })
+    : knownFindingsFileSchema;
   const parsed = exact.safeParse(value);
-  if (!parsed.success) throw refused(describeIssues(parsed.error));
+  if (!parsed.success) throw refused(describeSchemaIssues(parsed.error));
   return { document, entries: (parsed.data.findings || []).flatMap(splitByFault) };
 }
 
@@ -105,22 +111,22 @@ function splitByFault({
 }
 
 /** Reads the known findings. A missing file counts as empty. @throws UsageError */
-export const readKnownFile = (path: string): AcceptedFinding[] => openFile(path).entries;
+export const readKnownFindingsFile = (path: string): AcceptedFinding[] => openFile(path).entries;
 
 const EXAMPLE_LENGTH = 200;
 
 /** Appends to the known-findings file, preserving existing entries and comments. @throws UsageError, StorageError */
-export function addToKnownFile(
+export function addToKnownFindingsFile(
   path: string,
-  command: KeyedCommand,
-  findings: readonly KeyedFinding[],
+  command: CommandWithKnownFindings,
+  findings: readonly IdentifiedFinding[],
   reason: string,
 ): void {
   const { document } = openFile(path);
   const old = document.get("findings", true);
   const list = isSeq(old) ? old : document.createNode([]);
   if (list.items.length === 0) list.flow = false;
-  const alike = groupBy(blankSecretsIn(findings), ({ subject, property, kind, cause, causes }) =>
+  const alike = groupBy(redactSecretsIn(findings), ({ subject, property, kind, cause, causes }) =>
     JSON.stringify([subject, property, kind, cause, causes]),
   );
   for (const same of alike.values()) {
@@ -136,7 +142,7 @@ export function addToKnownFile(
       cause,
       involves: causes?.length ? causes : undefined,
       faults,
-      size: describeSize(same[0]!),
+      size: describeAffectedJobCount(same[0]!),
       example,
       reason,
     });

@@ -1,38 +1,38 @@
 // Adjusts the options for a lock whose Redis key is hard-coded. It runs one job at a time, so it cannot sustain the default load.
-import { impossible } from "../../core/errors.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import { hasFixedKey } from "../../lock/call/call.ts";
 import type { LockValues } from "../../lock/options.ts";
-import { addCall, parseWorkloadText } from "../workloads.ts";
+import { applyCallOptionToLocks, parseWorkloadText } from "../workloads.ts";
 
 interface Options {
   values: LockValues;
-  origins: Parameters<typeof addCall>[2];
+  origins: Parameters<typeof applyCallOptionToLocks>[2];
 }
 
-export const testsFixedKey = ({ values, origins }: Options): boolean =>
-  addCall(values.lock, values.call, origins).some(
+export const testsLockWithFixedKey = ({ values, origins }: Options): boolean =>
+  applyCallOptionToLocks(values.lock, values.call, origins).some(
     (text) => text.includes("call=") && hasFixedKey(parseWorkloadText(text).options),
   );
 
 /** Load defaults for a lock with a fixed key. They keep the key locked 20% of the time. */
 export function chooseFixedKeyDefaults(options: Options): { keys?: string; rate?: string; jobTime?: string } {
-  return testsFixedKey(options) ? { keys: "1", rate: "240", jobTime: "constant(50ms)" } : {};
+  return testsLockWithFixedKey(options) ? { keys: "1", rate: "240", jobTime: "constant(50ms)" } : {};
 }
 
 /**
  * Rejects options that conflict with a lock whose Redis key is hard-coded.
  * @throws UsageError
  */
-export function refuseBesideFixedKey(options: Options): void {
-  if (!testsFixedKey(options)) return;
+export function rejectFixedKeyConflicts(options: Options): void {
+  if (!testsLockWithFixedKey(options)) return;
   const { keys, sweep, redis } = options.values;
   const reason = "--call passes no `name`, so the lock has a fixed key";
   if (keys !== 1 || sweep?.of === "keys")
-    throw impossible(
+    throw invalidOptionsError(
       `${reason}. Remove ${keys === 1 ? "--sweep keys" : `--keys ${keys}`}, or pass \`name\` to the lock.`,
     );
   if (redis.length > 0)
-    throw impossible(
+    throw invalidOptionsError(
       `${reason}. On your own server, the test would take your application's real lock. Remove --redis.`,
     );
 }

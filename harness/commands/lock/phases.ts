@@ -23,9 +23,9 @@ import type { LockCosts } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
 import type { CommandIo } from "../io.ts";
-import { sentModules } from "../other-machines.ts";
+import { listModulesForRemoteHost } from "../other-machines.ts";
 import type { Run } from "../run.ts";
-import { buildName } from "../version.ts";
+import { holdfastBuildId } from "../version.ts";
 import { showLockProgress } from "./progress.ts";
 import type { BackgroundLockSearch } from "./search.ts";
 
@@ -70,7 +70,7 @@ interface PlayedPhases {
 }
 
 /** Runs the rounds and trials, stores their history, and then runs the benchmarks. All servers and workers have ended when this returns. */
-export async function runPhases(request: RealRunRequest, options: PhaseOptions): Promise<PlayedPhases> {
+export async function runRoundsAndBenchmarks(request: RealRunRequest, options: PhaseOptions): Promise<PlayedPhases> {
   const { plan, benchmarks = [] } = request;
   const { run, folder, triesLocksFirst = true, redis, environment, io, search } = options;
   const setup = {
@@ -147,13 +147,13 @@ export async function runPhases(request: RealRunRequest, options: PhaseOptions):
 async function countAllCosts(locks: readonly MatrixLock[], owner: ProcessOwner): Promise<LockCosts[]> {
   const all: LockCosts[] = [];
   for (const lock of locks) {
-    const [{ countCosts }, { subjectOf }] = [
+    const [{ countCosts }, { prepareLockForSearch }] = [
       await import("../../lock/explore/explore.ts"),
       await import("../explore/explore.ts"),
     ];
     if (owner.signal.aborted) break;
     // A lock that cannot be simulated gets no command counts, only measured timings.
-    const costs = await countCosts(await subjectOf(lock), owner).catch(() => undefined);
+    const costs = await countCosts(await prepareLockForSearch(lock), owner).catch(() => undefined);
     if (costs) all.push({ arm: lock.name, ...costs });
   }
   return all;
@@ -170,9 +170,9 @@ async function remoteHosts({ plan, remote }: RealRunRequest, io: CommandIo): Pro
     signal: io.signal,
     token: remote.token ?? newToken(),
     tellsToken: remote.token === undefined,
-    build: buildName(),
+    build: holdfastBuildId(),
     workers: Array.from({ length: remote.workers }, (_, index) => first + index),
-    modulesOf: (assignment) => sentModules(assignment, remote.cwd),
+    modulesOf: (assignment) => listModulesForRemoteHost(assignment, remote.cwd),
     tell: (line) => io.stderr(`${line}\n`),
   });
 }

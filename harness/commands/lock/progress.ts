@@ -1,5 +1,5 @@
 import { plural } from "../../../reports/format.ts";
-import { armTitle } from "../../../reports/summary/lock.ts";
+import { lockOrBaselineTitle } from "../../../reports/summary/lock.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { expectedBenchmarksMs } from "../../lock/benchmark/phase.ts";
 import { orderArmRounds, type PlannedArmRound } from "../../lock/run/planned-rounds.ts";
@@ -64,7 +64,7 @@ export function nameOfRound(
   { arm: { name: arm, role, lock }, round: { round }, trial }: Pick<PlannedArmRound, "arm" | "round" | "trial">,
 ): string {
   if (rounds.some((one) => one.round === round)) {
-    const title = armTitle({ name: arm, role, lock: lock.name });
+    const title = lockOrBaselineTitle({ name: arm, role, lock: lock.name });
     // Omit "of N" for a single-round plan: `--sweep` gives each round its own plan, so the total is unknown here.
     const of = rounds.length === 1 ? "" : ` of ${rounds.length}`;
     const isBaseline = role === "control" && arms.some(({ name }) => name === arm);

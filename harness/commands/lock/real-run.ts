@@ -6,13 +6,13 @@ import type { LockRunMeta } from "../../lock/judge-run.ts";
 import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { CommandIo } from "../io.ts";
-import { NOT_JUDGED, type Run } from "../run.ts";
-import { runPhases } from "./phases.ts";
+import { HISTORY_NOT_CHECKED_MESSAGE, type Run } from "../run.ts";
+import { runRoundsAndBenchmarks } from "./phases.ts";
 import type { LockRequest } from "./request.ts";
-import { judgeHistory, metaOf, unfinishedResult } from "./result.ts";
+import { buildLockRunMetadata, judgeHistory, unfinishedResult } from "./result.ts";
 import { startSearch } from "./start-search.ts";
 
-export async function recordOnServers(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
+export async function runLockOnRealServers(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
   const redis = await run.findRedis(request);
   const environment = await prepareServerEnvironment(request.plan, redis, {
     supervisor: await run.supervisor(),
@@ -22,13 +22,13 @@ export async function recordOnServers(request: LockRequest, run: Run<"lock">, io
   let storedPlan = folder.writePlan(request.plan);
   const metaNow = (interrupted: string | undefined): LockRunMeta => ({
     ...run.envelope(),
-    ...metaOf(request, storedPlan),
+    ...buildLockRunMetadata(request, storedPlan),
     interrupted,
   });
   run.begin((reason) => unfinishedResult(request, metaNow(reason)));
 
   const search = await startSearch(request, run, io);
-  const { error, hadServers, benchmarks, costs, repeats } = await runPhases(request, {
+  const { error, hadServers, benchmarks, costs, repeats } = await runRoundsAndBenchmarks(request, {
     run,
     folder,
     redis,
@@ -46,7 +46,7 @@ export async function recordOnServers(request: LockRequest, run: Run<"lock">, io
   const played = withTrials(request.plan, [...trials, ...repeats]);
   storedPlan = folder.writePlan(played);
   const meta = metaNow(run.interruption());
-  run.save(meta.interrupted ?? NOT_JUDGED);
+  run.save(meta.interrupted ?? HISTORY_NOT_CHECKED_MESSAGE);
   const allWarnings = [...(meta.warnings ?? []), ...warnings, ...(benchmarks?.warnings ?? [])];
   return await judgeHistory(
     played,

@@ -5,9 +5,9 @@ import { awaitsCommand, numbered, type TopologyName } from "../../contracts/faul
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
 import { hasRivalLoops } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
-import { isGiven, type Resolved, withDefaults } from "../../core/config/option.ts";
+import { isSetByUser, type ResolvedOptions, withDefaults } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
-import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { readTextFile } from "../../core/text-file.ts";
@@ -42,27 +42,27 @@ import type { PlannedParts } from "../../lock/virtual/long-run.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { notSimulated, SPEED_OF_CODE } from "../../simulation/servers/server-faults.ts";
-import { commonOptions, knownOptions } from "../config/common-options.ts";
-import { baseFolder, pathOf } from "../config/config-file.ts";
+import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
+import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import {
-  acknowledgements,
-  addCall,
-  addRenewal,
+  applyCallOptionToLocks,
+  applyRenewsOptionToLocks,
   commandWithoutLock,
-  controlModule,
   type FoundWorkload,
   findWorkload,
-  isBridgedWorkload,
+  isNonJavaScriptLock,
   type LoadedLock,
   loadJob,
   loadLock,
   loadQueue,
   matrixLockOf,
   matrixWorkloads,
+  noLockBaselineModule,
   queueOfLock,
+  supportedAckModes,
 } from "../workloads.ts";
-import { chooseFixedKeyDefaults, refuseBesideFixedKey, testsFixedKey } from "./fixed-key.ts";
+import { chooseFixedKeyDefaults, rejectFixedKeyConflicts, testsLockWithFixedKey } from "./fixed-key.ts";
 import type { RealRunRequest } from "./phases.ts";
 
 /** The checked options of `harness lock`, and the plan. */
@@ -87,9 +87,9 @@ export interface LockRequest extends ResolvedRequest, RealRunRequest {
   amend?: ((result: LockResult) => LockResult) | undefined;
 }
 
-export const lockTable = { ...lockOptions, ...knownOptions, ...commonOptions } as const;
+export const lockOptionTable = { ...lockOptions, ...knownFindingsOptions, ...commonOptions } as const;
 
-type LockOptions = Resolved<typeof lockTable>;
+type LockOptions = ResolvedOptions<typeof lockOptionTable>;
 
 /** Validates the options of `harness lock` and builds its plan, without starting the run. @throws UsageError or UnavailableError */
 export async function makeLockRequest(given: LockOptions, context: RequestContext): Promise<LockRequest> {
@@ -99,8 +99,8 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
   const { plan, parts, sweep, searchedLocks, locks } = await planRun(options, context, seed);
   refuseEncrypted(plan, values.redis);
   refuseBesideBridge(plan, values);
-  if (values.virtual) refuseNotSimulated(plan);
-  const request = await resolveRequest("lock", lockTable, options, context, { seed });
+  if (values.virtual) assertPlanCanBeSimulated(plan);
+  const request = await resolveRequest("lock", lockOptionTable, options, context, { seed });
   const { remoteWorkers, joinHost: host, joinPort: port, joinToken: token } = values;
   if (values.toxiproxy !== undefined) {
     refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, externalServers: values.redis });
@@ -130,7 +130,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
     warnings: locks.flatMap(({ suppliedClient }) => suppliedClient?.warning ?? []),
     externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
-    redisBin: pathOf(values.redisBin, origins.redisBin, context),
+    redisBin: resolveOptionPath(values.redisBin, origins.redisBin, context),
     runtime: values.runtime,
     remote: remoteWorkers === 0 ? undefined : { workers: remoteWorkers, host, port, token, cwd: context.cwd },
   };
@@ -138,14 +138,14 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
 
 /** Adds the defaults that depend on other options. With `--sweep`, the swept option is set to its first value. @throws UsageError */
 function completeOptions(given: LockOptions): { options: LockOptions; adjustments: string[] } {
-  const swept = withDefaults(lockTable, given, {
+  const swept = withDefaults(lockOptionTable, given, {
     ...choosePauseDefaults(given.values),
     ...chooseFixedKeyDefaults(given),
     ...chooseSweepDefaults(given.values),
   });
-  refuseBesideFixedKey(swept);
+  rejectFixedKeyConflicts(swept);
   const { defaults, adjustments } = fitRounds({ ...swept.values, faults: faultTexts(swept.values) }, swept.origins);
-  const options = withDefaults(lockTable, swept, { ...chooseHotKeyDefaults(swept.values), ...defaults });
+  const options = withDefaults(lockOptionTable, swept, { ...chooseHotKeyDefaults(swept.values), ...defaults });
   rejectConflictingOptions(options.values, options.origins);
   return {
     options: { ...options, values: atSweptValue(options.values, options.values.sweep?.values?.[0]) },
@@ -166,8 +166,8 @@ async function planRun(
   seed: number,
 ): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "searchedLocks"> & { locks: MatrixLock[] }> {
   const { values, origins } = options;
-  const folderOf = (key: keyof typeof lockTable) => baseFolder(origins[key], context);
-  const count = countParts(values, isGiven(origins.rounds));
+  const folderOf = (key: keyof typeof lockOptionTable) => baseFolderOfOption(origins[key], context);
+  const count = countParts(values, isSetByUser(origins.rounds));
   const roundMs = Math.floor(values.duration / count / values.rounds);
   const shape = shapeOf(values);
   const faultContext: PlanContext = {
@@ -177,7 +177,7 @@ async function planRun(
     roundMs,
     rounds: values.rounds,
     refusesHarmfulFaults: values.redis.length > 0 && !values.allowFaultsOnExternal,
-    hasBridgedLock: values.lock.some((text) => isBridgedWorkload(findWorkload("lock", text, folderOf("lock")))),
+    hasBridgedLock: values.lock.some((text) => isNonJavaScriptLock(findWorkload("lock", text, folderOf("lock")))),
     sizes: { jitter: values.jitter, pause: values.pause, clockOffset: values.clockOffset },
   };
   const readFaultsFor = (catchUpMs: number): Promise<FaultPlan> =>
@@ -205,7 +205,7 @@ async function planRun(
     })),
     lockInQueue,
     checks: await findChecks(values.check, folderOf("check")),
-    control: controlModule(),
+    control: noLockBaselineModule(),
     faults: usesDoneMarker ? await readFaultsFor(BULLMQ_CATCH_UP_MS) : faults,
     faultContext,
   };
@@ -237,7 +237,7 @@ function planSweep(
   { arms, load, roundMs }: LockPlan,
 ): PlannedSweep {
   const value = swept?.[0] ?? (load.kind === "open" ? load.perMinute / 60 : 0);
-  const askedMs = of === "rate" && values.virtual && !isGiven(origins.duration) ? undefined : roundMs;
+  const askedMs = of === "rate" && values.virtual && !isSetByUser(origins.duration) ? undefined : roundMs;
   return {
     of,
     values: swept,
@@ -265,7 +265,7 @@ const planPart = (experiment: LockExperiment, part: number): LockPlan =>
 async function loadWorkloads(
   options: LockOptions,
   shape: Shape,
-  folderOf: (key: keyof typeof lockTable) => string,
+  folderOf: (key: keyof typeof lockOptionTable) => string,
 ): Promise<{
   locks: readonly LoadedLock[];
   job: FoundWorkload & { idempotent: boolean };
@@ -273,14 +273,18 @@ async function loadWorkloads(
   ack: LockPlan["ack"];
 }> {
   const { values } = options;
-  const texts = addRenewal(addCall(values.lock, values.call, options.origins), values.renews, options.origins);
+  const texts = applyRenewsOptionToLocks(
+    applyCallOptionToLocks(values.lock, values.call, options.origins),
+    values.renews,
+    options.origins,
+  );
   const found = texts.map((text) => findWorkload("lock", text, folderOf("lock")));
   refuseSharedKeys(values, found);
   const job = findWorkload("job", values.job, folderOf("job"));
   const queue = findQueue(options, found, folderOf("queue"));
   const ack = acknowledgement(options, queue);
   const { idempotent = false, needsFencing = false } = await loadJob(job);
-  const command = commandWithoutLock("lock", lockTable, options);
+  const command = commandWithoutLock("lock", lockOptionTable, options);
   const locks = await Promise.all(
     found.map(async (lock, index) => ({
       text: texts[index]!,
@@ -298,7 +302,7 @@ async function loadWorkloads(
  * and the virtual-time search.
  */
 const isSpecial = ({ values, origins }: LockOptions): boolean =>
-  isGiven(origins.faults) ||
+  isSetByUser(origins.faults) ||
   values.sweep !== undefined ||
   values.preset !== undefined ||
   values.rate === "max" ||
@@ -324,7 +328,7 @@ function chooseBenchmarks(options: LockOptions, plan: LockPlan): BenchmarkName[]
   if (values.sweep !== undefined || values.rate === "max" || !isSelfContained({ ...values, redis: [] })) return [];
   if (isSpecial(options) && benchmarkScale(plan) < 1) return [];
   // The latency and throughput benchmarks need many keys, so a fixed-key lock cannot run them.
-  if (testsFixedKey(options)) return [];
+  if (testsLockWithFixedKey(options)) return [];
   return values.redis.length === 0 || values.allowSaturation ? ["latency", "throughput"] : ["latency"];
 }
 
@@ -345,12 +349,12 @@ function shapeOf({ topology, redis }: LockValues): Shape {
 
 /** Resolves the job queue: the `--queue` value if given, or else the queue that a tested lock is built into, or the default. */
 function findQueue({ values, origins }: LockOptions, locks: readonly FoundWorkload[], folder: string): FoundWorkload {
-  const ofLocks = isGiven(origins.queue) ? undefined : locks.map(queueOfLock).find((name) => name !== undefined);
+  const ofLocks = isSetByUser(origins.queue) ? undefined : locks.map(queueOfLock).find((name) => name !== undefined);
   const queue = findWorkload("queue", ofLocks ?? values.queue, folder);
   for (const lock of ofLocks === undefined ? locks : []) {
     const needed = queueOfLock(lock);
     if (needed === undefined || needed === queue.entry?.name) continue;
-    throw impossible(
+    throw invalidOptionsError(
       `--lock ${lock.ref.name} is the built-in lock of the queue ${needed}: use --queue ${needed}, or remove --queue.`,
     );
   }
@@ -361,7 +365,7 @@ function findQueue({ values, origins }: LockOptions, locks: readonly FoundWorklo
 function refuseSharedKeys({ keys }: LockValues, locks: readonly FoundWorkload[]): void {
   const lock = locks.find((one) => queueOfLock(one) !== undefined);
   if (lock === undefined || keys === "per-job") return;
-  throw impossible(
+  throw invalidOptionsError(
     `--lock ${lock.ref.name} locks each job separately, so it cannot protect a key that several jobs share. Remove --keys ${keys}, or use another lock.`,
   );
 }
@@ -371,20 +375,22 @@ function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers 
   const path = arms.find(({ lock }) => isBridged(lock))?.lock.path;
   if (path === undefined) return;
   if (remoteWorkers > 0)
-    throw impossible(`${path} is not JavaScript, so it can run only on this machine. Remove --remote-workers.`);
+    throw invalidOptionsError(
+      `${path} is not JavaScript, so it can run only on this machine. Remove --remote-workers.`,
+    );
   if (proxied && redis.some(({ tls, tlsSkipsVerification }) => tls && !tlsSkipsVerification))
-    throw impossible(
+    throw invalidOptionsError(
       `The client of ${path} would check the certificate of --redis against the fault proxy's address, and reject it. Use --faults none, or a server without TLS.`,
     );
 }
 
 /** Whether jobs are acknowledged before or after the unlock: the `--ack` value, or else the mode that the queue supports. */
 function acknowledgement({ values, origins }: LockOptions, queue: FoundWorkload): LockPlan["ack"] {
-  const possible = acknowledgements(queue);
+  const possible = supportedAckModes(queue);
   if (possible.includes(values.ack)) return values.ack;
   const [instead = values.ack] = possible;
-  if (!isGiven(origins.ack)) return instead;
-  throw impossible(
+  if (!isSetByUser(origins.ack)) return instead;
+  throw invalidOptionsError(
     `--ack ${values.ack} is not possible with --queue ${queue.ref.name}: BullMQ acknowledges a job only after its processor has returned. ` +
       'Remove --ack to test a handler with a "done" marker, or use --queue bullmq-manual, which completes jobs manually.',
   );
@@ -452,21 +458,21 @@ function refuseUnfit(
 ): void {
   if (capabilities === undefined) return;
   if (fencedJob !== undefined && capabilities.fencing === "none") {
-    throw impossible(
+    throw invalidOptionsError(
       `--job ${fencedJob} needs a fencing token, and the lock ${ref.name} has none. Use another lock, or another job.`,
     );
   }
   if (topology === "sentinel" && capabilities.sentinel === false) {
-    throw impossible(
+    throw invalidOptionsError(
       `The client of the lock ${ref.name} (${capabilities.client}) does not work with sentinels. ` +
         "Use another lock, or --topology single or replicated.",
     );
   }
   if (topology === "cluster" && capabilities.cluster === false) {
-    throw impossible(`The lock ${ref.name} has no cluster client. Use another lock, or another --topology.`);
+    throw invalidOptionsError(`The lock ${ref.name} has no cluster client. Use another lock, or another --topology.`);
   }
   if (capabilities.nodes > nodes) {
-    throw impossible(
+    throw invalidOptionsError(
       `The lock ${ref.name} needs ${capabilities.nodes} independent Redis nodes, but this run has ${nodes}. ` +
         `Add --topology redlock, or pass --redis URL ${capabilities.nodes} times.`,
     );
@@ -488,7 +494,7 @@ function refuseEncrypted(plan: LockPlan, externalServers: readonly NodeAddress[]
     .flatMap(({ faults }) => faults)
     .find((fault) => awaitsCommand(fault) || faultNamed(fault.name)?.readsCommands);
   if (!blind) return;
-  throw impossible(
+  throw invalidOptionsError(
     `${blind.name} must read commands, which is not possible with TLS (rediss://). ` +
       "Use byte-level or connection-level faults, or a server without TLS.",
   );
@@ -503,17 +509,17 @@ function refuseOnToxiproxy(
   { nodes, externalServers }: { nodes: number; externalServers: readonly NodeAddress[] },
 ): void {
   if (["replicated", "sentinel", "cluster"].includes(plan.topology)) {
-    throw impossible(
+    throw invalidOptionsError(
       `--toxiproxy cannot tell replicas and sentinels from clients, so --topology ${plan.topology} needs the built-in proxy. Remove --toxiproxy.`,
     );
   }
   if (externalServers.some(({ path }) => path !== undefined))
-    throw impossible("--toxiproxy cannot reach a unix socket: name the server by host and port.");
+    throw invalidOptionsError("--toxiproxy cannot reach a unix socket: name the server by host and port.");
   const names = numbered("node", nodes);
   for (const fault of plan.rounds.flatMap(({ faults }) => faults)) {
     const { name } = fault;
     if (awaitsCommand(fault)) {
-      throw impossible(
+      throw invalidOptionsError(
         `A Toxiproxy server cannot trigger ${name}, because it does not parse Redis commands. Remove --toxiproxy, or use another trigger.`,
       );
     }
@@ -524,9 +530,9 @@ function refuseOnToxiproxy(
 }
 
 /** @throws UsageError that names the part of the plan that cannot be simulated */
-export function refuseNotSimulated(plan: LockPlan): void {
+export function assertPlanCanBeSimulated(plan: LockPlan): void {
   const what = notSimulated(plan);
   if (what === undefined) return;
   const advice = what === SPEED_OF_CODE ? "add --keys 1" : "remove it";
-  throw impossible(`${what} cannot be simulated: ${advice}, or run without --virtual.`);
+  throw invalidOptionsError(`${what} cannot be simulated: ${advice}, or run without --virtual.`);
 }

@@ -10,7 +10,7 @@ import type { LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import type { LockRequest } from "./request.ts";
 
-export function metaOf(
+export function buildLockRunMetadata(
   { plan, config, replay, lacksRedis, warnings = [] }: LockRequest,
   storedPlan: { file: string; sha256: string },
 ): Pick<LockRunMeta, "config" | "replay" | "lacksRedis" | "plan"> & { warnings: string[] } {

@@ -1,7 +1,7 @@
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { CommandIo } from "../io.ts";
 import { type RecordedRun, recordRun } from "../run.ts";
-import { recordOnServers } from "./real-run.ts";
+import { runLockOnRealServers } from "./real-run.ts";
 import type { LockRequest } from "./request.ts";
 import { recordSweepRun } from "./sweep-run.ts";
 import { recordSimulation } from "./virtual-run.ts";
@@ -9,7 +9,7 @@ import { recordSimulation } from "./virtual-run.ts";
 /** Runs `harness lock` and stores the result. The caller generates the reports. */
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
   const { virtual, sweep, uncontestedLocks = [], amend = (result) => result } = request;
-  const record = virtual ? recordSimulation : recordOnServers;
+  const record = virtual ? recordSimulation : runLockOnRealServers;
   return await recordRun({ kind: "lock", request, io }, async (run) => {
     const result = sweep ? await recordSweepRun(sweep, request, run, io) : amend(await record(request, run, io));
     if (result.status !== "passed" || uncontestedLocks.length === 0) return result;

@@ -1,5 +1,5 @@
-import { withBlockedTime } from "../../../reports/evidence/describe.ts";
-import { causeInSchedule } from "../../../reports/evidence/schedule-cause.ts";
+import { appendKeyBlockedDuration } from "../../../reports/evidence/describe.ts";
+import { rootCauseOfSchedule } from "../../../reports/evidence/schedule-cause.ts";
 import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { formatRerunCommand } from "../../core/config/rerun-command.ts";
@@ -11,14 +11,19 @@ import { describeScheduleSteps } from "../../lock/explore/schedule.ts";
 import { explainRealTrials } from "../../lock/explore/unsimulated.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { listArmRounds } from "../../lock/run/planned-rounds.ts";
-import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
+import type { LockResult, LockSearchSummary } from "../../results/lock-schema.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
-import { withRelativePlaces } from "../explore/defect-source.ts";
-import { controlRunOf, gravestDefectsFirst, lockTextIn, subjectOf } from "../explore/explore.ts";
+import { withRelativeSourceLocations } from "../explore/defect-source.ts";
+import {
+  formatLockArgument,
+  makeRealProcessCrossCheck,
+  prepareLockForSearch,
+  sortDefectsBySeverity,
+} from "../explore/explore.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
-import { isUnusableLockError, planTrialsWithoutSearch } from "./unsearched.ts";
+import { isUnusableLockError, planFallbackLockTrials } from "./unsearched.ts";
 
 export interface BackgroundLockSearch {
   ended: Promise<void>;
@@ -32,7 +37,7 @@ export interface BackgroundLockSearch {
 }
 
 interface LockSearchResults {
-  explored: ExploredLock[];
+  explored: LockSearchSummary[];
   trials: PlannedTrial[];
   warnings: string[];
   /** Why the run cannot pass, as sentences. */
@@ -69,7 +74,7 @@ export function searchLocks(
   );
 
   async function searchLock(lock: MatrixLock): Promise<void> {
-    const subject = await subjectOf(lock, plan.checks);
+    const subject = await prepareLockForSearch(lock, plan.checks);
     // Search on one core, because the real workers are running on the others.
     const options = {
       seed,
@@ -77,12 +82,12 @@ export function searchLocks(
       cores: 1,
       isBrief: true,
       hasKnownFindings: run.hasKnownFindings(lock.name),
-      failsOnRealProcesses: controlRunOf(subject, run, { ...io, signal }),
+      failsOnRealProcesses: makeRealProcessCrossCheck(subject, run, { ...io, signal }),
     };
     const explored = await explore(subject, { ...options, signal, supervisor: await run.supervisor() });
     if (explored.gap && explored.defects.length === 0) throw new Error(explored.gap);
-    const defects = gravestDefectsFirst(explored.defects);
-    const titles = defects.map(({ findings }) => causeInSchedule(findings).title);
+    const defects = sortDefectsBySeverity(explored.defects);
+    const titles = defects.map(({ findings }) => rootCauseOfSchedule(findings).title);
     const harmless = describeHarmless(explored);
     // Warn about harmless oddities only in the user's own lock. Users cannot fix a built-in lock, so only the report
     // lists its oddities.
@@ -117,7 +122,7 @@ export function searchLocks(
     found.unsimulated.push(`${lock.name}: ${reason}`);
     const told = plan.trials ? explainRealTrials(reason) : `${reason} Connection faults were not tested.`;
     found.warnings.push(`${lock.name} was not tested in virtual time: ${told}`);
-    if (plan.trials) found.trials.push(...(await planTrialsWithoutSearch(lock, plan, lastRound + found.trials.length)));
+    if (plan.trials) found.trials.push(...(await planFallbackLockTrials(lock, plan, lastRound + found.trials.length)));
   }
 
   const searching = (async () => {
@@ -148,13 +153,13 @@ export function searchLocks(
 function describeHarmless({ suspicions }: LockExploration): string | undefined {
   if (suspicions.length === 0) return undefined;
   const titles = new Set(
-    suspicions.map(({ findings }) => withBlockedTime(causeInSchedule(findings).title, findings[0]!)),
+    suspicions.map(({ findings }) => appendKeyBlockedDuration(rootCauseOfSchedule(findings).title, findings[0]!)),
   );
   return `${[...titles].join(". ")}. This alone does not fail the run.`;
 }
 
 const writeCommand = (lock: MatrixLock, seed: number, { cwd }: CommandIo, check?: readonly string[]): string =>
-  formatRerunCommand("explore", { lock: lockTextIn(lock, cwd), check, seed });
+  formatRerunCommand("explore", { lock: formatLockArgument(lock, cwd), check, seed });
 
 /** Checks mutual exclusion in virtual time after a run without contention, in which a no-op lock would pass as the fastest. */
 export async function markLocksThatDoNotExclude(
@@ -167,7 +172,7 @@ export async function markLocksThatDoNotExclude(
   const rows: Extract<Property, { state: "not tested" }>[] = [];
   for (const lock of locks) {
     // A lock that cannot be simulated keeps its verdict from the real run.
-    if (!(await violatesExclusionWithoutFaults(await subjectOf(lock), owner).catch(() => false))) continue;
+    if (!(await violatesExclusionWithoutFaults(await prepareLockForSearch(lock), owner).catch(() => false))) continue;
     const message = `The real-time run did not expose a defect in ${lock.name}. In virtual time, two workers held the lock at the same time, even without faults. To reproduce this, run: ${writeCommand(lock, result.seed, io)}`;
     rows.push({ arm: lock.name, name: "mutual exclusion", state: "not tested", message });
   }
@@ -188,11 +193,11 @@ export async function markLocksThatDoNotExclude(
 function tableOf(
   { properties, defects, further, limits, tried }: LockExploration,
   cwd: string,
-): Pick<ExploredLock, "properties" | "findings"> {
+): Pick<LockSearchSummary, "properties" | "findings"> {
   const stored = (finding: Finding, steps: readonly string[] = []) => ({
     ...finding,
     message: [finding.message, "Found in virtual time.", ...steps].join(" "),
-    evidence: withRelativePlaces(finding, cwd).evidence.map((event) => ({ ...event, round: 0 })),
+    evidence: withRelativeSourceLocations(finding, cwd).evidence.map((event) => ({ ...event, round: 0 })),
   });
   const findings = [
     ...defects.flatMap(({ findings, schedule }) =>

@@ -8,9 +8,9 @@ import type { RunFolder } from "../../results/store.ts";
 import { SIMULATED } from "../../simulation/servers/server-faults.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
-import { runPhases } from "./phases.ts";
+import { runRoundsAndBenchmarks } from "./phases.ts";
 import type { LockRequest } from "./request.ts";
-import { judgeHistory, metaOf, unfinishedResult } from "./result.ts";
+import { buildLockRunMetadata, judgeHistory, unfinishedResult } from "./result.ts";
 import { storeSimulatedHistory } from "./virtual-run.ts";
 
 export async function recordSweepRun(
@@ -24,7 +24,7 @@ export async function recordSweepRun(
   const redis = virtual ? undefined : await run.findRedis(request);
   const describe = (part: LockRequest, folder: RunFolder): LockRunMeta => ({
     ...run.envelope(),
-    ...metaOf(part, folder.writePlan(part.plan)),
+    ...buildLockRunMetadata(part, folder.writePlan(part.plan)),
     warnings: virtual ? [SIMULATED] : [],
     simulated: virtual || undefined,
   });
@@ -49,7 +49,7 @@ export async function recordSweepRun(
       search: undefined,
       triesLocksFirst,
     };
-    const { error } = await runPhases(part, options);
+    const { error } = await runRoundsAndBenchmarks(part, options);
     if (error !== undefined) throw error;
     triesLocksFirst = false;
     return await judgeHistory(plan, folder, meta);

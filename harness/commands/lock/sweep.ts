@@ -2,15 +2,15 @@ import { copyFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { formatSweptValue } from "../../../reports/summary/sweep.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { writing } from "../../core/storage-error.ts";
+import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import { decideRunStatus } from "../../lock/result/status.ts";
 import { nextStep, type PlannedSweep, roundMsForJobs, type SweepStep } from "../../lock/sweep/steps.ts";
-import { addFigures, hasGrowingBacklog } from "../../results/add-figures.ts";
-import { uniteFindings } from "../../results/causes.ts";
+import { hasGrowingBacklog, mergeRoundMetrics } from "../../results/add-figures.ts";
+import { mergeFindingLists } from "../../results/causes.ts";
 import type { LockResult, SweepPoint } from "../../results/lock-schema.ts";
 import { openRunFolder, type RunFolder } from "../../results/store.ts";
-import { assembleSweep, unitePoints } from "../../results/sweep.ts";
+import { assembleSweep, mergeSweepPoints } from "../../results/sweep.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
@@ -18,7 +18,7 @@ import type { Run } from "../run.ts";
 // A sweep is a series of ordinary runs, called parts. Each is judged when it ends, and only its metrics are kept, which bounds
 // memory and disk use. The run folder keeps the plan and history of the first failed part, or else of the first part.
 
-export interface SweepTools {
+export interface SweepRunContext {
   run: Run<"lock">;
   io: CommandIo;
   virtual: boolean;
@@ -29,7 +29,7 @@ export interface SweepTools {
 }
 
 /** Runs `harness lock` for each value of the swept option in sequence, and merges the results. */
-export async function recordSweep(sweep: PlannedSweep, tools: SweepTools): Promise<LockResult> {
+export async function recordSweep(sweep: PlannedSweep, tools: SweepRunContext): Promise<LockResult> {
   const { run } = tools;
   const recorder = new SweepRecorder(sweep, tools);
   run.begin((reason) => recorder.result(reason));
@@ -43,12 +43,12 @@ export async function recordSweep(sweep: PlannedSweep, tools: SweepTools): Promi
 class SweepRecorder {
   points: SweepPoint[] = [];
   private readonly sweep: PlannedSweep;
-  private readonly tools: SweepTools;
+  private readonly tools: SweepRunContext;
   private readonly startedMs = performance.now();
   private readonly judged: Pick<LockResult, "properties" | "findings" | "warnings" | "doubts">[] = [];
   private stored: { result: LockResult; plan: LockPlan; value: number } | undefined;
 
-  constructor(sweep: PlannedSweep, tools: SweepTools) {
+  constructor(sweep: PlannedSweep, tools: SweepRunContext) {
     this.sweep = sweep;
     this.tools = tools;
   }
@@ -61,7 +61,7 @@ class SweepRecorder {
     let points = await this.runStep(step);
     const roundMs = roundMsForJobs(points.filter(hasGrowingBacklog));
     if (this.sweep.of === "rate" && roundMs > step.roundMs) points = await this.runStep({ ...step, roundMs });
-    this.points = unitePoints([...this.points, ...points]);
+    this.points = mergeSweepPoints([...this.points, ...points]);
   }
 
   result(interrupted: string | undefined): LockResult {
@@ -73,7 +73,7 @@ class SweepRecorder {
       ...stored.result,
       ...this.tools.run.envelope(),
       sweep,
-      findings: uniteFindings(judged.map(({ findings }) => findings)),
+      findings: mergeFindingLists(judged.map(({ findings }) => findings)),
       warnings: [...new Set(judged.flatMap(({ warnings }) => warnings))],
       doubts: doubts.length > 0 ? doubts : undefined,
     };
@@ -108,9 +108,9 @@ class SweepRecorder {
       const result = await this.runPart(part, step);
       if (!result) return [];
       for (const { name, lock, role, rounds } of result.arms)
-        points.push({ name, lock, role, value, roundMs, rounds, ...addFigures(rounds) });
+        points.push({ name, lock, role, value, roundMs, rounds, ...mergeRoundMetrics(rounds) });
     }
-    return unitePoints(points);
+    return mergeSweepPoints(points);
   }
 
   private async runPart(plan: LockPlan, step: SweepStep): Promise<LockResult | undefined> {
@@ -126,7 +126,7 @@ class SweepRecorder {
         run.storing(() => {
           run.folder.writePlan(plan);
           const history = join(run.folder.path, HISTORY_FILE);
-          writing(history, () => copyFileSync(join(folder.path, HISTORY_FILE), history));
+          withStorageErrors(history, () => copyFileSync(join(folder.path, HISTORY_FILE), history));
         });
       }
       return result;

@@ -29,7 +29,7 @@ type AnyLockRun = Run<"lock"> | Run<"explore">;
  * Plans extra failure scenarios on real processes, for a lock that cannot be searched in virtual time. Their rounds are numbered
  * after `lastRound`.
  */
-export async function planTrialsWithoutSearch(
+export async function planFallbackLockTrials(
   lock: MatrixLock,
   { seed, trials = [] }: Pick<LockPlan, "seed" | "trials">,
   lastRound: number,
@@ -43,12 +43,13 @@ export async function planTrialsWithoutSearch(
   return planTrials(toPlan, await matrixWorkloads()).map((trial) => ({ ...trial, replacesSearch: true }));
 }
 
-export const planPlainUse = (subject: LockUnderSearch): LockPlan => ({
+export const planUncontendedLockRun = (subject: LockUnderSearch): LockPlan => ({
   ...planOfSchedule(UNCONTENDED_SCHEDULE, subject),
   proxied: true,
 });
 
-export const lacksRedis = (error: unknown): boolean => error instanceof HarnessError && error.code === "NO_REDIS";
+export const isRedisMissingError = (error: unknown): boolean =>
+  error instanceof HarnessError && error.code === "NO_REDIS";
 
 /** Whether an error means that the lock threw on first use in a real worker, which makes further tests pointless. */
 export const isUnusableLockError = (error: unknown): error is UsageError =>
@@ -60,12 +61,12 @@ export const isUnusableLockError = (error: unknown): error is UsageError =>
  */
 export async function failsOnRealProcesses(subject: LockUnderSearch, run: AnyLockRun, io: CommandIo): Promise<boolean> {
   try {
-    const { plan, armRounds } = await playOnRealProcesses(planPlainUse(subject), run, io);
+    const { plan, armRounds } = await runPlanOnRealProcesses(planUncontendedLockRun(subject), run, io);
     return findUncontendedFailure(lockRoundOf(armRounds[0]!, plan)) !== undefined;
   } catch (error) {
     io.signal.throwIfAborted();
     if (isUnusableLockError(error)) throw error;
-    return !lacksRedis(error);
+    return !isRedisMissingError(error);
   }
 }
 
@@ -73,7 +74,7 @@ export async function failsOnRealProcesses(subject: LockUnderSearch, run: AnyLoc
  * Runs a lock plan on separate Redis servers, without adding to the main run's history. The returned plan includes any failure
  * scenarios that were retried.
  */
-export async function playOnRealProcesses(
+export async function runPlanOnRealProcesses(
   plan: LockPlan,
   run: AnyLockRun,
   { signal, progress }: CommandIo,

@@ -2,12 +2,12 @@
 import { appendFileSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { HistoryHeader } from "../../contracts/history.ts";
-import { writing } from "../../core/storage-error.ts";
+import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import type { LockRunMeta } from "../../lock/judge-run.ts";
 import { listArmRounds } from "../../lock/run/planned-rounds.ts";
 import type { PlannedParts } from "../../lock/virtual/long-run.ts";
-import { applyAccepted } from "../../results/known.ts";
+import { applyAcceptedFindings } from "../../results/known.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { isGap } from "../../simulation/redis/gaps.ts";
 import { SIMULATED } from "../../simulation/servers/server-faults.ts";
@@ -17,13 +17,13 @@ import type { Run } from "../run.ts";
 import type { Progress } from "../terminal.ts";
 import { nameOfRound } from "./progress.ts";
 import type { LockRequest } from "./request.ts";
-import { judgeHistory, metaOf, unfinishedResult } from "./result.ts";
+import { buildLockRunMetadata, judgeHistory, unfinishedResult } from "./result.ts";
 import { startSearch } from "./start-search.ts";
 
 /** Runs the plan in virtual time, without servers and processes. */
 export async function recordSimulation(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
   const { plan, parts } = request;
-  const meta = metaOf(request, run.folder.writePlan(plan));
+  const meta = buildLockRunMetadata(request, run.folder.writePlan(plan));
   const metaNow = (interrupted?: string): LockRunMeta => ({
     ...run.envelope(),
     ...meta,
@@ -73,7 +73,7 @@ async function recordLongSimulation(parts: PlannedParts, simulation: Simulation)
   const { addPartResult, runLaterParts, mergePartResults } = await import("../../lock/virtual/long-run.ts");
   const results: LockResult[] = [];
   const over = new AbortController();
-  const hasNewFinding = (part: LockResult) => applyAccepted(part, request.accepted ?? []).status === "failed";
+  const hasNewFinding = (part: LockResult) => applyAcceptedFindings(part, request.accepted ?? []).status === "failed";
   // A long simulation's later parts run concurrently with the first, but their results are merged only after the first has finished.
   const hasFailedFirst = simulateAndSearch(simulation).then((first) => {
     results.push(first);
@@ -96,7 +96,7 @@ async function recordLongSimulation(parts: PlannedParts, simulation: Simulation)
       // failure.
       const failed = parts.planOf(done);
       run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n${lines}`);
-      Object.assign(result.plan, metaOf({ ...request, plan: failed }, run.folder.writePlan(failed)).plan);
+      Object.assign(result.plan, buildLockRunMetadata({ ...request, plan: failed }, run.folder.writePlan(failed)).plan);
     }
     // Merging the partial results is slow, so save only after 2, 4, 8, ... parts.
     if (Number.isInteger(Math.log2(done))) run.save();
@@ -152,7 +152,7 @@ export async function storeSimulatedHistory(
       { count: plannedRounds.length, mostProcesses, owner },
       ({ call }, index) => call("recordRound", plan, index, fileOf(index)),
       (_, index) => {
-        writing(history, () => appendFileSync(history, readFileSync(fileOf(index))));
+        withStorageErrors(history, () => appendFileSync(history, readFileSync(fileOf(index))));
         rmSync(fileOf(index));
         if (index + 1 < plannedRounds.length) show(index + 1);
         return false;

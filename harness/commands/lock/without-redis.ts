@@ -1,8 +1,8 @@
-import { isGiven, type Resolved } from "../../core/config/option.ts";
+import { isSetByUser, type ResolvedOptions } from "../../core/config/option.ts";
 import { HarnessError } from "../../core/errors.ts";
 import type { RequestContext } from "../request.ts";
 import type { LockRequest } from "./request.ts";
-import { type lockTable, makeLockRequest } from "./request.ts";
+import { type lockOptionTable, makeLockRequest } from "./request.ts";
 
 /**
  * Builds the same request for virtual time, as a fallback when no Redis is available.
@@ -11,10 +11,10 @@ import { type lockTable, makeLockRequest } from "./request.ts";
  */
 export async function makeRequestWithoutRedis(
   error: unknown,
-  { values, texts, origins, ...rest }: Resolved<typeof lockTable>,
+  { values, texts, origins, ...rest }: ResolvedOptions<typeof lockOptionTable>,
   context: RequestContext,
 ): Promise<LockRequest> {
-  if (!(error instanceof HarnessError) || error.code !== "NO_REDIS" || isGiven(origins.virtual)) throw error;
+  if (!(error instanceof HarnessError) || error.code !== "NO_REDIS" || isSetByUser(origins.virtual)) throw error;
   const options = {
     ...rest,
     values: { ...values, virtual: true },

@@ -6,10 +6,10 @@ import { lockRegistry } from "../../../workloads/locks/registry.ts";
 import { scenarioRegistry } from "../../../workloads/matrix-cases/registry.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { flagName, isGiven, type Resolved } from "../../core/config/option.ts";
+import { flagName, isSetByUser, type ResolvedOptions } from "../../core/config/option.ts";
 import { formatRerunCommand } from "../../core/config/rerun-command.ts";
-import { fillSecretsIn } from "../../core/config/secret-variables.ts";
-import { impossible, UsageError } from "../../core/errors.ts";
+import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
+import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { assembleMatrixResult, expectationsOf, type SelfTestExpectation } from "../../lock/matrix/assemble-matrix.ts";
@@ -29,19 +29,25 @@ import { readStoredPlan } from "../../results/stored-document.ts";
 import { SIMULATED } from "../../simulation/servers/server-faults.ts";
 import { matrixOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
-import { baseFolder, pathOf } from "../config/config-file.ts";
+import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
 import type { CommandIo } from "../io.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type RecordedRun, recordRun } from "../run.ts";
 import { findRunFolder } from "../stored-run.ts";
-import { type Progress, table, wrap } from "../terminal.ts";
-import { addCall, addRenewal, commandWithoutLock, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
+import { formatHelpTable, type Progress, wrapAtSpaces } from "../terminal.ts";
+import {
+  applyCallOptionToLocks,
+  applyRenewsOptionToLocks,
+  commandWithoutLock,
+  findMatrixLocks,
+  matrixWorkloads,
+} from "../workloads.ts";
 
 const { redisBin, virtual } = lockOptions;
 
-export const matrixTable = { ...matrixOptions, redisBin, virtual, ...commonOptions } as const;
+export const matrixOptionTable = { ...matrixOptions, redisBin, virtual, ...commonOptions } as const;
 
-type MatrixFlags = Resolved<typeof matrixTable>;
+type MatrixFlags = ResolvedOptions<typeof matrixOptionTable>;
 
 const planSchema = z.object({
   schema: z.literal("harness.plan/1"),
@@ -84,25 +90,29 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
   const { values, origins } = options;
   const { resume } = values;
   const resumed =
-    resume === undefined ? undefined : findRunFolder(resume, { cwd: baseFolder(origins.resume, context) });
+    resume === undefined ? undefined : findRunFolder(resume, { cwd: baseFolderOfOption(origins.resume, context) });
   if (resumed !== undefined) refuseBesideResume(options);
-  if (values.shard !== undefined && !isGiven(origins.seed)) {
-    throw impossible(
+  if (values.shard !== undefined && !isSetByUser(origins.seed)) {
+    throw invalidOptionsError(
       "--shard requires --seed, so that all shards split the same matrix. Give every shard the same --seed.",
     );
   }
   const stored = resumed === undefined ? undefined : readMatrixPlan(resumed);
   if (values.selfTest) refuseBesideSelfTest(options);
-  const expectations = expectationsOfPlan(stored?.selfTest === undefined ? { selfTest: values.selfTest } : stored);
+  const expectations = listSelfTestExpectations(
+    stored?.selfTest === undefined ? { selfTest: values.selfTest } : stored,
+  );
   const tested = expectations && [...new Set(expectations.map(({ lock }) => lock))];
   const scenarios = findScenarios(stored?.scenarios ?? values.scenario);
   const texts =
-    stored?.locks ?? tested ?? addRenewal(addCall(values.lock, values.call, origins), values.renews, origins);
+    stored?.locks ??
+    tested ??
+    applyRenewsOptionToLocks(applyCallOptionToLocks(values.lock, values.call, origins), values.renews, origins);
   const locks = await findMatrixLocks(
     texts,
-    baseFolder(origins.lock, context),
+    baseFolderOfOption(origins.lock, context),
     values.virtual,
-    commandWithoutLock("matrix", matrixTable, options),
+    commandWithoutLock("matrix", matrixOptionTable, options),
   );
   refuseTwice(
     "lock",
@@ -123,9 +133,9 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
     selfTest: expectations ? true : undefined,
     virtual: values.virtual || undefined,
   };
-  const request = await resolveRequest("matrix", matrixTable, options, context, { seed: plan.seed });
+  const request = await resolveRequest("matrix", matrixOptionTable, options, context, { seed: plan.seed });
   const before = resumed === undefined ? undefined : readResult(resumed).config;
-  const failOn = before && !isGiven(origins.failOn) ? failOnOf(before) : values.failOn;
+  const failOn = before && !isSetByUser(origins.failOn) ? readFailOnOption(before) : values.failOn;
   return {
     ...request,
     config: before ? { ...(before as ResolvedRequest["config"]), failOn } : request.config,
@@ -134,17 +144,17 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
     scenarios,
     expectations,
     resumed,
-    cells: cellsOfPlan(plan, { locks, scenarios }),
+    cells: listPlannedMatrixCells(plan, { locks, scenarios }),
     workloads: await matrixWorkloads(),
     sideBySide: values.sideBySide ?? 4 * availableParallelism(),
     failOn,
     replay: resumed === undefined ? request.replay : replayOfPlan(plan),
-    replayOf: replayOfCell(plan),
-    redisBin: pathOf(values.redisBin, origins.redisBin, context),
+    replayOf: makeMatrixRerunFormatter(plan),
+    redisBin: resolveOptionPath(values.redisBin, origins.redisBin, context),
   };
 }
 
-export function failOnOf({ failOn }: MatrixResult["config"]): MatrixRequest["failOn"] {
+export function readFailOnOption({ failOn }: MatrixResult["config"]): MatrixRequest["failOn"] {
   return matrixOptions.failOn.read(Array.isArray(failOn) && failOn.length > 0 ? failOn : undefined);
 }
 
@@ -157,30 +167,30 @@ function replayOfPlan({ selfTest, locks, scenarios, repeat, seed, virtual }: Mat
 function refuseBesideResume({ origins }: MatrixFlags): void {
   const beside = (
     ["lock", "call", "renews", "scenario", "repeat", "seed", "shard", "selfTest", "virtual"] as const
-  ).find((key) => isGiven(origins[key]));
+  ).find((key) => isSetByUser(origins[key]));
   if (beside === undefined) return;
-  throw impossible(`--resume uses the plan of the earlier run. Remove --${flagName(beside)}.`);
+  throw invalidOptionsError(`--resume uses the plan of the earlier run. Remove --${flagName(beside)}.`);
 }
 
 function refuseBesideSelfTest({ origins }: MatrixFlags): void {
-  const beside = (["lock", "call", "renews", "scenario"] as const).find((key) => isGiven(origins[key]));
+  const beside = (["lock", "call", "renews", "scenario"] as const).find((key) => isSetByUser(origins[key]));
   if (beside === undefined) return;
-  throw impossible(`--self-test has its own locks and cases: remove --${beside}.`);
+  throw invalidOptionsError(`--self-test has its own locks and cases: remove --${beside}.`);
 }
 
 /** The verdict that `--self-test` expects for each built-in lock and scenario. Undefined without that flag. */
-export function expectationsOfPlan({
+export function listSelfTestExpectations({
   selfTest = false,
 }: Pick<MatrixPlan, "selfTest">): SelfTestExpectation[] | undefined {
   return selfTest ? expectationsOf(lockRegistry, scenarioRegistry) : undefined;
 }
 
 /** Lists the lock/scenario pairs (matrix cells) to run: all applicable ones or, with `--self-test`, those with an expected verdict. */
-export function cellsOfPlan(
+export function listPlannedMatrixCells(
   plan: MatrixPlan,
   { locks, scenarios }: { locks: readonly MatrixLock[]; scenarios: readonly Scenario[] },
 ): Cell[] {
-  const expectations = expectationsOfPlan(plan);
+  const expectations = listSelfTestExpectations(plan);
   if (!expectations) return cellsOf({ ...plan, locks, scenarios });
   const { repeat } = plan;
   return cellsOf({ ...plan, repeat: Math.max(repeat, BROKEN_REPEATS), locks, scenarios }).filter(
@@ -199,11 +209,13 @@ function isExpected(expectations: readonly SelfTestExpectation[], { lock, scenar
 }
 
 export function readMatrixPlan(folder: string): MatrixPlan {
-  return readStoredPlan(join(folder, PLAN_FILE), "matrix", (value) => planSchema.parse(fillSecretsIn(value)));
+  return readStoredPlan(join(folder, PLAN_FILE), "matrix", (value) =>
+    planSchema.parse(expandSecretPlaceholders(value)),
+  );
 }
 
 /** Returns a function that formats the command for rerunning one lock in one matrix scenario. */
-export function replayOfCell({ repeat, seed, virtual }: MatrixPlan): MatrixRequest["replayOf"] {
+export function makeMatrixRerunFormatter({ repeat, seed, virtual }: MatrixPlan): MatrixRequest["replayOf"] {
   const shared = { repeat: repeat > 1 ? repeat : undefined, seed, virtual };
   return (lock, { name }) => formatRerunCommand("matrix", { lock: lock.text, scenario: name, ...shared });
 }
@@ -224,7 +236,7 @@ export function findScenarios(names: readonly string[]): readonly Scenario[] {
 function refuseTwice(kind: string, names: readonly string[]): void {
   const twice = names.find((name, index) => names.indexOf(name) !== index);
   if (twice !== undefined) {
-    throw impossible(`--${kind} ${twice} is given twice. Remove one of them.`);
+    throw invalidOptionsError(`--${kind} ${twice} is given twice. Remove one of them.`);
   }
 }
 
@@ -234,7 +246,7 @@ export function describeMatrix(
   width: number,
 ): string {
   const lines = [
-    ...wrap(
+    ...wrapAtSpaces(
       `${cells.length} cells: ${locks.length} locks x ${scenarios.length} cases, where applicable; runs per cell: ${plan.repeat}, ${sideBySide} in parallel; seed ${plan.seed}.`,
       width,
     ),
@@ -246,7 +258,7 @@ export function describeMatrix(
       const names = [...new Set(own.map(({ lock }) => lock.name))];
       return [
         scenario.name,
-        ...table(
+        ...formatHelpTable(
           [
             ["  what", scenario.summary],
             ["  correct", scenario.correctLock],

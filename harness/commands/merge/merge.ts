@@ -4,12 +4,12 @@ import type { ConvergeRun } from "../../converge/crdt-run.ts";
 import { campaignOf, mergeRuns, type ShardRun } from "../../converge/merge-shards.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import { UsageError } from "../../core/errors.ts";
-import { writing } from "../../core/storage-error.ts";
+import { withStorageErrors } from "../../core/storage-error.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import type { Cell, CellOutcome } from "../../lock/matrix/cells.ts";
 import { CELLS_FOLDER, storedOutcome } from "../../lock/matrix/stored-cells.ts";
 import type { ConvergeResult } from "../../results/converge-schema.ts";
-import { recallAccepted } from "../../results/known.ts";
+import { acceptedFindingsOfResult } from "../../results/known.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
@@ -17,23 +17,23 @@ import { parsePlan } from "../../results/stored-document.ts";
 import { beginConvergeRun, type ConvergeRequest, convergeResult } from "../converge/run.ts";
 import type { CommandIo } from "../io.ts";
 import {
-  cellsOfPlan,
-  expectationsOfPlan,
-  failOnOf,
   findScenarios,
+  listPlannedMatrixCells,
+  listSelfTestExpectations,
   type MatrixPlan,
+  makeMatrixRerunFormatter,
+  readFailOnOption,
   readMatrixPlan,
-  replayOfCell,
 } from "../matrix/matrix.ts";
 import { type RecordedRun, type RunRequest, recordRun } from "../run.ts";
 import { findMatrixLocks } from "../workloads.ts";
 import {
   type MergeInput,
-  mergedShard,
   notAShardError,
-  readText,
+  readShardFile,
   type ShardResult,
-  spanOf,
+  summarizeShard,
+  timeSpanOfShards,
   validateShards,
 } from "./parts.ts";
 import { mergeSimulations } from "./simulations.ts";
@@ -99,7 +99,7 @@ export async function mergeResults(
   output: RunRequest,
   io: CommandIo,
 ): Promise<RecordedRun<ConvergeResult | MatrixResult | SimulationResult>> {
-  const options = { ...output, accepted: inputs[0] && recallAccepted(inputs[0].result) };
+  const options = { ...output, accepted: inputs[0] && acceptedFindingsOfResult(inputs[0].result) };
   const kind = inputs[0]?.result.kind;
   if (kind === "converge") return await mergeConverge(inputs as MergeInput<"converge">[], options, io);
   if (kind === "matrix") return await mergeMatrix(inputs as MergeInput<"matrix">[], options, io);
@@ -124,13 +124,13 @@ async function mergeConverge(
     schedules: plan.schedules,
     timeMs: plan.timeMs,
   });
-  const { startedAt, durationMs } = spanOf(parts);
+  const { startedAt, durationMs } = timeSpanOfShards(parts);
   const request = requestOf(first, run, options);
   return await recordRun({ kind: "converge", request, io, startedAt }, async (merged) => {
     beginConvergeRun(request, merged, io);
     return {
       ...convergeResult(request, run, merged, io),
-      shards: parts.map(mergedShard),
+      shards: parts.map(summarizeShard),
       durationMs,
       environment: result.environment,
       tool: result.tool,
@@ -146,7 +146,7 @@ interface ConvergePart extends ShardRun, ShardResult {
 
 function readConvergePart({ source, folder, result }: MergeInput<"converge">): ConvergePart {
   const file = join(folder, PLAN_FILE);
-  const stored = parsePlan(readText(file), { file, kind: "converge", parse: parseConvergePlan });
+  const stored = parsePlan(readShardFile(file), { file, kind: "converge", parse: parseConvergePlan });
   const plan = { ...stored, generator: result.generator };
   if (plan.shard === undefined) throw notAShardError(source, "campaign");
   return {
@@ -164,7 +164,7 @@ function runOf(folder: string, result: ConvergeResult, source: string): Converge
   const names = crdts.flatMap(({ failures }) => failures.flatMap(({ file }) => (file === undefined ? [] : [file])));
   const files = names.map((name) => {
     const path = join(folder, name);
-    if (existsSync(path)) return [name, readText(path)] as const;
+    if (existsSync(path)) return [name, readShardFile(path)] as const;
     throw new UsageError(
       `${source} refers to the counterexample ${name}, which is missing. Copy the shard's whole folder.`,
       {
@@ -208,17 +208,18 @@ async function mergeMatrix(
   const { shard: _, ...plan } = first.plan;
   const scenarios = findScenarios(plan.scenarios);
   const locks = await findMatrixLocks(plan.locks, io.cwd);
-  const cells = cellsOfPlan(plan, { locks, scenarios });
+  const cells = listPlannedMatrixCells(plan, { locks, scenarios });
   const outcomes = unite(parts, cells);
-  const expectations = expectationsOfPlan(plan);
-  const { startedAt, durationMs } = spanOf(parts);
+  const expectations = listSelfTestExpectations(plan);
+  const { startedAt, durationMs } = timeSpanOfShards(parts);
   return await recordRun({ kind: "matrix", request: options, io, startedAt }, async (run) => {
     const { folder } = run;
     folder.writePlan(plan);
     run.storing(() => {
       for (const part of parts) {
         const from = join(part.folder, CELLS_FOLDER);
-        if (existsSync(from)) writing(from, () => cpSync(from, join(folder.path, CELLS_FOLDER), { recursive: true }));
+        if (existsSync(from))
+          withStorageErrors(from, () => cpSync(from, join(folder.path, CELLS_FOLDER), { recursive: true }));
       }
     });
     return {
@@ -228,9 +229,9 @@ async function mergeMatrix(
         cells,
         outcomes,
         expectations,
-        meta: { ...run.envelope(), ...metaOf(parts), durationMs, replayOf: replayOfCell(plan) },
+        meta: { ...run.envelope(), ...metaOf(parts), durationMs, replayOf: makeMatrixRerunFormatter(plan) },
       }),
-      shards: parts.map(mergedShard),
+      shards: parts.map(summarizeShard),
     };
   });
 }
@@ -282,6 +283,6 @@ function metaOf(parts: readonly MatrixPart[]) {
     tool: result.tool,
     environment: result.environment,
     warnings: [...new Set(warnings)],
-    failOn: failOnOf(config),
+    failOn: readFailOnOption(config),
   };
 }

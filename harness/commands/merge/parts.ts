@@ -1,7 +1,7 @@
 import { UsageError } from "../../core/errors.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import type { Result } from "../../results/result-schema.ts";
-import { assertSameRun, completeShards, type MergedShard, type Shard, shardText } from "../../results/shards.ts";
+import { assertSameRun, checkAndSortShards, formatShard, type MergedShard, type Shard } from "../../results/shards.ts";
 
 /** A result to merge, and the folder that it was read from. */
 export interface MergeInput<Kind extends Result["kind"] = Result["kind"]> {
@@ -30,20 +30,23 @@ export function validateShards<Read extends ShardResult>(
 ): Read[] {
   assertSameRun(read, whole);
   assertSameRun(read, ({ result: { tool } }) => ({ "the version of holdfast": tool.version, commit: tool.commit }));
-  return completeShards(read);
+  return checkAndSortShards(read);
 }
 
 /** The time span from the earliest shard's start to the latest shard's end. */
-export function spanOf(parts: readonly ShardResult[]): { startedAt: Date; durationMs: number } {
+export function timeSpanOfShards(parts: readonly ShardResult[]): { startedAt: Date; durationMs: number } {
   const times = parts.map(({ result }) => Date.parse(result.startedAt));
   const startedMs = Math.min(...times);
   const endedMs = Math.max(...parts.map(({ result }, index) => times[index]! + result.durationMs));
   return { startedAt: new Date(startedMs), durationMs: endedMs - startedMs };
 }
 
-export function mergedShard({ shard, result: { id, startedAt, durationMs, environment } }: ShardResult): MergedShard {
+export function summarizeShard({
+  shard,
+  result: { id, startedAt, durationMs, environment },
+}: ShardResult): MergedShard {
   const { cpu, cores } = environment;
-  return { shard: shardText(shard), id, startedAt, durationMs, cpu, cores };
+  return { shard: formatShard(shard), id, startedAt, durationMs, cpu, cores };
 }
 
 export const notAShardError = (source: string, what: string): UsageError =>
@@ -52,7 +55,7 @@ export const notAShardError = (source: string, what: string): UsageError =>
     { code: "BAD_SHARDS" },
   );
 
-export function readText(file: string): string {
+export function readShardFile(file: string): string {
   try {
     return readTextFile(file);
   } catch {

@@ -2,19 +2,26 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { plural } from "../../../reports/format.ts";
 import { OUTPUT_OPTION_KEYS } from "../../core/config/rerun-command.ts";
-import { type AcceptedFinding, applyAccepted } from "../../results/known.ts";
-import { assertSameRun, shardText } from "../../results/shards.ts";
+import { type AcceptedFinding, applyAcceptedFindings } from "../../results/known.ts";
+import { assertSameRun, formatShard } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
-import { findWorstStatus, noteReplay, uniteSimulations } from "../../results/simulation-suite.ts";
-import { makeInnerFolder, PLAN_FILE, type RunFolder } from "../../results/store.ts";
+import { addRerunCommandToViolation, findWorstStatus, mergeSimulationResults } from "../../results/simulation-suite.ts";
+import { makeRunSubfolder, PLAN_FILE, type RunFolder } from "../../results/store.ts";
 import { mergeSearches } from "../../simulation/explore/merge-shards.ts";
 import { describeFindingKey } from "../../verdict/finding-key.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import { type RecordedRun, type RunRequest, recordRun } from "../run.ts";
 import { COUNTEREXAMPLE_FILE, TIMELINE_FILE } from "../simulation/counterexample.ts";
-import { formatReplay, reasonOf } from "../simulation/run.ts";
-import { type MergeInput, mergedShard, notAShardError, readText, spanOf, validateShards } from "./parts.ts";
+import { explainSimulationStatus, formatCounterexampleCommand } from "../simulation/run.ts";
+import {
+  type MergeInput,
+  notAShardError,
+  readShardFile,
+  summarizeShard,
+  timeSpanOfShards,
+  validateShards,
+} from "./parts.ts";
 
 /** The result of one shard, from a folder or from an agent. */
 export interface SearchedShard {
@@ -37,7 +44,7 @@ export async function mergeSimulations(
 ): Promise<RecordedRun<SimulationResult>> {
   const read = inputs.map((input) => {
     if (!input.result.shard) throw notAShardError(input.source, "search");
-    return { ...input, shard: input.result.shard, read: (name: string) => readText(join(input.folder, name)) };
+    return { ...input, shard: input.result.shard, read: (name: string) => readShardFile(join(input.folder, name)) };
   });
   const parts = validateShards(read, ({ result }) => describeSearch(result));
   // Check that all shards tested the same commit. Skip shards that ran outside a Git checkout, which have none.
@@ -53,13 +60,13 @@ export async function mergeSimulations(
     }),
   );
   const first = parts[0]!;
-  const { startedAt, durationMs } = spanOf(parts);
+  const { startedAt, durationMs } = timeSpanOfShards(parts);
   return await recordRun({ kind: "simulation", request: options, io, startedAt }, async (run) => {
     // Read every input file before writing, so that a read error leaves no output folder behind.
-    for (const part of parts) for (const name of listFiles(part.result)) part.read(name);
+    for (const part of parts) for (const name of listCounterexampleFiles(part.result)) part.read(name);
     if (existsSync(join(first.folder, PLAN_FILE))) run.folder.writeFile(PLAN_FILE, first.read(PLAN_FILE));
     const { id, argv } = run.envelope();
-    const whole = { id, argv, startedAt: startedAt.toISOString(), durationMs, shards: parts.map(mergedShard) };
+    const whole = { id, argv, startedAt: startedAt.toISOString(), durationMs, shards: parts.map(summarizeShard) };
     const { simulation } = first.result;
     return joinShards(
       parts,
@@ -86,13 +93,20 @@ function withoutShard({ config: { shard: _, ...config }, replay }: SimulationRes
 }
 
 /** The paths of a result's counterexample files, relative to its run folder. */
-export function listFiles({ counterexample, further = [], simulations = [] }: SimulationResult): string[] {
+export function listCounterexampleFiles({
+  counterexample,
+  further = [],
+  simulations = [],
+}: SimulationResult): string[] {
   const listOwn = ({ test }: SimulationCounterexample) => [COUNTEREXAMPLE_FILE, TIMELINE_FILE, test ?? []].flat();
   const own = [
     ...(counterexample ? listOwn(counterexample) : []),
     ...further.flatMap((one) => listOwn(one).map((name) => `${one.folder}/${name}`)),
   ];
-  return [...own, ...simulations.flatMap((member) => listFiles(member).map((name) => `${member.folder}/${name}`))];
+  return [
+    ...own,
+    ...simulations.flatMap((member) => listCounterexampleFiles(member).map((name) => `${member.folder}/${name}`)),
+  ];
 }
 
 interface Target {
@@ -115,12 +129,12 @@ export function joinShards(
       result: result.simulations![index]!,
       read: (name: string) => read(`${member.folder}/${name}`),
     }));
-    const inner = makeInnerFolder(folder, member.folder);
+    const inner = makeRunSubfolder(folder, member.folder);
     const result = joinSearch(own, { ...whole, simulation: member.simulation, ...withoutShard(member) }, inner, cwd);
-    inner.writeResult(applyAccepted(result, accepted));
+    inner.writeResult(applyAcceptedFindings(result, accepted));
     return { ...result, folder: member.folder };
   });
-  return uniteSimulations({ ...first, ...whole, shard: undefined }, members);
+  return mergeSimulationResults({ ...first, ...whole, shard: undefined }, members);
 }
 
 function joinSearch(
@@ -137,8 +151,8 @@ function joinSearch(
     if (!counterexample || earlier.includes(counterexample.property)) return part.result;
     if (rank === 0) return copyCounterexample(part, folder, cwd);
     // A report details only one counterexample. Other violated properties get a replay command in their table rows.
-    const copied = copyCounterexample(part, makeInnerFolder(folder, `shard-${shard!.index + 1}`), cwd);
-    return { ...copied, properties: noteReplay(copied) };
+    const copied = copyCounterexample(part, makeRunSubfolder(folder, `shard-${shard!.index + 1}`), cwd);
+    return { ...copied, properties: addRerunCommandToViolation(copied) };
   });
   const first = results[0]!;
   const merged = mergeSearches(results);
@@ -155,7 +169,7 @@ function joinSearch(
     statusReason:
       status === "interrupted"
         ? `${plural(unfinished.length, "shard")} did not finish: ${unfinished.slice(0, 8).join(", ")}. Run them again.`
-        : reasonOf(merged, "search"),
+        : explainSimulationStatus(merged, "search"),
     replay: first.counterexample?.replay ?? whole.replay,
   };
 }
@@ -166,18 +180,18 @@ const INTERRUPTED = { status: "interrupted" } as const;
 function listUnfinished(results: readonly SimulationResult[]): string[] {
   const { count } = results[0]!.shard!;
   const ended = new Set(results.filter(({ status }) => status !== "interrupted").map(({ shard }) => shard!.index));
-  return [...Array(count).keys()].filter((index) => !ended.has(index)).map((index) => shardText({ index, count }));
+  return [...Array(count).keys()].filter((index) => !ended.has(index)).map((index) => formatShard({ index, count }));
 }
 
 function copyCounterexample({ result, read }: SearchedShard, to: RunFolder, cwd: string): SimulationResult {
   const further = result.further?.map((one) => ({
     ...one,
-    replay: formatReplay(makeInnerFolder(to, one.folder).path, cwd),
+    replay: formatCounterexampleCommand(makeRunSubfolder(to, one.folder).path, cwd),
   }));
-  for (const name of listFiles(result)) to.writeFile(name, read(name));
+  for (const name of listCounterexampleFiles(result)) to.writeFile(name, read(name));
   return {
     ...result,
     ...(further && { further }),
-    counterexample: { ...result.counterexample!, replay: formatReplay(to.path, cwd) },
+    counterexample: { ...result.counterexample!, replay: formatCounterexampleCommand(to.path, cwd) },
   };
 }

@@ -4,14 +4,14 @@ import { WRAPPER_ENDING } from "../../lock/call/call.ts";
 import type { Exports } from "../../lock/call/project.ts";
 import { suggestCall } from "../../lock/call/suggest/suggest-call.ts";
 import { WRAPPER_CALL, writeWrapper } from "../../lock/call/suggest/wrapper.ts";
-import { createCallTester } from "./try-call.ts";
-import { adviseOnVariables } from "./unset-variables.ts";
+import { createLockCallTester } from "./try-call.ts";
+import { suggestMissingRedisVariables } from "./unset-variables.ts";
 
 /**
  * Suggests how to test a lock module: a command with a verified `--call`, or else a wrapper template.
  * Undefined if no export looks like a lock.
  */
-export async function adviseCall(
+export async function suggestLockCallOption(
   module: Exports,
   path: string,
   stubPort: number,
@@ -22,7 +22,7 @@ export async function adviseCall(
     .removeAllListeners("uncaughtException")
     .removeAllListeners("unhandledRejection")
     .on("uncaughtException", () => {});
-  const suggestion = await suggestCall(module, path, createCallTester(module, path, stubPort));
+  const suggestion = await suggestCall(module, path, createLockCallTester(module, path, stubPort));
   if (!suggestion) return undefined;
   const { call, others = [], problem } = suggestion;
   const near = (file: string) => relative(process.cwd(), file).replace(/^(?!\.\.)/, "./");
@@ -32,7 +32,7 @@ export async function adviseCall(
     const commands = [call, ...others].map((one) => commandFor(path, shorten(one)));
     return `${others.length > 0 ? "Each of these calls" : "This call"} acquired and released a key in a trial run:\n\n${commands.join("\n")}`;
   }
-  const variables = adviseOnVariables();
+  const variables = suggestMissingRedisVariables();
   const wrapper = join(dirname(path), parse(path).name + WRAPPER_ENDING);
   return [
     `Holdfast tried ${shellLiteral(call)}, but ${problem}. ${variables ? `${variables}\n\nOtherwise save` : "Save"} this wrapper as ${near(wrapper)}, and correct its arguments:`,

@@ -2,7 +2,7 @@ import type { LockContext, LockModule } from "../../contracts/lock-adapter.ts";
 import { shellLiteral } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
 import { exportedFunction } from "../../core/load-module.ts";
-import { LATE, withinWait } from "../../core/waiting.ts";
+import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import { createAdapterFromCall, readCallOption } from "../../lock/call/call.ts";
 import { type Exports, projectOf } from "../../lock/call/project.ts";
 import { capabilitiesOfLock, findCapabilityError, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
@@ -44,7 +44,7 @@ const CALL_LIMIT_MS = 500;
  * match the module, which a run would misreport as a lock defect.
  * @param onSetUp receives the description before the acquire, which may exit the process
  */
-export async function describeCall(
+export async function probeLockCallExpression(
   module: Record<string, unknown>,
   path: string,
   options: LockContext["options"],
@@ -61,18 +61,18 @@ export async function describeCall(
   try {
     const { createLock, capabilities } = createAdapterFromCall(module, call, path, { ...project, importClientLibrary });
     const context = { nodes: [{ host: "127.0.0.1", port, db: 0 }], keyPrefix: "holdfast-probe:", clock: Date, options };
-    const lock = await withinWait(CALL_LIMIT_MS, Promise.resolve(createLock(context)));
-    if (lock === LATE)
+    const lock = await awaitWithIdleTimeout(CALL_LIMIT_MS, Promise.resolve(createLock(context)));
+    if (lock === TIMED_OUT)
       return {
         capabilities: { ...capabilities!, renewal: options.renews === true ? "auto" : "none" },
         isClientSupplied,
       };
     await onSetUp({ capabilities: capabilitiesOfLock(lock), isClientSupplied });
-    const grant = await withinWait(
+    const grant = await awaitWithIdleTimeout(
       CALL_LIMIT_MS,
       lock.acquire(PROBE_KEY, 60_000, { signal: new AbortController().signal }),
     );
-    if (grant !== LATE && "error" in grant && isMisuse(grant.error)) throw grant.error;
+    if (grant !== TIMED_OUT && "error" in grant && isMisuse(grant.error)) throw grant.error;
     return { capabilities: capabilitiesOfLock(lock), isClientSupplied };
   } catch (error) {
     return { refusal: `--call ${shellLiteral(call)}: ${messageOf(error).replace(/(?<![.?])$/, ".")}`, needsCall: true };
@@ -85,7 +85,7 @@ const isMisuse = (error: unknown): boolean =>
   /The client is closed|not (been )?initiali[sz]ed|value is not an integer/i.test(messageOf(error));
 
 /** Many applications check their settings on import, and leave it to their framework to read `.env`. */
-export function withLoadAdvice(message: string): string {
+export function appendEnvFileHint(message: string): string {
   if (!/\benv(ironment)?\b/i.test(message) || message.includes("Cannot find module")) return message;
   return `${message.replace(/\.$/, "")}. If it needs environment variables, export them first: set -a; . ./.env`;
 }

@@ -4,17 +4,17 @@ import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { type ConfiguredModule, isBridged } from "../../contracts/module-ref.ts";
 import { messageOf } from "../../core/errors.ts";
 import { loadModule } from "../../core/load-module.ts";
-import { startMarking } from "../../core/supervisor/process-identity.ts";
-import { LATE, withinWait } from "../../core/waiting.ts";
+import { startTaggingChildProcesses } from "../../core/supervisor/process-identity.ts";
+import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import { readCallOption } from "../../lock/call/call.ts";
 import { chooseRedisEnv, watchRedisAddresses } from "../../lock/call/own-address.ts";
 import { loadWorkload } from "../../lock/call/project.ts";
 import { redirectLock } from "../../lock/call/redirect-real.ts";
 import type { ProbeMessage } from "../module-probe.ts";
-import { describeCall, describeLock, type LockDescription, withLoadAdvice } from "./describe-lock.ts";
+import { appendEnvFileHint, describeLock, type LockDescription, probeLockCallExpression } from "./describe-lock.ts";
 import { tryMakingLock } from "./make-lock.ts";
 import { startStubRedis } from "./stub-redis.ts";
-import { adviseOnVariables, watchUnsetVariables } from "./unset-variables.ts";
+import { suggestMissingRedisVariables, watchUnsetVariables } from "./unset-variables.ts";
 
 /** How long to wait for the lock's Redis client to connect, because acquire may return before the connection opens. */
 const CONNECT_WAIT_MS = 1_000;
@@ -24,9 +24,9 @@ const options: ConfiguredModule["options"] = lockOptions === undefined ? undefin
 const call = options && readCallOption(options);
 const say = (message: ProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
 
-startMarking(mark);
+startTaggingChildProcesses(mark);
 if (options && isBridged({ path, options })) {
-  await say(await (await import("./try-bridge.ts")).tryBridge({ path, options }, Number(waitMs)));
+  await say(await (await import("./try-bridge.ts")).probeNonJavaScriptLock({ path, options }, Number(waitMs)));
   process.exit(0);
 }
 const given: { host: string; port: number }[] = [];
@@ -45,23 +45,23 @@ if (options) {
 if (files === "memory") (await import("./files-in-memory.ts")).keepFilesInMemory();
 if (options) watchUnsetVariables();
 await say("begins");
-const module = await withinWait(
+const module = await awaitWithIdleTimeout(
   Number(waitMs),
   (options ? loadWorkload(path) : loadModule(path)).catch(async (error: unknown) => {
-    if (options) await say({ description: { refusal: `--lock: ${withLoadAdvice(messageOf(error))}` } });
+    if (options) await say({ description: { refusal: `--lock: ${appendEnvFileHint(messageOf(error))}` } });
   }),
 );
 // Yield to the event loop, in case the application validates its settings just after loading and exits.
 if (options && module) await setImmediate();
-await say(module === LATE ? "still waits" : "came back");
-if (module && module !== LATE && options) {
+await say(module === TIMED_OUT ? "still waits" : "came back");
+if (module && module !== TIMED_OUT && options) {
   if (commandToAdvise) {
-    const { adviseCall } = await import("./advise-call.ts");
-    await say({ advice: await adviseCall(module, path, stubPort, commandToAdvise) });
+    const { suggestLockCallOption } = await import("./advise-call.ts");
+    await say({ advice: await suggestLockCallOption(module, path, stubPort, commandToAdvise) });
   } else if (call !== undefined) {
     const onSetUp = (description: LockDescription) => say({ description, isAcquiring: true });
-    await say({ description: await describeCall(module, path, options, stubPort, onSetUp) });
-    const advice = adviseOnVariables();
+    await say({ description: await probeLockCallExpression(module, path, options, stubPort, onSetUp) });
+    const advice = suggestMissingRedisVariables();
     if (advice && connections === 0) await sleep(CONNECT_WAIT_MS);
     if (advice && connections === 0)
       await say({ description: { refusal: `--lock: ${path} did not connect to Redis. ${advice}` } });

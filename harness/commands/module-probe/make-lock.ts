@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import type { Lock, LockCapabilities, LockModule } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
-import { LATE, withinWait } from "../../core/waiting.ts";
+import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import { capabilitiesOfLock, PROBE_KEY, verifyLock } from "../../lock/worker/verify-lock.ts";
 
 /** The timeout for createLock and `close`. The probe's server never replies, so waiting for Redis would hang forever. */
@@ -37,11 +37,11 @@ export async function tryMakingLock(
   try {
     const { createLock } = module;
     const nodes = Array.from({ length: count }, () => ({ host: "127.0.0.1", port, db: 0 }));
-    const made = await withinWait(
+    const made = await awaitWithIdleTimeout(
       MAKE_LIMIT_MS,
       (async () => ({ lock: (await createLock({ nodes, keyPrefix: KEY_PREFIX, clock: Date, options })) as unknown }))(),
     );
-    return made === LATE ? {} : await judge(made.lock, path);
+    return made === TIMED_OUT ? {} : await judge(made.lock, path);
   } catch (error) {
     // Report only invalid options. Any other error may be caused by the lack of a real Redis.
     const { code } = (error ?? {}) as { code?: unknown };
@@ -61,7 +61,7 @@ async function judge(made: unknown, path: string): Promise<LockProbeResult> {
   const outside = lock
     .redisKeys(PROBE_KEY)
     .find(({ key, role = "lock" }) => role === "lock" && key.includes(PROBE_KEY) && !key.includes(KEY_PREFIX));
-  await withinWait(MAKE_LIMIT_MS, (async () => lock.close())()).catch(() => {});
+  await awaitWithIdleTimeout(MAKE_LIMIT_MS, (async () => lock.close())()).catch(() => {});
   if (outside === undefined) return { capabilities: capabilitiesOfLock(lock) };
   return {
     flaw: `${path} locks the key ${outside.key}, which does not contain the \`keyPrefix\` passed to createLock. A run may write only keys with that prefix. Include \`keyPrefix\` in the key`,

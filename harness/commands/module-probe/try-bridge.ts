@@ -3,7 +3,7 @@ import type { ConfiguredModule } from "../../contracts/module-ref.ts";
 import { deferred } from "../../core/deferred.ts";
 import { messageOf } from "../../core/errors.ts";
 import { readTextFile } from "../../core/text-file.ts";
-import { createFailureChannel, LATE, withinWait } from "../../core/waiting.ts";
+import { awaitWithIdleTimeout, createFailureChannel, TIMED_OUT } from "../../core/waiting.ts";
 import { createBridgedLock } from "../../lock/bridge/bridged-lock.ts";
 import { BRIDGE_GUIDE_PATH, findLanguage } from "../../lock/bridge/languages.ts";
 import { capabilitiesOfLock, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
@@ -15,7 +15,10 @@ const USE_THE_ADDRESS =
   "The lock's Redis client must read the address from REDIS_URL, or from REDIS_HOST and REDIS_PORT";
 
 /** Calls a non-JavaScript lock once, to check that the lock loads and connects to the supplied Redis address. */
-export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: number): Promise<LockProbeResult> {
+export async function probeNonJavaScriptLock(
+  module: Omit<ConfiguredModule, "name">,
+  waitMs: number,
+): Promise<LockProbeResult> {
   const { path, options = {} } = module;
   const language = findLanguage(module);
   const example = language ? `\`npx harness init ${language.name}\` writes a lock and its bridge ` : "See the guide ";
@@ -36,12 +39,12 @@ export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: 
   const context = { nodes, keyPrefix: "holdfast-probe:", clock: Date, options };
   const { broken, breakWith } = createFailureChannel();
   try {
-    const lock = await withinWait(waitMs, createBridgedLock(module, context, breakWith));
-    if (lock === LATE) return refuse(`${path} was not ready after ${waitMs / 1_000} s`);
+    const lock = await awaitWithIdleTimeout(waitMs, createBridgedLock(module, context, breakWith));
+    if (lock === TIMED_OUT) return refuse(`${path} was not ready after ${waitMs / 1_000} s`);
     const answer = lock.acquire(PROBE_KEY, 1_000, { signal: new AbortController().signal });
-    const first = await withinWait(waitMs, Promise.race([connected, answer, broken]));
+    const first = await awaitWithIdleTimeout(waitMs, Promise.race([connected, answer, broken]));
     if (first === true) return { capabilities: capabilitiesOfLock(lock) };
-    const error = first !== LATE && "error" in first ? ` It threw ${messageOf(first.error)}.` : "";
+    const error = first !== TIMED_OUT && "error" in first ? ` It threw ${messageOf(first.error)}.` : "";
     return refuse(`${path} did not connect to the Redis that it was given.${error} ${USE_THE_ADDRESS}`);
   } catch (error) {
     const other = language ? `. For another ${language.interpreter}, write --lock '${path}(interpreter=PATH)'` : "";

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { messageOf } from "../../core/errors.ts";
-import { LATE, withinWait } from "../../core/waiting.ts";
+import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import { createAdapterFromCall, hasFixedKey } from "../../lock/call/call.ts";
 import type { Exports } from "../../lock/call/project.ts";
 import type { CallTrial, TryCall } from "../../lock/call/suggest/suggest-call.ts";
@@ -22,13 +22,13 @@ class Hang extends Error {}
 
 /** Awaits a step with a timeout. @throws Hang, so that a timed-out attempt cannot resume and delete the next attempt's keys */
 async function inTime<Value>(step: Value | Promise<Value>): Promise<Value> {
-  const value = await withinWait(WAIT_MS, Promise.resolve(step));
-  if (value === LATE) throw new Hang();
+  const value = await awaitWithIdleTimeout(WAIT_MS, Promise.resolve(step));
+  if (value === TIMED_OUT) throw new Hang();
   return value;
 }
 
 /** Returns a function that runs a `--call` expression against the Redis stub on `port`, and inspects the keys written. */
-export function createCallTester(module: Exports, path: string, port: number): TryCall {
+export function createLockCallTester(module: Exports, path: string, port: number): TryCall {
   const node = { host: "127.0.0.1", port, db: 0 };
   const observer = new Redis(node);
   const counts = { hanging: 0, calls: 0 };

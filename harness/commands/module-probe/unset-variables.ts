@@ -27,7 +27,7 @@ export function watchUnsetVariables(): void {
 }
 
 /** Suggests an `export` command for the unset Redis variables that the module read. Undefined if there were none. */
-export function adviseOnVariables(): string | undefined {
+export function suggestMissingRedisVariables(): string | undefined {
   if (assignments.size === 0) return undefined;
   return `It reads Redis settings that are not set. Set them, and run the command again:\n\n  export ${[...assignments].join(" ")}`;
 }

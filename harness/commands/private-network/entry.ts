@@ -1,13 +1,13 @@
 // The entry point of the child process that executes a run inside a private network (a Linux network namespace).
 import { Channel, parentProcessPort } from "../../core/channel.ts";
-import { notePrivateNetwork } from "../../core/own-servers/private-network.ts";
-import { adoptSecrets, blankSecrets, shareSecrets } from "../../core/secrets.ts";
+import { markProcessAsInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { exportRegisteredSecrets, importRegisteredSecrets, redactSecrets } from "../../core/secrets.ts";
 import type { CommandIo } from "../io.ts";
 import { loadReporters, type NamedReporter } from "../reporters.ts";
 import type { HostProcessApi, IsolatedProcessApi, IsolatedRunRequest } from "./messages.ts";
-import { recorders } from "./recorders.ts";
+import { privateNetworkRunners } from "./recorders.ts";
 
-notePrivateNetwork();
+markProcessAsInPrivateNetwork();
 const stop = new AbortController();
 const port = parentProcessPort();
 const channel = new Channel<HostProcessApi, IsolatedProcessApi>(port, {
@@ -21,12 +21,12 @@ port.onClose(() => process.exit());
 const write = process.stderr.write.bind(process.stderr);
 for (const stream of [process.stdout, process.stderr])
   stream.on("error", () => {}).write = ((chunk: Uint8Array | string, ...rest: []) =>
-    write(typeof chunk === "string" ? blankSecrets(chunk) : chunk, ...rest)) as typeof write;
+    write(typeof chunk === "string" ? redactSecrets(chunk) : chunk, ...rest)) as typeof write;
 
 async function record({ name, request, io: facts, secrets, liveReporters }: IsolatedRunRequest): Promise<void> {
-  adoptSecrets(secrets);
+  importRegisteredSecrets(secrets);
   const passText = (to: "stdout" | "stderr" | "note" | "announce") => (text: string) =>
-    channel.notify(to, blankSecrets(text));
+    channel.notify(to, redactSecrets(text));
   const io: CommandIo = {
     ...facts,
     signal: stop.signal,
@@ -44,10 +44,10 @@ async function record({ name, request, io: facts, secrets, liveReporters }: Isol
     name: "outside",
     reporter: { onBegin: (begin) => void channel.notify("begin", begin), onResult: () => ({}) },
   };
-  const { result, error } = await recorders[name](
+  const { result, error } = await privateNetworkRunners[name](
     { ...request, reporters: [outside, ...(await loadReporters(liveReporters, io.cwd))] } as never,
     io,
   );
-  channel.notify("recorded", result, shareSecrets());
+  channel.notify("recorded", result, exportRegisteredSecrets());
   if (error !== undefined) throw error;
 }

@@ -4,10 +4,10 @@ import type { Result } from "../../results/result-schema.ts";
 import type { CommandIo } from "../io.ts";
 import type { RunRequest } from "../run.ts";
 import type { Progress } from "../terminal.ts";
-import type { Recorders } from "./recorders.ts";
+import type { PrivateNetworkRunners } from "./recorders.ts";
 
 export interface IsolatedRunRequest {
-  name: keyof Recorders;
+  name: keyof PrivateNetworkRunners;
   request: RunRequest;
   /** The reporters that also run in the private network's process, to update their files during the run. */
   liveReporters: string[];

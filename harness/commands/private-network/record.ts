@@ -2,20 +2,20 @@ import { Channel } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { findNamespaceLauncher } from "../../core/own-servers/private-network.ts";
-import { adoptSecrets, shareSecrets } from "../../core/secrets.ts";
+import { exportRegisteredSecrets, importRegisteredSecrets } from "../../core/secrets.ts";
 import { findPostgres } from "../../postgres/find.ts";
 import { findFaketime } from "../../redis/faketime.ts";
 import { type FindRedisOptions, findRedis } from "../../redis/find.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { openRunFolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
-import { notifyRunBegin, PAGE_REPORTER } from "../reporters.ts";
+import { HTML_REPORTER_NAME, notifyRunBegin } from "../reporters.ts";
 import type { RecordedRun, RunRequest } from "../run.ts";
 import type { HostProcessApi, IsolatedProcessApi } from "./messages.ts";
-import { type Recorders, recorders } from "./recorders.ts";
+import { type PrivateNetworkRunners, privateNetworkRunners } from "./recorders.ts";
 
 /** A run's network mode and the servers that it needs. Missing binaries must be downloaded before the run enters a private network. */
-export interface NetworkNeeds {
+export interface NetworkIsolationOptions {
   isPrivate: boolean;
   /**
    * True to start the run even if network namespaces are unavailable. It then blocks outside connections within each Node process,
@@ -31,21 +31,26 @@ export interface NetworkNeeds {
  * Executes a run, inside a private network if `needs` requests one. Reporters stay in this process, with normal network access.
  * @throws UnavailableError if the system forbids private networks
  */
-export function recordInNetwork<Name extends keyof Recorders>(
+export function runWithOptionalNetworkIsolation<Name extends keyof PrivateNetworkRunners>(
   name: Name,
-  request: Parameters<Recorders[Name]>[0],
+  request: Parameters<PrivateNetworkRunners[Name]>[0],
   io: CommandIo,
-  needs: NetworkNeeds,
-): ReturnType<Recorders[Name]> {
-  const recording = needs.isPrivate ? recordPrivately(name, request, io, needs) : recorders[name](request as never, io);
-  return recording as ReturnType<Recorders[Name]>;
+  needs: NetworkIsolationOptions,
+): ReturnType<PrivateNetworkRunners[Name]> {
+  const recording = needs.isPrivate
+    ? recordPrivately(name, request, io, needs)
+    : privateNetworkRunners[name](request as never, io);
+  return recording as ReturnType<PrivateNetworkRunners[Name]>;
 }
 
 /**
  * Reads from a service's stored options whether it needs a private network, and which servers. A replay keeps the private network,
  * without which its setup could reach the user's servers.
  */
-export const readNetworkNeeds = (app: Readonly<Record<string, unknown>> = {}, named?: string): NetworkNeeds => ({
+export const readNetworkIsolationOptions = (
+  app: Readonly<Record<string, unknown>> = {},
+  named?: string,
+): NetworkIsolationOptions => ({
   isPrivate: (named ?? app.network) === "private",
   hasSubstitute: Boolean(app.warm) && named === undefined,
   redis: app.warm ? {} : undefined,
@@ -53,16 +58,16 @@ export const readNetworkNeeds = (app: Readonly<Record<string, unknown>> = {}, na
 });
 
 async function recordPrivately(
-  name: keyof Recorders,
+  name: keyof PrivateNetworkRunners,
   request: RunRequest,
   io: CommandIo,
-  needs: NetworkNeeds,
+  needs: NetworkIsolationOptions,
 ): Promise<RecordedRun<Result>> {
   const { progress, signal, cwd, argv, colour, width } = io;
   const launcher = await findNamespaceLauncher().catch((error: unknown) =>
     needs.hasSubstitute ? undefined : Promise.reject(error),
   );
-  if (!launcher) return await recorders[name](request as never, io);
+  if (!launcher) return await privateNetworkRunners[name](request as never, io);
   const note = (line: string) => progress.note(line);
   if (needs.redis) await findRedis({ redisBin: needs.redis.redisBin, onProgress: note });
   if (needs.hasPostgres) await findPostgres({ onProgress: note });
@@ -93,15 +98,21 @@ async function recordPrivately(
     begin: (begin) => notifyRunBegin(begin, { ...request, folder, io }),
     recorded(made, secrets) {
       result = made;
-      adoptSecrets(secrets);
+      importRegisteredSecrets(secrets);
     },
   });
   const abort = () => channel.notify("abort", messageOf(signal.reason));
   if (signal.aborted) abort();
   signal.addEventListener("abort", abort);
   const facts = { environment: { ...io.environment }, cwd, argv, colour, width };
-  const liveReporters = request.reporters.map(({ name }) => name).filter((name) => name === PAGE_REPORTER);
-  const order = { name, liveReporters, request: { ...request, reporters: [] }, io: facts, secrets: shareSecrets() };
+  const liveReporters = request.reporters.map(({ name }) => name).filter((name) => name === HTML_REPORTER_NAME);
+  const order = {
+    name,
+    liveReporters,
+    request: { ...request, reporters: [] },
+    io: facts,
+    secrets: exportRegisteredSecrets(),
+  };
   const error = await channel.call("record", order).catch((thrown: unknown) => thrown);
   signal.removeEventListener("abort", abort);
   if (child.connected) child.disconnect();

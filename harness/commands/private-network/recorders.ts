@@ -7,12 +7,12 @@ import type { SimulationRequest } from "../simulation/request.ts";
  * The kinds of run that support a private network. Requests are sent to another process, so every field but `reporters` must be
  * serializable.
  */
-export const recorders = {
+export const privateNetworkRunners = {
   app: async (request: AppRequest, io: CommandIo) => (await import("../app/run.ts")).recordAppRun(request, io),
   simulation: async (request: SimulationRequest, io: CommandIo) =>
     (await import("../simulation/run.ts")).recordSimulationRun(request, io),
   counterexample: async (request: ReplayRequest, io: CommandIo) =>
-    (await import("../simulation/replay.ts")).simulationReplay(request, io.cwd).record(io),
+    (await import("../simulation/replay.ts")).prepareSimulationReplay(request, io.cwd).record(io),
 };
 
-export type Recorders = typeof recorders;
+export type PrivateNetworkRunners = typeof privateNetworkRunners;

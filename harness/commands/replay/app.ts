@@ -1,18 +1,18 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { appOptions } from "../../app/options.ts";
-import { type Resolved, resolveOptions } from "../../core/config/option.ts";
-import { fillSecretsIn } from "../../core/config/secret-variables.ts";
-import { impossible } from "../../core/errors.ts";
+import { type ResolvedOptions, resolveOptions } from "../../core/config/option.ts";
+import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import { type AppPlan, appPlanSchema } from "../../program/plan.ts";
 import { RESULT_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { EFFECTS_PLACEHOLDER } from "../app/contradictions.ts";
-import { chooseMode } from "../app/modes.ts";
+import { chooseAppRunMode } from "../app/modes.ts";
 import { prepareApp } from "../app/prepare.ts";
-import { NO_STEPPED_KILLS, REDELIVER } from "../app/redelivery-plan.ts";
-import { appTable } from "../app/request.ts";
-import type { GivenToApp } from "../app/stored-options.ts";
+import { REDELIVER_FAULT, SKIP_PER_STEP_KILLS_ASSUMPTION } from "../app/redelivery-plan.ts";
+import { appOptionTable } from "../app/request.ts";
+import type { StoredAppArguments } from "../app/stored-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import type { RequestContext } from "../request.ts";
 import type { PreparedRun } from "../run.ts";
@@ -23,17 +23,19 @@ type Texts = Record<string, readonly string[] | undefined>;
  * Prepares a rerun of `harness app` with a stored plan's options and seed. Redis and output settings come from the
  * `replay` command line.
  */
-export async function appReplay(
+export async function prepareAppReplay(
   path: string,
-  options: Resolved<typeof commonOptions> & { texts: Texts },
+  options: ResolvedOptions<typeof commonOptions> & { texts: Texts },
   context: RequestContext,
 ): Promise<PreparedRun> {
-  const stored = fillSecretsIn(readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)));
+  const stored = expandSecretPlaceholders(readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)));
   const given = dropEmptyPlaceholder(stored.given ?? readOlderOptions(path, stored));
   const { redis, redisBin, network = given.options.network } = options.texts;
   // Never connect to a server address taken from a stored plan. The user must pass it again.
   if (given.options.redis && !redis?.length)
-    throw impossible("This plan ran on a server that Holdfast did not start. Pass its address with --redis URL.");
+    throw invalidOptionsError(
+      "This plan ran on a server that Holdfast did not start. Pass its address with --redis URL.",
+    );
   const texts: Texts = {
     ...given.options,
     seed: [String(stored.seed)],
@@ -47,25 +49,31 @@ export async function appReplay(
   const pick = <Value>(all: Record<string, Value>) =>
     Object.fromEntries(Object.entries(all).filter(([key]) => key in commonOptions));
   const known = { values: pick(options.values), texts: pick(options.texts), origins: pick(options.origins) };
-  const resolved = resolveOptions(appTable, [{ kind: "flag", nameOf: (key) => `${key} in ${path}`, texts }], known);
+  const resolved = resolveOptions(
+    appOptionTable,
+    [{ kind: "flag", nameOf: (key) => `${key} in ${path}`, texts }],
+    known,
+  );
   return await prepareApp(resolved, given.command, context);
 }
 
 /** Disables the kill-at-each-step test when replaying a plan from before 0.6, which killed workers only at planned times. */
-function keepTimedKills({ killsAtEachStep, effects, work }: AppPlan, { options }: GivenToApp): Texts {
+function keepTimedKills({ killsAtEachStep, effects, work }: AppPlan, { options }: StoredAppArguments): Texts {
   const hasJobs = effects && (work.from === "bullmq" || "command" in work);
-  const mayBeStepped = hasJobs && !options.faults?.length && chooseMode(options).runner === "trials";
-  return mayBeStepped && killsAtEachStep === undefined ? { assume: [...(options.assume ?? []), NO_STEPPED_KILLS] } : {};
+  const mayBeStepped = hasJobs && !options.faults?.length && chooseAppRunMode(options).runner === "trials";
+  return mayBeStepped && killsAtEachStep === undefined
+    ? { assume: [...(options.assume ?? []), SKIP_PER_STEP_KILLS_ASSUMPTION] }
+    : {};
 }
 
 /** Skips the `redeliver` fault when replaying a 0.4 plan, which predates it. The fault would shift the job ids. */
-function skipNewerFaults({ redelivery, work }: AppPlan, { options }: GivenToApp): Texts {
+function skipNewerFaults({ redelivery, work }: AppPlan, { options }: StoredAppArguments): Texts {
   const hadAllFaults =
-    !options.faults?.length && !options.onlyFaults?.length && chooseMode(options).runner === "trials";
+    !options.faults?.length && !options.onlyFaults?.length && chooseAppRunMode(options).runner === "trials";
   const wouldHaveIt = hadAllFaults && (work.from === "bullmq" || work.from === "command for each job");
   const skipped = options.skipFaults ?? [];
-  return wouldHaveIt && !redelivery && !skipped.join().includes(REDELIVER)
-    ? { skipFaults: [...skipped, REDELIVER] }
+  return wouldHaveIt && !redelivery && !skipped.join().includes(REDELIVER_FAULT)
+    ? { skipFaults: [...skipped, REDELIVER_FAULT] }
     : {};
 }
 
@@ -73,10 +81,10 @@ function skipNewerFaults({ redelivery, work }: AppPlan, { options }: GivenToApp)
  * Removes `{effects}` from a stored command that has no `--effect-http`, because older releases expanded the
  * placeholder to "" there.
  */
-function dropEmptyPlaceholder({ options, command }: GivenToApp): GivenToApp {
+function dropEmptyPlaceholder({ options, command }: StoredAppArguments): StoredAppArguments {
   if (options.effectHttp) return { options, command };
   const drop = (text: string) => text.replaceAll(EFFECTS_PLACEHOLDER, "");
-  const filled = ["env", "role", "data", ...(chooseMode(options).isVirtual ? ["start", "check"] : [])];
+  const filled = ["env", "role", "data", ...(chooseAppRunMode(options).isVirtual ? ["start", "check"] : [])];
   const entries = Object.entries(options).map(([key, texts]) => [key, filled.includes(key) ? texts.map(drop) : texts]);
   return { options: Object.fromEntries(entries), command: command.map(drop) };
 }
@@ -84,7 +92,9 @@ function dropEmptyPlaceholder({ options, command }: GivenToApp): GivenToApp {
 /** Recovers the options of an older plan from its result.json. Results are redacted, so environment variables come from the plan. */
 function readOlderOptions(path: string, { command, env }: AppPlan): NonNullable<AppPlan["given"]> {
   if (!existsSync(join(dirname(path), RESULT_FILE)))
-    throw impossible(`${path} does not list the run's faults. Copy that run's ${RESULT_FILE} into the same folder.`);
+    throw invalidOptionsError(
+      `${path} does not list the run's faults. Copy that run's ${RESULT_FILE} into the same folder.`,
+    );
   const config = Object.entries(readResult(dirname(path)).config).filter(([key]) => key in appOptions);
   const options = Object.fromEntries(config.map(([key, value]) => [key, [value].flat().map(String)]));
   const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`);

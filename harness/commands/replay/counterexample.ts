@@ -17,7 +17,7 @@ import { crdtOfCounterexample } from "../workloads.ts";
  * Prepares the replay of a `harness converge` counterexample, to check whether it still fails.
  * @param named the file's path, as the user wrote it
  */
-export function counterexampleReplay(
+export function prepareCounterexampleReplay(
   named: string,
   output: Omit<ConvergeRequest, "plan" | "config" | "replay">,
   cwd: string,

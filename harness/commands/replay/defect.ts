@@ -4,10 +4,10 @@ import { causeOfDefect } from "../../../reports/documents/explore.ts";
 import { awaitsCommand } from "../../contracts/fault.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { NO_BASELINE_MESSAGE } from "../../lock/result/status.ts";
-import { tagOf } from "../../results/causes.ts";
+import { findingTag } from "../../results/causes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { RESULT_FILE, readResult } from "../../results/store.ts";
-import { faultsOf } from "./stored-plan.ts";
+import { listPlannedFaults } from "./stored-plan.ts";
 
 /** A defect that `harness explore` found. */
 interface FoundDefect {
@@ -18,7 +18,7 @@ interface FoundDefect {
 }
 
 /** Looks up the lock defect that a stored plan file reproduces. Undefined if `harness explore` did not write the file. */
-export function defectOf(path: string): FoundDefect | undefined {
+export function findDefectOfPlanFile(path: string): FoundDefect | undefined {
   if (!/^defect-\d+\.json$/.test(basename(path)) || !existsSync(join(dirname(path), RESULT_FILE))) return undefined;
   const result = readResult(dirname(path));
   if (result.kind !== "explore") return undefined;
@@ -27,10 +27,10 @@ export function defectOf(path: string): FoundDefect | undefined {
 }
 
 /** Moves the replayed defect to the top of the findings, for the headline, and rewords the note about the missing baseline. */
-export function focusOnDefect(result: LockResult, { tag }: FoundDefect): LockResult {
+export function putReplayedDefectFirst(result: LockResult, { tag }: FoundDefect): LockResult {
   return {
     ...result,
-    findings: result.findings.toSorted((a, b) => Number(tagOf(b) === tag) - Number(tagOf(a) === tag)),
+    findings: result.findings.toSorted((a, b) => Number(findingTag(b) === tag) - Number(findingTag(a) === tag)),
     statusReason: result.statusReason.replace(
       NO_BASELINE_MESSAGE,
       "A replay runs only one schedule, so it cannot show that the lock is correct.",
@@ -39,12 +39,12 @@ export function focusOnDefect(result: LockResult, { tag }: FoundDefect): LockRes
 }
 
 /** Reports whether the replay reproduced the defect, and otherwise gives the likely reason and the next step. */
-export function outcomeOf({ tag, title }: FoundDefect, result: LockResult, plan: LockPlan): string {
+export function describeDefectReplay({ tag, title }: FoundDefect, result: LockResult, plan: LockPlan): string {
   const where = result.simulated ? "in virtual time" : "on real processes and a real Redis";
-  if (result.findings.some((finding) => tagOf(finding) === tag))
+  if (result.findings.some((finding) => findingTag(finding) === tag))
     return `It happens ${result.simulated ? "again" : `${where}, too`}: ${title}.`;
   const missed = result.faults.filter(({ injectedAtMs }) => injectedAtMs === null).map(({ id }) => id);
-  const why = faultsOf(plan).some((fault) => missed.includes(fault.id) && awaitsCommand(fault))
+  const why = listPlannedFaults(plan).some((fault) => missed.includes(fault.id) && awaitsCommand(fault))
     ? " A fault was not injected, because the lock never sent the command that triggers it."
     : result.simulated
       ? ""

@@ -1,10 +1,10 @@
 import { relative, resolve } from "node:path";
 import { appOptions } from "../../app/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
-import { flag, isGiven, option, type Resolved, whole } from "../../core/config/option.ts";
+import { flag, integerParser, isSetByUser, option, type ResolvedOptions } from "../../core/config/option.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
-import { impossible } from "../../core/errors.ts";
-import { peekJson } from "../../core/text-file.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
+import { tryReadJsonFile } from "../../core/text-file.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
@@ -12,16 +12,16 @@ import type { LockResult } from "../../results/lock-schema.ts";
 import { serializePlan } from "../../results/store.ts";
 import { isCounterexample, kindOfPlan } from "../../results/stored-document.ts";
 import { commonOptions } from "../config/common-options.ts";
-import { pathOf } from "../config/config-file.ts";
+import { resolveOptionPath } from "../config/config-file.ts";
 import { checkTestFileCreatable } from "../converge/emit-test.ts";
 import { recordConvergeRun } from "../converge/run.ts";
-import { readNetworkNeeds, recordInNetwork } from "../private-network/record.ts";
-import { outputRequest, type RequestContext } from "../request.ts";
+import { readNetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
+import { type RequestContext, resolveOutputOptions } from "../request.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
 import { readCounterexample } from "../simulation/counterexample.ts";
-import { counterexamplePath, type ReplayRequest, simulationReplay } from "../simulation/replay.ts";
-import { counterexampleReplay } from "./counterexample.ts";
-import { defectOf, focusOnDefect, outcomeOf } from "./defect.ts";
+import { counterexamplePath, prepareSimulationReplay, type ReplayRequest } from "../simulation/replay.ts";
+import { prepareCounterexampleReplay } from "./counterexample.ts";
+import { describeDefectReplay, findDefectOfPlanFile, putReplayedDefectFirst } from "./defect.ts";
 import { isConvergePlan, planPath, readConvergePlan, readLockPlan } from "./stored-plan.ts";
 
 const { redis, redisBin, runtime, allowFaultsOnExternal, virtual } = lockOptions;
@@ -37,7 +37,7 @@ const inspect = flag({
 const inspectPort = option({
   group: "Debugging",
   summary: "Debugger port on 127.0.0.1 for --inspect. 0 picks a free port",
-  type: whole({ min: 0, max: 65_535 }),
+  type: integerParser({ min: 0, max: 65_535 }),
   default: "9229",
 });
 const breakAtFaults = flag({
@@ -45,7 +45,7 @@ const breakAtFaults = flag({
   summary: "Like --inspect, but also break at each call whose command is hit by a fault",
 });
 
-export const replayTable = {
+export const replayOptionTable = {
   redis,
   redisBin,
   runtime,
@@ -65,43 +65,43 @@ export const replayTable = {
  * @param named its file or the folder of its run. Default: the latest run
  */
 export async function makeReplay(
-  options: Resolved<typeof replayTable>,
+  options: ResolvedOptions<typeof replayOptionTable>,
   named: string | undefined,
   context: RequestContext,
 ): Promise<PreparedRun> {
   const { values, origins } = options;
   const { cwd } = context;
-  const output = await outputRequest(options, context);
-  const emitTest = pathOf(values.emitTest, origins.emitTest, context);
+  const output = await resolveOutputOptions(options, context);
+  const emitTest = resolveOptionPath(values.emitTest, origins.emitTest, context);
   checkTestFileCreatable(emitTest);
   if (values.real && values.virtual)
-    throw impossible("--real and --virtual are mutually exclusive: use only one of them.");
+    throw invalidOptionsError("--real and --virtual are mutually exclusive: use only one of them.");
   const { kind, path } = findStored(named, cwd);
-  if (values.real && kind !== "simulation" && !defectOf(path)) {
-    throw impossible(
+  if (values.real && kind !== "simulation" && !findDefectOfPlanFile(path)) {
+    throw invalidOptionsError(
       `--real needs a defect file written by harness explore, such as harness-results/latest/defect-1.json, or counterexample.json for a simulation. ${named ?? path} is not one. To replay a plan on real processes, omit --real.`,
     );
   }
   const debugging =
     values.inspect || values.break ? { port: values.inspectPort, breaksAtFaults: values.break } : undefined;
-  if (!debugging && isGiven(origins.inspectPort))
-    throw impossible("--inspect-port needs --inspect or --break: add one.");
+  if (!debugging && isSetByUser(origins.inspectPort))
+    throw invalidOptionsError("--inspect-port needs --inspect or --break: add one.");
   if (debugging && kind !== "simulation")
-    throw impossible(
+    throw invalidOptionsError(
       `--inspect and --break need the counterexample.json of a simulation, and ${named ?? path} is not one. Remove these options.`,
     );
   if (debugging && values.real)
-    throw impossible(
+    throw invalidOptionsError(
       "--inspect and --break work only in virtual time, where a breakpoint also stops the clock. Remove --real.",
     );
-  const redisBin = pathOf(values.redisBin, origins.redisBin, context);
+  const redisBin = resolveOptionPath(values.redisBin, origins.redisBin, context);
   if (values.network === "private" && kind !== "simulation" && kind !== "app plan")
-    throw impossible(
+    throw invalidOptionsError(
       `--network private is for a service or a simulation, and ${named ?? path} is neither. Remove the option.`,
     );
   switch (kind) {
     case "simulation":
-      if (values.redis.length > 0) throw impossible("A simulation starts its own Redis: remove --redis.");
+      if (values.redis.length > 0) throw invalidOptionsError("A simulation starts its own Redis: remove --redis.");
       return replayInNetwork(
         {
           ...output,
@@ -113,10 +113,10 @@ export async function makeReplay(
         cwd,
       );
     case "replicas":
-      return counterexampleReplay(path, { ...output, emitTest }, cwd);
+      return prepareCounterexampleReplay(path, { ...output, emitTest }, cwd);
     case "app plan":
-      if (values.virtual) throw impossible("This harness app run used real processes: remove --virtual.");
-      return await (await import("./app.ts")).appReplay(path, options, context);
+      if (values.virtual) throw invalidOptionsError("This harness app run used real processes: remove --virtual.");
+      return await (await import("./app.ts")).prepareAppReplay(path, options, context);
     case "converge plan":
       return convergePlanReplay(path, { ...output, emitTest }, cwd);
     case "lock plan":
@@ -126,24 +126,27 @@ export async function makeReplay(
 
 function replayInNetwork(request: ReplayRequest, cwd: string): PreparedRun {
   const needs = {
-    ...readNetworkNeeds(readCounterexample(request.path, cwd).simulation.app, request.network),
+    ...readNetworkIsolationOptions(readCounterexample(request.path, cwd).simulation.app, request.network),
     ...(request.real && { redis: request.real }),
   };
   if (needs.isPrivate && (request.debugging || request.real?.runtime === "docker"))
-    throw impossible(
+    throw invalidOptionsError(
       "This replay has a private network, which neither a debugger nor a container can join. If the database setup does not connect to any of your own servers, add --network host.",
     );
-  return { ...simulationReplay(request, cwd), record: (io) => recordInNetwork("counterexample", request, io, needs) };
+  return {
+    ...prepareSimulationReplay(request, cwd),
+    record: (io) => runWithOptionalNetworkIsolation("counterexample", request, io, needs),
+  };
 }
 
 /** Resolves the argument of `harness replay` to a file, and detects which kind of counterexample or plan it contains. */
 function findStored(named: string | undefined, cwd: string) {
   const ofSimulation = counterexamplePath(named, cwd);
   if (ofSimulation !== undefined) return { kind: "simulation", path: ofSimulation } as const;
-  if (named !== undefined && isCounterexample(peekJson(resolve(cwd, named))))
+  if (named !== undefined && isCounterexample(tryReadJsonFile(resolve(cwd, named))))
     return { kind: "replicas", path: named } as const;
   const path = planPath(named, cwd);
-  if (kindOfPlan(peekJson(path)) === "app") return { kind: "app plan", path } as const;
+  if (kindOfPlan(tryReadJsonFile(path)) === "app") return { kind: "app plan", path } as const;
   return { kind: isConvergePlan(path) ? "converge plan" : "lock plan", path } as const;
 }
 
@@ -171,10 +174,10 @@ function convergePlanReplay(
 async function lockPlanReplay(
   path: string,
   output: RunRequest,
-  values: Resolved<typeof replayTable>["values"],
+  values: ResolvedOptions<typeof replayOptionTable>["values"],
   cwd: string,
 ): Promise<PreparedRun> {
-  const defect = defectOf(path);
+  const defect = findDefectOfPlanFile(path);
   const plan = await readLockPlan(path, values);
   const replay = replayCommand(path, cwd);
   const request = {
@@ -187,7 +190,7 @@ async function lockPlanReplay(
     externalServers: values.redis,
     redisBin: values.redisBin,
     runtime: values.runtime,
-    amend: defect && ((result: LockResult) => focusOnDefect(result, defect)),
+    amend: defect && ((result: LockResult) => putReplayedDefectFirst(result, defect)),
   };
   return {
     request,
@@ -196,7 +199,8 @@ async function lockPlanReplay(
       const { recordLockRun } = await import("../lock/run.ts");
       const recorded = await recordLockRun(request, io);
       const remarks: string[] = [];
-      if (defect && recorded.result.status !== "interrupted") remarks.push(outcomeOf(defect, recorded.result, plan));
+      if (defect && recorded.result.status !== "interrupted")
+        remarks.push(describeDefectReplay(defect, recorded.result, plan));
       if (defect?.inherent)
         remarks.push(
           "No lock with a TTL can prevent this failure, so `harness explore` does not count it as a defect.",

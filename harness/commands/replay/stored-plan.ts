@@ -6,26 +6,26 @@ import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { OLDEST_GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import type { OptionValues } from "../../core/config/option.ts";
-import { fillSecretsIn } from "../../core/config/secret-variables.ts";
-import { impossible, UsageError } from "../../core/errors.ts";
-import { peekJson } from "../../core/text-file.ts";
+import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
+import { invalidOptionsError, UsageError } from "../../core/errors.ts";
+import { tryReadJsonFile } from "../../core/text-file.ts";
 import { networkFaults } from "../../faults/proxy/network/registry.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import type { lockOptions } from "../../lock/options.ts";
 import { listFaultErrors, withFaultDefaults } from "../../lock/plan/stored-fault.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
-import { defectFile, PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
+import { defectPlanFileName, PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
-import { refuseNotSimulated } from "../lock/request.ts";
-import { findRunFolder, namesFile, resolveStablePath } from "../stored-run.ts";
+import { assertPlanCanBeSimulated } from "../lock/request.ts";
+import { findRunFolder, isJsonFilePath, resolveStablePath } from "../stored-run.ts";
 import { findWorkload, loadJob, loadLock, type WorkloadKind } from "../workloads.ts";
 
 /** Reads the stored plan of a lock run. @throws UsageError or UnavailableError if something that it needs is missing */
 export async function readLockPlan(path: string, servers: ServerValues): Promise<LockPlan> {
-  const plan = rebind(fillSecretsIn(readStoredPlan(path, "lock", parseLockPlan)));
+  const plan = rebind(expandSecretPlaceholders(readStoredPlan(path, "lock", parseLockPlan)));
   refuseWrongFaults(plan);
   refuseUnfitServers(plan, servers);
-  if (servers.virtual) refuseNotSimulated(plan);
+  if (servers.virtual) assertPlanCanBeSimulated(plan);
   for (const { lock } of plan.arms) await loadLock({ ref: lock, options: lock.options }, servers.virtual);
   if (plan.load.kind === "open") await loadJob({ ref: plan.job, options: {} });
   return plan;
@@ -38,9 +38,9 @@ type ServerValues = Pick<OptionValues<typeof lockOptions>, "redis" | "redisBin" 
  * plan.
  */
 export function planPath(named: string | undefined, cwd: string): string {
-  if (named !== undefined && namesFile(named)) return resolve(cwd, resolveStablePath(named, cwd));
+  if (named !== undefined && isJsonFilePath(named)) return resolve(cwd, resolveStablePath(named, cwd));
   const folder = findRunFolder(named, { cwd });
-  const defect = join(folder, defectFile(1));
+  const defect = join(folder, defectPlanFileName(1));
   return existsSync(defect) ? defect : join(folder, PLAN_FILE);
 }
 
@@ -67,17 +67,19 @@ function rebound(kind: WorkloadKind, { name, path }: ModuleRef): ModuleRef {
 
 function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExternal }: ServerValues): void {
   if (plan.topology === "external" && redis.length === 0) {
-    throw impossible("This plan ran on servers that Holdfast did not start. Pass their addresses with --redis URL.");
+    throw invalidOptionsError(
+      "This plan ran on servers that Holdfast did not start. Pass their addresses with --redis URL.",
+    );
   }
   if (plan.topology !== "external" && redis.length > 0) {
-    throw impossible(`This plan starts its own servers (topology ${plan.topology}): remove --redis.`);
+    throw invalidOptionsError(`This plan starts its own servers (topology ${plan.topology}): remove --redis.`);
   }
   if (redis.length > 0 && redisBin !== undefined) {
-    throw impossible("--redis uses existing servers, and --redis-bin starts new ones: use only one of them.");
+    throw invalidOptionsError("--redis uses existing servers, and --redis-bin starts new ones: use only one of them.");
   }
-  const harmful = faultsOf(plan).find(({ name }) => faultNamed(name)?.needsOwnServer)?.name;
+  const harmful = listPlannedFaults(plan).find(({ name }) => faultNamed(name)?.needsOwnServer)?.name;
   if (redis.length > 0 && !allowFaultsOnExternal && harmful !== undefined) {
-    throw impossible(
+    throw invalidOptionsError(
       `${harmful} would affect other clients of an external Redis server. Allow it with --allow-faults-on-external.`,
     );
   }
@@ -90,9 +92,9 @@ function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExte
     });
 }
 
-export const faultsOf = ({ rounds, trials = [] }: LockPlan): PlannedFault[] => [
+export const listPlannedFaults = ({ rounds, trials = [] }: LockPlan): PlannedFault[] => [
   ...rounds.flatMap(({ faults }) => faults),
-  ...trials.flatMap(({ plan }) => faultsOf(plan)),
+  ...trials.flatMap(({ plan }) => listPlannedFaults(plan)),
 ];
 
 function refuseWrongFaults(plan: LockPlan): void {
@@ -110,10 +112,10 @@ function refuseWrongFaults(plan: LockPlan): void {
 }
 
 /** Whether a file is a `harness converge` plan. False for an unreadable file, whose error a later read reports. */
-export const isConvergePlan = (path: string): boolean => kindOfPlan(peekJson(path)) === "converge";
+export const isConvergePlan = (path: string): boolean => kindOfPlan(tryReadJsonFile(path)) === "converge";
 
 export function readConvergePlan(path: string): ConvergePlan {
-  const stored = fillSecretsIn(readStoredPlan(path, "converge", parseConvergePlan));
+  const stored = expandSecretPlaceholders(readStoredPlan(path, "converge", parseConvergePlan));
   // Older plans omit the schedule generator's version, so read it from the result.json in the same folder.
   const result = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
   const generator =

@@ -2,15 +2,20 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import type { AgentWork } from "../../agents/agent.ts";
 import { UnavailableError } from "../../core/errors.ts";
-import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import type { CommandIo } from "../io.ts";
-import { listFiles } from "../merge/simulations.ts";
-import { hashOf } from "../other-machines.ts";
-import { canRunOnAgents, findSimulation, isShipped, type NamedSimulation } from "./find.ts";
-import { ORDER_SCHEMA, type SimulationAnswer, type SimulationOrder, simulationOrderSchema } from "./messages.ts";
+import { listCounterexampleFiles } from "../merge/simulations.ts";
+import { sha256OfFile } from "../other-machines.ts";
+import { canRunOnAgents, findSimulation, isBuiltInSimulation, type NamedSimulation } from "./find.ts";
+import {
+  SHARD_TASK_SCHEMA_ID,
+  type SimulationShardReply,
+  type SimulationShardTask,
+  simulationShardTaskSchema,
+} from "./messages.ts";
 import type { SimulationRequest } from "./request.ts";
-import { recordOnThisMachine } from "./suite.ts";
+import { runSimulationsLocally } from "./suite.ts";
 
 interface Machine {
   cores: number;
@@ -18,17 +23,17 @@ interface Machine {
   io: CommandIo;
 }
 
-export const isSimulationOrder = (data: unknown): boolean => Object(data).schema === ORDER_SCHEMA;
+export const isSimulationShardTask = (data: unknown): boolean => Object(data).schema === SHARD_TASK_SCHEMA_ID;
 
 /** Parses a queued simulation shard into the task that an agent runs. @throws ZodError if the message is invalid */
-export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Machine): AgentWork {
-  const { campaign, shard, simulations, isSuite, search, accepted } = simulationOrderSchema.parse(data);
+export function parseSimulationShardTask(data: unknown, { cores, supervisor, io }: Machine): AgentWork {
+  const { campaign, shard, simulations, isSuite, search, accepted } = simulationShardTaskSchema.parse(data);
   return {
     campaign,
     shard,
-    async run(signal, onProgress): Promise<Pick<SimulationAnswer, "schema" | "result" | "files">> {
+    async run(signal, onProgress): Promise<Pick<SimulationShardReply, "schema" | "result" | "files">> {
       const found = simulations.map((one) => findOrdered(one, io.cwd));
-      const outFolder = makeOwnedFolder(supervisor);
+      const outFolder = makeSupervisedTempFolder(supervisor);
       // Leave `config` and `replay` empty. The coordinator fills them in when it merges the shards.
       const output = { argv: [], outFolder, reporters: [], json: false, config: {}, replay: "", accepted };
       const members = found.map(
@@ -42,14 +47,14 @@ export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Ma
           onProgress({ schedules, schedulesPerSecond: (1_000 * schedules) / Math.max(1, elapsedMs), failed: 0 }),
       };
       try {
-        const { result, folder, error } = await recordOnThisMachine(request, {
+        const { result, folder, error } = await runSimulationsLocally(request, {
           ...io,
           signal,
           progress,
           setRunFolder() {},
         });
         if (error !== undefined) throw error;
-        const files = listFiles(result).map((name) => [name, readTextFile(join(folder.path, name))]);
+        const files = listCounterexampleFiles(result).map((name) => [name, readTextFile(join(folder.path, name))]);
         return { schema: "harness.simulation-shard-answer/1", result, files: Object.fromEntries(files) };
       } finally {
         rmSync(outFolder, { recursive: true, force: true });
@@ -62,9 +67,10 @@ export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Ma
  * Resolves the simulation that the coordinator asked this agent to run.
  * @throws HarnessError unless the simulation is built in, or is a file with the expected hash inside the working directory
  */
-function findOrdered({ name, sha256 }: SimulationOrder["simulations"][number], cwd: string): NamedSimulation {
+function findOrdered({ name, sha256 }: SimulationShardTask["simulations"][number], cwd: string): NamedSimulation {
   const simulation = findSimulation(name, cwd);
-  if (isShipped(name) || (canRunOnAgents(simulation, cwd) && hashOf(simulation.file) === sha256)) return simulation;
+  if (isBuiltInSimulation(name) || (canRunOnAgents(simulation, cwd) && sha256OfFile(simulation.file) === sha256))
+    return simulation;
   const problem = canRunOnAgents(simulation, cwd) ? "differs from the file that the search tests" : `is outside ${cwd}`;
   throw new UnavailableError(`${simulation.file} ${problem}: start every agent in the same checkout.`, {
     code: "OTHER_MODULE",

@@ -4,7 +4,7 @@ import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
-import { nameProgram } from "../../results/tested.ts";
+import { formatProgramName } from "../../results/tested.ts";
 import type { AppInVirtualTime } from "../../simulation/scene/app-driver.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
 
@@ -16,14 +16,14 @@ export interface NamedSimulation extends SimulationRef {
 /** Identifies a simulation in a counterexample file or generated test: by name or path, or by the options of `harness app`. */
 export type StoredSimulation = string | { app: AppInVirtualTime };
 
-export const storeSimulation = ({ name, app }: NamedSimulation): StoredSimulation => (app ? { app } : name);
+export const toStoredSimulation = ({ name, app }: NamedSimulation): StoredSimulation => (app ? { app } : name);
 
 /** The sources of a shipped simulation. They are not compiled, because `harness init` copies them. */
-export const shippedFolder = (name: string): string => builtFile(`workloads/simulations/${name}`);
+export const builtInSimulationFolder = (name: string): string => builtFile(`workloads/simulations/${name}`);
 
 const listShipped = (): string[] => simulationRegistry.flatMap(({ name }) => [name, `broken/${name}`]);
 
-export const isShipped = (name: string): boolean => listShipped().includes(name);
+export const isBuiltInSimulation = (name: string): boolean => listShipped().includes(name);
 
 /**
  * Resolves a simulation's name or path to its file and export.
@@ -32,7 +32,7 @@ export const isShipped = (name: string): boolean => listShipped().includes(name)
 export function findSimulation(text: StoredSimulation, cwd: string): NamedSimulation {
   if (typeof text !== "string") {
     const { command = [], role = [] } = text.app;
-    const name = nameProgram([command].flat().map(String), role);
+    const name = formatProgramName([command].flat().map(String), role);
     return { name, file: join(realpathSync(cwd), "package.json"), member: "default", app: text.app };
   }
   const names = listShipped();
@@ -40,7 +40,7 @@ export function findSimulation(text: StoredSimulation, cwd: string): NamedSimula
     const name = text.replace("broken/", "");
     return {
       name: text,
-      file: join(shippedFolder(name), `${name}.sim.ts`),
+      file: join(builtInSimulationFolder(name), `${name}.sim.ts`),
       member: name === text ? "default" : "broken",
     };
   }
@@ -62,4 +62,4 @@ export function findSimulation(text: StoredSimulation, cwd: string): NamedSimula
 
 /** Whether agents may run a simulation: it must be built in, or its real path must be inside the working directory. */
 export const canRunOnAgents = ({ name, file }: NamedSimulation, cwd: string): boolean =>
-  isShipped(name) || relative(realpathSync(cwd), file).split(sep)[0] !== "..";
+  isBuiltInSimulation(name) || relative(realpathSync(cwd), file).split(sep)[0] !== "..";

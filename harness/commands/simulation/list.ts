@@ -1,7 +1,7 @@
 import { statSync } from "node:fs";
 import { relative, resolve, sep } from "node:path";
 import { UsageError } from "../../core/errors.ts";
-import { findSimulation, isShipped } from "./find.ts";
+import { findSimulation, isBuiltInSimulation } from "./find.ts";
 
 const SIMULATION_FILE = /\.sim\.[cm]?[jt]sx?$/;
 const SKIPPED = ["node_modules", "harness-results"];
@@ -10,7 +10,7 @@ const statAt = (path: string) => statSync(path, { throwIfNoEntry: false });
 
 /** Whether an argument is a folder or a glob, rather than a file or the name of a built-in simulation. */
 export function isFolderOrGlob(text: string, cwd: string): boolean {
-  if (isShipped(text)) return false;
+  if (isBuiltInSimulation(text)) return false;
   const found = statAt(resolve(cwd, text)) ?? statAt(resolve(cwd, text.replace(/#[\w$]+$/, "")));
   return found ? found.isDirectory() : /[*?[{]/.test(text);
 }

@@ -1,6 +1,6 @@
 // Prints findings as they occur, because a search on real processes can take many minutes.
 import { relative } from "node:path";
-import { visible } from "../../../reports/format.ts";
+import { escapeAndTruncate } from "../../../reports/format.ts";
 import type { ConfirmedViolation } from "../../search/explored.ts";
 import { skipHelperFrames } from "../../traffic/helper-lines.ts";
 import type { CommandIo } from "../io.ts";
@@ -27,7 +27,7 @@ export class LiveFindings {
         commands.findLast(({ touches }) => touches?.some((name) => violation.subjects?.written.includes(name))) ??
         {};
       this.io.progress.announce(
-        visible(`Found${place ? ` at ${relative(this.io.cwd, place)}` : ""}: ${summary}`, 1_000),
+        escapeAndTruncate(`Found${place ? ` at ${relative(this.io.cwd, place)}` : ""}: ${summary}`, 1_000),
       );
     }
   }

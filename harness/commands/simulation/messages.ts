@@ -5,11 +5,11 @@ import { shardSchema } from "../../results/shards.ts";
 import { simulationResultSchema } from "../../results/simulation-schema.ts";
 import { findingKeySchema } from "../../verdict/finding-key.ts";
 
-export const ORDER_SCHEMA = "harness.simulation-shard/1";
+export const SHARD_TASK_SCHEMA_ID = "harness.simulation-shard/1";
 
 /** The message that asks an agent to search one shard of each simulation. It contains file names, never code. */
-export const simulationOrderSchema = z.object({
-  schema: z.literal(ORDER_SCHEMA),
+export const simulationShardTaskSchema = z.object({
+  schema: z.literal(SHARD_TASK_SCHEMA_ID),
   /** The id of the run that the shard belongs to. */
   campaign: z.string(),
   shard: shardSchema,
@@ -28,7 +28,7 @@ export const simulationOrderSchema = z.object({
   accepted: z.array(findingKeySchema.extend({ command: z.literal("explore"), subject: z.string() })).readonly(),
 });
 
-export const simulationAnswerSchema = z.object({
+export const simulationShardReplySchema = z.object({
   schema: z.literal("harness.simulation-shard-answer/1"),
   ...signatureSchema.shape,
   result: simulationResultSchema,
@@ -36,5 +36,5 @@ export const simulationAnswerSchema = z.object({
   files: z.record(z.string(), z.string()),
 });
 
-export type SimulationOrder = z.infer<typeof simulationOrderSchema>;
-export type SimulationAnswer = z.infer<typeof simulationAnswerSchema>;
+export type SimulationShardTask = z.infer<typeof simulationShardTaskSchema>;
+export type SimulationShardReply = z.infer<typeof simulationShardReplySchema>;

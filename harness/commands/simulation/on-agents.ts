@@ -1,30 +1,35 @@
 import { describeAnswered } from "../../agents/campaign.ts";
 import { DEFAULT_SHARDS } from "../../agents/options.ts";
 import { flagName } from "../../core/config/option.ts";
-import { impossible, UnavailableError } from "../../core/errors.ts";
+import { invalidOptionsError, UnavailableError } from "../../core/errors.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
-import { type Agents, askAgents } from "../ask-agents.ts";
+import { distributeShardsToAgents, type RemoteAgentOptions } from "../ask-agents.ts";
 import type { CommandIo } from "../io.ts";
 import { joinShards, type SearchedShard } from "../merge/simulations.ts";
-import { hashOf, openAgentsQueue } from "../other-machines.ts";
+import { openAgentsQueue, sha256OfFile } from "../other-machines.ts";
 import { type RecordedRun, recordRun } from "../run.ts";
-import { canRunOnAgents, isShipped } from "./find.ts";
-import { ORDER_SCHEMA, type SimulationAnswer, type SimulationOrder, simulationAnswerSchema } from "./messages.ts";
+import { canRunOnAgents, isBuiltInSimulation } from "./find.ts";
+import {
+  SHARD_TASK_SCHEMA_ID,
+  type SimulationShardReply,
+  type SimulationShardTask,
+  simulationShardReplySchema,
+} from "./messages.ts";
 import type { SimulationOptions, SimulationRequest } from "./request.ts";
-import { beginResult } from "./run.ts";
-import type { SuiteRequest } from "./suite.ts";
+import { makeUnfinishedSimulationResult } from "./run.ts";
+import type { SimulationSuiteRequest } from "./suite.ts";
 
 /** Validates `--agents` and its related options. Undefined if the search runs locally. @throws UsageError */
-export function readAgents({ values, origins }: SimulationOptions): Agents | undefined {
+export function readRemoteAgentOptions({ values, origins }: SimulationOptions): RemoteAgentOptions | undefined {
   const isAskedFor = (key: keyof typeof values) => /^(flag|code)$/.test(origins[key]?.kind ?? "");
   const { agents: address, shards = DEFAULT_SHARDS, agentQueue: queue, schedules } = values;
   if (!address) {
     const misplaced = (["shards", "agentQueue"] as const).find(isAskedFor);
-    if (misplaced) throw impossible(`--${flagName(misplaced)} requires --agents.`);
+    if (misplaced) throw invalidOptionsError(`--${flagName(misplaced)} requires --agents.`);
     return undefined;
   }
-  if (values.shard) throw impossible("--agents shards the run automatically: remove --shard.");
-  if (isAskedFor("cores")) throw impossible("--agents: each agent has its own --threads: remove --cores.");
+  if (values.shard) throw invalidOptionsError("--agents shards the run automatically: remove --shard.");
+  if (isAskedFor("cores")) throw invalidOptionsError("--agents: each agent has its own --threads: remove --cores.");
   return { address, queue, shards: Math.min(shards, schedules ?? shards) };
 }
 
@@ -32,17 +37,18 @@ export function readAgents({ values, origins }: SimulationOptions): Agents | und
  * Returns a function that runs the search on remote agents and merges their results.
  * @throws UsageError if a simulation file is outside the working directory
  */
-export function prepareOnAgents(
-  request: SimulationRequest | SuiteRequest,
-  agents: Agents,
+export function prepareDistributedSearch(
+  request: SimulationRequest | SimulationSuiteRequest,
+  agents: RemoteAgentOptions,
   cwd: string,
 ): (io: CommandIo) => Promise<RecordedRun<SimulationResult>> {
   const isSuite = "members" in request;
   const members = isSuite ? request.members : [request];
   const simulations = members.map(({ simulation }) => {
     const { name, file } = simulation;
-    if (canRunOnAgents(simulation, cwd)) return { name, sha256: isShipped(name) ? undefined : hashOf(file) };
-    throw impossible(
+    if (canRunOnAgents(simulation, cwd))
+      return { name, sha256: isBuiltInSimulation(name) ? undefined : sha256OfFile(file) };
+    throw invalidOptionsError(
       `Agents can run only files inside the working folder, but ${file} is outside ${cwd}. Run the command from a folder that contains the file.`,
     );
   });
@@ -60,15 +66,15 @@ export function prepareOnAgents(
     const queue = await openAgentsQueue(agents.address);
     return await recordRun({ kind: "simulation", request, io }, async (run) => {
       const unfinished = (reason: string) => ({
-        ...beginResult({ ...first, seed, mode: "search" }, run, reason),
+        ...makeUnfinishedSimulationResult({ ...first, seed, mode: "search" }, run, reason),
         ...named,
       });
       run.begin(unfinished);
-      const answered = await askAgents(run, io, {
+      const answered = await distributeShardsToAgents(run, io, {
         ...agents,
         ...queue,
-        makeOrder: (shard): SimulationOrder => ({
-          schema: ORDER_SCHEMA,
+        makeOrder: (shard): SimulationShardTask => ({
+          schema: SHARD_TASK_SCHEMA_ID,
           campaign: run.folder.id,
           shard,
           simulations,
@@ -76,7 +82,7 @@ export function prepareOnAgents(
           search: { seed, timeMs, isTimeGiven, schedules, faults },
           accepted,
         }),
-        answerSchema: simulationAnswerSchema,
+        answerSchema: simulationShardReplySchema,
         count: ({ result }) => ({ schedules: result.schedules, failed: Number(result.status === "failed") }),
       });
       if (answered.length === 0) return unfinished("The run was interrupted before any agent had returned a result.");
@@ -87,7 +93,10 @@ export function prepareOnAgents(
   };
 }
 
-function readAnswer({ result, files, agent }: SimulationAnswer, members: readonly SimulationRequest[]): SearchedShard {
+function readAnswer(
+  { result, files, agent }: SimulationShardReply,
+  members: readonly SimulationRequest[],
+): SearchedShard {
   const simulations = result.simulations?.map((one, index) => {
     const { config, replay } = members[index]!;
     return { ...one, config, replay };

@@ -1,14 +1,14 @@
-import { impossible } from "../../core/errors.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import type { CommandIo } from "../io.ts";
-import { readNetworkNeeds, recordInNetwork } from "../private-network/record.ts";
+import { readNetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
 import type { RequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
 import type { StoredSimulation } from "./find.ts";
 import { isFolderOrGlob } from "./list.ts";
-import { prepareOnAgents, readAgents } from "./on-agents.ts";
+import { prepareDistributedSearch, readRemoteAgentOptions } from "./on-agents.ts";
 import { makeSimulationRequest, type SimulationOptions, type SimulationRequest } from "./request.ts";
-import { makeSuiteRequest, recordOnThisMachine } from "./suite.ts";
+import { makeSuiteRequest, runSimulationsLocally } from "./suite.ts";
 
 export interface PreparedSimulations extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<SimulationResult>>;
@@ -26,10 +26,10 @@ export async function prepareSimulations(
   counterexample?: unknown,
 ): Promise<PreparedSimulations> {
   const texts = given.filter((one) => typeof one === "string");
-  const agents = readAgents(options);
+  const agents = readRemoteAgentOptions(options);
   const isOne = given.length === 1 && !texts.some((text) => isFolderOrGlob(text, context.cwd));
   if ((counterexample !== undefined || texts.length < given.length) && (!isOne || agents))
-    throw impossible(
+    throw invalidOptionsError(
       "The options `counterexample` and `app` apply to a single local simulation. Pass only one simulation, and no agents.",
     );
   const request = isOne
@@ -38,9 +38,9 @@ export async function prepareSimulations(
   const plan = "members" in request ? { simulations: request.members.map(planSearch) } : planSearch(request);
   const recordLocally = (io: CommandIo) =>
     "members" in request
-      ? recordOnThisMachine(request, io)
-      : recordInNetwork("simulation", request, io, readNetworkNeeds(request.simulation.app));
-  const record = agents ? prepareOnAgents(request, agents, context.cwd) : recordLocally;
+      ? runSimulationsLocally(request, io)
+      : runWithOptionalNetworkIsolation("simulation", request, io, readNetworkIsolationOptions(request.simulation.app));
+  const record = agents ? prepareDistributedSearch(request, agents, context.cwd) : recordLocally;
   return { request, planText: () => `${JSON.stringify(plan, null, 2)}\n`, record };
 }
 

@@ -3,27 +3,27 @@ import { join, relative, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { type CommandFault, NO_BUSY_LOOP, SEARCH_FAULTS } from "../../contracts/command-fault.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
-import { impossible } from "../../core/errors.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import type { FindRedisOptions } from "../../redis/find.ts";
 import { runOnRealStage } from "../../simulation/explore/real-process.ts";
 import { type Debugging, judgeReplay, runDebugged } from "../../simulation/explore/replay.ts";
 import type { CommandIo } from "../io.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
-import { findRunFolder, namesFile, resolveStablePath } from "../stored-run.ts";
+import { findRunFolder, isJsonFilePath, resolveStablePath } from "../stored-run.ts";
 import {
   COUNTEREXAMPLE_FILE,
   counterexampleText,
   isSimulationCounterexample,
   readCounterexample,
 } from "./counterexample.ts";
-import { recordExplored } from "./run.ts";
+import { recordSearchOrReplay } from "./run.ts";
 import { replayVirtually } from "./search.ts";
 import { SUITE_FOLDER } from "./suite.ts";
 
 /** Resolves a file or run folder to a simulation's counterexample file. Undefined if it is not one. */
 export function counterexamplePath(named: string | undefined, cwd: string): string | undefined {
   const path =
-    named !== undefined && (namesFile(named) || isSimulationCounterexample(resolve(cwd, named)))
+    named !== undefined && (isJsonFilePath(named) || isSimulationCounterexample(resolve(cwd, named)))
       ? resolve(cwd, resolveStablePath(named, cwd))
       : findInRun(findRunFolder(named, { cwd }), cwd);
   return existsSync(path) && isSimulationCounterexample(path) ? path : undefined;
@@ -41,7 +41,7 @@ function findInRun(folder: string, cwd: string): string {
     .filter((path) => existsSync(path));
   if (paths.length === 1) return paths[0]!;
   const commands = paths.map((path) => `\n  ${formatReplayCommand(relative(cwd, path))}`);
-  throw impossible(
+  throw invalidOptionsError(
     paths.length === 0
       ? `No simulation in the run ${folder} has a counterexample. Search again with harness explore.`
       : `${paths.length} simulations in this run have a counterexample. Choose one to replay:${commands.join("")}`,
@@ -59,17 +59,19 @@ export interface ReplayRequest extends RunRequest {
 }
 
 /** Reads the counterexample of a simulation for `harness replay`. Starts nothing. */
-export function simulationReplay(
+export function prepareSimulationReplay(
   { path, real, network, debugging, ...output }: ReplayRequest,
   cwd: string,
 ): PreparedRun {
   const { simulation, known } = readCounterexample(path, cwd);
   const { property, ...schedule } = known;
   if (real && property === NO_BUSY_LOOP)
-    throw impossible("A busy loop is only detected in virtual time. Replay this counterexample without --real.");
+    throw invalidOptionsError(
+      "A busy loop is only detected in virtual time. Replay this counterexample without --real.",
+    );
   const isWarm = Boolean(simulation.app?.warm);
   if (isWarm && debugging)
-    throw impossible("A debugger can attach only to a replay in virtual time. Remove --inspect and --break.");
+    throw invalidOptionsError("A debugger can attach only to a replay in virtual time. Remove --inspect and --break.");
   const shown = relative(cwd, path);
   const request = {
     ...output,
@@ -80,12 +82,16 @@ export function simulationReplay(
     replay: formatReplayCommand(shown, { real: real && true }),
   } as const;
   const recordWarm = (io: CommandIo) =>
-    recordExplored(request, io, async (_owner, run) => {
-      const { replayWarm } = await import("../app/warm.ts");
-      return judgeReplay(schedule, await replayWarm({ ...real, network, simulation, run, io }, schedule), property);
+    recordSearchOrReplay(request, io, async (_owner, run) => {
+      const { replayOnReusedProcesses } = await import("../app/warm.ts");
+      return judgeReplay(
+        schedule,
+        await replayOnReusedProcesses({ ...real, network, simulation, run, io }, schedule),
+        property,
+      );
     });
   const record = (io: CommandIo) =>
-    recordExplored(request, io, (owner, run) =>
+    recordSearchOrReplay(request, io, (owner, run) =>
       replayVirtually(simulation, schedule, owner, async (replay) => {
         const tell = (text: string) => io.stderr(`${text}\n`);
         const virtual = replay.run;

@@ -1,22 +1,22 @@
 import { randomInt } from "node:crypto";
 import { chooseFaults } from "../../app/virtual/faults.ts";
-import { isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
-import { impossible } from "../../core/errors.ts";
+import { isSetByUser, type ResolvedOptions, shellQuote } from "../../core/config/option.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { Shard } from "../../results/shards.ts";
 import { MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
-import type { WarmRequest } from "../app/warm.ts";
+import type { ReusedProcessOptions } from "../app/warm.ts";
 import { exploreOptions } from "../config/command-options.ts";
-import { commonOptions, knownOptions } from "../config/common-options.ts";
+import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
-import { type KnownCounterexample, parseKnown } from "./counterexample.ts";
+import { type KnownCounterexample, parseSimulationCounterexample } from "./counterexample.ts";
 import { findSimulation, type NamedSimulation, type StoredSimulation } from "./find.ts";
 
 const { lock: _, call: __, ...searchOptions } = exploreOptions;
-export const simulationTable = { ...searchOptions, ...knownOptions, ...commonOptions } as const;
+export const simulationOptionTable = { ...searchOptions, ...knownFindingsOptions, ...commonOptions } as const;
 
-export type SimulationOptions = Resolved<typeof simulationTable>;
+export type SimulationOptions = ResolvedOptions<typeof simulationOptionTable>;
 
 export interface SimulationRequest extends ResolvedRequest {
   simulation: NamedSimulation;
@@ -37,7 +37,7 @@ export interface SimulationRequest extends ResolvedRequest {
   plan?: AppPlan | undefined;
   /** The faults and checks that the report lists as not tested. */
   leftOut?: readonly string[] | undefined;
-  warm?: WarmRequest | undefined;
+  warm?: ReusedProcessOptions | undefined;
   /** The command that runs the same scenario on real, reused processes. */
   warmCommand?: string | undefined;
   /** A regression test's counterexample, which is replayed first. The search runs only if the replay passes. */
@@ -56,7 +56,7 @@ export function readShard({
   seed?: number | undefined;
 }): Shard | undefined {
   if (shard && seed === undefined)
-    throw impossible(
+    throw invalidOptionsError(
       "--shard requires --seed, so that all shards split the same search. Give every shard the same --seed.",
     );
   return shard;
@@ -71,23 +71,25 @@ export async function makeSimulationRequest(
 ): Promise<SimulationRequest> {
   const { values, origins } = options;
   if (Reflect.get(origins, "lock")?.kind === "flag")
-    throw impossible(`Give either the simulation ${named} or --lock, not both.`);
+    throw invalidOptionsError(`Give either the simulation ${named} or --lock, not both.`);
   if (origins.skipFaults?.kind === "flag" || origins.skipFaults?.kind === "code")
-    throw impossible("--skip-faults is for a lock. For a simulation, name the faults to try with --faults.");
+    throw invalidOptionsError("--skip-faults is for a lock. For a simulation, name the faults to try with --faults.");
   const simulation = findSimulation(named, context.cwd);
-  const known = counterexample === undefined ? undefined : parseKnown(counterexample);
+  const known = counterexample === undefined ? undefined : parseSimulationCounterexample(counterexample);
   const seed = values.seed ?? known?.seed ?? randomInt(2 ** 32);
   const faults = values.faults.filter((name) => name !== "none");
   if (faults.length > 0 && faults.length < values.faults.length)
-    throw impossible("--faults none cannot be combined with other faults.");
+    throw invalidOptionsError("--faults none cannot be combined with other faults.");
   return {
-    ...(await resolveRequest(`explore ${shellQuote(simulation.name)}`, simulationTable, options, context, { seed })),
+    ...(await resolveRequest(`explore ${shellQuote(simulation.name)}`, simulationOptionTable, options, context, {
+      seed,
+    })),
     simulation,
     known,
     search: {
       seed,
       timeMs: values.time,
-      isTimeGiven: isGiven(origins.time),
+      isTimeGiven: isSetByUser(origins.time),
       schedules: values.schedules,
       minSchedules: simulation.app ? undefined : MIN_SCHEDULES.simulation,
       faults: values.faults.length > 0 ? faults : undefined,

@@ -3,11 +3,11 @@ import { join, relative } from "node:path";
 import { timelineText } from "../../../reports/documents/simulation.ts";
 import { plural } from "../../../reports/format.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
-import { blankSecretsIn } from "../../core/secrets.ts";
-import { explainKnownOnly, selectAccepted } from "../../results/known.ts";
+import { redactSecretsIn } from "../../core/secrets.ts";
+import { explainAllViolationsKnown, selectAcceptedFindings } from "../../results/known.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
-import { makeInnerFolder, type RunFolder } from "../../results/store.ts";
+import { makeRunSubfolder, type RunFolder } from "../../results/store.ts";
 import type { ConfirmedViolation, Explored } from "../../search/explored.ts";
 import type { RecordedTimeline } from "../../search/observed.ts";
 import type { SearchProgress } from "../../search/pool.ts";
@@ -45,13 +45,13 @@ export function recordSimulationRun(
 ): Promise<RecordedRun<SimulationResult>> {
   const { simulation, search, known } = request;
   const { seed, shard } = search;
-  return recordExplored({ ...request, seed, shard, mode: "search", folder }, io, async (owner, run, soFar) => {
+  return recordSearchOrReplay({ ...request, seed, shard, mode: "search", folder }, io, async (owner, run, soFar) => {
     if (request.plan) run.folder.writePlan(request.plan);
     const warm = simulation.app?.warm ? await import("../app/warm.ts") : undefined;
     const context = { ...request.warm, simulation, run, io };
     if (known) {
       const { property, ...schedule } = known;
-      const observed = await (warm?.replayWarm(context, schedule) ??
+      const observed = await (warm?.replayOnReusedProcesses(context, schedule) ??
         replayVirtually(simulation, schedule, owner, async (replay) => replay.run));
       if (observed.violation) return judgeReplay(schedule, observed, property);
     }
@@ -66,9 +66,11 @@ export function recordSimulationRun(
       ...search,
       ...owner,
       cwd: io.cwd,
-      known: selectAccepted(request.accepted ?? [], warm ? "app" : simulation.app ? "app --virtual" : "explore", [
-        simulation.name,
-      ]).map(pickFindingKey),
+      known: selectAcceptedFindings(
+        request.accepted ?? [],
+        warm ? "app" : simulation.app ? "app --virtual" : "explore",
+        [simulation.name],
+      ).map(pickFindingKey),
       onFound({ property }) {
         soFar.found = property;
         violations += 1;
@@ -102,7 +104,7 @@ export function recordSimulationRun(
         });
       },
     };
-    if (warm) return await warm.searchWarm(context, options, soFar);
+    if (warm) return await warm.searchOnReusedProcesses(context, options, soFar);
     const searched = searchVirtually(simulation, options);
     const tell = (text: string) => io.progress.note(text);
     const explored = await askRealityBeforeAccusing(searched, { simulation, seed, cwd: io.cwd, tell, ...owner });
@@ -136,7 +138,7 @@ interface PartialSearchResult {
 }
 
 /** Builds the placeholder result that is stored while a simulation search is still running. */
-export function beginResult(
+export function makeUnfinishedSimulationResult(
   { simulation, seed, mode, shard, config, replay, search }: Recording,
   run: Run<"simulation">,
   statusReason: string,
@@ -168,7 +170,7 @@ export function beginResult(
 }
 
 /** Makes the result of a search or a replay, and stores the files of its counterexample. */
-export function recordExplored(
+export function recordSearchOrReplay(
   request: Recording,
   io: CommandIo,
   work: (owner: ProcessOwner, run: Run<"simulation">, soFar: PartialSearchResult) => Promise<Explored>,
@@ -187,7 +189,7 @@ export function recordExplored(
       },
     };
     const unfinished = (statusReason: string): SimulationResult => ({
-      ...beginResult(request, run, statusReason),
+      ...makeUnfinishedSimulationResult(request, run, statusReason),
       ...stored,
       ...violated,
       schedules: soFar.schedules,
@@ -208,7 +210,7 @@ export function recordExplored(
     stored = storeFindings(confirmed ? [confirmed, ...further] : [], stored, request, run, io.cwd);
     if (timeline) storeTimeline(timeline, run, run.folder, io.cwd);
     return {
-      ...unfinished(reasonOf(explored, mode)),
+      ...unfinished(explainSimulationStatus(explored, mode)),
       ...explored,
       status: verdictOf(explored.properties),
       replay: mode === "search" && stored.counterexample ? stored.counterexample.replay : replay,
@@ -234,7 +236,7 @@ function storeFindings(
     rmSync(join(run.folder.path, name), { recursive: true, force: true });
   const further = others.map((other, index) => {
     const folder = `finding-${index + 2}`;
-    return { ...store(other, request, run, makeInnerFolder(run.folder, folder), cwd), folder };
+    return { ...store(other, request, run, makeRunSubfolder(run.folder, folder), cwd), folder };
   });
   return {
     counterexample: first && store(first, request, run, run.folder, cwd),
@@ -243,10 +245,10 @@ function storeFindings(
 }
 
 function storeTimeline(timeline: RecordedTimeline, run: Run<"simulation">, folder: RunFolder, cwd: string): void {
-  run.storing(() => folder.writeFile(TIMELINE_FILE, timelineText(blankSecretsIn(listEntries(timeline, cwd)))));
+  run.storing(() => folder.writeFile(TIMELINE_FILE, timelineText(redactSecretsIn(listEntries(timeline, cwd)))));
 }
 
-export function reasonOf(
+export function explainSimulationStatus(
   {
     properties,
     schedules,
@@ -264,14 +266,14 @@ export function reasonOf(
     return mode === "real"
       ? "The violation did not happen on real processes and a real Redis."
       : `"${open.name}" was not tested.`;
-  if (properties.some(isKnownViolation)) return explainKnownOnly({ properties });
+  if (properties.some(isKnownViolation)) return explainAllViolationsKnown({ properties });
   return mode === "search"
     ? `All checks passed in ${plural(schedules, "schedule")}${limits.length > 0 ? ", apart from the failures listed as not guaranteed" : ""}.`
     : "This schedule no longer violates a property.";
 }
 
 /** The command that runs the counterexample in this folder again. */
-export const formatReplay = (folder: string, cwd: string): string =>
+export const formatCounterexampleCommand = (folder: string, cwd: string): string =>
   formatReplayCommand(relative(cwd, join(folder, COUNTEREXAMPLE_FILE)));
 
 function store(
@@ -300,7 +302,7 @@ function store(
     ...explainViolation(violation, timeline, cwd),
     foundAfter,
     needsExactTiming,
-    replay: formatReplay(folder.path, cwd),
+    replay: formatCounterexampleCommand(folder.path, cwd),
     test: test?.name,
   };
 }

@@ -4,9 +4,9 @@ import { shellQuote } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import type { Shard } from "../../results/shards.ts";
-import type { SimulationResult, SuiteMember } from "../../results/simulation-schema.ts";
-import { uniteSimulations } from "../../results/simulation-suite.ts";
-import { makeInnerFolder } from "../../results/store.ts";
+import type { SimulationResult, SuiteSimulationResult } from "../../results/simulation-schema.ts";
+import { mergeSimulationResults } from "../../results/simulation-suite.ts";
+import { makeRunSubfolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
@@ -16,16 +16,16 @@ import {
   readShard,
   type SimulationOptions,
   type SimulationRequest,
-  simulationTable,
+  simulationOptionTable,
 } from "./request.ts";
-import { beginResult, recordSimulationRun } from "./run.ts";
+import { makeUnfinishedSimulationResult, recordSimulationRun } from "./run.ts";
 
 /** The run's subfolder that contains one folder per simulation. */
 export const SUITE_FOLDER = "simulations";
 const CAN_RUN = "the simulation can be run";
 
 /** A request to search several simulations in one run, with a combined report. */
-export interface SuiteRequest extends ResolvedRequest {
+export interface SimulationSuiteRequest extends ResolvedRequest {
   /** The suite's display name: the files, folders and globs as the user wrote them. */
   name: string;
   seed: number;
@@ -42,7 +42,7 @@ export async function makeSuiteRequest(
   given: readonly string[],
   options: SimulationOptions,
   context: RequestContext,
-): Promise<SuiteRequest> {
+): Promise<SimulationSuiteRequest> {
   const shard = readShard(options.values);
   const seed = options.values.seed ?? randomInt(2 ** 32);
   const seeded = { ...options, values: { ...options.values, seed } };
@@ -51,7 +51,7 @@ export async function makeSuiteRequest(
     members.push(await makeSimulationRequest(name, seeded, context));
   const command = `explore ${given.map(shellQuote).join(" ")}`;
   return {
-    ...(await resolveRequest(command, simulationTable, options, context, { seed })),
+    ...(await resolveRequest(command, simulationOptionTable, options, context, { seed })),
     name: given.join(" "),
     seed,
     shard,
@@ -60,26 +60,30 @@ export async function makeSuiteRequest(
 }
 
 /** Runs one simulation or several on this machine. */
-export const recordOnThisMachine = (
-  request: SimulationRequest | SuiteRequest,
+export const runSimulationsLocally = (
+  request: SimulationRequest | SimulationSuiteRequest,
   io: CommandIo,
 ): Promise<RecordedRun<SimulationResult>> =>
   "members" in request ? recordSuite(request, io) : recordSimulationRun(request, io);
 
 /** Searches the simulations one after another, each as if it ran alone. */
-function recordSuite(request: SuiteRequest, io: CommandIo): Promise<RecordedRun<SimulationResult>> {
+function recordSuite(request: SimulationSuiteRequest, io: CommandIo): Promise<RecordedRun<SimulationResult>> {
   const { name, seed, shard, config, replay, members } = request;
   return recordRun({ kind: "simulation", request, io }, async (run) => {
     const results = members.map(
-      (member, index): SuiteMember => ({
-        ...beginResult({ ...member, seed, shard, mode: "search" }, run, "The search has not started."),
+      (member, index): SuiteSimulationResult => ({
+        ...makeUnfinishedSimulationResult(
+          { ...member, seed, shard, mode: "search" },
+          run,
+          "The search has not started.",
+        ),
         folder: `${SUITE_FOLDER}/${index + 1}-${basename(member.simulation.name)
           .replace(/[^\w.-]/g, "-")
           .slice(0, 80)}`,
       }),
     );
     const unite = (reason?: string) =>
-      uniteSimulations({ ...results[0]!, ...run.envelope(), simulation: name, config, replay }, results, reason);
+      mergeSimulationResults({ ...results[0]!, ...run.envelope(), simulation: name, config, replay }, results, reason);
     run.begin(unite);
     for (const [index, member] of members.entries()) {
       if (run.interruption()) break;
@@ -99,7 +103,7 @@ async function searchMember(
   run: Run<"simulation">,
   io: CommandIo,
 ): Promise<SimulationResult> {
-  const folder = makeInnerFolder(run.folder, folderName);
+  const folder = makeRunSubfolder(run.folder, folderName);
   const { result, error } = await recordSimulationRun({ ...member, reporters: [] }, io, folder);
   if (error instanceof StorageError) run.breakOff(error);
   if (error === undefined || error instanceof StorageError) return result;

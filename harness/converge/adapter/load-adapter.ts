@@ -9,7 +9,7 @@ import { HarnessError, messageOf, UnavailableError, UsageError } from "../../cor
 import { builtFile, cacheFolder } from "../../core/folders.ts";
 import { exportedFunction, findErrorLocation, loadModule, reasonNotLoaded } from "../../core/load-module.ts";
 import { runOrThrow } from "../../core/run-command.ts";
-import { withinTime } from "../../core/waiting.ts";
+import { awaitWithTimeout } from "../../core/waiting.ts";
 import type { CrdtRef } from "../plan.ts";
 import {
   createAdapterFromDefinition,
@@ -89,7 +89,7 @@ async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAda
   const createFrom = async (source?: PackageSource) => {
     try {
       const created = Promise.resolve(create(ref.options ?? {}, source));
-      const adapter = await withinTime(CREATE_LIMIT_MS, created, () => {
+      const adapter = await awaitWithTimeout(CREATE_LIMIT_MS, created, () => {
         throw new Error(`its promise was still pending after ${CREATE_LIMIT_MS / 1_000} s`);
       });
       return isApplication

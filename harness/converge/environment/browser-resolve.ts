@@ -4,7 +4,7 @@ import { isBuiltin } from "node:module";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { createJiti } from "jiti";
-import { peekJson } from "../../core/text-file.ts";
+import { tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { resolveFile } from "../../simulation/scene/resolve.ts";
 import { packageNameOf } from "../../simulation/scene/workspace-sources.ts";
@@ -41,7 +41,7 @@ function readManifest(file: string): BrowserManifest | undefined {
   const folder = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/.exec(file)?.[0];
   if (folder === undefined) return undefined;
   const path = join(folder, "package.json");
-  const { browser, exports } = Object(peekJson(path));
+  const { browser, exports } = Object(tryReadJsonFile(path));
   const main = typeof browser === "string" && !exports ? browser : undefined;
   return { path, main, replacements: new Map(browser instanceof Object ? Object.entries(browser) : []) };
 }

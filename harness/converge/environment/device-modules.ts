@@ -2,7 +2,7 @@
 import { createRequire, isBuiltin } from "node:module";
 import { defineReplicas } from "../../contracts/replicas.ts";
 import { builtFile } from "../../core/folders.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { Loader, type LoaderHost, type Rewrite } from "../../simulation/scene/loader.ts";
 import { resolveFile } from "../../simulation/scene/resolve.ts";
 import { packageNameOf } from "../../simulation/scene/workspace-sources.ts";
@@ -77,11 +77,11 @@ export class DeviceModules implements LoaderHost {
     if (target === "empty") return { exports: {} };
     if ("mock" in target)
       return {
-        exports: remembered(this.replacements, `mock ${target.mock}`, () => toModule(this.mocks![target.mock])),
+        exports: getOrCompute(this.replacements, `mock ${target.mock}`, () => toModule(this.mocks![target.mock])),
       };
     if (target.file.endsWith(".node")) return { exports: refuseAddon(target.file) };
     const key = isBuiltin(target.file) ? target.file.replace(/^(node:)?/, "node:") : target.file;
-    const exports = remembered(this.replacements, key, () => this.createReplacement(key, name));
+    const exports = getOrCompute(this.replacements, key, () => this.createReplacement(key, name));
     return exports === undefined ? target : { exports };
   }
 

@@ -1,10 +1,10 @@
 // What all devices of one definition have in common: how their imports resolve, and how their files are rewritten.
 import { isBuiltin } from "node:module";
 import { dirname, relative } from "node:path";
-import { onDisk } from "../../core/disk.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { type Rewrite, SLOW_TO_LOAD } from "../../simulation/scene/loader.ts";
 import { resolveFile } from "../../simulation/scene/resolve.ts";
@@ -78,8 +78,8 @@ export class Project {
 
   /** @param mocks undefined until the device has evaluated them. All devices have the same keys and paths, so the result is cached */
   resolve(name: string, from: string, way: "import" | "require", role: Role, mocks: Mocks | undefined): ImportTarget {
-    return remembered(this.targets, `${role} ${way} ${!mocks} ${from} ${name}`, () =>
-      outsideReplicas(() => onDisk(() => this.findTarget(name, from, way, role, mocks ?? {}))),
+    return getOrCompute(this.targets, `${role} ${way} ${!mocks} ${from} ${name}`, () =>
+      outsideReplicas(() => withRealFileSystem(() => this.findTarget(name, from, way, role, mocks ?? {}))),
     );
   }
 

@@ -1,5 +1,5 @@
 // SQLite for devices. They share one copy of each library, but never a database.
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { outsideReplicas, runningReplica } from "../replicas/time.ts";
 import type { Disk } from "./disk.ts";
 
@@ -10,7 +10,7 @@ type InitSqlJs = () => Promise<{ Database: DatabaseClass }>;
 export function wrapNativeSqlite(Database: DatabaseClass, { sqliteDatabases }: Disk): DatabaseClass {
   const open = ([path, options = {}]: unknown[]): object => {
     if (typeof path !== "string" || path === ":memory:") return new Database(path, Object(options));
-    return remembered(sqliteDatabases, path, () => Object.assign(new Database(":memory:"), { close() {} }));
+    return getOrCompute(sqliteDatabases, path, () => Object.assign(new Database(":memory:"), { close() {} }));
   };
   return new Proxy(Database, {
     construct: (_, args, { prototype }) => Object.setPrototypeOf(open(args), prototype),

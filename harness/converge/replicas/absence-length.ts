@@ -1,5 +1,5 @@
 // How long a replica stays offline: the lengths that schedules draw, and the shorter ones that the shrinker tries.
-import { count } from "../../core/words.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 
 const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
@@ -23,7 +23,7 @@ export const roundAbsenceDown = (ms: number): number => ms - (ms % chooseUnit(ms
 
 export function formatAbsence(ms: number): string {
   const { name, unitMs } = chooseUnit(ms);
-  return count(Math.round(ms / unitMs), name);
+  return formatCountWithNoun(Math.round(ms / unitMs), name);
 }
 
 /** Shortest first. Repeatedly taking the first length that still fails ends within one day, hour or minute of the shortest such length. */

@@ -1,5 +1,5 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
-import { impossible } from "../../core/errors.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
 import { failureCauseKey } from "../../results/converge-schema.ts";
 import { HEAD, HEADER, KIND, STRIDE } from "../schedule/schedule.ts";
@@ -93,7 +93,7 @@ export class Search {
     this.runner = new Runner(adapter, { regions, maxEvents: depth, allOracles, arguments: "unit", traits, heartbeat });
     const { world } = this.runner;
     if (world.hasServer) {
-      throw impossible(
+      throw invalidOptionsError(
         `${adapter.name} has clients and a server, but an exhaustive search requires identical replicas: remove --exhaustive.`,
       );
     }

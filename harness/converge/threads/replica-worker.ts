@@ -1,8 +1,8 @@
 import { closeSync, openSync } from "node:fs";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
-import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { nowWithoutCpuWaitMs } from "../../core/process-state.ts";
-import { writeWhole, writing } from "../../core/storage-error.ts";
+import { withStorageErrors, writeAllBytes } from "../../core/storage-error.ts";
 import { loadAdapter, loadWithSeparateModules } from "../adapter/load-adapter.ts";
 import { prepareAdapter } from "../adapter/prepare-adapter.ts";
 import { NOTHING_PROBED, narrowAdapter, type Probed, probeAdapter, probeWarnings } from "../adapter/probe-adapter.ts";
@@ -98,7 +98,7 @@ export class ReplicaWorker {
     const loaded = await loadAdapter(ref, this.ownsThread, plan.index !== undefined);
     if (loaded.application) {
       if (plan.mode !== "fuzz")
-        throw impossible(
+        throw invalidOptionsError(
           `--${plan.mode} needs an adapter with fields, and ${ref.name} uses defineReplicas. Remove the option.`,
         );
       this.adapter = loaded as PreparedAdapter;
@@ -505,7 +505,7 @@ export class Journal implements RunHooks {
   /** @param path is appended to */
   constructor(path: string) {
     this.path = path;
-    this.file = writing(path, () => openSync(path, "a"), ELSEWHERE);
+    this.file = withStorageErrors(path, () => openSync(path, "a"), ELSEWHERE);
   }
 
   begin(index: number, schedule: Int32Array): void {
@@ -524,7 +524,7 @@ export class Journal implements RunHooks {
   }
 
   private write(line: unknown): void {
-    writing(this.path, () => writeWhole(this.file, `${JSON.stringify(line)}\n`), ELSEWHERE);
+    withStorageErrors(this.path, () => writeAllBytes(this.file, `${JSON.stringify(line)}\n`), ELSEWHERE);
   }
 }
 

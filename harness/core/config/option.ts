@@ -1,12 +1,17 @@
 import { messageOf, UsageError } from "../errors.ts";
 import { type NodeAddress, parseRedisUrl } from "../redis-url.ts";
-import { keepSecret, learnSecrets, markSecretsIn, SECRET_MARK } from "../secrets.ts";
+import {
+  registerArgumentSecrets,
+  registerSecret,
+  SECRET_PLACEHOLDER_PATTERN,
+  withSecretPlaceholders,
+} from "../secrets.ts";
 import { didYouMean } from "./nearest.ts";
-import { fillSecretsIn } from "./secret-variables.ts";
+import { expandSecretPlaceholders } from "./secret-variables.ts";
 import { formatDurationMs, parseDurationMs, parseInteger, parseRate, type Rate, UnitError } from "./units.ts";
 
 /** The syntax and parser of an option's value. `parse` throws `UnitError`. */
-export interface ValueType<Value> {
+export interface OptionValueParser<Value> {
   /** The placeholder in the help: `DURATION`, `N`, `NAME|FILE`. */
   argument: string;
   parse(text: string): Value;
@@ -15,7 +20,7 @@ export interface ValueType<Value> {
 }
 
 /** The description of an option, for help, completion, documentation and the configuration file. */
-export interface OptionData {
+export interface OptionMetadata {
   /** The option's help text: one sentence, without a final period. */
   summary: string;
   /** The heading under which `--help` lists the option. */
@@ -52,7 +57,7 @@ export interface Preset {
  * An option. Its key in the table is its key in the configuration file (`jobTime`). The flag (`--job-time`) and the
  * environment variable (`HARNESS_JOB_TIME`) are derived from this key.
  */
-export interface Option<Value> extends OptionData {
+export interface Option<Value> extends OptionMetadata {
   /** Parses the option. `texts` has one entry for each occurrence, or is undefined. Throws `UnitError`. */
   read(texts: readonly string[] | undefined): Value;
 }
@@ -64,8 +69,8 @@ export type OptionValues<Table extends OptionTable> = {
   readonly [Key in keyof Table]: Table[Key] extends Option<infer Value> ? Value : never;
 };
 
-type Definition<Value> = Omit<OptionData, "repeatable" | "boolean" | "argument" | "choices" | "default"> & {
-  type: ValueType<Value>;
+type Definition<Value> = Omit<OptionMetadata, "repeatable" | "boolean" | "argument" | "choices" | "default"> & {
+  type: OptionValueParser<Value>;
 };
 
 /** Defines a command-line option that takes one value. */
@@ -119,17 +124,18 @@ export function flag(data: { summary: string; group: string; default?: string; w
 export const flagName = (key: string): string => key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 
 /** Converts an option's key to its environment variable: `jobTime` becomes `HARNESS_JOB_TIME`. */
-export const variableName = (key: string): string => `HARNESS_${flagName(key).replaceAll("-", "_").toUpperCase()}`;
+export const optionEnvVariableName = (key: string): string =>
+  `HARNESS_${flagName(key).replaceAll("-", "_").toUpperCase()}`;
 
 /** The environment variables that can set an option, in order of precedence. */
-export const listVariableNames = (key: string, { variable }: OptionData): string[] =>
-  variable === undefined ? [variableName(key)] : [variable, variableName(key)];
+export const listVariableNames = (key: string, { variable }: OptionMetadata): string[] =>
+  variable === undefined ? [optionEnvVariableName(key)] : [variable, optionEnvVariableName(key)];
 
 /** The key of an option in the configuration file. */
-export const fileKey = (key: string, { inFile }: OptionData): string => inFile?.key ?? key;
+export const configFileKey = (key: string, { inFile }: OptionMetadata): string => inFile?.key ?? key;
 
 /** The flag as the help shows it: `--job-time`, or `--no-color` for a flag that is on by default. */
-export const flagText = (key: string, data: OptionData): string =>
+export const flagText = (key: string, data: OptionMetadata): string =>
   data.boolean && data.default === "true" ? `--no-${flagName(key)}` : `--${flagName(key)}`;
 
 function parseBoolean(text: string): boolean {
@@ -162,10 +168,11 @@ export const shellLiteral = (text: string): string =>
 export const shellQuote = (text: string): string => shellCommand([text]);
 
 /** Joins arguments into a shell-quoted command line, and replaces each secret with an environment variable. */
-export const shellCommand = (words: readonly string[]): string => markSecretsIn(words).map(withVariables).join(" ");
+export const shellCommand = (words: readonly string[]): string =>
+  withSecretPlaceholders(words).map(withVariables).join(" ");
 
 function withVariables(word: string): string {
-  const parts = word.split(SECRET_MARK);
+  const parts = word.split(SECRET_PLACEHOLDER_PATTERN);
   if (parts.length === 1) return shellLiteral(word);
   // Escape the text for double quotes, but put `!` in single quotes, because an interactive shell would expand it.
   const literal = (text: string) => text.replace(/["$`\\]/g, "\\$&").replaceAll("!", `"'!'"`);
@@ -174,7 +181,7 @@ function withVariables(word: string): string {
 }
 
 /** The parser for an option that takes a positive duration, such as `15s`. It returns ms. */
-export function duration(): ValueType<number> {
+export function durationParser(): OptionValueParser<number> {
   return {
     argument: "DURATION",
     parse(text) {
@@ -186,7 +193,13 @@ export function duration(): ValueType<number> {
 }
 
 /** The parser for an option that takes an integer from `min` to `max`. */
-export function whole({ min = 1, max = 1_000_000_000_000 }: { min?: number; max?: number } = {}): ValueType<number> {
+export function integerParser({
+  min = 1,
+  max = 1_000_000_000_000,
+}: {
+  min?: number;
+  max?: number;
+} = {}): OptionValueParser<number> {
   return {
     argument: "N",
     parse(text) {
@@ -199,7 +212,7 @@ export function whole({ min = 1, max = 1_000_000_000_000 }: { min?: number; max?
 }
 
 /** An option value that must be one of `choices`. */
-export function oneOf<const Choice extends string>(...choices: readonly Choice[]): ValueType<Choice> {
+export function oneOf<const Choice extends string>(...choices: readonly Choice[]): OptionValueParser<Choice> {
   return {
     argument: choices.join("|"),
     choices,
@@ -212,7 +225,7 @@ export function oneOf<const Choice extends string>(...choices: readonly Choice[]
 }
 
 /** An option value that may be any non-empty string. */
-export function text(argument: string): ValueType<string> {
+export function stringParser(argument: string): OptionValueParser<string> {
   return {
     argument,
     parse(written) {
@@ -223,7 +236,7 @@ export function text(argument: string): ValueType<string> {
 }
 
 /** A name without spaces or punctuation other than `-`, `_` and `.`. */
-export const word: ValueType<string> = {
+export const nameParser: OptionValueParser<string> = {
   argument: "NAME",
   parse(written) {
     if (!/^[\w.-]+$/.test(written.trim()))
@@ -233,17 +246,17 @@ export const word: ValueType<string> = {
 };
 
 /** A single-word option value, such as a token, that is redacted in all output. */
-export const secretWord: ValueType<string> = {
-  ...word,
+export const secretTokenParser: OptionValueParser<string> = {
+  ...nameParser,
   parse(written) {
-    const secret = word.parse(written);
-    keepSecret(secret, "token");
+    const secret = nameParser.parse(written);
+    registerSecret(secret, "token");
     return secret;
   },
 };
 
 /** The parser for an option that takes a host and port, such as `10.0.0.1:7070` or `[fd00::1]:7070`. */
-export const address: ValueType<{ host: string; port: number }> = {
+export const hostPortParser: OptionValueParser<{ host: string; port: number }> = {
   argument: "HOST:PORT",
   parse(written) {
     const [, bracketed, plain, port = ""] = /^(?:\[([^\]]+)\]|([^:\s]+)):(\d+)$/.exec(written.trim()) ?? [];
@@ -255,21 +268,21 @@ export const address: ValueType<{ host: string; port: number }> = {
   },
 };
 
-export const rate: ValueType<Rate> = { argument: "RATE", parse: parseRate };
+export const rateParser: OptionValueParser<Rate> = { argument: "RATE", parse: parseRate };
 
 /** The seed of everything random: a whole number of 32 bits, so that it is short to paste. */
-export const seed: ValueType<number> = whole({ min: 0, max: 0xffff_ffff });
+export const seedParser: OptionValueParser<number> = integerParser({ min: 0, max: 0xffff_ffff });
 
 /** A Redis URL as an option value. Its error messages refer to `--redis`. */
-export const redisUrl: ValueType<NodeAddress> = { argument: "URL", parse: (written) => parseRedisUrl(written) };
+export const redisUrl: OptionValueParser<NodeAddress> = { argument: "URL", parse: (written) => parseRedisUrl(written) };
 
-export const agentsUrl: ValueType<NodeAddress> = {
+export const agentsUrlParser: OptionValueParser<NodeAddress> = {
   argument: "URL",
   parse: (written) => parseRedisUrl(written, "--agents"),
 };
 
 /** The address of an HTTP server; without a scheme, http. */
-export const httpUrl: ValueType<URL> = {
+export const httpUrl: OptionValueParser<URL> = {
   argument: "URL",
   parse(written) {
     const text = written.trim();
@@ -285,7 +298,7 @@ export const httpUrl: ValueType<URL> = {
 };
 
 /** A `--shard` value: `2/5` is the second of five shards. The parsed index is zero-based. */
-export const shard: ValueType<{ index: number; count: number }> = {
+export const shardParser: OptionValueParser<{ index: number; count: number }> = {
   argument: "I/N",
   parse(written) {
     const [, part = "", of = ""] = /^\s*(\d+)\s*\/\s*(\d+)\s*$/.exec(written) ?? [];
@@ -300,14 +313,14 @@ export const shard: ValueType<{ index: number; count: number }> = {
 /** The sources of a value, in order of precedence. */
 type OriginKind = "flag" | "code" | "environment" | "file" | "preset" | "default" | "derived";
 
-export interface Origin {
+export interface OptionOrigin {
   kind: OriginKind;
   /** Names the value's source: a flag, environment variable, file and key, or preset. For a derived value, gives the reason. */
   detail: string;
 }
 
 /** Whether the user set the value explicitly. */
-export const isGiven = (origin: Origin | undefined): boolean =>
+export const isSetByUser = (origin: OptionOrigin | undefined): boolean =>
   origin !== undefined && !["default", "derived", "preset"].includes(origin.kind);
 
 /** The raw option values from one source, such as the command line. `texts` maps each option's key to its occurrences. */
@@ -318,11 +331,11 @@ export interface OptionSource {
   texts: Readonly<Record<string, readonly string[] | undefined>>;
 }
 
-export interface Resolved<Table extends OptionTable> {
+export interface ResolvedOptions<Table extends OptionTable> {
   values: OptionValues<Table>;
   /** Each option's unparsed values. Undefined if the option is unset and has no default. */
   texts: Readonly<Record<string, readonly string[] | undefined>>;
-  origins: Readonly<Record<string, Origin>>;
+  origins: Readonly<Record<string, OptionOrigin>>;
 }
 
 /**
@@ -333,8 +346,8 @@ export interface Resolved<Table extends OptionTable> {
 export function resolveOptions<Table extends OptionTable>(
   table: Table,
   sources: readonly OptionSource[],
-  known?: Resolved<OptionTable>,
-): Resolved<Table> {
+  known?: ResolvedOptions<OptionTable>,
+): ResolvedOptions<Table> {
   const values: Record<string, unknown> = { ...known?.values };
   const texts = { ...known?.texts };
   const origins = { ...known?.origins };
@@ -344,9 +357,9 @@ export function resolveOptions<Table extends OptionTable>(
   for (const [key, option] of inOrder) {
     if (key in origins) continue;
     const source = withPreset.find((candidate) => candidate.texts[key] !== undefined);
-    const given = fillSecretsIn(source?.texts[key]);
+    const given = expandSecretPlaceholders(source?.texts[key]);
     if (source && given) refuseTooLong(source.nameOf(key), given);
-    learnSecrets(given ?? [], key);
+    registerArgumentSecrets(given ?? [], key);
     texts[key] = given ?? defaultTexts(option);
     origins[key] = source ? { kind: source.kind, detail: source.nameOf(key) } : defaultOrigin(option);
     values[key] = readOrExplain(source?.nameOf(key) ?? flagText(key, option), given, () => option.read(given));
@@ -372,18 +385,18 @@ function refuseTooLong(name: string, given: readonly string[]): void {
   );
 }
 
-const defaultTexts = ({ default: texts }: OptionData) => (typeof texts === "string" ? [texts] : texts);
-const defaultOrigin = ({ whenAbsent = "" }: OptionData): Origin => ({ kind: "default", detail: whenAbsent });
+const defaultTexts = ({ default: texts }: OptionMetadata) => (typeof texts === "string" ? [texts] : texts);
+const defaultOrigin = ({ whenAbsent = "" }: OptionMetadata): OptionOrigin => ({ kind: "default", detail: whenAbsent });
 
 /** Wraps the command line's flags as a source of option values. */
-export const fromFlags = (texts: OptionSource["texts"]): OptionSource => ({
+export const optionSourceFromFlags = (texts: OptionSource["texts"]): OptionSource => ({
   kind: "flag",
   nameOf: (key) => `--${flagName(key)}`,
   texts,
 });
 
 /** Reads option values from the `HARNESS_*` environment variables. An empty variable counts as unset. */
-export function fromEnvironment(
+export function optionSourceFromEnv(
   table: OptionTable,
   environment: Readonly<Record<string, string | undefined>>,
 ): OptionSource {
@@ -395,7 +408,7 @@ export function fromEnvironment(
     names[key] = name;
     texts[key] = [environment[name]!];
   }
-  return { kind: "environment", nameOf: (key) => names[key] ?? variableName(key), texts };
+  return { kind: "environment", nameOf: (key) => names[key] ?? optionEnvVariableName(key), texts };
 }
 
 function readOrExplain<Value>(name: string, given: readonly string[] | undefined, read: () => Value): Value {
@@ -411,7 +424,7 @@ function readOrExplain<Value>(name: string, given: readonly string[] | undefined
 }
 
 /** Maps an option to the options that it resets to their defaults, if they come from a source of lower precedence. */
-export type Overrides<Table extends OptionTable> = Partial<Record<keyof Table, readonly (keyof Table)[]>>;
+export type OptionOverrideRules<Table extends OptionTable> = Partial<Record<keyof Table, readonly (keyof Table)[]>>;
 
 const strength: Readonly<Record<OriginKind, number>> = {
   flag: 4,
@@ -424,18 +437,18 @@ const strength: Readonly<Record<OriginKind, number>> = {
 };
 
 /** Whether the first source takes precedence over the second. */
-const isStronger = (one: Origin | undefined, other: Origin | undefined): boolean =>
+const isStronger = (one: OptionOrigin | undefined, other: OptionOrigin | undefined): boolean =>
   strength[one?.kind ?? "default"] > strength[other?.kind ?? "default"];
 
 /**
  * Resets the options that another option from a stronger source overrides. For example, `--schedules` on the command
  * line resets `time` of the configuration file. Options from the same source do not override each other.
  */
-export function withoutOverridden<Table extends OptionTable>(
+export function resetOverriddenOptions<Table extends OptionTable>(
   table: Table,
-  options: Resolved<Table>,
-  overrides: Overrides<Table>,
-): Resolved<Table> {
+  options: ResolvedOptions<Table>,
+  overrides: OptionOverrideRules<Table>,
+): ResolvedOptions<Table> {
   const values: Record<string, unknown> = { ...options.values };
   const texts = { ...options.texts };
   const origins = { ...options.origins };
@@ -449,15 +462,15 @@ export function withoutOverridden<Table extends OptionTable>(
       origins[overridden] = defaultOrigin(option);
     }
   }
-  return { values: values as Resolved<Table>["values"], texts, origins };
+  return { values: values as ResolvedOptions<Table>["values"], texts, origins };
 }
 
 /** Replaces the defaults of some options, without changing values that came from any other source. */
 export function withDefaults<Table extends OptionTable>(
   table: Table,
-  options: Resolved<Table>,
+  options: ResolvedOptions<Table>,
   defaults: Partial<Record<keyof Table, string>>,
-): Resolved<Table> {
+): ResolvedOptions<Table> {
   const values: Record<string, unknown> = { ...options.values };
   const texts = { ...options.texts };
   for (const [key, text] of Object.entries(defaults) as [string, string][]) {
@@ -465,5 +478,5 @@ export function withDefaults<Table extends OptionTable>(
     values[key] = table[key]!.read([text]);
     texts[key] = [text];
   }
-  return { ...options, values: values as Resolved<Table>["values"], texts };
+  return { ...options, values: values as ResolvedOptions<Table>["values"], texts };
 }

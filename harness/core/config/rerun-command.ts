@@ -1,5 +1,5 @@
 // Builds every command line that Holdfast prints for repeating a run or a finding.
-import { flagName, type OptionTable, type Resolved, shellQuote } from "./option.ts";
+import { flagName, type OptionTable, type ResolvedOptions, shellQuote } from "./option.ts";
 
 /** The flag values of a generated command line, by option key. An array repeats its flag, and `undefined` omits it. */
 export type Flags = Readonly<Record<string, string | number | boolean | readonly string[] | undefined>>;
@@ -49,7 +49,7 @@ export const formatReplayCommand = (path: string, flags: Flags = {}): string =>
 export function replayCommand<Table extends OptionTable>(
   command: string,
   table: Table,
-  { texts, values, origins }: Resolved<Table>,
+  { texts, values, origins }: ResolvedOptions<Table>,
   decided: Flags = {},
 ): string {
   const isImplied = (key: string) => ["default", "preset", "file"].includes(origins[key]?.kind ?? "default");

@@ -1,11 +1,11 @@
 // Recognises the addresses of PostgreSQL and Redis in variables, and rewrites them.
-import { nameAddress } from "../host-names.ts";
+import { normalizeHostPort } from "../host-names.ts";
 
 export type ServerKind = "postgres" | "redis";
-export type Variables = Readonly<Record<string, string | undefined>>;
+export type EnvVariables = Readonly<Record<string, string | undefined>>;
 
 /** The address of a test server that the run starts. Each string may be an `--env` placeholder, such as `{port}`. */
-export interface PrivateServer {
+export interface TestServerAddress {
   url: string;
   host: string;
   port: string;
@@ -18,16 +18,16 @@ export interface PrivateServer {
 }
 
 /** An environment variable that contains a Redis or PostgreSQL address. */
-export interface Address {
+export interface ServerAddressVariable {
   variable: string;
   kind: ServerKind;
   isUrl: boolean;
   /** The URL scheme, if the variable's value starts with a URL. */
   scheme?: string | undefined;
-  /** The `host:port` pairs in the value, normalized by `nameAddress`. */
+  /** The `host:port` pairs in the value, normalized by `normalizeHostPort`. */
   endpoints: string[];
   /** Returns the variables that redirect this address to a test server. Undefined if the address format cannot be redirected. */
-  redirect: ((to: PrivateServer) => Record<string, string>) | undefined;
+  redirect: ((to: TestServerAddress) => Record<string, string>) | undefined;
 }
 
 const DEFAULT_PORTS = { postgres: "5432", redis: "6379" } as const;
@@ -35,10 +35,10 @@ const DEFAULT_PORTS = { postgres: "5432", redis: "6379" } as const;
 /** Normalizes `host` or `host:port` to `host:port`. An empty host means localhost. */
 function readEndpoint(written: string, defaultPort: string): string {
   const [, host = written, port = defaultPort] = /^(\[.*\]|[^:]*):(\d+)$/.exec(written) ?? [];
-  return nameAddress(host || "localhost", Number(port));
+  return normalizeHostPort(host || "localhost", Number(port));
 }
 
-export function findAddresses(variables: Variables): Address[] {
+export function findServerAddressVariables(variables: EnvVariables): ServerAddressVariable[] {
   return Object.entries(variables).flatMap(([name, value]) => {
     if (!value) return [];
     const whole = readUnsupported(name, value) ?? readKeywords(name, value) ?? readServerList(name, value);
@@ -49,7 +49,7 @@ export function findAddresses(variables: Variables): Address[] {
 }
 
 /** Detects addresses that cannot be redirected: Redis REST APIs, Prisma proxy URLs and .NET connection strings. */
-function readUnsupported(variable: string, value: string): Address | undefined {
+function readUnsupported(variable: string, value: string): ServerAddressVariable | undefined {
   const isRedis = /(REDIS|KV)_REST(_API)?_URL$/.test(variable) && /^https?:/.test(value);
   const isDotNetFormat = /(^|;) ?Host=/i.test(value) && /; ?(Database|Username)=/i.test(value);
   const isPostgres = /^prisma(\+postgres)?:\/\//.test(value) || isDotNetFormat;
@@ -58,17 +58,17 @@ function readUnsupported(variable: string, value: string): Address | undefined {
 }
 
 /** Parses a libpq connection string such as `host=db.example dbname=shop`. It is redirected with a URL, which libpq also accepts. */
-function readKeywords(variable: string, value: string): Address | undefined {
+function readKeywords(variable: string, value: string): ServerAddressVariable | undefined {
   if (!/^\w+=/.test(value) || !/(^| )dbname=/.test(value)) return undefined;
   const read = (keyword: string) => new RegExp(`(?:^| )${keyword}=(\\S+)`).exec(value)?.[1];
-  const endpoints = [nameAddress(read("host") ?? "localhost", Number(read("port") ?? DEFAULT_PORTS.postgres))];
+  const endpoints = [normalizeHostPort(read("host") ?? "localhost", Number(read("port") ?? DEFAULT_PORTS.postgres))];
   return { variable, kind: "postgres", isUrl: false, endpoints, redirect: ({ url }) => ({ [variable]: url }) };
 }
 
 const REDIS_NAME = /(^|_)(REDIS|VALKEY|KEYDB)(_|$)/i;
 
 /** Parses a server list such as `REDIS_NODES=a:6379,b:6379`. */
-function readServerList(variable: string, value: string): Address | undefined {
+function readServerList(variable: string, value: string): ServerAddressVariable | undefined {
   const servers = value.split(",").map((server) => server.trim());
   const isList = servers.every((server) => /^(\[[\da-f:]+\]|[\w.-]+):\d{4,5}$/i.test(server));
   if (!isList || !REDIS_NAME.test(variable) || /KEY$|PREFIX$|PASSWORD$/i.test(variable)) return undefined;
@@ -92,16 +92,16 @@ const URLS = {
 };
 
 /** Finds Redis and PostgreSQL URLs anywhere in a value, including inside a list or JSON. */
-function readUrls(variable: string, value: string): Address[] {
+function readUrls(variable: string, value: string): ServerAddressVariable[] {
   if (!value.includes("://")) return [];
   if (value.startsWith("unix://") && REDIS_NAME.test(variable))
     return [{ variable, kind: "redis", isUrl: true, endpoints: [], redirect: ({ url }) => ({ [variable]: url }) }];
-  return (["postgres", "redis"] as const).flatMap((kind): Address | [] => {
+  return (["postgres", "redis"] as const).flatMap((kind): ServerAddressVariable | [] => {
     const endpoints = [...value.matchAll(URLS[kind])].map(([, , , host = ""]) =>
       readEndpoint(host, DEFAULT_PORTS[kind]),
     );
     if (endpoints.length === 0) return [];
-    const rewrite = (to: PrivateServer) =>
+    const rewrite = (to: TestServerAddress) =>
       value.replace(URLS[kind], (_, scheme: string, login = "", _host, path = "", query = "") =>
         kind === "redis" ? makeRedisUrl(path, query, to) : makePostgresUrl(scheme, login, path, to),
       );
@@ -114,12 +114,12 @@ const readRedisDatabase = (path: string, query: string): string | undefined =>
   /[?&]db=(\d+)/.exec(query)?.[1] ?? /^\/(\d+)\/?$/.exec(path)?.[1];
 
 /** The distinct database numbers of the Redis URLs in these variables. */
-export function listRedisDatabases(variables: Variables): number[] {
+export function listRedisDatabases(variables: EnvVariables): number[] {
   const urls = [...Object.values(variables).join(" ").matchAll(URLS.redis)];
   return [...new Set(urls.map(([, , , , path = "", query = ""]) => Number(readRedisDatabase(path, query) ?? 0)))];
 }
 
-function makeRedisUrl(path: string, query: string, { url, keepsDatabase }: PrivateServer): string {
+function makeRedisUrl(path: string, query: string, { url, keepsDatabase }: TestServerAddress): string {
   const database = readRedisDatabase(path, query);
   return keepsDatabase && database ? `${url}/${database}` : url;
 }
@@ -128,7 +128,12 @@ function makeRedisUrl(path: string, query: string, { url, keepsDatabase }: Priva
  * Rewrites a PostgreSQL URL. Keeps the user and database, which the setup may create, but drops the query, which can set a host or
  * require TLS.
  */
-function makePostgresUrl(scheme: string, login: string, path: string, { host, port, password }: PrivateServer): string {
+function makePostgresUrl(
+  scheme: string,
+  login: string,
+  path: string,
+  { host, port, password }: TestServerAddress,
+): string {
   const user = /^[\w.-]+(?=:|$)/.exec(login)?.[0] ?? "postgres";
   const database = /^\/[\w.-]+$/.test(path) ? path : "/postgres";
   if (/^jdbc:/i.test(scheme)) return `${scheme}://${host}:${port}${database}?user=${user}&password=${password}`;
@@ -146,7 +151,7 @@ const KIND_BY_PORT: Readonly<Record<string, ServerKind | "other">> = {
 };
 
 /** Parses an address split across variables such as `DB_HOST`, `DB_PORT` and `DB_PASSWORD`. A port without a host means localhost. */
-function readHostAndPort(variable: string, variables: Variables): Address | undefined {
+function readHostAndPort(variable: string, variables: EnvVariables): ServerAddressVariable | undefined {
   const [, prefix, part] = /^(\w+?)(HOST|HOSTNAME|HOSTADDR|SERVER|PORT)$/.exec(variable) ?? [];
   if (prefix === undefined || (part === "PORT" && variables[`${prefix}HOST`])) return undefined;
   const host = part === "PORT" ? "localhost" : variables[variable]!;

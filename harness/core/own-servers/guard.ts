@@ -3,16 +3,16 @@ import { appendFileSync, chmodSync, existsSync, readFileSync, writeFileSync } fr
 import { join } from "node:path";
 import { list as redisCommands } from "@ioredis/commands";
 import { LOOPBACK_HOST } from "../host-names.ts";
-import { makeOwnedFolder, type Supervisor } from "../supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor } from "../supervisor/parent.ts";
 import type { ServerKind } from "./addresses.ts";
 import { interceptConnect } from "./intercept-connect.ts";
-import { listNamedEndpoints, type OwnAddress, type Project, refuseOwnServer } from "./own-servers.ts";
-import { type GuardSettings, installGuard } from "./preload.ts";
+import { listAllowedEndpoints, type Project, type UserServerAddress, userServerAccessError } from "./own-servers.ts";
+import { type ConnectionGuardSettings, installConnectionGuard } from "./preload.ts";
 import { isInPrivateNetwork } from "./private-network.ts";
-import { describeRefusal, PRELOAD_FILE, refusalSchema } from "./refusal.ts";
+import { blockedConnectionSchema, describeBlockedConnection, PRELOAD_FILE } from "./refusal.ts";
 
 /** Restricts the Redis and PostgreSQL connections of the user's Node processes to test servers and servers named in options. */
-export interface Guard {
+export interface ConnectionGuard {
   /** The environment variables that make a Node process and its children block connections to the user's real servers. */
   variables: Record<string, string>;
   /** Allows connections to a test server's IP address and port. Call it only after the run has bound that port. */
@@ -22,11 +22,11 @@ export interface Guard {
   close(): void;
 }
 
-export interface GuardOptions {
+export interface ConnectionGuardOptions {
   project: Project;
   kinds: readonly ServerKind[];
   /** The server addresses found in the project's environment variables. */
-  addresses: readonly OwnAddress[];
+  addresses: readonly UserServerAddress[];
   refusesOutside?: boolean | undefined;
   supervisor: Supervisor;
   /** Called for the first blocked connection, with the error that stops the run. */
@@ -35,11 +35,11 @@ export interface GuardOptions {
 
 const CHECK_EVERY_MS = 100;
 
-export function openGuard(options: GuardOptions): Guard {
+export function openConnectionGuard(options: ConnectionGuardOptions): ConnectionGuard {
   const { project, kinds, addresses, refusesOutside = false, supervisor, onRefusal } = options;
   // The user's processes read the allowlist and report blocked connections through files, which work synchronously even just before
   // a crash.
-  const folder = makeOwnedFolder(supervisor);
+  const folder = makeSupervisedTempFolder(supervisor);
   // A program may switch users, so anyone may enter the folder. Others cannot list it, and the file names are random.
   chmodSync(folder, 0o711);
   const prefix = randomUUID();
@@ -49,9 +49,9 @@ export function openGuard(options: GuardOptions): Guard {
     chmodSync(file, mode);
     return file;
   };
-  const settings: GuardSettings = {
+  const settings: ConnectionGuardSettings = {
     kinds,
-    named: listNamedEndpoints(project),
+    named: listAllowedEndpoints(project),
     own: Object.fromEntries(addresses.flatMap(({ kind, endpoints }) => endpoints.map((endpoint) => [endpoint, kind]))),
     isNetworkPrivate: isInPrivateNetwork(),
     refusesOutside,
@@ -62,7 +62,7 @@ export function openGuard(options: GuardOptions): Guard {
   };
   const preload = makeFile(
     PRELOAD_FILE,
-    `"use strict";\n(${installGuard})(${JSON.stringify(settings)}, require, ${interceptConnect});\n`,
+    `"use strict";\n(${installConnectionGuard})(${JSON.stringify(settings)}, require, ${interceptConnect});\n`,
     0o644,
   );
 
@@ -76,7 +76,11 @@ export function openGuard(options: GuardOptions): Guard {
     const line = isOpen && existsSync(folder) && /^.+\n/.exec(readFileSync(settings.refusalsFile, "utf8"))?.[0];
     if (!line) return;
     close();
-    onRefusal(refuseOwnServer(describeRefusal(refusalSchema.parse(JSON.parse(line)), addresses, project.cwd)));
+    onRefusal(
+      userServerAccessError(
+        describeBlockedConnection(blockedConnectionSchema.parse(JSON.parse(line)), addresses, project.cwd),
+      ),
+    );
   }
   const others = project.given?.NODE_OPTIONS ?? project.environment.NODE_OPTIONS ?? "";
   return {

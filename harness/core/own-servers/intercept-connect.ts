@@ -1,7 +1,7 @@
 import type { Socket, TcpSocketConnectOpts } from "node:net";
 
 /** The options of a `connect` call, whichever of its signatures the caller used. */
-export interface Destination {
+export interface ConnectDestination {
   host?: unknown;
   port?: unknown;
   path?: unknown;
@@ -13,23 +13,23 @@ export type ConnectOverride =
   | { to?: Partial<TcpSocketConnectOpts>; afterConnectCall?(): void }
   | { refuse(): Error }
   | undefined;
-export type Interceptor = (socket: Socket, destination: Destination) => ConnectOverride;
+export type ConnectInterceptor = (socket: Socket, destination: ConnectDestination) => ConnectOverride;
 
 /**
  * Passes each new connection of this process to the interceptor, until the returned function is called. All interceptors share one patch of
  * `Socket.connect`. The latest runs first, so the guard, which loads first, checks the final address.
  * This function is serialized into the guard's preload file, so it must not use anything else from this module.
  */
-export function interceptConnect(prototype: Socket, interceptor: Interceptor): () => void {
+export function interceptConnect(prototype: Socket, interceptor: ConnectInterceptor): () => void {
   const INTERCEPTORS = Symbol.for("holdfast.connect-interceptors");
-  const interceptors: Interceptor[] = Reflect.get(prototype, INTERCEPTORS) ?? [];
+  const interceptors: ConnectInterceptor[] = Reflect.get(prototype, INTERCEPTORS) ?? [];
   interceptors.unshift(interceptor);
   const remove = () =>
     void (interceptors.includes(interceptor) && interceptors.splice(interceptors.indexOf(interceptor), 1));
   if (INTERCEPTORS in prototype) return remove;
   Object.defineProperty(prototype, INTERCEPTORS, { value: interceptors });
 
-  function readDestination([first, second]: unknown[]): Destination {
+  function readDestination([first, second]: unknown[]): ConnectDestination {
     if (typeof first === "object" && first !== null) return first;
     if (typeof first === "string" && !(Number(first) >= 0)) return { path: first };
     return { port: first, host: typeof second === "string" ? second : undefined };

@@ -5,13 +5,19 @@
 // 3. For undetected addresses, `guard.ts` restricts Node's connections, and `private-network.ts` isolates any program.
 
 import { basename, join, relative, resolve } from "node:path";
-import { type EnvFile, findEnvFiles, splitWords, withScripts } from "../env-files.ts";
+import { type EnvFile, findEnvFiles, includeNpmScripts, splitWords } from "../env-files.ts";
 import { UsageError } from "../errors.ts";
-import { nameAddress } from "../host-names.ts";
-import { type Address, findAddresses, type PrivateServer, type ServerKind, type Variables } from "./addresses.ts";
+import { normalizeHostPort } from "../host-names.ts";
+import {
+  type EnvVariables,
+  findServerAddressVariables,
+  type ServerAddressVariable,
+  type ServerKind,
+  type TestServerAddress,
+} from "./addresses.ts";
 import { isInPrivateNetwork } from "./private-network.ts";
 
-export interface OwnAddress extends Address {
+export interface UserServerAddress extends ServerAddressVariable {
   /** The `.env` file that contains the address. Undefined if it comes from the process environment. */
   file: EnvFile | undefined;
   /** Where the address was found, for messages: `DIRECT_URL in .env`. */
@@ -22,25 +28,27 @@ export interface OwnAddress extends Address {
 
 export interface Project {
   cwd: string;
-  environment: Variables;
+  environment: EnvVariables;
   /** The user's commands, as lines for the shell. */
   commands: readonly string[];
   /** The variables from `--env`. They are not redirected, and connections to their servers are allowed. */
-  given?: Variables;
+  given?: EnvVariables;
   /** Further endpoints that the programs may use. */
   allowed?: readonly string[];
 }
 
 export const SERVER_NAMES = { postgres: "PostgreSQL", redis: "Redis" } as const;
 
-export const refuseOwnServer = (message: string): UsageError => new UsageError(message, { code: "OWN_SERVER" });
+export const userServerAccessError = (message: string): UsageError => new UsageError(message, { code: "OWN_SERVER" });
 
 /** The endpoints and socket files that the options name, and that the programs may therefore use. */
-export function listNamedEndpoints({ commands, given = {}, allowed = [] }: Project): string[] {
-  const recognised = findAddresses({ ...given, commands: commands.join(" ") }).flatMap(({ endpoints }) => endpoints);
+export function listAllowedEndpoints({ commands, given = {}, allowed = [] }: Project): string[] {
+  const recognised = findServerAddressVariables({ ...given, commands: commands.join(" ") }).flatMap(
+    ({ endpoints }) => endpoints,
+  );
   const written = Object.entries(given).flatMap(([name, value = ""]) => {
     const [, host, port] = /^([^\s/]+):(\d+)$/.exec(value) ?? [];
-    if (host) return nameAddress(host, Number(port));
+    if (host) return normalizeHostPort(host, Number(port));
     const path = /^(?:(?:\w+\+)?unix:\/\/)?(\/[^?]+)/.exec(value)?.[1];
     // For PostgreSQL, a HOST variable names the folder that contains the Unix socket, so add the socket's path too.
     if (path && name.endsWith("HOST")) return [path, join(path, `.s.PGSQL.${given.PGPORT ?? 5432}`)];
@@ -49,13 +57,13 @@ export function listNamedEndpoints({ commands, given = {}, allowed = [] }: Proje
   return [...recognised, ...written, ...allowed];
 }
 
-export function findOwnAddresses(project: Project): OwnAddress[] {
+export function findUserServerAddresses(project: Project): UserServerAddress[] {
   const { cwd, environment, commands, given = {} } = project;
-  const named = listNamedEndpoints(project);
+  const named = listAllowedEndpoints(project);
   const isOwn = (endpoint: string) => !named.includes(endpoint);
-  const files = findEnvFiles(cwd, withScripts(commands, cwd), { ...environment, ...given });
+  const files = findEnvFiles(cwd, includeNpmScripts(commands, cwd), { ...environment, ...given });
   return [undefined, ...files].flatMap((file) =>
-    findAddresses(file?.variables ?? environment).map((address): OwnAddress => {
+    findServerAddressVariables(file?.variables ?? environment).map((address): UserServerAddress => {
       const { variable, isUrl, endpoints } = address;
       // From a file that may not be loaded, redirect only URLs. Setting its other variables could change how the program behaves.
       const mayBeLoaded = file === undefined || ((file.isLoaded || isUrl) && environment[variable] === undefined);
@@ -71,7 +79,7 @@ export function findOwnAddresses(project: Project): OwnAddress[] {
 }
 
 /** The scheme of the user's own DATABASE_URL, which may name a driver, as in `postgresql+asyncpg`. */
-export const findDatabaseScheme = (addresses: readonly OwnAddress[]): string | undefined =>
+export const findDatabaseScheme = (addresses: readonly UserServerAddress[]): string | undefined =>
   addresses.find(({ variable, kind, isInUse }) => variable === "DATABASE_URL" && kind === "postgres" && isInUse)
     ?.scheme;
 
@@ -81,17 +89,17 @@ const OVERRIDES = /\benv-cmd\b|\bdotenvx?\b.* (-o|--override|--overload)\b|\bDOT
 const LOADS_IN_SHELL = /^(\.|source|export|eval|xargs)$/;
 
 /** @throws UsageError if one of the user's server addresses cannot be redirected to a test server */
-export function checkOwnAddresses(addresses: readonly OwnAddress[], { cwd, commands }: Project): void {
+export function assertAddressesRedirectable(addresses: readonly UserServerAddress[], { cwd, commands }: Project): void {
   if (isInPrivateNetwork()) return;
   const unsupported = addresses.find(({ isInUse, redirect }) => isInUse && !redirect);
   if (unsupported) {
     const { label, kind, variable } = unsupported;
-    throw refuseOwnServer(
+    throw userServerAccessError(
       `${label} contains the address of your own ${SERVER_NAMES[kind]} in a format that cannot be redirected to the test server, so nothing was started. ` +
         `Set the variable to an empty value for this run: ${variable}= npx harness …`,
     );
   }
-  for (const line of withScripts(commands, cwd)) {
+  for (const line of includeNpmScripts(commands, cwd)) {
     const words = splitWords(line);
     const isNamed = (path: string) => words.some((word) => resolve(cwd, word) === path);
     const loads = ({ path }: EnvFile) =>
@@ -100,7 +108,7 @@ export function checkOwnAddresses(addresses: readonly OwnAddress[], { cwd, comma
         : isNamed(path) && words.some((word) => LOADS_IN_SHELL.test(word));
     const restored = addresses.find(({ file, endpoints }) => file && endpoints.length > 0 && loads(file));
     if (!restored) continue;
-    throw refuseOwnServer(
+    throw userServerAccessError(
       `\`${line}\` loads a file that overrides this run's environment variables. ${restored.label} would then point to your own ${SERVER_NAMES[restored.kind]}, so nothing was started. ` +
         "Load the file without overriding existing variables, as dotenv and node --env-file do, or remove the address from the file.",
     );
@@ -109,8 +117,8 @@ export function checkOwnAddresses(addresses: readonly OwnAddress[], { cwd, comma
 
 /** Returns the environment variables that redirect the user's server addresses to the test servers. */
 export function redirectAddresses(
-  addresses: readonly OwnAddress[],
-  servers: Partial<Record<ServerKind, PrivateServer | undefined>>,
+  addresses: readonly UserServerAddress[],
+  servers: Partial<Record<ServerKind, TestServerAddress | undefined>>,
 ): Record<string, string> {
   const redirected: Record<string, string> = {};
   for (const [kind, server] of Object.entries(servers)) {
@@ -119,7 +127,9 @@ export function redirectAddresses(
     for (const { variable, redirect } of addresses.filter((one) => one.isInUse && one.kind === kind).toReversed()) {
       // Reparse the rewritten value, because one variable (such as a JSON configuration) may contain both Redis and
       // PostgreSQL addresses.
-      const [again] = findAddresses({ [variable]: redirected[variable] }).filter((one) => one.kind === kind);
+      const [again] = findServerAddressVariables({ [variable]: redirected[variable] }).filter(
+        (one) => one.kind === kind,
+      );
       if (server) Object.assign(changes, (again?.redirect ?? redirect)?.(server));
     }
     Object.assign(redirected, changes);

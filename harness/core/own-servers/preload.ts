@@ -1,8 +1,8 @@
 import type { Socket } from "node:net";
 import type { ServerKind } from "./addresses.ts";
-import type { Destination, interceptConnect } from "./intercept-connect.ts";
+import type { ConnectDestination, interceptConnect } from "./intercept-connect.ts";
 
-export interface GuardSettings {
+export interface ConnectionGuardSettings {
   /** The protocols (Redis, PostgreSQL) for which connections to anything but an allowed server are blocked. */
   kinds: readonly ServerKind[];
   /** The endpoints and Unix sockets to which connections are allowed, because the user named them in an option. */
@@ -27,7 +27,11 @@ export interface GuardSettings {
  * self-contained.
  * @param load the target process's `require`
  */
-export function installGuard(settings: GuardSettings, load: NodeJS.Require, intercept: typeof interceptConnect): void {
+export function installConnectionGuard(
+  settings: ConnectionGuardSettings,
+  load: NodeJS.Require,
+  intercept: typeof interceptConnect,
+): void {
   const fs: typeof import("node:fs") = load("fs");
   const { prototype } = (load("net") as typeof import("node:net")).Socket;
 
@@ -108,7 +112,7 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     return new Error(`Holdfast blocked this connection: ${endpoint} is not one of this run's test servers.`);
   }
 
-  function readEndpoint({ host, port, path }: Destination): string {
+  function readEndpoint({ host, port, path }: ConnectDestination): string {
     if (typeof path === "string" && path !== "") return load("path").resolve(path);
     const name = typeof host === "string" && host !== "" ? host.toLowerCase() : "localhost";
     return `${new RegExp(settings.localNames).test(name) ? "localhost" : name.includes(":") ? `[${name}]` : name}:${port}`;

@@ -9,7 +9,7 @@ let isInside = false;
 export const isInPrivateNetwork = (): boolean => isInside;
 
 /** Marks this process as running in a private network. Call it only in a process started by `findNamespaceLauncher`'s command. */
-export function notePrivateNetwork(): void {
+export function markProcessAsInPrivateNetwork(): void {
   isInside = true;
 }
 

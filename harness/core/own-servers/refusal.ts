@@ -4,22 +4,26 @@ import { fileURLToPath } from "node:url";
 import { z } from "zod";
 import { findEnvFiles } from "../env-files.ts";
 import { tryOr } from "../try-or.ts";
-import { type OwnAddress, SERVER_NAMES } from "./own-servers.ts";
+import { SERVER_NAMES, type UserServerAddress } from "./own-servers.ts";
 
 /** A guarded process's report of a blocked connection. `files` lists the user's modules that the process had loaded. */
-export const refusalSchema = z.object({
+export const blockedConnectionSchema = z.object({
   kind: z.enum(["postgres", "redis"]),
   endpoint: z.string(),
   stack: z.string(),
   files: z.array(z.string()),
 });
-type Refusal = z.infer<typeof refusalSchema>;
+type Refusal = z.infer<typeof blockedConnectionSchema>;
 
 export const PRELOAD_FILE = "holdfast-guard.cjs";
 const VARIABLES = { postgres: "DATABASE_URL", redis: "REDIS_URL" } as const;
 
 /** Says which server a program tried to reach, from which line, and what to do. */
-export function describeRefusal(refusal: Refusal, addresses: readonly OwnAddress[], cwd: string): string {
+export function describeBlockedConnection(
+  refusal: Refusal,
+  addresses: readonly UserServerAddress[],
+  cwd: string,
+): string {
   const { kind, endpoint } = refusal;
   const labels = addresses.filter(({ endpoints }) => endpoints.includes(endpoint)).map(({ label }) => label);
   const caller = findCaller(refusal.stack);

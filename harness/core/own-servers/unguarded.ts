@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { basename, join } from "node:path";
 import { parse } from "shell-quote";
-import { withScripts } from "../env-files.ts";
+import { includeNpmScripts } from "../env-files.ts";
 import type { Project } from "./own-servers.ts";
 import { isInPrivateNetwork } from "./private-network.ts";
 
@@ -19,16 +19,16 @@ type Commands = Pick<Project, "commands" | "cwd">;
  * Lists the programs whose connections to real servers Holdfast cannot block, because it can intercept only Node's sockets. It
  * judges by their command lines.
  */
-export function listUnguarded({ commands, cwd }: Commands): string[] {
-  const names = withScripts(commands, cwd)
+export function listUnisolatedPrograms({ commands, cwd }: Commands): string[] {
+  const names = includeNpmScripts(commands, cwd)
     .flatMap(splitCommands)
     .flatMap((words) => findUnguarded(words, cwd) ?? []);
   return [...new Set(names)];
 }
 
 /** Builds the warning about programs that can still reach the user's real Redis and PostgreSQL. Undefined if there are none. */
-export function describeUnguarded(project: Commands): string | undefined {
-  const names = isInPrivateNetwork() ? [] : listUnguarded(project);
+export function warnOfUnisolatedPrograms(project: Commands): string | undefined {
+  const names = isInPrivateNetwork() ? [] : listUnisolatedPrograms(project);
   if (names.length === 0) return undefined;
   return `Not isolated: ${names.join(", ")} can connect to the real Redis and PostgreSQL that your project is configured for. \`harness app --network private\` prevents that.`;
 }

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { z } from "zod";
 import { messageOf } from "../errors.ts";
-import { isAlive, markedProcesses, type ProcessIdentity, signalProcess } from "./process-identity.ts";
+import { isAlive, listProcessesOfRun, type ProcessIdentity, signalProcess } from "./process-identity.ts";
 
 /** The operating system calls that cleanup needs. */
 export interface CleanupSystem {
@@ -84,7 +84,7 @@ const COMMAND_TIMEOUT_MS = 15_000;
 export function createCleanupSystem(runId: string, parentPid?: number): CleanupSystem {
   return {
     isAlive: (identity) => isAlive(identity),
-    markedProcesses: () => markedProcesses(runId).filter(({ pid }) => pid !== parentPid),
+    markedProcesses: () => listProcessesOfRun(runId).filter(({ pid }) => pid !== parentPid),
     signal: signalProcess,
     async run([file = "", ...args]) {
       await promisify(execFile)(file, args, { timeout: COMMAND_TIMEOUT_MS, killSignal: "SIGKILL" });
@@ -106,11 +106,11 @@ interface Register {
   folders: Set<string>;
 }
 
-export function emptyRegister(): Register {
+export function emptyCleanupRegistry(): Register {
   return { processes: new Map(), commands: new Map(), folders: new Set() };
 }
 
-export function updateRegister(register: Register, order: Exclude<SupervisorRequest, { type: "close" }>): void {
+export function updateCleanupRegistry(register: Register, order: Exclude<SupervisorRequest, { type: "close" }>): void {
   switch (order.type) {
     case "own":
       register.processes.set(order.pid, { pid: order.pid, startTime: order.startTime });
@@ -167,6 +167,6 @@ export const supervisorReplySchema = z.discriminatedUnion("type", [
 
 export type SupervisorReply = z.infer<typeof supervisorReplySchema>;
 
-export function toLine(message: SupervisorRequest | SupervisorReply): string {
+export function serializeSupervisorMessage(message: SupervisorRequest | SupervisorReply): string {
   return `${JSON.stringify(message)}\n`;
 }

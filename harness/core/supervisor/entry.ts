@@ -3,11 +3,11 @@ import { tryParseJson } from "../try-or.ts";
 import {
   cleanUp,
   createCleanupSystem,
-  emptyRegister,
+  emptyCleanupRegistry,
   type SupervisorReply,
+  serializeSupervisorMessage,
   supervisorRequestSchema,
-  toLine,
-  updateRegister,
+  updateCleanupRegistry,
 } from "./cleanup.ts";
 
 // The supervisor process: reads resource registrations from standard input, and cleans up the remaining resources when the input
@@ -23,18 +23,18 @@ process.stderr.on("error", () => {});
 const system = createCleanupSystem(process.argv[2] ?? "", process.ppid);
 send({ type: "ready" });
 
-const register = emptyRegister();
+const register = emptyCleanupRegistry();
 let orderly = false;
 for await (const line of createInterface({ input: process.stdin })) {
   // Skip invalid lines: the main process may have been killed in the middle of a write.
   const order = supervisorRequestSchema.safeParse(tryParseJson(line)).data;
   if (order?.type === "close") orderly = true;
-  else if (order) updateRegister(register, order);
+  else if (order) updateCleanupRegistry(register, order);
 }
 const report = await cleanUp(register, system, orderly ? 1 : 4);
 if (orderly) send({ type: "cleaned", report });
 else for (const failure of report.failed) process.stderr.write(`holdfast: ${failure}\n`);
 
 function send(notice: SupervisorReply): void {
-  process.stdout.write(toLine(notice));
+  process.stdout.write(serializeSupervisorMessage(notice));
 }

@@ -7,9 +7,15 @@ import { createInterface } from "node:readline";
 import type { ExecaMethod, Options, ResultPromise } from "execa";
 import { UnavailableError } from "../errors.ts";
 import { builtFile } from "../folders.ts";
-import { withinTime } from "../waiting.ts";
+import { awaitWithTimeout } from "../waiting.ts";
 import type { CleanupReport, SupervisorRequest } from "./cleanup.ts";
-import { identify, listUserProcesses, RUN_ID_VARIABLE, signalProcess, withProcessMarker } from "./process-identity.ts";
+import {
+  identifyProcess,
+  listUserProcesses,
+  RUN_ID_VARIABLE,
+  signalProcess,
+  withProcessMarker,
+} from "./process-identity.ts";
 
 /**
  * A separate process that cleans up after a run. When the main process exits, even by `kill -9`, their pipe closes. The
@@ -22,7 +28,7 @@ export interface Supervisor {
   readonly group?: number;
   /** Environment variables to pass to every child, so that on Linux the supervisor can find even unregistered children. */
   readonly childEnv: Readonly<Record<string, string>>;
-  /** execa, for `spawnOwned`. It is loaded with the supervisor, so that workers and simulations never pay for the import. */
+  /** execa, for `spawnSupervised`. It is loaded with the supervisor, so that workers and simulations never pay for the import. */
   readonly execa: ExecaMethod;
   /**
    * Registers a running process to be killed when the run ends. If the process has ended, a later process with the same id is never
@@ -55,9 +61,14 @@ const CLOSE_TIMEOUT_MS = 60_000;
  */
 export async function startSupervisor(options: { runId: string; entry?: string }): Promise<Supervisor> {
   // Import the message schemas lazily, because `testRedis` loads this file but starts no supervisor.
-  const { cleanUp, emptyRegister, supervisorReplySchema, createCleanupSystem, toLine, updateRegister } = await import(
-    "./cleanup.ts"
-  );
+  const {
+    cleanUp,
+    emptyCleanupRegistry,
+    supervisorReplySchema,
+    createCleanupSystem,
+    serializeSupervisorMessage,
+    updateCleanupRegistry,
+  } = await import("./cleanup.ts");
   const { runId, entry = builtFile("harness/core/supervisor/entry.js") } = options;
   // Use Node's own spawn, so that the supervisor starts while execa is still loading.
   const child = spawn(process.execPath, [entry, runId], {
@@ -83,10 +94,10 @@ export async function startSupervisor(options: { runId: string; entry?: string }
   child.stdin.on("error", () => {});
 
   // Keep a copy of the registered resources, so that this process can clean up if the supervisor is killed.
-  const register = emptyRegister();
+  const register = emptyCleanupRegistry();
   const order = (message: SupervisorRequest) => {
-    if (message.type !== "close") updateRegister(register, message);
-    if (child.stdin.writable) child.stdin.write(toLine(message));
+    if (message.type !== "close") updateCleanupRegistry(register, message);
+    if (child.stdin.writable) child.stdin.write(serializeSupervisorMessage(message));
   };
   const { execa } = await import("execa");
   await orFail(
@@ -102,7 +113,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
     childEnv: { [RUN_ID_VARIABLE]: runId },
     execa,
     own(pid) {
-      const identity = identify(pid);
+      const identity = identifyProcess(pid);
       if (identity) order({ type: "own", ...identity });
     },
     disown: (pid) => order({ type: "disown", pid }),
@@ -144,7 +155,7 @@ function unrefChild(child: ChildProcess): void {
 }
 
 const orFail = <Value>(promise: Promise<Value>, afterMs: number, fail: () => void): Promise<Value> =>
-  withinTime(afterMs, promise, () => {
+  awaitWithTimeout(afterMs, promise, () => {
     fail();
     throw new UnavailableError(
       `The process that cleans up after this run did not answer within ${afterMs / 1000} s. ` +
@@ -157,7 +168,7 @@ const orFail = <Value>(promise: Promise<Value>, afterMs: number, fail: () => voi
  * session, which shields it from Ctrl-C. The returned promise never rejects, and captures output only with the `buffer`
  * option.
  */
-export function spawnOwned(
+export function spawnSupervised(
   supervisor: Supervisor,
   file: string,
   args: readonly string[],
@@ -187,8 +198,8 @@ export function spawnOwned(
 }
 
 /** Spawns a user's program so that it and all its descendants, even daemons, are killed when the run ends. */
-export const spawnUserProgram: typeof spawnOwned = (supervisor, ...program) =>
-  withProcessMarker(supervisor.runId, () => spawnOwned(supervisor, ...program), supervisor.group);
+export const spawnUserProgram: typeof spawnSupervised = (supervisor, ...program) =>
+  withProcessMarker(supervisor.runId, () => spawnSupervised(supervisor, ...program), supervisor.group);
 
 /** Ends all programs of the user that still run, with everything that they started. */
 export function killUserPrograms({ runId, group }: Supervisor): void {
@@ -199,7 +210,7 @@ export function killUserPrograms({ runId, group }: Supervisor): void {
  * Makes a temporary folder that only this user can read. It is always removed at the end of the run, because it is registered with the supervisor
  * before it exists.
  */
-export function makeOwnedFolder(supervisor: Supervisor, parent = tmpdir()): string {
+export function makeSupervisedTempFolder(supervisor: Supervisor, parent = tmpdir()): string {
   const folder = join(realpathSync(parent), `holdfast-${randomBytes(6).toString("hex")}`);
   supervisor.ownFolder(folder);
   mkdirSync(folder, { mode: 0o700 });

@@ -5,7 +5,7 @@ import { listOpenFiles, listTcpSockets } from "../open-files.ts";
 import { tryOr } from "../try-or.ts";
 
 /** Selects the processes that have a TCP socket. */
-export function selectConnected(pids: readonly number[]): number[] {
+export function filterPidsWithTcpSockets(pids: readonly number[]): number[] {
   const sockets = new Set([...listTcpSockets("tcp"), ...listTcpSockets("tcp6")].map(({ name }) => name));
   return pids.filter((pid) => listOpenFiles(pid).some(({ name }) => sockets.has(name)));
 }

@@ -12,14 +12,17 @@ export interface ProcessIdentity {
 }
 
 /** The identity of a running process. Undefined if there is none, or only a zombie. */
-export function identify(pid: number, platform: NodeJS.Platform = process.platform): ProcessIdentity | undefined {
+export function identifyProcess(
+  pid: number,
+  platform: NodeJS.Platform = process.platform,
+): ProcessIdentity | undefined {
   const state = platform === "linux" ? stateFromProc(pid) : stateFromPs(pid);
   return state === undefined || state.zombie ? undefined : { pid, startTime: state.startTime };
 }
 
 /** Whether exactly this process still runs. False for a zombie, and for another process with the same id. */
 export function isAlive(identity: ProcessIdentity, platform: NodeJS.Platform = process.platform): boolean {
-  return identify(identity.pid, platform)?.startTime === identity.startTime;
+  return identifyProcess(identity.pid, platform)?.startTime === identity.startTime;
 }
 
 interface ProcessState {
@@ -70,7 +73,7 @@ export function descendantsOf(
 function childrenFromProc(pid: number): ProcessIdentity[] {
   return tryOr(() => readdirSync(`/proc/${pid}/task`), [])
     .flatMap((thread) => readProcFile(`${pid}/task/${thread}/children`).split(" "))
-    .flatMap((child) => (child.trim() && identify(Number(child))) || []);
+    .flatMap((child) => (child.trim() && identifyProcess(Number(child))) || []);
 }
 
 /** Returns a lookup of each process's children, built from a single `ps` snapshot. */
@@ -87,19 +90,21 @@ function childrenFromPs(): (pid: number) => ProcessIdentity[] {
 export const RUN_ID_VARIABLE = "HOLDFAST_RUN_ID";
 
 /** Lists the run's other processes, identified by the run id in their environment or by their file-lock limit. Empty outside Linux. */
-export const markedProcesses = (runId: string): ProcessIdentity[] =>
-  processesThat((pid) => hasVariable(pid, `${RUN_ID_VARIABLE}=${runId}`) || groupOf(pid, runId) !== undefined);
+export const listProcessesOfRun = (runId: string): ProcessIdentity[] =>
+  processesThat(
+    (pid) => hasVariable(pid, `${RUN_ID_VARIABLE}=${runId}`) || readProcessGroupTag(pid, runId) !== undefined,
+  );
 
 /** Lists the user's programs that the run started with this group tag, and their descendants. */
 export const listUserProcesses = (runId: string, group = 0): ProcessIdentity[] =>
-  processesThat((pid) => groupOf(pid, runId) === group);
+  processesThat((pid) => readProcessGroupTag(pid, runId) === group);
 
 function processesThat(belong: (pid: string) => boolean): ProcessIdentity[] {
   if (process.platform !== "linux") return [];
   return readdirSync("/proc").flatMap((name) => {
     if (!/^\d+$/.test(name) || Number(name) === process.pid) return [];
     // Skip a process whose /proc entry is unreadable: it has exited, or belongs to another user.
-    return tryOr(() => (belong(name) ? (identify(Number(name)) ?? []) : []), []);
+    return tryOr(() => (belong(name) ? (identifyProcess(Number(name)) ?? []) : []), []);
   });
 }
 
@@ -118,7 +123,7 @@ const MAX_GROUPS = 64;
  * Reads a process's group tag, which Holdfast encodes in the inherited file-lock rlimit. Undefined if this run has not tagged the
  * process.
  */
-export function groupOf(pid: number | string, runId: string): number | undefined {
+export function readProcessGroupTag(pid: number | string, runId: string): number | undefined {
   const group = Number(fileLocksOf(pid)) - lockLimitOf(runId);
   return group >= 0 && group < MAX_GROUPS ? group : undefined;
 }
@@ -129,7 +134,7 @@ export function groupOf(pid: number | string, runId: string): number | undefined
  * harm. Without `prlimit`, nothing is marked.
  */
 export function withProcessMarker<Result>(runId: string, start: () => Result, group = 0): Result {
-  const stopMarking = startMarking(runId, group);
+  const stopMarking = startTaggingChildProcesses(runId, group);
   try {
     return start();
   } finally {
@@ -141,7 +146,7 @@ export function withProcessMarker<Result>(runId: string, start: () => Result, gr
  * Tags every process that any thread spawns as belonging to the run, so that cleanup can find it. The returned function stops the
  * tagging.
  */
-export function startMarking(runId: string, group = 0): () => void {
+export function startTaggingChildProcesses(runId: string, group = 0): () => void {
   if (process.platform !== "linux") return () => {};
   const limit = (value: string) =>
     spawnSync("prlimit", ["--pid", String(process.pid), `--locks=${value}:`], { stdio: "ignore" });
@@ -167,7 +172,7 @@ export const isRunning = ({ pid, exitCode, signalCode }: ChildProcess): boolean 
   pid !== undefined && exitCode === null && signalCode === null;
 
 /** Signals the process group of a child that was started with `detached`. If the child has ended, nothing is sent. */
-export function killGroupOf(child: ChildProcess, signal: NodeJS.Signals = "SIGKILL"): void {
+export function killProcessGroup(child: ChildProcess, signal: NodeJS.Signals = "SIGKILL"): void {
   if (isRunning(child)) trySignal(-child.pid!, signal);
 }
 

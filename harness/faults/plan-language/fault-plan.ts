@@ -10,9 +10,9 @@ import {
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flagName } from "../../core/config/option.ts";
 import { formatDurationMs, parseDurationMs, parseInteger, UnitError } from "../../core/config/units.ts";
-import { impossible, UsageError } from "../../core/errors.ts";
+import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import type { RandomStream } from "../../core/random-stream.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import {
   DEFAULT_SIZES,
   extraPauseMs,
@@ -124,7 +124,7 @@ function refuseNoneBesideOthers(entries: readonly FaultEntry[]): void {
 
 function refuseUnusedSizes(entries: readonly FaultEntry[], { sizes = {}, hasBridgedLock }: PlanContext): void {
   if (hasBridgedLock && sizes.clockOffset)
-    throw impossible("--clock-offset cannot move the clock of a lock in another language: remove it.");
+    throw invalidOptionsError("--clock-offset cannot move the clock of a lock in another language: remove it.");
   for (const name of SIZE_NAMES) {
     const ms = sizes[name];
     if (ms === undefined || entries.some((entry) => profileOf(entry)?.sizes?.includes(name))) continue;
@@ -133,7 +133,7 @@ function refuseUnusedSizes(entries: readonly FaultEntry[], { sizes = {}, hasBrid
       .filter((profile) => profile.sizes?.includes(name) && profile.name !== profile.storedName)
       .map((profile) => profile.name);
     const way = ms === 0 ? "name only the faults that you want" : `write ${sizedFaults[name].write(ms)}`;
-    throw impossible(
+    throw invalidOptionsError(
       `${flag} changes only the fault profile ${profiles.join(" or ")}, and this run has other faults. ` +
         `Use --faults ${profiles[0]}, or remove ${flag} and ${way} in --faults.`,
     );
@@ -519,7 +519,7 @@ class TargetSchedule {
       return;
     }
     for (const key of [`${fault.name} ${target}`, `${fault.group} ${target}`]) {
-      remembered(this.windows, key, () => []).push({ fromMs: trigger.atMs, toMs: trigger.atMs + forMs });
+      getOrCompute(this.windows, key, () => []).push({ fromMs: trigger.atMs, toMs: trigger.atMs + forMs });
     }
   }
 }

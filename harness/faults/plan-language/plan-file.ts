@@ -1,6 +1,6 @@
 import { isMap, isScalar, isSeq, LineCounter, type Node, parseDocument } from "yaml";
 import { UsageError } from "../../core/errors.ts";
-import { withPlainSpaces } from "../../core/text-file.ts";
+import { replaceNoBreakSpacesInYaml } from "../../core/text-file.ts";
 import { type FaultEntry, parseEntries, planError, type Source, type Token, tokenAt } from "./parse.ts";
 
 /**
@@ -9,7 +9,7 @@ import { type FaultEntry, parseEntries, planError, type Source, type Token, toke
  */
 export function parseStructured(source: Source): FaultEntry[] {
   const lines = new LineCounter();
-  const document = parseDocument(withPlainSpaces(withoutJsonComments(source.text)), { lineCounter: lines });
+  const document = parseDocument(replaceNoBreakSpacesInYaml(withoutJsonComments(source.text)), { lineCounter: lines });
   const [error] = document.errors;
   if (error) {
     const { line, col } = lines.linePos(error.pos[0]);

@@ -1,5 +1,5 @@
 import { endsOf } from "../../contracts/fault.ts";
-import { isFree } from "../../core/ports.ts";
+import { isPortFree } from "../../core/ports.ts";
 
 /**
  * The loopback address of a source of connections. The proxy recognises a source by it: each process binds its
@@ -47,6 +47,6 @@ const greatestIndex = 256 * perBlock;
  * and some containers have only 127.0.0.1, unless someone added others.
  */
 export async function canComeFrom(addresses: readonly string[]): Promise<boolean> {
-  for (const address of addresses) if (!(await isFree(address))) return false;
+  for (const address of addresses) if (!(await isPortFree(address))) return false;
   return true;
 }

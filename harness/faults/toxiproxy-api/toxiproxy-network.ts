@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { type FaultParameters, numbered } from "../../contracts/fault.ts";
-import { describeIssues, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import { describeSchemaIssues, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { type FaultNetwork, nowNs } from "../fault.ts";
 import { withDefaults } from "../plan-language/parse.ts";
@@ -75,7 +75,7 @@ export class ToxiproxyNetwork implements FaultNetwork {
       enabled: true,
     };
     const made = proxySchema.safeParse(await this.call("POST", "/proxies", body));
-    if (!made.success) throw noToxiproxy(this.options.url, `POST /proxies: ${describeIssues(made.error)}`);
+    if (!made.success) throw noToxiproxy(this.options.url, `POST /proxies: ${describeSchemaIssues(made.error)}`);
     this.nodes.add(name);
     return { host: hostname.replace(/^\[|\]$/g, ""), port: Number(made.data.listen.split(":").at(-1)) };
   }

@@ -2,8 +2,8 @@
 
 import { groupBy } from "../../core/collections.ts";
 import type { LatencyBenchmark } from "../../results/lock-schema.ts";
-import { type Estimate, intervalOfRatio } from "../../statistics/intervals.ts";
-import { confidenceShares, quantile, sorted } from "../../statistics/quantiles.ts";
+import { type EstimateWithInterval, intervalOfRatio } from "../../statistics/intervals.ts";
+import { quantile, quantileConfidenceBounds, sorted } from "../../statistics/quantiles.ts";
 import type { TimedCycle } from "./time-calls.ts";
 
 /** Each CPU time sample spans this many acquire-release cycles, so that it includes the lock's background work between them. */
@@ -22,10 +22,10 @@ export function summariseCpu(cycles: readonly TimedCycle[], pings: readonly Time
   );
 }
 
-function estimateCycleMs(cycles: readonly TimedCycle[]): Estimate | undefined {
+function estimateCycleMs(cycles: readonly TimedCycle[]): EstimateWithInterval | undefined {
   const samplesMs = sorted([...groupBy(cycles, ({ worker }) => worker).values()].flatMap(sampleWorker));
   if (samplesMs.length < MIN_SAMPLES) return undefined;
-  const [low, high] = confidenceShares(samplesMs.length, 0.5);
+  const [low, high] = quantileConfidenceBounds(samplesMs.length, 0.5);
   const at = (share: number): number => quantile(samplesMs, share) ?? 0;
   // Give no estimate if the confidence interval reaches zero, which happens when the CPU clock is too coarse.
   return at(low) > 0 ? { value: at(0.5), interval: [at(low), at(high)] } : undefined;

@@ -3,7 +3,7 @@
 import type { Finding } from "../../contracts/check.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { type Journal, nullJournal } from "../../history/journal.ts";
-import { sentence, tagOf } from "../../results/causes.ts";
+import { findingTag, toSentence } from "../../results/causes.ts";
 import type { BenchmarkCrash } from "../../results/lock-schema.ts";
 import type { Property } from "../../verdict/property.ts";
 import { noCrash } from "../checks/no-crash.ts";
@@ -26,7 +26,7 @@ export function judgeBenchmarkCrashes(crashes: readonly BenchmarkCrash[]): {
       check: "hygiene",
       class: "unplanned exit",
       count: 1,
-      message: sentence(`A worker crashed in the ${benchmark} benchmark: ${error}`),
+      message: toSentence(`A worker crashed in the ${benchmark} benchmark: ${error}`),
       evidence: [],
     }),
   );
@@ -36,7 +36,7 @@ export function judgeBenchmarkCrashes(crashes: readonly BenchmarkCrash[]): {
       name: noCrash.property,
       state: "violated",
       message: finding.message,
-      findings: [tagOf(finding)],
+      findings: [findingTag(finding)],
     }),
   );
   return { findings, properties };

@@ -1,7 +1,7 @@
 // Detects a lock that stops working during a benchmark, although its keys are free and Redis is reachable.
-import { count } from "../../core/words.ts";
-import { sentence } from "../../results/causes.ts";
-import type { BenchmarkAudit, FullLoad, LatencyBenchmark } from "../../results/lock-schema.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
+import { toSentence } from "../../results/causes.ts";
+import type { BenchmarkAudit, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
 import type { Property } from "../../verdict/property.ts";
 import { progress } from "../checks/progress.ts";
 import type { InconclusiveReason } from "../judge.ts";
@@ -41,14 +41,14 @@ export const judgeLastingFailures = (benchmarks: readonly LatencyBenchmark[]): I
     if (lastingFailure === undefined) return [];
     const stopped = `The lock ${arm} stopped working in the latency benchmark, and did not recover within ${RECOVERY_MS / 1_000} s without load.`;
     const advice = "Look for a leak of connections, listeners or pool slots.";
-    return { arm, property: progress.property, message: `${stopped} ${sentence(`Its ${lastingFailure}`)} ${advice}` };
+    return { arm, property: progress.property, message: `${stopped} ${toSentence(`Its ${lastingFailure}`)} ${advice}` };
   });
 
 /**
  * Reports benchmarks in which Redis's write or key counts did not match the lock's calls. Counts cannot prove that two workers held
  * one key, so the verdict is UNKNOWN instead of FAILED.
  */
-export function judgeAudits(latency: readonly LatencyBenchmark[], fullLoad: readonly FullLoad[]): Property[] {
+export function judgeAudits(latency: readonly LatencyBenchmark[], fullLoad: readonly PeakThroughput[]): Property[] {
   return Object.entries({ latency, throughput: fullLoad }).flatMap(([benchmark, results]) =>
     results.flatMap(({ arm, audit }): Property[] => {
       if (!audit) return [];
@@ -61,7 +61,7 @@ export function judgeAudits(latency: readonly LatencyBenchmark[], fullLoad: read
 
 function describeAudit({ grants, writesPerGrant, missingWrites, leftoverKeys }: BenchmarkAudit): string {
   if (leftoverKeys > 0)
-    return `After ${count(grants, "release")} under load, ${count(leftoverKeys, "key")} remained in Redis, which single calls do not leave. Look for a release that is skipped or fails when the lock is busy.`;
+    return `After ${formatCountWithNoun(grants, "release")} under load, ${formatCountWithNoun(leftoverKeys, "key")} remained in Redis, which single calls do not leave. Look for a release that is skipped or fails when the lock is busy.`;
   const expected = grants * writesPerGrant;
-  return `Without load, an acquire and its release make ${count(writesPerGrant, "write")}. Under load, Redis saw only ${count(expected - missingWrites, "write")} for ${count(grants, "grant")}. Look for a fallback that skips Redis when the lock is busy.`;
+  return `Without load, an acquire and its release make ${formatCountWithNoun(writesPerGrant, "write")}. Under load, Redis saw only ${formatCountWithNoun(expected - missingWrites, "write")} for ${formatCountWithNoun(grants, "grant")}. Look for a fallback that skips Redis when the lock is busy.`;
 }

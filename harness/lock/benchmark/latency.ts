@@ -3,7 +3,7 @@ import { driveFaults } from "../../faults/driver.ts";
 import type { SystemUnderTest } from "../../faults/fault.ts";
 import type { Latency, LatencyBenchmark } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
-import { confidenceShares, quantile, sorted } from "../../statistics/quantiles.ts";
+import { quantile, quantileConfidenceBounds, sorted } from "../../statistics/quantiles.ts";
 import { summariseCpu } from "./cpu-time.ts";
 import { findLastingFailure } from "./failures.ts";
 import type { Leaks } from "./leaks.ts";
@@ -217,7 +217,7 @@ export function needsMoreSamples(undisturbed: readonly TimedCycle[], measuredMs:
 
 function isP99Uncertain(cycles: readonly TimedCycle[]): boolean {
   const acquiresNs = sorted(cycles.flatMap(({ acquireNs }) => acquireNs ?? []));
-  const [lower, upper] = confidenceShares(acquiresNs.length, 0.99);
+  const [lower, upper] = quantileConfidenceBounds(acquiresNs.length, 0.99);
   return (quantile(acquiresNs, upper) ?? 0) > MAX_P99_SPREAD * (quantile(acquiresNs, lower) ?? 0);
 }
 

@@ -2,7 +2,7 @@
 import { AsyncLocalStorage, createHook } from "node:async_hooks";
 import { EventEmitter, getEventListeners } from "node:events";
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import type { LatencyBenchmark } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
 
@@ -93,12 +93,12 @@ function watchListeners(context: AsyncLocalStorage<Cycle>): () => number {
     Reflect.set(prototype, name, function (this: Emitter, event: string, ...rest: unknown[]): unknown {
       const cycle = context.getStore();
       if (cycle) {
-        const { cycles, countsBefore } = remembered(watched, this, () => ({
+        const { cycles, countsBefore } = getOrCompute(watched, this, () => ({
           cycles: new Set<Cycle>(),
           countsBefore: new Map(),
         }));
         cycles.add(cycle);
-        remembered(countsBefore, event, () => getEventListeners(this, event).length);
+        getOrCompute(countsBefore, event, () => getEventListeners(this, event).length);
       }
       return Reflect.apply(add, this, [event, ...rest]);
     });

@@ -3,9 +3,9 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltIn } from "../../core/folders.ts";
-import { unlessAborted, withinTime } from "../../core/waiting.ts";
+import { awaitWithTimeout, unlessAborted } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
-import type { BenchmarkCrash, FullLoad, LatencyBenchmark } from "../../results/lock-schema.ts";
+import type { BenchmarkCrash, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
 import { mean } from "../../statistics/quantiles.ts";
 import { findLanguage } from "../bridge/languages.ts";
 import {
@@ -26,7 +26,7 @@ export type BenchmarkName = BenchmarkCrash["benchmark"];
 
 export interface Benchmarks {
   latency: LatencyBenchmark[];
-  fullLoad: FullLoad[];
+  fullLoad: PeakThroughput[];
   benchmarkCrashes: BenchmarkCrash[];
   /** One sentence for each benchmark that could not finish, or whose figure includes more than the lock. */
   warnings: string[];
@@ -158,7 +158,7 @@ async function throughputOf(
   { arm, plan }: PlannedArmRound,
   workers: RoundWorkers,
   options: BenchmarkOptions,
-): Promise<FullLoad> {
+): Promise<PeakThroughput> {
   const queue = (await loadProducer(plan))(options.servers.queueNodes(plan).direct, keyPrefixOf(options.runId));
   try {
     return { arm: arm.name, ...(await runPhase(workers, options, (phase) => measureThroughput(phase, queue))) };
@@ -193,7 +193,7 @@ async function runPhase<Measured>(
   }
 
   const racing = unlessAborted(signal, Promise.race([measureWithAudit(), workers.broken]));
-  return await withinTime(TIMEOUT_MS + 2 * plan.roundMs, racing, () => {
+  return await awaitWithTimeout(TIMEOUT_MS + 2 * plan.roundMs, racing, () => {
     throw new Error("a worker stopped responding.");
   });
 }

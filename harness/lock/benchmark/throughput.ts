@@ -1,7 +1,7 @@
 import type { QueueProducer } from "../../contracts/queue.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
-import { duration } from "../../core/words.ts";
-import type { FullLoad, FullLoadSlices } from "../../results/lock-schema.ts";
+import { formatNanoseconds } from "../../core/words.ts";
+import type { PeakThroughput, PeakThroughputSamples } from "../../results/lock-schema.ts";
 import { ratioMargin95 } from "../../statistics/intervals.ts";
 import { mean } from "../../statistics/quantiles.ts";
 import { sum } from "../../statistics/sums.ts";
@@ -33,7 +33,10 @@ const BACKLOG = 2_000;
  * Measures jobs per second with a queue that is never empty and jobs that take no time. The same workers alternate between short
  * slices with and without the lock, so anything that slows the machine slows both.
  */
-export async function measureThroughput(phase: BenchmarkPhase, queue: QueueProducer): Promise<Omit<FullLoad, "arm">> {
+export async function measureThroughput(
+  phase: BenchmarkPhase,
+  queue: QueueProducer,
+): Promise<Omit<PeakThroughput, "arm">> {
   const over = new AbortController();
   await queue.setup();
   await phase.workers.takeJobs(() => []);
@@ -55,7 +58,7 @@ async function keepFilled(queue: QueueProducer, signal: AbortSignal): Promise<vo
   }
 }
 
-async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): Promise<Omit<FullLoad, "arm">> {
+async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): Promise<Omit<PeakThroughput, "arm">> {
   const plan = (sliceMs: number, forMs: number): SliceSchedule => ({
     startNs: nextStartNs(),
     sliceNs: sliceMs * 1e6,
@@ -63,7 +66,7 @@ async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): P
   });
   let schedule = plan(MIN_SLICE_MS, WARM_UP_MS);
   let timed = await workers.timeJobs(schedule);
-  const slices: FullLoadSlices = { withLock: [], withoutLock: [] };
+  const slices: PeakThroughputSamples = { withLock: [], withoutLock: [] };
   let workerCpuMs = 0;
   const readBusyShare = watchProcessors();
   let measuredMs = 0;
@@ -87,7 +90,7 @@ async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): P
   return { jobsPerSecond: mean(slices.withLock) ?? 0, slices, sliceMs, machine };
 }
 
-export function needsMoreSlices({ withLock, withoutLock }: FullLoadSlices, measuredMs: number): boolean {
+export function needsMoreSlices({ withLock, withoutLock }: PeakThroughputSamples, measuredMs: number): boolean {
   const isPrecise = (ratioMargin95(withLock, withoutLock) ?? 1) <= TARGET_MARGIN;
   return measuredMs + BLOCK_MS / 2 < (isPrecise ? MIN_MEASURE_MS : MAX_MEASURE_MS);
 }
@@ -109,7 +112,7 @@ export function requireSeparateSlices(spans: readonly JobSpan[], schedule: Slice
   if (jobMs === null) throw new Error("at saturation, jobs with the lock stopped finishing.");
   if (jobMs > MAX_SLICE_MS)
     throw new Error(
-      `at saturation, an empty job with the lock took ${duration(jobMs * 1e6)}, and the limit is ${duration(MAX_SLICE_MS * 1e6)}. Use a lower --concurrency, or --rate max.`,
+      `at saturation, an empty job with the lock took ${formatNanoseconds(jobMs * 1e6)}, and the limit is ${formatNanoseconds(MAX_SLICE_MS * 1e6)}. Use a lower --concurrency, or --rate max.`,
     );
 }
 
@@ -123,8 +126,11 @@ function meanLockedJobMs(spans: readonly JobSpan[], schedule: SliceSchedule): nu
  * Computes jobs per second in each of the alternating time slices with and without the lock. Jobs finish in batches, so one that
  * crosses a slice's edge counts proportionally.
  */
-export function ratesBySlice(spans: readonly JobSpan[], { startNs, sliceNs, pairs }: SliceSchedule): FullLoadSlices {
-  const slices: FullLoadSlices = { withLock: [], withoutLock: [] };
+export function ratesBySlice(
+  spans: readonly JobSpan[],
+  { startNs, sliceNs, pairs }: SliceSchedule,
+): PeakThroughputSamples {
+  const slices: PeakThroughputSamples = { withLock: [], withoutLock: [] };
   for (let slice = 0; slice < 2 * pairs; slice += 1) {
     const fromNs = startNs + (slice + HANDOVER_SHARE) * sliceNs;
     const toNs = startNs + (slice + 1) * sliceNs;

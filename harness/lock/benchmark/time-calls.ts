@@ -4,9 +4,9 @@ import { closeSync, openSync, readSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Lock, ReleaseOutcome } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
-import { blankSecrets } from "../../core/secrets.ts";
+import { redactSecrets } from "../../core/secrets.ts";
 import { tryOr } from "../../core/try-or.ts";
-import { toDelayMs, withinTime } from "../../core/waiting.ts";
+import { awaitWithTimeout, toDelayMs } from "../../core/waiting.ts";
 import { sum } from "../../statistics/sums.ts";
 import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
@@ -94,7 +94,7 @@ export async function timeCalls(worker: BenchmarkCaller, schedule: CallSchedule)
   const allEnded = Promise.all(Array.from({ length: concurrency }, runSlot)).then(() => true);
   const leftMs = (): number => (lastEndNs - journal.now()) / 1e6 + LAST_CALLS_MS;
   let hasEnded = false;
-  while (!hasEnded && leftMs() > 0) hasEnded = await withinTime(leftMs(), allEnded, () => false);
+  while (!hasEnded && leftMs() > 0) hasEnded = await awaitWithTimeout(leftMs(), allEnded, () => false);
   cpu?.close();
   cpu = undefined;
   return cycles;
@@ -116,7 +116,7 @@ export function countWorkerLeaks(worker: BenchmarkCaller): Promise<Leaks> {
     await timeCycle(worker, lockName(`leaks-${index}`), cycle);
     return cycle.failure === undefined;
   });
-  return withinTime(LAST_CALLS_MS, counting, () => undefined);
+  return awaitWithTimeout(LAST_CALLS_MS, counting, () => undefined);
 }
 
 function readOwnCpuNs(): number {
@@ -164,4 +164,4 @@ async function timeCycle(worker: BenchmarkCaller, key: string, cycle: TimedCycle
 const asFailure = (error: unknown): Extract<ReleaseOutcome, { outcome: "failed" }> => ({ outcome: "failed", error });
 
 const describeError = (call: string, answer: { outcome: string; error?: unknown } | undefined): string | undefined =>
-  answer?.error ? `${call} failed: ${blankSecrets(messageOf(answer.error))}` : undefined;
+  answer?.error ? `${call} failed: ${redactSecrets(messageOf(answer.error))}` : undefined;

@@ -3,7 +3,7 @@ import { createInterface } from "node:readline";
 import { z } from "zod";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import { lastErrorLine } from "../../core/errors.ts";
-import { blankSecrets } from "../../core/secrets.ts";
+import { redactSecrets } from "../../core/secrets.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { reportStderr } from "./stderr.ts";
 
@@ -55,7 +55,7 @@ export function startBridgeProcess(
   let stderr = "";
   let isClosing = false;
   child.stderr.setEncoding("utf8").on("data", (chunk: string) => {
-    stderr = blankSecrets(stderr + chunk).slice(-STDERR_TAIL);
+    stderr = redactSecrets(stderr + chunk).slice(-STDERR_TAIL);
   });
   createInterface({ input: child.stderr }).on("line", reportStderr);
   // Ignore a broken stdin pipe, because the child's `close` handler reports its exit.
@@ -91,7 +91,7 @@ export function startBridgeProcess(
     });
     createInterface({ input: child.stdout }).on("line", (text) => {
       const line = parseLine(text);
-      if (!line) return fail(`wrote ${blankSecrets(text).slice(0, 200)}, which is not a valid bridge message`);
+      if (!line) return fail(`wrote ${redactSecrets(text).slice(0, 200)}, which is not a valid bridge message`);
       if (line[0] !== "ready") return onReport(line);
       report = onFailure;
       resolve(bridge);

@@ -1,6 +1,6 @@
 // Records the stderr of a lock in another language. One of its threads can die without ending the process, and only stderr shows
 // why.
-import { blankSecrets } from "../../core/secrets.ts";
+import { redactSecrets } from "../../core/secrets.ts";
 import type { Journal } from "../../history/journal.ts";
 
 /** The most stderr lines to record, so that a lock which logs every call cannot flood the run's history. */
@@ -17,6 +17,6 @@ export function recordStderrIn(journal: Journal): void {
 export function reportStderr(line: string): void {
   // Skip blank lines and the `^~~` underlines of Python tracebacks, which would take a third of the lines shown.
   if (!target || /^[\s^~]*$/.test(line) || target.linesLeft-- <= 0) return;
-  const detail = { line: blankSecrets(line).slice(0, MAX_LINE_LENGTH) };
+  const detail = { line: redactSecrets(line).slice(0, MAX_LINE_LENGTH) };
   target.journal.record({ op: "worker", phase: "info", outcome: "stderr", detail });
 }

@@ -1,7 +1,7 @@
 // Parses `--call` into statements and their free variables.
 import { createRequire } from "node:module";
 import type * as Acorn from "acorn";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 
 /**
  * The variable that replaces `default` (a module's default export) when a `--call` expression is compiled, because `default` is a
@@ -56,7 +56,7 @@ export function extractInstances(
     });
     if (!node) return step;
     const code = step.code.slice(node.start, node.end);
-    const { result } = remembered(instances, code, () => parseCallSteps(`$instance${instances.size} = ${code}`)[0]!);
+    const { result } = getOrCompute(instances, code, () => parseCallSteps(`$instance${instances.size} = ${code}`)[0]!);
     const [shortened] = parseCallSteps(step.code.slice(0, node.start) + result + step.code.slice(node.end));
     return { ...shortened!, result: step.result };
   });

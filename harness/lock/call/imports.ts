@@ -2,9 +2,9 @@
 import { realpathSync } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { onDisk } from "../../core/disk.ts";
-import { remembered } from "../../core/remembered.ts";
-import { peekJson, readTextFile } from "../../core/text-file.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { readTextFile, tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import type { Loader } from "../../simulation/scene/loader.ts";
 import { resolveFile } from "../../simulation/scene/resolve.ts";
@@ -40,7 +40,7 @@ const EXPORT = /^export\s+(?:async\s+)?(?:function|class|const|let)\s+([\w$]+)|^
 /** How many levels of imports to follow: the lock's file, an index file, and the service behind it. */
 const DEPTH = 3;
 
-export const readSource = (file: string): string => onDisk(() => tryOr(() => readTextFile(file), ""));
+export const readSource = (file: string): string => withRealFileSystem(() => tryOr(() => readTextFile(file), ""));
 
 /** Resolves an import to a file in the user's project. Undefined for Node's built-in modules and installed packages. */
 export function resolveProjectFile({ specifier, from }: Omit<ImportBinding, "exported">): string | undefined {
@@ -77,20 +77,20 @@ const importsByFile = new Map<string, Map<string, ImportBinding>>();
  * wins.
  */
 export function listImports(file: string): ReadonlyMap<string, ImportBinding> {
-  return remembered(importsByFile, file, () => {
+  return getOrCompute(importsByFile, file, () => {
     const bindings = new Map<string, ImportBinding>();
     const depths = new Map([[toRealPath(file), 1]]);
     for (const [from, depth] of depths) {
       const imports = [...readSource(from).matchAll(IMPORT)];
       for (const [, clause = "", specifier = ""] of imports)
         for (const [local, exported] of readClause(clause))
-          remembered(bindings, local, () => ({ specifier, from, exported, isDirect: depth === 1 }));
+          getOrCompute(bindings, local, () => ({ specifier, from, exported, isDirect: depth === 1 }));
       for (const [, , specifier = ""] of depth < DEPTH ? imports : []) {
         const own = resolveProjectFile({ specifier, from });
         if (own === undefined || depths.has(own)) continue;
         depths.set(own, depth + 1);
         for (const exported of listExports(readSource(own)))
-          remembered(bindings, exported, () => ({ specifier, from, exported }));
+          getOrCompute(bindings, exported, () => ({ specifier, from, exported }));
       }
     }
     return bindings;
@@ -104,10 +104,10 @@ export function listImports(file: string): ReadonlyMap<string, ImportBinding> {
 export function isSuppliedClient(name: string, file: string): boolean {
   if (name !== "redis") return false;
   const binding = listImports(file).get(name);
-  return !binding?.isDirect || onDisk(() => resolveProjectFile(binding)) === undefined;
+  return !binding?.isDirect || withRealFileSystem(() => resolveProjectFile(binding)) === undefined;
 }
 
-const toRealPath = (file: string): string => onDisk(() => tryOr(() => realpathSync(file), file));
+const toRealPath = (file: string): string => withRealFileSystem(() => tryOr(() => realpathSync(file), file));
 
 export const REDIS_LIBRARIES = ["ioredis", "redis", "@redis/client", "iovalkey", ...REST_LIBRARIES];
 /** Matches source code written for node-redis, the only client that takes SET options such as `{ NX: true }`. */
@@ -116,14 +116,14 @@ const librariesByFile = new Map<string, Omit<ImportBinding, "exported">>();
 
 function listDependencies(folder: string): string[] {
   const path = join(folder, "package.json");
-  const { dependencies, peerDependencies, devDependencies } = Object(peekJson(path));
+  const { dependencies, peerDependencies, devDependencies } = Object(tryReadJsonFile(path));
   const names = Object.keys({ ...dependencies, ...peerDependencies, ...devDependencies });
   return dirname(folder) === folder ? names : [...names, ...listDependencies(dirname(folder))];
 }
 
 /** Finds the Redis library to use: the one that the file imports, else a dependency of its project, else Holdfast's own ioredis. */
 export const findClientLibrary = (file: string): Omit<ImportBinding, "exported"> =>
-  remembered(librariesByFile, file, () => onDisk(() => chooseLibrary(toRealPath(file))));
+  getOrCompute(librariesByFile, file, () => withRealFileSystem(() => chooseLibrary(toRealPath(file))));
 
 function chooseLibrary(from: string): Omit<ImportBinding, "exported"> {
   const imported = [...listImports(from).values()].map((one) => ({ ...one, specifier: packageNameOf(one.specifier) }));

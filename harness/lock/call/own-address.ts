@@ -1,4 +1,4 @@
-import { onDisk } from "../../core/disk.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
 import { LOOPBACK_HOST } from "../../core/host-names.ts";
 import { DEFAULT_REDIS_VARIABLES } from "../../redis/default-address.ts";
 import { findPackageFolder } from "../../simulation/scene/workspace-sources.ts";
@@ -9,7 +9,7 @@ import { REST_LIBRARIES, REST_VARIABLES } from "./rest/address.ts";
  * supports both protocols would switch to REST.
  */
 export async function chooseRedisEnv(file: string): Promise<NodeJS.ProcessEnv> {
-  const mayUseRest = REST_LIBRARIES.some((name) => onDisk(() => findPackageFolder(name, file)));
+  const mayUseRest = REST_LIBRARIES.some((name) => withRealFileSystem(() => findPackageFolder(name, file)));
   // Analyze the lock's imports only if a Redis REST client is installed, because the module resolver is slow to load.
   const usesRest =
     mayUseRest && REST_LIBRARIES.includes((await import("./imports.ts")).findClientLibrary(file).specifier);

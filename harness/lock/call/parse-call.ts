@@ -1,6 +1,6 @@
 // `--call` is JavaScript. Its first statements may set up a worker, and the others run for each job.
 import { messageOf } from "../../core/errors.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import {
   DEFAULT_EXPORT_ALIAS,
   extractInstances,
@@ -46,7 +46,7 @@ const calls = new Map<string, CompiledCall>();
  * Compiles a `--call` expression into setup, acquire and release functions.
  * @throws Error that explains the mistake and shows a valid expression
  */
-export const parseCall = (text: string): CompiledCall => remembered(calls, text, () => compileCall(text));
+export const parseCall = (text: string): CompiledCall => getOrCompute(calls, text, () => compileCall(text));
 
 function refuse(problem: string): never {
   throw new Error(`${problem}. Write it like ${EXAMPLES}`);

@@ -1,7 +1,7 @@
 // The substitutes that `--call` offers for an application's Redis client, logger and configuration.
 import type { EventEmitter } from "node:events";
 import { ioredisOptions, type LockContext } from "../../contracts/lock-adapter.ts";
-import { withinTime } from "../../core/waiting.ts";
+import { awaitWithTimeout } from "../../core/waiting.ts";
 import type { Project } from "./project.ts";
 import { REST_LOGIN } from "./rest/address.ts";
 
@@ -31,7 +31,7 @@ export async function connectClient(context: LockContext, project: Project): Pro
     client.connect?.().catch(ignore);
   }
   const ready = new Promise<void>((resolve) => client.on("error", ignore).once("ready", resolve));
-  await withinTime(CONNECT_LIMIT_MS, ready, ignore);
+  await awaitWithTimeout(CONNECT_LIMIT_MS, ready, ignore);
   return client;
 }
 

@@ -1,6 +1,6 @@
 import type { Diagnosis, Evidence, FindingClass, Limit } from "../../contracts/check.ts";
 import { commandText, type HistoryEvent } from "../../contracts/history.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { Execution } from "../../history/round-index.ts";
 import { type CommandEvent, isRequest } from "../../history/trace-events.ts";
@@ -70,7 +70,7 @@ export function formatCommand({ key, detail: { command, args, physicalKey, clien
   return `${commandText({ command, args: named, physicalKey: key ?? physicalKey })}${client === "lua" ? " in a script" : ""}`;
 }
 
-export const durationOfMs = (ms: number): string => duration(ms * 1e6);
+export const durationOfMs = (ms: number): string => formatNanoseconds(ms * 1e6);
 
 export const provenCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "proven", fix });
 export const likelyCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "likely", fix });

@@ -1,5 +1,5 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { oncePerObject } from "../../core/collections.ts";
+import { memoizePerObject } from "../../core/collections.ts";
 import { capabilitiesOf, clockErrorNs, findIncarnation, type RoundIndex } from "../../history/round-index.ts";
 import { type ExecutionEffect, effectsByJob } from "./effects.ts";
 import { plannedKill } from "./holds.ts";
@@ -23,7 +23,7 @@ export interface Duplicate {
  * Finds the jobs whose side effect happened more than once. In the no-lock baseline, they prove that the injected faults can cause
  * duplicates.
  */
-export const duplicatesOf = oncePerObject((index: RoundIndex): readonly Duplicate[] =>
+export const duplicatesOf = memoizePerObject((index: RoundIndex): readonly Duplicate[] =>
   [...effectsByJob(index)].flatMap(([job, effects]) => (effects.length > 1 ? [classify(index, job, effects)] : [])),
 );
 

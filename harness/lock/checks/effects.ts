@@ -1,6 +1,6 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { groupBy, oncePerObject } from "../../core/collections.ts";
-import { remembered } from "../../core/remembered.ts";
+import { groupBy, memoizePerObject } from "../../core/collections.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { clockErrorNs, type Execution, type RoundIndex } from "../../history/round-index.ts";
 
 /** The side effect of one job execution. It counts once, even if a client resent it. */
@@ -25,7 +25,7 @@ export interface ExecutionEffect {
  * Lists each job's side effects in the order in which they were sent. They come from the shared effect log, and from the
  * confirmations that workers recorded, because the log may be incomplete after an interrupted round.
  */
-export const effectsByJob = oncePerObject(
+export const effectsByJob = memoizePerObject(
   (index: RoundIndex): ReadonlyMap<string, readonly ExecutionEffect[]> => readEffects(index),
 );
 
@@ -38,7 +38,7 @@ function readEffects(index: RoundIndex): Map<string, ExecutionEffect[]> {
     seen.add(execution);
     const steps = index.executions.get(execution);
     const effect = describe(steps, execution, job, proof, steps ? clockErrorNs(index, steps) : 0);
-    remembered(byJob, job, () => []).push(effect);
+    getOrCompute(byJob, job, () => []).push(effect);
   };
   for (const entry of index.witness) {
     if (entry.execution === undefined) continue;

@@ -1,7 +1,7 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { hasRivalLoops } from "../../contracts/lock-plan.ts";
-import { oncePerObject } from "../../core/collections.ts";
-import { count, duration, withArticle } from "../../core/words.ts";
+import { memoizePerObject } from "../../core/collections.ts";
+import { formatCountWithNoun, formatNanoseconds, withArticle } from "../../core/words.ts";
 import {
   type BrokenAssumption,
   brokenAssumptionsBetween,
@@ -142,7 +142,7 @@ export const mutualExclusion: Checker = {
       const waitedMs = starvedMs(round, overlap);
       if (waitedMs === undefined) return [];
       const who = workerName(overlap.earlier.execution);
-      return `The machine was too busy: ${whoHeld(overlap)}, and ${who} had to wait up to ${duration(waitedMs * 1e6)} for a CPU when its lock was due for renewal.`;
+      return `The machine was too busy: ${whoHeld(overlap)}, and ${who} had to wait up to ${formatNanoseconds(waitedMs * 1e6)} for a CPU when its lock was due for renewal.`;
     }),
 };
 
@@ -157,7 +157,7 @@ export const LOSS_SIGNAL_GRACE_NS = 25e6;
 const ROUNDING_NS = 1e6;
 
 /** Finds each grant after which a lock had more holders than it allows, for a nonzero time. */
-export const overlapsOf = oncePerObject((round: LockRound): (Overlap & { case: Anomaly })[] => {
+export const overlapsOf = memoizePerObject((round: LockRound): (Overlap & { case: Anomaly })[] => {
   const overlaps: (Overlap & { case: Anomaly })[] = [];
   const active = new Map<string, Hold[]>();
   const certain = round.holds.map((hold) => ({ ...trimClockError(hold), hold })).sort((a, b) => a.startNs - b.startNs);
@@ -209,8 +209,8 @@ function anomalyOf(round: LockRound, overlap: Overlap): Anomaly {
 function whoHeld({ earlier, holders, startNs, endNs }: Overlap): string {
   const names = [...new Set(holders.map(({ execution }) => workerName(execution)))];
   const all = names.join(", ").replace(/, (?!.*, )/, " and ");
-  const who = names.length === holders.length ? all : `${count(holders.length, "job")} of ${all}`;
-  return `${who} ${holders.length === 2 ? "both" : "all"} held ${earlier.key} for ${duration(endNs - startNs)}`;
+  const who = names.length === holders.length ? all : `${formatCountWithNoun(holders.length, "job")} of ${all}`;
+  return `${who} ${holders.length === 2 ? "both" : "all"} held ${earlier.key} for ${formatNanoseconds(endNs - startNs)}`;
 }
 
 /** Explains two simultaneous lock holders by the expiry of one holder's lease. This takes precedence over any server or clock fault. */
@@ -219,12 +219,12 @@ function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Ove
   const ended = leases.find(({ hold, lease }) => hasExpired(hold, lease, startNs));
   if (!ended) return undefined;
   const { hold, lease } = ended;
-  const [who, since] = [workerName(hold.execution), duration(startNs - lease.endNs)];
+  const [who, since] = [workerName(hold.execution), formatNanoseconds(startNs - lease.endNs)];
   const leftNs = lease.endNs - lease.from.atNs;
   const note =
     leftNs < 0
       ? `${who} got the lock after its lease had ended`
-      : `${who}'s lease expires ${duration(leftNs)} after this event`;
+      : `${who}'s lease expires ${formatNanoseconds(leftNs)} after this event`;
   const tag = "exclusion: expired hold";
   // Two holders after a lease has expired are normally unavoidable. It is still a violation if a quorum lock's acquire returned a
   // lease that had already expired.
@@ -373,7 +373,7 @@ function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Anomaly
   });
   const lost = execution.lost.find((signal) => signal.atNs >= startNs && signal.atNs < atNs);
   if (lost) {
-    const when = `${duration(atNs - lost.atNs)} after it had been told that its lock was lost`;
+    const when = `${formatNanoseconds(atNs - lost.atNs)} after it had been told that its lock was lost`;
     return late("after a lost signal", atNs - lost.atNs, when, [lost, "it is told that the lock is lost"]);
   }
   if (round.capabilities.lease !== "ttl") return undefined;
@@ -397,12 +397,12 @@ function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Anomaly
   // A wrapper such as `withLock` may have waited for the lock, so its lease may start as late as the grant.
   const mayStay = key ? key.endNs + round.errorNs > atNs : choosesTtl || (!tellsLoss && atNs < startNs + ttlNs);
   if (basis === "ttl" && mayStay) return undefined;
-  const note: EventNote = [from, `the lease ends ${duration(endNs - from.atNs)} after this`];
+  const note: EventNote = [from, `the lease ends ${formatNanoseconds(endNs - from.atNs)} after this`];
   const promised: EventNote = [acquire.end, "it relies on its lease", { promiseEndsAtNs: Math.round(endNs) }];
   return late(
     "after the promise",
     atNs - endNs,
-    `${duration(atNs - endNs)} after its lease had expired`,
+    `${formatNanoseconds(atNs - endNs)} after its lease had expired`,
     note,
     promised,
   );

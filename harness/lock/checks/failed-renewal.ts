@@ -1,6 +1,6 @@
 import type { Diagnosis } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { type FaultWindow, intersects } from "../../history/fault-windows.ts";
 import { type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
 import { provenCause, workerName } from "./checker.ts";
@@ -49,7 +49,7 @@ export function findFailedRenewal(round: LockRound, hold: Hold): FailedRenewal |
 /** Diagnoses why a holder sent no renewal after `sinceNs`, although no fault was active. */
 export function explainMissingRenewal(round: LockRound, hold: Hold, sinceNs: number): Diagnosis {
   const { execution } = hold;
-  const silence = `The lock sent no renewal for ${duration(hold.endNs - sinceNs)}.`;
+  const silence = `The lock sent no renewal for ${formatNanoseconds(hold.endNs - sinceNs)}.`;
   const own = round.holds.filter(
     (one) => one.execution.worker === execution.worker && one.execution.incarnation === execution.incarnation,
   );

@@ -1,4 +1,4 @@
-import { greatest, groupBy, oncePerObject } from "../../core/collections.ts";
+import { groupBy, maxBy, memoizePerObject } from "../../core/collections.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import { type CommandEvent, isCommand } from "../../history/trace-events.ts";
 import {
@@ -183,7 +183,7 @@ function countsOf(round: LockRound, hold: Hold): CommandEvent[] {
   );
 }
 
-const countsByWorker = oncePerObject(({ trace }: LockRound) =>
+const countsByWorker = memoizePerObject(({ trace }: LockRound) =>
   groupBy(
     trace.filter(isCommand).filter(({ detail }) => /^H?INCR(BY)?$/.test(detail.command)),
     ({ detail }) => String(detail.worker),
@@ -278,8 +278,7 @@ function areFromClocks(holds: readonly (Hold & { fence: number })[]): boolean {
     const fitsOwn = ranges.every(
       ({ leastMs, mostMs, ownMs }) => ownMs >= leastMs - 1 && ownMs <= mostMs + CLOCKS_APART_MS,
     );
-    const apartMs =
-      greatest(ranges, ({ leastMs }) => leastMs).leastMs - greatest(ranges, ({ mostMs }) => -mostMs).mostMs;
+    const apartMs = maxBy(ranges, ({ leastMs }) => leastMs).leastMs - maxBy(ranges, ({ mostMs }) => -mostMs).mostMs;
     return fitsOwn && apartMs >= CLOCKS_APART_MS;
   });
 }

@@ -1,5 +1,5 @@
 import type { Diagnosis, Finding, FindingClass } from "../../contracts/check.ts";
-import { greatest, groupBy } from "../../core/collections.ts";
+import { groupBy, maxBy } from "../../core/collections.ts";
 import type { Anomaly } from "./checker.ts";
 import { evidenceOf, stderrOf } from "./evidence.ts";
 import { callBudgetNs } from "./hang.ts";
@@ -18,7 +18,7 @@ export function findingsOf(cases: readonly ClassifiedAnomaly[]): Record<"finding
   const idOf = ({ round, tag, kind, limit }: ClassifiedAnomaly) =>
     `${round.index.armRound.arm}\n${tag}\n${kind}\n${limit}`;
   const groups = groupBy(cases, idOf);
-  const shown = new Map([...groups].map(([id, group]) => [id, greatest(group, ({ weight = 0 }) => weight)]));
+  const shown = new Map([...groups].map(([id, group]) => [id, maxBy(group, ({ weight = 0 }) => weight)]));
   const explaining = new Set<string>();
   for (const violation of [...shown.values()].filter(({ kind }) => kind === "violation")) {
     for (let link = findCausalLink(violation, cases); link; link = findCausalLink(link.reason, cases)) {

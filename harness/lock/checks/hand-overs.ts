@@ -1,7 +1,7 @@
 // Evidence for the progress check: workers that were refused a lock acquired it later.
 import { hasRivalLoops } from "../../contracts/lock-plan.ts";
 import { groupBy } from "../../core/collections.ts";
-import { count, duration } from "../../core/words.ts";
+import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { faultWindows } from "../../history/fault-windows.ts";
 import { type Execution, isUnsuccessful } from "../../history/round-index.ts";
 import { isGranted } from "./holds.ts";
@@ -51,7 +51,9 @@ export function describeUnservedKeys(round: LockRound): string[] {
   );
   if (unserved.length === 0) return [];
   if (!plan.load.hotKeys)
-    return [`Acquire did not succeed for ${count(unserved.length, "key")} that no other worker had requested.`];
+    return [
+      `Acquire did not succeed for ${formatCountWithNoun(unserved.length, "key")} that no other worker had requested.`,
+    ];
   return [...groupBy(unserved, ({ key = "" }) => key)].flatMap(([key, own]) => describeUnserved(round, key, own) ?? []);
 }
 
@@ -63,5 +65,5 @@ function describeUnserved(round: LockRound, key: string, unserved: readonly Exec
     .sort((a, b) => a - b);
   const forNs = askedNs.length < LEAST.refusals ? 0 : askedNs.at(-1)! - askedNs[0]!;
   if (forNs < LEAST.shareOfRound * round.plan.roundMs * 1e6) return undefined;
-  return `In the last ${duration(forNs)} of a round, ${askedNs.length} attempts to acquire ${key} failed although no worker held it. Check that the release frees the key, or use a longer --duration.`;
+  return `In the last ${formatNanoseconds(forNs)} of a round, ${askedNs.length} attempts to acquire ${key} failed although no worker held it. Check that the release frees the key, or use a longer --duration.`;
 }

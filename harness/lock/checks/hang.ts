@@ -1,4 +1,4 @@
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { coveredNs, type FaultWindow, type Span, workerPauses } from "../../history/fault-windows.ts";
 import type { Execution, RecordedCall } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
@@ -78,7 +78,7 @@ export function detectHang(round: LockRound, execution: Execution, { invoke, end
     isHarmless,
     diagnosis,
     message: () =>
-      `The ${invoke.op} call by ${workerName(execution)} on ${execution.key} ${ending} ${duration(countedNs)}; its time limit is ${duration(budgetNs)}.${excuse}`,
+      `The ${invoke.op} call by ${workerName(execution)} on ${execution.key} ${ending} ${formatNanoseconds(countedNs)}; its time limit is ${formatNanoseconds(budgetNs)}.${excuse}`,
     notes: () => [
       [fault?.injected, "a fault begins"],
       [invoke, `the call of ${invoke.op}`],

@@ -1,5 +1,5 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { oncePerObject } from "../../core/collections.ts";
+import { memoizePerObject } from "../../core/collections.ts";
 import { endOfRoundNs, faultWindows } from "../../history/fault-windows.ts";
 import {
   clockErrorNs,
@@ -30,7 +30,7 @@ export interface Hold {
 }
 
 /** Lists each period in which a worker believed that it held a lock, ordered by start time. */
-export const holdsOf = oncePerObject((index: RoundIndex): readonly Hold[] => readHolds(index));
+export const holdsOf = memoizePerObject((index: RoundIndex): readonly Hold[] => readHolds(index));
 
 function readHolds(index: RoundIndex): Hold[] {
   const holds: Hold[] = [];

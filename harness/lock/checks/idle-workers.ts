@@ -1,6 +1,6 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import {
   coveredNs,
   endOfRoundNs,
@@ -28,7 +28,7 @@ export function wedgedWorkers({ index, plan, allowedWaitNs }: LockRound): Anomal
         executions: [],
         weight: lengthNs,
         message: () =>
-          `Worker ${idle.worker} took no job for ${duration(lengthNs)} while jobs waited and it had free capacity.`,
+          `Worker ${idle.worker} took no job for ${formatNanoseconds(lengthNs)} while jobs waited and it had free capacity.`,
         notes: () => [
           [idle.last, `the last recorded activity of worker ${idle.worker}`],
           [index.arrivals.get(idle.waitingJob)?.end, `${idle.waitingJob} waits in the queue`],

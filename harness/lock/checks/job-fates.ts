@@ -1,5 +1,5 @@
 import type { HistoryEvent, WitnessDetail } from "../../contracts/history.ts";
-import { oncePerObject } from "../../core/collections.ts";
+import { memoizePerObject } from "../../core/collections.ts";
 import { faultWindows, isInterruption } from "../../history/fault-windows.ts";
 import { type Execution, isPlainRefusal, isUnsuccessful, type RoundIndex } from "../../history/round-index.ts";
 import { effectsByJob } from "./effects.ts";
@@ -33,7 +33,7 @@ interface LostUpdate {
   by: HistoryEvent;
 }
 
-export const jobFates = oncePerObject((round: LockRound): JobFates => {
+export const jobFates = memoizePerObject((round: LockRound): JobFates => {
   const { index } = round;
   const executed = new Set(effectsByJob(index).keys());
   const confirmed = [...index.arrivals].filter(([, { end }]) => end?.phase === "ok").map(([job]) => job);

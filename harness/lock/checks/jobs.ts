@@ -1,6 +1,6 @@
 import type { HistoryEvent, WitnessDetail } from "../../contracts/history.ts";
-import { greatest } from "../../core/collections.ts";
-import { count, duration } from "../../core/words.ts";
+import { maxBy } from "../../core/collections.ts";
+import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { faultWindows } from "../../history/fault-windows.ts";
 import type { Execution } from "../../history/round-index.ts";
 import { adviseCarefulHandler } from "../plan/plain-handler.ts";
@@ -161,7 +161,9 @@ export function lostJobs(round: LockRound): Anomaly[] {
     const last = steps.at(-1);
     const ack = steps.flatMap(({ acks }) => acks).find(({ end }) => end?.phase === "ok")?.end;
     const { invoke, end } = index.arrivals.get(job) ?? {};
-    const deliveries = last ? `it was delivered ${count(steps.length, "time")}` : "it was never delivered";
+    const deliveries = last
+      ? `it was delivered ${formatCountWithNoun(steps.length, "time")}`
+      : "it was never delivered";
     const threw = steps.flatMap(({ skips }) => skips).find(({ error, outcome }) => error && outcome === "failed");
     const isMarkedDone = last?.acquires.at(-1)?.end?.detail?.reason === "done";
     // A lock that does not renew is right to abort a job that is longer than the lease.
@@ -240,14 +242,14 @@ export function unfinishedJobs(round: LockRound): string[] {
   const { index, plan } = round;
   const { queued, waiting } = jobFates(round);
   const some = (names: Iterable<string>, size: number) =>
-    `${count(size, "job")} of ${index.armRound.arm}, such as ${[...names][0]},`;
+    `${formatCountWithNoun(size, "job")} of ${index.armRound.arm}, such as ${[...names][0]},`;
   const doubts: string[] = [];
   if (queued.size > 0)
     doubts.push(
       `${some(queued, queued.size)} were still in the queue when the round ended: the workers could not keep up. In \`harness lock\`, use more workers (--workers), fewer jobs (--rate) or shorter ones (--job-time).`,
     );
   if (waiting.size === 0) return doubts;
-  const [job, triedNs] = greatest([...waiting], ([, atNs]) => -atNs);
+  const [job, triedNs] = maxBy([...waiting], ([, atNs]) => -atNs);
   const silentNs = (index.milestones.get("gave-up")?.atNs ?? 0) - triedNs;
   const who = some([job], waiting.size);
   if (silentNs <= 2 * plan.visibilityMs * 1e6 + round.allowedWaitNs)
@@ -261,6 +263,6 @@ export function unfinishedJobs(round: LockRound): string[] {
     : "";
   return [
     ...doubts,
-    `${who} were refused their locks, and the queue did not redeliver them in the last ${duration(silentNs)} of the round.${why}`,
+    `${who} were refused their locks, and the queue did not redeliver them in the last ${formatNanoseconds(silentNs)} of the round.${why}`,
   ];
 }

@@ -1,7 +1,7 @@
 // Detects Redis keys that an acquire wrote without obtaining the lock. The call may have been refused, thrown, or kept waiting.
 import type { Diagnosis } from "../../contracts/check.ts";
-import { greatest } from "../../core/collections.ts";
-import { duration } from "../../core/words.ts";
+import { maxBy } from "../../core/collections.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { intersects } from "../../history/fault-windows.ts";
 import type { KeyEntry } from "../../history/keys.ts";
 import { type CommandEvent, isRequest, wordsOf } from "../../history/trace-events.ts";
@@ -62,8 +62,8 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyEntry): Anoma
     blockedNs,
     message() {
       const ended = `The acquire of ${call.name} by ${workerName(call.execution)} ${ending}${ending === "threw" ? ` "${answer?.error}"` : ""}`;
-      const link = isLate ? `. ${duration(startNs - call.endNs)} later,` : ", although";
-      return `${ended}${link} ${formatCommand(written.event)} wrote its key on node ${entry.node}. The key stayed for ${duration(blockedNs)}${hasExpired ? ", until it expired" : ""}.`;
+      const link = isLate ? `. ${formatNanoseconds(startNs - call.endNs)} later,` : ", although";
+      return `${ended}${link} ${formatCommand(written.event)} wrote its key on node ${entry.node}. The key stayed for ${formatNanoseconds(blockedNs)}${hasExpired ? ", until it expired" : ""}.`;
     },
     diagnosis: isQuorum || isLate ? undefined : () => diagnose(round, entry, call, ending),
     notes: () => [
@@ -83,7 +83,7 @@ function findCalls(round: LockRound, entry: KeyEntry): AcquireSpan[] {
     );
   const running = since(entry.startNs - round.errorNs);
   const earlier = running.length > 0 ? [] : since(0);
-  return earlier.length > 0 ? [greatest(earlier, ({ endNs }) => endNs)] : running;
+  return earlier.length > 0 ? [maxBy(earlier, ({ endNs }) => endNs)] : running;
 }
 
 const requestsOf = (round: LockRound, call: AcquireSpan): CommandEvent[] =>

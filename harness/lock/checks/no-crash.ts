@@ -1,7 +1,7 @@
 import type { HistoryEvent, SampleDetail } from "../../contracts/history.ts";
-import { greatest, groupBy } from "../../core/collections.ts";
+import { groupBy, maxBy } from "../../core/collections.ts";
 import { lastErrorLine } from "../../core/errors.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { type Anomaly, type Checker, durationOfMs, likelyCause, provenCause, whyNoJob, workerName } from "./checker.ts";
 import { faultEventsIn } from "./evidence.ts";
 import type { LockRound } from "./round.ts";
@@ -123,8 +123,8 @@ function memoryGrowth({ index }: LockRound): Anomaly[] {
   return [...groupBy(samples, workerName).values()].flatMap((own): Anomaly[] => {
     if (own.length < ENOUGH_SAMPLES) return [];
     const third = Math.floor(own.length / 3);
-    const early = greatest(own.slice(0, third), heapOf);
-    const late = greatest(own.slice(-third), (sample) => -heapOf(sample));
+    const early = maxBy(own.slice(0, third), heapOf);
+    const late = maxBy(own.slice(-third), (sample) => -heapOf(sample));
     const grownBytes = heapOf(late) - heapOf(early);
     if (grownBytes < GROWTH_BYTES) return [];
     return [
@@ -134,7 +134,7 @@ function memoryGrowth({ index }: LockRound): Anomaly[] {
         executions: [],
         weight: grownBytes,
         message: () =>
-          `The heap of ${workerName(late)} grew by ${Math.round(grownBytes / 2 ** 20)} MB or more in ${duration(late.atNs - early.atNs)}.`,
+          `The heap of ${workerName(late)} grew by ${Math.round(grownBytes / 2 ** 20)} MB or more in ${formatNanoseconds(late.atNs - early.atNs)}.`,
         notes: () => [
           [early, "the largest heap size in the first third of the round"],
           [late, "the smallest heap size in the last third of the round"],

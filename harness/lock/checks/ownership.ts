@@ -1,6 +1,6 @@
 import type { Diagnosis } from "../../contracts/check.ts";
 import { groupBy } from "../../core/collections.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { EntryChange, KeyEntry } from "../../history/keys.ts";
 import type { Execution } from "../../history/round-index.ts";
@@ -173,7 +173,7 @@ function theft(round: LockRound, touch: HeldKeyChange, thief: Pick<Execution, "w
       [ownKey?.written.event, `the key of worker ${thief.worker}`],
       [
         read(),
-        `worker ${thief.worker} reads the key, ${duration(change.atNs - round.timeOf(read() ?? change.event))} before it changes it`,
+        `worker ${thief.worker} reads the key, ${formatNanoseconds(change.atNs - round.timeOf(read() ?? change.event))} before it changes it`,
       ],
       [ownKey?.end?.how === "expired" ? ownKey.end.event : undefined, "its own key has expired"],
       [entry.written.event, `this writes ${whose}'s key`],

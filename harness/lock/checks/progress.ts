@@ -1,6 +1,6 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
-import { count, duration, withArticle } from "../../core/words.ts";
+import { formatCountWithNoun, formatNanoseconds, withArticle } from "../../core/words.ts";
 import {
   brokenAssumptionsBetween,
   faultCompletedAtNs,
@@ -298,7 +298,7 @@ function noGrant(round: LockRound, attempts: readonly FailedAcquire[], { startNs
           )
         : undefined,
     message: () =>
-      `No worker acquired ${name} for ${duration(endNs - startNs)}, although ${before ? "its previous holder no longer held it" : "it had never been held"} and it was requested ${count(attempts.length, "time")}.${majority}${said}`,
+      `No worker acquired ${name} for ${formatNanoseconds(endNs - startNs)}, although ${before ? "its previous holder no longer held it" : "it had never been held"} and it was requested ${formatCountWithNoun(attempts.length, "time")}.${majority}${said}`,
     notes: () => [
       [before?.execution.releases.at(-1)?.end ?? before?.endEvent, "the previous holder's lock ends"],
       [first.invoke, `${workerName(first.execution)} asks for the free lock`],

@@ -1,5 +1,5 @@
 import type { Check, Finding, FindingClass } from "../../contracts/check.ts";
-import { tagOf } from "../../results/causes.ts";
+import { findingTag } from "../../results/causes.ts";
 import type { Checker } from "./checker.ts";
 import { mutualExclusion } from "./exclusion.ts";
 import { fencing } from "./fencing.ts";
@@ -31,7 +31,7 @@ const classes = new Map(checkers.flatMap((checker) => Object.entries(checker.cla
  * user's check.
  */
 export const findingClassOf = (finding: Pick<Finding, "check" | "class">): FindingClass | undefined =>
-  classes.get(tagOf(finding));
+  classes.get(findingTag(finding));
 
 /** The checks, named by the part of a finding's tag before the colon. Stored results and emitted tests use these names. */
 export const checkRegistry: readonly Pick<Check, "name" | "summary" | "classes">[] = Object.entries({
@@ -60,7 +60,7 @@ export function sortBySeverity(findings: readonly Finding[]): Finding[] {
   const tags = [...classes.keys()];
   const rank = (finding: Finding) => {
     const known = findingClassOf(finding);
-    return known ? tags.indexOf(tagOf(finding)) + (known.outlivedLease || known.suspicion ? tags.length : 0) : 0;
+    return known ? tags.indexOf(findingTag(finding)) + (known.outlivedLease || known.suspicion ? tags.length : 0) : 0;
   };
   return findings.toSorted((a, b) => rank(a) - rank(b));
 }

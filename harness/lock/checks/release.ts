@@ -1,4 +1,4 @@
-import { count, duration } from "../../core/words.ts";
+import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { coveredNs, faultWindows, makesServerUnreachable, reachesNode } from "../../history/fault-windows.ts";
 import { type EntryChange, type KeyEntry, lastChangeOf } from "../../history/keys.ts";
 import { isRequest, wordsOf } from "../../history/trace-events.ts";
@@ -150,7 +150,7 @@ function orphan(round: LockRound, entry: KeyEntry): Anomaly | undefined {
   if (overdue.endNs <= overdue.startNs) return undefined;
   const blocked = findBlockedAcquire(round, name, overdue);
   const last = lastChangeOf(entry);
-  const stood = `On node ${entry.node}, the key for ${name} remained for ${duration(unheld.endNs - unheld.startNs)} although nobody held the lock`;
+  const stood = `On node ${entry.node}, the key for ${name} remained for ${formatNanoseconds(unheld.endNs - unheld.startNs)} although nobody held the lock`;
   const renewals = entry.changes.filter(
     (change) => change.setsTtl && change.atNs > unheld.startNs && change.worker === entry.written.worker,
   );
@@ -194,7 +194,7 @@ function orphan(round: LockRound, entry: KeyEntry): Anomaly | undefined {
     !mayHaveAsked(round, entry, renewals.at(-1)!);
   if (!isRenewed) return { ...found, tag: "orphan lock: kept alive", isHarmless: !blocked, message };
   const renewed = () =>
-    `${message()} After its job had ended, ${workerName(hold.execution)} renewed the key ${count(renewals.length, "time")}.`;
+    `${message()} After its job had ended, ${workerName(hold.execution)} renewed the key ${formatCountWithNoun(renewals.length, "time")}.`;
   return { ...found, tag: "orphan lock: renewed after a failed release", message: renewed };
 }
 
@@ -250,7 +250,7 @@ function leftByRelease(round: LockRound, entry: KeyEntry): Anomaly | undefined {
     blockedNs: entry.endNs - end.atNs,
     diagnosis,
     message: () =>
-      `The key for ${hold.key} remained on node ${entry.node} for ${duration(entry.endNs - end.atNs)} after ${workerName(hold.execution)} had released it.`,
+      `The key for ${hold.key} remained on node ${entry.node} for ${formatNanoseconds(entry.endNs - end.atNs)} after ${workerName(hold.execution)} had released it.`,
     notes: () => [
       [entry.written.event, "the key is written"],
       [threw, "the job throws"],
@@ -376,7 +376,7 @@ function commandsAfterRelease(round: LockRound, hold: Hold): [Anomaly] | undefin
       atNs: round.timeOf(late),
       executions: [execution],
       message: () =>
-        `${workerName(execution)} sent ${formatCommand(late)} ${duration(round.timeOf(late) - returned.atNs)} after its release had returned.`,
+        `${workerName(execution)} sent ${formatCommand(late)} ${formatNanoseconds(round.timeOf(late) - returned.atNs)} after its release had returned.`,
       notes: () => [
         [hold.acquire.end, `${workerName(execution)} is granted ${key}`],
         [returned, "its release has returned"],

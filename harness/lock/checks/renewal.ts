@@ -1,4 +1,4 @@
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { faultWindows, intersects, workerPauseAt } from "../../history/fault-windows.ts";
 import { expiryNsOf, type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
 import { loopDelayMs } from "../../history/round-index.ts";
@@ -137,7 +137,7 @@ function lostKey(round: LockRound, hold: Hold): Anomaly | undefined {
   const ttlNs = last.ttlMs * 1e6;
   const who = workerName(hold.execution);
   const notes: EventNote[] = [
-    [last.event, `the key expires ${duration(ttlNs)} after this`],
+    [last.event, `the key expires ${formatNanoseconds(ttlNs)} after this`],
     [key.end?.how === "expired" ? key.end.event : undefined, "it has expired"],
     [hold.endEvent, hold.endedBy === "lost" ? "the job is told that the lock is lost" : "the job ends"],
   ];
@@ -165,14 +165,14 @@ function lostKey(round: LockRound, hold: Hold): Anomaly | undefined {
     const leftNs = key.endNs - round.timeOf(idle);
     return anomalyOf(hold, { ...found, message, diagnosis }, ...notes, [
       idle,
-      `after this renewal, the key's TTL is still only ${duration(leftNs)}`,
+      `after this renewal, the key's TTL is still only ${formatNanoseconds(leftNs)}`,
     ]);
   }
   if (hold.endedBy === "lost" && hold.endNs <= key.endNs + LOSS_SIGNAL_GRACE_NS) {
     const isUnderWay = key.changes.some(({ setsTtl, atNs }) => setsTtl && atNs > last.atNs);
     if (next || idle || isUnderWay || hold.endNs - last.atNs <= DUE_PART * ttlNs || !isFaultFree()) return undefined;
     const message = () =>
-      `${who} was told that it had lost ${hold.key}. The lock had sent no renewal for ${duration(hold.endNs - last.atNs)}, although node ${key.node} was available throughout.`;
+      `${who} was told that it had lost ${hold.key}. The lock had sent no renewal for ${formatNanoseconds(hold.endNs - last.atNs)}, although node ${key.node} was available throughout.`;
     return anomalyOf(hold, { tag: "renewal: given up", atNs: hold.endNs, message }, ...notes);
   }
   if (key.end?.how !== "expired" || key.endNs < hold.startNs || afterNs <= LOSS_SIGNAL_GRACE_NS + 2 * round.errorNs)
@@ -193,7 +193,7 @@ function lostKey(round: LockRound, hold: Hold): Anomaly | undefined {
     const diagnosis = () =>
       next
         ? provenCause(
-            `The key's TTL was ${duration(ttlNs)}, and the next renewal came after ${duration(round.timeOf(next) - last.atNs)}.`,
+            `The key's TTL was ${formatNanoseconds(ttlNs)}, and the next renewal came after ${formatNanoseconds(round.timeOf(next) - last.atNs)}.`,
             "Renew after a third of the TTL.",
           )
         : explainMissingRenewal(round, hold, last.atNs);
@@ -210,7 +210,8 @@ function lostKey(round: LockRound, hold: Hold): Anomaly | undefined {
   );
   if (!signalsLostLock(round, hold) || wasPaused || isMoved || afterNs <= LOSS_SIGNAL_GRACE_NS + 2 * waitedNs)
     return undefined;
-  const message = () => `${expired}, and ${who}'s job kept running for ${duration(afterNs)} without being notified.`;
+  const message = () =>
+    `${expired}, and ${who}'s job kept running for ${formatNanoseconds(afterNs)} without being notified.`;
   const diagnosis = () =>
     likelyCause(
       "The lock notices its expiry too late.",
@@ -231,7 +232,7 @@ function afterError(round: LockRound, hold: Hold): Anomaly | undefined {
   if (!failed) return undefined;
   const { error, key, hasStopped } = failed;
   const message = () =>
-    `A renewal of ${hold.key} by ${workerName(hold.execution)} got an error reply. The key expired ${duration(key.endNs - error.atNs)} later without another attempt, while the job was still running.`;
+    `A renewal of ${hold.key} by ${workerName(hold.execution)} got an error reply. The key expired ${formatNanoseconds(key.endNs - error.atNs)} later without another attempt, while the job was still running.`;
   return anomalyOf(
     hold,
     { tag: hasStopped ? "renewal: stopped by an error" : "renewal: no time to retry", atNs: key.endNs, message },
@@ -261,7 +262,7 @@ function notResumed(round: LockRound, hold: Hold): Anomaly | undefined {
   const isResumed = round.renewalsOf(hold).some((event) => round.timeOf(event) > recoveredNs);
   if (isResumed || round.isUnknown(hold.key, { startNs: recoveredNs, endNs: hold.endNs })) return undefined;
   const message = () =>
-    `${workerName(hold.execution)} sent no renewal for ${hold.key} after a connection fault had ended. The key expired ${duration(leftNs)} later, while the job was still running.`;
+    `${workerName(hold.execution)} sent no renewal for ${hold.key} after a connection fault had ended. The key expired ${formatNanoseconds(leftNs)} later, while the job was still running.`;
   const tag = "renewal: not resumed";
   const { why, fix } = renewal.classes[tag]!;
   return anomalyOf(
@@ -286,7 +287,7 @@ function ignoredLoss(round: LockRound, hold: Hold): Anomaly | undefined {
   const renewed = round.renewalsOf(hold).find((event) => round.timeOf(event) > key.endNs);
   if (!isLong || !renewed || isWrittenAgain || isPaused || round.capabilities.nodes > 1) return undefined;
   const message = () =>
-    `Redis lost the key for ${hold.key}, and ${workerName(hold.execution)}'s job kept running for ${duration(hold.endNs - key.endNs)} without being notified.`;
+    `Redis lost the key for ${hold.key}, and ${workerName(hold.execution)}'s job kept running for ${formatNanoseconds(hold.endNs - key.endNs)} without being notified.`;
   const diagnosis = () =>
     likelyCause(
       "The lock treats every reply to a renewal as a success.",
@@ -418,7 +419,7 @@ function takenAgain(round: LockRound, hold: Hold): Anomaly | undefined {
     .find((other) => other !== hold && other.startNs > key.endNs && other.startNs < anew.startNs);
   const meanwhile = rival ? `, and ${workerName(rival.execution)} had held the lock in the meantime` : "";
   const message = () =>
-    `The key that ${workerName(execution)} held for ${hold.key} had expired${meanwhile}. The next renewal recreated the key, with ${formatCommand(anew.written.event)}. The job kept running for ${duration(wentOnNs)} without being notified.`;
+    `The key that ${workerName(execution)} held for ${hold.key} had expired${meanwhile}. The next renewal recreated the key, with ${formatCommand(anew.written.event)}. The job kept running for ${formatNanoseconds(wentOnNs)} without being notified.`;
   const isHarmless = !rival || isDelayed || !signalsLostLock(round, hold) || round.capabilities.holders > 1;
   const found = anomalyOf(
     hold,
@@ -458,7 +459,7 @@ function flood(round: LockRound, hold: Hold): Anomaly | undefined {
   const sent = round.renewal === "none" ? [] : round.renewalsOf(hold, 0);
   if (sent.length <= allowed) return undefined;
   const message = () =>
-    `One acquisition of ${hold.key} took ${sent.length} commands in ${duration(heldNs)}, with a TTL of ${durationOfMs(round.ttlMs)}. The last command was ${formatCommand(sent.at(-1)!)}.`;
+    `One acquisition of ${hold.key} took ${sent.length} commands in ${formatNanoseconds(heldNs)}, with a TTL of ${durationOfMs(round.ttlMs)}. The last command was ${formatCommand(sent.at(-1)!)}.`;
   return anomalyOf(
     hold,
     { tag: "hygiene: too many commands", atNs: hold.endNs, weight: sent.length / allowed, message },
@@ -475,7 +476,7 @@ function lostAfterRelease(round: LockRound, hold: Hold): Anomaly | undefined {
   const lost = returned && execution.lost.find(({ atNs }) => atNs > returned.atNs + UNDER_WAY_NS);
   if (!lost || round.faultsDuring({ startNs: endNs, endNs: lost.atNs }, execution.worker).length > 0) return undefined;
   const message = () =>
-    `${workerName(execution)} was told that its lock on ${key} is lost, ${duration(lost.atNs - returned.atNs)} after its release had returned.`;
+    `${workerName(execution)} was told that its lock on ${key} is lost, ${formatNanoseconds(lost.atNs - returned.atNs)} after its release had returned.`;
   return anomalyOf(
     hold,
     { tag: "hygiene: lost after release", atNs: lost.atNs, message },

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { type LockPlan, otherTimesMs } from "../../contracts/lock-plan.ts";
-import { groupBy, oncePerObject } from "../../core/collections.ts";
+import { groupBy, memoizePerObject } from "../../core/collections.ts";
 import { type FaultWindow, faultWindows, intersects, reachesWorker, type Span } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import {
@@ -28,7 +28,7 @@ export const LONG_LEASE_FACTOR = 100;
 /** When sentinels start a failover by themselves, the harness may hear of it this much later than the workers, ns. */
 const FAILOVER_NOTICE_LAG_NS = 2e9;
 
-const known = oncePerObject((_: RoundIndex): { round?: LockRound } => ({}));
+const known = memoizePerObject((_: RoundIndex): { round?: LockRound } => ({}));
 
 /** Returns the cached analysis of one lock's round, which the checkers, the metrics and the search share. */
 export function lockRoundOf(armRound: ArmRound, plan: LockPlan): LockRound {

@@ -1,6 +1,6 @@
 // Checks for locks that take several keys on one server, one at a time. They can deadlock, or lose the first key while waiting for
 // the last.
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import type { KeyEntry } from "../../history/keys.ts";
 import { type Anomaly, workerName } from "./checker.ts";
 import type { Hold } from "./holds.ts";
@@ -47,7 +47,7 @@ function deadlock(round: LockRound, first: KeyEntry, second: KeyEntry): Anomaly 
     atNs: span.startNs,
     executions: [one.execution, other.execution],
     message: () =>
-      `${who} and ${rival} each took one key of ${one.name}. Nobody held the lock, and the keys blocked all workers for ${duration(span.endNs - span.startNs)}, until one expired.`,
+      `${who} and ${rival} each took one key of ${one.name}. Nobody held the lock, and the keys blocked all workers for ${formatNanoseconds(span.endNs - span.startNs)}, until one expired.`,
     notes: () => [
       [first.written.event, `${who} takes this key`],
       [second.written.event, `${rival} takes this key`],

@@ -1,7 +1,7 @@
 import type { Limit } from "../../contracts/check.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { brokenAssumptionsBetween, faultWindows, isInterruption } from "../../history/fault-windows.ts";
-import { tagOf } from "../../results/causes.ts";
+import { findingTag } from "../../results/causes.ts";
 import type { Anomaly, Checker } from "./checker.ts";
 import type { ClassifiedAnomaly } from "./findings.ts";
 import type { LockRound } from "./round.ts";
@@ -79,7 +79,7 @@ function gatherFacts(found: Anomaly, round: LockRound, checker: Checker, { scena
     isExcused: Boolean(limit && plan.excusesLimits),
     isHarmless: found.isHarmless ?? text.suspicion === true,
     isKnownDefect: found.tag === defect,
-    isPremise: scenario?.premises?.some((premise) => tagOf(premise) === found.tag) === true,
+    isPremise: scenario?.premises?.some((premise) => findingTag(premise) === found.tag) === true,
     isFenced: Boolean(text.harmlessWhenFenced && (scenario || plan.excusesLimits) && round.isFenced),
     outlastsOwnTtl: () => hasOwnTtl(round) && round.renewal === "auto" && faultWindows(index).some(isInterruption),
   };

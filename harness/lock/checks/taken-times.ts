@@ -1,4 +1,4 @@
-import { oncePerObject } from "../../core/collections.ts";
+import { memoizePerObject } from "../../core/collections.ts";
 import { endOfRoundNs, type Span } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import { clockErrorNs, type Execution, type FailedAcquire, findIncarnation } from "../../history/round-index.ts";
@@ -20,7 +20,7 @@ export interface LockedPeriod extends Span {
  * Returns, by lock name, the periods in which a refusal is legitimate: while a holder's lease is valid and unreleased, or after an
  * unsuccessful acquire wrote the key. A key that stays beyond these periods excuses no refusal.
  */
-export const lockedPeriodsOf = oncePerObject((round: LockRound): ((name: string) => readonly LockedPeriod[]) => {
+export const lockedPeriodsOf = memoizePerObject((round: LockRound): ((name: string) => readonly LockedPeriod[]) => {
   const leaseNs = longestLeaseMs(round) * 1e6;
   const byName = new Map<string, LockedPeriod[]>();
   const add = (name: string, taken: LockedPeriod) => {

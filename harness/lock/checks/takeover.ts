@@ -1,4 +1,4 @@
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { type FaultWindow, faultWindows, intersects } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import { type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
@@ -57,7 +57,7 @@ export function explainTakeover(round: LockRound, overlap: OverlappingHolders): 
     notes.push([last.event, `this is the last command that sets the TTL of ${who}'s key`]);
     return {
       ...plain,
-      reason: `${who}'s key had expired ${duration(key.endNs - last.atNs)} after ${formatCommand(last.event)}, and ${who} did not know`,
+      reason: `${who}'s key had expired ${formatNanoseconds(key.endNs - last.atNs)} after ${formatCommand(last.event)}, and ${who} did not know`,
     };
   }
   if (how !== "deleted" || by.worker !== hold.execution.worker) {

@@ -1,4 +1,4 @@
-import { groupBy, oncePerObject } from "../../core/collections.ts";
+import { groupBy, memoizePerObject } from "../../core/collections.ts";
 import { type Span, spansDuring } from "../../history/fault-windows.ts";
 import { fieldsWithTtl, keyChangeOf } from "../../history/key-changes.ts";
 import { type Execution, findIncarnation, type RoundIndex } from "../../history/round-index.ts";
@@ -16,7 +16,7 @@ import { amendTraceEvent, executedAtNs, timeErrorNs } from "../../history/trace-
  * Returns the Redis commands of a round, each attributed to the worker that sent it. Events on a lock's Redis key get the lock's
  * name in `key`.
  */
-export const traceOf = oncePerObject((index: RoundIndex): readonly TraceEvent[] =>
+export const traceOf = memoizePerObject((index: RoundIndex): readonly TraceEvent[] =>
   withNames(index, withFieldsAsKeys(index, withSenders(index, index.trace as readonly TraceEvent[]))),
 );
 
@@ -27,7 +27,7 @@ export interface AcquireSpan extends Span {
 }
 
 /** Finds the calls of acquire that were under way at some time in a span. */
-export const acquiresDuring = oncePerObject((index: RoundIndex): ((span: Span) => AcquireSpan[]) => {
+export const acquiresDuring = memoizePerObject((index: RoundIndex): ((span: Span) => AcquireSpan[]) => {
   const calls = [...index.executions.values()].flatMap((execution) =>
     execution.acquires.flatMap(({ invoke, end }): AcquireSpan[] => {
       if (!invoke || execution.key === undefined) return [];

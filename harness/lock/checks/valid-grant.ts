@@ -1,4 +1,4 @@
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { faultWindows, intersects, serverClockStep, workerPauses } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import { type EntryChange, expiryNsOf, type KeyEntry, lastChangeOf, lastLeaseOf } from "../../history/keys.ts";
@@ -187,7 +187,7 @@ function lateGrant(round: LockRound, hold: Hold): Anomaly | undefined {
       weight: byNs,
       limit: isViolation ? undefined : "late grant",
       message: () =>
-        `${workerName(hold.execution)} was granted ${hold.key} ${duration(byNs)} after its lease on node ${key.node} had expired.`,
+        `${workerName(hold.execution)} was granted ${hold.key} ${formatNanoseconds(byNs)} after its lease on node ${key.node} had expired.`,
     },
     [lastLeaseOf(key).event, `the lease on node ${key.node} starts here`],
     [hold.acquire.end, "acquire succeeds after the lease has expired"],
@@ -215,7 +215,8 @@ function usedUpLease(round: LockRound, hold: Hold): Anomaly | undefined {
   const what = isKeyOver
     ? `${formatCommand(last)} set an expiry time in the past`
     : "the lock returned a deadline in the past";
-  const message = () => `${workerName(execution)} waited ${duration(startNs - askedNs)} for ${key}, and then ${what}.`;
+  const message = () =>
+    `${workerName(execution)} waited ${formatNanoseconds(startNs - askedNs)} for ${key}, and then ${what}.`;
   return anomalyOf(
     hold,
     { tag: "validity: used-up lease", weight: startNs - askedNs, message },
@@ -259,10 +260,10 @@ function shortLease(round: LockRound, hold: Hold): Anomaly | undefined {
   }
   if (!isOverpromised) return undefined;
   const message = () =>
-    `The lock told ${workerName(hold.execution)} that ${hold.key} expires ${duration(overNs)} later than its key does in Redis.`;
+    `The lock told ${workerName(hold.execution)} that ${hold.key} expires ${formatNanoseconds(overNs)} later than its key does in Redis.`;
   return anomalyOf(hold, { tag: "validity: long promise", weight: overNs, message }, note, [
     from,
-    `the lock claims to be valid for another ${duration(endNs - from.atNs)}`,
+    `the lock claims to be valid for another ${formatNanoseconds(endNs - from.atNs)}`,
   ]);
 }
 

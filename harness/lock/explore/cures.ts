@@ -3,9 +3,9 @@ import { relative } from "node:path";
 import type { Finding } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { faultWindows, intersects, loadStartNs } from "../../history/fault-windows.ts";
-import { tagOf } from "../../results/causes.ts";
+import { findingTag } from "../../results/causes.ts";
 import { provenCause } from "../checks/checker.ts";
 import { faultEventsIn } from "../checks/evidence.ts";
 import { listFaultHits } from "../checks/fault-hits.ts";
@@ -39,13 +39,13 @@ export async function withTestedCauses(
   for (const finding of [...played.findings, ...played.warnings]) {
     if (finding.inherent || finding.causedBy || !CURABLE.includes(finding.property ?? "")) continue;
     const cured = (await removeLeftovers(finding, experiment)) ?? (await restartWorker(finding, experiment));
-    if (cured) explained.set(tagOf(finding), cured);
+    if (cured) explained.set(findingTag(finding), cured);
   }
   function explain(finding: Finding): Finding {
     if (finding.inherent) return finding;
-    const reason = played.findings.find((other) => tagOf(other) === finding.causedBy);
+    const reason = played.findings.find((other) => findingTag(other) === finding.causedBy);
     const root = explained.get(finding.causedBy) ?? explained.get(reason?.causedBy);
-    return explained.get(tagOf(finding)) ?? (root ? { ...finding, diagnosis: root.diagnosis } : finding);
+    return explained.get(findingTag(finding)) ?? (root ? { ...finding, diagnosis: root.diagnosis } : finding);
   }
   return { ...played, findings: played.findings.map(explain), warnings: played.warnings.map(explain) };
 }
@@ -53,7 +53,7 @@ export async function withTestedCauses(
 /** True if the rerun has no violation, and does not report the finding even as a warning. */
 const isCured = (finding: Finding, { findings, warnings }: PlayedSchedule): boolean =>
   findings.every(({ inherent }) => inherent) &&
-  ![...findings, ...warnings].some((other) => tagOf(other) === tagOf(finding));
+  ![...findings, ...warnings].some((other) => findingTag(other) === findingTag(finding));
 
 const describePlace = (place: unknown): string =>
   typeof place === "string" ? ` at ${relative(process.cwd(), place)}` : "";
@@ -85,7 +85,7 @@ function blameLeftover(
 ): Finding {
   const { command, worker, place } = (written as HistoryEvent).detail ?? {};
   const isForEver = !Number.isFinite(endNs);
-  const lasts = isForEver ? "has no TTL, and nobody removes it" : `stays for ${duration(endNs - sinceNs)}`;
+  const lasts = isForEver ? "has no TTL, and nobody removes it" : `stays for ${formatNanoseconds(endNs - sinceNs)}`;
   const when = ending === "crashed" ? `worker ${worker} crashed` : `worker ${worker}'s call ${ending}`;
   const cause =
     `A leftover ${kind} blocks the lock. ${command}${describePlace(place)} wrote it, and it was still there after ${when}. It ${lasts}. ` +

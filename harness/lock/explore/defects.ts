@@ -1,7 +1,7 @@
 import type { Finding } from "../../contracts/check.ts";
 import type { RandomStream } from "../../core/random-stream.ts";
-import { groupByCause, tagOf } from "../../results/causes.ts";
-import type { CellFault } from "../../results/matrix-schema.ts";
+import { findingTag, groupByCause } from "../../results/causes.ts";
+import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { schedulesForWarning } from "./aimed-at-warnings.ts";
 import type { FaultCall } from "./lock-calls.ts";
@@ -23,7 +23,7 @@ export interface Defect extends FindingExample {
   /** True if no lock could prevent it, so that it is reported as not guaranteed. */
   inherent: boolean;
   /** The start and end of each fault in `schedule`. */
-  faults: CellFault[];
+  faults: FaultTimeSpan[];
   /** The lock call that each fault hit. */
   faultCalls?: readonly (FaultCall | undefined)[] | undefined;
   /** How many faults `schedule` had before it was shrunk. */
@@ -89,7 +89,7 @@ function causesOf(schedule: Schedule, { findings, warnings, faults, faultCalls }
   return [findings, warnings].flatMap((all) =>
     groupByCause(all, findingClassOf).map((cause) => ({
       kind: all === warnings ? "warning" : cause.inherent ? "limit" : "violation",
-      tag: tagOf(cause.root),
+      tag: findingTag(cause.root),
       findings: all.filter((finding: Finding) => cause.findings.includes(finding)),
       schedule,
       faults,
@@ -204,7 +204,7 @@ export class DefectCollector {
     }
     // Use the findings from the rerun in a fresh process, because only that run records source lines and verifies causes.
     if (confirmed.faultCalls) Object.assign(defect, { findings: confirmed.findings, faultCalls: confirmed.faultCalls });
-    const isShown = (one: Finding) => defect.findings.some((other) => tagOf(other) === tagOf(one));
+    const isShown = (one: Finding) => defect.findings.some((other) => findingTag(other) === findingTag(one));
     const shrunk = { ...defect, consequences: defect.consequences.filter((one) => !isShown(one)) };
     this.reported.set(name, inherent ? shrunk : withConsequences(shrunk, seen));
     onDefects?.(this.all);
@@ -248,7 +248,7 @@ export class DefectCollector {
       const defect = this.reported.get(nameOf({ ...cause, kind: "violation" }));
       const isSettled = defect ? !isWeak(defect) : cause.kind === "violation";
       if (count >= MAX_PROVOCATIONS || isSettled) continue;
-      const moments = outcome.moments[tagOf(cause.findings[0]!)] ?? [];
+      const moments = outcome.moments[findingTag(cause.findings[0]!)] ?? [];
       const provoking = moments.flatMap((moment) => followUpSchedules(schedule, moment, random));
       this.provoked.set(name, count + provoking.length);
       this.provocations[cause.kind === "limit" ? "limits" : "warnings"].push(...provoking);
@@ -298,8 +298,8 @@ export class DefectCollector {
 
 /** Returns a copy of the defect, with another schedule's new violations added as consequences. */
 function withConsequences(defect: Defect, { findings, schedule }: FindingGroup): Defect {
-  const told = [...defect.findings, ...defect.consequences].map(tagOf);
-  const news = findings.filter((one) => one.kind !== "warning" && !told.includes(tagOf(one)));
+  const told = [...defect.findings, ...defect.consequences].map(findingTag);
+  const news = findings.filter((one) => one.kind !== "warning" && !told.includes(findingTag(one)));
   const asConsequence = (finding: Finding): Finding => ({
     ...finding,
     message: [finding.message, ...describeScheduleSteps(schedule)].join(" "),

@@ -1,5 +1,5 @@
 // What the calls of a schedule leave behind: items in Redis, commands that still recur, and errors that a process may remember.
-import { oncePerObject } from "../../core/collections.ts";
+import { memoizePerObject } from "../../core/collections.ts";
 import { faultWindows, loadStartNs, type Span } from "../../history/fault-windows.ts";
 import type { Execution } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
@@ -34,7 +34,7 @@ export interface Aftereffect {
 
 const SAME_CALL_NS = SAME_CALL_MS * 1e6;
 
-export const listUses = oncePerObject((round: LockRound): LockUse[] =>
+export const listUses = memoizePerObject((round: LockRound): LockUse[] =>
   [...round.index.executions.values()].flatMap((execution): LockUse[] => {
     const [acquire] = execution.acquires;
     if (!acquire?.invoke) return [];

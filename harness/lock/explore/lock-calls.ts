@@ -1,17 +1,17 @@
 import { isDeepStrictEqual } from "node:util";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import type { CommandDetail, FaultDetail, HistoryEvent } from "../../contracts/history.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { scriptCommands } from "../../faults/proxy/network/command-faults.ts";
 import { ReplyFramer } from "../../faults/proxy/resp/framers.ts";
 import { isScript } from "../../redis/commands.ts";
 import { RequestParser } from "../../redis/resp.ts";
 import { findHandle } from "../../simulation/net/sockets.ts";
 import type { VirtualWorld } from "../../simulation/servers/world.ts";
-import { CallSiteTracker, noteRequest } from "../../traffic/places/calls.ts";
+import { CallSiteTracker, trackRequestCallSite } from "../../traffic/places/calls.ts";
 import type { SentRequest } from "../../traffic/places/match-requests.ts";
 import type { CallLocation } from "../../traffic/places/quote-source.ts";
-import { shownReply } from "../../traffic/timeline.ts";
+import { abbreviateRedisReply } from "../../traffic/timeline.ts";
 
 /** The Redis command that a fault hit, and the source line that sent it. */
 export interface FaultCall extends CallLocation {
@@ -42,7 +42,8 @@ class Connection {
   private readonly framer = new ReplyFramer(({ bytes }) => {
     const command = this.unanswered.shift();
     this.isSubscribed ||= command?.name.endsWith("SUBSCRIBE") === true;
-    if (command && !this.isSubscribed) Object.assign(command, { reply: shownReply(bytes), repliedAtNs: this.nowNs });
+    if (command && !this.isSubscribed)
+      Object.assign(command, { reply: abbreviateRedisReply(bytes), repliedAtNs: this.nowNs });
   });
 
   receive(packet: Buffer, nowNs: number): void {
@@ -65,10 +66,10 @@ export class LockCalls {
       // Ignore connections that do not start with a RESP array (`*`), because a lock may also talk to servers other than Redis.
       if (!worker || (!this.connections.has(socket) && packet[0] !== 0x2a)) return;
       const commands: string[][] = [];
-      const { parser, unanswered } = remembered(this.connections, socket, () => new Connection());
+      const { parser, unanswered } = getOrCompute(this.connections, socket, () => new Connection());
       parser.push(packet, commands);
       for (const [word = "", ...args] of commands) {
-        const request = noteRequest(packet, Buffer.from([word, ...args].join(" "), "latin1"), word)!;
+        const request = trackRequestCallSite(packet, Buffer.from([word, ...args].join(" "), "latin1"), word)!;
         this.sent.push({ worker: Number(worker), atNs: time.nowNs, name: word.toUpperCase(), args, request });
         unanswered.push(this.sent.at(-1)!);
       }

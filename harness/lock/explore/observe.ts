@@ -7,8 +7,8 @@ import { expiryNsOf, lastChangeOf } from "../../history/keys.ts";
 import { type Execution, indexRound } from "../../history/round-index.ts";
 import { type CommandEvent, isCommand, isRequest } from "../../history/trace-events.ts";
 import { findKeys, readTtlMs } from "../../redis/commands.ts";
-import { tagOf } from "../../results/causes.ts";
-import type { CellFault } from "../../results/matrix-schema.ts";
+import { findingTag } from "../../results/causes.ts";
+import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
 import type { LockRound } from "../checks/round.ts";
 import { acquiresDuring } from "../checks/trace.ts";
 import { faultsToShow } from "../matrix/judge-cell.ts";
@@ -37,7 +37,7 @@ export interface ScheduleOutcome extends Omit<PlayedSchedule, "round" | "leftove
   /** By warning tag: the Redis command that caused the warning, if any. */
   targets: Record<string, SuspiciousRequest | undefined>;
   /** The start and end of each fault, for a finding's timeline. */
-  faults: CellFault[];
+  faults: FaultTimeSpan[];
 }
 
 export function outcomeOf({ round, leftovers, ...judged }: PlayedSchedule): ScheduleOutcome {
@@ -47,8 +47,8 @@ export function outcomeOf({ round, leftovers, ...judged }: PlayedSchedule): Sche
     aftereffects: listAftereffects(round, leftovers),
     order: takeOverOrder(armRound),
     commands: [...new Set(commandsOf(round).map(nameOfCommand))],
-    moments: Object.fromEntries([...findings, ...warnings].map((one) => [tagOf(one), momentsOf(one, armRound)])),
-    targets: Object.fromEntries(warnings.map((one) => [tagOf(one), targetOf(one, round)])),
+    moments: Object.fromEntries([...findings, ...warnings].map((one) => [findingTag(one), momentsOf(one, armRound)])),
+    targets: Object.fromEntries(warnings.map((one) => [findingTag(one), targetOf(one, round)])),
     faults: findings.length === 0 ? [] : faultsToShow([armRound], Number.POSITIVE_INFINITY),
     ...judged,
   };

@@ -1,10 +1,10 @@
 // A long timer that a lock set, such as a 30 s timeout or a retry after a minute. It may outlast every fault and round.
 import { fileURLToPath } from "node:url";
 import { builtFile } from "../../core/folders.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { loadStartNs } from "../../history/fault-windows.ts";
 import type { VirtualWorld } from "../../simulation/servers/world.ts";
-import { placeOfCaller } from "../../traffic/places/caller.ts";
+import { sourceLocationOfCaller } from "../../traffic/places/caller.ts";
 import type { LockRound } from "../checks/round.ts";
 import { extendSchedule } from "./aimed-at-warnings.ts";
 import { at, COMMAND_FAULT_WINDOW_MS, type Fault, type ServerRange } from "./faults.ts";
@@ -45,7 +45,7 @@ export class TimerMonitor {
     time.onTimer = (forMs, starter) => {
       const worker = forMs < SHORTEST_MS ? undefined : /^worker:(\d+)$/.exec(time.current.name)?.[1];
       if (worker === undefined || this.left-- <= 0) return;
-      const place = placeOfCaller(starter);
+      const place = sourceLocationOfCaller(starter);
       if (place === undefined || OF_HOLDFAST.some((path) => place.startsWith(path)) || NOT_THE_LOCK.test(place)) return;
       this.seen.push({ place, worker: Number(worker), atNs: time.nowNs, forMs: Math.ceil(forMs) });
     };
@@ -85,7 +85,7 @@ export class TimerFollower {
 
   /** Describes the lock's long timers that no schedule waited for, so that the report can list them as not tested. */
   listUnfollowed(): string[] {
-    const lengths = new Set(this.unfollowedMs.toSorted((a, b) => a - b).map((ms) => duration(ms * 1e6)));
+    const lengths = new Set(this.unfollowedMs.toSorted((a, b) => a - b).map((ms) => formatNanoseconds(ms * 1e6)));
     return lengths.size === 0 ? [] : [`what happens when the lock's long timers fire (${[...lengths].join(", ")})`];
   }
 }

@@ -1,6 +1,6 @@
 // Tests a lock's built-in durations that outlast the normal schedules, such as a 30 s lease or a 5 s acquire timeout.
 import { LONGEST_OUTAGE_MS } from "../../contracts/scenario.ts";
-import { duration } from "../../core/words.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { isUnsuccessful } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
 import type { LockRound } from "../checks/round.ts";
@@ -184,10 +184,10 @@ export function* schedulesForLockTimings(times: LockTimings, holder: number, usu
 export function listUntestedWaits({ leaseMs, longestWaitMs, wait }: LockTimings): string[] {
   return [
     ...(leaseMs > longestWaitMs
-      ? [`what happens when a crashed holder's ${duration(leaseMs * 1e6)} lease expires`]
+      ? [`what happens when a crashed holder's ${formatNanoseconds(leaseMs * 1e6)} lease expires`]
       : []),
     ...(wait?.hasGivenUp === false && wait.forMs > AT_ONCE_MS
-      ? [`waits of more than ${duration(wait.forMs * 1e6)}`]
+      ? [`waits of more than ${formatNanoseconds(wait.forMs * 1e6)}`]
       : []),
   ];
 }

@@ -3,7 +3,7 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { UsageError } from "../../core/errors.ts";
 import { loadModule } from "../../core/load-module.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { planOfCell } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock, MatrixWorkloads } from "../../lock/matrix/cells.ts";
 import { jobOf } from "../../lock/worker/lock-worker.ts";
@@ -126,7 +126,7 @@ export function createSchedulePlayer(subject: LockUnderSearch, defect?: string):
   async function starterFor({ job: { path }, hasOwnHosts = false }: LockPlan): Promise<StartProcess> {
     const { module } = subject.lock;
     const hosts = Array.from({ length: MAX_WORKERS }, (_, index) => hostNameOf({ hasOwnHosts }, index + 1));
-    const loaded = await remembered(copiesByHosts, hasOwnHosts, () =>
+    const loaded = await getOrCompute(copiesByHosts, hasOwnHosts, () =>
       loadModuleCopies(
         { lock: module.path, call: readCallOption(module.options), job: path, workers: MAX_WORKERS },
         hosts,
@@ -138,7 +138,7 @@ export function createSchedulePlayer(subject: LockUnderSearch, defect?: string):
   return async (schedule, { calls, removed = [] } = {}) => {
     const plan = planIfPossible(schedule, subject);
     if (!plan) return undefined;
-    const startProcess = await remembered(starters, `${plan.job.path} ${plan.hasOwnHosts}`, () => starterFor(plan));
+    const startProcess = await getOrCompute(starters, `${plan.job.path} ${plan.hasOwnHosts}`, () => starterFor(plan));
     checks ??= loadChecks(plan);
     await checks;
     const { areTimersExact } = schedule;

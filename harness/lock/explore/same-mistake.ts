@@ -1,5 +1,5 @@
 import type { Finding } from "../../contracts/check.ts";
-import { KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS, tagOf } from "../../results/causes.ts";
+import { findingTag, KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { outlivesLease, type Schedule } from "./schedule.ts";
 
@@ -46,7 +46,7 @@ function isConsequence(seen: FindingGroup, known: FindingGroup): boolean {
   // A known bug that needs no fault can appear in any schedule. Attribute these findings to it if it has all their violations,
   // ignoring warnings.
   const harm = seen.findings.filter(({ kind }) => kind !== "warning");
-  return known.schedule.faults.length === 0 && harm.every((finding) => hasFinding(known, tagOf(finding)));
+  return known.schedule.faults.length === 0 && harm.every((finding) => hasFinding(known, findingTag(finding)));
 }
 
 /** Bugs with many symptoms. Each explains a finding only if the schedule has the condition that triggers the bug. */
@@ -98,9 +98,9 @@ const waitsForServers = (seen: FindingGroup): boolean =>
   hasRoot(seen, "hang") && hasFault(seen, "redis-pause", "partition");
 
 const isNamed = (finding: Finding, names: readonly string[]): boolean =>
-  names.includes(finding.check) || names.includes(tagOf(finding));
+  names.includes(finding.check) || names.includes(findingTag(finding));
 
-const rootOf = ({ tag, findings }: FindingGroup): Finding => findings.find((finding) => tagOf(finding) === tag)!;
+const rootOf = ({ tag, findings }: FindingGroup): Finding => findings.find((finding) => findingTag(finding) === tag)!;
 
 const reasonsOf = (seen: FindingGroup): readonly string[] => findingClassOf(rootOf(seen))?.followsFrom ?? [];
 

@@ -3,7 +3,7 @@ import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
 import type { HarnessError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import { count } from "../../core/words.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 import { type Budget, type Runner, runInOrder, type SearchProgress } from "../../search/pool.ts";
 import type { Property } from "../../verdict/property.ts";
 import { contentionSchedule, targetedSchedules } from "./aimed-schedules.ts";
@@ -287,7 +287,7 @@ class Search {
     if (ownTimes) leftOut.push(...listUntestedWaits(ownTimes));
     leftOut.push(...this.timers.listUnfollowed(), ...this.reuses.listUnfollowed());
     if (this.unplayed > 0)
-      leftOut.push(`${count(this.unplayed, "aimed schedule")} whose faults are mutually exclusive`);
+      leftOut.push(`${formatCountWithNoun(this.unplayed, "aimed schedule")} whose faults are mutually exclusive`);
     return {
       tried,
       defects: defects.all,

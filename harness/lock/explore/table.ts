@@ -1,6 +1,6 @@
 import type { Finding } from "../../contracts/check.ts";
-import { remembered } from "../../core/remembered.ts";
-import { GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS, tagOf } from "../../results/causes.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { findingTag, GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS } from "../../results/causes.ts";
 import { type Incident, uniteIncidents } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
@@ -33,8 +33,8 @@ export class SearchTable {
     for (const row of properties) {
       if (row.state !== "violated" || !row.incidents) continue;
       const added = row.incidents.map((incident) => {
-        const root = findings.find((one) => !one.inherent && tagOf(one) === incident.causes[0]);
-        return { seen: root && { tag: tagOf(root), findings: [root], schedule }, ...incident };
+        const root = findings.find((one) => !one.inherent && findingTag(one) === incident.causes[0]);
+        return { seen: root && { tag: findingTag(root), findings: [root], schedule }, ...incident };
       });
       this.incidents.set(row.name, uniteIncidents([...(this.incidents.get(row.name) ?? []), ...added]));
     }
@@ -73,11 +73,11 @@ export class SearchTable {
       return [row.state === "held" ? { ...row, tested: { schedules: 1, ...row.tested } } : row];
     });
     this.unviolated = mergeProperties([...this.unviolated, ...rows]);
-    for (const line of leftOut) remembered(this.leftOut, line.split(":")[0]!, () => line);
+    for (const line of leftOut) getOrCompute(this.leftOut, line.split(":")[0]!, () => line);
     for (const finding of findings) {
-      const { inherent, property = finding.check, limit = tagOf(finding) } = finding;
+      const { inherent, property = finding.check, limit = findingTag(finding) } = finding;
       if (inherent && !this.limits.has(limit)) this.limits.set(limit, finding);
-      if (isViolation(finding) && counts(tagOf(finding)) && !this.violations.has(property))
+      if (isViolation(finding) && counts(findingTag(finding)) && !this.violations.has(property))
         this.violations.set(property, {
           ...finding,
           message: [finding.message, ...describeScheduleSteps(schedule)].join(" "),
@@ -101,7 +101,7 @@ export class SearchTable {
         name: propertyOf(finding),
         state: "violated",
         message: finding.message,
-        findings: [tagOf(finding)],
+        findings: [findingTag(finding)],
       }),
     );
     // The user's own properties come last.

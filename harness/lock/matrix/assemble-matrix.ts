@@ -1,6 +1,6 @@
 import type { LockRegistryEntry } from "../../contracts/module-ref.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
-import { sentence } from "../../results/causes.ts";
+import { toSentence } from "../../results/causes.ts";
 import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
 import { type Cell, type CellOutcome, type MatrixLock, whyNotApplicable } from "./cells.ts";
 
@@ -87,7 +87,7 @@ export function assembleMatrixResult({
 }
 
 function notApplicable(lock: MatrixLock, scenario: Scenario, why: string, { replayOf }: MatrixMeta): MatrixCell {
-  const reason = sentence(why);
+  const reason = toSentence(why);
   return {
     lock: lock.name,
     scenario: scenario.name,

@@ -4,7 +4,7 @@ import type { ConfiguredModule, ModuleRef } from "../../contracts/module-ref.ts"
 import type { Scenario, ScenarioJob, ScenarioLock } from "../../contracts/scenario.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { faultRegistry } from "../../faults/registry.ts";
-import type { CellFault } from "../../results/matrix-schema.ts";
+import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
 import { hasFixedKey } from "../call/call.ts";
 
 interface MatrixShape {
@@ -131,7 +131,7 @@ export interface CellOutcome {
   /** The findings that count against the lock. */
   findings: readonly Finding[];
   /** The faults of the round as they happened; absent where nothing was found. */
-  faults?: readonly CellFault[];
+  faults?: readonly FaultTimeSpan[];
   durationMs: number;
 }
 

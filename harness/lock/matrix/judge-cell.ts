@@ -3,8 +3,8 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { faultWindows } from "../../history/fault-windows.ts";
 import { indexRound } from "../../history/round-index.ts";
-import { capital, groupByCause } from "../../results/causes.ts";
-import type { CellFault } from "../../results/matrix-schema.ts";
+import { capitalizeFirstWord, groupByCause } from "../../results/causes.ts";
+import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { judgeLock } from "../judge.ts";
@@ -60,7 +60,7 @@ function describeFindings(findings: readonly Finding[]): string {
   const [worst, ...others] = groupByCause(findings, findingClassOf);
   if (worst === undefined) return "";
   const also = others.length > 0 ? ` Also: ${others.map(({ title }) => title).join("; ")}.` : "";
-  return `${worst.title}. ${capital(worst.findings[0].message)}${also}`;
+  return `${worst.title}. ${capitalizeFirstWord(worst.findings[0].message)}${also}`;
 }
 
 /** How many faults a report shows beside a finding. */
@@ -69,7 +69,7 @@ const MAX_FAULTS = 40;
 const NEARLY_ALL = 0.8;
 
 /** The faults that a report draws beside the events of a finding. */
-export function faultsToShow(armRounds: readonly ArmRound[], roundMs: number): CellFault[] {
+export function faultsToShow(armRounds: readonly ArmRound[], roundMs: number): FaultTimeSpan[] {
   return armRounds
     .flatMap((round) => faultWindows(indexRound(round)))
     .filter(({ startNs, endNs }) => endNs - startNs <= NEARLY_ALL * roundMs * 1e6)

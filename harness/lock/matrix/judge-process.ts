@@ -1,6 +1,6 @@
 import type { ChildProcess } from "node:child_process";
 import type { HistoryHeader } from "../../contracts/history.ts";
-import { Channel, type Port } from "../../core/channel.ts";
+import { Channel, type RpcPort } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { type NodeChild, startNodeChild } from "../../core/node-child.ts";
 import { STORAGE_ERROR_CODE, StorageError } from "../../core/storage-error.ts";
@@ -37,7 +37,7 @@ export function createJudge(supervisor: Supervisor, start: typeof startJudge = s
     child.stderr?.setEncoding("utf8").on("data", (chunk: string) => {
       stderr = (stderr + chunk).slice(-STDERR_TAIL);
     });
-    const onClose: Port["onClose"] = (listener) =>
+    const onClose: RpcPort["onClose"] = (listener) =>
       port.onClose(({ message }) => listener(new Error([message, stderr.trim()].filter(Boolean).join(": "))));
     running = { child, channel: new Channel({ ...port, onClose }, {}) };
     return running.channel;

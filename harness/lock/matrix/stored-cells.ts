@@ -2,10 +2,10 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { makeFolders, writing } from "../../core/storage-error.ts";
-import { peekJson } from "../../core/text-file.ts";
+import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
+import { tryReadJsonFile } from "../../core/text-file.ts";
 import { findingSchema } from "../../results/common-schema.ts";
-import { cellFaultSchema, cellVerdictSchema } from "../../results/matrix-schema.ts";
+import { faultTimeSpanSchema, matrixCellVerdictSchema } from "../../results/matrix-schema.ts";
 import { PLAN_FILE, serializePlan } from "../../results/store.ts";
 import type { Cell, CellOutcome } from "./cells.ts";
 
@@ -17,11 +17,11 @@ const outcomeSchema = z.object({
   schema: z.literal("harness.cell/1"),
   id: z.string(),
   seed: z.int(),
-  verdict: cellVerdictSchema,
+  verdict: matrixCellVerdictSchema,
   reason: z.string(),
   checks: z.array(z.string()),
   findings: z.array(findingSchema),
-  faults: z.array(cellFaultSchema).optional(),
+  faults: z.array(faultTimeSpanSchema).optional(),
   durationMs: z.number(),
 });
 
@@ -31,12 +31,12 @@ export const cellFolder = (folder: string, { id }: Pick<Cell, "id">): string => 
  * Writes without fsync, which would take longer than most simulated tests. A test whose outcome file is incomplete simply runs
  * again.
  */
-const write = (file: string, text: string): void => writing(file, () => writeFileSync(file, text));
+const write = (file: string, text: string): void => withStorageErrors(file, () => writeFileSync(file, text));
 
 /** Creates the folder for one lock-scenario test, and writes its plan there. */
 export function storePlan(folder: string, cell: Cell, plan: LockPlan): void {
   const own = cellFolder(folder, cell);
-  writing(own, () => makeFolders(own));
+  withStorageErrors(own, () => makeFolders(own));
   write(join(own, PLAN_FILE), serializePlan(plan));
 }
 
@@ -49,7 +49,7 @@ export function storeOutcome(folder: string, cell: Cell, outcome: CellOutcome): 
 export function storedOutcome(folder: string, cell: Cell): CellOutcome | undefined {
   const file = join(cellFolder(folder, cell), OUTCOME_FILE);
   if (!existsSync(file)) return undefined;
-  const parsed = outcomeSchema.safeParse(peekJson(file));
+  const parsed = outcomeSchema.safeParse(tryReadJsonFile(file));
   if (!parsed.success || parsed.data.seed !== cell.seed) return undefined;
   const { verdict, reason, checks, findings, faults, durationMs } = parsed.data;
   return {

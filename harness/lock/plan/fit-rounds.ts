@@ -1,6 +1,6 @@
-import type { Origin } from "../../core/config/option.ts";
+import type { OptionOrigin } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
-import { count } from "../../core/words.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 import { CYCLE_MS, extraPauseMs, faultProfiles } from "../../faults/profiles.ts";
 
 interface RoundOptions {
@@ -20,7 +20,7 @@ interface FittedRounds {
 /** If the rounds are too short for their fault profile, changes whichever of `--duration` and `--rounds` the user did not set. */
 export function fitRounds(
   { duration, rounds, pause, faults }: RoundOptions,
-  origins: Readonly<Record<string, Origin>>,
+  origins: Readonly<Record<string, OptionOrigin>>,
 ): FittedRounds {
   const fitted: FittedRounds = { defaults: {}, adjustments: [] };
   const profile = faultProfiles.find(({ name }) => faults.includes(name));
@@ -34,7 +34,7 @@ export function fitRounds(
   const fewer = origins.rounds?.kind === "default" ? Math.max(1, Math.floor(duration / neededMs)) : rounds;
   if (fewer < rounds) {
     fitted.defaults.rounds = String(fewer);
-    fitted.adjustments.push(`Using ${count(fewer, "round")} instead of ${rounds}, ${why}.`);
+    fitted.adjustments.push(`Using ${formatCountWithNoun(fewer, "round")} instead of ${rounds}, ${why}.`);
   }
   // Tell the user that the injected pauses were shortened. If one cannot be, planning fails before this message is shown.
   if (duration / fewer < neededMs)

@@ -5,12 +5,12 @@ import type { JobTime, LockPlan, PlannedArm, PlannedArrival, PlannedRound } from
 import { findHotKeys, inFieldOrder } from "../../contracts/lock-plan.ts";
 import { isBridged, type ModuleRef } from "../../contracts/module-ref.ts";
 import { formatDurationMs, formatRate } from "../../core/config/units.ts";
-import { impossible } from "../../core/errors.ts";
+import { invalidOptionsError } from "../../core/errors.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
-import { count } from "../../core/words.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
-import type { Handler } from "../../results/lock-schema.ts";
+import type { JobHandlerKind } from "../../results/lock-schema.ts";
 import { readCallOption } from "../call/call.ts";
 import { HOT_KEY_DEFAULTS, type LockValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
@@ -184,7 +184,9 @@ function planArms({ ack, usesDoneMarker = false, locks, control }: LockExperimen
 function refuseNamesakes(names: readonly string[]): void {
   const twice = names.find((name, index) => names.indexOf(name) !== index);
   if (twice === undefined) return;
-  throw impossible(`Two locks have the name ${twice}. Rename one of the files, or test the locks in separate runs.`);
+  throw invalidOptionsError(
+    `Two locks have the name ${twice}. Rename one of the files, or test the locks in separate runs.`,
+  );
 }
 
 function lockArm({ changedDefaults = [], ttlMs, ...lock }: LockChoice, look: boolean): PlannedArm {
@@ -321,10 +323,10 @@ function describeHotKeys(plan: LockPlan): string {
   const hotKeys = findHotKeys(plan);
   if (!hotKeys) return "";
   const [hold, retry] = [hotKeys.holdMs, hotKeys.retryAfterMs].map((ms) => formatDurationMs(ms));
-  return `, on ${count(hotKeys.count, "key")}, held for ${hold}, retried about ${retry} after a refusal`;
+  return `, on ${formatCountWithNoun(hotKeys.count, "key")}, held for ${hold}, retried about ${retry} after a refusal`;
 }
 
-const HANDLER_STEPS: Readonly<Record<Handler, string>> = {
+const HANDLER_STEPS: Readonly<Record<JobHandlerKind, string>> = {
   plain: "works without checking whether the job is already done",
   "redelivery check": "skips a job that was acknowledged or redelivered meanwhile",
   "done marker": 'skips a job that has a "done" marker, and sets the marker before the release',

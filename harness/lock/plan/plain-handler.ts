@@ -1,13 +1,13 @@
 // A lock is judged with the careful handler, which skips a job that is already done and marks its own job as done inside the lock.
 // The plain handler, `withLock(key, job)`, does neither. It gets the same jobs and faults, to show what the lock achieves alone.
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
-import type { Handler } from "../../results/lock-schema.ts";
+import type { JobHandlerKind } from "../../results/lock-schema.ts";
 
 /**
  * Names how the job handler under test avoids repeating a finished job: by asking the queue, by a "done" marker, or not at all
  * (`plain`).
  */
-export function handlerOf({ arms, usesDoneMarker }: LockPlan): Handler {
+export function handlerOf({ arms, usesDoneMarker }: LockPlan): JobHandlerKind {
   if (!arms.some(({ look }) => look)) return "plain";
   return usesDoneMarker ? "done marker" : "redelivery check";
 }

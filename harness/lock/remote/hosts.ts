@@ -1,10 +1,15 @@
 import { createServer, type Server, type Socket } from "node:net";
 import { deferred } from "../../core/deferred.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
-import { appendWhole } from "../../core/storage-error.ts";
+import { appendTextToFile } from "../../core/storage-error.ts";
 import { createFailureChannel } from "../../core/waiting.ts";
 import type { TriggerLine } from "../../faults/triggers.ts";
-import { type Alignment, alignClocks, clockErrorBoundNs, type RoundTrip } from "../../statistics/clock-alignment.ts";
+import {
+  alignClocks,
+  type ClockAlignment,
+  clockErrorBoundNs,
+  type RoundTrip,
+} from "../../statistics/clock-alignment.ts";
 import { exitWithoutJournal, type WorkerAssignment, type WorkerExit } from "../messages.ts";
 import type { RunServers } from "../run/run-servers.ts";
 import { connectProcess, type ProcessHandle, type WorkerProcessOptions } from "../run/worker-process.ts";
@@ -239,7 +244,7 @@ export class RemoteHosts {
     return child;
   }
 
-  private async aligned(host: Host): Promise<Alignment> {
+  private async aligned(host: Host): Promise<ClockAlignment> {
     const deadline = performance.now() + ALIGN_LIMIT_MS;
     for (;;) {
       if (Math.min(host.trips.length, this.ownTrips.length) >= FIRST_TRIPS) {
@@ -279,8 +284,8 @@ interface RemoteWorkerOptions {
   assignment: WorkerAssignment;
   modules: Record<string, SentModule>;
   now(): number;
-  aligned(): Promise<Alignment>;
-  bound(alignment: Alignment, fromNs: number): number;
+  aligned(): Promise<ClockAlignment>;
+  bound(alignment: ClockAlignment, fromNs: number): number;
 }
 
 /** A worker process of another host, as the orchestrator sees it. */
@@ -303,7 +308,7 @@ class RemoteWorker implements ProcessHandle {
    * `Channel`, which trusts its peer and calls any function by name: `wire.ts` validates each message to and from a host.
    */
   private readonly pendingSignals = new Map<number, { resolve(): void; reject(error: Error): void }>();
-  private alignment: Alignment | undefined;
+  private alignment: ClockAlignment | undefined;
   private readonly openedNs: number;
   private lastSignalId = 0;
   private isOver = false;
@@ -414,7 +419,7 @@ class RemoteWorker implements ProcessHandle {
 
   private record(text: string): void {
     try {
-      appendWhole(this.options.assignment.journalFile, text);
+      appendTextToFile(this.options.assignment.journalFile, text);
     } catch (error) {
       this.signal("SIGKILL");
       this.end(exitWithoutJournal(error));

@@ -1,15 +1,15 @@
 import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { duration } from "../../core/words.ts";
-import type { Advice } from "../../results/lock-schema.ts";
+import { formatNanoseconds } from "../../core/words.ts";
+import type { LockUsageAdvice } from "../../results/lock-schema.ts";
 import { mean, quantile, sorted } from "../../statistics/quantiles.ts";
-import { gatedMetrics, medianOf, roundsForComparison } from "../../statistics/significance.ts";
+import { countTestableMetrics, medianOf, roundsForComparison } from "../../statistics/significance.ts";
 import { sum } from "../../statistics/sums.ts";
 import { adviseCarefulHandler } from "../plan/plain-handler.ts";
 import type { RoundFacts } from "./round-facts.ts";
 
 /** Advice that follows from the measured times and the findings, each with its reason. */
-export function adviceOf(facts: readonly RoundFacts[], findings: readonly Finding[], plan: LockPlan): Advice {
+export function adviceOf(facts: readonly RoundFacts[], findings: readonly Finding[], plan: LockPlan): LockUsageAdvice {
   const controls = new Set(plan.arms.filter(({ role }) => role === "control").map(({ name }) => name));
   const ofLocks = facts.filter(({ arm }) => !controls.has(arm));
   const measured = ofLocks.some(({ holdsMs }) => holdsMs.length > 0) ? ofLocks : facts;
@@ -28,13 +28,13 @@ export function adviceOf(facts: readonly RoundFacts[], findings: readonly Findin
   return { ...ttl, lockWorthIt: worth, notes, roundsForComparison: roundsNeeded(facts) };
 }
 
-type Note = Advice["notes"][number];
+type Note = LockUsageAdvice["notes"][number];
 
 /**
  * Estimates whether jobs overlap often enough to need a lock. It reads only one lock's rounds, because all locks get the same jobs.
  * Keys differ between rounds, so the busiest key of any round counts.
  */
-function worthOf(facts: readonly RoundFacts[], jobTimesMs: readonly number[]): Advice["lockWorthIt"] {
+function worthOf(facts: readonly RoundFacts[], jobTimesMs: readonly number[]): LockUsageAdvice["lockWorthIt"] {
   const ofOneArm = facts.filter(({ arm }) => arm === facts[0]?.arm);
   const overMs = sum(ofOneArm, ({ loadNs }) => loadNs) / 1e6;
   const total = lockWorthIt({ jobTimesMs, jobsPerKey: ofOneArm.flatMap(({ jobsPerKey }) => jobsPerKey), overMs });
@@ -53,8 +53,8 @@ function ttlNotes({ jobTimeP999Ms, suggestedTtlMs }: ReturnType<typeof ttlAdvice
     {
       topic: "ttl",
       text:
-        `The ${kind} jobs held the lock for up to ${duration(jobTimeP999Ms * 1e6)}, including pauses. This run's TTL of ${duration(ttlMs * 1e6)} is ${relation} that duration. ` +
-        `For such jobs, use a TTL of ${duration(suggestedTtlMs * 1e6)} or more, or renew the lock while the job runs.`,
+        `The ${kind} jobs held the lock for up to ${formatNanoseconds(jobTimeP999Ms * 1e6)}, including pauses. This run's TTL of ${formatNanoseconds(ttlMs * 1e6)} is ${relation} that duration. ` +
+        `For such jobs, use a TTL of ${formatNanoseconds(suggestedTtlMs * 1e6)} or more, or renew the lock while the job runs.`,
     },
   ];
 }
@@ -113,7 +113,7 @@ function droppedNotes(ofLocks: readonly RoundFacts[]): Note[] {
   ];
 }
 
-function worthNotes({ product, worthIt, threshold, meanJobMs }: Advice["lockWorthIt"]): Note[] {
+function worthNotes({ product, worthIt, threshold, meanJobMs }: LockUsageAdvice["lockWorthIt"]): Note[] {
   if (worthIt !== false || product === null || meanJobMs === null) return [];
   return [
     {
@@ -133,7 +133,7 @@ function roundsNeeded(facts: readonly RoundFacts[]): number {
       responsesPerRound: medianOf(rounds.map(({ responsesNs }) => responsesNs.length)),
     };
   });
-  return roundsForComparison(gatedMetrics(arms));
+  return roundsForComparison(countTestableMetrics(arms));
 }
 
 /** If critical-section seconds times jobs per second is below this, two jobs hardly ever run concurrently. */
@@ -154,7 +154,7 @@ export function lockWorthIt({
   /** How many jobs each key had in the time `overMs`. */
   jobsPerKey: Iterable<number>;
   overMs: number;
-}): Advice["lockWorthIt"] {
+}): LockUsageAdvice["lockWorthIt"] {
   const meanJobMs = mean(jobTimesMs);
   let jobs = 0;
   let busiest = 0;

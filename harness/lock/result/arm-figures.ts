@@ -1,7 +1,7 @@
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
-import { remembered } from "../../core/remembered.ts";
-import { addFigures } from "../../results/add-figures.ts";
-import type { AcquirePoints, ArmFigures, ArmResult, SeriesPoint } from "../../results/lock-schema.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { mergeRoundMetrics } from "../../results/add-figures.ts";
+import type { AcquireChartPoints, ArmFigures, ArmResult, SeriesPoint } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { quantile, sorted, tailQuantile } from "../../statistics/quantiles.ts";
 import { summarizeEnqueueLag } from "../../statistics/starts.ts";
@@ -23,7 +23,7 @@ export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan:
     changedDefaults: arm.changedDefaults?.map((each) => ({ ...each })),
     ttlMs: arm.ttlMs,
     givenTtlMs: arm.role === "lock" ? findGivenTtlMs(facts, plan) : undefined,
-    ...addFigures(rounds),
+    ...mergeRoundMetrics(rounds),
     sendsTimeOfDay: sendsTimeOfDay(facts.map(({ index }) => index)),
     isWrapped: (plan.load.kind === "max" && facts.some(hasWrappedLock)) || undefined,
     starts: summarizeEnqueueLag(facts.flatMap(({ starts }) => starts)),
@@ -80,7 +80,7 @@ const MAX_CALLS = 1_200;
  * Downsamples the acquire calls for the latency chart: half of the points are the slowest calls, and half are spread evenly over the
  * rest.
  */
-function acquirePointsOf(facts: readonly RoundFacts[]): AcquirePoints {
+function acquirePointsOf(facts: readonly RoundFacts[]): AcquireChartPoints {
   const all = facts.flatMap(({ acquires, round, loadStartNs }) =>
     acquires.map((acquire) => ({ ...acquire, round, atMs: (acquire.atNs - loadStartNs) / 1e6 })),
   );
@@ -118,7 +118,7 @@ function seriesOf(facts: RoundFacts, stepMs: number): SeriesPoint[] {
   const acquires = new Map<number, number[]>();
   for (const { atNs, tookNs } of facts.acquires) {
     const step = stepOf(atNs);
-    remembered(acquires, step, () => []).push(tookNs);
+    getOrCompute(acquires, step, () => []).push(tookNs);
   }
   const lastOfLoad = Math.ceil(loadNs / 1e6 / stepMs) - 1;
   const last = Math.max(lastOfLoad, ...[offered, achieved, duplicates, acquires].flatMap((map) => [...map.keys()]));

@@ -1,6 +1,6 @@
 import { groupBy } from "../../core/collections.ts";
 import { capabilitiesOf, type Execution, isUnsuccessful, type RoundIndex } from "../../history/round-index.ts";
-import type { Contention } from "../../results/lock-schema.ts";
+import type { LockContentionMetrics } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { sum } from "../../statistics/sums.ts";
 import { type Hold, holdsOf, isGranted } from "../checks/holds.ts";
@@ -123,7 +123,7 @@ function splitVotes(tries: readonly AcquireAttempt[], holds: readonly Hold[]): n
   return votes;
 }
 
-export function contentionFigures(round: RoundContention): Contention {
+export function contentionFigures(round: RoundContention): LockContentionMetrics {
   const { waitsNs, nextGrantsNs, splitVotes, commandsOfHolds: commands, unseenDeadGrants, longestOrphanNs } = round;
   return {
     waits: summariseLatencies(waitsNs),

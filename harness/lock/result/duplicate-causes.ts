@@ -1,7 +1,7 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { faultWindows, intersects, reachesWorker } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
-import { LONG_JOB, UNKNOWN_CAUSE } from "../../results/lock-schema.ts";
+import { LONG_JOB_DUPLICATE_CAUSE, UNKNOWN_CAUSE } from "../../results/lock-schema.ts";
 import { addCountsByName } from "../../statistics/sums.ts";
 import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
 
@@ -12,7 +12,9 @@ export function countDuplicatesByCause(index: RoundIndex, plan: LockPlan): Recor
   const longestUs = plan.queue.name === "bullmq" ? Number.POSITIVE_INFINITY : plan.visibilityMs * 1e3;
   const longJobs = new Set(arrivals.filter(({ durationUs }) => durationUs > longestUs).map(({ job }) => job));
   const causes = duplicatesOf(index).map((duplicate) =>
-    longJobs.has(duplicate.job) ? LONG_JOB : (findFault(duplicate, plan.visibilityMs * 1e6) ?? UNKNOWN_CAUSE),
+    longJobs.has(duplicate.job)
+      ? LONG_JOB_DUPLICATE_CAUSE
+      : (findFault(duplicate, plan.visibilityMs * 1e6) ?? UNKNOWN_CAUSE),
   );
   return addCountsByName(causes.map((cause) => ({ [cause]: 1 })));
 }

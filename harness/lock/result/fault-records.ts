@@ -2,7 +2,7 @@ import type { ArmRound } from "../../contracts/check.ts";
 import { awaitsCommand, type PlannedFault } from "../../contracts/fault.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { PlannedArm } from "../../contracts/lock-plan.ts";
-import { oncePerObject } from "../../core/collections.ts";
+import { memoizePerObject } from "../../core/collections.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import { type FaultWindow, failedInjections, faultWindows, loadStartNs } from "../../history/fault-windows.ts";
 import { indexRound, type RoundIndex } from "../../history/round-index.ts";
@@ -123,6 +123,6 @@ export function recoveryOf(
 }
 
 /** The times of all grants of a round, in ns. */
-const grantTimesNs = oncePerObject((index: RoundIndex): readonly number[] =>
+const grantTimesNs = memoizePerObject((index: RoundIndex): readonly number[] =>
   index.armRound.events.filter(({ op, phase }) => op === "acquire" && phase === "ok").map(({ atNs }) => atNs),
 );

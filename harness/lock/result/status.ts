@@ -1,12 +1,12 @@
 import { findHotKeys, type LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy } from "../../core/collections.ts";
-import { count, duration } from "../../core/words.ts";
+import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { type FaultWindow, faultWindows, intersects, isInterruption } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
-import { MIN_BASELINE_EVIDENCE, powerOfCounts } from "../../results/add-figures.ts";
-import { groupByCause, type ShownFinding, sentence, timesText } from "../../results/causes.ts";
+import { assessStatisticalPower, MIN_BASELINE_DUPLICATES } from "../../results/add-figures.ts";
+import { formatOccurrenceCount, groupByCause, type ShownFinding, toSentence } from "../../results/causes.ts";
 import type { Status } from "../../results/common-schema.ts";
-import type { ArmResult, Bounds, Power } from "../../results/lock-schema.ts";
+import type { ArmResult, DuplicateRateBounds, StatisticalPower } from "../../results/lock-schema.ts";
 import { upperBound95 } from "../../statistics/intervals.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { Property } from "../../verdict/property.ts";
@@ -24,8 +24,8 @@ interface RunStatusInput {
   properties: readonly Property[];
   /** Reasons that make even tested properties inconclusive, such as a server that did not answer after the faults. */
   doubts: readonly InconclusiveReason[];
-  power: Power | null;
-  bounds: readonly Bounds[];
+  power: StatisticalPower | null;
+  bounds: readonly DuplicateRateBounds[];
   /** Why the run was interrupted. Undefined: it was not. */
   interrupted: string | undefined;
 }
@@ -40,12 +40,12 @@ export function decideRunStatus(input: RunStatusInput): {
   const doubts = [...input.doubts, ...(weak ? [{ property: "jobs", message: weak }] : [])];
   const properties = markInconclusive(
     input.properties,
-    doubts.map((doubt) => ({ ...doubt, message: sentence(doubt.message) })),
+    doubts.map((doubt) => ({ ...doubt, message: toSentence(doubt.message) })),
   );
   const failures = input.findings.filter(({ inherent }) => !inherent);
   if (input.interrupted !== undefined) {
     const found = failures.length > 0 ? ` Until then: ${listed(failures)}` : "";
-    return { properties, status: "interrupted", statusReason: `${sentence(input.interrupted)}${found}` };
+    return { properties, status: "interrupted", statusReason: `${toSentence(input.interrupted)}${found}` };
   }
   const status = verdictOf(properties);
   const messagesOf = (state: Property["state"]) =>
@@ -54,7 +54,7 @@ export function decideRunStatus(input: RunStatusInput): {
     failed: () => listed(failures) || messagesOf("violated"),
     unknown: () =>
       messagesOf("not tested") ||
-      sentence(input.doubts[0]?.message ?? "Only the baselines without a lock ran, so no lock was tested"),
+      toSentence(input.doubts[0]?.message ?? "Only the baselines without a lock ran, so no lock was tested"),
     passed: () => passedReason(input),
   };
   return { properties, status, statusReason: reasons[status]() };
@@ -62,7 +62,7 @@ export function decideRunStatus(input: RunStatusInput): {
 
 function listed(failures: readonly ShownFinding[]): string {
   return groupByCause(failures, findingClassOf)
-    .map((cause) => `${cause.arm}: ${cause.title}${timesText(cause)}.`)
+    .map((cause) => `${cause.arm}: ${cause.title}${formatOccurrenceCount(cause)}.`)
     .join(" ");
 }
 
@@ -91,23 +91,23 @@ export function whyUnderpowered({
 }
 
 /** Explains that the baseline had too few duplicates for a verdict, and how to get more. */
-function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Power, plan: LockPlan): string {
+function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: StatisticalPower, plan: LockPlan): string {
   const ranMs = plan.roundMs * plan.rounds.length;
-  const needs = `a verdict needs ${MIN_BASELINE_EVIDENCE.concurrentDuplicates} duplicated jobs, spread over at least ${MIN_BASELINE_EVIDENCE.faultWindows} faults`;
+  const needs = `a verdict needs ${MIN_BASELINE_DUPLICATES.concurrentDuplicates} duplicated jobs, spread over at least ${MIN_BASELINE_DUPLICATES.faultWindows} faults`;
   if (seen === 0) {
-    return `Without a lock, no job ran twice at the same time in ${duration(ranMs * 1e6)}. So a lock that does nothing would have passed too: ${needs}. ${adviseOnNoOverlap(plan)}`;
+    return `Without a lock, no job ran twice at the same time in ${formatNanoseconds(ranMs * 1e6)}. So a lock that does nothing would have passed too: ${needs}. ${adviseOnNoOverlap(plan)}`;
   }
-  const forCount = MIN_BASELINE_EVIDENCE.concurrentDuplicates / seen;
-  const forWindows = MIN_BASELINE_EVIDENCE.faultWindows / Math.max(1, faultWindows);
+  const forCount = MIN_BASELINE_DUPLICATES.concurrentDuplicates / seen;
+  const forWindows = MIN_BASELINE_DUPLICATES.faultWindows / Math.max(1, faultWindows);
   const needed = Math.ceil((ranMs * Math.max(forCount, forWindows, 1) * DURATION_FACTOR) / 1000);
   return (
-    `Without a lock, only ${seen} job${seen === 1 ? "" : "s"} ran twice at the same time, during ${count(faultWindows, "fault")}: ${needs}. ` +
+    `Without a lock, only ${seen} job${seen === 1 ? "" : "s"} ran twice at the same time, during ${formatCountWithNoun(faultWindows, "fault")}: ${needs}. ` +
     `\`--duration ${needed}s\` should be enough.`
   );
 }
 
 function adviseOnNoOverlap({ roundMs, visibilityMs, profile, queue, usesDoneMarker }: LockPlan): string {
-  const timeout = `the visibility timeout of ${duration(visibilityMs * 1e6)}`;
+  const timeout = `the visibility timeout of ${formatNanoseconds(visibilityMs * 1e6)}`;
   if (roundMs < 2 * visibilityMs)
     return `The rounds leave little time for a redelivery after ${timeout}. Use a longer --duration.`;
   if (queue.name === "bullmq" && !usesDoneMarker && queue.options?.stalledIntervalMs === undefined)
@@ -128,11 +128,11 @@ function passedReason({ plan, arms, bounds }: RunStatusInput): string {
   if (findHotKeys(plan)) return "No faults were injected. `harness matrix` shows which faults a lock survives.";
   if (isPerformanceOnly(plan)) {
     const tookLonger = arms.some(({ role, jobs }) => role === "control" && jobs.duplicated > 0);
-    const why = ` Some jobs took longer than the visibility timeout of ${duration(plan.visibilityMs * 1e6)}. The queue delivered them again, and without a lock they ran twice.`;
+    const why = ` Some jobs took longer than the visibility timeout of ${formatNanoseconds(plan.visibilityMs * 1e6)}. The queue delivered them again, and without a lock they ran twice.`;
     return `No faults were injected, so this run measures only performance and says nothing about safety.${tookLonger ? why : ""}`;
   }
   const windows = Math.min(...bounds.map(({ faultWindows }) => faultWindows.n));
-  return `No violation was found in ${count(windows, "fault window")} (periods with an active fault). \`harness explore\` tests hundreds of schedules in ten seconds.`;
+  return `No violation was found in ${formatCountWithNoun(windows, "fault window")} (periods with an active fault). \`harness explore\` tests hundreds of schedules in ten seconds.`;
 }
 
 export function isPerformanceOnly({ rounds, load }: LockPlan): boolean {
@@ -140,7 +140,7 @@ export function isPerformanceOnly({ rounds, load }: LockPlan): boolean {
 }
 
 /** Measures the test's power from the baseline: how many jobs ran twice concurrently, and during how many faults. */
-export function statisticalPowerOf(control: readonly RoundIndex[]): Power {
+export function statisticalPowerOf(control: readonly RoundIndex[]): StatisticalPower {
   let concurrentDuplicatesInControl = 0;
   let faultWindowsHit = 0;
   for (const index of control) {
@@ -148,14 +148,14 @@ export function statisticalPowerOf(control: readonly RoundIndex[]): Power {
     concurrentDuplicatesInControl += concurrent.length;
     faultWindowsHit += countHit(judgedFaults(index), concurrent);
   }
-  return powerOfCounts({ concurrentDuplicatesInControl, faultWindows: faultWindowsHit });
+  return assessStatisticalPower({ concurrentDuplicatesInControl, faultWindows: faultWindowsHit });
 }
 
 /**
  * Computes 95% upper confidence bounds for a lock's duplicate rate: per job, per job that ran during a fault, and per period with an
  * active fault.
  */
-export function duplicateRateBounds(arm: string, rounds: readonly RoundIndex[]): Bounds {
+export function duplicateRateBounds(arm: string, rounds: readonly RoundIndex[]): DuplicateRateBounds {
   const perRound = rounds.map((index) => {
     const blamed = duplicatesOf(index).filter((duplicate) => duplicate.class !== "inherent");
     const faults = joinOverlapping(judgedFaults(index));

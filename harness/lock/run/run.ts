@@ -3,7 +3,7 @@ import { join } from "node:path";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { deferred } from "../../core/deferred.ts";
 import { isBuiltIn } from "../../core/folders.ts";
-import { makeFolders, writing } from "../../core/storage-error.ts";
+import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { JOURNALS_FOLDER } from "../../history/journal.ts";
 import type { ArmRoundPhase } from "./arm-round.ts";
@@ -69,7 +69,7 @@ function occupy(set: ServerSet, work: Promise<void>): void {
  */
 export async function runRounds(options: RunRoundsOptions): Promise<void> {
   const { plan, folder, moreTrials } = options;
-  writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
+  withStorageErrors(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
   const plannedRounds = orderArmRounds(plan, options.isConcurrent);
   if (plannedRounds.length === 0) throw new Error("the plan has no rounds");
   options.hosts?.begin(options.servers, options.startedAtMonotonicNs);

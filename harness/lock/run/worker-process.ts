@@ -1,19 +1,19 @@
 import { isBridged } from "../../contracts/module-ref.ts";
-import { Channel, type Port } from "../../core/channel.ts";
+import { Channel, type RpcPort } from "../../core/channel.ts";
 import { deferred } from "../../core/deferred.ts";
 import { HarnessError, lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { requireSignals } from "../../core/platform.ts";
 import { waitForProcessState } from "../../core/process-state.ts";
-import { blankSecrets } from "../../core/secrets.ts";
+import { redactSecrets } from "../../core/secrets.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import { killGroupOf } from "../../core/supervisor/process-identity.ts";
-import { createFailureChannel, withinTime } from "../../core/waiting.ts";
+import { killProcessGroup } from "../../core/supervisor/process-identity.ts";
+import { awaitWithTimeout, createFailureChannel } from "../../core/waiting.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
-import { sumsOf } from "../../statistics/sums.ts";
+import { sumFields } from "../../statistics/sums.ts";
 import type { CallCounts } from "../benchmark/count-calls.ts";
 import type { Leaks } from "../benchmark/leaks.ts";
 import type { CallSchedule, TimedCycle } from "../benchmark/time-calls.ts";
@@ -76,7 +76,7 @@ export interface WorkerProcessOptions {
 export interface ProcessHandle {
   readonly pid: number | undefined;
   readonly exited: Promise<WorkerExit>;
-  readonly port: Pick<Port, "send" | "onMessage">;
+  readonly port: Pick<RpcPort, "send" | "onMessage">;
   signal(name: "SIGKILL" | "SIGTERM" | "SIGCONT"): void;
   /** SIGSTOP. Resolves once the process is seen stopped. */
   stop(): Promise<void>;
@@ -213,7 +213,7 @@ export function startLocalProcess(supervisor: Supervisor, hostName?: string): Pr
   let stderr = "";
   child.stderr?.setEncoding("utf8").on("data", (chunk: string) => {
     // Redact secrets before truncating, because a partial password would not be recognized.
-    stderr = blankSecrets(stderr + chunk).slice(-STDERR_TAIL);
+    stderr = redactSecrets(stderr + chunk).slice(-STDERR_TAIL);
   });
   const exited = new Promise<WorkerExit>((resolve) => {
     // `close` comes after all output of the process has been read.
@@ -228,9 +228,9 @@ export function startLocalProcess(supervisor: Supervisor, hostName?: string): Pr
     onTrigger: () => {},
     // Signal the whole process group, which includes any bridge to another language. SIGTERM spares the bridge, because the worker
     // needs it to finish its jobs.
-    signal: (name) => (name === "SIGTERM" ? void child.kill(name) : killGroupOf(child, name)),
+    signal: (name) => (name === "SIGTERM" ? void child.kill(name) : killProcessGroup(child, name)),
     async stop() {
-      killGroupOf(child, "SIGSTOP");
+      killProcessGroup(child, "SIGSTOP");
       await waitForProcessState(pid, "stopped");
     },
   };
@@ -242,7 +242,7 @@ export function startLocalProcess(supervisor: Supervisor, hostName?: string): Pr
 }
 
 export function connectProcess(host: ProcessHandle): ConnectedProcess {
-  const port: Port = {
+  const port: RpcPort = {
     ...host.port,
     onClose: (listener) => void host.exited.then((exit) => listener(recordingFailure(exit) ?? new WorkerEnded(exit))),
   };
@@ -260,7 +260,7 @@ export function connectProcess(host: ProcessHandle): ConnectedProcess {
  */
 async function answered<Value>(call: Promise<Value>, limitMs = ANSWER_LIMIT_MS): Promise<Value> {
   try {
-    return await withinTime(limitMs, call, () => {
+    return await awaitWithTimeout(limitMs, call, () => {
       throw new NoAnswer(limitMs);
     });
   } catch (error) {
@@ -506,7 +506,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
       for (const process of processes) {
         const begun = process.takeJobs(triggersFor(process.assignment.worker));
         // Wait for each worker to subscribe to the job queue before starting the next, except with `--rate max`, which has no queue.
-        if (process.assignment.plan.load.kind !== "max") await withinTime(IN_TURN_MS, begun, () => {});
+        if (process.assignment.plan.load.kind !== "max") await awaitWithTimeout(IN_TURN_MS, begun, () => {});
       }
     },
     timePings: async (schedule) => (await processOf(1).timePings?.(schedule)) ?? [],
@@ -517,7 +517,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
     timeJobs: (schedule) => Promise.all(processes.flatMap((process) => process.timeJobs?.(schedule) ?? [])),
     async countCalls() {
       const counts = await Promise.all(processes.flatMap((process) => process.countCalls?.() ?? []));
-      return sumsOf(counts, "acquires", "releases");
+      return sumFields(counts, "acquires", "releases");
     },
     onTrigger(listener) {
       triggerListener = listener;

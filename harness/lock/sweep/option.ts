@@ -1,5 +1,5 @@
 import { didYouMean } from "../../core/config/nearest.ts";
-import { type ValueType, whole } from "../../core/config/option.ts";
+import { integerParser, type OptionValueParser } from "../../core/config/option.ts";
 import { parseRate, UnitError } from "../../core/config/units.ts";
 import { SWEPT_OPTIONS, type SweptOption } from "../../results/lock-schema.ts";
 
@@ -19,8 +19,8 @@ const EXAMPLES: Readonly<Record<SweptOption, string>> = {
 };
 
 const parsers: Readonly<Record<SweptOption, (text: string) => number>> = {
-  workers: whole({ max: MAX_WORKERS }).parse,
-  keys: whole().parse,
+  workers: integerParser({ max: MAX_WORKERS }).parse,
+  keys: integerParser().parse,
   rate(text) {
     const rate = parseRate(text);
     if (rate === "max")
@@ -31,7 +31,7 @@ const parsers: Readonly<Record<SweptOption, (text: string) => number>> = {
   },
 };
 
-export const sweep: ValueType<WrittenSweep> = {
+export const sweep: OptionValueParser<WrittenSweep> = {
   argument: "rate|NAME=LIST",
   parse(written) {
     const [, name = "", list] = /^\s*([^=]*?)\s*(?:=(.*))?$/s.exec(written) ?? [];

@@ -1,6 +1,6 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { SweepPoint, SweptOption } from "../../results/lock-schema.ts";
-import { findKnee, groupByArm } from "../../results/sweep.ts";
+import { findSaturationPoint, groupSweepPointsByLock } from "../../results/sweep.ts";
 
 /** One step of a sweep: an ordinary run at one value, with its own plan. */
 export interface SweepStep {
@@ -50,7 +50,7 @@ export const roundMsForJobs = (points: readonly SweepPoint[]): number =>
 /** Chooses a sweep's next step from the results so far. Undefined once the sweep is complete. */
 export function nextStep(sweep: PlannedSweep, points: readonly SweepPoint[]): SweepStep | undefined {
   if (points.length === 0) return sweep.first;
-  const wanted = [...groupByArm(points)].flatMap(([arm, own]) => {
+  const wanted = [...groupSweepPointsByLock(points)].flatMap(([arm, own]) => {
     const value = sweep.values ? sweep.values[own.length] : nextRate(own, sweep.first.value);
     return value === undefined ? [] : [{ arm, value, own }];
   });
@@ -69,7 +69,7 @@ export function nextStep(sweep: PlannedSweep, points: readonly SweepPoint[]): Sw
  * sweeps are measured at the same rates. Example: 250, 500, 1,000 (overloaded), 707, 841 (overloaded), 771.
  */
 function nextRate(points: readonly SweepPoint[], firstRate: number): number | undefined {
-  const { heldPerSecond: held, failedPerSecond: failed } = findKnee(points);
+  const { heldPerSecond: held, failedPerSecond: failed } = findSaturationPoint(points);
   const eighths = (rate: number) => Math.round(8 * Math.log2(rate / firstRate));
   const rateAt = (place: number) => Number((firstRate * 2 ** (place / 8)).toPrecision(3));
   if (failed === null) return held !== null && 2 * held <= HIGHEST_RATE ? rateAt(eighths(held) + 8) : undefined;

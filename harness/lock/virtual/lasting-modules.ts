@@ -1,9 +1,9 @@
 import { statSync } from "node:fs";
 import { basename, join } from "node:path";
-import { onDisk } from "../../core/disk.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
 import { listFolder } from "../../core/env-files.ts";
-import { remembered } from "../../core/remembered.ts";
-import { peekJson } from "../../core/text-file.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { tryReadJsonFile } from "../../core/text-file.ts";
 import { listImports, readSource } from "../call/imports.ts";
 
 /**
@@ -21,10 +21,10 @@ const byFile = new Map<string, boolean>();
 
 /** True: the file is slow to evaluate and holds no state of a lock, so the processes of one worker may share it. */
 export const isCachedAcrossProcesses = (file: string): boolean =>
-  remembered(byFile, file, () => {
+  getOrCompute(byFile, file, () => {
     const folder = PACKAGE_FOLDER.exec(file)?.[0];
     if (folder === undefined) return validatesSettings(file);
-    return remembered(byFolder, folder, () => onDisk(() => !concernsLocks(folder) && isLarge(folder)));
+    return getOrCompute(byFolder, folder, () => withRealFileSystem(() => !concernsLocks(folder) && isLarge(folder)));
   });
 
 const SETTINGS_FILE = /\b(env|environment|config|settings)\b[^/]*(\/[^/]+)?$/;
@@ -46,13 +46,13 @@ function validatesSettings(file: string): boolean {
 }
 
 function concernsLocks(folder: string): boolean {
-  const { name, keywords, dependencies, peerDependencies } = Object(peekJson(join(folder, "package.json")));
+  const { name, keywords, dependencies, peerDependencies } = Object(tryReadJsonFile(join(folder, "package.json")));
   const clients = Object.keys({ ...dependencies, ...peerDependencies }).filter((other) => !other.includes("/"));
   return OF_LOCKS.test([name, keywords, clients].join());
 }
 
 function isLarge(root: string): boolean {
-  const { dependencies = {} } = Object(peekJson(join(root, "package.json")));
+  const { dependencies = {} } = Object(tryReadJsonFile(join(root, "package.json")));
   if (Object.keys(dependencies).length > MANY_DEPENDENCIES) return true;
   let bytes = 0;
   const folders = [root];

@@ -1,12 +1,12 @@
 import { realpathSync } from "node:fs";
 import { createRequire, syncBuiltinESMExports } from "node:module";
 import { setImmediate } from "node:timers/promises";
-import { onDisk } from "../../core/disk.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
 import { UnavailableError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { exportedFunction, loadModule } from "../../core/load-module.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { VirtualNetwork } from "../../simulation/net/network.ts";
 import { reportProgress } from "../../simulation/process/progress.ts";
 import { Loader, type LoaderHost, prepareLoader, SLOW_TO_LOAD } from "../../simulation/scene/loader.ts";
@@ -57,11 +57,11 @@ const ALSO_SHARED = /[/\\]node_modules[/\\](holdfast|redis3|msgpackr)[/\\]/;
 const host: LoaderHost = {
   isShared: (file) => isHoldfastFile(file) || SLOW_TO_LOAD.test(file) || ALSO_SHARED.test(file),
   // Node's ES module loader bypasses `node:fs`, so it cannot use descriptors from the in-memory file system.
-  outside: onDisk,
+  outside: withRealFileSystem,
   provided: {
     // The `holdfast` library is loaded lazily, because it is slow to load and few locks import it.
     get holdfast(): unknown {
-      return onDisk(() => createRequire(import.meta.url)(builtFile("harness/api/library.js")));
+      return withRealFileSystem(() => createRequire(import.meta.url)(builtFile("harness/api/library.js")));
     },
   },
   global: globalThis,
@@ -77,7 +77,7 @@ function createOwnHost(): LoaderHost {
   const outside: LoaderHost["outside"] = (work) => {
     // Reset the infinite-loop watchdog, because transpiling a large application for the first time can exceed its time limit.
     reportProgress();
-    return onDisk(work);
+    return withRealFileSystem(work);
   };
   return withTransports({ ...host, outside, global: ownGlobals, isLasting: isCachedAcrossProcesses });
 }
@@ -106,7 +106,7 @@ export async function loadModuleCopies(
   ownHost ??= createOwnHost();
   withoutEncryption();
   syncBuiltinESMExports();
-  for (const file of own) onDisk(() => loadPolyfills(file));
+  for (const file of own) withRealFileSystem(() => loadPolyfills(file));
   const variables = await chooseRedisEnv(paths.lock);
   const loaded: LoadWorkloads[] = [];
   while (loaded.length < workers)
@@ -122,7 +122,7 @@ async function copyLibrariesOfBuiltIns(): Promise<void> {
 
 /** Requires the current simulated process's own copy of a library. */
 export function requireInProcess(file: string): unknown {
-  return remembered(libraryLoaders, currentSimulation().time.current, () => new Loader(host)).require(file, file);
+  return getOrCompute(libraryLoaders, currentSimulation().time.current, () => new Loader(host)).require(file, file);
 }
 
 interface Copy {
@@ -219,7 +219,7 @@ async function observeLoad(path: string, copy: Copy, loadAll: LoadWorkloads): Pr
 async function load({ lock, call, job, queue }: Paths, loader: Loader): Promise<Workloads> {
   const loadCopy = (path: string) =>
     builtIns.get(path) ??
-    loadModule(path, (file) => loader.load(remembered(realPaths, file, () => realpathSync(file))));
+    loadModule(path, (file) => loader.load(getOrCompute(realPaths, file, () => realpathSync(file))));
   return {
     createLock: createLockOf(await loadCopy(lock), lock, call, openProject(lock, loader)),
     createConsumer: queue === undefined ? noQueue : exportedFunction(await loadCopy(queue), "createConsumer", queue),

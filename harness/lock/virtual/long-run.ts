@@ -1,8 +1,8 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { addFigures } from "../../results/add-figures.ts";
-import { uniteFindings } from "../../results/causes.ts";
+import { mergeRoundMetrics } from "../../results/add-figures.ts";
+import { mergeFindingLists } from "../../results/causes.ts";
 import type { ArmFigures, ArmResult, Latency, LockResult } from "../../results/lock-schema.ts";
-import { addCounts } from "../../results/unite-rounds.ts";
+import { mergeDuplicateStatistics } from "../../results/unite-rounds.ts";
 import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
 import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
@@ -49,10 +49,10 @@ export function addPartResult(parts: LockResult[], part: LockResult): void {
   const { status, statusReason, properties, power, bounds, removed, warnings } = part;
   const takesOver = last !== first;
   const arms = part.arms.map((arm, index) => {
-    const sum = takesOver ? addFigures([last.arms[index]!, arm]) : arm;
+    const sum = takesOver ? mergeRoundMetrics([last.arms[index]!, arm]) : arm;
     return { ...withLatencies(arm, sum), rounds: [], series: [], acquires: undefined };
   });
-  const findings = uniteFindings(takesOver ? [last.findings, part.findings] : [part.findings]);
+  const findings = mergeFindingLists(takesOver ? [last.findings, part.findings] : [part.findings]);
   if (takesOver) Object.assign(last, { findings: [], arms: last.arms.map((arm) => withLatencies(arm, undefined)) });
   parts.push({ ...first, status, statusReason, properties, power, bounds, removed, warnings, findings, arms });
 }
@@ -84,15 +84,15 @@ export function mergePartResults(parts: readonly LockResult[], { plan, planned, 
   const shown = parts.findLast(({ status }) => status === "failed") ?? first;
   const whole = {
     ...shown,
-    ...addCounts(parts),
+    ...mergeDuplicateStatistics(parts),
     seed: plan.seed,
     parts: { planned, done: parts.length, shown: parts.indexOf(shown) + 1 },
     trials: first.trials,
     warnings: [...new Set(parts.flatMap(({ warnings }) => warnings))],
-    findings: uniteFindings([shown, ...parts.filter((part) => part !== shown)].map(({ findings }) => findings)),
+    findings: mergeFindingLists([shown, ...parts.filter((part) => part !== shown)].map(({ findings }) => findings)),
     arms: shown.arms.map((arm, index) => {
       const figures = parts.map(({ arms }) => arms[index]!);
-      return { ...arm, ...addFigures(figures) };
+      return { ...arm, ...mergeRoundMetrics(figures) };
     }),
   };
   // One segment of a long simulation may have too few no-lock duplicates for a verdict, so these are summed over all segments. A

@@ -5,7 +5,7 @@ import { runInNewContext } from "node:vm";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { HistoryEvent, HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
@@ -124,7 +124,7 @@ export class SimulationServer {
       job: job.path,
       queue: usesSimulatedQueue(plan) ? undefined : queue.path,
     };
-    const { loaded, startProcess } = remembered(
+    const { loaded, startProcess } = getOrCompute(
       this.copies,
       JSON.stringify([paths, lock.options, plan.hasOwnHosts]),
       () => {

@@ -1,4 +1,4 @@
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { type ArmedTrigger, createTriggers, type TriggerLine, type Triggers } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
 import type { VirtualNetwork } from "../../simulation/net/network.ts";
@@ -97,7 +97,7 @@ export function startSimulatedWorker(
       },
     );
     const { lock } = connected;
-    const detail = remembered(knownFacts, startProcess, () => ({ simulated: true as const, ...lockFactsOf(lock) }));
+    const detail = getOrCompute(knownFacts, startProcess, () => ({ simulated: true as const, ...lockFactsOf(lock) }));
     journal.record({ op: "worker", phase: "info", outcome: "ready", detail });
     return worker === 1 ? (inferKeyTemplates(lock) ?? null) : null;
   }

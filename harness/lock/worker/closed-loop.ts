@@ -3,7 +3,7 @@ import type { AcquireOutcome, ReleaseOutcome } from "../../contracts/lock-adapte
 import type { HotKeys, LockPlan } from "../../contracts/lock-plan.ts";
 import { messageOf } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import { blankSecrets } from "../../core/secrets.ts";
+import { redactSecrets } from "../../core/secrets.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { DeliveryFields } from "../../history/journal.ts";
 import { lockName } from "../plan/lock-name.ts";
@@ -130,7 +130,7 @@ async function tryAcquire(worker: ConnectedWorker, cycle: Cycle): Promise<string
     return answer.token;
   }
   if (answer.outcome !== "refused") journal.record({ ...entry, error: messageOf(answer.error) }, cycle);
-  else journal.record({ ...entry, ...(answer.reason && { detail: { reason: blankSecrets(answer.reason) } }) }, cycle);
+  else journal.record({ ...entry, ...(answer.reason && { detail: { reason: redactSecrets(answer.reason) } }) }, cycle);
   return undefined;
 }
 

@@ -4,7 +4,7 @@ import type { Job } from "../../contracts/job.ts";
 import type { CreateLock, LockNode, LostListener } from "../../contracts/lock-adapter.ts";
 import type { QueueConsumer, QueueContext, QueueModule } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
-import { LATE, withinWait } from "../../core/waiting.ts";
+import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import type { ArmedTrigger, Triggers } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal } from "../../history/journal.ts";
@@ -173,7 +173,7 @@ export async function connectWorker(
       const closed = callAsPromise(() => lock.close()).catch((error: unknown) => {
         journal.record({ op: "sample", phase: "info", detail: { closeError: messageOf(error) } });
       });
-      if ((await withinWait(CLOSE_LIMIT_MS, closed)) === LATE) {
+      if ((await awaitWithIdleTimeout(CLOSE_LIMIT_MS, closed)) === TIMED_OUT) {
         journal.record({ op: "sample", phase: "info", detail: { closingForMs: CLOSE_LIMIT_MS } });
       }
       for (const { witness } of handlers) witness.close();

@@ -3,5 +3,5 @@ import { installWallClock } from "../../faults/wall-clock.ts";
 
 const clock = installWallClock();
 const { serveOrchestrator } = await import("./lock-worker.ts");
-(await import("../../core/env-files.ts")).learnProjectSecrets(process.cwd());
+(await import("../../core/env-files.ts")).registerEnvFileSecrets(process.cwd());
 serveOrchestrator(clock);

@@ -8,8 +8,8 @@ import type {
 } from "../../contracts/lock-adapter.ts";
 import type { Delivery, DeliveryGoneError } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
-import { blankSecrets } from "../../core/secrets.ts";
-import { withinTime } from "../../core/waiting.ts";
+import { redactSecrets } from "../../core/secrets.ts";
+import { awaitWithTimeout } from "../../core/waiting.ts";
 import type { Triggers } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
 import type { DeliveryFields, Journal, JournalEntry } from "../../history/journal.ts";
@@ -141,7 +141,7 @@ async function acquire(delivery: Delivery, tools: ExecutionTools, record: Record
   }
   if (outcome.outcome === "refused") {
     const { reason } = outcome;
-    const detail = { tookNs, reason: reason ? blankSecrets(reason) : undefined };
+    const detail = { tookNs, reason: reason ? redactSecrets(reason) : undefined };
     record({ atNs, op: "acquire", phase: "fail", outcome: "refused", detail });
     await skip(reason === "done" ? "done" : "refused", delivery, tools, record);
     return undefined;
@@ -344,7 +344,7 @@ async function acknowledgeUntil(
     const remainingMs = (deadlineNs - journal.now()) / 1e6;
     if (remainingMs <= 0) break;
     try {
-      await withinTime(remainingMs, delivery.ack(), () => {
+      await awaitWithTimeout(remainingMs, delivery.ack(), () => {
         throw new Error(`no confirmation within ${Math.round(remainingMs)} ms`);
       });
       record({ op: "ack", phase: "ok" });

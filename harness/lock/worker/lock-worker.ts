@@ -17,9 +17,13 @@ import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltIn } from "../../core/folders.ts";
 import { exportedFunction } from "../../core/load-module.ts";
-import { type ConnectOverride, type Destination, interceptConnect } from "../../core/own-servers/intercept-connect.ts";
-import { keepSecret } from "../../core/secrets.ts";
-import { LATE, withinWait } from "../../core/waiting.ts";
+import {
+  type ConnectDestination,
+  type ConnectOverride,
+  interceptConnect,
+} from "../../core/own-servers/intercept-connect.ts";
+import { registerSecret } from "../../core/secrets.ts";
+import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
@@ -83,7 +87,7 @@ export class LockWorker {
 
   /** Loads the plan's modules without connecting. The user's lock may connect while it loads, so it is deferred to `connect`. */
   async load(assignment: WorkerAssignment): Promise<void> {
-    for (const { password } of [...assignment.lockNodes, assignment.queueNode]) keepSecret(password);
+    for (const { password } of [...assignment.lockNodes, assignment.queueNode]) registerSecret(password);
     endRedirection();
     const { lock } = assignment.arm;
     const workloads = isBuiltIn(lock) || isBridged(lock) ? await loadWorkloads(assignment) : undefined;
@@ -146,8 +150,8 @@ export class LockWorker {
       connectReference: () => connectReference(assignment.lockNodes[0]!, journal),
       breach: ({ message }) => this.reportBreach(message),
     });
-    const connected = await withinWait(limitMs, connecting);
-    if (connected === LATE) {
+    const connected = await awaitWithIdleTimeout(limitMs, connecting);
+    if (connected === TIMED_OUT) {
       throw new Error(
         `createLock() in ${assignment.arm.lock.path} had not returned after ${limitMs / 1_000} s. ` +
           "Look for a promise that never resolves, or a connection that it waits for",
@@ -331,24 +335,24 @@ async function tryOnce(
 ): Promise<string | undefined> {
   const { path } = arm.lock;
   const acquired = callAsPromise(() => lock.acquire(key, plan.ttlMs, { signal: new AbortController().signal }));
-  const outcome = await withinWait(
+  const outcome = await awaitWithIdleTimeout(
     TRY_LIMIT_MS,
     acquired.catch((error: unknown): AcquireOutcome => ({ outcome: "failed", error })),
   );
   const given = `although its Redis (${lockNodes.map(({ host, port }) => `${host}:${port}`).join(", ")}) is reachable`;
-  if (outcome === LATE) {
+  if (outcome === TIMED_OUT) {
     throw new Error(
       `acquire() in ${path} had not returned after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves, or for a ` +
         `client that connects to another address: give it the node's \`host\`, \`port\` and \`tls\`, ${AS_IOREDIS_DOES}.`,
     );
   }
-  if (lockNodes[0]?.cluster) await withinWait(TRY_LIMIT_MS, refuseSingleNodeClient(lock, path, plan.ttlMs));
+  if (lockNodes[0]?.cluster) await awaitWithIdleTimeout(TRY_LIMIT_MS, refuseSingleNodeClient(lock, path, plan.ttlMs));
   if (outcome.outcome === "granted") {
-    const released = await withinWait(
+    const released = await awaitWithIdleTimeout(
       TRY_LIMIT_MS,
       callAsPromise(() => lock.release(key, outcome.token)).catch((error: unknown) => ({ error })),
     );
-    if (released === LATE) {
+    if (released === TIMED_OUT) {
       throw new Error(
         `release() in ${path} had not returned after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves.`,
       );
@@ -535,7 +539,7 @@ export function markConnections(mark: ClientMark): void {
  * Sets the port or source address by which the fault proxy identifies this worker. Returns undefined for a connection that does not
  * go to the proxy.
  */
-function applyMark(mark: ClientMark, { port, localAddress }: Destination): ConnectOverride {
+function applyMark(mark: ClientMark, { port, localAddress }: ConnectDestination): ConnectOverride {
   if ("ownPorts" in mark) {
     const own = mark.ownPorts[Number(port)];
     return own === undefined ? undefined : { to: { port: own } };

@@ -3,7 +3,7 @@ import { dirname, join, resolve } from "node:path";
 import { globSync } from "tinyglobby";
 import { parse as parseYaml } from "yaml";
 import { messageOf, UsageError } from "../../core/errors.ts";
-import { parseJson, peekJson, readTextFile } from "../../core/text-file.ts";
+import { parseJson, readTextFile, tryReadJsonFile } from "../../core/text-file.ts";
 
 // What npm, pnpm and yarn would run. They cannot run in a simulation themselves, because they start processes.
 
@@ -90,7 +90,7 @@ const listFoldersUpward = (folder: string): string[] =>
 
 function findWorkspaces(cwd: string): { root: string; patterns: string[] } {
   for (const root of listFoldersUpward(cwd)) {
-    const declared = readPnpmWorkspace(root) ?? Object(peekJson(join(root, "package.json"))).workspaces;
+    const declared = readPnpmWorkspace(root) ?? Object(tryReadJsonFile(join(root, "package.json"))).workspaces;
     const patterns: unknown = Object(declared).packages ?? declared;
     if (Array.isArray(patterns)) return { root, patterns: patterns.map(String) };
   }
@@ -112,7 +112,7 @@ function selectPackage(selector: string, cwd: string): string {
   const manifests = patterns.map((pattern) => `${pattern.replace(/\/$/, "")}/package.json`);
   const packages = globSync(manifests, { cwd: root, absolute: true, ignore: ["**/node_modules/**"] })
     .sort()
-    .map((path) => ({ folder: dirname(path), name: String(Object(peekJson(path)).name ?? dirname(path)) }));
+    .map((path) => ({ folder: dirname(path), name: String(Object(tryReadJsonFile(path)).name ?? dirname(path)) }));
   const exact = packages.filter(({ name, folder }) => name === selector || folder === resolve(cwd, selector));
   const matches = exact.length > 0 ? exact : packages.filter(({ name }) => name.replace(/^@.*\//, "") === selector);
   if (matches.length === 1) return matches[0]!.folder;

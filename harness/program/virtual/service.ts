@@ -1,11 +1,11 @@
 import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { Sim } from "../../contracts/simulation.ts";
-import { onDisk } from "../../core/disk.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
 import { listRedisDatabases } from "../../core/own-servers/addresses.ts";
-import { findOwnAddresses, redirectAddresses } from "../../core/own-servers/own-servers.ts";
-import { remembered } from "../../core/remembered.ts";
+import { findUserServerAddresses, redirectAddresses } from "../../core/own-servers/own-servers.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { MAIN_DATABASE, SUPERUSER } from "../../postgres/address.ts";
 import type { CommandLine } from "../../simulation/redis/model.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
@@ -150,7 +150,9 @@ export class Service {
         jobOptions: chooseJobOptions(plan),
         databases:
           plan.work.from === "bullmq"
-            ? listRedisDatabases(onDisk(() => this.redirectRedis(listCommands(plan), this.makeEnvironment(0).env)))
+            ? listRedisDatabases(
+                withRealFileSystem(() => this.redirectRedis(listCommands(plan), this.makeEnvironment(0).env)),
+              )
             : [],
         require: (
           (loader) => (path: string) =>
@@ -272,8 +274,9 @@ export class Service {
     const { scene, file: from } = this.place;
     const { env: given, fill } = this.makeEnvironment(worker);
     const [words, variables] = [command.map(fill), { ...given, ...more }];
-    const read = () => onDisk(() => readNodeCommand(words, dirname(from), this.redirectRedis(words, variables)));
-    const { file, args, preloads, env, cwd } = remembered(commands, JSON.stringify([words, variables, from]), read);
+    const read = () =>
+      withRealFileSystem(() => readNodeCommand(words, dirname(from), this.redirectRedis(words, variables)));
+    const { file, args, preloads, env, cwd } = getOrCompute(commands, JSON.stringify([words, variables, from]), read);
     spawn(
       scene,
       file,
@@ -296,7 +299,7 @@ export class Service {
     const { scene, file } = this.place;
     const { REDIS_URL: url = "", REDIS_HOST: host = "", REDIS_PORT: port = "" } = listVariables(scene.stage);
     const project = { cwd: dirname(file), environment: scene.stage.inherited, commands: [command.join(" ")], given };
-    const redirected = redirectAddresses(findOwnAddresses(project), {
+    const redirected = redirectAddresses(findUserServerAddresses(project), {
       redis: { url, host, port, keepsDatabase: true },
     });
     return { ...variables, ...redirected, ...given };

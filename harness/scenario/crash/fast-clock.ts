@@ -1,7 +1,7 @@
 // Runs the workers on a fast clock, which reaches the sweepers that clock jumps miss: those that use a timer or count their polls.
 // It also shortens every timeout and lease in the workers, so it may only show whether a stored job returns.
 
-import { hasOneTimerThread, selectConnected } from "../../core/supervisor/process-details.ts";
+import { filterPidsWithTcpSockets, hasOneTimerThread } from "../../core/supervisor/process-details.ts";
 import { MAX_REAL_WAIT_MS } from "../../program/clock-jumps.ts";
 import type { TimedJob } from "./run-workers.ts";
 import type { Snapshot } from "./snapshot.ts";
@@ -65,7 +65,7 @@ export class FastClock {
       snapshot = await testbed.takeSnapshot();
     } while (!isDone(snapshot) && exits < MAX_EXITS && !hasWaited());
     const isActive = lastPacketMs > (firstPacketMs + elapsedMs()) / 2 || traffic.isBlocked();
-    const clients = selectConnected(processes.listPids());
+    const clients = filterPidsWithTcpSockets(processes.listPids());
     // Traffic shows that one thread is alive. It says nothing about a sweeper in another thread or process.
     const hasRunTimers = exits === 0 && isActive && clients.length === 1 && clients.every(hasOneTimerThread);
     return { snapshot, elapsedMs: elapsedMs() - firstPacketMs, hasRunTimers };

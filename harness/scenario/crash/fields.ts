@@ -1,6 +1,6 @@
 // Reduces a snapshot to fields, the unit in which the crash test compares data. A field is a column, a Redis key pattern, or a path inside
 // a hash or JSON value: `orders.refunded`, `Redis user:*.credit`.
-import { cut } from "../../core/secrets.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
 import { collectValuesByField } from "../judge/noise.ts";
 import type { Row, Table } from "../outcome.ts";
 import type { Snapshot } from "./snapshot.ts";
@@ -85,7 +85,7 @@ export function describeValues(name: string, seen: Change, expected: Change): st
     const values = [...listAdded(own), ...untouched];
     const shown = values.slice(0, MAX_SHOWN_VALUES).map((value) => {
       if (value === "*") return "a new value";
-      return SECRET_NAME.test(name) && value.startsWith('"') ? "***" : cut(value, MAX_VALUE_LENGTH);
+      return SECRET_NAME.test(name) && value.startsWith('"') ? "***" : redactAndTruncate(value, MAX_VALUE_LENGTH);
     });
     if (values.length > MAX_SHOWN_VALUES) shown.push(`${values.length - MAX_SHOWN_VALUES} more`);
     return values.length > 1 ? `[${shown.join(", ")}]` : (shown[0] ?? "none");

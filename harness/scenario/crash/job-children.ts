@@ -1,5 +1,5 @@
-import { findExecutable, selectConnected } from "../../core/supervisor/process-details.ts";
-import { descendantsOf, identify, type ProcessIdentity } from "../../core/supervisor/process-identity.ts";
+import { filterPidsWithTcpSockets, findExecutable } from "../../core/supervisor/process-details.ts";
+import { descendantsOf, identifyProcess, type ProcessIdentity } from "../../core/supervisor/process-identity.ts";
 import type { Deployment } from "../real/deployment.ts";
 
 /**
@@ -8,9 +8,9 @@ import type { Deployment } from "../real/deployment.ts";
  */
 export function listJobChildren({ processes }: Deployment): ProcessIdentity[] {
   return processes.listPids().flatMap((pid) => {
-    const [parent, [executable]] = [identify(pid), findExecutable(pid)];
+    const [parent, [executable]] = [identifyProcess(pid), findExecutable(pid)];
     if (!parent || !executable) return [];
     const children = descendantsOf([parent]).filter((child) => findExecutable(child.pid).includes(executable));
-    return children.length > 0 && selectConnected([pid]).length > 0 ? children : [];
+    return children.length > 0 && filterPidsWithTcpSockets([pid]).length > 0 ? children : [];
   });
 }

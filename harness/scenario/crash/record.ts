@@ -1,7 +1,7 @@
 // Runs one job a round trip at a time, and saves each state that a crash could leave behind.
 
 import { groupBy } from "../../core/collections.ts";
-import { cut } from "../../core/secrets.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
 import { CRASH_IDS, isReadFromData } from "../../program/plan.ts";
 import { findLibrary, hasRole } from "../../program/queues.ts";
 import { keyPattern } from "../../redis/commands.ts";
@@ -114,7 +114,7 @@ function formatStepLabel(command: string | undefined, changed: readonly string[]
   const places = telling.length > 0 ? telling : changed;
   return `${verb} (${places
     .slice(0, 2)
-    .map((place) => cut(place, 24))
+    .map((place) => redactAndTruncate(place, 24))
     .join(", ")}${places.length > 2 ? ", ..." : ""})`;
 }
 

@@ -3,7 +3,7 @@
 import { HarnessError } from "../../core/errors.ts";
 import { isReadFromData } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
-import { type CrashStep, type CrashSteps, isCrashFailure, type OtherCrash } from "../../results/app-schema.ts";
+import { type CrashStep, type CrashSteps, type ExtraCrashOutcome, isCrashFailure } from "../../results/app-schema.ts";
 import { rerunJob } from "./controls.ts";
 import { CrashPointTester } from "./crash-point.ts";
 import { removeHeartbeats } from "./heartbeats.ts";
@@ -44,7 +44,7 @@ export async function killAtEachStep(
 
   const { library, sampledCommands } = recording;
   const leftOut = sampledCommands.map((command) => `worker-kill after later repetitions of ${command}`);
-  const otherCrashes: OtherCrash[] = [];
+  const otherCrashes: ExtraCrashOutcome[] = [];
   const hasPassed = !steps.some((step) => isCrashFailure(step) || step.outcome === "unknown");
   async function testOtherCrash({ name, stage }: (typeof OTHER_CRASHES)[number]): Promise<CrashStep[] | Obstacle> {
     if (!hasPassed) return { obstacle: "a simpler crash did not pass" };

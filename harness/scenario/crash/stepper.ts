@@ -1,8 +1,8 @@
 // Forwards the workers' commands one round trip at a time, and describes them for the report.
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
-import { cut } from "../../core/secrets.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
 import { isReadOnly } from "../../redis/commands.ts";
-import { BLOCKING } from "../../traffic/join-entries.ts";
+import { BLOCKING_REDIS_COMMAND } from "../../traffic/join-entries.ts";
 import type { Deployment } from "../real/deployment.ts";
 import type { ProxiedCommand } from "../real/traffic.ts";
 import type { JobEffect } from "./snapshot.ts";
@@ -73,7 +73,7 @@ export function createCommandStepper(deployment: Deployment): () => Promise<JobS
     traffic.log.entries.slice(from).flatMap(({ kind, text }) => (kind === "command" ? text : []));
   // Label the job's first step with the worker's blocking read, such as BLPOP. That read was logged before the job existed, and is not logged again when it is resent.
   let blockingReads = listCommands(0)
-    .filter((text) => BLOCKING.test(text))
+    .filter((text) => BLOCKING_REDIS_COMMAND.test(text))
     .slice(-1);
   const selectStep = watchArrivals(deployment);
   let uncommitted: ProxiedCommand[] = [];
@@ -105,7 +105,7 @@ export function createCommandStepper(deployment: Deployment): () => Promise<JobS
     return {
       effects: step.effects,
       command: describeCommands(texts),
-      statement: cut([...new Set(statements)].join("; "), MAX_STATEMENT_LENGTH),
+      statement: redactAndTruncate([...new Set(statements)].join("; "), MAX_STATEMENT_LENGTH),
       writeKinds,
       // A heartbeat can share its step with one of the job's reads.
       isBackground:
@@ -131,7 +131,7 @@ function nameCommands(texts: readonly string[]): string[] {
 }
 
 const describeCommands = (texts: readonly string[]): string =>
-  cut([...new Set(nameCommands(texts))].join(", ").replace(/, EXEC$/, ""), 60);
+  redactAndTruncate([...new Set(nameCommands(texts))].join(", ").replace(/, EXEC$/, ""), 60);
 
 /** Names the last commands that a worker had sent when its latest effect was observed. Undefined if no effect can be attributed to a worker. */
 export function listCommandsUpToEffect({ traffic, effects }: Deployment): string[] | undefined {

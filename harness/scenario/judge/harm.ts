@@ -1,7 +1,7 @@
 // Formats the message of a finding: one line that states the damage, then a diff of the relevant columns.
 import { groupBy } from "../../core/collections.ts";
-import { cut } from "../../core/secrets.ts";
-import { count } from "../../core/words.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 import { type Answer, formatStatus, isAccepted, type Outcome } from "../outcome.ts";
 import { isRedelivered, type ScenarioTrial, testsClientRetry } from "../trial.ts";
 import { formatRowCells, type RowDiff } from "./compare.ts";
@@ -167,7 +167,7 @@ function describeChanges(changes: readonly RowChange[]): string {
   const [{ row, expected, columns }] = changes as [RowChange];
   const { table, source, isExtra, isRepeat } = row;
   if (expected) {
-    const [is, should] = [row, expected].map(({ cells }) => cut(cells[columns[0]!] ?? "nothing", 60));
+    const [is, should] = [row, expected].map(({ cells }) => redactAndTruncate(cells[columns[0]!] ?? "nothing", 60));
     if (source === "reads" && table !== "observe") return `left ${table} at ${is} instead of ${should}`;
     if (source === "reads") return `made a later read give ${is} instead of ${should}`;
     if (source === "calls") return `sent ${table} with ${is} instead of ${should}`;
@@ -177,7 +177,7 @@ function describeChanges(changes: readonly RowChange[]): string {
   if (source === "calls")
     return isExtra ? `sent ${table} ${COUNT_WORDS[alike] ?? `${alike} times`} too often` : `omitted a ${table}`;
   if (isRepeat) return `stored the same row twice in ${table}`;
-  return `left ${count(alike, "row")} too ${isExtra ? "many" : "few"} in ${table}`;
+  return `left ${formatCountWithNoun(alike, "row")} too ${isExtra ? "many" : "few"} in ${table}`;
 }
 
 export function describeDifferences(differences: readonly RowDiff[]): string[] {
@@ -195,7 +195,10 @@ export function describeDifferences(differences: readonly RowDiff[]): string[] {
         : telling.slice(0, MAX_DIFF_COLUMNS);
     return [...(expected ? [expected] : []), row].map(({ table, cells, text, isExtra }) => {
       const kept = Object.entries(cells).filter(([column]) => shown.includes(column));
-      return cut(`${isExtra ? "+" : "-"} ${table}: ${formatRowCells(Object.fromEntries(kept)) || text}`, 240);
+      return redactAndTruncate(
+        `${isExtra ? "+" : "-"} ${table}: ${formatRowCells(Object.fromEntries(kept)) || text}`,
+        240,
+      );
     });
   });
   return lines.length > MAX_DIFF_LINES

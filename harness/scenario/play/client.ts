@@ -1,6 +1,6 @@
 import { CookieJar } from "tough-cookie";
 import type { ScenarioClient } from "../../contracts/app-scenario.ts";
-import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
+import { registerBodySecrets, registerHeaderSecrets } from "../../core/seen-secrets.ts";
 
 export type SendRequest = (path: string, init: RequestInit) => Promise<Response>;
 
@@ -24,10 +24,10 @@ export function createClient(send: SendRequest, defaults: RequestInit = {}, cook
     for (const [name, value] of new Headers(init.headers)) headers.set(name, value);
     if (json !== undefined && !headers.has("content-type")) headers.set("content-type", "application/json");
     const body = json === undefined ? {} : { body: JSON.stringify(json) };
-    learnHeaders(headers);
-    learnFields(json ?? init.body);
+    registerHeaderSecrets(headers);
+    registerBodySecrets(json ?? init.body);
     const response = await send(pathname + search, { redirect: "manual", ...defaults, ...init, ...body, headers });
-    learnHeaders(response.headers);
+    registerHeaderSecrets(response.headers);
     for (const line of response.headers.getSetCookie())
       cookies.jar.setCookieSync(line.replace(/; *domain=[^;]*/gi, ""), COOKIE_ORIGIN + pathname, { ignoreError: true });
     return response;

@@ -1,7 +1,7 @@
 import type { ScenarioTools } from "../../contracts/app-scenario.ts";
-import { cut } from "../../core/secrets.ts";
-import { learnFields } from "../../core/seen-secrets.ts";
-import { withoutIds } from "../../core/words.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
+import { registerBodySecrets } from "../../core/seen-secrets.ts";
+import { replaceIdsWithWildcards } from "../../core/words.ts";
 import { scenarioError } from "../file.ts";
 import { type LoadedScenario, toScenarioError } from "../load.ts";
 import { type Answer, type Outcome, parseBody, type Tables } from "../outcome.ts";
@@ -64,11 +64,11 @@ export class ScenarioExecutor {
     try {
       const response = await this.testbed.send(path, { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS), ...init });
       const text = await response.clone().text();
-      learnFields(parseBody(text));
-      this.routes.set(response, `${init.method ?? "GET"} ${withoutIds(path.split("?", 1)[0]!)}`);
+      registerBodySecrets(parseBody(text));
+      this.routes.set(response, `${init.method ?? "GET"} ${replaceIdsWithWildcards(path.split("?", 1)[0]!)}`);
       if (this.isInSetup && response.status >= 400)
         this.refusals.push(
-          `In the setup, ${init.method ?? "GET"} ${cut(path, 80)} got ${response.status}: ${cut(text, 300).replace(/\s+/g, " ")}`,
+          `In the setup, ${init.method ?? "GET"} ${redactAndTruncate(path, 80)} got ${response.status}: ${redactAndTruncate(text, 300).replace(/\s+/g, " ")}`,
         );
       return response;
     } catch (error) {
@@ -139,7 +139,7 @@ const redirectPath = (headers: Headers): string | undefined =>
   headers
     .get("location")
     ?.replace(/^\w+:\/\/[^/]*/, "")
-    .replace(/[^?&=]+/g, withoutIds);
+    .replace(/[^?&=]+/g, replaceIdsWithWildcards);
 
 /** Recognises a Response without `instanceof`, because a framework such as Hono may replace the global class in virtual time. */
 const isResponse = (value: unknown): value is Response => Object.prototype.toString.call(value) === "[object Response]";

@@ -6,13 +6,13 @@ import { chmodSync } from "node:fs";
 import type { Socket } from "node:net";
 import { builtFile } from "../../core/folders.ts";
 import { isInstalled } from "../../core/installed.ts";
-import type { Guard } from "../../core/own-servers/guard.ts";
+import type { ConnectionGuard } from "../../core/own-servers/guard.ts";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
-import { listUnguarded } from "../../core/own-servers/unguarded.ts";
+import { listUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
 import { freePort } from "../../core/ports.ts";
-import { makeOwnedFolder } from "../../core/supervisor/parent.ts";
+import { makeSupervisedTempFolder } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
-import type { Accept, Wire } from "../../core/wire.ts";
+import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
 import { ConnectionOwners, sourceEnvironment } from "../../faults/proxy/owners.ts";
 import { MAIN_DATABASE, POSTGRES_PORT } from "../../postgres/address.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
@@ -41,7 +41,7 @@ export interface IsolatedEnvironment {
   environment: Environment;
   database: Database | undefined;
   gateway: Gateway | undefined;
-  guard: Pick<Guard, "allow" | "check">;
+  guard: Pick<ConnectionGuard, "allow" | "check">;
   stopped: AbortSignal;
   close(): Promise<void>;
 }
@@ -94,7 +94,7 @@ export class Deployment {
     const server = await startRedisServer({
       redis,
       supervisor,
-      folder: makeOwnedFolder(supervisor),
+      folder: makeSupervisedTempFolder(supervisor),
       name: "redis",
       env: options.redisEnv ?? {},
     });
@@ -146,11 +146,11 @@ export class Deployment {
       recoverWithinMs: plan.recoverWithinMs,
     });
     this.player = new ScenarioExecutor(scenario, this.testbed, cwd);
-    const folder = makeOwnedFolder(supervisor);
+    const folder = makeSupervisedTempFolder(supervisor);
     chmodSync(folder, 0o755);
     const commands = listRoles(plan).map(({ command }) => command.join(" "));
     this.outside = new StubRouter({
-      usesNodemailer: isInstalled("nodemailer", cwd) && listUnguarded({ commands, cwd }).length === 0,
+      usesNodemailer: isInstalled("nodemailer", cwd) && listUnisolatedPrograms({ commands, cwd }).length === 0,
       ...{ stubs: this.player.stubs, traffic, ports, folder, onUnstubbedHost },
       fail: (error) => fail(toScenarioError("A stub failed", error, cwd)),
     });
@@ -239,7 +239,7 @@ export class Deployment {
     return port;
   }
 
-  private toPostgres(member: ServiceProcess | undefined): Accept {
+  private toPostgres(member: ServiceProcess | undefined): ConnectionAcceptor {
     const connect = (client: Wire, logins: LoginResolver) =>
       this.surroundings.gateway!.server.acceptWith(logins, client);
     if (!member) return (client) => this.acceptFromTests((logins) => connect(client, logins));
@@ -248,7 +248,7 @@ export class Deployment {
       this.namedDatabases.add(database);
       return { user, database: database === MAIN_DATABASE ? (this.data.served?.name ?? database) : database };
     };
-    const server: Accept = (client) => connect(client, { resolve });
+    const server: ConnectionAcceptor = (client) => connect(client, { resolve });
     return this.traffic.intercept(member, this.testbed.movableSessions?.wrap(server) ?? server, {
       host: "postgres",
       isToPostgres: true,

@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 import { resolve } from "node:path";
 import { unescape as decodeLeniently } from "node:querystring";
 import { createInterface } from "node:readline";
-import { withinTime } from "../../core/waiting.ts";
+import { awaitWithTimeout } from "../../core/waiting.ts";
 import type { CommandSourceLine } from "./preload/settings.ts";
 import type { ProxiedCommand } from "./traffic.ts";
 
@@ -51,7 +51,10 @@ export class SourceLineFinder {
         .next()
         .then(({ value = "[]" }): CommandSourceLine[] => JSON.parse(value))
         .catch(() => []);
-      return (await withinTime(SOURCE_LINE_TIMEOUT_MS, answer, () => [])).map((command) => ({ ...command, sender }));
+      return (await awaitWithTimeout(SOURCE_LINE_TIMEOUT_MS, answer, () => [])).map((command) => ({
+        ...command,
+        sender,
+      }));
     });
     return (await Promise.all(answers)).flat();
   }

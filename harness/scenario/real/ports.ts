@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import net from "node:net";
 import { UnavailableError } from "../../core/errors.ts";
-import { type Accept, pipe, wireOf } from "../../core/wire.ts";
+import { type ConnectionAcceptor, pipe, wrapSocketAsWire } from "../../core/wire.ts";
 
 export const LOOPBACK = "127.0.0.1";
 
@@ -24,11 +24,11 @@ export class TcpListenerGroup {
   }
 
   /** Opens the proxy's upstream connection. If a fault breaks the client's connection, the upstream one closes gracefully, so that the last reply is still seen. */
-  dial(port: number, host = LOOPBACK): Accept {
+  dial(port: number, host = LOOPBACK): ConnectionAcceptor {
     return (client) => {
       const socket = this.track(net.connect({ port, host, noDelay: true }));
       pipe(socket, client);
-      return { ...wireOf(socket), lost: () => void socket.end() };
+      return { ...wrapSocketAsWire(socket), lost: () => void socket.end() };
     };
   }
 
@@ -43,4 +43,5 @@ export class TcpListenerGroup {
   }
 }
 
-export const relay = (socket: net.Socket, accept: Accept): void => pipe(socket, accept(wireOf(socket)));
+export const relay = (socket: net.Socket, accept: ConnectionAcceptor): void =>
+  pipe(socket, accept(wrapSocketAsWire(socket)));

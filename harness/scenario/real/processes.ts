@@ -4,11 +4,16 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { groupBy } from "../../core/collections.ts";
-import { TIMEOUT_WORDS, UsageError } from "../../core/errors.ts";
+import { TIMEOUT_MESSAGE_PATTERN, UsageError } from "../../core/errors.ts";
 import { listListeningPorts } from "../../core/open-files.ts";
-import { hasProc, hasRunnableThread, isTreeRunnable, processorTimeMs } from "../../core/process-state.ts";
+import {
+  hasProcFileSystem,
+  hasRunnableThread,
+  isProcessTreeRunnable,
+  processorTimeMs,
+} from "../../core/process-state.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import { descendantsOf, identify } from "../../core/supervisor/process-identity.ts";
+import { descendantsOf, identifyProcess } from "../../core/supervisor/process-identity.ts";
 import { measureSlowdown } from "../../program/clock.ts";
 import { connectTo } from "../../program/http.ts";
 import type { MovedClock } from "../../program/moved-clock.ts";
@@ -164,7 +169,7 @@ export class Processes {
           member.ends += 1;
           const error = findLastError(lastLines) ?? quotable(lastLines.at(-1) ?? "");
           const how = `ended with ${endedBy ?? `code ${code}`}${error ? `, after it printed: ${error}` : ""}`;
-          if (traffic.wasPaused(name) && this.workers.includes(member) && TIMEOUT_WORDS.test(error))
+          if (traffic.wasPaused(name) && this.workers.includes(member) && TIMEOUT_MESSAGE_PATTERN.test(error))
             this.pauseTimeout = `Holdfast paused ${name} to control which worker gets the job, and the pause made it time out (${error}). Raise that timeout for this run.`;
           else this.crashes.push(`${member.group} ${how}`);
           traffic.addTimelineEntry(name, "life", how);
@@ -245,7 +250,7 @@ export class Processes {
   /** Waits until every process that has exited is running again. @throws RestartFailedError */
   async awaitAllUp(): Promise<void> {
     // Find the processes that are down. Check their pids too, because a server's exit is reported only when its wrapper, such as npm, has also exited.
-    const down = this.members.filter(({ isUp, pids }) => !isUp || !pids!.every((pid) => identify(pid)));
+    const down = this.members.filter(({ isUp, pids }) => !isUp || !pids!.every((pid) => identifyProcess(pid)));
     await Promise.all(down.map((member) => this.awaitUp(member)));
   }
 
@@ -270,7 +275,7 @@ export class Processes {
   }
 
   listPids(members: readonly ServiceProcess[] = this.members): number[] {
-    const firsts = members.flatMap(({ runner }) => identify(runner?.pidOf(1) ?? -1) ?? []);
+    const firsts = members.flatMap(({ runner }) => identifyProcess(runner?.pidOf(1) ?? -1) ?? []);
     return [...firsts, ...descendantsOf(firsts)].map(({ pid }) => pid);
   }
 
@@ -281,8 +286,8 @@ export class Processes {
     if (traffic.hasPendingCommand()) return false;
     // Also check the pids recorded at start-up, because an exiting process disappears from the process tree while its threads still hold its port.
     const known = this.members.flatMap(({ pids = [], runner }) => [...pids, ...[runner?.pidOf(1) ?? []].flat()]);
-    const pids = [...new Set([...(hasProc() ? this.listPids() : []), ...known])];
-    const isComputing = () => (hasProc() ? pids.some(hasRunnableThread) : isTreeRunnable(pids));
+    const pids = [...new Set([...(hasProcFileSystem() ? this.listPids() : []), ...known])];
+    const isComputing = () => (hasProcFileSystem() ? pids.some(hasRunnableThread) : isProcessTreeRunnable(pids));
     const { packetCount } = traffic;
     // Check twice that no thread is running. Threads are inspected one by one, so a single pass can miss work that moves from one thread to another.
     for (let scan = 0; scan < 2; scan++) {

@@ -1,10 +1,10 @@
 // Runs test cases on real processes. For speed, the databases are reset between cases, and the service keeps running.
 import { setTimeout as sleep } from "node:timers/promises";
 import { UsageError } from "../../core/errors.ts";
-import { remembered } from "../../core/remembered.ts";
-import { blankSecretsIn } from "../../core/secrets.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { redactSecretsIn } from "../../core/secrets.ts";
 import { NO_CRASH } from "../../search/properties.ts";
-import { withScriptTitles } from "../../traffic/timeline.ts";
+import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 import { formatDuration } from "../judge/times.ts";
 import type { LoadedScenario } from "../load.ts";
 import { formatStatus, type Outcome } from "../outcome.ts";
@@ -215,7 +215,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       const run = await running.deployment.runUntilAborted(() => this.playOn(running, schedule, hints, options));
       const [answer] = run.outcome?.answers ?? [];
       if (answer && answer.status !== 429 && !running.verified)
-        remembered(this.usualStatuses, schedule.trial.scenario, () => formatStatus(answer));
+        getOrCompute(this.usualStatuses, schedule.trial.scenario, () => formatStatus(answer));
       return { ...run, spentMs: performance.now() - startMs };
     } catch (error) {
       if (!(error instanceof RestartFailedError) || schedule.faults.length === 0) throw error;
@@ -289,7 +289,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       ...(gap
         ? { gap }
         : hasCrashed
-          ? { violation: blankSecretsIn({ property: NO_CRASH, message, atMs: endMs }) }
+          ? { violation: redactSecretsIn({ property: NO_CRASH, message, atMs: endMs }) }
           : { outcome }),
       crashes: hasCrashed ? [] : crashes,
       deadlock: describeDeadlock(entries),
@@ -302,7 +302,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       },
       timeline: isForReport
         ? {
-            entries: entries.map((entry) => ({ ...entry, text: withScriptTitles(entry.text) })),
+            entries: entries.map((entry) => ({ ...entry, text: withLuaScriptTitles(entry.text) })),
             ...{ faults: requests.listFaults(), hashes: [], order: [], starts: 0 },
           }
         : undefined,

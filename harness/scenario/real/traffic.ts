@@ -2,14 +2,14 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { type CommandFault, type CommandTrait, effectOf } from "../../contracts/command-fault.ts";
-import type { Accept } from "../../core/wire.ts";
+import type { ConnectionAcceptor } from "../../core/wire.ts";
 import { readBoundValues, readTexts, readType, SERVER } from "../../postgres/protocol.ts";
 import { isSqlWrite } from "../../postgres/sql-text.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
-import { BLOCKING } from "../../traffic/join-entries.ts";
-import { Link, type LinkEnds, type LinkWatcher } from "../../traffic/link.ts";
+import { BLOCKING_REDIS_COMMAND } from "../../traffic/join-entries.ts";
+import { type ConnectionEndpoints, Link, type ProxiedConnectionHooks } from "../../traffic/link.ts";
 import { RequestLog } from "../../traffic/request-log.ts";
-import type { RecordedEntry } from "../../traffic/timeline.ts";
+import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { LONG_PAUSE, PAUSE } from "../trial.ts";
 import { WorkerGate } from "./worker-gate.ts";
 
@@ -27,7 +27,7 @@ export interface ProxiedCommand extends SeenCommand {
   /** The command with its values stripped, such as `UPDATE accounts #3fa2` (the suffix is a hash). Unlike `kind`, it has no prefix for the sending role. */
   plainKind: string;
   /** The lines of the report's timeline that show this command, kept so that its source line can be added later. */
-  entries: RecordedEntry[];
+  entries: RecordedTimelineEntry[];
   listValues(): readonly (string | null)[];
 }
 
@@ -93,7 +93,7 @@ export class TrafficLog {
   readonly commands: ProxiedCommand[] = [];
   readonly struck: CommandFault[] = [];
   readonly pauses: PausedCommandHandle[] = [];
-  readonly entries: RecordedEntry[] = [];
+  readonly entries: RecordedTimelineEntry[] = [];
   readonly requests = new RequestLog();
   readonly counts = new Map<string, number>();
   /** The payloads that PostgreSQL has sent for LISTEN, by their channel. */
@@ -124,9 +124,9 @@ export class TrafficProxy {
   /** Set while Holdfast cancels the workers' blocking Redis reads, such as BLPOP, to pause the workers. Collects the functions that resend those reads. */
   private withdrawn: (() => void)[] | undefined;
   /** The latest database reply that each process received, excluding background traffic. Used to detect a failed attempt to acquire a lock. */
-  private readonly lastReplyOf = new Map<string, RecordedEntry>();
+  private readonly lastReplyOf = new Map<string, RecordedTimelineEntry>();
   faults: readonly CommandFault[] = [];
-  private lastReplies: RecordedEntry[] = [];
+  private lastReplies: RecordedTimelineEntry[] = [];
   private idleKinds: readonly string[] = [];
   private polls: readonly string[] = [];
   private readonly connections = new Set<ProxiedConnection>();
@@ -219,14 +219,18 @@ export class TrafficProxy {
     return [...this.connections].filter(({ link }) => link.isToRedis).length;
   }
 
-  addTimelineEntry(process: string, kind: RecordedEntry["kind"], text: string): RecordedEntry {
+  addTimelineEntry(process: string, kind: RecordedTimelineEntry["kind"], text: string): RecordedTimelineEntry {
     const entry = { atMs: this.nowMs(), process, kind, text };
     if (this.log.entries.length < 2 * MAX_RECORDED_COMMANDS) this.log.entries.push(entry);
     return entry;
   }
 
   /** Wraps a process's connections to a server, so that their commands can be recorded and paused. */
-  intercept(sender: SendingProcess, server: Accept, ends: Omit<LinkEnds, "actor">): Accept {
+  intercept(
+    sender: SendingProcess,
+    server: ConnectionAcceptor,
+    ends: Omit<ConnectionEndpoints, "actor">,
+  ): ConnectionAcceptor {
     return (client) => {
       const connection = {
         sender,
@@ -235,7 +239,7 @@ export class TrafficProxy {
         isPaused: false,
         isInTransaction: false,
       } as ProxiedConnection;
-      const watcher: LinkWatcher = {
+      const watcher: ProxiedConnectionHooks = {
         numberArrival: () => this.gate.numberArrival(sender.name),
         admit: (_link, kind, pass, arrival) => this.admit(connection, kind, pass, arrival),
         sending: (_link, kind) => this.onCommand(connection, kind),
@@ -260,12 +264,12 @@ export class TrafficProxy {
   /** Forwards a command, unless it would be pipelined with a blocking read such as BLPOP. Once queued behind that read inside Redis, it could no longer be paused. */
   private admit(connection: ProxiedConnection, kind: string, pass: () => void, arrival?: number): void {
     const { link, sender, isBlocking } = connection;
-    const mustWait = link.isToRedis && link.awaitsReply && (isBlocking || BLOCKING.test(`${kind} `));
+    const mustWait = link.isToRedis && link.awaitsReply && (isBlocking || BLOCKING_REDIS_COMMAND.test(`${kind} `));
     connection.admitQueued = mustWait ? () => this.admit(connection, kind, pass) : undefined;
     if (!mustWait) this.gate.admit({ sender: sender.name, connection, pass }, arrival);
   }
 
-  private interceptPackets(connection: ProxiedConnection, accept: Accept): Accept {
+  private interceptPackets(connection: ProxiedConnection, accept: ConnectionAcceptor): ConnectionAcceptor {
     const pass = (isWaiting: boolean) => {
       this.packetCount += 1;
       connection.isWaiting = isWaiting;
@@ -326,7 +330,7 @@ export class TrafficProxy {
     connection.isInTransaction = begins || (connection.isInTransaction && !commits && plainKind !== "ROLLBACK");
     connection.isSerializable =
       connection.isInTransaction && (connection.isSerializable || SERIALIZABLE.test(batch?.sql ?? ""));
-    connection.isBlocking = link.isToRedis && BLOCKING.test(`${plainKind} `);
+    connection.isBlocking = link.isToRedis && BLOCKING_REDIS_COMMAND.test(`${plainKind} `);
     connection.isInElection = !sender.isUp && BLOCKING_ADVISORY_LOCK.test(batch?.sql ?? "");
     this.hasSeenElection ||= connection.isInElection;
     if (!connection.isPaused) connection.lane = this.lane ?? connection.lane;
@@ -390,7 +394,11 @@ export class TrafficProxy {
     return fault;
   }
 
-  private record(connection: ProxiedConnection, kind: RecordedEntry["kind"], text: string): RecordedEntry {
+  private record(
+    connection: ProxiedConnection,
+    kind: RecordedTimelineEntry["kind"],
+    text: string,
+  ): RecordedTimelineEntry {
     const { link, sender, isIdle, lane = sender.name } = connection;
     const entry = this.addTimelineEntry(lane, kind, text);
     if (kind === "command") {

@@ -1,8 +1,8 @@
 // Explains why a run of the user's tests produced no usable request.
 
 import { stripVTControlCharacters } from "node:util";
-import { cut } from "../../core/secrets.ts";
-import { count } from "../../core/words.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 import { MAIN_DATABASE } from "../../postgres/address.ts";
 import { isSqlWrite } from "../../postgres/sql-text.ts";
 import { type Framework, TEST_SETUP_SNIPPETS } from "./frameworks.ts";
@@ -47,7 +47,7 @@ const ROLLBACK_ADVICE =
   "The tests roll their transactions back, as those of Django and Rails do. Another process cannot see those rows, so such tests cannot drive the service. " +
   "Use tests that commit their data, or write a scenario.";
 
-const formatNames = (names: Iterable<string>): string => cut([...names].join(", "), 200);
+const formatNames = (names: Iterable<string>): string => redactAndTruncate([...names].join(", "), 200);
 
 export function explainNoUsableRequests({
   notes,
@@ -104,7 +104,7 @@ export const guessWhyTestsFail = ({ statements }: TestRunSummary): string =>
 export const describeAssumptions = ({ notes: { forwarded, mock }, followed, deadlocks }: TestRunSummary): string[] => [
   ...(deadlocks > 0
     ? [
-        `Holdfast cancelled ${count(deadlocks, "statement")} of the service that seemed to be blocked by a test's open transaction.`,
+        `Holdfast cancelled ${formatCountWithNoun(deadlocks, "statement")} of the service that seemed to be blocked by a test's open transaction.`,
       ]
     : []),
   ...(followed.length > 0 ? [`The service was switched to the tests' own database (${formatNames(followed)}).`] : []),
@@ -122,5 +122,5 @@ const FAILED_COUNT_PATTERN = /\b(\d+) fail(?:ed|ing)\b|^(?:#|ℹ) fail (\d+)$/;
 /** Reads the number of failed tests from a test runner's summary line. Returns undefined for other lines. */
 export function parseFailedTestCount(line: string): string | undefined {
   const [, before, after] = FAILED_COUNT_PATTERN.exec(stripVTControlCharacters(line)) ?? [];
-  return (before ?? after) && count(Number(before ?? after), "test");
+  return (before ?? after) && formatCountWithNoun(Number(before ?? after), "test");
 }

@@ -1,7 +1,7 @@
 // Deduplicates the requests recorded from the user's tests: one is kept for each combination of route, result and SQL statements.
-import { remembered } from "../../core/remembered.ts";
-import { blankSecrets, cut } from "../../core/secrets.ts";
-import type { RouteRow } from "../../results/simulation-schema.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { redactAndTruncate, redactSecrets } from "../../core/secrets.ts";
+import type { HttpRouteOutcome } from "../../results/simulation-schema.ts";
 import { parseBody } from "../outcome.ts";
 import type { Checkpoint } from "../real/data.ts";
 import type { RequestChanges } from "./changes.ts";
@@ -52,7 +52,7 @@ export class DistinctRequests {
   readonly kept: RecordedRequest[] = [];
   /** The requests that the user's tests sent concurrently with others. They are replayed alone later, to find out which data each one changes. */
   readonly overlapped: HttpExchange[] = [];
-  readonly leftOut = new Map<string, RouteRow>();
+  readonly leftOut = new Map<string, HttpRouteOutcome>();
   /** For each GET route that queried Redis or PostgreSQL, the fields that it changed. */
   readonly reads = new Map<string, string[]>();
   /** Database commands seen while no request was in flight, such as polls. They are ignored when two requests are checked for being duplicates. */
@@ -97,7 +97,7 @@ export class DistinctRequests {
     // Mark these write statements as seen only if they changed data. Otherwise a later request in which they do would be dropped as a duplicate.
     if (hasChanged || writes.length === 0) this.writeSignatures.add(toWriteSignature(exchange));
     if (hasChanged || (writes.length === 0 && !exchange.mayHideWrites))
-      remembered(this.shapes, toRouteOutcomeKey(exchange), (): string[][] => []).push(statements);
+      getOrCompute(this.shapes, toRouteOutcomeKey(exchange), (): string[][] => []).push(statements);
     if (status === 0 || (!hasChanged && (isFailed(exchange) || isReadMethod(method)))) return;
     const ofRoute = this.kept.filter((other) => other.route === route);
     // Names such as "POST /orders (2)" are stored in users' files. To keep them stable, do not count requests that differ from another only in their SQL.
@@ -157,7 +157,7 @@ export class DistinctRequests {
   }
 
   leaveOut(route: string, detail: string): void {
-    this.leftOut.set(route, { route: blankSecrets(route), grade: "left out", detail });
+    this.leftOut.set(route, { route: redactSecrets(route), grade: "left out", detail });
   }
 
   /** Reserves memory for a recorded request. If a size or count limit is exceeded, marks the route as not tested and returns false. */
@@ -200,12 +200,12 @@ export function describeOriginalTestRequest({
     .split("?", 1)[0]!
     .replace(/[^/]+/g, (part) => (LOOKS_LIKE_ID.test(part) && !/^\d{1,9}$/.test(part) ? "{}" : part));
   const { method: procedure } = Object(body?.[0] === "{".charCodeAt(0) && parseBody(body.toString()));
-  const call = typeof procedure === "string" ? ` with the method ${cut(procedure, 40)}` : "";
-  const changes = fields.length > 0 ? `, which changes ${cut(fields.join(", "), 100)}` : "";
+  const call = typeof procedure === "string" ? ` with the method ${redactAndTruncate(procedure, 40)}` : "";
+  const changes = fields.length > 0 ? `, which changes ${redactAndTruncate(fields.join(", "), 100)}` : "";
   const reason = name.includes(" (before refusal ")
     ? " It was the last such request to succeed before the service rejected one."
     : "";
-  return blankSecrets(`It is request ${place.inTests} of the tests: ${method} ${path}${call}${changes}.${reason}`);
+  return redactSecrets(`It is request ${place.inTests} of the tests: ${method} ${path}${call}${changes}.${reason}`);
 }
 
 /** Reads a GraphQL request's operation name, which tells such requests apart, since they all share one route. */

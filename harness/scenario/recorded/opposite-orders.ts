@@ -1,6 +1,6 @@
 // Finds two requests to one route that write the same rows in different orders, such as transfers from A to B and from B to A. Only such a pair can deadlock.
 import { groupBy } from "../../core/collections.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { NO_CATALOG } from "../outcome.ts";
 import type { ProxiedCommand } from "../real/traffic.ts";
 import { analyzeDataAccess } from "../search/access.ts";
@@ -22,7 +22,7 @@ export class DeadlockPairs {
     const pairCount = this.pairs.filter(([first]) => first.route === route).length;
     if (!body || isFailed(exchange) || pairCount >= MAX_PAIRS_PER_ROUTE) return;
     const values = listWrittenValues(writes);
-    const candidates = remembered(this.candidates, route, () => []);
+    const candidates = getOrCompute(this.candidates, route, () => []);
     const rival = candidates.findLast((earlier) => areReordered(earlier.values, values));
     if (rival) this.pairs.push([rival.exchange, exchange]);
     if (mayWriteSeveralRows(writes)) candidates.push({ exchange, values });

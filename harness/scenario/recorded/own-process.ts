@@ -3,7 +3,7 @@ import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { z } from "zod";
 import { builtFile } from "../../core/folders.ts";
-import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import type { Environment } from "../../program/shell.ts";
 import { PYTHON_PRELOAD_SOURCE } from "./preload/python.ts";
 import { type ForwardingLogEntry, type ForwardSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
@@ -20,7 +20,7 @@ export interface Forwarding {
 }
 
 export function prepareForwarding(env: Environment, baseUrl: string, cwd: string, supervisor: Supervisor): Forwarding {
-  const folder = makeOwnedFolder(supervisor);
+  const folder = makeSupervisedTempFolder(supervisor);
   const notesFile = join(folder, "notes.ndjson");
   // Make the folder world-readable, because the user's tests may run as a different OS user.
   chmodSync(folder, 0o755);

@@ -2,9 +2,9 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Readable } from "node:stream";
-import { remembered } from "../../core/remembered.ts";
-import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
-import { withinTime } from "../../core/waiting.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { registerBodySecrets, registerHeaderSecrets } from "../../core/seen-secrets.ts";
+import { awaitWithTimeout } from "../../core/waiting.ts";
 import { NO_CATALOG, parseBody } from "../outcome.ts";
 import { RESPONSE_TIMEOUT_MS } from "../play/testbed.ts";
 import type { Checkpoint } from "../real/data.ts";
@@ -96,7 +96,7 @@ export class Recorder {
   /** Starts recording a request, and resolves when it may be forwarded to the service. */
   admit(request: IncomingMessage, response: ServerResponse): Promise<void> {
     this.requestCount += 1;
-    learnHeaders(listHeaders(request));
+    registerHeaderSecrets(listHeaders(request));
     if (this.knownReads.has(this.routes.name(request.method!, request.url!))) return this.passUnrecorded(response);
     return new Promise((go) => {
       const recording = this.recordRequest(request, response, go)
@@ -177,8 +177,8 @@ export class Recorder {
     if (inFlight.size + this.unrecordedInFlight === 0 && hasEnded)
       this.idleFromIndex = this.deployment.traffic.log.commands.length;
     const [body, commands] = [readBody(), tracked.logs.flat()];
-    learnFields(new URLSearchParams(url.split("?")[1]));
-    learnFields(parseBody(String(body), request.headers["content-type"]));
+    registerBodySecrets(new URLSearchParams(url.split("?")[1]));
+    registerBodySecrets(parseBody(String(body), request.headers["content-type"]));
     const status = response.headersSent ? response.statusCode : 0;
     if (!isReadMethod(method)) this.writingStatuses.add(status);
     const sent = this.describe({ method, url, headers: listHeaders(request), body, status, checkpoint }, commands);
@@ -253,9 +253,9 @@ export class Recorder {
   private async awaitEnd(method: string, end: Promise<unknown>): Promise<boolean> {
     const { read, write } = LONG_POLL_THRESHOLD_MS;
     const ended = end.then(() => true);
-    for (let idleForMs = 0; !(await withinTime(read, ended, () => false)); ) {
+    for (let idleForMs = 0; !(await awaitWithTimeout(read, ended, () => false)); ) {
       if (await this.deployment.processes.isIdle()) idleForMs += read;
-      if (idleForMs >= (isReadMethod(method) ? read : write)) return await withinTime(0, ended, () => false);
+      if (idleForMs >= (isReadMethod(method) ? read : write)) return await awaitWithTimeout(0, ended, () => false);
     }
     return true;
   }
@@ -271,7 +271,7 @@ export class Recorder {
       await response.body?.pipeTo(new WritableStream());
       return response.status;
     };
-    const status = withinTime(RESPONSE_TIMEOUT_MS, send(), () => 0).catch(() => 0);
+    const status = awaitWithTimeout(RESPONSE_TIMEOUT_MS, send(), () => 0).catch(() => 0);
     await this.awaitEnd(exchange.method, status);
     giveUp.abort();
     return await status;
@@ -299,12 +299,12 @@ export class Recorder {
 
   private isWrite(command: ProxiedCommand): boolean {
     const read = () => analyzeDataAccess(command, NO_CATALOG).writes.length > 0;
-    return command.sql === undefined ? read() : remembered(this.isWriteByKind, command.plainKind, read);
+    return command.sql === undefined ? read() : getOrCompute(this.isWriteByKind, command.plainKind, read);
   }
 
   private mayWrite(command: ProxiedCommand): boolean {
     const read = () => writesRows(analyzeDataAccess(command, this.catalog));
-    return command.sql !== undefined && remembered(this.mayWriteByKind, command.plainKind, read);
+    return command.sql !== undefined && getOrCompute(this.mayWriteByKind, command.plainKind, read);
   }
 
   private isNew(exchange: HttpExchange, commands: readonly ProxiedCommand[]): boolean {

@@ -2,16 +2,16 @@
 
 import { join } from "node:path";
 import type { ScenarioTools } from "../../contracts/app-scenario.ts";
-import { TIMEOUT_WORDS, UsageError } from "../../core/errors.ts";
+import { TIMEOUT_MESSAGE_PATTERN, UsageError } from "../../core/errors.ts";
 import { isTelemetry } from "../../core/host-names.ts";
 import { importTypeScript } from "../../core/load-module.ts";
-import { cut } from "../../core/secrets.ts";
-import { count } from "../../core/words.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 import { MovableSessions } from "../../postgres/movable-sessions.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";
 import { connectTo, startBalancer } from "../../program/http.ts";
 import { outputFile, quotedLines, runCommand } from "../../program/shell.ts";
-import type { RouteRow } from "../../results/simulation-schema.ts";
+import type { HttpRouteOutcome } from "../../results/simulation-schema.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { type LoadedScenario, loadStubsAndIgnores, type StubsAndIgnores } from "../load.ts";
 import { NO_CATALOG } from "../outcome.ts";
@@ -59,7 +59,7 @@ export class RecordedRequestSource implements ActionSource {
   /** How long to wait after each response for background writes. The default is short, because this wait is repeated for every recorded route. */
   readonly backgroundWindowMs = 300;
   outlines: ScenarioOutline[] = [];
-  unrecorded: RouteRow[] = [];
+  unrecorded: HttpRouteOutcome[] = [];
   bookkeeping: string[] | undefined;
   /** Set if the recording is unusable and the user's tests must run again. The text tells the user why. */
   reasonToRunAgain: string | undefined;
@@ -121,7 +121,9 @@ export class RecordedRequestSource implements ActionSource {
       "requests that run the same statements as an earlier request, except the last one to succeed before a rejection",
       ...(untestedWrites.length > 0 ? [`writes that no tested request sent (${untestedWrites.join(", ")})`] : []),
       ...(failedTests ? [`the remaining requests of ${failedTests} that failed`] : []),
-      ...(refused.length > 0 ? [`routes that got only errors in the tests (${cut(refused.join(", "), 300)})`] : []),
+      ...(refused.length > 0
+        ? [`routes that got only errors in the tests (${redactAndTruncate(refused.join(", "), 300)})`]
+        : []),
       ...(bookkeeping.length > 0 ? [`bookkeeping data that GET requests also write (${bookkeeping.join(", ")})`] : []),
     ];
   }
@@ -202,7 +204,9 @@ export class RecordedRequestSource implements ActionSource {
     // If some of the user's tests failed, continue only if a request succeeded. A rejected request that merely wrote a log row is not worth testing.
     const usable = requests.filter(({ status }) => !this.failedTests || status < 400);
     if (usable.length + this.unrecorded.length > 0) return checkpoints;
-    throw this.refuseRun(`sent ${count(recorder.requestCount, "request")}, but no successful request wrote any data`);
+    throw this.refuseRun(
+      `sent ${formatCountWithNoun(recorder.requestCount, "request")}, but no successful request wrote any data`,
+    );
   }
 
   private async record(deployment: Deployment): Promise<Recorder> {
@@ -294,7 +298,7 @@ export class RecordedRequestSource implements ActionSource {
         signal: AbortSignal.any([deployment.signal, enough]),
         onLine(line) {
           counted = parseFailedTestCount(line) ?? counted;
-          mentionsTimeout ||= TIMEOUT_WORDS.test(line);
+          mentionsTimeout ||= TIMEOUT_MESSAGE_PATTERN.test(line);
           output.write(line);
           onLine?.("tests", line);
         },
@@ -304,7 +308,7 @@ export class RecordedRequestSource implements ActionSource {
     await output.close();
     // Wait for unfinished requests, because a test that timed out may have left one running in the service.
     await recorder.finish();
-    const [notes, sent] = [readNotes(), count(recorder.requestCount, "request")];
+    const [notes, sent] = [readNotes(), formatCountWithNoun(recorder.requestCount, "request")];
     const followed = [...new Set(database.followed.values())];
     const facts = {
       notes,

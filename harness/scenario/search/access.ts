@@ -1,6 +1,6 @@
 // Determines which tables, Redis keys and external hosts a command reads and writes. Two requests that share none cannot race.
 import { exists } from "@ioredis/commands";
-import { withoutIds } from "../../core/words.ts";
+import { replaceIdsWithWildcards } from "../../core/words.ts";
 import { parseSql } from "../../postgres/parser.ts";
 import { findKeys, isWrite as isRedisWrite } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
@@ -51,7 +51,7 @@ function analyzeRedisAccess([word = "", ...args]: readonly string[]): DataAccess
   return makeAccess(keys, isRedisWrite(name, args[0]));
 }
 
-export const toKeyId = (key: string): string => ANY_KEY + withoutIds(key);
+export const toKeyId = (key: string): string => ANY_KEY + replaceIdsWithWildcards(key);
 
 /** The Redis keys that one command reads and a later command writes. Another request can change them in between. */
 export function listReadThenWrittenKeys(commands: readonly SeenCommand[]): string[] {

@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { groupBy } from "../../core/collections.ts";
-import { cut } from "../../core/secrets.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { Tally } from "../../search/tally.ts";
 import { type Answer, isServerError, isSuccess } from "../outcome.ts";
@@ -175,7 +175,7 @@ export class Coverage {
 }
 
 export const describeFailure = ({ action, status, body }: Answer): string =>
-  `Even alone, ${action} → ${status || "no answer"}: ${cut(JSON.stringify(body), 200)}`;
+  `Even alone, ${action} → ${status || "no answer"}: ${redactAndTruncate(JSON.stringify(body), 200)}`;
 
 /** The statuses of the scenario's `observe` requests that failed in every run. */
 export function listFailedReadStatuses({ profiles }: Profiler): number[] {

@@ -1,10 +1,10 @@
 import { ERRORS } from "../../postgres/errors.ts";
-import type { RecordedEntry } from "../../traffic/timeline.ts";
+import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 
 const MAY_WAIT_FOR_LOCK = /^(INSERT|UPDATE|DELETE|MERGE|SELECT|WITH|CALL|DO|LOCK|BEGIN|COMMIT)\b/;
 
 /** If PostgreSQL reported a deadlock, names the statement that it aborted and the one that was waiting at the same time. */
-export function describeDeadlock(entries: readonly RecordedEntry[]): string | undefined {
+export function describeDeadlock(entries: readonly RecordedTimelineEntry[]): string | undefined {
   const abortedAt = entries.findIndex(({ reply }) => reply?.startsWith(ERRORS.deadlock.code));
   const aborted = entries[abortedAt];
   if (!aborted) return undefined;
@@ -20,12 +20,12 @@ export function describeDeadlock(entries: readonly RecordedEntry[]): string | un
 }
 
 interface StatementWait {
-  command: RecordedEntry;
+  command: RecordedTimelineEntry;
   endMs: number;
 }
 
 /** Pairs each statement with the time of its reply, or with `nowMs` if it has none yet. */
-function listStatementWaits(entries: readonly RecordedEntry[], nowMs: number): StatementWait[] {
+function listStatementWaits(entries: readonly RecordedTimelineEntry[], nowMs: number): StatementWait[] {
   const waits: StatementWait[] = [];
   const unanswered: StatementWait[] = [];
   for (const entry of entries.filter(({ text }) => MAY_WAIT_FOR_LOCK.test(text))) {

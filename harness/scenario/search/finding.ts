@@ -2,11 +2,11 @@
 
 import { basename } from "node:path";
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
-import { blankSecretsIn } from "../../core/secrets.ts";
+import { redactSecretsIn } from "../../core/secrets.ts";
 import type { ConfirmedViolation } from "../../search/explored.ts";
 import type { Violation } from "../../search/properties.ts";
 import { skipHelperFrames } from "../../traffic/helper-lines.ts";
-import type { RecordedEntry } from "../../traffic/timeline.ts";
+import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { explainViolation } from "../judge/harm.ts";
 import { isViolation } from "../judge/judge.ts";
 import { describeReusedKey } from "../play/idempotency-keys.ts";
@@ -59,7 +59,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     : trial.mode === "overtaken" && ENQUEUE_AFTER_COMMIT_ADVICE;
   const job = formatJobLabel(trial.actions[0]!, profiler.outline);
   const additions = Object.fromEntries([...profiler.profiles].map(([action, profile]) => [action, profile.additions]));
-  return blankSecretsIn({
+  return redactSecretsIn({
     property: findTestedProperty(trial),
     kind,
     message: [
@@ -108,7 +108,7 @@ const RACE_FIX_BY_SQL_VERB: Readonly<Record<string, string>> = {
 };
 
 /** Describes a read-then-write race and its usual fix, if the statements show that both requests read a table before either wrote it. */
-function describeRacePattern(entries: readonly RecordedEntry[]): string | undefined {
+function describeRacePattern(entries: readonly RecordedTimelineEntry[]): string | undefined {
   const commands = skipHelperFrames(entries).filter(({ kind }) => kind === "command");
   const { text: paused = "", touches: [table = ""] = [] } = commands.find(({ fault }) => fault) ?? {};
   const verb = paused.split(" ", 1)[0]!;
@@ -116,12 +116,12 @@ function describeRacePattern(entries: readonly RecordedEntry[]): string | undefi
   const firstWrite = statements.findIndex(({ text }) => !text.startsWith("SELECT"));
   const reads = statements.slice(0, firstWrite).filter(({ text }) => !/ FOR (NO KEY )?UPDATE/i.test(text));
   const writes = statements.filter(({ text }) => text.startsWith(verb));
-  const isByBoth = (own: readonly RecordedEntry[]) => new Set(own.map(({ process }) => process)).size > 1;
+  const isByBoth = (own: readonly RecordedTimelineEntry[]) => new Set(own.map(({ process }) => process)).size > 1;
   if (!RACE_FIX_BY_SQL_VERB[verb] || !isByBoth(reads) || !isByBoth(writes)) return undefined;
   return `Read, then ${verb.toLowerCase()}: both requests read ${table}${formatSourceLine(reads[0]!)} before either wrote it${formatSourceLine(writes[0]!)}. The usual fix is ${RACE_FIX_BY_SQL_VERB[verb]}.`;
 }
 
-const formatSourceLine = ({ place }: RecordedEntry): string => (place ? ` (${basename(place)})` : "");
+const formatSourceLine = ({ place }: RecordedTimelineEntry): string => (place ? ` (${basename(place)})` : "");
 
 /** Ranks a violation from 0 (worst): wrong data without a fault, wrong data after a fault, a crash, and wrong responses with correct data. */
 export function rankSeverity({ property, rank }: Violation): number {

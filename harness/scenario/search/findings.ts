@@ -1,7 +1,7 @@
 // Collects the findings of a search: skips known ones, merges duplicates and confirms the rest.
 import { SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
-import { blankSecretsIn } from "../../core/secrets.ts";
+import { redactSecretsIn } from "../../core/secrets.ts";
 import type { ConfirmedViolation, SearchOptions } from "../../search/explored.ts";
 import type { MatchedKnownFinding } from "../../search/known-findings.ts";
 import type { Violation } from "../../search/properties.ts";
@@ -103,7 +103,7 @@ export class Findings {
   isAlreadyReported(profiler: Profiler, schedule: Schedule): boolean {
     const { trial } = schedule;
     const key = toFindingKey(
-      { property: findTestedProperty(trial), kind: blankSecretsIn(formatTestCaseName(trial, profiler.outline)) },
+      { property: findTestedProperty(trial), kind: redactSecretsIn(formatTestCaseName(trial, profiler.outline)) },
       schedule,
     );
     const settled = [...this.violations.filter(({ rank }) => !rank), ...this.passedOver.keys()];

@@ -1,7 +1,7 @@
 // Explains why a redelivered job did its work twice, and decides which such failures are tolerated.
 
 import type { SeenCommand } from "../../search/strategy.ts";
-import { withScriptTitles } from "../../traffic/timeline.ts";
+import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 import type { RunVerdict } from "../judge/judge.ts";
 import { LONG_PAUSE, type Schedule } from "../trial.ts";
 import { findLock } from "./job.ts";
@@ -32,7 +32,7 @@ export function explainDuplicateJob(profiler: Profiler, { schedule, run }: Judge
     return `By then, ${lock.name} ${freed}. A lock prevents concurrent duplicates, but not a later redelivery. While holding the lock, check whether the job is already done.`;
   }
   const pausedAt = steps.findIndex(({ at }) => at.command === pause.at.command && at.nth === pause.at.nth);
-  const step = withScriptTitles(pause.at.command).replace(/ after .*| #\w+$/, "");
+  const step = withLuaScriptTitles(pause.at.command).replace(/ after .*| #\w+$/, "");
   if (!lock) return `No lock keeps the second worker out while the first is about to send its ${step}. ${fix}`;
   if (pause.name === LONG_PAUSE) return `The first worker continued after ${lock.name} had expired. ${fix}`;
   if (pausedAt <= lock.takenAt)

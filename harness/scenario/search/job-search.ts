@@ -1,7 +1,7 @@
 // Tests whether background jobs are idempotent: plans duplicate deliveries, and tracks tolerated failures and jobs that could not be tested.
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
-import { blankSecrets } from "../../core/secrets.ts";
-import type { RouteRow } from "../../results/simulation-schema.ts";
+import { redactSecrets } from "../../core/secrets.ts";
+import type { HttpRouteOutcome } from "../../results/simulation-schema.ts";
 import type { Violation } from "../../search/properties.ts";
 import type { Tally } from "../../search/tally.ts";
 import { formatJobLabel, isRedelivered, LONG_PAUSE, prefixWithScenarioName } from "../trial.ts";
@@ -142,10 +142,13 @@ export class JobRedeliveryTester {
   }
 
   /** Builds the report's rows for the redelivered jobs. @param found all violations, including known findings */
-  listRoutes(found: readonly Pick<Violation, "kind" | "message">[], pending: readonly SearchTask[]): RouteRow[] {
+  listRoutes(
+    found: readonly Pick<Violation, "kind" | "message">[],
+    pending: readonly SearchTask[],
+  ): HttpRouteOutcome[] {
     const tried = this.coverage.listTried(IDEMPOTENT);
-    return this.jobs.flatMap(({ profiler, action, target }): RouteRow | [] => {
-      const route = blankSecrets(formatJobLabel(action, profiler.outline));
+    return this.jobs.flatMap(({ profiler, action, target }): HttpRouteOutcome | [] => {
+      const route = redactSecrets(formatJobLabel(action, profiler.outline));
       const harm = found.find(({ kind }) => kind === route)?.message.split("\n", 1)[0];
       if (harm) return { route, grade: "wrong data", detail: harm.replace(route, "it") };
       const reason = this.coverage.findReason(profiler) ?? this.coverage.untestedJobs.get(target);

@@ -1,5 +1,5 @@
 // Separates a job's own commands from its queue library's commands, and finds the job's lock among them.
-import { withoutIds } from "../../core/words.ts";
+import { replaceIdsWithWildcards } from "../../core/words.ts";
 import { hasRole } from "../../program/queues.ts";
 import { findKeys } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
@@ -11,7 +11,7 @@ type RedisCommand = Pick<SeenCommand, "words">;
 const listKeys = ({ words: [name = "", ...args] = [] }: RedisCommand): string[] => findKeys(name.toUpperCase(), args);
 
 function isQueueKey(key: string, { keys }: DequeuedJob): boolean {
-  return hasRole("owns", key) || keys.some((own) => withoutIds(own) === withoutIds(key));
+  return hasRole("owns", key) || keys.some((own) => replaceIdsWithWildcards(own) === replaceIdsWithWildcards(key));
 }
 
 /** Whether a Redis command belongs to the queue library instead of the job's own code: it uses one of the queue's keys, or no key. */
@@ -95,7 +95,7 @@ export function findLock(steps: readonly SeenCommand[]): JobLock | undefined {
       : /^(del|unlink|eval|fcall)/i.test(step.words?.[0] ?? "") && listKeys(step).includes(key);
   const releasedAt = steps.findLastIndex((step, index) => index > takenAt && releases(step));
   return {
-    name: key === undefined ? "its advisory lock" : `its lock (${withoutIds(key)})`,
+    name: key === undefined ? "its advisory lock" : `its lock (${replaceIdsWithWildcards(key)})`,
     takenAt,
     releasedAt: releasedAt < 0 ? steps.length : releasedAt,
   };

@@ -1,8 +1,8 @@
 // Measures a scenario without faults: what the service does while idle, which commands each action sends, and the results of sequential runs.
 
 import { isTelemetry } from "../../core/host-names.ts";
-import { remembered } from "../../core/remembered.ts";
-import { cut } from "../../core/secrets.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { redactAndTruncate } from "../../core/secrets.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { findDifferences, type RowDiff } from "../judge/compare.ts";
 import { findNondeterminism, findUnstableTables } from "../judge/drift.ts";
@@ -208,7 +208,7 @@ export class Profiler {
     const used = tables.filter((table) => shareAnyResource([toTableId(table)], [...reads, ...writes]));
     if (used.length > 0)
       throw new RestoreFailedError(
-        `The rows of ${cut(used.join(", "), 200)} could not be restored. A table was dropped, renamed or altered, or was written while Holdfast's triggers were disabled.`,
+        `The rows of ${redactAndTruncate(used.join(", "), 200)} could not be restored. A table was dropped, renamed or altered, or was written while Holdfast's triggers were disabled.`,
       );
   }
 
@@ -363,7 +363,7 @@ export class Profiler {
     const { warm } = this.runner;
     await warm?.prepare(this.outline.name);
     const key = JSON.stringify([warm?.generation, mode, actions, probe]);
-    const known = remembered(this.baselines, key, (): Outcome[] => []);
+    const known = getOrCompute(this.baselines, key, (): Outcome[] => []);
     const wanted = count === "one more" ? Math.max(2, known.length + 1) : count;
     if (known.length >= wanted) return known;
     while (known.length < wanted)

@@ -1,7 +1,7 @@
 // The warnings and coverage notes that accompany a scenario verdict.
 
 import { ATOMIC } from "../../contracts/app-scenario.ts";
-import { blankSecrets, blankSecretsIn } from "../../core/secrets.ts";
+import { redactSecrets, redactSecretsIn } from "../../core/secrets.ts";
 import type { Remarks } from "../../search/observed.ts";
 import { describeDifferences, describeSequentialOrder } from "../judge/harm.ts";
 import { diffResponseBodies, isViolation } from "../judge/judge.ts";
@@ -48,7 +48,7 @@ export function collectWarnings({ outline, idle }: Profiler, { schedule: { trial
     warn(`reuses a key of ${endpoint}`, describeReusedKey(endpoint));
   if (run.deadlock && !isViolation(ruling)) warn(`${played} deadlock`, `${played} ran concurrently. ${run.deadlock}`);
   if (grade === "repeated call") noteLimit(`repeats ${nearest.data[0]!.table}, as --guarantee at-least-once allows`);
-  if (grade !== "held") return blankSecretsIn(remarks);
+  if (grade !== "held") return redactSecretsIn(remarks);
   remarks.assumptions = (run.outcome!.assumedIdempotent ?? []).map(assumeIdempotent);
   if (probe && probe.waitedMs > 0)
     noteLimit(`is refused until its lock expires. It worked again ${formatDuration(probe.waitedMs)} later`);
@@ -83,7 +83,7 @@ export function collectWarnings({ outline, idle }: Profiler, { schedule: { trial
       played,
       `${played} overlapped, and left the right state. But their responses differ from those of ${describeSequentialOrder(nearest.order)}: ${describeDifferences(bodies).join("  ")}`,
     );
-  return blankSecretsIn(remarks);
+  return redactSecretsIn(remarks);
 }
 
 export function listScenarioWarnings(profiler: Profiler): string[] {
@@ -92,7 +92,7 @@ export function listScenarioWarnings(profiler: Profiler): string[] {
   return [
     ...idle.refusals,
     ...refused.map(({ answer }) =>
-      blankSecrets(
+      redactSecrets(
         `${describeFailure(answer)} ${describeScenarioAndRoutes(outline, answer.route ? [answer.route] : [])}`.trim(),
       ),
     ),

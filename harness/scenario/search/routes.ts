@@ -1,9 +1,9 @@
 // Builds the report table that shows a result for each HTTP route that `harness app --tests` recorded.
 
 import { SERIALIZABLE } from "../../contracts/app-scenario.ts";
-import { blankSecrets } from "../../core/secrets.ts";
-import { count } from "../../core/words.ts";
-import type { RouteRow } from "../../results/simulation-schema.ts";
+import { redactSecrets } from "../../core/secrets.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
+import type { HttpRouteOutcome } from "../../results/simulation-schema.ts";
 import { isRedelivered, type ScenarioOutline } from "../trial.ts";
 import { writesUnignoredData } from "./access.ts";
 import type { Coverage } from "./coverage.ts";
@@ -28,10 +28,10 @@ export function listRoutes(
   findings: Findings,
   errors: ReadonlyMap<Profiler, string>,
   pending: readonly SearchTask[],
-): RouteRow[] {
+): HttpRouteOutcome[] {
   const tried = coverage.listTried(SERIALIZABLE);
-  const gradeRoute = (profiler: Profiler): RouteRow | undefined => {
-    const route = blankSecrets(profiler.outline.name);
+  const gradeRoute = (profiler: Profiler): HttpRouteOutcome | undefined => {
+    const route = redactSecrets(profiler.outline.name);
     const [found] = [...findings.violations, ...findings.passedOver.values()]
       .filter(({ kind }) => kind === route)
       .sort((a, b) => (a.rank ?? 0) - (b.rank ?? 0));
@@ -52,7 +52,11 @@ export function listRoutes(
     const left = pending.filter((task) => task.profiler === profiler && !isRedelivered(task.trial));
     if (left.some(({ phase }) => phase === "itself")) return createUntestedRouteRow(route);
     if (left.length > 0 && tried[profiler.outline.name])
-      return { route, grade: "held", detail: `No race found. Not yet tested: ${count(left.length, "fault")}.` };
+      return {
+        route,
+        grade: "held",
+        detail: `No race found. Not yet tested: ${formatCountWithNoun(left.length, "fault")}.`,
+      };
     if (tried[profiler.outline.name]) return { route, grade: "held" };
     // No race was tested on this route. Report that, unless the route is not in `tried` at all, which means that another machine (`--shard`) tests it.
     return profiler.outline.name in tried
@@ -65,26 +69,26 @@ export function listRoutes(
   });
 }
 
-export const createUntestedRouteRow = (route: string): RouteRow => ({
-  route: blankSecrets(route),
+export const createUntestedRouteRow = (route: string): HttpRouteOutcome => ({
+  route: redactSecrets(route),
   grade: "left out",
   isPending: true,
 });
 
-export const listPendingRoutes = (outlines: Iterable<ScenarioOutline>): RouteRow[] =>
+export const listPendingRoutes = (outlines: Iterable<ScenarioOutline>): HttpRouteOutcome[] =>
   [...outlines]
     .filter(({ isPairOnly, recorded }) => !isPairOnly && recorded?.hasWritten)
     .map(({ name }) => createUntestedRouteRow(name));
 
 /** Explains why too few routes were tested for a pass. Returns undefined if at least three quarters were. */
-export function describeLowRouteCoverage(routes: readonly RouteRow[]): string | undefined {
+export function describeLowRouteCoverage(routes: readonly HttpRouteOutcome[]): string | undefined {
   const leftOut = routes.filter(({ grade }) => grade === "left out").length;
   if (routes.length === 0) return "None of the tests' requests changed a row or called a stub.";
   if (4 * leftOut <= routes.length) return undefined;
   return `${leftOut} of ${routes.length} routes were not tested, which is more than a quarter. The table of routes says why.`;
 }
 
-export function warnOfServerErrors(routes: readonly RouteRow[]): string[] {
+export function warnOfServerErrors(routes: readonly HttpRouteOutcome[]): string[] {
   const names = routes.filter(({ grade }) => grade === "only an error").map(({ route }) => route);
   if (names.length === 0) return [];
   return [`One of two concurrent calls gets a 5xx response, but the data stays correct: ${names.join(", ")}.`];

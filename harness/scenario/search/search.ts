@@ -4,10 +4,10 @@ import { createHash } from "node:crypto";
 import { ATOMIC } from "../../contracts/app-scenario.ts";
 import { COMMAND_FAULTS, type CommandFaultName, describeFault } from "../../contracts/command-fault.ts";
 import { groupBy } from "../../core/collections.ts";
-import { count } from "../../core/words.ts";
+import { formatCountWithNoun } from "../../core/words.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";
-import { shardText } from "../../results/shards.ts";
-import { type RouteRow, sortRoutes } from "../../results/simulation-schema.ts";
+import { formatShard } from "../../results/shards.ts";
+import { type HttpRouteOutcome, sortRoutes } from "../../results/simulation-schema.ts";
 import type { ConfirmedViolation, Explored, SearchOptions } from "../../search/explored.ts";
 import { describeNeededTime } from "../../search/first-pass.ts";
 import { runInOrder } from "../../search/pool.ts";
@@ -48,7 +48,7 @@ const MIN_RUNS_FOR_TIME_ESTIMATE = 10;
 
 export interface ScenarioSearchOptions extends SearchOptions, JobRedeliveryOptions {
   /** The routes of the user's tests that could not be recorded. */
-  unrecorded?: readonly RouteRow[] | undefined;
+  unrecorded?: readonly HttpRouteOutcome[] | undefined;
 }
 
 export class ScenarioSearch {
@@ -383,7 +383,7 @@ export class ScenarioSearch {
   }
 
   /** The report's row for each route so far. Undefined unless the requests were recorded with `--tests`. */
-  listRoutes(): RouteRow[] | undefined {
+  listRoutes(): HttpRouteOutcome[] | undefined {
     const { unrecorded } = this.options;
     const { outlines } = this.runner.subject;
     const profilers = this.profilers
@@ -408,7 +408,7 @@ export class ScenarioSearch {
     const routes = this.listRoutes();
     const isCutOff = confirmed && this.isEnded;
     const otherShards = options.shard
-      ? [`all but shard ${shardText(options.shard)} of the search (combine the shards with harness merge)`]
+      ? [`all but shard ${formatShard(options.shard)} of the search (combine the shards with harness merge)`]
       : [];
     // Hash the search's inputs, so that only matching shards are merged. Omit request order and priority, because parallel tests vary them between machines.
     const fingerprint = createHash("sha256")
@@ -459,7 +459,7 @@ export class ScenarioSearch {
       [pending.further.size, "with two pauses or an unlikely pause (raise --time to run them)"],
     ];
     return [
-      ...counted.filter(([size]) => size > 0).map(([size, what]) => `${count(size, "schedule")} ${what}`),
+      ...counted.filter(([size]) => size > 0).map(([size, what]) => `${formatCountWithNoun(size, "schedule")} ${what}`),
       this.profilers[0]?.outline.isJob
         ? "a third delivery of a job, and interleavings that need two pauses"
         : `interleavings that need three pauses, and ${hasFaults ? "two simultaneous faults" : "faults"}`,

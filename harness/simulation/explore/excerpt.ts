@@ -1,11 +1,11 @@
 import { groupBy } from "../../core/collections.ts";
-import { withoutIds } from "../../core/words.ts";
+import { replaceIdsWithWildcards } from "../../core/words.ts";
 import { isSqlWrite } from "../../postgres/sql-text.ts";
 import { isWrite as isRedisWrite } from "../../redis/commands.ts";
 import type { Violation } from "../../search/properties.ts";
-import { BLOCKING, HTTP_REQUEST } from "../../traffic/join-entries.ts";
+import { BLOCKING_REDIS_COMMAND, HTTP_REQUEST } from "../../traffic/join-entries.ts";
 import { findPackage, parseFrames } from "../../traffic/places/places.ts";
-import type { RecordedEntry } from "../../traffic/timeline.ts";
+import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { chooseRaceEntries } from "./race-excerpt.ts";
 
@@ -25,15 +25,15 @@ const COMPLAINT = /error|fail|cannot|refused/i;
 const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|commit|rollback)$/;
 const NOTHING = /^(nil|0|\[[0 ]*\]|\[0 0( \d+)+…?\]|no rows|\w+ 0|PONG)?$/;
 
-export function isWrite({ kind, text }: Pick<RecordedEntry, "kind" | "text">): boolean {
+export function isWrite({ kind, text }: Pick<RecordedTimelineEntry, "kind" | "text">): boolean {
   const [name = "", subcommand] = text.toLowerCase().split(" ", 2);
   return kind === "command" && (OTHER_WRITES.test(name) || isRedisWrite(name, subcommand) || isSqlWrite(text));
 }
 
-const isFault = ({ kind, fault }: RecordedEntry): boolean => kind === "fault" || fault !== undefined;
-export const isOfLibrary = ({ place = "" }: RecordedEntry): boolean => findPackage(place) !== undefined;
+const isFault = ({ kind, fault }: RecordedTimelineEntry): boolean => kind === "fault" || fault !== undefined;
+export const isOfLibrary = ({ place = "" }: RecordedTimelineEntry): boolean => findPackage(place) !== undefined;
 
-const WEIGHT: Record<RecordedEntry["kind"], number> = {
+const WEIGHT: Record<RecordedTimelineEntry["kind"], number> = {
   violation: 100,
   fault: 100,
   life: 9,
@@ -43,8 +43,8 @@ const WEIGHT: Record<RecordedEntry["kind"], number> = {
 };
 
 /** The entries next to a fault or the violation, and the first ones of a process after its fault. */
-function findDecisive(entries: readonly RecordedEntry[]): Set<RecordedEntry | undefined> {
-  const decisive = new Set<RecordedEntry | undefined>();
+function findDecisive(entries: readonly RecordedTimelineEntry[]): Set<RecordedTimelineEntry | undefined> {
+  const decisive = new Set<RecordedTimelineEntry | undefined>();
   const rowsLeft = new Map<string, number>();
   for (const [index, entry] of entries.entries()) {
     const { kind, process } = entry;
@@ -60,7 +60,7 @@ function findDecisive(entries: readonly RecordedEntry[]): Set<RecordedEntry | un
 }
 
 /** The keys, tables and hosts that the faults and the violation are about. */
-function findSubjects(entries: readonly RecordedEntry[]): Set<string> {
+function findSubjects(entries: readonly RecordedTimelineEntry[]): Set<string> {
   const commands = entries.filter(({ kind }) => kind === "command");
   const ofProcesses = commands.filter(({ process }) => process !== TEST);
   // An assertion judges what the simulation has read last, or what its stand-ins have got.
@@ -71,7 +71,7 @@ function findSubjects(entries: readonly RecordedEntry[]): Set<string> {
   ];
   const ofViolation = new Set(judged.flatMap(({ touches = [] }) => touches));
   const subjects = new Set([...ofViolation, ...entries.filter(isFault).flatMap(({ touches = [] }) => touches)]);
-  const recent = new Map<string, RecordedEntry[]>();
+  const recent = new Map<string, RecordedTimelineEntry[]>();
   for (const entry of ofProcesses.filter((one) => !isOfLibrary(one))) {
     const before = recent.get(entry.process) ?? [];
     // A wrong value may come from another key.
@@ -82,19 +82,19 @@ function findSubjects(entries: readonly RecordedEntry[]): Set<string> {
   return subjects;
 }
 
-function countBy(entries: readonly RecordedEntry[], name: (entry: RecordedEntry) => string) {
+function countBy(entries: readonly RecordedTimelineEntry[], name: (entry: RecordedTimelineEntry) => string) {
   const counts = new Map<string, number>();
   for (const entry of entries) counts.set(name(entry), (counts.get(name(entry)) ?? 0) + 1);
-  return (entry: RecordedEntry): number => counts.get(name(entry)) ?? 0;
+  return (entry: RecordedTimelineEntry): number => counts.get(name(entry)) ?? 0;
 }
 
 /** Commands that look for work and find none, and those in which a library waits for it. Their late replies, too. */
-function findIdlePolls(entries: readonly RecordedEntry[]): Set<RecordedEntry> {
+function findIdlePolls(entries: readonly RecordedTimelineEntry[]): Set<RecordedTimelineEntry> {
   const waitsOfLibraries = new Set(
-    entries.filter((one) => isOfLibrary(one) && BLOCKING.test(one.text)).map(({ text }) => text),
+    entries.filter((one) => isOfLibrary(one) && BLOCKING_REDIS_COMMAND.test(one.text)).map(({ text }) => text),
   );
   const empty = entries.filter(({ kind, text, reply }) =>
-    reply === undefined ? kind === "command" && BLOCKING.test(text) : NOTHING.test(reply),
+    reply === undefined ? kind === "command" && BLOCKING_REDIS_COMMAND.test(text) : NOTHING.test(reply),
   );
   // A poll may name the time of day.
   const countAlike = countBy(empty, ({ text }) => text.replace(/\d{10,}/g, ""));
@@ -104,14 +104,14 @@ function findIdlePolls(entries: readonly RecordedEntry[]): Set<RecordedEntry> {
   ]);
 }
 
-const shapeOf = ({ text }: RecordedEntry): string => text.replace(/\S*\d\S*/g, "");
+const shapeOf = ({ text }: RecordedTimelineEntry): string => text.replace(/\S*\d\S*/g, "");
 
 /** A printed frame of Node, of a library or of Holdfast. */
-const isForeignFrame = ({ kind, text }: RecordedEntry): boolean =>
+const isForeignFrame = ({ kind, text }: RecordedTimelineEntry): boolean =>
   kind === "output" && /^ +at .*:\d+/.test(text) && parseFrames(text).every(({ file }) => findPackage(file));
 
 /** The entries that come after so many of their process with the same shape. */
-function findSurplus(entries: readonly RecordedEntry[], most: number): RecordedEntry[] {
+function findSurplus(entries: readonly RecordedTimelineEntry[], most: number): RecordedTimelineEntry[] {
   return [...groupBy(entries, (entry) => `${entry.process} ${shapeOf(entry)}`).values()].flatMap((same) =>
     same.slice(most),
   );
@@ -122,8 +122,11 @@ const OWN_JOB = 12;
 const NEW_LINE = 10;
 
 /** Whose job each entry names. A bare number may be anything, so it counts only within a key, a path or a name, or as the last word. */
-function sortByJob(entries: readonly RecordedEntry[], jobs: Violation["jobs"]): Map<RecordedEntry, "own" | "other"> {
-  const sorted = new Map<RecordedEntry, "own" | "other">();
+function sortByJob(
+  entries: readonly RecordedTimelineEntry[],
+  jobs: Violation["jobs"],
+): Map<RecordedTimelineEntry, "own" | "other"> {
+  const sorted = new Map<RecordedTimelineEntry, "own" | "other">();
   if (!jobs) return sorted;
   const toPattern = (word: string) =>
     /^\d+$/.test(word)
@@ -146,10 +149,10 @@ function sortByJob(entries: readonly RecordedEntry[], jobs: Violation["jobs"]): 
  * If the violation is that of one job, the entries that name it come first, and those that name only other jobs are left out.
  */
 export function excerptOf(
-  all: readonly RecordedEntry[],
+  all: readonly RecordedTimelineEntry[],
   { jobs, span, subjects }: Pick<Violation, "jobs" | "span" | "subjects"> = {},
-): RecordedEntry[] {
-  const isWithin = ({ atMs, kind }: RecordedEntry) =>
+): RecordedTimelineEntry[] {
+  const isWithin = ({ atMs, kind }: RecordedTimelineEntry) =>
     !span || kind === "violation" || (atMs >= span.fromMs && atMs <= span.untilMs);
   const shown = subjects ? chooseRaceEntries(all, subjects) : chooseEntries(all.filter(isWithin), jobs);
   const indexes = all.flatMap((entry, index) => (shown.has(entry) ? [index] : []));
@@ -159,19 +162,19 @@ export function excerptOf(
   });
 }
 
-function chooseEntries(entries: readonly RecordedEntry[], jobs: Violation["jobs"]): Set<RecordedEntry> {
+function chooseEntries(entries: readonly RecordedTimelineEntry[], jobs: Violation["jobs"]): Set<RecordedTimelineEntry> {
   const ofJob = sortByJob(entries, jobs);
   const countAlike = countBy(entries, ({ kind, text, reply = "" }) =>
-    withoutIds(`${kind}:${text}:${reply}`.replaceAll(" ", ":")),
+    replaceIdsWithWildcards(`${kind}:${text}:${reply}`.replaceAll(" ", ":")),
   );
-  const isAnchor = (entry: RecordedEntry) => isFault(entry) || WEIGHT[entry.kind] >= WEIGHT.life;
+  const isAnchor = (entry: RecordedTimelineEntry) => isFault(entry) || WEIGHT[entry.kind] >= WEIGHT.life;
   const anchors = entries.flatMap((entry, index) => (isAnchor(entry) ? [index] : [])).slice(-50);
   const [decisive, subjects, idle] = [findDecisive(entries), findSubjects(entries), findIdlePolls(entries)];
   // What a fault's command does a second time is often the harm itself.
   const struck = new Set(entries.filter(isFault).map(({ text }) => text));
   const setUpRows = entries.findIndex(({ process }) => process !== TEST);
   const firstFault = entries.findIndex(isFault);
-  const isComplaint = (entry: RecordedEntry) =>
+  const isComplaint = (entry: RecordedTimelineEntry) =>
     entry.kind === "output" && COMPLAINT.test(entry.text) && !ofJob.has(entry);
   const reactingPolls = entries.filter((entry) => idle.has(entry) && decisive.has(entry));
   const surplus = new Set([
@@ -185,7 +188,7 @@ function chooseEntries(entries: readonly RecordedEntry[], jobs: Violation["jobs"
       .filter(({ kind }) => kind === "output")
       .map(shapeOf),
   );
-  const score = (entry: RecordedEntry, index: number) => {
+  const score = (entry: RecordedTimelineEntry, index: number) => {
     if (surplus.has(entry) || isForeignFrame(entry)) return undefined;
     if (isFault(entry) || entry.isSentAgain) return WEIGHT.fault;
     if (ofJob.get(entry) === "other") return undefined;

@@ -4,15 +4,15 @@ import type { SimulationCounterexample, TimelineEntry } from "../../results/simu
 import type { RecordedTimeline } from "../../search/observed.ts";
 import type { Violation } from "../../search/properties.ts";
 import { skipHelperFrames } from "../../traffic/helper-lines.ts";
-import { joinEntries } from "../../traffic/join-entries.ts";
-import { mentionCall, nameCall, quoteSource } from "../../traffic/places/quote-source.ts";
-import type { RecordedEntry } from "../../traffic/timeline.ts";
+import { mergeRelatedTimelineEntries } from "../../traffic/join-entries.ts";
+import { annotateCallSite, formatCallSite, quoteSource } from "../../traffic/places/quote-source.ts";
+import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { excerptOf } from "./excerpt.ts";
 import { findOvertakers } from "./meanwhile.ts";
 
 /** A whole timeline, as a reader gets it. */
 export const listEntries = ({ entries }: RecordedTimeline, cwd: string): TimelineEntry[] =>
-  skipHelperFrames(joinEntries(entries)).map((entry) => toStored(entry, cwd));
+  skipHelperFrames(mergeRelatedTimelineEntries(entries)).map((entry) => toStored(entry, cwd));
 
 /** What a report says about the run of a violation: its faults, an excerpt of its timeline, and the code of both. */
 export function explainViolation(
@@ -20,7 +20,7 @@ export function explainViolation(
   timeline: RecordedTimeline,
   cwd: string,
 ): Pick<SimulationCounterexample, "steps" | "timeline" | "sources"> {
-  const excerpt = excerptOf(skipHelperFrames(joinEntries(timeline.entries)), { jobs, span, subjects });
+  const excerpt = excerptOf(skipHelperFrames(mergeRelatedTimelineEntries(timeline.entries)), { jobs, span, subjects });
   // The lanes of a scenario show what the other request sent meanwhile.
   const faults = timeline.faults.map((struck) => ({
     ...struck,
@@ -28,7 +28,7 @@ export function explainViolation(
   }));
   const mentions = [
     ...faults.flatMap(({ fault, overtakers, ...where }) => [
-      ...mentionCall(where, `Fault: ${describeFault(fault)}`, cwd),
+      ...annotateCallSite(where, `Fault: ${describeFault(fault)}`, cwd),
       ...overtakers.map((one) => ({
         place: one.place,
         note: `${one.process} sent this while a fault was delaying ${fault.at.process}.`,
@@ -43,20 +43,20 @@ export function explainViolation(
   return {
     steps: faults.map(
       ({ fault, overtakers, ...where }) =>
-        describeFault(fault, nameCall(where, cwd)) + describeOvertakers(overtakers, cwd),
+        describeFault(fault, formatCallSite(where, cwd)) + describeOvertakers(overtakers, cwd),
     ),
     timeline: excerpt.map((entry) => toStored(entry, cwd)),
     sources: quoteSource(mentions, cwd),
   };
 }
 
-function describeOvertakers(entries: readonly RecordedEntry[], cwd: string): string {
-  const sent = entries.map((one) => `${one.process} sent ${one.text.split(" ", 1)[0]} at ${nameCall(one, cwd)}`);
+function describeOvertakers(entries: readonly RecordedTimelineEntry[], cwd: string): string {
+  const sent = entries.map((one) => `${one.process} sent ${one.text.split(" ", 1)[0]} at ${formatCallSite(one, cwd)}`);
   return sent.length === 0 ? "" : ` Meanwhile, ${sent.join(", and ")}.`;
 }
 
 const toStored = (
-  { touches: _, isUnread: __, caller: ___, place, stack, ...entry }: RecordedEntry,
+  { touches: _, isUnread: __, caller: ___, place, stack, ...entry }: RecordedTimelineEntry,
   cwd: string,
 ): TimelineEntry => ({
   ...entry,

@@ -1,7 +1,7 @@
 import type { CommandFaultName } from "../../contracts/command-fault.ts";
 import { groupBy } from "../../core/collections.ts";
-import type { StruckFault } from "../../traffic/request-log.ts";
-import type { RecordedEntry } from "../../traffic/timeline.ts";
+import type { InjectedRequestFault } from "../../traffic/request-log.ts";
+import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { isOfLibrary, isWrite } from "./excerpt.ts";
 
@@ -14,9 +14,9 @@ const MOST_LINES = 2;
  * sides, and the mistake may be on the side that met no fault.
  */
 export function findOvertakers(
-  { fault, atMs, place, touches }: StruckFault,
-  entries: readonly RecordedEntry[],
-): RecordedEntry[] {
+  { fault, atMs, place, touches }: InjectedRequestFault,
+  entries: readonly RecordedTimelineEntry[],
+): RecordedTimelineEntry[] {
   if (!HOLD_BACK.includes(fault.name)) return [];
   const { process, command } = fault.at;
   const commands = entries.filter(({ kind }) => kind === "command");

@@ -1,5 +1,5 @@
 import { groupBy } from "../../core/collections.ts";
-import { shardText } from "../../results/shards.ts";
+import { formatShard } from "../../results/shards.ts";
 import { type SimulationResult, sortRoutes } from "../../results/simulation-schema.ts";
 import { sumSchedulesByFaults } from "../../results/simulation-suite.ts";
 import { describeTooFewSchedules, FIRST_PASS } from "../../search/first-pass.ts";
@@ -72,7 +72,7 @@ function mergeTables(parts: readonly SimulationResult[]): Property[] {
   const violated = all.filter(isNewViolation);
   const untested = parts.flatMap(({ properties = [], shard }) =>
     properties.flatMap((one): Property[] =>
-      one.state === "not tested" ? [{ ...one, message: `Shard ${shardText(shard!)}: ${one.message}` }] : [],
+      one.state === "not tested" ? [{ ...one, message: `Shard ${formatShard(shard!)}: ${one.message}` }] : [],
     ),
   );
   if (!agree(parts)) untested.unshift({ name: FIRST_PASS, state: "not tested", message: OTHER_CODE });

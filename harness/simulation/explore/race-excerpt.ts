@@ -1,8 +1,8 @@
 // The excerpt of a scenario's finding: the reads and writes of what was harmed. Lines of a log would push them out.
-import { withoutIds } from "../../core/words.ts";
+import { replaceIdsWithWildcards } from "../../core/words.ts";
 import type { Violation } from "../../search/properties.ts";
-import { BLOCKING } from "../../traffic/join-entries.ts";
-import type { RecordedEntry } from "../../traffic/timeline.ts";
+import { BLOCKING_REDIS_COMMAND } from "../../traffic/join-entries.ts";
+import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 
 const MOST_ROWS = 14;
@@ -11,28 +11,28 @@ const TAKES_LOCK = /advisory_|^LOCK | FOR UPDATE/i;
 const ERROR_OF_POSTGRES = /^\d[\dA-Z]{4} /;
 
 export function chooseRaceEntries(
-  entries: readonly RecordedEntry[],
+  entries: readonly RecordedTimelineEntry[],
   { harmed, written }: NonNullable<Violation["subjects"]>,
-): Set<RecordedEntry> {
-  const isFault = ({ kind, fault }: RecordedEntry) => kind === "fault" || fault !== undefined;
+): Set<RecordedTimelineEntry> {
+  const isFault = ({ kind, fault }: RecordedTimelineEntry) => kind === "fault" || fault !== undefined;
   const central = [...harmed, ...entries.filter(isFault).flatMap(({ touches = [] }) => touches)];
   // An empty name stands for all that a script or a trigger may touch. Beside harmed rows, that would be the traffic of a queue.
   const further = harmed.length > 0 ? written.filter(Boolean) : written;
-  const isAbout = ({ touches = [] }: RecordedEntry, names: readonly string[]) =>
+  const isAbout = ({ touches = [] }: RecordedTimelineEntry, names: readonly string[]) =>
     touches.some((touched) =>
-      ["", touched, touched.split(".").at(-1)!, withoutIds(touched)].some((name) => names.includes(name)),
+      ["", touched, touched.split(".").at(-1)!, replaceIdsWithWildcards(touched)].some((name) => names.includes(name)),
     );
   // A queue keeps its books in transactions of Redis, too.
-  const followsSubject = (entry: RecordedEntry) => {
+  const followsSubject = (entry: RecordedTimelineEntry) => {
     const before = entries
       .slice(0, entries.indexOf(entry))
       .findLast(({ kind, process }) => kind === "command" && process === entry.process);
     return before !== undefined && isAbout(before, [...central, ...further]);
   };
-  const rank = (entry: RecordedEntry): number | undefined => {
+  const rank = (entry: RecordedTimelineEntry): number | undefined => {
     const { kind, process, text, reply = "" } = entry;
     if (isFault(entry) || kind === "life" || ERROR_OF_POSTGRES.test(reply)) return 0;
-    if (kind !== "command" || process === TEST || BLOCKING.test(text)) return undefined;
+    if (kind !== "command" || process === TEST || BLOCKING_REDIS_COMMAND.test(text)) return undefined;
     if (isAbout(entry, central) || TAKES_LOCK.test(text)) return 1;
     if (isAbout(entry, further)) return 2;
     return ENDS_TRANSACTION.test(text) && (!text.startsWith("EXEC") || followsSubject(entry)) ? 3 : undefined;

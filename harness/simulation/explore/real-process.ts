@@ -1,6 +1,6 @@
 import { Channel } from "../../core/channel.ts";
 import { startNodeChild } from "../../core/node-child.ts";
-import { keepSeenSecrets } from "../../core/seen-secrets.ts";
+import { registerObservedSecrets } from "../../core/seen-secrets.ts";
 import type { Observed } from "../../search/observed.ts";
 import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { RealRunner } from "../real/entry.ts";
@@ -17,7 +17,7 @@ export async function runOnRealStage(order: RealOrder, { supervisor, signal }: P
   });
   try {
     const observed = await new Channel<RealRunner>(port, {}).call("run", order);
-    keepSeenSecrets(observed.seenSecrets);
+    registerObservedSecrets(observed.seenSecrets);
     return observed;
   } finally {
     if (child.pid !== undefined) child.kill("SIGKILL");

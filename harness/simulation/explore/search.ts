@@ -32,7 +32,7 @@ import {
   variantsOf,
 } from "../../search/strategy.ts";
 import { Tally } from "../../search/tally.ts";
-import { nameCall } from "../../traffic/places/quote-source.ts";
+import { formatCallSite } from "../../traffic/places/quote-source.ts";
 import { coversFinding, pickFindingKey } from "../../verdict/finding-key.ts";
 import type { Limit } from "../../verdict/property.ts";
 import type { ProcessOwner } from "../process/simulation-process.ts";
@@ -286,7 +286,7 @@ class Search {
       const { residue, timeline } = await this.recorded(schedule, this.first, { findsPlaces: true });
       if (!residue?.[subject]) continue;
       for (const other of Object.keys(residue)) told.add(other);
-      const faults = timeline.faults.map(({ fault, ...where }) => describeFault(fault, nameCall(where, cwd)));
+      const faults = timeline.faults.map(({ fault, ...where }) => describeFault(fault, formatCallSite(where, cwd)));
       const cause =
         faults.length > 0
           ? `The fault: ${faults.join(" ")}`

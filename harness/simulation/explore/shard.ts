@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { type Shard, shardText } from "../../results/shards.ts";
+import { formatShard, type Shard } from "../../results/shards.ts";
 import type { ShardProgress } from "../../results/simulation-schema.ts";
 import type { Explored } from "../../search/explored.ts";
 import { describeTooFewSchedules } from "../../search/first-pass.ts";
@@ -22,7 +22,7 @@ export function asShard(
   const isUnreached = (one: Property) => one.state === "not tested" && one.message === NOT_REACHED;
   const unreached = properties.filter(isUnreached).map(({ name }) => name);
   const forOthers = [
-    `all but shard ${shardText(shard)} of the search (combine the shards with harness merge)`,
+    `all but shard ${formatShard(shard)} of the search (combine the shards with harness merge)`,
     ...unreached.map((name) => `"${name}", which this shard did not reach`),
   ];
   const commands = plain.commands.map(({ at, traits }) => [at, traits]);

@@ -1,6 +1,6 @@
 import { deserialize } from "node:v8";
-import { HarnessError, impossible } from "../../core/errors.ts";
-import { keepSeenSecrets } from "../../core/seen-secrets.ts";
+import { HarnessError, invalidOptionsError } from "../../core/errors.ts";
+import { registerObservedSecrets } from "../../core/seen-secrets.ts";
 import type { RunOrder } from "../../search/observed.ts";
 import { withPostgres } from "../postgres/provide.ts";
 import { oneAtATime } from "../process/one-at-a-time.ts";
@@ -86,7 +86,8 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
       }),
     async awaitDebugger(port, onWaiting) {
       const url = await child.call("openInspector", port);
-      if (!url) throw impossible(`The debugger's port ${port} is not free. Choose another one with --inspect-port.`);
+      if (!url)
+        throw invalidOptionsError(`The debugger's port ${port} is not free. Choose another one with --inspect-port.`);
       onWaiting(url);
       await child.call("waitForDebugger");
     },
@@ -98,7 +99,7 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
 }
 
 function learnSecretsOfRun(run: VirtualRun): VirtualRun {
-  keepSeenSecrets(run.seenSecrets);
+  registerObservedSecrets(run.seenSecrets);
   return run;
 }
 

@@ -1,7 +1,7 @@
 // The parent's part: it starts the servers of the processes that simulate, which can start no process themselves.
 
 import { HarnessError } from "../../core/errors.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { makeRunnable, type Runnable } from "../../postgres/data-folder.ts";
 import { findPostgres } from "../../postgres/find.ts";
@@ -29,12 +29,12 @@ const prepared = new WeakMap<Supervisor, Map<string, Promise<Prepared>>>();
 /** The same process, which gets a server of its own as soon as it asks for one. The server ends with it. */
 export function withPostgres(child: Child, simulation: SimulationRef, owner: ProcessOwner): Child {
   const { supervisor } = owner;
-  const ofRun = remembered(prepared, supervisor, () => new Map());
+  const ofRun = getOrCompute(prepared, supervisor, () => new Map());
   const key = `${simulation.file}#${simulation.member}`;
   let [server, isEnded]: [PostgresServer | undefined, boolean] = [undefined, false];
   let connected: Promise<void> | undefined;
   const connect = async () => {
-    const preparing = remembered(ofRun, key, () => prepare(child, simulation, owner));
+    const preparing = getOrCompute(ofRun, key, () => prepare(child, simulation, owner));
     const { programs, data } = await preparing.catch((error: unknown) => {
       ofRun.delete(key);
       throw error;

@@ -1,6 +1,6 @@
 import type { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
-import { Channel, type Functions } from "../../core/channel.ts";
+import { Channel, type RpcMethods } from "../../core/channel.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { envWithoutTls } from "../../core/platform.ts";
@@ -48,7 +48,7 @@ export interface ProcessOwner {
   onPulse?: ((text: string) => void) | undefined;
 }
 
-export interface WatchedProcess<Offered extends Functions<Offered>> {
+export interface WatchedProcess<Offered extends RpcMethods<Offered>> {
   /** @throws HarnessError if the code under test keeps the process busy for ever, or blocks it */
   call: Channel<Offered>["call"];
   /** What the process wrote to `LAST_WORDS`, once it has ended. */
@@ -59,7 +59,7 @@ export interface WatchedProcess<Offered extends Functions<Offered>> {
 }
 
 /** @param entry a built file that calls `serve` */
-export function startWatchedProcess<Offered extends Functions<Offered>>(
+export function startWatchedProcess<Offered extends RpcMethods<Offered>>(
   entry: string,
   stderr: "inherit" | "ignore",
   { supervisor, signal, isAlone, isBrief, isDebugged, onPulse }: ProcessOwner,

@@ -4,7 +4,7 @@ import type { Duplex, Readable } from "node:stream";
 import { UnavailableError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { type Supervisor, spawnUserProgram } from "../../core/supervisor/parent.ts";
-import type { Accept } from "../../core/wire.ts";
+import type { ConnectionAcceptor } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import { confinement } from "../node/confinement.ts";
 import type { Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
@@ -40,7 +40,7 @@ export class RealProcess implements StagedProcess {
   }
 
   /** @param dial leads to a port of this machine */
-  launch(launch: Launch, events: ProcessEvents, dial: (port: number) => Accept): void {
+  launch(launch: Launch, events: ProcessEvents, dial: (port: number) => ConnectionAcceptor): void {
     const { child } = this;
     let error: Error | undefined;
     this.onNotice = (notice) => {

@@ -1,12 +1,12 @@
 // The process in which the code of a simulation runs in real time. Its own supervisor ends the processes that it starts.
 import { Channel, parentProcessPort } from "../../core/channel.ts";
-import { learnProjectSecrets } from "../../core/env-files.ts";
+import { registerEnvFileSecrets } from "../../core/env-files.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
 import { asStage } from "./confine.ts";
 import { type RealOrder, runReal } from "./stage.ts";
 
 async function run(order: RealOrder) {
-  learnProjectSecrets(process.cwd());
+  registerEnvFileSecrets(process.cwd());
   const supervisor = await startSupervisor({ runId: `real-${process.pid}-${Date.now().toString(36)}` });
   return await runReal(order, supervisor).finally(() => supervisor.close());
 }

@@ -2,7 +2,7 @@ import { readSync, writeSync } from "node:fs";
 import type { Duplex } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { deserialize, serialize } from "node:v8";
-import { onDisk } from "../../core/disk.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { refuseCall } from "../node/escapes.ts";
 import { callInOverlay, type FileCalls, isAboutRealDescriptor } from "../virtual/files.ts";
@@ -53,7 +53,7 @@ function answer([name, args]: Call): Answer {
     const leave = (...own: unknown[]) => {
       result.onDisk = own;
     };
-    result.value = pack(onDisk(() => callInOverlay(name, args, leave)));
+    result.value = pack(withRealFileSystem(() => callInOverlay(name, args, leave)));
     if (name === "read" || name === "readv") result.filled = args[1];
   } catch (error) {
     const { name, message } = error as Error;

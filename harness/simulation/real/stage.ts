@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import net from "node:net";
 import { numbered } from "../../contracts/fault.ts";
-import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
-import type { Accept, Wire } from "../../core/wire.ts";
-import { pipe, wireOf } from "../../core/wire.ts";
+import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
+import { pipe, wrapSocketAsWire } from "../../core/wire.ts";
 import type { ClockChange, ProcessFaultDefinition } from "../../faults/fault.ts";
 import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
@@ -71,7 +71,7 @@ export async function runReal(
   const spares = Array.from({ length: Math.min(virtual.timeline!.starts, MOST_STARTED_EARLY) }, startProcess);
   const network = virtual.injects ? await startFaultProxy({ supervisor, seed: schedule.seed }) : undefined;
   const { redis: layout = ONE_SERVER, start } = virtual.options ?? {};
-  const folder = makeOwnedFolder(supervisor);
+  const folder = makeSupervisedTempFolder(supervisor);
   const hasAddresses = network !== undefined && (await canComeFrom([sourceAddress("client:1")]));
   const tellsNodesApart =
     hasAddresses && (await canComeFrom(numbered("node", layout.servers.length).map(sourceAddress)));
@@ -163,7 +163,7 @@ function takeCall(socket: net.Socket, { switchboard }: Scene): void {
       port,
     );
     if (!accept) return void socket.resetAndDestroy();
-    const server = accept(wireOf(socket));
+    const server = accept(wrapSocketAsWire(socket));
     pipe(socket, server);
     if (end + 1 < bytes.length) server.receive(bytes.subarray(end + 1));
   });
@@ -214,12 +214,12 @@ class RealStage implements SimulationStage {
     return { signal: (signal) => process.signal(signal), send: (data) => process.send(data), changeClock };
   }
 
-  dial(port: number, localAddress = LOOPBACK): Accept {
+  dial(port: number, localAddress = LOOPBACK): ConnectionAcceptor {
     this.directPorts.add(port);
     return (client) => {
       const socket = net.connect({ host: LOOPBACK, port, localAddress, noDelay: true, allowHalfOpen: true });
       pipe(socket, client);
-      return wireOf(socket);
+      return wrapSocketAsWire(socket);
     };
   }
 
@@ -229,7 +229,7 @@ class RealStage implements SimulationStage {
     return withAnyLogin(this.dialProxy(address.port, from)(client));
   }
 
-  private dialProxy(port: number, from: number): Accept {
+  private dialProxy(port: number, from: number): ConnectionAcceptor {
     return this.dial(port, this.hasAddresses ? sourceAddress(`client:${from}`) : LOOPBACK);
   }
 
@@ -238,7 +238,7 @@ class RealStage implements SimulationStage {
     const exit = net.createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
       pipe(
         socket,
-        leaveTunnel(wireOf(socket), (client, name) => postgres.accept(client, name, 0)),
+        leaveTunnel(wrapSocketAsWire(socket), (client, name) => postgres.accept(client, name, 0)),
       ),
     );
     await once(exit.listen(0, LOOPBACK), "listening");

@@ -1,6 +1,6 @@
 import { GRACE_MS } from "../../contracts/command-fault.ts";
 import type { ProcessExit } from "../../contracts/simulation.ts";
-import type { Accept } from "../../core/wire.ts";
+import type { ConnectionAcceptor } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import type { InjectedWorker, Launch, SimulationStage, StagedProcess } from "./stage.ts";
 
@@ -31,7 +31,7 @@ export class Actor implements InjectedWorker {
   /** 1 for the first process of the simulation. */
   readonly number: number;
   /** The ports on which it listens now. */
-  readonly ports = new Map<number, Accept>();
+  readonly ports = new Map<number, ConnectionAcceptor>();
   readonly isSpared: boolean;
   readonly graceMs: number;
   restarts: boolean;

@@ -4,10 +4,10 @@ import { dirname, resolve as resolvePath } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
 import type { Jiti, TransformOptions } from "jiti";
-import { onDisk } from "../../core/disk.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { refuseStandardDecorators, typeScriptLoader } from "../../core/load-module.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { classFieldsPlugin } from "./class-fields.ts";
 import { commonJsImportsPlugin } from "./commonjs-imports.ts";
 import { decoratorMetadataPlugin } from "./decorator-metadata.ts";
@@ -146,7 +146,7 @@ const requiring = new Map<string, boolean>();
 
 /** True: tsc turns the imports of this file into calls of `require`, so they get the CommonJS build of a package. */
 const importsByRequire = (file: string): boolean =>
-  remembered(requiring, file, () => TYPESCRIPT.test(file) && onDisk(() => findEmit(file).isCommonJs));
+  getOrCompute(requiring, file, () => TYPESCRIPT.test(file) && withRealFileSystem(() => findEmit(file).isCommonJs));
 
 /** A call of `import`, but not a method of this name. */
 const DYNAMIC_IMPORT = /(?<![\w$.#])import\((?![^()]*\)\s*\{)/g;
@@ -167,7 +167,7 @@ function namespaceOf(exports: unknown, importer: string): unknown {
     (TYPESCRIPT.test(importer) || object[Symbol.toStringTag] === "Module")
   )
     return object;
-  return remembered(namespaces, object, () => {
+  return getOrCompute(namespaces, object, () => {
     const own: Record<PropertyKey, unknown> = { __esModule: true, default: exports };
     return new Proxy(
       {},
@@ -212,7 +212,7 @@ export function preload(files: readonly string[]): void {
   for (const file of files) {
     try {
       if (SLOW_TO_LOAD.test(file)) nodeRequire(file);
-      else remembered(compiled.forImport, file, () => compile(file, true));
+      else getOrCompute(compiled.forImport, file, () => compile(file, true));
     } catch {
       // The process gets this error if it needs the file.
     }
@@ -227,7 +227,7 @@ let findProcess = (): object | undefined => process;
 function registerMain(loader: Loader, host: LoaderHost): void {
   findProcess = host.findProcess ?? findProcess;
   const owner = findProcess();
-  if (owner) remembered(mainLoaders, owner, () => loader);
+  if (owner) getOrCompute(mainLoaders, owner, () => loader);
 }
 
 const viewAsObject = (map: Map<string, unknown>): object =>
@@ -341,7 +341,7 @@ export class Loader {
   private fromNode(file: string): unknown {
     if (file.endsWith(".node")) return nodeRequire(file);
     const module = nodeRequire.cache[file];
-    return module?.loaded ? module.exports : this.host.outside(() => onDisk(() => nodeRequire(file)));
+    return module?.loaded ? module.exports : this.host.outside(() => withRealFileSystem(() => nodeRequire(file)));
   }
 
   private withoutFile(name: string): unknown {
@@ -363,7 +363,7 @@ export class Loader {
 
   private requireOf(file: string): NodeJS.Require {
     const resolve = (name: string, options?: { paths?: string[] }) => {
-      if (options?.paths) return onDisk(() => createRequire(file).resolve(name, options));
+      if (options?.paths) return withRealFileSystem(() => createRequire(file).resolve(name, options));
       return isBuiltin(name) ? name : resolveFile(name, file, "require");
     };
     resolve.paths = (name: string) => createRequire(file).resolve.paths(name);
@@ -374,10 +374,10 @@ export class Loader {
   private evaluate(file: string, isAsync: boolean, chain: readonly string[], parent?: LoadedModule): LoadedModule {
     const rewrite = this.host.findRewrite?.(file);
     const unchanged = isAsync ? compiled.forImport : compiled.forRequire;
-    const cache = rewrite ? remembered(rewritten, rewrite, () => new Map<string, Compiled>()) : unchanged;
-    const { evaluate, isEsm } = remembered(cache, file, () => {
+    const cache = rewrite ? getOrCompute(rewritten, rewrite, () => new Map<string, Compiled>()) : unchanged;
+    const { evaluate, isEsm } = getOrCompute(cache, file, () => {
       if (SLOW_TO_LOAD.test(file) || TYPESCRIPT.test(file) || !IN_PACKAGE.test(file)) loadedFiles.add(file);
-      return this.host.outside(() => onDisk(() => compile(file, isAsync, rewrite)));
+      return this.host.outside(() => withRealFileSystem(() => compile(file, isAsync, rewrite)));
     });
     const path = dirname(file);
     const importing = parent ?? this.modules.get(chain.at(-1)!);
@@ -393,7 +393,7 @@ export class Loader {
       loaded: false,
       parent,
       children: [],
-      paths: remembered(searchPaths, path, () => createRequire(file).resolve.paths("package")),
+      paths: getOrCompute(searchPaths, path, () => createRequire(file).resolve.paths("package")),
       isEsm,
       isLasting,
     } as unknown as LoadedModule;

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { nameAddress } from "../../core/host-names.ts";
+import { normalizeHostPort } from "../../core/host-names.ts";
 import { REDIS_ADDRESS } from "../../redis/default-address.ts";
 
 /** The Redis servers of a simulation. */
@@ -10,12 +10,12 @@ export interface RedisLayout {
   aliases: Record<string, string>;
 }
 
-export const FIRST_ADDRESS = nameAddress(REDIS_ADDRESS.host, REDIS_ADDRESS.port);
+export const FIRST_ADDRESS = normalizeHostPort(REDIS_ADDRESS.host, REDIS_ADDRESS.port);
 export const ONE_SERVER: RedisLayout = { servers: [{ address: FIRST_ADDRESS }], aliases: {} };
 
 const addressSchema = z.string().transform((text, context) => {
   const url = URL.parse(text.includes("://") ? text : `redis://${text}`);
-  if (url?.hostname) return nameAddress(url.hostname, Number(url.port || REDIS_ADDRESS.port));
+  if (url?.hostname) return normalizeHostPort(url.hostname, Number(url.port || REDIS_ADDRESS.port));
   context.addIssue(`${JSON.stringify(text.replace(/[^/]*@/, ""))} is not a valid address such as "cache.example:6379"`);
   return z.NEVER;
 });

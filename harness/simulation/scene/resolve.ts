@@ -4,10 +4,10 @@ import { createRequire, isBuiltin } from "node:module";
 import { delimiter, dirname, join, resolve as resolvePath } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { createJiti } from "jiti";
-import { onDisk } from "../../core/disk.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { findConfig, listAliasTargets, listMappedTargets } from "./tsconfig.ts";
@@ -22,21 +22,21 @@ const resolvedInFile = { import: new Map<string, Resolved>(), require: new Map<s
 
 /** A large service asks ten thousand times at each start. So this builds no key once it knows a file. */
 const findResolved = (from: string, way: "import" | "require"): Resolved =>
-  remembered(resolvedInFile[way], from, () => {
-    const config = TYPESCRIPT.test(from) && onDisk(() => findConfig(from));
-    return remembered(resolvedInFolder, `${way} ${dirname(from)} ${config}`, () => new Map());
+  getOrCompute(resolvedInFile[way], from, () => {
+    const config = TYPESCRIPT.test(from) && withRealFileSystem(() => findConfig(from));
+    return getOrCompute(resolvedInFolder, `${way} ${dirname(from)} ${config}`, () => new Map());
   });
 
 /** The file that a module means by a name. Packages are also looked for in the working folder, because a shipped simulation lies elsewhere. */
 export function resolveFile(name: string, from: string, way: "import" | "require" = "import"): string {
-  const file = remembered(findResolved(from, way), name, () => {
+  const file = getOrCompute(findResolved(from, way), name, () => {
     for (const parent of /^[./]/.test(name) ? [from] : [from, join(process.cwd(), "package.json")]) {
-      const found = onDisk(() => findFile(name, parent, way, from));
+      const found = withRealFileSystem(() => findFile(name, parent, way, from));
       if (found) return found;
     }
-    const builtin = name.startsWith("#") && onDisk(() => findImportedBuiltin(name, from, way));
+    const builtin = name.startsWith("#") && withRealFileSystem(() => findImportedBuiltin(name, from, way));
     if (builtin) return builtin;
-    const advice = onDisk(() => adviseOnMissing(name, from));
+    const advice = withRealFileSystem(() => adviseOnMissing(name, from));
     const error = new UsageError(`Cannot find module '${name}', which ${from} imports.${advice}`);
     return Object.assign(error, { code: way === "import" ? "ERR_MODULE_NOT_FOUND" : "MODULE_NOT_FOUND" });
   });

@@ -3,8 +3,8 @@ import { inspect, stripVTControlCharacters } from "node:util";
 import { describeAtMoment, type Moment, NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
-import { blankSecretsIn, blankSeenSecretsIn, cut } from "../../core/secrets.ts";
-import { forgetSeenSecrets, listSeenSecrets } from "../../core/seen-secrets.ts";
+import { redactAndTruncate, redactObservedSecretsIn, redactSecretsIn } from "../../core/secrets.ts";
+import { clearObservedSecrets, listObservedSecrets } from "../../core/seen-secrets.ts";
 import { looksLikeError } from "../../core/words.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { Observed, Remarks, RunOrder } from "../../search/observed.ts";
@@ -17,8 +17,8 @@ import {
   type Violation,
   violationOf,
 } from "../../search/properties.ts";
-import { findOwnPlace, listFrames } from "../../traffic/places/places.ts";
-import { type RecordedEntry, Timeline, withScriptTitles } from "../../traffic/timeline.ts";
+import { findUserCodeLocation, listFrames } from "../../traffic/places/places.ts";
+import { type RecordedTimelineEntry, Timeline, withLuaScriptTitles } from "../../traffic/timeline.ts";
 import type { PropertyEvidence } from "../../verdict/evidence.ts";
 import { coversFinding, uniqueFaultNames } from "../../verdict/finding-key.ts";
 import type { Actor, ActorEvents } from "./actor.ts";
@@ -96,7 +96,7 @@ export class Scene {
 
   constructor(stage: SimulationStage, order: RunOrder) {
     const steering = order.follows && new Steering(order.follows, stage);
-    forgetSeenSecrets();
+    clearObservedSecrets();
     this.steering = steering;
     this.stage = stage;
     this.order = order;
@@ -122,11 +122,19 @@ export class Scene {
   }
 
   /** @param uncaught an error whose stack belongs to the entry */
-  note(process: string, kind: TimelineEntry["kind"], text: string, uncaught?: unknown): RecordedEntry | undefined {
+  note(
+    process: string,
+    kind: TimelineEntry["kind"],
+    text: string,
+    uncaught?: unknown,
+  ): RecordedTimelineEntry | undefined {
     if (this.isOver) return undefined;
-    const entry = this.timeline?.add({ atMs: this.stage.nowMs(), process, kind, text: cut(text, 200) }, text);
+    const entry = this.timeline?.add(
+      { atMs: this.stage.nowMs(), process, kind, text: redactAndTruncate(text, 200) },
+      text,
+    );
     const stack = entry && readStack(uncaught);
-    if (stack) Object.assign(entry, { place: findOwnPlace(stack), stack: listFrames(stack) });
+    if (stack) Object.assign(entry, { place: findUserCodeLocation(stack), stack: listFrames(stack) });
     return entry;
   }
 
@@ -177,7 +185,7 @@ export class Scene {
     const hasHadFaults = this.injections > 0 || this.traffic.struck.length > 0;
     if (isAssertion(error) || error instanceof HarnessError) this.threw(error);
     else if (hasHadFaults) {
-      const place = findOwnPlace(readStack(error));
+      const place = findUserCodeLocation(readStack(error));
       this.firstCrash ??= { line: place && basename(place), error, isRejection };
       this.crashes.add(`${group} ${endOf(exit)}${place ? ` (${basename(place)})` : ""}`);
     } else if (!wasSignalled) {
@@ -185,8 +193,11 @@ export class Scene {
       const lines = exit.error === undefined ? this.output.entries.filter(isTelling).slice(-LAST_LINES) : [];
       // An error is often printed with its fields, so its message is not the last line.
       const last = lines.findLast(({ text }) => looksLikeError(text)) ?? lines.at(-1);
-      const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${cut(stripVTControlCharacters(last.text), 300)}` : ""}`;
-      this.violate({ property: NO_CRASH, message, place: findOwnPlace(readStack(error)), atMs: exit.atMs }, name);
+      const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${redactAndTruncate(stripVTControlCharacters(last.text), 300)}` : ""}`;
+      this.violate(
+        { property: NO_CRASH, message, place: findUserCodeLocation(readStack(error)), atMs: exit.atMs },
+        name,
+      );
     }
   }
 
@@ -207,7 +218,7 @@ export class Scene {
     if (!this.isCutShort) {
       this.note(process, "violation", violation.property, uncaught);
       this.checked.add(violation.property);
-      this.violation = blankSecretsIn(violation);
+      this.violation = redactSecretsIn(violation);
     }
     this.isOver = true;
   }
@@ -218,7 +229,7 @@ export class Scene {
   }
 
   private passOver(violation: Violation): boolean {
-    const found = { ...blankSecretsIn(violation), faults: uniqueFaultNames(this.traffic.struck) };
+    const found = { ...redactSecretsIn(violation), faults: uniqueFaultNames(this.traffic.struck) };
     if (!this.order.schedule.passesOver?.some((known) => coversFinding(known, found))) return false;
     this.passedOver.push(found);
     return true;
@@ -293,9 +304,9 @@ export class Scene {
       scenarios: this.scenarios,
       loads: this.loads,
       schedules: this.schedules,
-      residue: this.residue && blankSecretsIn(this.residue),
+      residue: this.residue && redactSecretsIn(this.residue),
       outcome: this.outcome,
-      remarks: blankSecretsIn(this.remarks),
+      remarks: redactSecretsIn(this.remarks),
       struck: traffic.struck,
       checked: [...this.checked],
       support: Object.fromEntries(this.support),
@@ -305,11 +316,11 @@ export class Scene {
       times: keeps && { ttlsMs: [...traffic.ttlsMs], timeoutsMs: [...this.timeoutsMs], windowMs },
       usesRedis: this.switchboard.actors.some(({ hasReachedRedis }) => hasReachedRedis),
       shape: traffic.shape,
-      seenSecrets: listSeenSecrets(),
+      seenSecrets: listObservedSecrets(),
       timeline: timeline && {
-        entries: blankSeenSecretsIn(timeline.entries).map((entry) => ({
+        entries: redactObservedSecretsIn(timeline.entries).map((entry) => ({
           ...entry,
-          text: withScriptTitles(entry.text),
+          text: withLuaScriptTitles(entry.text),
           ...(this.output.wasRead && { isUnread: false }),
         })),
         hashes: timeline.hashes,
@@ -342,6 +353,6 @@ function runCheck(name: string, check: () => unknown): unknown {
 }
 
 function endOf({ code, signal, error }: ProcessExit): string {
-  if (error !== undefined) return `crashed: ${cut(error, 300)}`;
+  if (error !== undefined) return `crashed: ${redactAndTruncate(error, 300)}`;
   return signal === undefined ? `exited with code ${code}` : `was ended by ${signal}`;
 }

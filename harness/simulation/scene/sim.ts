@@ -6,7 +6,7 @@ import { inspect } from "node:util";
 import type { ProcessGroup, Sim, SimDuration, SimulationDefinition, SpawnOptions } from "../../contracts/simulation.ts";
 import { parseDurationMs } from "../../core/config/units.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
-import { learnSecrets } from "../../core/secrets.ts";
+import { registerArgumentSecrets } from "../../core/secrets.ts";
 import { POSTGRES_ENVIRONMENT } from "../../postgres/address.ts";
 import { DEFAULT_REDIS_VARIABLES, REDIS_ADDRESS } from "../../redis/default-address.ts";
 import { RUNS_TO_END } from "../../search/properties.ts";
@@ -156,7 +156,7 @@ export function spawn(
   const { count = 1, env, args = [], restart = true } = options;
   if (!Number.isInteger(count) || count < 1 || count > MOST_PROCESSES)
     throw mistake(`sim.spawn: count must be a whole number from 1 to ${MOST_PROCESSES}, not ${inspect(count)}.`);
-  learnSecrets([...Object.entries(env ?? {}).flatMap((pair) => ["--env", pair.join("=")]), ...args]);
+  registerArgumentSecrets([...Object.entries(env ?? {}).flatMap((pair) => ["--env", pair.join("=")]), ...args]);
   const group = (options.name ?? basename(file).replace(/\..*/, "")).toLowerCase().replace(/[^a-z\d]+/g, "-");
   const { actors } = scene.switchboard;
   const started = Array.from({ length: count }, () => {

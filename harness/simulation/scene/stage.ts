@@ -1,5 +1,5 @@
 import type { ProcessExit } from "../../contracts/simulation.ts";
-import type { Accept, Wire } from "../../core/wire.ts";
+import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import type { RedisLayout } from "./redis-layout.ts";
@@ -21,7 +21,7 @@ export interface ProcessEvents {
   printed(text: string): void;
   sent(data: unknown): void;
   /** Without `accept`, it has stopped listening. */
-  listens(port: number, accept?: Accept): void;
+  listens(port: number, accept?: ConnectionAcceptor): void;
   ended(how: Omit<ProcessExit, "process" | "atMs">, error?: unknown, isRejection?: boolean): void;
 }
 

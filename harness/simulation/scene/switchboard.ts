@@ -1,11 +1,11 @@
-import { LOOPBACK_HOST, nameAddress } from "../../core/host-names.ts";
-import { remembered } from "../../core/remembered.ts";
-import type { Accept, Wire } from "../../core/wire.ts";
+import { LOOPBACK_HOST, normalizeHostPort } from "../../core/host-names.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
 import { POSTGRES_PORT } from "../../postgres/address.ts";
 import { refuseLogin } from "../../postgres/faults.ts";
 import { isPostgres } from "../../postgres/protocol.ts";
 import { REDIS_PORTS } from "../../redis/default-address.ts";
-import { isHttp, isResp, Link, type LinkEnds, type LinkWatcher } from "../../traffic/link.ts";
+import { type ConnectionEndpoints, isHttp, isResp, Link, type ProxiedConnectionHooks } from "../../traffic/link.ts";
 import { makeStubAddress } from "../net/names.ts";
 import type { Actor } from "./actor.ts";
 import { FIRST_ADDRESS } from "./redis-layout.ts";
@@ -16,11 +16,11 @@ import { TEST } from "./traffic.ts";
 export class Switchboard {
   readonly actors: Actor[] = [];
   /** The ports on which the simulation itself listens. */
-  readonly ownPorts = new Map<number, Accept>();
+  readonly ownPorts = new Map<number, ConnectionAcceptor>();
   /** Those of them that are the receiver of `--effect-http`. */
   readonly receiverPorts = new Set<number>();
   /** The stand-ins for other services, by their host. */
-  readonly services = new Map<string, Accept>();
+  readonly services = new Map<string, ConnectionAcceptor>();
   /** The names of these hosts, without ports. */
   readonly stubHosts = new Set<string>();
   /** The hosts that were dialled, and can only mean Redis. */
@@ -45,18 +45,18 @@ export class Switchboard {
   /** The address by which each process has reached the first server. */
   private readonly firstAddresses = new Map<Actor | undefined, string>();
   private readonly stage: SimulationStage;
-  private readonly watcher: LinkWatcher<Actor>;
+  private readonly watcher: ProxiedConnectionHooks<Actor>;
   private readonly escaped: (message: string) => void;
 
   /** @param escaped is told of a connection to something that the simulation does not have */
-  constructor(stage: SimulationStage, watcher: LinkWatcher<Actor>, escaped: (message: string) => void) {
+  constructor(stage: SimulationStage, watcher: ProxiedConnectionHooks<Actor>, escaped: (message: string) => void) {
     this.stage = stage;
     this.watcher = watcher;
     this.escaped = escaped;
   }
 
   /** A client reaches the stand-in by its name, or by the address that it has looked up. @param place `HOST` or `HOST:PORT` */
-  addStub(place: string, accept: Accept): void {
+  addStub(place: string, accept: ConnectionAcceptor): void {
     const host = place.split(":", 1)[0]!;
     this.stubHosts.add(host);
     this.services.set(place, accept);
@@ -68,13 +68,16 @@ export class Switchboard {
    * @param from undefined: the simulation itself
    * @param isNoRedis true: the client does not mean Redis, so a closed port can refuse it before it has said anything
    */
-  route(from: Actor | undefined, host: string, port: number, isNoRedis = false): Accept | undefined {
-    const to = (accept: Accept | undefined, more?: Partial<LinkEnds<Actor>>): Accept | undefined =>
+  route(from: Actor | undefined, host: string, port: number, isNoRedis = false): ConnectionAcceptor | undefined {
+    const to = (
+      accept: ConnectionAcceptor | undefined,
+      more?: Partial<ConnectionEndpoints<Actor>>,
+    ): ConnectionAcceptor | undefined =>
       accept && ((client) => this.link(client, accept, { actor: from, host, ...more }));
     const service = this.services.get(`${host}:${port}`) ?? this.services.get(host);
     if (service) return to(service);
     const { servers, aliases } = this.stage.layout;
-    const dialled = nameAddress(host, port);
+    const dialled = normalizeHostPort(host, port);
     const address = aliases[dialled] ?? dialled;
     const declared = servers.findIndex((server) => server.address === address);
     const toRedis = () => {
@@ -99,22 +102,22 @@ export class Switchboard {
     return (client) => this.byFirstBytes(client, from, isLocal ? undefined : `${host}:${port}`, port, toRedis);
   }
 
-  private listenerAt(port: number, from: Actor | undefined): Accept | undefined {
+  private listenerAt(port: number, from: Actor | undefined): ConnectionAcceptor | undefined {
     const owner = from?.ports.has(port) ? from : this.actors.find(({ ports }) => ports.has(port));
     return (owner?.ports ?? this.ownPorts).get(port);
   }
 
   /** A process that listens on one port is reached there, whatever port the client names. */
-  private inTurn(host: string, actors: readonly Actor[], port: number): Accept | undefined {
+  private inTurn(host: string, actors: readonly Actor[], port: number): ConnectionAcceptor | undefined {
     const listening = actors.filter(({ ports }) => ports.size > 0);
-    const turn = remembered(this.turns, host, () => 0);
+    const turn = getOrCompute(this.turns, host, () => 0);
     this.turns.set(host, turn + 1);
     const ports = listening[turn % listening.length]?.ports;
     return ports && (ports.get(port) ?? ports.values().next().value);
   }
 
   private toRedis(client: Wire, actor: Actor | undefined, server: number, address: string): Wire {
-    const first = server === 0 ? remembered(this.firstAddresses, actor, () => address) : address;
+    const first = server === 0 ? getOrCompute(this.firstAddresses, actor, () => address) : address;
     if (first !== address && !this.joinsAddresses) this.escaped(undeclared(actor, first, address));
     if (actor) actor.hasReachedRedis = true;
     const from = actor?.isSpared === false ? actor.number : 0;
@@ -125,7 +128,7 @@ export class Switchboard {
     const { postgres } = this.stage;
     if (!postgres) return void this.escaped(lacksPostgres(actor, address));
     const isDown = actor !== undefined && this.postgresOutages > 0;
-    const accept: Accept = isDown
+    const accept: ConnectionAcceptor = isDown
       ? refuseLogin
       : (wire) => postgres.accept(this.reportingReplies(wire), actor?.name ?? TEST, actor?.number ?? 0);
     return this.link(client, accept, { actor, host: "postgres", isToPostgres: true });
@@ -144,7 +147,7 @@ export class Switchboard {
     };
   }
 
-  private link(client: Wire, accept: Accept, to: LinkEnds<Actor>): Link<Actor> {
+  private link(client: Wire, accept: ConnectionAcceptor, to: ConnectionEndpoints<Actor>): Link<Actor> {
     const link = new Link(client, accept, to.actor?.isSpared ? { ...to, actor: undefined } : to, this.watcher);
     if (link.actor) {
       this.links.add(link);
@@ -159,7 +162,7 @@ export class Switchboard {
     from: Actor | undefined,
     remote: string | undefined,
     port: number,
-    toRedis: () => Accept | undefined,
+    toRedis: () => ConnectionAcceptor | undefined,
   ): Wire {
     const address = remote ?? (port ? `localhost:${port}` : "a Unix socket");
     let server: Wire | undefined;

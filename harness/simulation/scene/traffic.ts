@@ -5,18 +5,18 @@ import {
   effectOf,
   nameFault,
 } from "../../contracts/command-fault.ts";
-import { remembered } from "../../core/remembered.ts";
-import { blankSecretShapes } from "../../core/secrets.ts";
-import { withoutIds } from "../../core/words.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { redactSecretPatterns } from "../../core/secrets.ts";
+import { replaceIdsWithWildcards } from "../../core/words.ts";
 import type { Batch } from "../../postgres/batches.ts";
 import { canFail } from "../../postgres/faults.ts";
 import { isWrite, readTtlMs } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { TimedCommand } from "../../search/observed.ts";
 import { faultAppliesTo, type SeenCommand } from "../../search/strategy.ts";
-import type { Link, LinkWatcher } from "../../traffic/link.ts";
+import type { Link, ProxiedConnectionHooks } from "../../traffic/link.ts";
 import { RequestLog } from "../../traffic/request-log.ts";
-import { MAX_ENTRIES, type RecordedEntry, type Timeline } from "../../traffic/timeline.ts";
+import { MAX_TIMELINE_ENTRIES, type RecordedTimelineEntry, type Timeline } from "../../traffic/timeline.ts";
 import { commandHasFlag } from "../redis/commands/command.ts";
 import type { CommandLine } from "../redis/model.ts";
 import type { Actor } from "./actor.ts";
@@ -66,7 +66,7 @@ export interface TrafficOptions {
 }
 
 /** Counts the commands of the processes, and lets each fault strike at its command. */
-export class Traffic implements LinkWatcher<Actor> {
+export class Traffic implements ProxiedConnectionHooks<Actor> {
   readonly struck: CommandFault[] = [];
   /** For each of them, when it struck. */
   readonly struckAtMs: number[] = [];
@@ -81,8 +81,8 @@ export class Traffic implements LinkWatcher<Actor> {
   onRequest: ((link: Link<Actor>) => void) | undefined;
   /** Is called with each command that Redis carries out, and the process that sent it, if that is known. */
   onExecuted: ((line: CommandLine, sender: Actor | undefined) => void) | undefined;
-  readonly record: LinkWatcher<Actor>["record"];
-  readonly closed: LinkWatcher<Actor>["closed"];
+  readonly record: ProxiedConnectionHooks<Actor>["record"];
+  readonly closed: ProxiedConnectionHooks<Actor>["closed"];
   private readonly options: TrafficOptions;
   private readonly counts = new Map<string, number>();
   private readonly strikes = new Map<CommandFault, { index: number; times: number }>();
@@ -119,7 +119,7 @@ export class Traffic implements LinkWatcher<Actor> {
     this.counts.set(`${actor.name} ${command}`, nth);
     const at = { process: actor.name, command, nth };
     this.shape = (Math.imul(this.shape, 31) + Math.round(nowMs() * 1e3) + actor.number + command.length) | 0;
-    if (timeline && this.order.length < MAX_ENTRIES) this.order.push({ atMs: nowMs(), ...at });
+    if (timeline && this.order.length < MAX_TIMELINE_ENTRIES) this.order.push({ atMs: nowMs(), ...at });
     const use = this.noteUse(link);
     use.kinds.add(command);
     if (command !== "ROLLBACK") use.last = { kind: command, wasStruck: false };
@@ -173,7 +173,7 @@ export class Traffic implements LinkWatcher<Actor> {
   }
 
   /** Takes note of a fault that has struck without a command. */
-  noteStrike(fault: CommandFault, entry: RecordedEntry | undefined): void {
+  noteStrike(fault: CommandFault, entry: RecordedTimelineEntry | undefined): void {
     this.struck.push(fault);
     this.struckAtMs.push(this.options.nowMs());
     if (entry) this.requests.addFaultAtMoment(fault, entry);
@@ -183,7 +183,7 @@ export class Traffic implements LinkWatcher<Actor> {
     const note = (kind: TimelineEntry["kind"], text: string) => this.record?.(link, kind, text);
     // A repeated fault is listed once, with the number of times that it has struck.
     const { times: _, ...once } = fault;
-    const strikes = remembered(this.strikes, fault, () => ({ index: this.struck.length, times: 0 }));
+    const strikes = getOrCompute(this.strikes, fault, () => ({ index: this.struck.length, times: 0 }));
     strikes.times += 1;
     this.struck[strikes.index] = strikes.times > 1 ? { ...fault, times: strikes.times } : once;
     this.struckAtMs[strikes.index] ??= this.options.nowMs();
@@ -207,7 +207,7 @@ export class Traffic implements LinkWatcher<Actor> {
     if (client === "lua" && running && !running.inner.includes(` ${name},`)) running.inner += ` ${name},`;
     const ttlMs = readTtlMs(name, words.slice(1), atMs) ?? 0;
     if (ttlMs > 0 && this.ttlsMs.size < 1_000) this.ttlsMs.add(ttlMs);
-    if (ttlMs > 0 && this.expiring.size < 1_000) this.expiring.add(withoutIds(words[1]!));
+    if (ttlMs > 0 && this.expiring.size < 1_000) this.expiring.add(replaceIdsWithWildcards(words[1]!));
   }
 
   /** How often a process has sent each kind of command, the most frequent first. */
@@ -260,7 +260,7 @@ const knownTraits = new Map<string, CommandTrait[]>();
 /** A script has the traits of the commands that it sent. */
 function findTraits(name: string, subcommand: string | undefined, inner: string, hasReplicas: boolean): CommandTrait[] {
   const writes = isWrite(name, subcommand);
-  return remembered(knownTraits, `${name}${writes}${inner}${hasReplicas}`, () => {
+  return getOrCompute(knownTraits, `${name}${writes}${inner}${hasReplicas}`, () => {
     const names = `${name}${inner}`.toLowerCase().split(/[ ,]+/);
     const has = (flag: "write" | "denyoom") => names.some((one) => commandHasFlag(one, flag));
     const hasWrite = writes || has("write") || names.slice(1).some((one) => isWrite(one));
@@ -279,4 +279,5 @@ function findTraits(name: string, subcommand: string | undefined, inner: string,
 }
 
 /** A counterexample of 0.2.0 may have a secret in the URL of its request. */
-const isCommand = (aimedAt: string, sent: string): boolean => aimedAt === sent || blankSecretShapes(aimedAt) === sent;
+const isCommand = (aimedAt: string, sent: string): boolean =>
+  aimedAt === sent || redactSecretPatterns(aimedAt) === sent;

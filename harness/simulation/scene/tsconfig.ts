@@ -10,8 +10,8 @@ import {
 } from "get-tsconfig";
 import { z } from "zod";
 import { messageOf } from "../../core/errors.ts";
-import { remembered } from "../../core/remembered.ts";
-import { parseJson, peekJson, readTextFile } from "../../core/text-file.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { parseJson, readTextFile, tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { findPackageVersion } from "./workspace-sources.ts";
 
@@ -49,9 +49,9 @@ interface Project {
 
 /** The nearest tsconfig.json, or the one among its `references` that includes the file. */
 export function findConfig(file: string): string | undefined {
-  const projects = remembered(projectsByFolder, dirname(file), () => {
+  const projects = getOrCompute(projectsByFolder, dirname(file), () => {
     const nearest = findTsconfig(dirname(file));
-    return nearest === undefined ? [] : remembered(projectsByConfig, nearest, () => listProjects(nearest));
+    return nearest === undefined ? [] : getOrCompute(projectsByConfig, nearest, () => listProjects(nearest));
   });
   return (projects.find(({ includes }) => includes(file)) ?? projects[0])?.path;
 }
@@ -61,7 +61,9 @@ function listProjects(root: string): Project[] {
   const paths = new Set([root]);
   const projects: Project[] = [];
   for (const path of paths) {
-    const config: TsConfigJsonResolved = tryOr(() => parseTsconfig(path), undefined) ?? { ...Object(peekJson(path)) };
+    const config: TsConfigJsonResolved = tryOr(() => parseTsconfig(path), undefined) ?? {
+      ...Object(tryReadJsonFile(path)),
+    };
     // The matcher refuses a config whose base is missing.
     Reflect.deleteProperty(config, "extends");
     projects.push({
@@ -81,7 +83,9 @@ function listProjects(root: string): Project[] {
 
 /** The major version of the project's TypeScript. NaN: it is not installed. */
 const findTypeScriptVersion = (file: string): number =>
-  remembered(versionsByFolder, dirname(file), () => Number.parseInt(findPackageVersion("typescript", file) ?? "", 10));
+  getOrCompute(versionsByFolder, dirname(file), () =>
+    Number.parseInt(findPackageVersion("typescript", file) ?? "", 10),
+  );
 
 /** What tsc makes of a file, by its tsconfig.json. */
 export interface Emit {
@@ -131,7 +135,7 @@ export function listMappedTargets(name: string, from: string): string[] {
 
 function matchAlias(name: string, path: string | undefined): string[] {
   if (path === undefined) return [];
-  return remembered(matchers, path, () => tryOr(() => createMatcher(path), null))?.(name) ?? [];
+  return getOrCompute(matchers, path, () => tryOr(() => createMatcher(path), null))?.(name) ?? [];
 }
 
 function createMatcher(path: string): ReturnType<typeof createPathsMatcher> {
@@ -146,7 +150,7 @@ function createMatcher(path: string): ReturnType<typeof createPathsMatcher> {
 }
 
 function isInEsmPackage(folder: string): boolean {
-  return remembered(esmByFolder, folder, () => {
+  return getOrCompute(esmByFolder, folder, () => {
     const path = join(folder, "package.json");
     if (existsSync(path)) return packageSchema.parse(parseJson(readTextFile(path))).type === "module";
     return dirname(folder) !== folder && isInEsmPackage(dirname(folder));
@@ -154,7 +158,7 @@ function isInEsmPackage(folder: string): boolean {
 }
 
 const findOptions = (path: string | undefined): CompilerOptions =>
-  path === undefined ? {} : remembered(optionsByConfig, path, () => readOptions(path));
+  path === undefined ? {} : getOrCompute(optionsByConfig, path, () => readOptions(path));
 
 function readOptions(path: string): CompilerOptions {
   try {

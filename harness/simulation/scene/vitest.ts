@@ -1,7 +1,7 @@
 import { createRequire } from "node:module";
-import { onDisk } from "../../core/disk.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { findUserLocation } from "../../search/properties.ts";
 import { callerOf } from "../../traffic/places/caller.ts";
 import type { LoaderHost } from "./loader.ts";
@@ -21,8 +21,8 @@ export function watchedVitest(
   wantsPlace: () => boolean,
   called: (place: string) => void,
 ): object {
-  return remembered(loaded, resolveFile("vitest", from), (file) => {
-    const vitest = host.outside(() => onDisk(() => createRequire(from)(file))) as { expect: Expect };
+  return getOrCompute(loaded, resolveFile("vitest", from), (file) => {
+    const vitest = host.outside(() => withRealFileSystem(() => createRequire(from)(file))) as { expect: Expect };
     const apply = (target: Expect, _: unknown, args: unknown[]) => {
       const place = wantsPlace() && findUserLocation(callerOf(apply).stack);
       if (place) called(place);

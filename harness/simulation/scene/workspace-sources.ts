@@ -1,7 +1,7 @@
 import { existsSync, realpathSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
-import { peekJson } from "../../core/text-file.ts";
+import { tryReadJsonFile } from "../../core/text-file.ts";
 
 export const IN_PACKAGE = /[/\\]node_modules[/\\]/;
 
@@ -18,7 +18,7 @@ export function findPackageFolder(name: string, from: string): string | undefine
 /** Undefined: the package is not installed. */
 export function findPackageVersion(name: string, from: string): string | undefined {
   const folder = findPackageFolder(name, from);
-  return folder && Object(peekJson(join(folder, "package.json"))).version;
+  return folder && Object(tryReadJsonFile(join(folder, "package.json"))).version;
 }
 
 const OUTPUT_FOLDER = /^(\.\/)?(dist|build|out|lib)\/((cjs|esm)\/)?/;
@@ -32,7 +32,7 @@ export function listWorkspaceSources(name: string, from: string): string[] {
   const folder = link && realpathSync(link);
   if (!folder || IN_PACKAGE.test(folder)) return [];
   const part = name.slice(packageNameOf(name).length + 1);
-  const { exports, main } = Object(peekJson(join(folder, "package.json")));
+  const { exports, main } = Object(tryReadJsonFile(join(folder, "package.json")));
   const outputs = listStrings(part ? [exports?.[`./${part}`], part] : [exports?.["."] ?? exports, main, "index"]);
   return outputs
     .map((output) => output.replace(OUTPUT_FOLDER, "").replace(/(\.d)?\.[cm]?[jt]s$/, ""))

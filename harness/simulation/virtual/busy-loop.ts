@@ -1,9 +1,9 @@
 import { relative } from "node:path";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
-import { remembered } from "../../core/remembered.ts";
-import { takeStack } from "../../traffic/places/caller.ts";
-import { findOwnPlace, isHoldfastFile } from "../../traffic/places/places.ts";
-import { withScriptTitles } from "../../traffic/timeline.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { captureDeepStack } from "../../traffic/places/caller.ts";
+import { findUserCodeLocation, isHoldfastFile } from "../../traffic/places/places.ts";
+import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 import type { Scene } from "../scene/scene.ts";
 import type { VirtualProcess, VirtualTime } from "../time/virtual-time.ts";
 
@@ -17,7 +17,7 @@ const LEAST_REPEATS = 100;
 /** The frames of the code under test, from the stack that says most: one with a file of the user, or else the longest. */
 export function showStack(stacks: readonly string[]): { frames: string[]; place: string | undefined } {
   const shown = stacks.map((stack) => ({
-    place: findOwnPlace(stack),
+    place: findUserCodeLocation(stack),
     frames: stack.split("\n").filter((line) => /^ +at (.* \(|async )?(file:|\/)/.test(line) && !isHoldfastFile(line)),
   }));
   shown.sort((a, b) => Number(!a.place) - Number(!b.place) || b.frames.length - a.frames.length);
@@ -34,7 +34,7 @@ export function violateBusyLoop(scene: Scene, process: string, what: string, sta
     .countCommands(process)
     .filter(({ count }) => count >= LEAST_REPEATS)
     .slice(0, MOST_COMMANDS)
-    .map(({ command, count }) => `It sent ${withScriptTitles(command)} ${count.toLocaleString("en")} times.`);
+    .map(({ command, count }) => `It sent ${withLuaScriptTitles(command)} ${count.toLocaleString("en")} times.`);
   const message = [`${process} ${what}`, ...repeated, ...frames].join("\n");
   scene.violate({ property: NO_BUSY_LOOP, message, place, atMs: scene.stage.nowMs() }, process);
 }
@@ -46,7 +46,7 @@ export function describeBusiest({ stage, switchboard, traffic }: Scene, events: 
     .sort((a, b) => b.count - a.count);
   const what =
     most && most.count >= LEAST_REPEATS
-      ? `${most.name} sent ${withScriptTitles(most.command)} ${most.count.toLocaleString("en")} times`
+      ? `${most.name} sent ${withLuaScriptTitles(most.command)} ${most.count.toLocaleString("en")} times`
       : `${events.toLocaleString("en")} timers and other events`;
   return `${what} in ${Math.round(stage.nowMs() / 1_000)} s`;
 }
@@ -88,14 +88,14 @@ export class EventCounter {
     if (caught?.process === process && --caught.eventsLeft === 0) this.report();
     if (caught) return;
     const { nowMs } = time;
-    const bucket = remembered(this.buckets, process, () => ({ level: 0, atMs: nowMs }));
+    const bucket = getOrCompute(this.buckets, process, () => ({ level: 0, atMs: nowMs }));
     bucket.level = Math.max(0, bucket.level - ((nowMs - bucket.atMs) * budget.eventsPerSecond) / 1_000) + 1;
     bucket.atMs = nowMs;
     if (bucket.level <= budget.events) return;
     const stacks: string[] = [];
     this.caught = { process, stacks, eventsLeft: STACKS };
     time.onSchedule = () => {
-      if (time.current === process && stacks.length < STACKS) stacks.push(takeStack());
+      if (time.current === process && stacks.length < STACKS) stacks.push(captureDeepStack());
     };
   }
 

@@ -1,5 +1,5 @@
 import perfHooks, { type PerformanceEntry } from "node:perf_hooks";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { replace } from "../node/escapes.ts";
 import { makeHrtime } from "../node/replace-globals.ts";
 import { currentSimulation } from "../time/current-simulation.ts";
@@ -75,7 +75,7 @@ function simulateIntl(): void {
 const ENTRIES = Symbol("performance entries");
 
 /** The marks and measures of the present process. Node has one list for the thread, which stays empty. */
-const entries = () => remembered(currentProgram()?.globals ?? new Map(), ENTRIES, () => []) as PerformanceEntry[];
+const entries = () => getOrCompute(currentProgram()?.globals ?? new Map(), ENTRIES, () => []) as PerformanceEntry[];
 
 interface Span {
   start?: string | number | undefined;
@@ -127,7 +127,7 @@ function simulateMarks(): void {
 /** An event that Node itself makes gets the time at which it is first asked for it. */
 function simulateEventTimes(): void {
   const timesMs = new WeakMap<object, number>();
-  const stamp = (event: object) => remembered(timesMs, event, () => performance.now());
+  const stamp = (event: object) => getOrCompute(timesMs, event, () => performance.now());
   Object.defineProperty(Event.prototype, "timeStamp", {
     get() {
       return stamp(this);

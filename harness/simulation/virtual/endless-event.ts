@@ -2,8 +2,8 @@ import { once } from "node:events";
 import { writeSync } from "node:fs";
 import { promiseHooks, serialize } from "node:v8";
 import { Worker } from "node:worker_threads";
-import { onDisk } from "../../core/disk.ts";
-import { takeStack } from "../../traffic/places/caller.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
+import { captureDeepStack } from "../../traffic/places/caller.ts";
 import { LAST_WORDS } from "../process/last-words.ts";
 import { STACKS, showStack, violateBusyLoop } from "./busy-loop.ts";
 import { trueExit } from "./process-globals.ts";
@@ -112,7 +112,7 @@ export class EventWatchdog {
     const { timeline } = this.stage.scene;
     if (timeline) timeline.isClosed = true;
     // The loop goes on for 1,000 s of the clock, because one that waits for the clock ends on real processes.
-    if (steps <= most.steps + STACKS) event.stacks.push(takeStack());
+    if (steps <= most.steps + STACKS) event.stacks.push(captureDeepStack());
     else if (steps <= most.steps + LEAST_STEPS) this.nowNs += 1e6;
     else
       this.end(
@@ -128,7 +128,7 @@ export class EventWatchdog {
     const cpuMs = readCpuMs() - event.lastStep.cpuMs;
     this.longest.cpuMs = Math.max(this.longest.cpuMs, cpuMs);
     if (cpuMs <= this.most.cpuMs) return;
-    event.stacks = [takeStack()];
+    event.stacks = [captureDeepStack()];
     this.end("blocks the event loop: it computes for seconds, and more than ten times as long as without faults.");
   }
 
@@ -159,7 +159,8 @@ export class EventWatchdog {
 
   private sayLastWords(): never {
     const bytes = serialize(this.describeRun());
-    for (let written = 0; written < bytes.length; ) written += onDisk(() => writeSync(LAST_WORDS, bytes, written));
+    for (let written = 0; written < bytes.length; )
+      written += withRealFileSystem(() => writeSync(LAST_WORDS, bytes, written));
     return trueExit(0);
   }
 }

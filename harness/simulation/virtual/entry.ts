@@ -1,10 +1,10 @@
 // The process in which simulations run in virtual time.
 import "../../postgres/real.ts";
-import { learnProjectSecrets } from "../../core/env-files.ts";
+import { registerEnvFileSecrets } from "../../core/env-files.ts";
 import { serve } from "../process/serve.ts";
 import { PROGRAM_ESCAPES } from "../scene/program-escapes.ts";
 
-learnProjectSecrets(process.cwd());
+registerEnvFileSecrets(process.cwd());
 await serve({ escapes: PROGRAM_ESCAPES, watches: "event" }, async () => {
   await (await import("../scene/loader.ts")).prepareLoader();
   (await import("./node-apis.ts")).simulateNodeApis();

@@ -2,9 +2,9 @@ import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { isOnDisk, offDisk, onDisk } from "../../core/disk.ts";
+import { usesRealFileSystem, withRealFileSystem, withSimulatedFileSystem } from "../../core/disk.ts";
 import { tryOr } from "../../core/try-or.ts";
-import { takeStack } from "../../traffic/places/caller.ts";
+import { captureDeepStack } from "../../traffic/places/caller.ts";
 import { confinement } from "../node/confinement.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
 import { Overlay, TRUE_CWD } from "./overlay.ts";
@@ -52,7 +52,7 @@ export function refuseChangedModule(file: string): void {
     );
 }
 
-const isSimulated = (): boolean => !isOnDisk() && !confinement.isHarness();
+const isSimulated = (): boolean => !usesRealFileSystem() && !confinement.isHarness();
 
 const READ_BY_NODE = /\(node:fs:.*\n +at .*node:internal\/modules\//;
 
@@ -60,7 +60,7 @@ const READ_BY_NODE = /\(node:fs:.*\n +at .*node:internal\/modules\//;
  * Node loads what a shared package imports late. Its loader has kept the true `readFileSync`, which calls the replaced `openSync`, but
  * then hands the descriptor to the system.
  */
-const opensModule = (name: string): boolean => name === "open" && READ_BY_NODE.test(takeStack());
+const opensModule = (name: string): boolean => name === "open" && READ_BY_NODE.test(captureDeepStack());
 
 /** Does what the synchronous function of `node:fs` with this name does. @param real the true function */
 export type FileCalls = (name: string, args: unknown[], real: (...args: unknown[]) => unknown) => unknown;
@@ -69,7 +69,9 @@ export function simulateFiles(call: FileCalls = callInOverlay): void {
   const route = (owner: object, key: string, name: string) => {
     const real = Reflect.get(owner, key) as (...args: unknown[]) => unknown;
     replace(owner, key, (args, asCalled) =>
-      isSimulated() && !opensModule(name) ? onDisk(() => call(name, anchorPaths(name, args), real)) : asCalled(),
+      isSimulated() && !opensModule(name)
+        ? withRealFileSystem(() => call(name, anchorPaths(name, args), real))
+        : asCalled(),
     );
   };
   route(fs.realpathSync, "native", "realpath");
@@ -98,7 +100,7 @@ function simulateStatfs(): void {
   replace(fs, "statfsSync", ([path, options], asCalled) => {
     if (!isSimulated() || !fs.existsSync(path as fs.PathLike)) return asCalled();
     let nearest = toAbsolute(path)!;
-    while (!onDisk(() => fs.existsSync(nearest))) nearest = dirname(nearest);
+    while (!withRealFileSystem(() => fs.existsSync(nearest))) nearest = dirname(nearest);
     return statfsSync(nearest, options as fs.StatFsOptions);
   });
 }
@@ -151,7 +153,9 @@ function inMemory(name: string, args: unknown[]): unknown {
   space.overlay ??= new Overlay();
   const { memory } = space.overlay;
   // `cp` calls a filter.
-  return offDisk(() => Reflect.apply(Reflect.get(memory, `${name}Sync`), memory, args.map(withoutUnsetOptions)));
+  return withSimulatedFileSystem(() =>
+    Reflect.apply(Reflect.get(memory, `${name}Sync`), memory, args.map(withoutUnsetOptions)),
+  );
 }
 
 /** Node takes the default for an option such as `{ mode: undefined }`, and memfs throws. */
@@ -169,7 +173,7 @@ function toDescriptor(name: string, args: unknown[]): number | undefined {
 export const isAboutRealDescriptor = (name: string, args: unknown[]): boolean =>
   (toDescriptor(name, args) ?? LEAST_MEMORY_DESCRIPTOR) < LEAST_MEMORY_DESCRIPTOR;
 
-/** The `FileCalls` of this thread's memory. Use it within `onDisk`. It calls `real` last, and only to read. */
+/** The `FileCalls` of this thread's memory. Use it within `withRealFileSystem`. It calls `real` last, and only to read. */
 export function callInOverlay(name: string, args: unknown[], real: (...args: unknown[]) => unknown): unknown {
   const [first, second] = args;
   const reads = isRead(name, args);

@@ -1,7 +1,7 @@
 import http from "node:http";
 import https from "node:https";
 import net, { type Socket } from "node:net";
-import { remembered } from "../../core/remembered.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import { findHandle } from "../net/sockets.ts";
 import { replace } from "../node/escapes.ts";
 import { DISPATCHERS } from "./dispatchers.ts";
@@ -48,7 +48,7 @@ function simulateAgents(): void {
     Object.defineProperty(module, "globalAgent", {
       get() {
         const program = currentProgram();
-        return program ? remembered(program.globals, key, create) : ofThread;
+        return program ? getOrCompute(program.globals, key, create) : ofThread;
       },
       set: (agent) => currentProgram()?.globals.set(key, agent),
     });

@@ -31,7 +31,7 @@ function makeMemory(): typeof fs {
 const canCopy = (stats: fs.Stats): boolean =>
   stats.isDirectory() || stats.isSymbolicLink() || (stats.isFile() && stats.size <= MOST_COPIED_BYTES);
 
-/** Files in memory that lie over those of the disk. An entry is copied before it is changed. Use it within `onDisk`. */
+/** Files in memory that lie over those of the disk. An entry is copied before it is changed. Use it within `withRealFileSystem`. */
 export class Overlay {
   /** memfs is loaded only here, because most simulations write nothing. */
   readonly memory = makeMemory();

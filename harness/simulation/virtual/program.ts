@@ -1,7 +1,7 @@
 import { EventEmitter } from "node:events";
 import { messageOf } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
-import { learnVariables } from "../../core/secrets.ts";
+import { registerEnvSecrets } from "../../core/secrets.ts";
 import type { Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
 import { VirtualProcess, type VirtualTime } from "../time/virtual-time.ts";
 import { useDispatchers } from "./dispatchers.ts";
@@ -44,7 +44,7 @@ export class Program extends VirtualProcess implements StagedProcess {
   ) {
     super(name, time);
     // A spread would make new hidden classes for each process.
-    this.env = watchTimeZone(Object.assign({}, inherited, env), learnVariables);
+    this.env = watchTimeZone(Object.assign({}, inherited, env), registerEnvSecrets);
     this.argv = [process.execPath, file, ...args];
     this.cwd = cwd;
     this.hostname = env.HOSTNAME ?? name;

@@ -1,11 +1,11 @@
 import { createRequire } from "node:module";
 import { describeFault } from "../../contracts/command-fault.ts";
 import { Random } from "../../core/random-stream.ts";
-import type { Accept, Wire } from "../../core/wire.ts";
+import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
 import { sourceAddress } from "../../faults/proxy/sources.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
 import type { RunOrder } from "../../search/observed.ts";
-import { withScriptTitles } from "../../traffic/timeline.ts";
+import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 import { type Listener, type Side, VirtualNetwork } from "../net/network.ts";
 import type { Cluster } from "../postgres/cluster.ts";
 import { Lockstep } from "../postgres/lockstep.ts";
@@ -244,7 +244,9 @@ export class VirtualStage implements SimulationStage {
       const { user, system } = process.cpuUsage(since);
       if (scene.isOver || (user + system) / 1e3 <= mostCpuMs) return;
       this.isOutOfTime = true;
-      const faults = scene.traffic.struck.map((fault) => ` Fault: ${withScriptTitles(describeFault(fault))}`).join("");
+      const faults = scene.traffic.struck
+        .map((fault) => ` Fault: ${withLuaScriptTitles(describeFault(fault))}`)
+        .join("");
       scene.giveUp(
         `One schedule used up the whole search time, at ${(this.nowMs() / 1_000).toFixed(1)} s of the simulation. Give the search more --time, or shorten the simulation.${faults} So far: ${describeBusiest(scene, this.counter.events)}.`,
       );
@@ -288,7 +290,7 @@ export class VirtualStage implements SimulationStage {
   }
 
   listen(program: Program, port: number, listener: Listener): () => void {
-    const accept: Accept = (client) => this.wireOf(listener.accept(sideOf(client, this.outside)));
+    const accept: ConnectionAcceptor = (client) => this.wireOf(listener.accept(sideOf(client, this.outside)));
     if (!this.scene.order.closesHttp) this.usedPorts.add(port);
     program.events.listens(port, accept);
     return () => program.events.listens(port);

@@ -17,7 +17,7 @@ export function callerOf(callee: Callee): Caller {
 }
 
 /** The `file:line` that called `callee`, without applying source maps. */
-export function placeOfCaller(callee: Callee): string | undefined {
+export function sourceLocationOfCaller(callee: Callee): string | undefined {
   const { prepareStackTrace } = Error;
   Error.prepareStackTrace = (_, [site]) => site;
   const site = callerOf(callee).stack as unknown as NodeJS.CallSite | undefined;
@@ -27,7 +27,7 @@ export function placeOfCaller(callee: Callee): string | undefined {
 }
 
 /** The stack of the running code, deep enough to pass through a client library. */
-export function takeStack(): string {
+export function captureDeepStack(): string {
   const { stackTraceLimit, prepareStackTrace } = Error;
   Object.assign(Error, { stackTraceLimit: 40, prepareStackTrace: undefined });
   const { stack = "" } = new Error();

@@ -2,13 +2,13 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import http from "node:http";
 import { promiseHooks } from "node:v8";
 import {
-  matchRequests,
+  matchRequestsToCallSites,
   type SentRequest,
   type SocketRead,
   type SocketWrite,
   type TrackedPromise,
 } from "./match-requests.ts";
-import { type CallOrigin, OriginReader } from "./origins.ts";
+import { type CallOrigin, CallOriginReader } from "./origins.ts";
 
 /** Observes the socket traffic of simulated processes. */
 export interface SocketWatcher {
@@ -32,7 +32,7 @@ const writes = new WeakMap<Buffer, { write: SocketWrite; requests: SentRequest[]
  * Registers a request contained in a packet. Call it for every request in order, including handshakes.
  * Returns undefined if source locations are not being captured.
  */
-export function noteRequest(packet: Buffer, bytes: Buffer, name = ""): SentRequest | undefined {
+export function trackRequestCallSite(packet: Buffer, bytes: Buffer, name = ""): SentRequest | undefined {
   const noted = writes.get(packet);
   if (!noted) return undefined;
   const request = { write: noted.write, name, text: bytes.toString("latin1", 0, 2_000), shownBy: [] };
@@ -53,7 +53,7 @@ type OnPacket = (socket: object, packet: Buffer) => void;
 export class CallSiteTracker implements SocketWatcher {
   /** Called with each packet that a socket receives. */
   onReply: OnPacket | undefined;
-  private readonly reader = new OriginReader();
+  private readonly reader = new CallOriginReader();
   private readonly time: Events;
   private readonly onPacket: OnPacket | undefined;
   private readonly requests: SentRequest[] = [];
@@ -84,7 +84,7 @@ export class CallSiteTracker implements SocketWatcher {
   finish(): void {
     if (this.stops.length === 0) return;
     for (const stop of this.stops.splice(0)) stop();
-    matchRequests(this.requests, [...this.waiters.values()]);
+    matchRequestsToCallSites(this.requests, [...this.waiters.values()]);
   }
 
   sending(socket: object, packet: Buffer): void {

@@ -1,6 +1,6 @@
 import { groupBy } from "../../core/collections.ts";
 import type { CallOrigin } from "./origins.ts";
-import { readLine } from "./places.ts";
+import { readSourceLine } from "./places.ts";
 
 /** A packet that a process received on a socket. */
 export interface SocketRead {
@@ -53,7 +53,7 @@ const waitsAt = (waiter: TrackedPromise, { tick }: SocketWrite): boolean =>
   waiter.tick < tick && tick < waiter.settledTick;
 
 /** Assigns each request a call site: that of its matching promise, or else that of the socket write. */
-export function matchRequests(requests: readonly SentRequest[], waiters: readonly TrackedPromise[]): void {
+export function matchRequestsToCallSites(requests: readonly SentRequest[], waiters: readonly TrackedPromise[]): void {
   const inOrder = requests.toSorted((a, b) => a.write.tick - b.write.tick);
   const open = inOrder.filter(({ write }) => !write.isExact);
   const matched = matchAnswered(open, waiters);
@@ -137,7 +137,7 @@ function matchByWords(requests: readonly SentRequest[], matched: Matched, { free
     let [best, most]: [TrackedPromise | undefined, number] = [undefined, 0];
     for (const waiter of waiting.slice(0, MAX_CANDIDATES)) {
       const { call, maker, isDirect } = waiter.origin;
-      const written = new Set(call === undefined ? [] : splitWords(readLine(call)));
+      const written = new Set(call === undefined ? [] : splitWords(readSourceLine(call)));
       const isNamed = isDirect && written.has(request.name.toLowerCase());
       const isOfClient = !known && makers.has(maker);
       if (!isNamed && !isOfClient) continue;

@@ -1,5 +1,5 @@
-import { remembered } from "../../core/remembered.ts";
-import { findPackage, findPlace, isHoldfastFile, toPath } from "./places.ts";
+import { getOrCompute } from "../../core/remembered.ts";
+import { findPackage, isHoldfastFile, mapToOriginalSourceLocation, toPath } from "./places.ts";
 
 /** The stack depth to capture: enough to reach user code through a library and its database client. */
 const MAX_FRAMES = 40;
@@ -52,7 +52,7 @@ function takeCallSites(): NodeJS.CallSite[] {
 }
 
 /** Derives call sites from stack traces, and caches the resolved frames. */
-export class OriginReader {
+export class CallOriginReader {
   private readonly frames = new Map<string, Map<number, Frame> | undefined>();
 
   /** Finds the call site of the running code. @param before the call site of the promise whose continuation is running */
@@ -104,9 +104,9 @@ export class OriginReader {
     const ofFile = this.frames.get(file);
     return (
       ofFile &&
-      remembered(ofFile, site.getPosition(), () => {
+      getOrCompute(ofFile, site.getPosition(), () => {
         const position = { file: toPath(file), line: site.getLineNumber()!, column: site.getColumnNumber()! };
-        const place = findPlace(position.file, position.line, position.column);
+        const place = mapToOriginalSourceLocation(position.file, position.line, position.column);
         return { place, position, package: findPackage(place) };
       })
     );

@@ -2,8 +2,8 @@ import { readFileSync } from "node:fs";
 import { SourceMap } from "node:module";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
-import { onDisk } from "../../core/disk.ts";
-import { remembered } from "../../core/remembered.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
+import { getOrCompute } from "../../core/remembered.ts";
 import type { StackFrame } from "../../results/common-schema.ts";
 
 // Resolves stack frames to source locations ("places"), written as `file:line`. Holdfast's loader preserves line numbers, so only
@@ -26,14 +26,14 @@ export const findPackage = (path: string): string | undefined =>
   PACKAGE.exec(path)?.[1] ?? (PRISMA_RUNTIME.test(path) ? "@prisma/client" : undefined);
 export const toPath = (file: string): string => (file.startsWith("file:") ? fileURLToPath(file) : file);
 
-export function splitPlace(place: string): { file: string; line: number } {
+export function parseSourceLocation(place: string): { file: string; line: number } {
   const [, file = place, line] = /^(.*):(\d+)$/s.exec(place) ?? [];
   return { file, line: Number(line) };
 }
 
 export function readLines(file: string): string[] {
   try {
-    return onDisk(() => readFileSync(file, "utf8"))
+    return withRealFileSystem(() => readFileSync(file, "utf8"))
       .replace(/^\uFEFF/, "")
       .split(/\r\n|[\n\r\u2028\u2029]/);
   } catch {
@@ -50,14 +50,14 @@ interface SourceFile {
 const files = new Map<string, SourceFile>();
 
 const readSource = (file: string): SourceFile =>
-  remembered(files, file, () => {
+  getOrCompute(files, file, () => {
     const lines = readLines(file);
     // Ignore the source maps of npm packages, because most do not ship their original sources.
     return { lines, map: findPackage(file) ? undefined : readMap(file, lines) };
   });
 
 /** Maps a position in executed code to the original `file:line`. @param column 1-based */
-export function findPlace(file: string, line: number, column: number): string {
+export function mapToOriginalSourceLocation(file: string, line: number, column: number): string {
   const { lines, map } = readSource(file);
   const text = lines[line - 1];
   // Skip the source map of a minified ES module: Holdfast's compilation shifts its columns, so the map would give the wrong line.
@@ -71,8 +71,8 @@ export function findPlace(file: string, line: number, column: number): string {
   return `${file}:${line}`;
 }
 
-export function readLine(place: string): string {
-  const { file, line } = splitPlace(place);
+export function readSourceLine(place: string): string {
+  const { file, line } = parseSourceLocation(place);
   return readSource(file).lines[line - 1]?.slice(0, MAX_WRITTEN_LINE) ?? "";
 }
 
@@ -89,17 +89,20 @@ export const parseFrames = (stack = ""): { name: string | undefined; file: strin
 
 /** Parses a stack trace into the frames of the code under test, and maps each to its original `file:line`. */
 export const listFrames = (stack?: string): StackFrame[] =>
-  parseFrames(stack).map(({ name, file, line, column }) => ({ name, place: findPlace(file, line, column) }));
+  parseFrames(stack).map(({ name, file, line, column }) => ({
+    name,
+    place: mapToOriginalSourceLocation(file, line, column),
+  }));
 
 /** The innermost source location in a stack trace that is in the user's own code. */
-export const findOwnPlace = (stack?: string): string | undefined =>
+export const findUserCodeLocation = (stack?: string): string | undefined =>
   listFrames(stack).find(({ place }) => !findPackage(place))?.place;
 
 const esModules = new Map<string, boolean>();
 
 /** Whether a file is an ES module. Like Holdfast's loader, this assumes so if the file does not compile as CommonJS. */
 const isEsm = (file: string): boolean =>
-  remembered(esModules, file, () => {
+  getOrCompute(esModules, file, () => {
     try {
       compileFunction(readSource(file).lines.join("\n").replace(/^#!.*/, ""));
       return file.endsWith(".mjs");

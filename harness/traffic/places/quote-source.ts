@@ -2,9 +2,9 @@ import { existsSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { groupBy } from "../../core/collections.ts";
 import { isSecretName } from "../../core/secret-shapes.ts";
-import { blankSecrets } from "../../core/secrets.ts";
+import { redactSecrets } from "../../core/secrets.ts";
 import type { SourceExcerpt } from "../../results/common-schema.ts";
-import { readLines, splitPlace } from "./places.ts";
+import { parseSourceLocation, readLines } from "./places.ts";
 
 const LINES_AROUND = 3;
 const MAX_LINE = 200;
@@ -23,14 +23,14 @@ export interface CallLocation {
 }
 
 /** Formats a call site, such as `api.ts:6 (called from line 10)`. */
-export function nameCall({ place, caller }: CallLocation, cwd: string): string | undefined {
+export function formatCallSite({ place, caller }: CallLocation, cwd: string): string | undefined {
   if (place === undefined || caller === undefined) return place && relative(cwd, place);
-  const { file, line } = splitPlace(caller);
-  const from = file === splitPlace(place).file ? `line ${line}` : relative(cwd, caller);
+  const { file, line } = parseSourceLocation(caller);
+  const from = file === parseSourceLocation(place).file ? `line ${line}` : relative(cwd, caller);
   return `${relative(cwd, place)} (called from ${from})`;
 }
 
-export const mentionCall = ({ place, caller }: CallLocation, note: string, cwd: string): SourceAnnotation[] =>
+export const annotateCallSite = ({ place, caller }: CallLocation, note: string, cwd: string): SourceAnnotation[] =>
   place === undefined
     ? []
     : [
@@ -42,7 +42,7 @@ export const mentionCall = ({ place, caller }: CallLocation, note: string, cwd: 
 export function quoteSource(mentions: readonly SourceAnnotation[], cwd: string): SourceExcerpt[] {
   return [...groupBy(mentions, ({ place }) => place)].flatMap(([place, own]) => {
     if (place === undefined) return [];
-    const { file, line } = splitPlace(place);
+    const { file, line } = parseSourceLocation(place);
     const all = readLines(file);
     const firstLine = Math.max(1, line - LINES_AROUND);
     return {
@@ -74,7 +74,7 @@ const BASE64_LINE = /^\s*[A-Za-z\d+/=]{40,}\s*$/;
 
 function showLine(line: string): string {
   if (BASE64_LINE.test(line)) return "***";
-  const text = blankSecrets(line.slice(0, 10 * MAX_LINE))
+  const text = redactSecrets(line.slice(0, 10 * MAX_LINE))
     .replace(NAMED_LITERAL, (whole, before: string, name: string, source?: string) =>
       namesSecret(name) || namesSecret(source) ? `${before}***` : whole,
     )

@@ -1,7 +1,7 @@
 // The button that copies a command.
-import { enhance } from "./dom.ts";
+import { setUpMatchingElements } from "./dom.ts";
 
-enhance("[data-copy]", (button) => {
+setUpMatchingElements("[data-copy]", (button) => {
   button.addEventListener("click", async () => {
     const code = button.parentElement!.querySelector("code")!;
     try {

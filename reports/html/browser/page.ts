@@ -1,5 +1,5 @@
 // The script that every HTML report includes. It handles the theme button, collapsed sections and printing.
-import { all, UNFOLDED } from "./dom.ts";
+import { queryAll, SECTION_EXPANDED_EVENT } from "./dom.ts";
 
 const root = document.documentElement;
 root.classList.add("js");
@@ -17,7 +17,7 @@ function unfold(details: HTMLDetailsElement): void {
   const part = document.createElement("div");
   part.innerHTML = stored.textContent;
   stored.replaceWith(part);
-  part.dispatchEvent(new Event(UNFOLDED, { bubbles: true }));
+  part.dispatchEvent(new Event(SECTION_EXPANDED_EVENT, { bubbles: true }));
 }
 document.addEventListener(
   "toggle",
@@ -39,7 +39,7 @@ addEventListener("keydown", ({ key }) => {
 
 let openedForPrint: HTMLDetailsElement[] = [];
 addEventListener("beforeprint", () => {
-  openedForPrint = all("details:not([open])");
+  openedForPrint = queryAll("details:not([open])");
   openedForPrint.forEach(unfold);
 });
 addEventListener("afterprint", () => {

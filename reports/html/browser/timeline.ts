@@ -1,6 +1,6 @@
 // Zoom, keyboard navigation and tooltips for a timeline. A place is a percentage of the whole timeline's width. Zooming
 // stretches the places between `from` and `to` to the full width.
-import { all, clamp, enhance, highlightOnly, rowText, setAttributes } from "./dom.ts";
+import { clamp, highlightOnly, queryAll, rowText, setAttributes, setUpMatchingElements } from "./dom.ts";
 import { listTicks } from "./ticks.ts";
 
 function addShape(parent: Element, name: string, attributes: Record<string, string | number>): SVGElement {
@@ -17,13 +17,13 @@ function makeButton(text: string, title: string, onClick: () => void): HTMLEleme
   return button;
 }
 
-enhance(".timeline", (box) => {
+setUpMatchingElements(".timeline", (box) => {
   const svg = box.querySelector("svg")!;
   const endMs = Number(box.dataset.end);
-  const events = all("[data-ms]", box.parentElement!);
+  const events = queryAll("[data-ms]", box.parentElement!);
   const ticks = svg.querySelector<SVGElement>(".ticks")!;
   const [top, bottom] = [Number(ticks.dataset.top), Number(ticks.dataset.bottom)];
-  const movable = all(".moves *", svg).flatMap((shape) =>
+  const movable = queryAll(".moves *", svg).flatMap((shape) =>
     ["x", "x1", "x2", "width"].flatMap((name) => {
       const value = shape.getAttribute(name);
       return value?.endsWith("%") ? { shape, name, place: Number.parseFloat(value) } : [];
@@ -64,7 +64,7 @@ enhance(".timeline", (box) => {
     to = from + span;
     for (const { shape, name, place } of movable)
       shape.setAttribute(name, `${name === "width" ? (place * 100) / span : toScreen(place)}%`);
-    for (const part of all(".stretched", svg))
+    for (const part of queryAll(".stretched", svg))
       part.setAttribute("viewBox", `${from * 100} 0 ${span * 100} ${part.getAttribute("height")}`);
     drawTicks();
     drawCursor();
@@ -101,8 +101,8 @@ enhance(".timeline", (box) => {
     const item = events[number - 1];
     if (!item) return;
     chosen = number;
-    highlightOnly([item, ...all(`[data-n="${number}"]`, svg)], box.parentElement!);
-    const words = all(".t,.a,.w", item).map((part) => part.textContent);
+    highlightOnly([item, ...queryAll(`[data-n="${number}"]`, svg)], box.parentElement!);
+    const words = queryAll(".t,.a,.w", item).map((part) => part.textContent);
     note.textContent = item.tagName === "TR" ? rowText(item) : words.join(" ");
     const place = placeOfEvent(item);
     if (scrolls && (place < from || place > to)) show(place - (to - from) / 2, to - from);

@@ -1,20 +1,20 @@
 import { scaleLinear } from "d3-scale";
 import type { Benchmark } from "../../../harness/results/bench-schema.ts";
 import { lockMetrics } from "../../../harness/results/lock-metrics.ts";
-import { formatFigure, formatNumber } from "../../format.ts";
-import { type Duplicates, describeDuplicates, shareOfDuplicates } from "../../summary/lock-figures.ts";
+import { formatNumber, formatValueWithUnit } from "../../format.ts";
+import { type DuplicateJobCounts, describeDuplicates, shareOfDuplicates } from "../../summary/lock-figures.ts";
 import { describeThroughputChange, formatJobsPerSecond, type Throughput } from "../../summary/throughput.ts";
-import { clip, html, type Markup, name } from "../markup.ts";
+import { html, type Markup, sanitizeName, truncateChartLabel } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
-import { type ChartSize, drawing, figure } from "./figure.ts";
+import { type ChartSize, chartSvg, renderChartFigure } from "./figure.ts";
 
-interface DuplicateBar extends Pick<Bar, "label" | "series" | "isBaseline" | "range"> {
-  jobs: Duplicates;
+interface DuplicateBar extends Pick<ChartBar, "label" | "series" | "isBaseline" | "range"> {
+  jobs: DuplicateJobCounts;
 }
 
 /** A bar chart of duplicate rates. Each range spans the lowest and highest round. */
-export function duplicateBars(all: readonly DuplicateBar[]): Markup {
-  return valueBars({
+export function duplicateRateBarChart(all: readonly DuplicateBar[]): Markup {
+  return horizontalBarChart({
     title: lockMetrics.duplicates.label,
     note: all.some(({ range }) => range) ? "Line: from the lowest round to the highest." : undefined,
     bars: all.map(({ jobs, ...bar }) => ({ ...bar, value: shareOfDuplicates(jobs), text: describeDuplicates(jobs) })),
@@ -23,7 +23,7 @@ export function duplicateBars(all: readonly DuplicateBar[]): Markup {
   });
 }
 
-export interface Bar {
+export interface ChartBar {
   label: string;
   /** The bar's formatted value, shown beside its label. */
   text: string;
@@ -37,14 +37,14 @@ export interface Bar {
 interface Bars {
   title: string;
   note?: string | undefined;
-  bars: readonly Bar[];
+  bars: readonly ChartBar[];
   /** The minimum upper end of the chart's value axis. */
   leastEnd: number;
   formatTick(value: number): string;
 }
 
 /** A horizontal bar chart that fills the available width. */
-export function valueBars({ title, note, bars, leastEnd, formatTick }: Bars): Markup {
+export function horizontalBarChart({ title, note, bars, leastEnd, formatTick }: Bars): Markup {
   const bottom = bars.length * rowHeight;
   const most = Math.max(leastEnd, ...bars.map(({ value, range }) => range?.[1] ?? value));
   const { at, ticks } = axisUpTo(most, bottom, formatTick);
@@ -72,9 +72,9 @@ interface LockThroughput {
  */
 export function throughputBars(
   locks: readonly LockThroughput[],
-  baselineStyle: Pick<Bar, "label"> & Partial<Bar> = { label: "without the lock", isBaseline: true },
+  baselineStyle: Pick<ChartBar, "label"> & Partial<ChartBar> = { label: "without the lock", isBaseline: true },
 ): Markup {
-  const bars = locks.flatMap(({ label, series, throughput }): Bar[] => {
+  const bars = locks.flatMap(({ label, series, throughput }): ChartBar[] => {
     const { withLock, withoutLock } = throughput;
     const bar = (value: number) => ({ value, text: formatJobsPerSecond(value), series });
     const baseline = withoutLock === undefined ? [] : [{ ...bar(withoutLock), ...baselineStyle }];
@@ -86,7 +86,7 @@ export function throughputBars(
     return [{ ...bar(withLock), label, text, range }, ...baseline];
   });
   const note = bars.some(({ range }) => range) ? "The line is the 95% confidence interval (CI)." : undefined;
-  return valueBars({ title: lockMetrics.fullLoad.label, note, bars, leastEnd: 4, formatTick: formatNumber });
+  return horizontalBarChart({ title: lockMetrics.fullLoad.label, note, bars, leastEnd: 4, formatTick: formatNumber });
 }
 
 /** A horizontal axis from zero, with grid lines. `at` gives the place of a value as a percentage of the width. */
@@ -105,19 +105,19 @@ const maxRows = 60;
 const rowHeight = 40;
 
 /** Plots the benchmarks with the same unit and direction, the best first. Each has the range of its rounds. */
-export function benchmarkDots(benchmarks: readonly Benchmark[]): Markup {
+export function benchmarkDotPlot(benchmarks: readonly Benchmark[]): Markup {
   const [first] = benchmarks;
   const alike = benchmarks
     .filter(({ unit, better }) => unit === first?.unit && better === first?.better)
     .toSorted((a, b) => (first?.better === "lower" ? a.p50 - b.p50 : b.p50 - a.p50))
     .slice(0, maxRows);
   if (first === undefined || alike.length < 2) return html``;
-  return dotsWithRanges({
-    title: `p50 in ${name(first.unit)}, ${first.better} is better`,
-    label: `p50 of ${name(first.group)}`,
+  return dotPlotWithRanges({
+    title: `p50 in ${sanitizeName(first.unit)}, ${first.better} is better`,
+    label: `p50 of ${sanitizeName(first.group)}`,
     note: "Dot: the median of all rounds. Line: from the lowest round to the highest.",
-    format: (value) => formatFigure(value, first.unit),
-    formatTick: (value) => (value === 0 ? `0 ${name(first.unit, 20)}` : formatNumber(value, 3)),
+    format: (value) => formatValueWithUnit(value, first.unit),
+    formatTick: (value) => (value === 0 ? `0 ${sanitizeName(first.unit, 20)}` : formatNumber(value, 3)),
     rows: alike.map(({ name, p50, range }) => ({ name, value: p50, range: range ?? undefined })),
   });
 }
@@ -133,7 +133,7 @@ interface Dots {
 }
 
 /** Draws a dot plot with one row per value, and a line for each value's range. */
-export function dotsWithRanges({ title, label = title, note, format, formatTick = format, rows }: Dots): Markup {
+export function dotPlotWithRanges({ title, label = title, note, format, formatTick = format, rows }: Dots): Markup {
   // Cap the axis, so that one outlier round cannot squeeze all the dots together. Longer range lines are clipped.
   const widest = Math.max(...rows.map(({ value, range }) => Math.max(value, range?.[1] ?? 0)));
   const most = Math.min(widest, 1.6 * Math.max(...rows.map(({ value }) => value)));
@@ -141,13 +141,13 @@ export function dotsWithRanges({ title, label = title, note, format, formatTick 
   const { at, ticks } = axisUpTo(most > 0 ? most : 1, bottom, formatTick);
   const drawn = rows.map(({ name, value, range: [low, high] = [value, value] }, index) => {
     const y = index * rowHeight;
-    return html`<text class="label strong halo" x="0" y="${y + 14}">${clip(name, 40)}<tspan class="label" dx="8">${format(value)}</tspan></text><line class="interval-line" x1="${at(low)}" x2="${at(high)}" y1="${y + 27}" y2="${y + 27}"/><circle class="dot" cx="${at(value)}" cy="${y + 27}" r="5"/>`;
+    return html`<text class="label strong halo" x="0" y="${y + 14}">${truncateChartLabel(name, 40)}<tspan class="label" dx="8">${format(value)}</tspan></text><line class="interval-line" x1="${at(low)}" x2="${at(high)}" y1="${y + 27}" y2="${y + 27}"/><circle class="dot" cx="${at(value)}" cy="${y + 27}" r="5"/>`;
   });
   return html`<figure class="bars"><figcaption>${title}<small>${note}</small></figcaption><svg height="${bottom + 20}" role="img" aria-label="${label}">${ticks}<g class="s1">${drawn}</g></svg></figure>`;
 }
 
 /** Draws named counts as a bar chart, including counts of zero. */
-export function countBars(
+export function countBarChart(
   id: string,
   title: string,
   note: string,
@@ -165,11 +165,11 @@ export function countBars(
         count > 0
           ? html`<rect class="bar" x="${labelWidth}" y="${y + 3}" width="${Math.max(1, width)}" height="13" rx="2"/>`
           : "";
-      return html`${size.compact ? html`<text class="label" x="4" y="${y - 2}">${clip(label, 48)}</text>` : html`<text class="label" x="${labelWidth - 8}" y="${y + 14}" text-anchor="end">${clip(label, 58)}</text>`}${bar}<text class="label${count === 0 ? " never" : " strong"}" x="${labelWidth + Math.max(0, width) + 6}" y="${y + 14}">${count === 0 ? "never" : formatNumber(count)}</text>`;
+      return html`${size.compact ? html`<text class="label" x="4" y="${y - 2}">${truncateChartLabel(label, 48)}</text>` : html`<text class="label" x="${labelWidth - 8}" y="${y + 14}" text-anchor="end">${truncateChartLabel(label, 58)}</text>`}${bar}<text class="label${count === 0 ? " never" : " strong"}" x="${labelWidth + Math.max(0, width) + 6}" y="${y + 14}">${count === 0 ? "never" : formatNumber(count)}</text>`;
     });
-    return drawing(size, 8 + shown.length * rowHeight, title, html`<g class="s1">${rows}</g>`);
+    return chartSvg(size, 8 + shown.length * rowHeight, title, html`<g class="s1">${rows}</g>`);
   };
-  return figure({
+  return renderChartFigure({
     id,
     title,
     note,
@@ -177,7 +177,7 @@ export function countBars(
     draw,
     table: {
       head: ["What", "Times"],
-      rows: counts.slice(0, 200).map(([label, count]) => [name(label, 120), formatNumber(count)]),
+      rows: counts.slice(0, 200).map(([label, count]) => [sanitizeName(label, 120), formatNumber(count)]),
     },
   });
 }

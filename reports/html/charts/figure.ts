@@ -1,6 +1,6 @@
 import { scaleLinear, scaleLog } from "d3-scale";
 import { formatMs } from "../../format.ts";
-import { type Fragment, html, type Markup, numeric } from "../markup.ts";
+import { type HtmlFragment, html, type Markup, validatedSvgPathData } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import { eventShapes } from "./timeline.ts";
 
@@ -22,7 +22,7 @@ export interface LegendEntry {
   swatch: Markup;
 }
 
-export interface Figure {
+export interface ChartFigure {
   id: string;
   title: string;
   note?: string | undefined;
@@ -35,13 +35,13 @@ export interface Figure {
 }
 
 /** A chart drawn twice, for desktop and phone, with its legend and a table of its numbers. */
-export function figure({ id, title, note, legend = [], width = 1040, draw, table }: Figure): Markup {
+export function renderChartFigure({ id, title, note, legend = [], width = 1040, draw, table }: ChartFigure): Markup {
   return html`<figure${table === undefined ? "" : html` data-rows="${id}-numbers"`}><figcaption>${title}${note === undefined ? "" : html`<small>${note}</small>`}</figcaption>${legendList(legend)}
 <div class="wide">${draw({ width, compact: false })}</div><div class="narrow">${draw({ width: 343, compact: true })}</div>${
     table === undefined
       ? ""
       : html`<p class="readout" aria-hidden="true"></p>
-${numbers(id, title, table)}`
+${chartDataTable(id, title, table)}`
   }</figure>`;
 }
 
@@ -51,19 +51,19 @@ export function legendList(legend: readonly LegendEntry[]): Markup {
 }
 
 /** A chart's data as a collapsible table. */
-export function numbers(id: string, title: string, { head, rows, atMs }: ChartTable): Markup {
+export function chartDataTable(id: string, title: string, { head, rows, atMs }: ChartTable): Markup {
   return html`<details><summary>Numbers<span class="sr"> of ${title}</span></summary><div class="scroll" tabindex="0" role="region" aria-label="Numbers of ${title}"><table class="dense" id="${id}-numbers"><thead><tr>${head.map((cell, index) => html`<th scope="col"${index > 0 && html` class="num"`}>${cell}</th>`)}</tr></thead><tbody>${rows.map((row, place) => html`<tr${atMs !== undefined && html` data-ms="${atMs[place]}"`}>${row.map((cell, index) => (index === 0 ? html`<th scope="row">${cell}</th>` : html`<td class="num">${cell}</td>`))}</tr>`)}</tbody></table></div></details>`;
 }
 
 /** A chart's SVG element. `xs` gives the x position of each data row, for the hover readout. */
-export function drawing(
+export function chartSvg(
   { width }: ChartSize,
   height: number,
   label: string,
-  content: Fragment,
+  content: HtmlFragment,
   xs: readonly number[] = [],
 ): Markup {
-  const places = xs.length === 0 ? "" : html` data-x="${numeric(xs.map((x) => x.toFixed(1)).join(" "))}"`;
+  const places = xs.length === 0 ? "" : html` data-x="${validatedSvgPathData(xs.map((x) => x.toFixed(1)).join(" "))}"`;
   const cursor = xs.length === 0 ? "" : html`<line class="cursor" x1="0" x2="0" y1="8" y2="${height - 24}"/>`;
   return html`<svg viewBox="0 0 ${width} ${height}" role="img" aria-label="${label}"${places}>${content}${cursor}</svg>`;
 }
@@ -76,7 +76,7 @@ export function areaSwatch(className: string, fill?: string): Markup {
   return html`<svg viewBox="0 0 26 12" aria-hidden="true"><rect class="${className}" width="26" height="12"${fill === undefined ? "" : html` fill="${fill}"`}/></svg>`;
 }
 
-export interface Plot {
+export interface PlotArea {
   left: number;
   right: number;
   top: number;
@@ -90,7 +90,7 @@ export interface ValueScale {
 
 /** Latencies span from microseconds to seconds: a logarithmic scale whose ticks are whole decades, or finer where
  * they lie close together. */
-export function latencyScale(valuesMs: readonly number[], { top, bottom }: Plot): ValueScale {
+export function latencyScale(valuesMs: readonly number[], { top, bottom }: PlotArea): ValueScale {
   const positive = valuesMs.filter((value) => value > 0 && Number.isFinite(value));
   const low = positive.length > 0 ? positive.reduce((a, b) => Math.min(a, b)) : 1;
   const high = positive.reduce((a, b) => Math.max(a, b), low * 2);
@@ -106,7 +106,7 @@ export function latencyScale(valuesMs: readonly number[], { top, bottom }: Plot)
 }
 
 /** A linear scale from zero, for counts and rates. */
-export function countScale(highest: number, { top, bottom }: Plot, ticks = 4): ValueScale {
+export function countScale(highest: number, { top, bottom }: PlotArea, ticks = 4): ValueScale {
   const scale = scaleLinear()
     .domain([0, Math.max(1, highest)])
     .nice(ticks)
@@ -116,7 +116,7 @@ export function countScale(highest: number, { top, bottom }: Plot, ticks = 4): V
 }
 
 /** Draws a chart's horizontal grid lines, with their value labels on the left. */
-export function valueAxis(scale: ValueScale, { left, right }: Plot): Markup[] {
+export function valueAxis(scale: ValueScale, { left, right }: PlotArea): Markup[] {
   return scale.ticks.map(({ value, label }) => {
     const y = scale.at(value);
     return html`<line class="grid" x1="${left}" x2="${right}" y1="${y}" y2="${y}"/><text class="tick" x="${left - 6}" y="${y + 4}" text-anchor="end">${label}</text>`;
@@ -151,14 +151,14 @@ interface FaultStyle {
 }
 
 /** The CSS class and SVG fill that shade a fault's time span in a chart. An unknown style is drawn as a hatched network fault. */
-export function fillOf(style: FaultStyle): { className: string; fill: string } {
+export function faultFillStyle(style: FaultStyle): { className: string; fill: string } {
   const colour = colours.find((known) => known === style.colour) ?? "network";
   const shape = shapes.find((known) => known === style.pattern) ?? "hatch";
   return { className: `f-${colour}`, fill: `url(#p-${colour}-${shape})` };
 }
 
 /** The SVG definitions that a page uses: the shapes of events, and the fill patterns of fault windows. */
-export function definitionsFor(page: string): Markup {
+export function svgDefinitionsForPage(page: string): Markup {
   const fills = colours
     .flatMap((colour) => shapes.map((shape) => ({ colour, shape })))
     .filter(({ colour, shape }) => page.includes(`#p-${colour}-${shape}`));

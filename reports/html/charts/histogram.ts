@@ -1,17 +1,17 @@
 import type { Latency } from "../../../harness/results/lock-schema.ts";
-import { formatMs, formatPercentile, formatShare } from "../../format.ts";
+import { formatMs, formatPercent, formatPercentile } from "../../format.ts";
 import { binLatencies, type LatencyBins } from "../../summary/histogram.ts";
-import { html, type Markup, numeric } from "../markup.ts";
+import { html, type Markup, validatedSvgPathData } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import {
   areaSwatch,
+  type ChartFigure,
   type ChartSize,
+  chartSvg,
   countScale,
-  drawing,
-  type Figure,
-  figure,
   latencyScale,
-  type Plot,
+  type PlotArea,
+  renderChartFigure,
   valueAxis,
 } from "./figure.ts";
 
@@ -32,7 +32,7 @@ const TICKS_APART_PX = 52;
 
 /** Overlaid latency histograms on one logarithmic axis. Each is normalized, so their sample counts may differ. */
 export function latencyHistogram(
-  { id, title, note, width = 1040 }: Pick<Figure, "id" | "title" | "note" | "width">,
+  { id, title, note, width = 1040 }: Pick<ChartFigure, "id" | "title" | "note" | "width">,
   all: readonly HistogramSeries[],
 ): Markup {
   const series = all.filter(({ latency }) => latency.count > 0);
@@ -44,7 +44,7 @@ export function latencyHistogram(
   const described = series.map(
     ({ label, latency, more }) => `${label}: p50 ${formatPercentile(latency, "p50Ms")}${more ? `, ${more}` : ""}`,
   );
-  return figure({
+  return renderChartFigure({
     id,
     title,
     note,
@@ -56,7 +56,9 @@ export function latencyHistogram(
     draw: (size) => draw(size, `${title}. ${described.join("; ")}`, series, bins),
     table: {
       head: ["Up to", ...series.map(({ label }) => label)],
-      rows: bins.edgesMs.slice(1).map((ms, bin) => [formatMs(ms), ...bins.shares.map((own) => formatShare(own[bin]))]),
+      rows: bins.edgesMs
+        .slice(1)
+        .map((ms, bin) => [formatMs(ms), ...bins.shares.map((own) => formatPercent(own[bin]))]),
     },
   });
 }
@@ -67,7 +69,7 @@ function draw(
   series: readonly HistogramSeries[],
   { edgesMs, shares }: LatencyBins,
 ): Markup {
-  const plot: Plot = { left: 40, right: size.width - 16, top: 8, bottom: HEIGHT - 24 };
+  const plot: PlotArea = { left: 40, right: size.width - 16, top: 8, bottom: HEIGHT - 24 };
   // `latencyScale` is vertical, so pass the left and right edges as its bottom and top.
   const x = latencyScale(edgesMs, { ...plot, bottom: plot.left, top: plot.right });
   const percent = countScale(100 * Math.max(...shares.flat()), plot, 3);
@@ -75,7 +77,7 @@ function draw(
   const xs = edgesMs.map(x.at);
   const outlines = shares.map((own, index) => {
     const steps = own.map((share, bin) => `V${y.at(100 * share).toFixed(1)}H${xs[bin + 1]!.toFixed(1)}`).join("");
-    return html`<path class="histogram ${series[index]!.series}" d="${numeric(`M${xs[0]!.toFixed(1)} ${plot.bottom}${steps}V${plot.bottom}`)}"/>`;
+    return html`<path class="histogram ${series[index]!.series}" d="${validatedSvgPathData(`M${xs[0]!.toFixed(1)} ${plot.bottom}${steps}V${plot.bottom}`)}"/>`;
   });
   let lastX = Number.NEGATIVE_INFINITY;
   const ticks = x.ticks.flatMap(({ value, label: text }) => {
@@ -85,5 +87,5 @@ function draw(
   });
   const axis = html`<line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/>`;
   const middles = xs.slice(1).map((right, bin) => (xs[bin]! + right) / 2);
-  return drawing(size, HEIGHT, label, html`${valueAxis(y, plot)}${outlines}${axis}${ticks}`, middles);
+  return chartSvg(size, HEIGHT, label, html`${valueAxis(y, plot)}${outlines}${axis}${ticks}`, middles);
 }

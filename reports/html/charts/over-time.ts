@@ -1,18 +1,18 @@
 import { line } from "d3-shape";
 import { groupBy } from "../../../harness/core/collections.ts";
 import type { ArmResult, FaultRecord, JobCounts, SeriesPoint } from "../../../harness/results/lock-schema.ts";
-import { formatDuration, formatMs, formatNumber, nothing, targetText } from "../../format.ts";
-import { clip, html, type Markup, name, numeric } from "../markup.ts";
+import { formatDuration, formatFaultTargets, formatMs, formatNumber, MISSING_VALUE_DASH } from "../../format.ts";
+import { html, type Markup, sanitizeName, truncateChartLabel, validatedSvgPathData } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import {
   areaSwatch,
+  chartDataTable,
   countScale,
-  fillOf,
+  faultFillStyle,
   type LegendEntry,
   latencyScale,
   legendList,
   lineSwatch,
-  numbers,
   type ValueScale,
 } from "./figure.ts";
 import { type TimeScale, timeScale } from "./timeline.ts";
@@ -22,7 +22,7 @@ type Timed = Pick<ArmResult, "name" | "series" | "seriesStepMs" | "role" | "acqu
   jobs: Pick<JobCounts, "offered" | "duplicated">;
 };
 
-export interface TimedArm<Arm extends Timed = Timed> {
+export interface LockChartSeries<Arm extends Timed = Timed> {
   arm: Arm;
   series: SeriesName;
   label: string;
@@ -41,9 +41,13 @@ const maxKinds = 8;
  * in each second, and each kind of fault has its own row below its lock or baseline, so that faults never cover each other. It zooms
  * like the timeline of a finding.
  */
-export function runOverTime(arms: readonly TimedArm[], faults: readonly FaultRecord[], loadMs: number): Markup {
+export function drawRunTimeChart(
+  arms: readonly LockChartSeries[],
+  faults: readonly FaultRecord[],
+  loadMs: number,
+): Markup {
   if (arms.every(({ arm }) => arm.series.length === 0)) return html``;
-  const binned = arms.map(({ arm }) => rebin(arm, steps));
+  const binned = arms.map(({ arm }) => downsampleTimeSeries(arm, steps));
   const time = runTime(binned, loadMs);
   const values = arms.flatMap(({ arm }) => dotsOf(arm).flatMap(({ points }) => points.map(([, , tookMs]) => tookMs)));
   const kinds = [...new Set(faults.map(({ name }) => name))].slice(0, maxKinds);
@@ -67,15 +71,18 @@ export function runOverTime(arms: readonly TimedArm[], faults: readonly FaultRec
   );
   const isDrawn = (wanted: Outcome) => arms.some(({ arm }) => dotsOf(arm).some(({ outcome }) => outcome === wanted));
   const legend: LegendEntry[] = [
-    ...arms.map(({ label, series }) => ({ label: clip(label, 30), swatch: lineSwatch(series) })),
+    ...arms.map(({ label, series }) => ({ label: truncateChartLabel(label, 30), swatch: lineSwatch(series) })),
     ...arms
       .filter(({ arm }) => dotsOf(arm).length > 0)
-      .map(({ label, series }) => ({ label: `granted by ${clip(label, 30)}`, swatch: dot("granted", series) })),
+      .map(({ label, series }) => ({
+        label: `granted by ${truncateChartLabel(label, 30)}`,
+        swatch: dot("granted", series),
+      })),
     ...(["refused", "failed"] as const).filter(isDrawn).map((outcome) => ({ label: outcome, swatch: dot(outcome) })),
     { label: "a job began to run a second time", swatch: dot("again") },
     ...faultLegend(faults),
   ];
-  return html`<figure>${legendList(legend)}<div class="timeline" data-end="${time.place.endMs}"${time.rounds.length > 1 && html` data-round="${time.roundMs}"`}><svg height="${bottom + 20}" role="img" aria-label="The run over time: acquires, jobs that ran twice, throughput and faults"><g class="ticks" data-top="0" data-bottom="${bottom}">${ticks}</g><g class="moves">${panels.map(({ moving }) => moving)}${rates.moving}</g>${panels.map(({ fixed }) => fixed)}${rates.fixed}</svg></div>${numbers("over-time", "The run over time", tableOf(arms, binned, time))}</figure>`;
+  return html`<figure>${legendList(legend)}<div class="timeline" data-end="${time.place.endMs}"${time.rounds.length > 1 && html` data-round="${time.roundMs}"`}><svg height="${bottom + 20}" role="img" aria-label="The run over time: acquires, jobs that ran twice, throughput and faults"><g class="ticks" data-top="0" data-bottom="${bottom}">${ticks}</g><g class="moves">${panels.map(({ moving }) => moving)}${rates.moving}</g>${panels.map(({ fixed }) => fixed)}${rates.fixed}</svg></div>${chartDataTable("over-time", "The run over time", tableOf(arms, binned, time))}</figure>`;
 }
 
 interface RunTime {
@@ -112,7 +119,7 @@ interface Drawn {
 }
 
 function drawArm(
-  { arm, label, series }: TimedArm,
+  { arm, label, series }: LockChartSeries,
   bands: readonly Markup[],
   time: RunTime,
   panel: Panel,
@@ -125,7 +132,7 @@ function drawArm(
     const marks = points.map(
       ([round, ms, tookMs]) => `M${x(time, round, ms)} ${Math.round(scale.at(tookMs)) - top}v${length}`,
     );
-    return html`<path class="call ${outcome}" d="${numeric(marks.join(""))}"/>`;
+    return html`<path class="call ${outcome}" d="${validatedSvgPathData(marks.join(""))}"/>`;
   });
   const again = arm.series
     .filter(({ duplicates }) => duplicates > 0)
@@ -134,13 +141,13 @@ function drawArm(
   const said =
     arm.jobs.offered === 0 ? "" : twice === 0 ? "none ran twice" : `${formatNumber(twice)} ran twice or more`;
   return {
-    moving: html`${bands}${stretched(panel, html`<g class="${series}">${dots}</g><path class="call again" d="${numeric(again.join(""))}"/>`)}`,
-    fixed: html`${dots.length > 0 && valueLines(scale)}<line class="axis" x1="0" x2="100%" y1="${bottom}" y2="${bottom}"/><text class="label strong halo" x="0" y="${top - 6}">${clip(label, 30)}<tspan class="label" dx="8">${said}</tspan></text>`,
+    moving: html`${bands}${stretched(panel, html`<g class="${series}">${dots}</g><path class="call again" d="${validatedSvgPathData(again.join(""))}"/>`)}`,
+    fixed: html`${dots.length > 0 && valueLines(scale)}<line class="axis" x1="0" x2="100%" y1="${bottom}" y2="${bottom}"/><text class="label strong halo" x="0" y="${top - 6}">${truncateChartLabel(label, 30)}<tspan class="label" dx="8">${said}</tspan></text>`,
   };
 }
 
 /** Plots completed jobs per second, with one line for each lock or baseline. */
-function drawRates(arms: readonly TimedArm[], binned: readonly Binned[], time: RunTime, panel: Panel): Drawn {
+function drawRates(arms: readonly LockChartSeries[], binned: readonly Binned[], time: RunTime, panel: Panel): Drawn {
   const perSecond = (value: number, index: number) => (value * 1000) / (binned[index]?.stepMs ?? 1000);
   const highest = Math.max(
     ...binned.flatMap(({ points }, index) => points.map(({ achieved }) => perSecond(achieved, index))),
@@ -154,7 +161,7 @@ function drawRates(arms: readonly TimedArm[], binned: readonly Binned[], time: R
         (point) => scale.at(perSecond(point.achieved, index)) - panel.top,
       ).digits(0);
       const own = binned[index]?.points.filter((point) => point.round === round) ?? [];
-      return html`<path class="line ${series}" d="${numeric(path(own))}"/>`;
+      return html`<path class="line ${series}" d="${validatedSvgPathData(path(own))}"/>`;
     }),
   );
   return {
@@ -190,9 +197,9 @@ const dot = (className: Outcome | "again", series: SeriesName = "s1"): Markup =>
 function drawBand(fault: FaultRecord, time: RunTime, y: number): Markup {
   const { injectedAtMs, healedAtMs, round, look } = fault;
   if (injectedAtMs === null || !time.rounds.includes(round)) return html``;
-  const { className, fill } = fillOf(look);
+  const { className, fill } = faultFillStyle(look);
   const [from, to] = [time.at(round, injectedAtMs), time.at(round, healedAtMs ?? injectedAtMs)];
-  return html`<rect class="${className} band" x="${time.place.at(from)}" y="${y}" width="${time.place.length(from, to)}" height="${bandHeight}" fill="${fill}"><title>${name(fault.name)} on ${targetText(name(fault.target, 2000))}</title></rect>`;
+  return html`<rect class="${className} band" x="${time.place.at(from)}" y="${y}" width="${time.place.length(from, to)}" height="${bandHeight}" fill="${fill}"><title>${sanitizeName(fault.name)} on ${formatFaultTargets(sanitizeName(fault.target, 2000))}</title></rect>`;
 }
 
 function faultLegend(faults: readonly FaultRecord[]): LegendEntry[] {
@@ -200,13 +207,13 @@ function faultLegend(faults: readonly FaultRecord[]): LegendEntry[] {
   for (const fault of faults) {
     const known = kinds.get(fault.name) ?? { fault, targets: new Set() };
     kinds.set(fault.name, known);
-    known.targets.add(targetText(name(fault.target, 2000)));
+    known.targets.add(formatFaultTargets(sanitizeName(fault.target, 2000)));
   }
   const entries = [...kinds.values()].map(({ fault, targets }) => {
-    const { className, fill } = fillOf(fault.look);
+    const { className, fill } = faultFillStyle(fault.look);
     const where =
-      targets.size > 4 ? `${targets.size} targets` : [...targets].map((target) => name(target, 40)).join(", ");
-    return { label: `${name(fault.name, 40)} on ${where}`, swatch: areaSwatch(`${className} band`, fill) };
+      targets.size > 4 ? `${targets.size} targets` : [...targets].map((target) => sanitizeName(target, 40)).join(", ");
+    return { label: `${sanitizeName(fault.name, 40)} on ${where}`, swatch: areaSwatch(`${className} band`, fill) };
   });
   const left = entries.length - maxKinds;
   if (left <= 0) return entries;
@@ -214,7 +221,7 @@ function faultLegend(faults: readonly FaultRecord[]): LegendEntry[] {
 }
 
 /** The chart's data table, with a row per time step. The page's script uses the rows for navigation. */
-function tableOf(arms: readonly TimedArm[], binned: readonly Binned[], time: RunTime) {
+function tableOf(arms: readonly LockChartSeries[], binned: readonly Binned[], time: RunTime) {
   const found = binned.map(({ points }) => new Map(points.map((point) => [`${point.round}:${point.atMs}`, point])));
   const heads = arms.flatMap(({ arm, label }) => [
     `${label}: done`,
@@ -229,7 +236,9 @@ function tableOf(arms: readonly TimedArm[], binned: readonly Binned[], time: Run
         const point = found[index]?.get(`${round}:${atMs}`);
         const acquire = [formatMs(point?.acquireP50Ms), formatMs(point?.acquireMaxMs)];
         const jobs =
-          point === undefined ? [nothing, nothing] : [formatNumber(point.achieved), formatNumber(point.duplicates)];
+          point === undefined
+            ? [MISSING_VALUE_DASH, MISSING_VALUE_DASH]
+            : [formatNumber(point.achieved), formatNumber(point.duplicates)];
         return [...jobs, ...(arm.role === "lock" ? acquire : [])];
       }),
     ],
@@ -247,7 +256,7 @@ interface Binned {
  * Quantiles cannot be added: the step then has the median of the P50 values, and the highest of the other quantiles, so that nothing
  * looks better than it was.
  */
-export function rebin(arm: Pick<ArmResult, "series" | "seriesStepMs">, most: number): Binned {
+export function downsampleTimeSeries(arm: Pick<ArmResult, "series" | "seriesStepMs">, most: number): Binned {
   const rounds = new Set(arm.series.map(({ round }) => round)).size;
   const lastMs = arm.series.reduce((latest, { atMs }) => Math.max(latest, atMs), 0) + arm.seriesStepMs;
   const perRound = Math.max(1, Math.floor(most / Math.max(1, rounds)));

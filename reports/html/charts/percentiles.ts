@@ -3,16 +3,16 @@ import type { Latency } from "../../../harness/results/lock-schema.ts";
 import { latencyAtPercentiles } from "../../../harness/statistics/histogram.ts";
 import { hasEnoughSamples } from "../../../harness/statistics/quantiles.ts";
 import { formatMs, formatPercentile } from "../../format.ts";
-import { html, type Markup, numeric } from "../markup.ts";
+import { html, type Markup, validatedSvgPathData } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import {
+  type ChartFigure,
   type ChartSize,
-  drawing,
-  type Figure,
-  figure,
+  chartSvg,
   latencyScale,
   lineSwatch,
-  type Plot,
+  type PlotArea,
+  renderChartFigure,
   valueAxis,
 } from "./figure.ts";
 
@@ -27,7 +27,7 @@ const shareNames = ["0", "50%", "90%", "99%", "99.9%", "99.99%", "99.999%", "99.
 
 /** Plots latency by percentile, with one line per series. As in HdrHistogram plots, each step to the right is ten times rarer. */
 export function percentileSpectrum(
-  { id, title, width = 1040 }: Pick<Figure, "id" | "title" | "width">,
+  { id, title, width = 1040 }: Pick<ChartFigure, "id" | "title" | "width">,
   all: readonly SpectrumSeries[],
 ): Markup {
   const series = all.filter(({ latency }) => latency.count > 0);
@@ -38,7 +38,7 @@ export function percentileSpectrum(
     head: ["Percentile", ...series.map(({ label }) => label)],
     rows: rowsOf(series),
   };
-  return figure({
+  return renderChartFigure({
     id,
     title,
     width,
@@ -56,7 +56,7 @@ function draw(
   reach: number,
 ): Markup {
   const height = size.compact ? 246 : 316;
-  const plot: Plot = { left: 62, right: size.width - 14, top: 12, bottom: height - 46 };
+  const plot: PlotArea = { left: 62, right: size.width - 14, top: 12, bottom: height - 46 };
   const x = (share: number) => plot.left + (Math.min(rarity(share), reach) / reach) * (plot.right - plot.left);
   const y = latencyScale(
     curves.flat().map(({ ms }) => ms),
@@ -69,8 +69,8 @@ function draw(
     (point) => x(point.share),
     (point) => y.at(point.ms),
   ).digits(1);
-  const content = html`${valueAxis(y, plot)}${ticks.map(({ share, name }) => html`<line class="grid" x1="${x(share)}" x2="${x(share)}" y1="${plot.top}" y2="${plot.bottom}"/><text class="tick" x="${x(share)}" y="${plot.bottom + 18}" text-anchor="${share === 0 ? "start" : "middle"}">${name}</text>`)}<text class="tick" x="${(plot.left + plot.right) / 2}" y="${plot.bottom + 36}" text-anchor="middle">share that is as fast or faster</text><line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/>${curves.map((curve, index) => html`<path class="line ${series[index]?.series ?? "s1"}" d="${numeric(path(curve))}"/>`)}`;
-  return drawing(size, height, `${title}: ${summary(series)}`, content, [0.5, 0.9, 0.99, 0.999, 1].map(x));
+  const content = html`${valueAxis(y, plot)}${ticks.map(({ share, name }) => html`<line class="grid" x1="${x(share)}" x2="${x(share)}" y1="${plot.top}" y2="${plot.bottom}"/><text class="tick" x="${x(share)}" y="${plot.bottom + 18}" text-anchor="${share === 0 ? "start" : "middle"}">${name}</text>`)}<text class="tick" x="${(plot.left + plot.right) / 2}" y="${plot.bottom + 36}" text-anchor="middle">share that is as fast or faster</text><line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/>${curves.map((curve, index) => html`<path class="line ${series[index]?.series ?? "s1"}" d="${validatedSvgPathData(path(curve))}"/>`)}`;
+  return chartSvg(size, height, `${title}: ${summary(series)}`, content, [0.5, 0.9, 0.99, 0.999, 1].map(x));
 }
 
 function rowsOf(series: readonly SpectrumSeries[]): string[][] {

@@ -3,17 +3,23 @@ import { line } from "d3-shape";
 import { hasGrowingBacklog } from "../../../harness/results/add-figures.ts";
 import type { SweepPoint, SweptOption } from "../../../harness/results/lock-schema.ts";
 import { formatNumber } from "../../format.ts";
-import { fitsArm, formatValue, type LoadFigure, labelFigure, spreadOverRounds } from "../../summary/load-figures.ts";
+import {
+  formatValue,
+  isMetricApplicable,
+  type LoadMetric,
+  loadMetricLabel,
+  spreadOverRounds,
+} from "../../summary/load-figures.ts";
 import { formatSweptValue } from "../../summary/sweep.ts";
-import { html, type Markup, numeric } from "../markup.ts";
+import { html, type Markup, validatedSvgPathData } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import {
   type ChartSize,
-  drawing,
-  figure,
+  chartSvg,
   latencyScale,
   lineSwatch,
-  type Plot,
+  type PlotArea,
+  renderChartFigure,
   type ValueScale,
   valueAxis,
 } from "./figure.ts";
@@ -41,7 +47,7 @@ const AXIS_NAMES: Readonly<Record<SweptOption, string>> = {
 };
 
 /** Plots one metric against the option that `--sweep` varies, with a line for each lock or baseline. */
-export function sweepChart(id: string, of: SweptOption, shown: LoadFigure, lines: readonly SweepLine[]): Markup {
+export function sweepChart(id: string, of: SweptOption, shown: LoadMetric, lines: readonly SweepLine[]): Markup {
   const curves = lines
     .map(({ points, ...curve }) => ({ ...curve, marks: points.flatMap((point) => markPoint(point, shown)) }))
     .filter(({ marks }) => marks.length > 0);
@@ -50,9 +56,9 @@ export function sweepChart(id: string, of: SweptOption, shown: LoadFigure, lines
   const hasRings = curves.some(({ marks }) => marks.some(({ isOverloaded }) => isOverloaded));
   const cell = ({ marks }: Curve, value: number) =>
     formatValue(shown, marks.find((mark) => mark.value === value)?.figure);
-  return figure({
+  return renderChartFigure({
     id,
-    title: labelFigure(shown),
+    title: loadMetricLabel(shown),
     note: `A vertical line goes from the lowest round to the highest.${hasRings ? " A ring marks a step where the backlog grew." : ""}`,
     legend: curves.map(({ label, series }) => ({ label, swatch: lineSwatch(series) })),
     draw: (size) => draw(size, { of, shown, curves, values }),
@@ -63,23 +69,23 @@ export function sweepChart(id: string, of: SweptOption, shown: LoadFigure, lines
   });
 }
 
-function markPoint(point: SweepPoint, shown: LoadFigure): Mark[] {
+function markPoint(point: SweepPoint, shown: LoadMetric): Mark[] {
   const figure = shown.read(point) ?? undefined;
-  if (figure === undefined || !fitsArm(shown, point)) return [];
+  if (figure === undefined || !isMetricApplicable(shown, point)) return [];
   const range = spreadOverRounds(shown, point.rounds) ?? [figure, figure];
   return [{ value: point.value, figure, range, isOverloaded: hasGrowingBacklog(point) }];
 }
 
 interface Drawn {
   of: SweptOption;
-  shown: LoadFigure;
+  shown: LoadMetric;
   curves: readonly Curve[];
   values: readonly number[];
 }
 
 function draw(size: ChartSize, { of, shown, curves, values }: Drawn): Markup {
   const height = size.compact ? 246 : 316;
-  const plot: Plot = { left: 62, right: size.width - 8, top: 12, bottom: height - 46 };
+  const plot: PlotArea = { left: 62, right: size.width - 8, top: 12, bottom: height - 46 };
   const x = scaleLog()
     .domain([values[0]!, values.at(-1)!])
     .range([plot.left + 16, plot.right - 16]);
@@ -97,15 +103,15 @@ function draw(size: ChartSize, { of, shown, curves, values }: Drawn): Markup {
     html`<line class="line" x1="${x(value)}" x2="${x(value)}" y1="${y.at(low)}" y2="${y.at(high)}"/><circle class="${isOverloaded ? "ring" : "dot"}" cx="${x(value)}" cy="${y.at(figure)}" r="4"/>`;
   const lines = curves.map(
     ({ series, marks }) =>
-      html`<g class="${series}"><path class="line ${series}" d="${numeric(path(marks))}"/>${marks.map(drawMark)}</g>`,
+      html`<g class="${series}"><path class="line ${series}" d="${validatedSvgPathData(path(marks))}"/>${marks.map(drawMark)}</g>`,
   );
   const axis = html`<line class="axis" x1="${plot.left}" x2="${plot.right}" y1="${plot.bottom}" y2="${plot.bottom}"/><text class="tick" x="${(plot.left + plot.right) / 2}" y="${plot.bottom + 36}" text-anchor="middle">${AXIS_NAMES[of]}</text>`;
-  const label = `${labelFigure(shown)} against ${AXIS_NAMES[of]}`;
-  return drawing(size, height, label, html`${valueAxis(y, plot)}${ticks}${axis}${lines}`, values.map(x));
+  const label = `${loadMetricLabel(shown)} against ${AXIS_NAMES[of]}`;
+  return chartSvg(size, height, label, html`${valueAxis(y, plot)}${ticks}${axis}${lines}`, values.map(x));
 }
 
 /** A linear scale from zero to at least one, the full range of a share or an index. */
-function linearScale({ unit }: LoadFigure, highest: number, { top, bottom }: Plot): ValueScale {
+function linearScale({ unit }: LoadMetric, highest: number, { top, bottom }: PlotArea): ValueScale {
   const scale = scaleLinear()
     .domain([0, Math.max(1, highest)])
     .nice(4)

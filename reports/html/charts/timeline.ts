@@ -3,15 +3,15 @@ import type { Evidence } from "../../../harness/contracts/check.ts";
 import type { DuplicateExample } from "../../../harness/results/lock-schema.ts";
 import {
   type FaultSpan,
-  type Lane,
-  type LaneHold,
-  type LaneMark,
-  laneDiagram,
-  type Span,
-  workerOf,
+  layOutWorkerTimeline,
+  type TimelineEventMarker,
+  type TimelineLockHold,
+  type TimelineSpan,
+  type WorkerTimelineLane,
+  workerOfFaultTarget,
 } from "../../evidence/lanes.ts";
 import { formatDuration } from "../../format.ts";
-import { clip, html, type Markup } from "../markup.ts";
+import { html, type Markup, truncateChartLabel } from "../markup.ts";
 
 const laneColours = ["s1", "s-control", "s3", "s2", "s4", "s5"] as const;
 const maxLanes = 12;
@@ -25,7 +25,7 @@ const faultRowHeight = 16;
  * @param near the faults that the run recorded for the same time
  */
 export function eventTimeline(evidence: readonly Evidence[], label: string, near: readonly FaultSpan[] = []): Markup {
-  const diagram = laneDiagram(evidence);
+  const diagram = layOutWorkerTimeline(evidence);
   // Skip the diagram if it would show no lock, job or command events. The plain event list is clearer then.
   const isWorthDrawing = diagram.lanes.some(({ marks }) =>
     marks.some(({ kind, command }) => kind !== "other" || command),
@@ -49,7 +49,7 @@ export function eventTimeline(evidence: readonly Evidence[], label: string, near
 /** The two executions of one job, with the pauses that hit them. */
 export function duplicateTimeline({ executions, faults }: DuplicateExample, label: string): Markup {
   const place = timeScale(Math.max(1, ...executions.map(({ endMs }) => endMs)));
-  const spans = faults.map((fault) => ({ ...fault, worker: workerOf(fault.target) }));
+  const spans = faults.map((fault) => ({ ...fault, worker: workerOfFaultTarget(fault.target) }));
   const globalFaults = spans.filter(({ worker }) => worker === undefined).slice(0, maxFaultRows);
   const top = 2 + globalFaults.length * faultRowHeight;
   const band = { top, bottom: top + executions.length * laneHeight };
@@ -98,10 +98,10 @@ export function timeScale(endMs: number): TimeScale {
 const executionText = (execution: string): string =>
   execution.replace(/^(.*)\/(\d+)@[\d.]+$/, (_, job, nth) => `job ${job}${nth === "1" ? "" : `, delivery ${nth}`}`);
 
-const laneTitle = ({ worker, execution }: Pick<Lane, "worker" | "execution">, y: number): Markup =>
-  html`<text class="label strong halo" x="0" y="${y - 22}">worker ${worker}<tspan class="label" dx="6">${execution === undefined ? "" : clip(executionText(execution), 32)}</tspan></text>`;
+const laneTitle = ({ worker, execution }: Pick<WorkerTimelineLane, "worker" | "execution">, y: number): Markup =>
+  html`<text class="label strong halo" x="0" y="${y - 22}">worker ${worker}<tspan class="label" dx="6">${execution === undefined ? "" : truncateChartLabel(executionText(execution), 32)}</tspan></text>`;
 
-function drawLane(lane: Lane, index: number, place: TimeScale, y: number): Markup {
+function drawLane(lane: WorkerTimelineLane, index: number, place: TimeScale, y: number): Markup {
   const colour = laneColours[index % laneColours.length] ?? "s1";
   let lastNumber = Number.NEGATIVE_INFINITY;
   // A worker's last Redis command often caused the violation, so its label takes priority over nearby labels in the timeline.
@@ -111,12 +111,12 @@ function drawLane(lane: Lane, index: number, place: TimeScale, y: number): Marku
     // Where events are close together in the timeline, number only some of them, so that the numbers fit even on a phone.
     const numbered = !hidesLast && place.share(atMs) - lastNumber > 6;
     if (numbered) lastNumber = place.share(atMs);
-    return html`<use href="#shape-${shapes[kind]}" x="${place.at(atMs)}" y="${y}" data-n="${number}"/>${numbered && html`<text class="number halo" x="${place.at(atMs)}" y="${y - 10}" text-anchor="${place.share(atMs) > 96 ? "end" : "middle"}">${number}${command !== undefined && ` ${clip(command, 12)}`}</text>`}`;
+    return html`<use href="#shape-${shapes[kind]}" x="${place.at(atMs)}" y="${y}" data-n="${number}"/>${numbered && html`<text class="number halo" x="${place.at(atMs)}" y="${y - 10}" text-anchor="${place.share(atMs) > 96 ? "end" : "middle"}">${number}${command !== undefined && ` ${truncateChartLabel(command, 12)}`}</text>`}`;
   });
   return html`<g class="${colour}"><line class="lane" x1="0%" x2="100%" y1="${y}" y2="${y}"/>${lane.holds.map((hold) => drawHold(hold, place, y))}${marks}</g>`;
 }
 
-function drawHold({ fromMs, toMs, claimEndsMs, open }: LaneHold, place: TimeScale, y: number): Markup {
+function drawHold({ fromMs, toMs, claimEndsMs, open }: TimelineLockHold, place: TimeScale, y: number): Markup {
   const inLease = Math.min(toMs, claimEndsMs ?? toMs);
   const lease = claimEndsMs === undefined ? "holds the lock" : `lease ${formatDuration(claimEndsMs - fromMs)}`;
   const leased = html`<rect class="hold${open && " open"}" x="${place.at(fromMs)}" y="${y - 8}" width="${place.length(fromMs, inLease)}" height="16"/>`;
@@ -149,7 +149,7 @@ function drawFault(fault: FaultSpan, place: TimeScale, labelTop: number, { top, 
 /** Draws a fault that hit a single worker, such as a pause, in that worker's rows of the timeline. */
 function drawStop(
   fault: FaultSpan,
-  lanes: readonly Pick<Lane, "worker">[],
+  lanes: readonly Pick<WorkerTimelineLane, "worker">[],
   place: TimeScale,
   y: (index: number) => number,
 ): Markup {
@@ -168,7 +168,7 @@ const inLane = ({ name }: FaultSpan) => ({ name: `${workerFaults[name] ?? name} 
 /** Draws a fault's label at the start or the end of its time span, whichever has more room. */
 function nameOf({ name, target, fromMs, toMs }: FaultSpan, place: TimeScale, y: number, className: string): Markup {
   const atStart = place.share(fromMs) < 50;
-  return html`<text class="${className}" x="${place.at(atStart ? fromMs : toMs)}" y="${y}" text-anchor="${atStart ? "start" : "end"}">${clip(`${name} ${target}`.trim(), 26)}</text>`;
+  return html`<text class="${className}" x="${place.at(atStart ? fromMs : toMs)}" y="${y}" text-anchor="${atStart ? "start" : "end"}">${truncateChartLabel(`${name} ${target}`.trim(), 26)}</text>`;
 }
 
 interface Band {
@@ -176,7 +176,7 @@ interface Band {
   bottom: number;
 }
 
-function drawOverlap({ fromMs, toMs }: Span, place: TimeScale, { top, bottom }: Band, named: boolean): Markup {
+function drawOverlap({ fromMs, toMs }: TimelineSpan, place: TimeScale, { top, bottom }: Band, named: boolean): Markup {
   // Anchor the label on the side with enough room, because on a phone it takes half of the chart's width.
   const [anchor, at] =
     place.share(fromMs) < 45
@@ -187,7 +187,7 @@ function drawOverlap({ fromMs, toMs }: Span, place: TimeScale, { top, bottom }: 
   return html`<rect class="overlap" x="${place.at(fromMs)}" y="${top}" width="${place.length(fromMs, toMs)}" height="${bottom - top}"/>${named && html`<text class="overlap-label" x="${place.at(Number(at))}" y="13" text-anchor="${anchor}">two holders at once: ${formatDuration(toMs - fromMs)}</text>`}`;
 }
 
-const shapes: Readonly<Record<LaneMark["kind"], string>> = {
+const shapes: Readonly<Record<TimelineEventMarker["kind"], string>> = {
   grant: "grant",
   release: "release",
   effect: "effect",

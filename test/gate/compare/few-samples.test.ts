@@ -1,7 +1,7 @@
 import { randomNormal } from "d3-random";
 import { describe, expect, it } from "vitest";
 import { quantile, sorted } from "../../../harness/statistics/quantiles.ts";
-import { SAMPLES_FOR } from "../../../harness/statistics/significance.ts";
+import { MIN_SAMPLES_PER_PERCENTILE } from "../../../harness/statistics/significance.ts";
 import type { MetricPair } from "../../../reports/compare/judge.ts";
 import { alarms, bare } from "../../unit/reports/compare/simulation.ts";
 
@@ -37,7 +37,7 @@ function found(percentile: keyof typeof shares, requests: number, change: number
 }
 
 describe.each(["p50", "p90", "p99"] as const)("the %s of as many requests as it takes", (percentile) => {
-  const requests = SAMPLES_FOR[percentile];
+  const requests = MIN_SAMPLES_PER_PERCENTILE[percentile];
 
   it("raises no more false alarms than promised, over seven pairs", () => {
     // 5 % and three standard errors of 200 comparisons.

@@ -3,7 +3,7 @@ import { resultSchema } from "../../../harness/results/result-schema.ts";
 import { cellText } from "../../../reports/document.ts";
 import { documentOf } from "../../../reports/documents/registry.ts";
 import { builtInReporters, findReporter } from "../../../reports/registry.ts";
-import { spokenVerdict } from "../../../reports/summary/verdict.ts";
+import { verdictWordingOf } from "../../../reports/summary/verdict.ts";
 import { exampleResults, hostileResults } from "../../fixtures/results/all.ts";
 import { context, golden } from "../../fixtures/results/context.ts";
 
@@ -87,7 +87,7 @@ function expectContent(page: string, result): void {
     return block.list ?? block.table?.rows.flat().map(cellText) ?? block.blocks?.flatMap(textsOf) ?? [];
   };
   const expected = [
-    spokenVerdict(result).headline,
+    verdictWordingOf(result).headline,
     result.replay,
     ...(result.properties ?? []).map(({ name }) => name),
     ...evidence.flatMap(textsOf),

@@ -3,7 +3,7 @@ import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:f
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { makeOwnedFolder, startSupervisor } from "../../../harness/core/supervisor/parent.ts";
+import { makeSupervisedTempFolder, startSupervisor } from "../../../harness/core/supervisor/parent.ts";
 import { findRedis } from "../../../harness/redis/find.ts";
 import { startRedisServer } from "../../../harness/redis/server.ts";
 import { latestRun, startHarness } from "../../support/run-harness.ts";
@@ -157,7 +157,7 @@ assertHolds(result);`,
   test("agents run the shards, and only of the same files below their own folder", async () => {
     const supervisor = await startSupervisor({ runId: `test-${randomUUID()}` });
     onTestFinished(() => supervisor.close());
-    const folder = makeOwnedFolder(supervisor);
+    const folder = makeSupervisedTempFolder(supervisor);
     const { port } = await startRedisServer({ redis: await findRedis(), supervisor, folder, name: "agents" });
     const [cwd, there, url] = [project(FILES), project(FILES), `redis://127.0.0.1:${port}`];
     const agent = startHarness(["agent", "--redis", url, "--name", "other", "--threads", "1"], there);

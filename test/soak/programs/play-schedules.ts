@@ -9,7 +9,7 @@ await prepareThread();
 const { createSchedulePlayer } = await import("../../../harness/lock/explore/play.ts");
 const { drawSchedule } = await import("../../../harness/lock/explore/random-schedules.ts");
 const { randomStream } = await import("../../../harness/core/random-stream.ts");
-const { tagOf } = await import("../../../harness/results/causes.ts");
+const { findingTag } = await import("../../../harness/results/causes.ts");
 
 const PART = 250;
 const [json = "", seed, count, hashes] = process.argv.slice(2);
@@ -29,7 +29,7 @@ for (let draw = 1, left = Number(count); left > 0; draw++) {
   if (hashes === "true") hash.update(JSON.stringify(played.round.index.armRound.events));
   if (played.checkError) part.found.push({ tag: "error", message: played.checkError, schedule });
   for (const finding of played.findings) {
-    if (!finding.inherent) part.found.push({ tag: tagOf(finding), message: finding.message, schedule });
+    if (!finding.inherent) part.found.push({ tag: findingTag(finding), message: finding.message, schedule });
   }
   if (left % PART !== 0) continue;
   process.stdout.write(`${JSON.stringify({ ...part, hash: hash.digest("hex") })}\n`);

@@ -1,10 +1,10 @@
 import { describe, expect, it } from "vitest";
-import { lockEntries } from "../../../reports/benchmark.ts";
+import { lockBenchmarkEntries } from "../../../reports/benchmark.ts";
 import { lockResult } from "../../fixtures/results/lock-result.ts";
 
 describe("figures for benchmark actions", () => {
   it("the benchmark export omits percentiles that have too few samples", () => {
-    const names = lockEntries(lockResult()).map(({ name }) => name);
+    const names = lockBenchmarkEntries(lockResult()).map(({ name }) => name);
     expect(names).toContain("set-nx: acquire P90");
     expect(names).not.toContain("set-nx: acquire P99");
   });
@@ -13,6 +13,6 @@ describe("figures for benchmark actions", () => {
     const result = lockResult();
     const [, , lock] = result.arms;
     if (lock !== undefined) lock.cyclesPerSecond = 20_000;
-    expect(lockEntries(result).at(-1)).toMatchObject({ unit: "µs/cycle", value: 50 });
+    expect(lockBenchmarkEntries(result).at(-1)).toMatchObject({ unit: "µs/cycle", value: 50 });
   });
 });

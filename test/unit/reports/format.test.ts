@@ -1,20 +1,20 @@
 import fc from "fast-check";
 import { describe, expect, it, test } from "vitest";
 import {
-  enumerate,
+  escapeAndTruncate,
   escapeHtml,
   escapeMarkdown,
   escapeXml,
   formatChange,
   formatDuration,
-  formatLength,
+  formatFaultTargets,
   formatMs,
   formatNumber,
+  formatPercent,
   formatPercentile,
-  formatShare,
+  formatRunDuration,
+  joinWithAnd,
   plural,
-  targetText,
-  visible,
 } from "../../../reports/format.ts";
 
 describe("number formatting", () => {
@@ -51,7 +51,7 @@ describe("number formatting", () => {
     [0.0096, "0.96%"],
     [0.000999, "0.1%"],
   ])("a share of %s is formatted as %s", (share, text) => {
-    expect(formatShare(share)).toBe(text);
+    expect(formatPercent(share)).toBe(text);
   });
 
   it("formatChange prints changes with a sign, and tiny changes as ±0.0%", () => {
@@ -65,12 +65,12 @@ describe("number formatting", () => {
       "2 keys",
       "1,234.5",
     ]);
-    expect([enumerate([]), enumerate(["a"]), enumerate(["a", "b", "c"])]).toEqual(["", "a", "a, b and c"]);
+    expect([joinWithAnd([]), joinWithAnd(["a"]), joinWithAnd(["a", "b", "c"])]).toEqual(["", "a", "a, b and c"]);
   });
 });
 
 test("a run without a recorded duration is shown as of unknown length", () => {
-  expect([0, 4_100].map(formatLength)).toEqual(["of unknown length", "4.1 s in all"]);
+  expect([0, 4_100].map(formatRunDuration)).toEqual(["of unknown length", "4.1 s in all"]);
 });
 
 it("formatPercentile hides a percentile with fewer than ten samples beyond it", () => {
@@ -93,19 +93,19 @@ describe("escapeHtml", () => {
 
 describe("escapeAndTruncate", () => {
   it("escapeAndTruncate escapes terminal sequences, line breaks, right-to-left overrides and lone surrogates", () => {
-    expect(visible("a\u001b[31mb\nc\u202ed\u200b\ud800")).toBe("a\\u001b[31mb\\nc\\u202ed\\u200b\\ud800");
+    expect(escapeAndTruncate("a\u001b[31mb\nc\u202ed\u200b\ud800")).toBe("a\\u001b[31mb\\nc\\u202ed\\u200b\\ud800");
   });
 
   it("escapeAndTruncate leaves ordinary text in any writing system unchanged", () => {
-    expect(visible("Grüße 日本語 שלום 👍 café")).toBe("Grüße 日本語 שלום 👍 café");
+    expect(escapeAndTruncate("Grüße 日本語 שלום 👍 café")).toBe("Grüße 日本語 שלום 👍 café");
   });
 
   it("escapeAndTruncate truncates long text and appends its original length", () => {
-    expect(visible("x".repeat(10_240), 10)).toBe(`${"x".repeat(10)}… (10,240 characters)`);
+    expect(escapeAndTruncate("x".repeat(10_240), 10)).toBe(`${"x".repeat(10)}… (10,240 characters)`);
   });
 
   it("escapeAndTruncate never splits a surrogate pair", () => {
-    expect(visible("aaa👍👍", 4)).toBe("aaa… (7 characters)");
+    expect(escapeAndTruncate("aaa👍👍", 4)).toBe("aaa… (7 characters)");
   });
 });
 
@@ -134,5 +134,5 @@ it.each([
   ["worker:1 worker:2 worker:3", "3 workers"],
   ["worker:1 node:1 client:1-node:1", "3 targets"],
 ])("the fault target %s is shown as %s", (target, text) => {
-  expect(targetText(target)).toBe(text);
+  expect(formatFaultTargets(target)).toBe(text);
 });

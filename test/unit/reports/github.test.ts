@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import type { MatrixResult } from "../../../harness/results/matrix-schema.ts";
-import { github, renderAnnotations } from "../../../reports/github.ts";
+import { githubReporter, renderAnnotations } from "../../../reports/github.ts";
 import { context, reported } from "../../fixtures/results/context.ts";
 import { lockResult, overlapFinding } from "../../fixtures/results/lock-result.ts";
 import { matrixResult } from "../../fixtures/results/matrix-result.ts";
@@ -17,15 +17,15 @@ describe("GitHub annotations", () => {
       expect.stringMatching(/^::error title=hygiene violated::/),
       "",
     ]);
-    expect(github.onResult(lockResult(), context).stdout).toBe("");
+    expect(githubReporter.onResult(lockResult(), context).stdout).toBe("");
   });
 
   it("the GitHub reporter emits a warning for a run without a verdict", () => {
-    expect(github.onResult(lockResult({ status: "unknown" }), context).stdout).toMatch(/^::warning /);
+    expect(githubReporter.onResult(lockResult({ status: "unknown" }), context).stdout).toMatch(/^::warning /);
   });
 
   it("the GitHub reporter emits errors only for the lock scenarios that fail harness matrix", () => {
-    const levels = (result: MatrixResult) => github.onResult(result, context).stdout?.match(/^::\w+/gm);
+    const levels = (result: MatrixResult) => githubReporter.onResult(result, context).stdout?.match(/^::\w+/gm);
     expect(levels(matrixResult())).toEqual(Array(4).fill("::warning"));
     const failing: MatrixResult = { ...matrixResult(), status: "failed", config: { failOn: "hung" } };
     expect(levels(failing)).toEqual(["::error", "::error", "::warning", "::warning", "::warning"]);

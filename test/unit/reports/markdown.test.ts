@@ -1,14 +1,14 @@
 import { describe, expect, it } from "vitest";
-import { markdown } from "../../../reports/markdown.ts";
+import { markdownReporter } from "../../../reports/markdown.ts";
 import { context, reported } from "../../fixtures/results/context.ts";
 import { hostileLockResult, lockResult } from "../../fixtures/results/lock-result.ts";
 
 describe("the Markdown report of a lock run", () => {
   it("the Markdown report is appended to GITHUB_STEP_SUMMARY if that is set", () => {
     const environment = { GITHUB_STEP_SUMMARY: "/runner/summary.md" };
-    const inActions = markdown.onResult(lockResult(), { ...context, environment });
+    const inActions = markdownReporter.onResult(lockResult(), { ...context, environment });
     expect(inActions?.append).toEqual({ "/runner/summary.md": `${inActions?.files?.["report.md"]}\n` });
-    expect(markdown.onResult(lockResult(), context).append).toBeUndefined();
+    expect(markdownReporter.onResult(lockResult(), context).append).toBeUndefined();
   });
 
   it("the Markdown report escapes markup, table borders and code fences in untrusted text", () => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import { defineReporter } from "../../../harness/api/library.ts";
 import { readReporterModule } from "../../../harness/commands/reporters.ts";
-import { shownFolder } from "../../../reports/format.ts";
+import { formatRunFolderPath } from "../../../reports/format.ts";
 import { context } from "../../fixtures/results/context.ts";
 import { lockResult } from "../../fixtures/results/lock-result.ts";
 
@@ -45,6 +45,6 @@ it.each([
   ["/a/bc/run", "/a/b", "/a/bc/run"],
   ["/a/b", "/a/b", "/a/b"],
 ])("the run folder %s, with the working directory %s, is shown as %s", (folder, cwd, shown) => {
-  expect(shownFolder({ folder, cwd })).toBe(shown);
-  expect(shownFolder({ folder })).toBe(folder);
+  expect(formatRunFolderPath({ folder, cwd })).toBe(shown);
+  expect(formatRunFolderPath({ folder })).toBe(folder);
 });

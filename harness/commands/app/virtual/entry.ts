@@ -3,24 +3,24 @@
 import { dirname, resolve } from "node:path";
 import { chooseStartMs } from "../../../app/virtual/tick-faults.ts";
 import { runVirtualTrial } from "../../../app/virtual/trial.ts";
-import { fillSecretsIn } from "../../../core/config/secret-variables.ts";
-import { remembered } from "../../../core/remembered.ts";
+import { expandSecretPlaceholders } from "../../../core/config/secret-variables.ts";
+import { getOrCompute } from "../../../core/remembered.ts";
 import { type AppPlan, findTimetable } from "../../../program/plan.ts";
 import { notVirtual } from "../../../program/virtual/refusal.ts";
 import { runScenarioTrial } from "../../../scenario/virtual/run-trial.ts";
 import type { AppDriver, AppInVirtualTime, AppPlace } from "../../../simulation/scene/app-driver.ts";
-import { refuseMissingReceiver } from "../contradictions.ts";
-import type { Mode } from "../modes.ts";
+import { rejectUnusableEffectsPlaceholder } from "../contradictions.ts";
+import type { AppRunMode } from "../modes.ts";
 import { readPostgresSetup } from "../postgres.ts";
-import { readService } from "./read-options.ts";
+import { parseServiceOptions } from "./read-options.ts";
 
-const services = new Map<string, { plan: AppPlan; mode: Mode }>();
+const services = new Map<string, { plan: AppPlan; mode: AppRunMode }>();
 
-function readGiven(given: AppInVirtualTime, place: AppPlace): { plan: AppPlan; mode: Mode; folder: string } {
+function readGiven(given: AppInVirtualTime, place: AppPlace): { plan: AppPlan; mode: AppRunMode; folder: string } {
   const { cwd = ".", ...options } = Object(given);
   const folder = resolve(dirname(place.file), String(cwd));
-  const read = () => readService(fillSecretsIn(options), folder, { isVirtual: true });
-  return { ...remembered(services, JSON.stringify(given), read), folder };
+  const read = () => parseServiceOptions(expandSecretPlaceholders(options), folder, { isVirtual: true });
+  return { ...getOrCompute(services, JSON.stringify(given), read), folder };
 }
 
 /** For a cron job, starts the virtual clock shortly before the job is due. */
@@ -38,7 +38,7 @@ const runTrialOf: AppDriver["simulateApp"] = (sim, given, place) => {
 
 export const simulateApp: AppDriver["simulateApp"] = (sim, given, place) => {
   const { plan, mode } = readGiven(given, place);
-  refuseMissingReceiver(plan, mode);
+  rejectUnusableEffectsPlaceholder(plan, mode);
   return runTrialOf(sim, given, place);
 };
 

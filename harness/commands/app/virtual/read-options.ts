@@ -7,13 +7,13 @@ import type { AppPlan } from "../../../program/plan.ts";
 import { notVirtual } from "../../../program/virtual/refusal.ts";
 import { findScenarioFile } from "../../../scenario/file.ts";
 import type { AppInVirtualTime } from "../../../simulation/scene/app-driver.ts";
-import { fromCode } from "../../config/from-code.ts";
-import { refuseContradictions } from "../contradictions.ts";
-import { chooseMode, type Mode, ONLY_FOR_JOBS, WARM_MODE } from "../modes.ts";
-import { findHiddenWork, listRefused, toRefusal } from "../obstacles.ts";
-import { readPlan } from "../read-plan.ts";
-import { REDELIVER } from "../redelivery-plan.ts";
-import type { GivenToApp } from "../stored-options.ts";
+import { optionSourceFromApiCall } from "../../config/from-code.ts";
+import { rejectConflictingOptions } from "../contradictions.ts";
+import { type AppRunMode, chooseAppRunMode, JOB_ONLY_OPTIONS, REUSED_PROCESSES_MODE } from "../modes.ts";
+import { checkJobsAreObservable, listRejectedOptionsOfGroup, unsupportedRunError } from "../obstacles.ts";
+import { buildAppPlanFromOptions } from "../read-plan.ts";
+import { REDELIVER_FAULT } from "../redelivery-plan.ts";
+import type { StoredAppArguments } from "../stored-options.ts";
 
 /** The options that define the tested service: its processes, its workload and the properties to check. */
 export const SERVICE_OPTIONS = [
@@ -26,37 +26,41 @@ export const SERVICE_OPTIONS = [
 const commandSchema = z.union([z.string().transform((line) => [line]), z.array(z.string())]).default([]);
 
 /** Builds the plan and mode from service options, as stored in a counterexample or passed to `simulateApp`. @throws UsageError */
-export function readService(
+export function parseServiceOptions(
   { command: given, ...options }: AppInVirtualTime,
   cwd: string,
-  { isVirtual }: Pick<Mode, "isVirtual">,
-): { plan: AppPlan; mode: Mode } {
+  { isVirtual }: Pick<AppRunMode, "isVirtual">,
+): { plan: AppPlan; mode: AppRunMode } {
   const command = commandSchema.safeParse(given);
   if (!command.success)
     throw new UsageError(
       `simulateApp: command must be a string such as "node worker.js": ${messageOf(command.error)}.`,
     );
-  const code = fromCode(appOptions, options, "simulateApp");
+  const code = optionSourceFromApiCall(appOptions, options, "simulateApp");
   const other = Object.keys(code.texts).find((key) => !SERVICE_OPTIONS.some((known) => known === key));
   if (other) throw notVirtual(`--${flagName(other)}`);
-  const mode = chooseMode({ ...code.texts, virtual: [String(isVirtual)] });
-  const [ofJobs] = mode.work === "actions" ? listRefused(ONLY_FOR_JOBS, { given: code.texts }) : [];
-  if (ofJobs) throw toRefusal(ofJobs);
+  const mode = chooseAppRunMode({ ...code.texts, virtual: [String(isVirtual)] });
+  const [ofJobs] = mode.work === "actions" ? listRejectedOptionsOfGroup(JOB_ONLY_OPTIONS, { given: code.texts }) : [];
+  if (ofJobs) throw unsupportedRunError(ofJobs);
   // Stored options for jobs on real processes can only come from the redelivery test, so apply that test's defaults.
-  const defaults = mode.runner === "trials" ? { ...WARM_MODE.defaults, onlyFaults: REDELIVER } : mode.defaults;
+  const defaults =
+    mode.runner === "trials" ? { ...REUSED_PROCESSES_MODE.defaults, onlyFaults: REDELIVER_FAULT } : mode.defaults;
   const texts = Object.fromEntries(Object.entries(defaults).map(([key, text]) => [key, [text]]));
   const { values } = resolveOptions(appOptions, [code, { kind: "derived", nameOf: () => mode.name, texts }]);
   const effectFile = values.effectFile && resolve(cwd, values.effectFile);
-  const plan = readPlan({ ...values, effectFile }, command.data, mode);
-  refuseContradictions(values, plan, mode);
+  const plan = buildAppPlanFromOptions({ ...values, effectFile }, command.data, mode);
+  rejectConflictingOptions(values, plan, mode);
   if (plan.scenario !== undefined) findScenarioFile(plan.scenario, cwd);
-  const hidden = isVirtual && findHiddenWork({ plan });
-  if (hidden) throw toRefusal(hidden);
+  const hidden = isVirtual && checkJobsAreObservable({ plan });
+  if (hidden) throw unsupportedRunError(hidden);
   return { plan, mode };
 }
 
 /** Extracts the service options from a command line, in the form that `simulateApp` accepts. */
-export function describeApp(texts: GivenToApp["options"], command: readonly string[]): AppInVirtualTime {
+export function extractServiceOptions(
+  texts: StoredAppArguments["options"],
+  command: readonly string[],
+): AppInVirtualTime {
   const app: Record<string, unknown> = command.length > 0 ? { command } : {};
   for (const key of [...SERVICE_OPTIONS, "postgres"] as const) {
     const { repeatable, boolean } = appOptions[key];

@@ -3,11 +3,11 @@ import { replayCommand } from "../../../core/config/rerun-command.ts";
 import { listUnseenWork } from "../../../program/plan.ts";
 import type { SimulationRequest } from "../../simulation/request.ts";
 import { listIgnoredFlags } from "../describe-modes.ts";
-import { appTable, type CheckedApp, formatProgram } from "../request.ts";
+import { appOptionTable, formatProgramArguments, type ValidatedAppCommand } from "../request.ts";
 import { makeSearchRequest } from "../search-request.ts";
 
 const ON_BOTH_TESTBEDS = Object.fromEntries(
-  Object.entries(appTable).filter(([key]) => !["virtual", "onlyFaults", "time", "cores"].includes(key)),
+  Object.entries(appOptionTable).filter(([key]) => !["virtual", "onlyFaults", "time", "cores"].includes(key)),
 );
 
 const UNCOMPARED_ROWS_NOTE =
@@ -17,7 +17,7 @@ const UNCOMPARED_ROWS_NOTE =
  * Lists the flags and checks that have no effect in virtual time. They are reported, not rejected, so that adding `--virtual` keeps
  * a command working.
  */
-function listIgnored({ mode, options }: CheckedApp): string[] {
+function listIgnored({ mode, options }: ValidatedAppCommand): string[] {
   const flags = listIgnoredFlags(mode, options.origins);
   return [
     ...(options.values.never.length > 0 ? ["Node's own warnings, which --never does not see in virtual time"] : []),
@@ -27,7 +27,7 @@ function listIgnored({ mode, options }: CheckedApp): string[] {
 }
 
 /** Makes the request for a search in virtual time. Starts nothing. @throws UsageError */
-export async function makeVirtualAppRequest(app: CheckedApp): Promise<SimulationRequest> {
+export async function makeVirtualAppRequest(app: ValidatedAppCommand): Promise<SimulationRequest> {
   const { mode, options, command, plan } = app;
   const request = await makeSearchRequest(app);
   // Choose the calendar boundary to report as untested: with `--faults none`, no schedule crosses even the end of a month.
@@ -35,5 +35,5 @@ export async function makeVirtualAppRequest(app: CheckedApp): Promise<Simulation
   if (mode.work === "jobs")
     return { ...request, leftOut: [...listUnseenWork(plan, unplayed), ...REAL_RUN_ONLY_FAULTS, ...listIgnored(app)] };
   const withoutVirtual = replayCommand("app", ON_BOTH_TESTBEDS, options, { seed: plan.seed });
-  return { ...request, warmCommand: withoutVirtual + formatProgram(command) };
+  return { ...request, warmCommand: withoutVirtual + formatProgramArguments(command) };
 }

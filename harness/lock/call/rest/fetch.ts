@@ -2,7 +2,7 @@
 // As with HTTP/1.1, a connection carries one request at a time and never resends it. Retries are left to the client under test,
 // which retries if `fetch` rejects, but not after an error response.
 import { Redis } from "ioredis";
-import { remembered } from "../../../core/remembered.ts";
+import { getOrCompute } from "../../../core/remembered.ts";
 import { REDIS_ADDRESS } from "../../../redis/default-address.ts";
 import { type RestCall, readRestCall, writeRestResponse } from "./protocol.ts";
 
@@ -27,8 +27,8 @@ export function answerRestCalls(findProcess: () => object | undefined): () => vo
 
     const signal = init?.signal ?? request?.signal;
     signal?.throwIfAborted();
-    const idle = remembered(
-      remembered(idleByProcess, owner, () => new Map<string, Redis[]>()),
+    const idle = getOrCompute(
+      getOrCompute(idleByProcess, owner, () => new Map<string, Redis[]>()),
       url.host,
       () => [],
     );

@@ -3,7 +3,7 @@ import net from "node:net";
 import { createInterface } from "node:readline";
 import type { Wire } from "../../../core/wire.ts";
 import { isPostgres } from "../../../postgres/protocol.ts";
-import { isHttp, isResp, Link, type LinkWatcher } from "../../../traffic/link.ts";
+import { isHttp, isResp, Link, type ProxiedConnectionHooks } from "../../../traffic/link.ts";
 import { CallSiteTracker } from "../../../traffic/places/calls.ts";
 import type { CommandSourceLine } from "./settings.ts";
 
@@ -19,7 +19,7 @@ export function recordSourceLines(port: number): void {
   let placed: CommandSourceLine[] = [];
   let control: net.Socket | undefined;
 
-  const watcher: LinkWatcher = {
+  const watcher: ProxiedConnectionHooks = {
     admit: (_link, _kind, go) => go(),
     sending({ request }, kind) {
       const command: CommandSourceLine = { kind };

@@ -4,7 +4,7 @@ import http from "node:http";
 import { createRequire } from "node:module";
 import { isAbsolute, relative } from "node:path";
 import { fileURLToPath } from "node:url";
-import { takeStack } from "../../../traffic/places/caller.ts";
+import { captureDeepStack } from "../../../traffic/places/caller.ts";
 
 export interface ServerClassification {
   isApplication: boolean;
@@ -29,7 +29,7 @@ export class ServerClassifier {
   constructor(cwd: string) {
     this.cwd = cwd;
     const { stacks } = this;
-    const keepStack = (subject: object) => stacks.set(subject, `${stacks.get(subject) ?? ""}\n${takeStack()}`);
+    const keepStack = (subject: object) => stacks.set(subject, `${stacks.get(subject) ?? ""}\n${captureDeepStack()}`);
     const { on } = EventEmitter.prototype;
     EventEmitter.prototype.on = function (this: EventEmitter, name, listener) {
       // Detect construction: a new HTTP server subscribes to "request", and a new Express app to "mount".

@@ -5,7 +5,7 @@ import type { Socket } from "node:net";
 import os from "node:os";
 import { createInterface } from "node:readline";
 import { pathToFileURL } from "node:url";
-import { onDisk } from "../../../core/disk.ts";
+import { withRealFileSystem } from "../../../core/disk.ts";
 import { messageOf, UnavailableError } from "../../../core/errors.ts";
 import { Random } from "../../../core/random-stream.ts";
 import { installWallClock } from "../../../faults/wall-clock.ts";
@@ -17,7 +17,7 @@ import { redirectSockets } from "../redirect.ts";
 import { filesOfStage } from "../shared-files.ts";
 import { FILES, NOTICES, type Notice, type Order } from "./messages.ts";
 
-const tell = (notice: Notice) => void onDisk(() => writeSync(NOTICES, `${JSON.stringify(notice)}\n`));
+const tell = (notice: Notice) => void withRealFileSystem(() => writeSync(NOTICES, `${JSON.stringify(notice)}\n`));
 let name = "";
 let usesNodeLoader = false;
 

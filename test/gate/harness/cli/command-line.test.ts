@@ -4,7 +4,7 @@ import { type Command, defineCommand } from "../../../../harness/cli/command.ts"
 import { parseArgv, resolveCommand } from "../../../../harness/cli/command-line.ts";
 import { command } from "../../../../harness/cli/commands/converge.ts";
 import { commandIndex } from "../../../../harness/cli/commands/index.ts";
-import { flag, listOption, option, text, whole } from "../../../../harness/core/config/option.ts";
+import { flag, integerParser, listOption, option, stringParser } from "../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
 const warningsWith = async (environment: Record<string, string>) =>
@@ -50,9 +50,9 @@ const tried = defineCommand({
   name: "try",
   positionals: [{ name: "WHAT", summary: "what to try", required: true, choices: ["locks", "faults"] }],
   options: {
-    jobTime: option({ group, summary: "Time", type: text("TIME") }),
-    workers: option({ group, summary: "Workers", type: whole(), default: "4" }),
-    lock: listOption({ group, summary: "Lock", type: text("NAME") }),
+    jobTime: option({ group, summary: "Time", type: stringParser("TIME") }),
+    workers: option({ group, summary: "Workers", type: integerParser(), default: "4" }),
+    lock: listOption({ group, summary: "Lock", type: stringParser("NAME") }),
     quiet: flag({ group, summary: "Quiet" }),
     color: flag({ group, summary: "Colour", default: "true" }),
   },

@@ -2,9 +2,9 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { KNOWN_FILE } from "../../../../harness/commands/config/common-options.ts";
-import { acceptRun } from "../../../../harness/commands/known/accept.ts";
-import { readKnownFile } from "../../../../harness/commands/known/file.ts";
+import { KNOWN_FINDINGS_FILE } from "../../../../harness/commands/config/common-options.ts";
+import { acceptFindingsOfRun } from "../../../../harness/commands/known/accept.ts";
+import { readKnownFindingsFile } from "../../../../harness/commands/known/file.ts";
 import * as counterexamples from "../../../../harness/commands/simulation/counterexample.ts";
 import { RESULT_FILE } from "../../../../harness/results/store.ts";
 import * as searching from "../../../../harness/simulation/explore/search.ts";
@@ -19,11 +19,11 @@ function storedRun(result) {
   return {
     cwd,
     accept: (more = {}) =>
-      acceptRun({ folder: cwd, path: undefined, reason: "", timeMs: undefined, ...more }, {
+      acceptFindingsOfRun({ folder: cwd, path: undefined, reason: "", timeMs: undefined, ...more }, {
         cwd,
         progress: { note() {}, end() {} },
       } as never),
-    readFaults: (name = KNOWN_FILE) => readKnownFile(join(cwd, name)).map(({ faults }) => faults),
+    readFaults: (name = KNOWN_FINDINGS_FILE) => readKnownFindingsFile(join(cwd, name)).map(({ faults }) => faults),
   };
 }
 
@@ -57,7 +57,7 @@ test("harness accept writes to the known-findings file that the run used, unless
   const { cwd, accept, readFaults } = storedRun({ ...withFaults("reset"), config: { known: "a.yaml" } });
   expect(await accept({ reason: "rare" })).toContain("Commit the file.");
   await accept({ path: join(cwd, "b.yaml") });
-  expect(["a.yaml", "b.yaml", KNOWN_FILE].map((name) => readFaults(name).length)).toEqual([1, 1, 0]);
+  expect(["a.yaml", "b.yaml", KNOWN_FINDINGS_FILE].map((name) => readFaults(name).length)).toEqual([1, 1, 0]);
   await expect(accept({ path: join(cwd, "absent/c.yaml") })).rejects.toThrow("There is no folder");
 });
 

@@ -12,7 +12,7 @@ import { makeLockRequest } from "../../../../harness/commands/lock/request.ts";
 import { makeMatrixRequest } from "../../../../harness/commands/matrix/matrix.ts";
 import { decidePlan } from "../../../../harness/converge/plan.ts";
 import { formatRerunOfPlan } from "../../../../harness/converge/threads/failures.ts";
-import { flagName, variableName } from "../../../../harness/core/config/option.ts";
+import { flagName, optionEnvVariableName } from "../../../../harness/core/config/option.ts";
 import { OUTPUT_OPTION_KEYS, replayCommand } from "../../../../harness/core/config/rerun-command.ts";
 import { folderForTest } from "../../../support/run-harness.ts";
 
@@ -41,7 +41,7 @@ async function* drawRequests(name, makeRequest, choices, cwd = folderForTest()) 
   for (const [index, { flags, variables, inFile }] of drawOptions(choices, 15).entries()) {
     writeFileSync(join(cwd, `ci/${index}.json`), JSON.stringify({ [name]: inFile }));
     const argv = [`--config=ci/${index}.json`, ...Object.entries(flags).map(([key, value]) => toFlag(key, value))];
-    const environment = Object.entries(variables).map(([key, value]) => [variableName(key), String(value)]);
+    const environment = Object.entries(variables).map(([key, value]) => [optionEnvVariableName(key), String(value)]);
     yield [await request(argv, Object.fromEntries(environment)), (line) => request(splitByShell(line))];
   }
 }

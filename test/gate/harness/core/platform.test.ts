@@ -1,6 +1,6 @@
 import { afterEach, expect, test } from "vitest";
 import { startSupervisor } from "../../../../harness/core/supervisor/parent.ts";
-import { descendantsOf, identify, isAlive } from "../../../../harness/core/supervisor/process-identity.ts";
+import { descendantsOf, identifyProcess, isAlive } from "../../../../harness/core/supervisor/process-identity.ts";
 import { startLocalProcess } from "../../../../harness/lock/run/worker-process.ts";
 import { startProgram } from "../../../../harness/program/program.ts";
 import { findRedis } from "../../../../harness/redis/find.ts";
@@ -27,9 +27,9 @@ test("without /proc, stopping a program also kills the workers that it started",
     const command = ["sleep 60 & echo $!; wait"];
     const program = startProgram({ supervisor, command, cwd: ".", env: process.env, onLine });
     await expect.poll(() => lines, { timeout: 30_000 }).toHaveLength(1);
-    const worker = identify(Number(lines[0]));
-    expect(descendantsOf([identify(program.pid)])).toEqual([worker]);
-    expect(descendantsOf([identify(program.pid)], ({ pid }) => pid !== worker.pid)).toEqual([]);
+    const worker = identifyProcess(Number(lines[0]));
+    expect(descendantsOf([identifyProcess(program.pid)])).toEqual([worker]);
+    expect(descendantsOf([identifyProcess(program.pid)], ({ pid }) => pid !== worker.pid)).toEqual([]);
     expect(await program.end(30_000)).toBe(true);
     expect(isAlive(worker)).toBe(false);
   } finally {

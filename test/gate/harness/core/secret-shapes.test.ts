@@ -34,9 +34,9 @@ test.each([
   [["--check", "check --password s3kret -v"], '--check "check --password $PASSWORD -v"'],
   [["--lock", "./a.ts(apiKey=s3kret, n=2)"], '--lock "./a.ts(apiKey=$API_KEY, n=2)"'],
 ])("a printed command replaces its secret with an environment variable: %j", (words, again) => {
-  secrets.learnSecrets(words);
+  secrets.registerArgumentSecrets(words);
   expect(option.shellCommand(words)).toBe(again);
-  expect(secrets.blankSecretsIn(words).join(" ")).toContain("***");
+  expect(secrets.redactSecretsIn(words).join(" ")).toContain("***");
 });
 
 test.each([
@@ -54,8 +54,8 @@ test.each([
   [["--request", "GET /get?key=user1"]],
   [["--start", "PGPASSWORD=$MINE psql"]],
 ])("non-secret values are not redacted: %j", (words) => {
-  secrets.learnSecrets(words);
-  expect(secrets.blankSecretsIn(words)).toEqual(words);
+  secrets.registerArgumentSecrets(words);
+  expect(secrets.redactSecretsIn(words)).toEqual(words);
 });
 
 test.each([
@@ -66,64 +66,64 @@ test.each([
   ["SET lock token=abc, fencing token: 5; the first pass: done", undefined],
   ["http://host:3000/a@b", undefined],
 ])("an unregistered secret is redacted by pattern: %s", (text, blanked) => {
-  expect(secrets.blankSecrets(text)).toBe(blanked ?? text);
+  expect(secrets.redactSecrets(text)).toBe(blanked ?? text);
 });
 
 test("a cookie's value is redacted outside its header too", () => {
-  secrets.learnSecrets(["Cookie: sid=Zq81kkT11; theme=dark"], "header");
-  expect(secrets.blankSecrets("session Zq81kkT11, dark")).toBe("session ***, dark");
+  secrets.registerArgumentSecrets(["Cookie: sid=Zq81kkT11; theme=dark"], "header");
+  expect(secrets.redactSecrets("session Zq81kkT11, dark")).toBe("session ***, dark");
 });
 
 test("job names that only look like secrets stay distinct after redaction", () => {
   const jobs = ["/pay?token=a1", "/pay?token=b2"];
-  expect(secrets.blankKnownSecretsIn(jobs)).toEqual(jobs);
+  expect(secrets.redactRegisteredSecretsIn(jobs)).toEqual(jobs);
 });
 
 test("an environment secret is redacted, and its variable name is not reused", () => {
   vi.stubEnv("STRIPE_KEY", "sk_live_1234");
-  secrets.learnSecrets(["STRIPE_KEY=sk_test_1234"], "env");
-  expect(secrets.blankSecrets("got sk_live_1234")).toBe("got ***");
+  secrets.registerArgumentSecrets(["STRIPE_KEY=sk_test_1234"], "env");
+  expect(secrets.redactSecrets("got sk_live_1234")).toBe("got ***");
   expect(option.shellCommand(["sk_live_1234", "sk_test_1234x"])).toBe(`"$STRIPE_KEY" "\${STRIPE_KEY_2}x"`);
 });
 
 test("the shell expands a secret's variable back to the original argument", () => {
   const word = "a $b `c` \\ \"d\" 'e'! s3kret_f";
-  secrets.keepSecret("s3kret", "MINE");
+  secrets.registerSecret("s3kret", "MINE");
   const env = { MINE: "s3kret" };
   expect(execFileSync("/bin/sh", ["-c", `printf %s ${option.shellQuote(word)}`], { env, encoding: "utf8" })).toBe(word);
 });
 
 test("a stored plan's redacted secrets are restored from the environment, or the error names the missing variable", () => {
-  secrets.learnSecrets(["PGPASSWORD=postgres"], "env");
+  secrets.registerArgumentSecrets(["PGPASSWORD=postgres"], "env");
   const plan = { env: { PGPASSWORD: "postgres", PGUSER: "postgres" } };
-  const stored = secrets.markSecretsIn(plan);
+  const stored = secrets.withSecretPlaceholders(plan);
   expect(stored).toEqual({ env: { PGPASSWORD: "{secret:PGPASSWORD}", PGUSER: "postgres" } });
-  expect(() => variables.fillSecretsIn(stored)).toThrow("Set the variable PGPASSWORD");
+  expect(() => variables.expandSecretPlaceholders(stored)).toThrow("Set the variable PGPASSWORD");
   vi.stubEnv("PGPASSWORD", "postgres");
-  expect(variables.fillSecretsIn(stored)).toEqual(plan);
+  expect(variables.expandSecretPlaceholders(stored)).toEqual(plan);
 });
 
 test.each(["/Zq81+kkT11/x=", "(Zq81kk", "hunter2", "$Zq81kk", "Zq{ab}81", "[Zq81kk"])(
   "the value %s is redacted if its environment variable has a secret-like name",
   (value) => {
     vi.stubEnv("SIGNING_SECRET", value);
-    expect(secrets.blankSecrets(`got ${value} here`)).toBe("got *** here");
+    expect(secrets.redactSecrets(`got ${value} here`)).toBe("got *** here");
   },
 );
 
 test.each(["(Zq81kk", "[Zq81kk", ".Zq81kk"])("the URL password %s is redacted", (password) => {
-  expect(secrets.blankSecrets(`postgres://u:${password}@db/x`)).toBe("postgres://u:***@db/x");
+  expect(secrets.redactSecrets(`postgres://u:${password}@db/x`)).toBe("postgres://u:***@db/x");
 });
 
 test("a variable's decoded URL password and each line of a private key are redacted", () => {
-  secrets.learnVariables({ A: "postgres://u:Zq%2381kk@db/x", PRIVATE_KEY: "BEGIN\nMIIEvQIBADANBgkqhki\nEND" });
-  expect(secrets.blankSecrets("Zq#81kk MIIEvQIBADANBgkqhki END")).toBe("*** *** END");
+  secrets.registerEnvSecrets({ A: "postgres://u:Zq%2381kk@db/x", PRIVATE_KEY: "BEGIN\nMIIEvQIBADANBgkqhki\nEND" });
+  expect(secrets.redactSecrets("Zq#81kk MIIEvQIBADANBgkqhki END")).toBe("*** *** END");
 });
 
 test.each(["password=(.+)", "password=([a-z]+)", "password=[^ ]+", "password=(?:a|b)", "password=(old|new)"])(
   "the regular expression %s in an option is not mistaken for a secret",
   (pattern) => {
-    secrets.learnSecrets([pattern], "never");
-    expect(secrets.blankSecrets(pattern)).toBe(pattern);
+    secrets.registerArgumentSecrets([pattern], "never");
+    expect(secrets.redactSecrets(pattern)).toBe(pattern);
   },
 );

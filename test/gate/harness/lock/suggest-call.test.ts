@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { startStubRedis } from "../../../../harness/commands/module-probe/stub-redis.ts";
 import { describeSuppliedClient } from "../../../../harness/commands/module-probe/supplied-client.ts";
-import { createCallTester } from "../../../../harness/commands/module-probe/try-call.ts";
+import { createLockCallTester } from "../../../../harness/commands/module-probe/try-call.ts";
 import { loadWorkload, projectOf } from "../../../../harness/lock/call/project.ts";
 import { suggestCall } from "../../../../harness/lock/call/suggest/suggest-call.ts";
 import { isCachedAcrossProcesses } from "../../../../harness/lock/virtual/lasting-modules.ts";
@@ -17,7 +17,7 @@ async function suggest(source: string) {
     "lock.ts",
   );
   const module = await loadWorkload(file);
-  return await suggestCall(module, file, createCallTester(module, file, await startStubRedis()));
+  return await suggestCall(module, file, createLockCallTester(module, file, await startStubRedis()));
 }
 
 test.each([

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { keepSecret } from "../../../../harness/core/secrets.ts";
+import { registerSecret } from "../../../../harness/core/secrets.ts";
 import type { Supervisor } from "../../../../harness/core/supervisor/parent.ts";
 import { Recorder } from "../../../../harness/program/record/recorder.ts";
 import { keepLine, quotedLines } from "../../../../harness/program/shell.ts";
@@ -43,7 +43,7 @@ function startScript(script: string, count: number) {
 }
 
 test("a program may write the password of its Redis: neither its output nor its last error keeps it", async () => {
-  keepSecret("hunter-2");
+  registerSecret("hunter-2");
   const { workers, told, outputOf } = startScript('echo "Error: redis://:hunter-2@host"; exit 3', 1);
   await vi.waitFor(() => expect(told.some(({ outcome }) => outcome === "crashed")).toBe(true), 10_000);
   expect(told.find(({ outcome }) => outcome === "crashed")?.detail?.lastError).toBe("Error: redis://:***@host");

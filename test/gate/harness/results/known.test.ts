@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { tagOf } from "../../../../harness/results/causes.ts";
+import { findingTag } from "../../../../harness/results/causes.ts";
 import {
-  applyAccepted,
-  explainKnownOnly,
-  isCoveredBy,
+  acceptedFindingsOfResult,
+  applyAcceptedFindings,
+  explainAllViolationsKnown,
   listNewFindings,
-  recallAccepted,
-  selectAccepted,
+  matchesKnownFinding,
+  selectAcceptedFindings,
 } from "../../../../harness/results/known.ts";
 import { readFindingsAndCoverage } from "../../../../harness/results/tested.ts";
 import { coversFinding } from "../../../../harness/verdict/finding-key.ts";
@@ -24,7 +24,7 @@ const entry = {
   faults: ["worker-stop"],
   reason: "<b>rare</b>",
 } as const;
-const judge = (change = {}, result = appResult()) => applyAccepted(result, [{ ...entry, ...change } as never]);
+const judge = (change = {}, result = appResult()) => applyAcceptedFindings(result, [{ ...entry, ...change } as never]);
 
 test("a violation that is accepted as known is still reported, but does not fail the run", () => {
   const result = judge();
@@ -78,22 +78,22 @@ test.each([
 
 test("a result is unchanged if no known finding matches its command and subject", () => {
   const result = appResult();
-  expect(applyAccepted(result, [])).toBe(result);
+  expect(applyAcceptedFindings(result, [])).toBe(result);
   expect(judge({ subject: "node other.js" }, result)).toBe(result);
 });
 
 test("a known finding matches a program by its redacted command", () => {
   const stored = { ...entry, subject: "node a.js redis://u:***@db" } as never;
-  expect(selectAccepted([stored], "app", ["node a.js redis://u:Zq81kk@db"])).toEqual([stored]);
-  expect(selectAccepted([stored], "app", ["node b.js redis://u:Zq81kk@db"])).toEqual([]);
+  expect(selectAcceptedFindings([stored], "app", ["node a.js redis://u:Zq81kk@db"])).toEqual([stored]);
+  expect(selectAcceptedFindings([stored], "app", ["node b.js redis://u:Zq81kk@db"])).toEqual([]);
 });
 
 test("a stored run keeps its known findings, and lists only uncovered findings as new", () => {
-  expect(recallAccepted(judge())).toMatchObject([entry]);
-  expect(recallAccepted(appResult())).toEqual([]);
+  expect(acceptedFindingsOfResult(judge())).toMatchObject([entry]);
+  expect(acceptedFindingsOfResult(appResult())).toEqual([]);
   expect(listNewFindings(judge())).toEqual([]);
   expect(listNewFindings(judge({ faults: ["reset"] }))).toMatchObject([{ faults: ["worker-stop"] }]);
-  expect(isCoveredBy([entry as never], { ...entry, subject: "node other.js" } as never)).toBe(false);
+  expect(matchesKnownFinding([entry as never], { ...entry, subject: "node other.js" } as never)).toBe(false);
 });
 
 test("a new finding beside a known one of the same property fails the run, and comes first", () => {
@@ -115,7 +115,7 @@ test("known findings neither cover a violation that has no finding, nor change a
 
 test("the verdict names up to three known violations, and only counts them if there are more", () => {
   const explain = (names) =>
-    explainKnownOnly({ properties: [...names].map((name) => ({ name, state: "violated", message: "m" })) });
+    explainAllViolationsKnown({ properties: [...names].map((name) => ({ name, state: "violated", message: "m" })) });
   expect(explain("abca")).toBe('No new finding. Known violations remain: "a", "b", "c".');
   expect(explain("abcd")).toBe("No new finding. Known violations remain: 4 properties.");
 });
@@ -123,22 +123,25 @@ test("the verdict names up to three known violations, and only counts them if th
 test("known findings do not change a search's own verdict, and each simulation in a suite gets its own", () => {
   const search = simulationResult();
   const accepted = [{ command: "explore", subject: search.simulation, property: search.properties![0]!.name }] as never;
-  const judged = applyAccepted(search, accepted);
+  const judged = applyAcceptedFindings(search, accepted);
   expect(judged).toMatchObject({ status: "failed", known: [{ outcome: "occurred" }], properties: search.properties });
-  const suite = applyAccepted({ ...search, simulations: [search, { ...search, simulation: "other" }] }, accepted);
+  const suite = applyAcceptedFindings(
+    { ...search, simulations: [search, { ...search, simulation: "other" }] },
+    accepted,
+  );
   expect(suite.simulations.map(({ known }) => known?.length)).toEqual([1, undefined]);
 });
 
 test("a known finding of one lock does not cover the same violation in another lock", () => {
   const violated = (arm) => ({ name: "ownership", arm, state: "violated", message: "m" });
   const result = { ...exploreResult(), properties: [violated("a"), violated("b")] } as never;
-  const judged = applyAccepted(result, [{ command: "explore", subject: "a", property: "ownership" }]);
+  const judged = applyAcceptedFindings(result, [{ command: "explore", subject: "a", property: "ownership" }]);
   expect(judged.properties.map(({ isKnown }) => isKnown)).toEqual([true, undefined]);
 });
 
 test("a lock's new defect is listed before a known one, and before one that no lock can prevent", () => {
   const search = exploreResult();
-  const [first, second] = search.findings.map(tagOf);
+  const [first, second] = search.findings.map(findingTag);
   const properties = [{ name: "p", arm: "my-lock", state: "violated", message: "m", findings: [first, second] }];
   const accepted = [first, "other"].map((kind) => ({ command: "explore", subject: "my-lock", property: "p", kind }));
   const limit = { ...search.defects[2], findings: [1] };
@@ -147,7 +150,7 @@ test("a lock's new defect is listed before a known one, and before one that no l
     properties,
     defects: [limit, { ...search.defects[0], findings: [0, 1] }, search.defects[1]],
   };
-  const files = applyAccepted(result as never, accepted as never).defects.map(({ file }) => file);
+  const files = applyAcceptedFindings(result as never, accepted as never).defects.map(({ file }) => file);
   expect(files).toEqual(["defect-2.json", "defect-3.json", "defect-1.json"]);
 });
 
@@ -155,5 +158,5 @@ test("known findings tolerate a result without properties or matchable findings"
   expect(judge({}, { ...appResult(), properties: undefined }).known).toMatchObject([{ outcome: "occurred" }]);
   const bench = benchResult();
   expect(judge({}, bench)).toBe(bench);
-  expect([recallAccepted(bench), listNewFindings(bench)]).toEqual([[], []]);
+  expect([acceptedFindingsOfResult(bench), listNewFindings(bench)]).toEqual([[], []]);
 });

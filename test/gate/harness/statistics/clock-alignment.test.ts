@@ -4,7 +4,7 @@ import {
   alignClocks,
   clockErrorBoundNs,
   fastestRoundTrip,
-  MAX_DRIFT,
+  MAX_CLOCK_DRIFT,
   type RoundTrip,
 } from "../../../../harness/statistics/clock-alignment.ts";
 
@@ -45,7 +45,7 @@ const NEVER: Step = { atNs: Number.POSITIVE_INFINITY, byNs: 0 };
 
 const clocks = fc.record({
   zeroNs: fc.integer({ min: -1e14, max: 1e14 }),
-  drift: fc.double({ min: -MAX_DRIFT / 2.1, max: MAX_DRIFT / 2.1, noNaN: true }),
+  drift: fc.double({ min: -MAX_CLOCK_DRIFT / 2.1, max: MAX_CLOCK_DRIFT / 2.1, noNaN: true }),
 });
 const delays = fc.array(fc.tuple(fc.integer({ min: 1_000, max: 5e6 }), fc.integer({ min: 1_000, max: 5e6 })), {
   minLength: 1,
@@ -109,7 +109,7 @@ describe("aligning two clocks through one server", () => {
     const trips = tripsOf({ zeroNs: 0, drift: 0 }, { count: 5, delays: [[1_000, 1_000]], step: NEVER });
     const alignment = alignClocks(trips, trips)!;
     const bound = (toNs: number) => clockErrorBoundNs(trips, trips, alignment, { fromNs: 0, toNs });
-    expect(bound(100e9) - bound(1e9)).toBeGreaterThan(95e9 * MAX_DRIFT);
+    expect(bound(100e9) - bound(1e9)).toBeGreaterThan(95e9 * MAX_CLOCK_DRIFT);
   });
 });
 

@@ -1,8 +1,12 @@
 import { describe, expect, it } from "vitest";
 import type { ComparedMetric, CompareResult } from "../../../../harness/results/compare-schema.ts";
 import type { ConvergeResult } from "../../../../harness/results/converge-schema.ts";
-import { compareResults, refusal } from "../../../../reports/compare/compare.ts";
-import { calibrationOf, confirmComparison, needsConfirmation } from "../../../../reports/compare/verdict.ts";
+import { compareResults, explainWhyNotComparable } from "../../../../reports/compare/compare.ts";
+import {
+  confirmComparison,
+  regressionNeedsConfirmation,
+  suggestThresholdsFromNoise,
+} from "../../../../reports/compare/verdict.ts";
 import { compareHeadline, thresholdFlags } from "../../../../reports/summary/compare.ts";
 import {
   brokenComparison,
@@ -160,7 +164,7 @@ describe("rounds of 20 requests", () => {
     const result = compared(short(), slowTail(2.4));
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
     expect(metric(result, "acquire.p90")).toMatchObject({ gated: true, note: "far beyond the threshold" });
-    expect(needsConfirmation(result)).toBe(true);
+    expect(regressionNeedsConfirmation(result)).toBe(true);
     expect(compared(short(), slowTail(2.4), { paired: false }).status).toBe("passed");
   });
 
@@ -223,7 +227,7 @@ describe("stored results", () => {
     const whole = convergeResult();
     const shard = (part: string) => ({ ...whole, config: { ...whole.config, shard: part } });
     const refused = (base: ConvergeResult, head: ConvergeResult) =>
-      refusal(compared(base, head, { paired: false }).differences);
+      explainWhyNotComparable(compared(base, head, { paired: false }).differences);
     expect(refused(shard("1/3"), whole)).toContain("shard: 1/3 vs. none");
     expect(refused(shard("1/3"), shard("2/3"))).toContain("shard: 1/3 vs. 2/3");
     expect(refused(shard("1/3"), shard("1/3"))).toBeUndefined();
@@ -233,11 +237,13 @@ describe("stored results", () => {
     const head = { ...lockResult(), seed: 8, config: { ...lockResult().config, workers: 8, lock: ["other"] } };
     const result = compared(lockResult(), head, { paired: false });
     expect(result.comparable).toBe(false);
-    const message = refusal(result.differences);
+    const message = explainWhyNotComparable(result.differences);
     expect(message).not.toContain("seed");
     expect(message).toContain("workers: 4 vs. 8");
     expect(message).not.toContain("lock:");
-    expect(refusal(compared(lockResult(), lockResult(), { paired: false }).differences)).toBeUndefined();
+    expect(
+      explainWhyNotComparable(compared(lockResult(), lockResult(), { paired: false }).differences),
+    ).toBeUndefined();
   });
 
   it.each([
@@ -246,9 +252,9 @@ describe("stored results", () => {
     ["faults", { plan: { ...lockResult().plan, faultsText: "none" } }],
     ["topology", { topology: "redlock" }],
   ])("harness compare rejects results that differ in %s", (what, change) => {
-    expect(refusal(compared(lockResult(), { ...lockResult(), ...change }, { paired: false }).differences)).toContain(
-      what,
-    );
+    expect(
+      explainWhyNotComparable(compared(lockResult(), { ...lockResult(), ...change }, { paired: false }).differences),
+    ).toContain(what);
   });
 
   it("results from different machines are compared with a warning", () => {
@@ -380,7 +386,7 @@ describe("comparing correctness", () => {
 describe("a comparison's second batch", () => {
   it("a second batch of comparison rounds confirms or withdraws a performance regression", () => {
     const first = regressedComparison();
-    expect(needsConfirmation(first)).toBe(true);
+    expect(regressionNeedsConfirmation(first)).toBe(true);
     expect(confirmComparison(first, regressedComparison(), { paired: true })).toMatchObject({
       verdict: "regressed",
       status: "failed",
@@ -392,7 +398,7 @@ describe("a comparison's second batch", () => {
   });
 
   it("a second batch of comparison rounds never withdraws a correctness failure", () => {
-    expect(needsConfirmation(brokenComparison())).toBe(false);
+    expect(regressionNeedsConfirmation(brokenComparison())).toBe(false);
     expect(confirmComparison(unchangedComparison(), brokenComparison(), { paired: true }).verdict).toBe("broke");
   });
 });
@@ -400,11 +406,11 @@ describe("a comparison's second batch", () => {
 describe("calibration", () => {
   it("compare --calibrate measures the machine's noise, and suggests thresholds above it", () => {
     const loud = (seed: number) => noisyLockResult({ seed, rounds: 12, noise: 0.2 });
-    for (const { metric: name, noise, threshold } of calibrationOf(compared(loud(1), loud(2)))) {
+    for (const { metric: name, noise, threshold } of suggestThresholdsFromNoise(compared(loud(1), loud(2)))) {
       expect(threshold).toBeGreaterThanOrEqual(name.endsWith("p50") || name === "achieved" ? 0.05 : 0.1);
       expect(threshold).toBeGreaterThanOrEqual(noise);
     }
-    const quiet = calibrationOf(unchangedComparison()).find(({ metric: name }) => name === "acquire.p90");
+    const quiet = suggestThresholdsFromNoise(unchangedComparison()).find(({ metric: name }) => name === "acquire.p90");
     expect(quiet?.threshold).toBe(0.1);
   });
 });
@@ -415,7 +421,7 @@ describe("a calibration", () => {
       noisyLockResult({ seed: 1, rounds: 11, noise }),
       noisyLockResult({ seed: 2, rounds: 11, noise }),
     );
-    return { ...result, calibration: calibrationOf(result) };
+    return { ...result, calibration: suggestThresholdsFromNoise(result) };
   };
 
   it("compare --calibrate on a quiet machine says that the default thresholds are sufficient", () => {
@@ -448,7 +454,7 @@ describe("two stored runs", () => {
   it("a slowdown between two stored virtual-time runs fails the comparison without a confirmation run", () => {
     const result = compared(simulated(), simulated({ change: 0.5 }), stored);
     expect(result).toMatchObject({ verdict: "regressed", status: "failed", simulated: true });
-    expect(needsConfirmation(result)).toBe(false);
+    expect(regressionNeedsConfirmation(result)).toBe(false);
     expect(compared(simulated(), simulated(), stored).verdict).toBe("unchanged");
   });
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
-import { changeTable } from "../../../../reports/documents/compare-summary.ts";
-import { compareHeadline, describeSensitivity } from "../../../../reports/summary/compare.ts";
+import { comparisonChangeTable } from "../../../../reports/documents/compare-summary.ts";
+import { compareHeadline, describeDetectableSlowdowns } from "../../../../reports/summary/compare.ts";
 import { compared } from "../../../fixtures/results/compare-result.ts";
 import { meteredResult } from "../../../fixtures/results/metered-result.ts";
 
@@ -52,7 +52,7 @@ test("a comparison's timings are inconclusive if the machine stalled during the 
 
 test("a comparison that fails for an extra round trip still says that machine stalls disturbed its timings", () => {
   const notesOf = (disturbedShare) =>
-    describeSensitivity(judge({}, { disturbedShare, acquire: { roundTrips: 2 } })).join(" ");
+    describeDetectableSlowdowns(judge({}, { disturbedShare, acquire: { roundTrips: 2 } })).join(" ");
   expect(notesOf(0.9)).toContain("The machine disturbed a latency benchmark");
   expect(notesOf(0.04)).not.toContain("disturbed");
 });
@@ -87,7 +87,7 @@ const measured = ({ failed = 0, stalled = 0, cycleMs = 0.4, referenceMs = 0.2, .
   },
 });
 const rowOf = (result, label) =>
-  changeTable(result)[0]
+  comparisonChangeTable(result)[0]
     .table.rows.find(([name]) => name === label)
     .slice(1)
     .map((cell) => cell.text ?? cell);

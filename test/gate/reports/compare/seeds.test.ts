@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { refusal } from "../../../../reports/compare/compare.ts";
+import { explainWhyNotComparable } from "../../../../reports/compare/compare.ts";
 import { compared } from "../../../fixtures/results/compare-result.ts";
 import { convergeResult, failedConvergeResult } from "../../../fixtures/results/converge-result.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
@@ -22,7 +22,7 @@ test.each([
   ["other faults", run(1, "article", stop(1)), run(2, "none", "none"), true],
   ["targets that the user chose", run(1, stop(1), stop(1)), run(2, stop(2), stop(2)), true],
 ])("harness compare decides whether runs are comparable with different seeds and %s", (_, base, head, isRefused) => {
-  expect(refusal(compared(base, head, stored).differences) !== undefined).toBe(isRefused);
+  expect(explainWhyNotComparable(compared(base, head, stored).differences) !== undefined).toBe(isRefused);
 });
 
 test("seed-dependent metrics are listed as not tested only if the seeds differ", () => {

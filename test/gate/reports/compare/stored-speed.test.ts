@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
-import { describeSensitivity } from "../../../../reports/summary/compare.ts";
+import { describeDetectableSlowdowns } from "../../../../reports/summary/compare.ts";
 import { compared } from "../../../fixtures/results/compare-result.ts";
 import { latency } from "../../../fixtures/results/lock-result.ts";
 import { referencedLockResult as run } from "../../../fixtures/results/referenced-result.ts";
@@ -48,7 +48,7 @@ describe("two stored runs with references", () => {
 
   test("a comparison of stored runs fails just above the slowdown limit that it prints, and not just below it", () => {
     const same = judge({}, {});
-    expect(describeSensitivity(same)).toEqual([
+    expect(describeDetectableSlowdowns(same)).toEqual([
       expect.stringMatching(/Failure thresholds: acquire p10 \+0.16 ms, throughput −60%/),
     ]);
     expect([0.155, 0.175].map((sleepMs) => judge({}, { sleepMs }).status)).toEqual(["passed", "failed"]);
@@ -117,7 +117,7 @@ describe("a stored run without references", () => {
         status: "failed",
         statusReason: expect.stringContaining("too large to be explained by different machines"),
       });
-      expect(describeSensitivity(result)).toEqual([expect.stringContaining("grows 20-fold")]);
+      expect(describeDetectableSlowdowns(result)).toEqual([expect.stringContaining("grows 20-fold")]);
     },
   );
 

@@ -3,9 +3,9 @@ import { histogramLog } from "../../../../harness/results/histogram-log.ts";
 import { summariseLatencies } from "../../../../harness/statistics/histogram.ts";
 import { cellText } from "../../../../reports/document.ts";
 import { lockDocument } from "../../../../reports/documents/lock.ts";
-import { writeHistogram } from "../../../../reports/summary/histogram.ts";
-import { describeConditions, describeTtl } from "../../../../reports/summary/injected.ts";
-import { explainFigures } from "../../../../reports/summary/lock-figures.ts";
+import { formatTextHistogram } from "../../../../reports/summary/histogram.ts";
+import { describeInjectedFaults, describeTtl } from "../../../../reports/summary/injected.ts";
+import { explainMeasurementMethods } from "../../../../reports/summary/lock-figures.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 import { meteredResult } from "../../../fixtures/results/metered-result.ts";
@@ -85,20 +85,22 @@ test.each([
     const result = lockResult();
     result.config = { ...result.config, queueOn };
     result.arms.at(-1).acquireInBursts = summariseLatencies([...Array(200).fill(5e6), slowestMs * 1e6]);
-    expect(explainFigures(result).some((note) => note.startsWith("No lock request overlapped a pause"))).toBe(saysSo);
+    expect(
+      explainMeasurementMethods(result).some((note) => note.startsWith("No lock request overlapped a pause")),
+    ).toBe(saysSo);
   },
 );
 
 test("a text histogram distinguishes a nearly empty bin from an empty one", () => {
-  expect(writeHistogram([0.666, 0.333, 0, 0.001])).toBe("█▄·▁");
+  expect(formatTextHistogram([0.666, 0.333, 0, 0.001])).toBe("█▄·▁");
 });
 
 test("a lock report lists each injected kind of fault once, and each lock's TTL", () => {
   const result = lockResult();
   result.plan.ttlMs = 15_000;
   const fault = (name, more = {}) => ({ ...result.faults[0], name, params: {}, healedAtMs: null, ...more });
-  const describe = (...faults) => describeConditions({ ...result, faults });
-  expect(describeConditions(result)).toBe(
+  const describe = (...faults) => describeInjectedFaults({ ...result, faults });
+  expect(describeInjectedFaults(result)).toBe(
     "With 1.5 ms jitter (p99), 2 s Redis pause, 2.2 s worker pause, +1 min clock offset",
   );
   expect(describe(fault("worker-kill", { injectedAtMs: null }), fault("failover"))).toBe("With no faults");

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { counterexampleBlocks, simulationVerdict } from "../../../../reports/documents/simulation.ts";
-import { junit } from "../../../../reports/junit.ts";
-import { markdown } from "../../../../reports/markdown.ts";
+import { junitReporter } from "../../../../reports/junit.ts";
+import { markdownReporter } from "../../../../reports/markdown.ts";
 import { describeCoverage } from "../../../../reports/summary/coverage.ts";
-import { terminal } from "../../../../reports/terminal/reporter.ts";
+import { terminalReporter } from "../../../../reports/terminal/reporter.ts";
 import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
 
 const context = { width: 100, colour: false, folder: "/results/run", cwd: "/results", environment: {} };
@@ -45,9 +45,9 @@ test.each([
 ])("a simulation report counts the schedules by their number of faults: %j", (schedulesByFaults, sentence) => {
   const failed = { ...simulationResult(), schedulesByFaults };
   for (const result of [failed, { ...failed, status: "passed", counterexample: undefined }]) {
-    expect(markdown.onResult(result, context).files["report.md"]).toContain(sentence);
-    expect(terminal.onResult(result, context).stdout).not.toContain("had two");
-    expect(junit.onResult(result).files["junit.xml"]).toContain(sentence);
+    expect(markdownReporter.onResult(result, context).files["report.md"]).toContain(sentence);
+    expect(terminalReporter.onResult(result, context).stdout).not.toContain("had two");
+    expect(junitReporter.onResult(result).files["junit.xml"]).toContain(sentence);
   }
 });
 
@@ -72,7 +72,7 @@ test("a report introduces each race condition with its symptom and database rows
   });
   const further = [race("second", "api.js:3"), race("third", "api.js:9"), race("fourth", "api.js:12")];
   const found = { ...result, isApp: true, counterexample: race("first", "api.js:3"), further };
-  const { stdout } = terminal.onResult(found, context);
+  const { stdout } = terminalReporter.onResult(found, context);
   expect(stdout).toContain("This failure needs no fault, only two concurrent requests.\nOrder: api-1 was held.");
   for (const action of ["first", "fourth"]) expect(stdout).toContain(`${action} differs.\n\n- a: 1\n+ a: 2`);
   expect(stdout).toContain("FAILED  first differs.");

@@ -1,6 +1,10 @@
 import { describe, expect, it } from "vitest";
 import type { CompareResult } from "../../../../harness/results/compare-schema.ts";
-import { compareHeadline, sideNames, suggestMorePairs } from "../../../../reports/summary/compare.ts";
+import {
+  baseAndHeadLabels,
+  compareHeadline,
+  suggestMoreComparisonRounds,
+} from "../../../../reports/summary/compare.ts";
 import {
   brokenComparison,
   changeRows,
@@ -67,8 +71,8 @@ describe("the sides of a comparison", () => {
   it("a comparison labels base and head as the user did, and adds branch and commit if the commits differ", () => {
     const stored = storedComparison();
     const [base, head] = [side(stored, "a1b2c3d4e5f6", "main"), side(stored, "e4f5a6b7c8d9", "#42")];
-    expect(sideNames({ base, head })).toEqual(["main (a1b2c3d)", "main (#42 e4f5a6b)"]);
-    expect(sideNames({ base, head: { ...base, label: "--lock mine" } })).toEqual(["main", "--lock mine"]);
+    expect(baseAndHeadLabels({ base, head })).toEqual(["main (a1b2c3d)", "main (#42 e4f5a6b)"]);
+    expect(baseAndHeadLabels({ base, head: { ...base, label: "--lock mine" } })).toEqual(["main", "--lock mine"]);
   });
 });
 
@@ -100,8 +104,10 @@ describe("the changes of a comparison", () => {
       ...(metric.gated ? { verdict: "inconclusive" as const, lo: -0.1, hi: 0.1, threshold: 0.05 } : {}),
     }));
     // An interval that is twice too wide takes four times as many pairs.
-    expect(suggestMorePairs({ ...comparison, metrics })).toBe("About 50 pairs (7 min) would detect a change of ±5.0%.");
-    expect(suggestMorePairs(comparison)).toBeUndefined();
+    expect(suggestMoreComparisonRounds({ ...comparison, metrics })).toBe(
+      "About 50 pairs (7 min) would detect a change of ±5.0%.",
+    );
+    expect(suggestMoreComparisonRounds(comparison)).toBeUndefined();
   });
 });
 

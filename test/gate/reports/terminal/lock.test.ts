@@ -1,8 +1,8 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, it } from "vitest";
-import { causesOf } from "../../../../reports/evidence/describe.ts";
+import { groupFindingsByCause } from "../../../../reports/evidence/describe.ts";
 import { renderCauses } from "../../../../reports/terminal/reporter.ts";
-import { columns, createPaint } from "../../../../reports/terminal/text.ts";
+import { createTerminalStyles, terminalWidthOf } from "../../../../reports/terminal/text.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { hostileLockResult, lockResult, overlapFinding } from "../../../fixtures/results/lock-result.ts";
 import { passedLock } from "../../../fixtures/results/with-properties.ts";
@@ -23,7 +23,7 @@ describe("the terminal report of a lock run", () => {
 
   it("the terminal report shows ten failure causes, and says how many more there are", () => {
     const findings = Array.from({ length: 30 }, (_, index) => ({ ...overlapFinding(), class: `kind ${index}` }));
-    const text = renderCauses(causesOf(findings), createPaint(false), options.width);
+    const text = renderCauses(groupFindingsByCause(findings), createTerminalStyles(false), options.width);
     expect(text.match(/✗ set-nx/g)).toHaveLength(10);
     expect(text).toContain("20 more findings are in the report");
   });
@@ -59,7 +59,9 @@ describe("the terminal report of a lock run", () => {
   it.each([40, 80, 110, 200])("a lock run's terminal report fits in %s columns", (width) => {
     const failed = lockResult({ status: "failed", locks: ["set-nx", "my-lock"], findings: [overlapFinding()] });
     const lines = reported("terminal", failed, { ...options, width }).split("\n");
-    const tooLong = lines.filter((line) => columns(line) > Math.max(width, 50) && !/^(Rerun|Report): /.test(line));
+    const tooLong = lines.filter(
+      (line) => terminalWidthOf(line) > Math.max(width, 50) && !/^(Rerun|Report): /.test(line),
+    );
     expect(tooLong).toEqual([]);
   });
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { terminal } from "../../../../reports/terminal/reporter.ts";
+import { terminalReporter } from "../../../../reports/terminal/reporter.ts";
 import { compared, noisyLockResult, storedComparison } from "../../../fixtures/results/compare-result.ts";
 import { context } from "../../../fixtures/results/context.ts";
 import { convergeResult } from "../../../fixtures/results/converge-result.ts";
@@ -23,12 +23,14 @@ test.each(
 )("the terminal output of a passing %s run fits in 20 lines", (_, make) => {
   const result = make();
   expect(result.status).toBe("passed");
-  expect(terminal.onResult(result, context).stdout.trimEnd().split("\n").length).toBeLessThanOrEqual(20);
+  expect(terminalReporter.onResult(result, context).stdout.trimEnd().split("\n").length).toBeLessThanOrEqual(20);
 });
 
 test("a comparison shows the CRDT fuzzer's speed, which affects the verdict only on request", () => {
   const compare = (options) => compared(atSpeed(1_000), atSpeed(100), { strict: true, ...options });
   for (const paired of [true, false])
-    expect(terminal.onResult(compare({ paired }), context).stdout).toMatch(/100 schedules\/s +Not tested\n\nPASSED/);
+    expect(terminalReporter.onResult(compare({ paired }), context).stdout).toMatch(
+      /100 schedules\/s +Not tested\n\nPASSED/,
+    );
   expect(compare({ thresholds: { schedules: 0.05 } }).status).toBe("failed");
 });

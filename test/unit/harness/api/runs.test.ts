@@ -5,11 +5,11 @@ import { pathToFileURL } from "node:url";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { resolveCall } from "../../../../harness/api/code-options.ts";
 import { compare, converge, type LockRunOptions, replay, runLock, runMatrix } from "../../../../harness/api/runs.ts";
-import { lockTable } from "../../../../harness/commands/lock/request.ts";
+import { lockOptionTable } from "../../../../harness/commands/lock/request.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
 const resolveLock = (given: LockRunOptions, cwd = "/") =>
-  resolveCall("runLock", ["lock"], lockTable, { ...given, cwd });
+  resolveCall("runLock", ["lock"], lockOptionTable, { ...given, cwd });
 
 test("values are those of the command; a number for a duration is in ms", async () => {
   const { options } = await resolveLock({

@@ -2,9 +2,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { KNOWN_FILE } from "../../../../harness/commands/config/common-options.ts";
-import { addToKnownFile, readKnownFile } from "../../../../harness/commands/known/file.ts";
-import { loadAccepted } from "../../../../harness/commands/known/option.ts";
+import { KNOWN_FINDINGS_FILE } from "../../../../harness/commands/config/common-options.ts";
+import { addToKnownFindingsFile, readKnownFindingsFile } from "../../../../harness/commands/known/file.ts";
+import { loadKnownFindings } from "../../../../harness/commands/known/option.ts";
 
 function fileWith(content?: string | Buffer): string {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-known-"));
@@ -39,8 +39,8 @@ test("known findings round-trip, with one entry for all faults of a property", (
     found([], { property: "x: 'y' # z" }),
     found(undefined, { kind: "k" }),
   ];
-  addToKnownFile(path, "app", findings, "");
-  expect(readKnownFile(path)).toEqual(findings.map(({ message: _, ...key }) => ({ ...key, command: "app" })));
+  addToKnownFindingsFile(path, "app", findings, "");
+  expect(readKnownFindingsFile(path)).toEqual(findings.map(({ message: _, ...key }) => ({ ...key, command: "app" })));
   expect(readFileSync(path, "utf8").match(/command:/g)).toHaveLength(3);
 });
 
@@ -49,8 +49,8 @@ test.each([
   ["UTF-16", Buffer.from(`\ufeff${edited.replaceAll("\n", "\r\n")}`, "utf16le")],
 ])("appending to a known-findings file with %s keeps its comments, reasons and line endings", (_, content) => {
   const path = fileWith(content);
-  addToKnownFile(path, "app", [found(["reset"])], "later");
-  expect(readKnownFile(path)).toMatchObject([
+  addToKnownFindingsFile(path, "app", [found(["reset"])], "later");
+  expect(readKnownFindingsFile(path)).toMatchObject([
     { property: "404", faults: ["reset"], reason: "no" },
     { property: "404", faults: ["worker-kill", "partition"], reason: "no" },
     { property: "never", reason: "later" },
@@ -64,15 +64,15 @@ test.each(["", "# nothing yet", "schema: harness.known/1\nfindings:\n", '{"schem
   "the known-findings file %j is read as empty, and a finding can be added to it",
   (content) => {
     const path = fileWith(content);
-    expect(readKnownFile(path)).toEqual([]);
-    addToKnownFile(path, "app", [found(["reset"])], "");
-    expect(readKnownFile(path)).toHaveLength(1);
+    expect(readKnownFindingsFile(path)).toEqual([]);
+    addToKnownFindingsFile(path, "app", [found(["reset"])], "");
+    expect(readKnownFindingsFile(path)).toHaveLength(1);
   },
 );
 
 test("secrets are not written to the known-findings file", () => {
   const path = fileWith();
-  addToKnownFile(
+  addToKnownFindingsFile(
     path,
     "app",
     [found([], { subject: "node a.js redis://ada:hunter2222@db", message: "redis://ada:hunter2222@db" })],
@@ -88,12 +88,12 @@ test.each([
   ["broken YAML", `${edited}  - [`, /line \d/],
 ])("%s is rejected, and the known-findings file is unchanged", (_, content, message) => {
   const path = fileWith(content);
-  expect(() => addToKnownFile(path, "app", [found([])], "")).toThrow(message);
+  expect(() => addToKnownFindingsFile(path, "app", [found([])], "")).toThrow(message);
   expect(readFileSync(path, "utf8")).toBe(content);
 });
 
 test("a known-findings file may begin with any number of comments and blank lines", () => {
-  expect(readKnownFile(fileWith(`${"# a note\n\n".repeat(500)}${edited}`))).toHaveLength(2);
+  expect(readKnownFindingsFile(fileWith(`${"# a note\n\n".repeat(500)}${edited}`))).toHaveLength(2);
 });
 
 test.each([
@@ -101,13 +101,13 @@ test.each([
   ["[a+b]", ["a", "b"]],
   ["[none + a]", ["none", "a"]],
 ])("a known finding's faults %s parse as %j", (written, faults) => {
-  expect(readKnownFile(fileWith(edited.replace(/\[.*\]/, written)))).toMatchObject([{ faults }]);
+  expect(readKnownFindingsFile(fileWith(edited.replace(/\[.*\]/, written)))).toMatchObject([{ faults }]);
 });
 
 test.each(["[a +]", "[+ a]", "[a ++ b]"])(
   "the malformed fault list %s in a known-findings file is rejected",
   (written) => {
-    expect(() => readKnownFile(fileWith(edited.replace(/\[.*\]/, written)))).toThrow(
+    expect(() => readKnownFindingsFile(fileWith(edited.replace(/\[.*\]/, written)))).toThrow(
       "several joined with +, as in a + b",
     );
   },
@@ -116,7 +116,12 @@ test.each(["[a +]", "[+ a]", "[a ++ b]"])(
 test("findings share a known-findings entry only if their tested program, property and kind are equal", () => {
   const path = fileWith();
   const others = [{ subject: "node b.js" }, { property: "check" }, { kind: "k" }].map((more) => found(["a"], more));
-  addToKnownFile(path, "app", [found(["a"], { message: `${"x".repeat(201)}\nmore` }), found(["b"]), ...others], "");
+  addToKnownFindingsFile(
+    path,
+    "app",
+    [found(["a"], { message: `${"x".repeat(201)}\nmore` }), found(["b"]), ...others],
+    "",
+  );
   const text = readFileSync(path, "utf8");
   expect(text.match(/command:/g)).toHaveLength(4);
   expect(text).toContain(`example: ${"x".repeat(200)}\n`);
@@ -126,18 +131,18 @@ test("findings share a known-findings entry only if their tested program, proper
 test("the --known file must exist, and defaults to the one in the working directory", async () => {
   const cwd = dirname(fileWith(edited));
   const load = (known) =>
-    loadAccepted({ values: { known }, origins: { known: { kind: "flag" } } } as never, { cwd, file: undefined });
+    loadKnownFindings({ values: { known }, origins: { known: { kind: "flag" } } } as never, { cwd, file: undefined });
   expect(await load(undefined)).toEqual([]);
   expect(await load("known.yaml")).toHaveLength(2);
   await expect(load("other.yaml")).rejects.toThrow("there is no file");
-  writeFileSync(join(cwd, KNOWN_FILE), edited);
+  writeFileSync(join(cwd, KNOWN_FINDINGS_FILE), edited);
   expect(await load(undefined)).toHaveLength(2);
   expect(await load("none")).toEqual([]);
 });
 
 test("known findings are written as YAML blocks, separated by blank lines", () => {
   const path = fileWith("schema: harness.known/1\nfindings: []\n");
-  addToKnownFile(path, "app", [found(["a", "b"]), found([], { property: "p" })], "why");
+  addToKnownFindingsFile(path, "app", [found(["a", "b"]), found([], { property: "p" })], "why");
   const entry = (property, faults) =>
     `  - command: app\n    subject: node a.js\n    property: ${property}\n    faults:\n      - ${faults}\n` +
     `    example: "It said: no"\n    reason: why\n`;

@@ -1,10 +1,15 @@
 import { expect, test } from "vitest";
-import { lockTable } from "../../../../harness/commands/lock/request.ts";
-import { fromEnvironment, fromFlags, resolveOptions, shellQuote } from "../../../../harness/core/config/option.ts";
+import { lockOptionTable } from "../../../../harness/commands/lock/request.ts";
+import {
+  optionSourceFromEnv,
+  optionSourceFromFlags,
+  resolveOptions,
+  shellQuote,
+} from "../../../../harness/core/config/option.ts";
 import { replayCommand } from "../../../../harness/core/config/rerun-command.ts";
 
 test("the rerun command includes non-default options and the seed", () => {
-  const flags = fromFlags({
+  const flags = optionSourceFromFlags({
     jobTime: ["constant(3s)"],
     lock: ["set-nx", "./my lock.ts"],
     preset: ["incident"],
@@ -13,8 +18,8 @@ test("the rerun command includes non-default options and the seed", () => {
     json: ["true"],
     out: ["elsewhere"],
   });
-  const sources = [flags, fromEnvironment(lockTable, { HARNESS_WORKERS: "6" })];
-  const again = replayCommand("lock", lockTable, resolveOptions(lockTable, sources), { seed: 7 });
+  const sources = [flags, optionSourceFromEnv(lockOptionTable, { HARNESS_WORKERS: "6" })];
+  const again = replayCommand("lock", lockOptionTable, resolveOptions(lockOptionTable, sources), { seed: 7 });
   // Other tests of this process may have taken the name of the variable.
   expect(again.replace(/\$\w+/, "$VARIABLE")).toBe(
     "npx harness lock --workers 6 --job-time 'constant(3s)' --lock set-nx --lock './my lock.ts' --preset incident " +
@@ -29,6 +34,6 @@ test("the rerun command shell-quotes only the arguments that need it", () => {
 });
 
 test.each(["false", "0", "off"])("the rerun command keeps a flag off if its environment variable was %s", (text) => {
-  const options = resolveOptions(lockTable, [fromEnvironment(lockTable, { HARNESS_CONTROL: text })]);
-  expect(replayCommand("lock", lockTable, options)).toBe("npx harness lock --no-control");
+  const options = resolveOptions(lockOptionTable, [optionSourceFromEnv(lockOptionTable, { HARNESS_CONTROL: text })]);
+  expect(replayCommand("lock", lockOptionTable, options)).toBe("npx harness lock --no-control");
 });

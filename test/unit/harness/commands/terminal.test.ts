@@ -1,5 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { createProgress, drawsInPlace, formatProgress, usesColour } from "../../../../harness/commands/terminal.ts";
+import {
+  canRedrawProgressLine,
+  createProgress,
+  formatProgress,
+  usesColour,
+} from "../../../../harness/commands/terminal.ts";
 
 const state = {
   phase: "round 2 of 3, set-nx",
@@ -101,5 +106,5 @@ test.each([
   [{ CI: "false" }, true, true],
   [{ TERM: "dumb" }, true, false],
 ])("with the environment %j and TTY %s, redrawing the progress line in place is %s", (environment, isTty, inPlace) => {
-  expect(drawsInPlace({ environment, isTty })).toBe(inPlace);
+  expect(canRedrawProgressLine({ environment, isTty })).toBe(inPlace);
 });

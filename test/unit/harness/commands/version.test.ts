@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { codeFacts } from "../../../../harness/commands/version.ts";
+import { readTestedCodeRevision } from "../../../../harness/commands/version.ts";
 
 let folder: string;
 let commits: string[];
@@ -30,7 +30,8 @@ beforeAll(() => {
 
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-const facts = (argv: string[], environment = {}) => codeFacts(argv, { cwd: join(folder, "head"), environment });
+const facts = (argv: string[], environment = {}) =>
+  readTestedCodeRevision(argv, { cwd: join(folder, "head"), environment });
 
 test("a result records the Git branch and commit of the working directory, or of the module under test", () => {
   const [base, head] = commits;
@@ -46,5 +47,5 @@ test("a detached HEAD takes its branch name from CI variables only if the commit
 });
 
 test("no branch or commit is recorded outside a Git repository", () => {
-  expect(codeFacts(["lock"], { cwd: folder, environment: {} })).toBeUndefined();
+  expect(readTestedCodeRevision(["lock"], { cwd: folder, environment: {} })).toBeUndefined();
 });

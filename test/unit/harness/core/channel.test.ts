@@ -1,7 +1,7 @@
 import { PassThrough } from "node:stream";
 import { MessageChannel } from "node:worker_threads";
 import { afterEach, expect, test } from "vitest";
-import { Channel, type Port, threadPort } from "../../../../harness/core/channel.ts";
+import { Channel, type RpcPort, threadPort } from "../../../../harness/core/channel.ts";
 import { HarnessError, UsageError } from "../../../../harness/core/errors.ts";
 
 interface Calculator {
@@ -41,16 +41,16 @@ function open(kind: "threads" | "lines") {
   return { calls, back, heard };
 }
 
-function twoThreadPorts(): [Port, Port] {
+function twoThreadPorts(): [RpcPort, RpcPort] {
   const { port1, port2 } = new MessageChannel();
   end = () => port1.close();
   return [threadPort(port1), threadPort(port2)];
 }
 
 /** Two streams of JSON lines, as over a socket. */
-function twoLinePorts(): [Port, Port] {
+function twoLinePorts(): [RpcPort, RpcPort] {
   const [there, back] = [new PassThrough(), new PassThrough()];
-  const port = (output: PassThrough, input: PassThrough): Port => ({
+  const port = (output: PassThrough, input: PassThrough): RpcPort => ({
     send: (message) => output.write(`${JSON.stringify(message)}\n`),
     onMessage: (listener) =>
       input.on("data", (data: Buffer) => {

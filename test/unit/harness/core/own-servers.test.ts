@@ -2,15 +2,15 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { findEnvFiles, learnProjectSecrets } from "../../../../harness/core/env-files.ts";
+import { findEnvFiles, registerEnvFileSecrets } from "../../../../harness/core/env-files.ts";
 import {
-  checkOwnAddresses,
-  findOwnAddresses,
+  assertAddressesRedirectable,
+  findUserServerAddresses,
   redirectAddresses,
 } from "../../../../harness/core/own-servers/own-servers.ts";
 import { explainNamespaceFailure } from "../../../../harness/core/own-servers/private-network.ts";
-import { describeUnguarded } from "../../../../harness/core/own-servers/unguarded.ts";
-import { blankSecrets } from "../../../../harness/core/secrets.ts";
+import { warnOfUnisolatedPrograms } from "../../../../harness/core/own-servers/unguarded.ts";
+import { redactSecrets } from "../../../../harness/core/secrets.ts";
 
 // These tests only rewrite text. Nothing connects.
 function projectWith(files, { folder = ".", ...more } = {}) {
@@ -27,8 +27,8 @@ const servers = {
   postgres: { url: "postgres://private", host: "P", port: "1", password: "pw" },
   redis: { url: "redis://R:2", host: "R", port: "2" },
 };
-const redirect = (project) => redirectAddresses(findOwnAddresses(project), servers);
-const check = (project) => () => checkOwnAddresses(findOwnAddresses(project), project);
+const redirect = (project) => redirectAddresses(findUserServerAddresses(project), servers);
+const check = (project) => () => assertAddressesRedirectable(findUserServerAddresses(project), project);
 const OWN = "postgres://ann:x@db.invalid/shop";
 const PRIVATE = "postgres://ann:pw@P:1/shop";
 
@@ -79,7 +79,7 @@ test(".env files are found in parent folders, subfolders and scripts, but templa
 test("an explicitly passed address is not redirected, and its server is allowed", () => {
   const project = projectWith({ ".env": `A=${OWN}\nB=postgres://other.invalid` }, { given: { A: OWN } });
   expect(Object.keys(redirect(project))).toEqual(["B"]);
-  expect(findOwnAddresses(project).flatMap(({ endpoints }) => endpoints)).toEqual(["other.invalid:5432"]);
+  expect(findUserServerAddresses(project).flatMap(({ endpoints }) => endpoints)).toEqual(["other.invalid:5432"]);
 });
 
 test.each([
@@ -123,8 +123,8 @@ test.each([
   ["Zq6k2810x${SESSION_SECRET}", "Zq6k2810x"],
 ])("the .env secret %s is redacted both as written and in its expanded form %s", (written, expanded) => {
   const files = { ".env": `NESTED=x7$PART\nSESSION_SECRET=${written}`, ".env.local": "PART=kk29dk1" };
-  learnProjectSecrets(projectWith(files).cwd);
-  expect(blankSecrets(`using ${written} or ${expanded}`)).toBe("using *** or ***");
+  registerEnvFileSecrets(projectWith(files).cwd);
+  expect(redactSecrets(`using ${written} or ${expanded}`)).toBe("using *** or ***");
 });
 // biome-ignore-end lint/suspicious/noTemplateCurlyInString: The references end here.
 
@@ -136,7 +136,9 @@ test.each([
   ["NODE_OPTIONS=--inspect node server.js", "a command that sets NODE_OPTIONS"],
   ['NODE_OPTIONS="$NODE_OPTIONS --inspect" node server.js', undefined],
 ])("in `%s`, the programs reported as able to reach the user's real servers are: %s", (command, names) => {
-  expect(describeUnguarded({ commands: [command], cwd: "/nowhere" })?.match(/: (.*) can connect/)[1]).toBe(names);
+  expect(warnOfUnisolatedPrograms({ commands: [command], cwd: "/nowhere" })?.match(/: (.*) can connect/)[1]).toBe(
+    names,
+  );
 });
 
 test.each([

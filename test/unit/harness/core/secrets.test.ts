@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { messageOf } from "../../../../harness/core/errors.ts";
 import { parseRedisUrl } from "../../../../harness/core/redis-url.ts";
-import { blankSecrets, keepSecret } from "../../../../harness/core/secrets.ts";
+import { redactSecrets, registerSecret } from "../../../../harness/core/secrets.ts";
 
 test.each([
   ["as it was given", (password: string) => password],
@@ -22,17 +22,17 @@ test.each([
 });
 
 test("an absent or empty password is not registered as a secret", () => {
-  keepSecret("");
-  keepSecret(undefined);
+  registerSecret("");
+  registerSecret(undefined);
   parseRedisUrl("redis://127.0.0.1:6379");
-  expect(blankSecrets("redis://127.0.0.1:6379")).toBe("redis://127.0.0.1:6379");
+  expect(redactSecrets("redis://127.0.0.1:6379")).toBe("redis://127.0.0.1:6379");
 });
 
 test("a password that is an ordinary word is redacted only in credential positions", () => {
-  keepSecret("redis");
+  registerSecret("redis");
   const ordinary = "AUTH failed in redis-pause: use --redis redis://host, or start redis";
-  expect(blankSecrets(ordinary)).toBe(ordinary);
-  expect(blankSecrets("redis://ann:redis@host")).toBe("redis://ann:***@host");
-  expect(blankSecrets('{"password":"redis"}, wrong password redis')).toBe('{"password":"***"}, wrong password ***');
-  expect(blankSecrets("{ name: 'auth', args: [ 'ann', 'redis' ] }")).toBe("{ name: 'auth', args: [ 'ann', '***' ] }");
+  expect(redactSecrets(ordinary)).toBe(ordinary);
+  expect(redactSecrets("redis://ann:redis@host")).toBe("redis://ann:***@host");
+  expect(redactSecrets('{"password":"redis"}, wrong password redis')).toBe('{"password":"***"}, wrong password ***');
+  expect(redactSecrets("{ name: 'auth', args: [ 'ann', 'redis' ] }")).toBe("{ name: 'auth', args: [ 'ann', '***' ] }");
 });

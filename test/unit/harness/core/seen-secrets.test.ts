@@ -1,11 +1,20 @@
 import { afterEach, expect, test } from "vitest";
-import { blankSecrets, cut, learnVariables, markSecretsIn } from "../../../../harness/core/secrets.ts";
-import { forgetSeenSecrets, learnFields, learnHeaders } from "../../../../harness/core/seen-secrets.ts";
+import {
+  redactAndTruncate,
+  redactSecrets,
+  registerEnvSecrets,
+  withSecretPlaceholders,
+} from "../../../../harness/core/secrets.ts";
+import {
+  clearObservedSecrets,
+  registerBodySecrets,
+  registerHeaderSecrets,
+} from "../../../../harness/core/seen-secrets.ts";
 
-afterEach(forgetSeenSecrets);
+afterEach(clearObservedSecrets);
 
 test("HTTP cookies and credentials are redacted, but other headers and cookie attributes are not", () => {
-  learnHeaders([
+  registerHeaderSecrets([
     ["authorization", "Bearer made-up-bearer"],
     ["x-api-key", "made-up-key"],
     ["cookie", "theme=midnight; fixed=made-up-fixed"],
@@ -13,23 +22,24 @@ test("HTTP cookies and credentials are redacted, but other headers and cookie at
     ["idempotency-key", "order-12345"],
   ]);
   const harmless = "midnight /checkout/v2 order-12345";
-  expect(blankSecrets(`made-up-bearer made-up-key made-up-fixed sess:made-up-session-id ${harmless}`)).toBe(
+  expect(redactSecrets(`made-up-bearer made-up-key made-up-fixed sess:made-up-session-id ${harmless}`)).toBe(
     `*** *** *** sess:*** ${harmless}`,
   );
 });
 
 test("a secret's prefix is redacted in text that was truncated earlier", () => {
-  const shown = cut("made-up-session", 12);
-  learnHeaders([["set-cookie", "id=made-up-session"]]);
-  expect(blankSecrets(`VALUES (${shown}, made-up-seat)`)).toBe("VALUES (***…, made-up-seat)");
-  expect(blankSecrets('"id=made-up-" + name')).toBe('"id=***" + name');
+  const shown = redactAndTruncate("made-up-session", 12);
+  registerHeaderSecrets([["set-cookie", "id=made-up-session"]]);
+  expect(redactSecrets(`VALUES (${shown}, made-up-seat)`)).toBe("VALUES (***…, made-up-seat)");
+  expect(redactSecrets('"id=made-up-" + name')).toBe('"id=***" + name');
 });
 
 test("a secret JSON or form field is redacted even among thousands, and needs no replay variable", () => {
-  learnFields({ users: [{ name: "ann-1234", password: 'made "up" 1' }] });
-  for (let count = 0; count < 20_000; count++) learnFields(new URLSearchParams({ accessToken: `eyJhbGci${count}x` }));
-  expect(blankSecrets('ann-1234 made \\"up\\" 1 made+%22up%22+1 eyJhbGci7x')).toBe("ann-1234 *** *** ***");
-  expect(markSecretsIn("eyJhbGci7x")).toBe("eyJhbGci7x");
+  registerBodySecrets({ users: [{ name: "ann-1234", password: 'made "up" 1' }] });
+  for (let count = 0; count < 20_000; count++)
+    registerBodySecrets(new URLSearchParams({ accessToken: `eyJhbGci${count}x` }));
+  expect(redactSecrets('ann-1234 made \\"up\\" 1 made+%22up%22+1 eyJhbGci7x')).toBe("ann-1234 *** *** ***");
+  expect(withSecretPlaceholders("eyJhbGci7x")).toBe("eyJhbGci7x");
 });
 
 test("the URL of a webhook is a secret if its path has a token", () => {
@@ -37,7 +47,7 @@ test("the URL of a webhook is a secret if its path has a token", () => {
     "https://chat.example/T0/madeUpHook0123456789",
     "https://shop.example/payment-succeeded-event",
   ];
-  learnVariables({ CHAT_WEBHOOK_URL: secret, OWN_WEBHOOK_URL: plain });
-  expect(cut("/T0/madeUpHook0123456789", 12)).toBe("/T0/***");
-  expect(markSecretsIn([secret, plain])).toEqual(["{secret:CHAT_WEBHOOK_URL}", plain]);
+  registerEnvSecrets({ CHAT_WEBHOOK_URL: secret, OWN_WEBHOOK_URL: plain });
+  expect(redactAndTruncate("/T0/madeUpHook0123456789", 12)).toBe("/T0/***");
+  expect(withSecretPlaceholders([secret, plain])).toEqual(["{secret:CHAT_WEBHOOK_URL}", plain]);
 });

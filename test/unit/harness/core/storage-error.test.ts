@@ -4,11 +4,11 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { reportError } from "../../../../harness/cli/report-error.ts";
 import {
-  appendWhole,
-  machineErrorOf,
+  appendTextToFile,
+  findSystemResourceError,
   makeFolders,
   StorageError,
-  writing,
+  withStorageErrors,
 } from "../../../../harness/core/storage-error.ts";
 
 const refusal = (code: string) => Object.assign(new Error(`${code}: refused, write`), { code });
@@ -17,7 +17,7 @@ test.each(["ENOSPC", "EACCES", "EROFS", "EMFILE", "ENOENT", "EDQUOT"])(
   "a write that fails with %s gives exit code 69, with the path and the next step",
   (code) => {
     const refused = () =>
-      writing("/results/history.ndjson", () => {
+      withStorageErrors("/results/history.ndjson", () => {
         throw refusal(code);
       });
     expect(refused).toThrow(StorageError);
@@ -28,7 +28,7 @@ test.each(["ENOSPC", "EACCES", "EROFS", "EMFILE", "ENOENT", "EDQUOT"])(
 );
 
 test("a write error in the temporary folder does not suggest --out", () => {
-  const said = (path: string) => machineErrorOf(Object.assign(refusal("EROFS"), { path }))?.message;
+  const said = (path: string) => findSystemResourceError(Object.assign(refusal("EROFS"), { path }))?.message;
   expect(said(join(tmpdir(), "holdfast-0123456789ab"))).toBe(
     `${join(tmpdir(), "holdfast-0123456789ab")} could not be written: the file system is read-only (EROFS). ` +
       "Free some space, or choose another folder in the variable TMPDIR. The data recorded so far is still readable.",
@@ -42,8 +42,8 @@ test("errors that do not come from the file system pass through unchanged", () =
   const fault = () => {
     throw new TypeError("a fault");
   };
-  expect(() => writing("/results", fault)).toThrow(TypeError);
-  expect(machineErrorOf(refusal("ENOENT"))).toBeUndefined();
+  expect(() => withStorageErrors("/results", fault)).toThrow(TypeError);
+  expect(findSystemResourceError(refusal("ENOENT"))).toBeUndefined();
 });
 
 test("an unhandled ENOSPC is reported as a full disk, not as an internal error", () => {
@@ -56,8 +56,8 @@ test("makeFolders creates nested folders, and throws instead of hanging if it ca
   makeFolders(join(folder, "a", "b"));
   makeFolders(join(folder, "a", "b"));
   expect(existsSync(join(folder, "a", "b"))).toBe(true);
-  appendWhole(join(folder, "a", "b", "c"), "1\n");
-  appendWhole(join(folder, "a", "b", "c"), "2\n");
+  appendTextToFile(join(folder, "a", "b", "c"), "1\n");
+  appendTextToFile(join(folder, "a", "b", "c"), "2\n");
   expect(readFileSync(join(folder, "a", "b", "c"), "utf8")).toBe("1\n2\n");
   expect(() => makeFolders(join(folder, "a", "b", "c", "d"))).toThrow();
   if (process.platform === "linux") expect(() => makeFolders("/proc/holdfast/run")).toThrow(/ENOENT/);

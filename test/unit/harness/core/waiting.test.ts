@@ -1,5 +1,11 @@
 import { describe, expect, test, vi } from "vitest";
-import { LATE, sleepUnlessAborted, unlessAborted, withinTime, withinWait } from "../../../../harness/core/waiting.ts";
+import {
+  awaitWithIdleTimeout,
+  awaitWithTimeout,
+  sleepUnlessAborted,
+  TIMED_OUT,
+  unlessAborted,
+} from "../../../../harness/core/waiting.ts";
 
 describe("the idle timeout for user code", () => {
   const never = new Promise<string>(() => {});
@@ -7,7 +13,7 @@ describe("the idle timeout for user code", () => {
   async function looksUntilLate(idleMs: readonly number[]): Promise<number> {
     let looks = 0;
     const look = async () => idleMs[looks++ % idleMs.length]!;
-    expect(await withinWait(10_000, never, look)).toBe(LATE);
+    expect(await awaitWithIdleTimeout(10_000, never, look)).toBe(TIMED_OUT);
     return looks;
   }
 
@@ -21,8 +27,8 @@ describe("the idle timeout for user code", () => {
   });
 
   test("a promise that settles before the idle timeout passes on its value or error", async () => {
-    expect(await withinWait(10_000, Promise.resolve("lock"))).toBe("lock");
-    await expect(withinWait(10_000, Promise.reject(new Error("no Redis")))).rejects.toThrow("no Redis");
+    expect(await awaitWithIdleTimeout(10_000, Promise.resolve("lock"))).toBe("lock");
+    await expect(awaitWithIdleTimeout(10_000, Promise.reject(new Error("no Redis")))).rejects.toThrow("no Redis");
   });
 });
 
@@ -53,7 +59,10 @@ test("a sleep ends early when aborted, without an error", async () => {
 test("a deadline in the past sets no negative timer, about which Node would warn", async ({ onTestFinished }) => {
   const timers = vi.spyOn(globalThis, "setTimeout");
   onTestFinished(() => timers.mockRestore());
-  const waits = [sleepUnlessAborted(-6, new AbortController().signal), withinTime(-6, new Promise(() => {}), () => {})];
+  const waits = [
+    sleepUnlessAborted(-6, new AbortController().signal),
+    awaitWithTimeout(-6, new Promise(() => {}), () => {}),
+  ];
   expect(timers.mock.calls.map(([, delayMs]) => delayMs)).toEqual([0, 0]);
   await Promise.all(waits);
 });

@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { keepSecret } from "../../../../harness/core/secrets.ts";
+import { registerSecret } from "../../../../harness/core/secrets.ts";
 import { openJournal } from "../../../../harness/history/journal.ts";
 
 let folder: string;
@@ -38,7 +38,7 @@ test("each journal event records its round, lock, worker and timestamp", () => {
 });
 
 test("the event journal redacts secrets in error messages", () => {
-  keepSecret("hunter-2");
+  registerSecret("hunter-2");
   const journal = open();
   journal.record({ op: "lost", phase: "info", error: "redis://:hunter-2@host is gone" });
   journal.flush();

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { addPartResult } from "../../../../harness/lock/virtual/long-run.ts";
-import { addFigures } from "../../../../harness/results/add-figures.ts";
+import { mergeRoundMetrics } from "../../../../harness/results/add-figures.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
 test("a long simulation that is split into parts keeps histograms only in the first and last, without losing samples", () => {
@@ -8,7 +8,7 @@ test("a long simulation that is split into parts keeps histograms only in the fi
   const kept = [all[0]];
   for (const part of structuredClone(all.slice(1))) addPartResult(kept, part);
   const sumOf = (parts) =>
-    addFigures(
+    mergeRoundMetrics(
       parts.map(({ arms }) => arms[2]),
       1,
     );

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { fromFlags, resolveOptions } from "../../../../harness/core/config/option.ts";
+import { optionSourceFromFlags, resolveOptions } from "../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 import { countParts, lockOptions, rejectConflictingOptions } from "../../../../harness/lock/options.ts";
 
 const check = (flags: Readonly<Record<string, readonly string[]>>) => {
-  const { values, origins } = resolveOptions(lockOptions, [fromFlags(flags)]);
+  const { values, origins } = resolveOptions(lockOptions, [optionSourceFromFlags(flags)]);
   rejectConflictingOptions(values, origins);
 };
 
@@ -69,7 +69,10 @@ test("compatible lock options are accepted", () => {
 
 test("a long simulation is split into parts, unless --rounds is set", () => {
   const partsOf = (duration: string) =>
-    countParts(resolveOptions(lockOptions, [fromFlags({ virtual: ["true"], duration: [duration] })]).values, false);
+    countParts(
+      resolveOptions(lockOptions, [optionSourceFromFlags({ virtual: ["true"], duration: [duration] })]).values,
+      false,
+    );
   expect(["30m", "1h", "72h"].map(partsOf)).toEqual([1, 24, 1_728]);
   expect(() => check({ virtual: ["true"], duration: ["72h"] })).not.toThrow();
   expect(() => check({ virtual: ["true"], duration: ["72h"], rounds: ["3"] })).toThrow("without --rounds");

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { sentence } from "../../../../harness/results/causes.ts";
+import { toSentence } from "../../../../harness/results/causes.ts";
 
 test.each([
   ["interrupted by SIGINT", "Interrupted by SIGINT."],
@@ -8,5 +8,5 @@ test.each([
   ["worker:1 died!", "worker:1 died!"],
   ["only", "Only."],
 ])("turning %s into a sentence does not capitalize names", (text, expected) => {
-  expect(sentence(text)).toBe(expected);
+  expect(toSentence(text)).toBe(expected);
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { applyAccepted, listNewFindings, toEntries } from "../../../../harness/results/known.ts";
+import { applyAcceptedFindings, listNewFindings, toKnownFindingEntries } from "../../../../harness/results/known.ts";
 import { mergeProperties } from "../../../../harness/verdict/verdict.ts";
 import { compareCorrectness } from "../../../../reports/compare/correctness.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
@@ -18,7 +18,7 @@ const failingOpen = (...more) => ({
   properties: mergeProperties([overlap([DOWN]), traced("valid grant", NO_KEY, [DOWN]), ...more]),
 });
 const accept = (result, command = result.kind) =>
-  toEntries(listNewFindings(result)).map((entry) => ({ ...entry, command }));
+  toKnownFindingEntries(listNewFindings(result)).map((entry) => ({ ...entry, command }));
 
 test("accepting several symptoms of one cause creates one known finding", () => {
   expect(accept(failingOpen(overlap(["clock", DOWN])))).toMatchObject([
@@ -33,7 +33,7 @@ test.each([
   ["another cause", overlap([DOWN], "ownership: deleted"), "failed"],
   ["an untraced finding", violated("valid grant", NO_KEY), "failed"],
 ])("known findings and comparisons agree on a run that has an accepted defect and %s", (_, row, status) => {
-  const head = applyAccepted(failingOpen(row), accept(failingOpen()));
+  const head = applyAcceptedFindings(failingOpen(row), accept(failingOpen()));
   expect(head.status).toBe(status);
   expect(compareCorrectness(failingOpen(), head).some(({ fails }) => fails)).toBe(status === "failed");
 });
@@ -49,7 +49,7 @@ test.each([
     property,
     faults,
   }));
-  const { status, warnings } = applyAccepted(failingOpen(overlap(needed)), entries);
+  const { status, warnings } = applyAcceptedFindings(failingOpen(overlap(needed)), entries);
   expect([status, warnings]).toEqual(["passed", Array(length).fill(expect.stringContaining("To narrow"))]);
 });
 
@@ -67,7 +67,7 @@ test.each([
       properties: [violated("convergence", "DIVERGED: they differ")],
       crdts: [{ name: "a", failures: [["add()", "restart"], ...all].map((needs) => ({ oracle: "DIVERGED", needs })) }],
     });
-    expect(applyAccepted(diverged(needs), accept(diverged())).status).toBe(status);
+    expect(applyAcceptedFindings(diverged(needs), accept(diverged())).status).toBe(status);
   },
 );
 

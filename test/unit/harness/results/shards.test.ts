@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { assertSameRun, completeShards } from "../../../../harness/results/shards.ts";
+import { assertSameRun, checkAndSortShards } from "../../../../harness/results/shards.ts";
 
 const part = (index: number, count: number, source = `part-${index + 1}`) => ({ shard: { index, count }, source });
 
 describe("shards to merge", () => {
   test("shards to merge are sorted by index", () => {
-    expect(completeShards([part(2, 3), part(0, 3), part(1, 3)]).map(({ source }) => source)).toEqual([
+    expect(checkAndSortShards([part(2, 3), part(0, 3), part(1, 3)]).map(({ source }) => source)).toEqual([
       "part-1",
       "part-2",
       "part-3",
@@ -20,7 +20,7 @@ describe("shards to merge", () => {
     [[part(0, 2), part(1, 2), part(1, 2, "copy")], /Shard 2\/2 is given twice: part-2 and copy/],
     [[part(0, 2), part(1, 3)], /shard 1\/2 and part-2 is shard 2\/3. The number of shards must be the same/],
   ])("merging the invalid set of shards %j is rejected", (parts, message) => {
-    expect(() => completeShards(parts)).toThrow(message);
+    expect(() => checkAndSortShards(parts)).toThrow(message);
   });
 
   test("shards to merge must have the same settings, and the error names the first difference", () => {

@@ -15,8 +15,14 @@ import { UsageError } from "../../../../harness/core/errors.ts";
 import { assembleLockResult } from "../../../../harness/lock/judge-run.ts";
 import { readStoredRun, recheck } from "../../../../harness/lock/result/recheck.ts";
 import { parseResult } from "../../../../harness/results/result-schema.ts";
-import { createRunFolder, readResult, resultText, serializePlan, sha256 } from "../../../../harness/results/store.ts";
-import { headline } from "../../../../reports/summary/lock.ts";
+import {
+  createRunFolder,
+  readResult,
+  serializePlan,
+  serializeResult,
+  sha256,
+} from "../../../../harness/results/store.ts";
+import { lockRunHeadline } from "../../../../reports/summary/lock.ts";
 import { execution, milestone, planOf, runOf } from "../lock/checks/hand-written.ts";
 import { meta } from "../lock/result/meta.ts";
 
@@ -73,9 +79,9 @@ describe("run folder", () => {
 
   test("serializing a result throws if it contains NaN or Infinity", () => {
     for (const durationMs of [Number.NaN, Number.POSITIVE_INFINITY]) {
-      expect(() => resultText({ ...early, durationMs })).toThrow();
+      expect(() => serializeResult({ ...early, durationMs })).toThrow();
     }
-    expect(resultText(early)).not.toMatch(/NaN|Infinity/);
+    expect(serializeResult(early)).not.toMatch(/NaN|Infinity/);
   });
 
   test("an --out that cannot be written to is refused with the path", () => {
@@ -182,7 +188,7 @@ describe("checking a stored run again", () => {
         const result = await checked(text);
         expect(result).toMatchObject({ status: "unknown", findings: [] });
         expect(result.statusReason).toContain(reason);
-        expect(headline(result)).toBe("No verdict.");
+        expect(lockRunHeadline(result)).toBe("No verdict.");
       },
     );
   });

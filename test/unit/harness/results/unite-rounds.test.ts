@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import type { LockResult } from "../../../../harness/results/lock-schema.ts";
 import { resultSchema } from "../../../../harness/results/result-schema.ts";
-import { uniteRounds } from "../../../../harness/results/unite-rounds.ts";
+import { mergeRunsAsRounds } from "../../../../harness/results/unite-rounds.ts";
 import { latencyAtPercentiles } from "../../../../harness/statistics/histogram.ts";
 import { benchResult } from "../../../fixtures/results/bench-result.ts";
 import { convergeResult, failedConvergeResult } from "../../../fixtures/results/converge-result.ts";
@@ -13,7 +13,7 @@ const armOf = (result: LockResult) => result.arms.find(({ name }) => name === "s
 
 describe("lock runs of one round each", () => {
   const runs = [oneRound(1), oneRound(2), oneRound(3)] as const;
-  const united = uniteRounds([...runs]) as LockResult;
+  const united = mergeRunsAsRounds([...runs]) as LockResult;
 
   it("single-round lock runs merge into one valid result with a round for each run", () => {
     expect(resultSchema.safeParse(united).error).toBeUndefined();
@@ -40,7 +40,7 @@ describe("lock runs of one round each", () => {
         arms: [{ ...arm, rounds: arm.rounds.map((round) => ({ ...round, acquire: latency(values) })) }],
       };
     };
-    const both = uniteRounds([withValues([1, 2, 3]), withValues([10, 20, 30, 40])]) as LockResult;
+    const both = mergeRunsAsRounds([withValues([1, 2, 3]), withValues([10, 20, 30, 40])]) as LockResult;
     const whole = latency([1, 2, 3, 10, 20, 30, 40]);
     const places = [10, 50, 90, 100];
     expect(latencyAtPercentiles(armOf(both).acquire.hdr, places)).toEqual(latencyAtPercentiles(whole.hdr, places));
@@ -48,7 +48,7 @@ describe("lock runs of one round each", () => {
 
   it("merging lock runs keeps the worst status, and sums the findings of each kind", () => {
     const failed = (seed: number) => oneRound(seed, { status: "failed", findings: [overlapFinding()] });
-    const result = uniteRounds([oneRound(1), failed(2), failed(3)]) as LockResult;
+    const result = mergeRunsAsRounds([oneRound(1), failed(2), failed(3)]) as LockResult;
     expect(result).toMatchObject({ status: "failed", findings: [{ check: "exclusion", count: 8 }] });
     expect(result.statusReason).toMatch(/^In 2 of 3 rounds: /);
   });
@@ -56,10 +56,10 @@ describe("lock runs of one round each", () => {
 
 describe("convergence runs", () => {
   it("runs of harness converge merge with one speed sample per run, and without duplicate failures", () => {
-    const united = uniteRounds([convergeResult(), convergeResult()]);
+    const united = mergeRunsAsRounds([convergeResult(), convergeResult()]);
     expect(united.kind === "converge" && united.crdts[0]?.speeds).toHaveLength(2);
     const failed = failedConvergeResult();
-    const twice = uniteRounds([failed, failed]);
+    const twice = mergeRunsAsRounds([failed, failed]);
     if (twice.kind !== "converge") throw new Error("a convergence result stays one");
     const oracles = twice.crdts[0]?.failures.map(({ oracle }) => oracle) ?? [];
     expect(new Set(oracles).size).toBe(oracles.length);
@@ -68,6 +68,6 @@ describe("convergence runs", () => {
 });
 
 it("merging runs of harness bench gives each benchmark one round per run", () => {
-  const united = uniteRounds([benchResult(), benchResult(), benchResult()]);
+  const united = mergeRunsAsRounds([benchResult(), benchResult(), benchResult()]);
   expect(united.kind === "bench" && united.benchmarks.every(({ rounds }) => rounds.length === 3)).toBe(true);
 });

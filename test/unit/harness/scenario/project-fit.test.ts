@@ -1,5 +1,5 @@
 import { beforeAll, expect, test } from "vitest";
-import { findAddresses } from "../../../../harness/core/own-servers/addresses.ts";
+import { findServerAddressVariables } from "../../../../harness/core/own-servers/addresses.ts";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
 import { FailingUserTestFixer } from "../../../../harness/scenario/recorded/adaptations.ts";
 import { addPrefix, findPathPrefix } from "../../../../harness/scenario/recorded/path-prefix.ts";
@@ -67,7 +67,7 @@ test.each([
   ["", true, ""],
   ["/2", false, ""],
 ])("a Redis URL that ends in '%s' keeps its database: %s", (end, keepsDatabase, kept) => {
-  const [{ redirect }] = findAddresses({ QUEUE: `redis://cache.example${end}` });
+  const [{ redirect }] = findServerAddressVariables({ QUEUE: `redis://cache.example${end}` });
   expect(redirect({ url: "redis://private", keepsDatabase })).toEqual({ QUEUE: `redis://private${kept}` });
 });
 

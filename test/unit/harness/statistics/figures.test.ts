@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { lockWorthIt, ttlAdvice } from "../../../../harness/lock/result/advice.ts";
 import { mean, quantile, sorted, tailQuantile } from "../../../../harness/statistics/quantiles.ts";
-import { gatedMetrics, roundsForComparison } from "../../../../harness/statistics/significance.ts";
+import { countTestableMetrics, roundsForComparison } from "../../../../harness/statistics/significance.ts";
 import { summarizeEnqueueLag } from "../../../../harness/statistics/starts.ts";
 
 test("quantiles are sample values, without interpolation", () => {
@@ -81,6 +81,6 @@ test("a comparison needs 9 rounds to test 7 metrics, 10 for 14, and 1 for none",
   expect(roundsForComparison(7)).toBe(9);
   expect(roundsForComparison(14)).toBe(10);
   expect(roundsForComparison(0)).toBe(1);
-  expect(gatedMetrics([{ acquiresPerRound: 1000, responsesPerRound: 5000 }])).toBe(7);
-  expect(gatedMetrics([{ acquiresPerRound: 50, responsesPerRound: 49 }])).toBe(4);
+  expect(countTestableMetrics([{ acquiresPerRound: 1000, responsesPerRound: 5000 }])).toBe(7);
+  expect(countTestableMetrics([{ acquiresPerRound: 50, responsesPerRound: 49 }])).toBe(4);
 });

@@ -1,10 +1,10 @@
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import {
+  estimateShiftBetweenSamples,
   hodgesLehmann,
-  holm,
+  holmAdjustPValues,
   rankSumTest,
-  shiftBetween,
   signedRankTest,
   smallestRankSumP,
   smallestSignedRankP,
@@ -66,7 +66,7 @@ describe("the shift between two samples", () => {
     const sample = fc.array(fc.integer({ min: 0, max: 60 }), { minLength: 5, maxLength: 8 });
     fc.assert(
       fc.property(sample, sample, (first, second) => {
-        const { lo, hi } = shiftBetween(first, second);
+        const { lo, hi } = estimateShiftBetweenSamples(first, second);
         const p = (shift: number) =>
           rankSumTest(
             first,
@@ -82,13 +82,13 @@ describe("the shift between two samples", () => {
   it("the estimated shift between two samples equals the constant added to every value", () => {
     const first = [1, 2, 3, 4, 5, 6, 7, 8];
     const second = first.map((value) => value + 10);
-    expect(shiftBetween(first, second).estimate).toBe(10);
+    expect(estimateShiftBetweenSamples(first, second).estimate).toBe(10);
   });
 });
 
 describe("Holm's adjustment", () => {
   it("Holm's step-down correction matches a worked example", () => {
-    const adjusted = holm([0.01, 0.04, 0.03, 0.005]);
+    const adjusted = holmAdjustPValues([0.01, 0.04, 0.03, 0.005]);
     [0.03, 0.06, 0.06, 0.02].forEach((p, index) => {
       expect(adjusted[index]).toBeCloseTo(p, 12);
     });
@@ -97,7 +97,7 @@ describe("Holm's adjustment", () => {
   it("Holm-adjusted p-values lie between the raw and Bonferroni values, and keep their order", () => {
     fc.assert(
       fc.property(fc.array(fc.double({ min: 0, max: 1, noNaN: true }), { maxLength: 20 }), (ps) => {
-        const adjusted = holm(ps);
+        const adjusted = holmAdjustPValues(ps);
         for (const [index, p] of ps.entries()) {
           expect(adjusted[index]).toBeGreaterThanOrEqual(p);
           expect(adjusted[index]).toBeLessThanOrEqual(Math.min(1, p * ps.length) + 1e-12);

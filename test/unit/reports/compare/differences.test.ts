@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { differencesOf, refusal } from "../../../../reports/compare/compare.ts";
+import { explainWhyNotComparable, listRunSettingDifferences } from "../../../../reports/compare/compare.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
 import { compared } from "../../../fixtures/results/compare-result.ts";
 import { convergeResult } from "../../../fixtures/results/converge-result.ts";
@@ -17,7 +17,7 @@ const { lock, app, converge } = results;
 const stored = { paired: false };
 /** The names of the differences. A "!" marks one that keeps the results from being compared. */
 const names = (base, head, same?) =>
-  differencesOf(base, head, same).map(({ what, blocking }) => `${what}${blocking ? "!" : ""}`);
+  listRunSettingDifferences(base, head, same).map(({ what, blocking }) => `${what}${blocking ? "!" : ""}`);
 const withOption = (result, key, value) => ({ ...result, config: { ...result.config, [key]: value } });
 const on = (machine, result = lock) => ({ ...result, environment: { ...result.environment, ...machine } });
 
@@ -61,10 +61,10 @@ test.each([
 test("a comparison shows both values of each differing setting, and its rejection lists only the blocking ones", () => {
   const base = { ...withOption(lock, "keys", null), tool: { version: "1" } };
   const head = { ...withOption(withOption(lock, "keys", [1]), "x", "y"), tool: { version: "2", commit: "c" } };
-  const differences = differencesOf(base, head);
+  const differences = listRunSettingDifferences(base, head);
   expect(differences.at(-1)).toEqual({ what: "Holdfast", base: "1", head: "2 c", blocking: false });
-  expect(refusal(differences)).toContain("differ in keys: none vs. [1]; x: none vs. y. Use --force");
-  expect(refusal(differences.slice(2))).toBeUndefined();
+  expect(explainWhyNotComparable(differences)).toContain("differ in keys: none vs. [1]; x: none vs. y. Use --force");
+  expect(explainWhyNotComparable(differences.slice(2))).toBeUndefined();
   expect(compared(base, head, stored).comparable).toBe(false);
   const inTurns = compared(base, head);
   expect([inTurns.comparable, inTurns.differences.map(({ blocking }) => blocking)]).toEqual([

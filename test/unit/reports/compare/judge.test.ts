@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { judgeMetrics, thresholdNames, thresholdOf } from "../../../../reports/compare/judge.ts";
+import { judgeMetrics, regressionThresholdOf, thresholdNames } from "../../../../reports/compare/judge.ts";
 
 /** A metric whose threshold is 10 %. */
 const series = (values, more = {}) => ({
@@ -203,9 +203,9 @@ test.each([
 });
 
 test("a user's threshold overrides the default, and acquire.p99 overrides p99", () => {
-  const defaults = ["response.p50", "acquire.p99", "commands", "other"].map((metric) => thresholdOf(metric));
+  const defaults = ["response.p50", "acquire.p99", "commands", "other"].map((metric) => regressionThresholdOf(metric));
   expect(defaults).toEqual([0.05, 0.1, 0.1, 0.05]);
   const own = { p99: 0.3, "acquire.p99": 0.2 };
-  expect(["acquire.p99", "response.p99"].map((metric) => thresholdOf(metric, own))).toEqual([0.2, 0.3]);
+  expect(["acquire.p99", "response.p99"].map((metric) => regressionThresholdOf(metric, own))).toEqual([0.2, 0.3]);
   expect(thresholdNames).toEqual(expect.arrayContaining(["cycles", "acquire.p50", "acquire.p90", "response.p99"]));
 });

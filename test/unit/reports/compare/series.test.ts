@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { seriesOf } from "../../../../reports/compare/series.ts";
+import { extractMetricSeries } from "../../../../reports/compare/series.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
 /** Each series in one line. */
 const lines = (result) =>
-  seriesOf(result).map(
+  extractMetricSeries(result).map(
     ({ group, metric, name, unit, better, gated, floor, rounds }) =>
       `${group}|${metric}|${name}|${unit}|${better}|${gated}|${floor}|${[...rounds].join(" ")}`,
   );
@@ -40,7 +40,7 @@ test("a percentile can fail a comparison only if rounds have enough requests for
     "a|response.p50|response p50|ms|lower|true|0.05|1,6",
     "a|acquireOutsideFaults.p50|acquire outside faults p50|ms|lower|false|0.05|1,6",
   ]);
-  const needed = seriesOf(result as never).map(({ requests }) => requests?.needed);
+  const needed = extractMetricSeries(result as never).map(({ requests }) => requests?.needed);
   expect(needed).toEqual([10, 50, 500, undefined, undefined, 10, 10, undefined]);
 });
 
@@ -76,7 +76,7 @@ test("a benchmark is compared by its rounds, or else by its median", () => {
 });
 
 test("a result of harness app has no performance metrics to compare", () => {
-  expect(seriesOf(appResult())).toEqual([]);
+  expect(extractMetricSeries(appResult())).toEqual([]);
 });
 
 const median = { ...none, count: 50, p50Ms: 6 };
@@ -87,7 +87,7 @@ test("under lock contention, Redis commands are not compared as an exact count, 
   const figures = { cyclesPerSecond: 7, hotKeys, redisUsage, grant: { ...none, count: 2 } };
   const result = lock([round(1, figures), round(2)]);
   Object.assign(result, { plan: { hotKeys: {} }, arms: [{ ...round(0, figures), ...result.arms[0] }] });
-  const shown = seriesOf(result as never).map(({ metric, unit, gated, isCount, floor, rounds }) =>
+  const shown = extractMetricSeries(result as never).map(({ metric, unit, gated, isCount, floor, rounds }) =>
     [metric, unit, gated, isCount, floor, ...rounds].join(" "),
   );
   expect(shown).toEqual(
@@ -119,7 +119,7 @@ test("a rate sweep is compared by each round's highest sustained rate, and by ea
     "a|knee|highest sustained rate|jobs/s|higher|true|0|1,10 2,20 3,0",
     "b|knee|highest sustained rate|jobs/s|higher|true|0|1,0",
   ]);
-  const [first, second, ...rest] = seriesOf(result as never);
+  const [first, second, ...rest] = extractMetricSeries(result as never);
   // With the knees of the whole runs beside the change of the rounds, a row would read "1,830 → 1,830, +9.1 %".
   expect([first.overall, second.overall]).toEqual([undefined, undefined]);
   expect(new Set(rest.map(({ group, name }) => group + name.replace(/.* at/, "")))).toEqual(new Set(["a 10/s"]));

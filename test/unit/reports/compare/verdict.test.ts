@@ -1,5 +1,10 @@
 import { expect, test } from "vitest";
-import { calibrationOf, conclude, confirmComparison, needsConfirmation } from "../../../../reports/compare/verdict.ts";
+import {
+  confirmComparison,
+  decideComparisonVerdict,
+  regressionNeedsConfirmation,
+  suggestThresholdsFromNoise,
+} from "../../../../reports/compare/verdict.ts";
 
 const metric = (verdict, more = {}) => ({ name: "a: p50", metric: "p50", gated: true, verdict, note: null, ...more });
 const open = (note, name = "a: p50") => metric("inconclusive", { note, name });
@@ -50,14 +55,15 @@ test.each([
     /^Not enough rounds: 8 pairs after the warm-up\. Detecting a change in 1 metric requires 9\. Use --pairs 10\.$/,
   ],
 ])("a comparison with %j has this verdict, status, and status with --strict: %s", (given, expected, reason) => {
-  const { verdict, status, statusReason } = conclude(comparison(given), paired);
-  const strictly = conclude(comparison(given), { ...paired, strict: true }).status;
+  const { verdict, status, statusReason } = decideComparisonVerdict(comparison(given), paired);
+  const strictly = decideComparisonVerdict(comparison(given), { ...paired, strict: true }).status;
   expect(`${verdict} ${status} ${strictly}`).toBe(expected);
   expect(statusReason).toMatch(reason);
 });
 
 test("a noisy comparison of stored runs does not suggest more pairs of rounds", () => {
-  const explain = (more) => conclude(comparison({ metrics: [open(noisy)], ...more }), { paired: false }).statusReason;
+  const explain = (more) =>
+    decideComparisonVerdict(comparison({ metrics: [open(noisy)], ...more }), { paired: false }).statusReason;
   expect(explain({})).toBe("Too noisy to tell: p50.");
   expect(explain({ rounds: { base: 3, head: 5, needed: 4 } })).toMatch(
     /^Not enough rounds: 3 rounds\. .* requires 4\.$/,
@@ -68,7 +74,7 @@ test("the verdict lists undersampled percentiles and the sample count that they 
   const few = (name, perRound, needed) => ({ name, gated: false, requests: { perRound, needed } });
   const enough = metric("unchanged", { requests: { perRound: 12, needed: 10 } });
   const metrics = [few("p99", 30, 500), few("p90", 20, 50), few("Q90", 25, 50), enough];
-  expect(conclude(comparison({ metrics }), paired).statusReason).toBe(
+  expect(decideComparisonVerdict(comparison({ metrics }), paired).statusReason).toBe(
     "Tested: p50. Too few samples for p99/p90 and Q90 (20 per round, 500 needed).",
   );
 });
@@ -79,7 +85,7 @@ test.each([
   [{ simulated: true }, false],
   [{ verdict: "broke" }, false],
 ])("a regression with %j must be confirmed by more rounds: %s", (more, isNeeded) => {
-  expect(needsConfirmation(comparison({ verdict: "regressed", ...more }))).toBe(isNeeded);
+  expect(regressionNeedsConfirmation(comparison({ verdict: "regressed", ...more }))).toBe(isNeeded);
 });
 
 test("a confirmation run confirms a regression only in the same metric of the same lock", () => {
@@ -109,7 +115,7 @@ test("compare --calibrate suggests twice the noise as the threshold of each test
   const noise = (lo, hi, more = {}) => metric("unchanged", { lo, hi, ...more });
   const without = [noise(null, 1), noise(1, null), noise(1, 1, { gated: false }), noise(1, 1, { isRange: true })];
   const metrics = [noise(-0.101, 0.02), noise(-0.01, 0.02), ...without];
-  expect(calibrationOf({ metrics } as never)).toMatchObject([
+  expect(suggestThresholdsFromNoise({ metrics } as never)).toMatchObject([
     { noise: 0.101, threshold: 0.21 },
     { noise: 0.02, threshold: 0.05 },
   ]);

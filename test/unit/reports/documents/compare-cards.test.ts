@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { compareDocument } from "../../../../reports/documents/compare.ts";
-import { comparisonTable } from "../../../../reports/documents/lock-tables.ts";
+import { jobOutcomeTable } from "../../../../reports/documents/lock-tables.ts";
 import { htmlReporter } from "../../../../reports/html/page.ts";
 import { binLatencies } from "../../../../reports/summary/histogram.ts";
 import { describeThroughputChange, summariseThroughput } from "../../../../reports/summary/throughput.ts";
@@ -46,7 +46,7 @@ test("a Markdown comparison shows the headline charts' figures as a table", () =
 
 test("a lock report shows acquire and release as multiples of a plain Redis round trip, if that was measured", () => {
   const cellOf = (hasReference) =>
-    comparisonTable(referencedLockResult({ hasReference }))
+    jobOutcomeTable(referencedLockResult({ hasReference }))
       .rows.find(([label]) => label.text.includes("as multiples"))
       ?.at(-1);
   expect([cellOf(true)?.text, cellOf(false)]).toEqual(["1.1 × / 1.3 ×", undefined]);

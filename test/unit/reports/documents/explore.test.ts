@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Evidence, Finding } from "../../../../harness/contracts/check.ts";
 import { causeOfDefect } from "../../../../reports/documents/explore.ts";
-import { causeInSchedule } from "../../../../reports/evidence/schedule-cause.ts";
+import { rootCauseOfSchedule } from "../../../../reports/evidence/schedule-cause.ts";
 import { builtInReporters } from "../../../../reports/registry.ts";
 import { context } from "../../../fixtures/results/context.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
@@ -83,7 +83,7 @@ test.each([
   ],
   ["Two workers held the same lock at the same time", [finding("exclusion", "broken promise")]],
 ])("a lock defect's findings are combined into the title: %s", (title, findings) => {
-  expect(causeInSchedule(findings).title).toBe(title);
+  expect(rootCauseOfSchedule(findings).title).toBe(title);
 });
 
 test.each([
@@ -94,7 +94,7 @@ test.each([
   (deleter, owner) => {
     const commandOf = (worker) => ({ op: "trace", detail: { kind: "command", worker } });
     const evidence = [commandOf(1), { op: "acquire", phase: "ok", worker: 1 }, commandOf(deleter)];
-    const { title } = causeInSchedule([{ ...finding("ownership", "deleted", evidence), kind: "violation" }]);
+    const { title } = rootCauseOfSchedule([{ ...finding("ownership", "deleted", evidence), kind: "violation" }]);
     expect(title).toBe(`A worker deleted the lock of another ${owner}`);
   },
 );
@@ -108,7 +108,7 @@ test("a finding about two jobs of one worker does not speak of another worker", 
     [heldBy(2, 2), deletedBy(2)],
     [heldBy(2, 2), finding("ownership", "replaced")],
   ]) {
-    const { title, why, fix } = causeInSchedule(findings);
+    const { title, why, fix } = rootCauseOfSchedule(findings);
     expect(`${title} ${why} ${fix}`).not.toMatch(/(another|other|second|next) worker|two workers/i);
   }
 });

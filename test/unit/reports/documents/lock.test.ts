@@ -1,11 +1,11 @@
 import { describe, expect, it } from "vitest";
 import { cellText } from "../../../../reports/document.ts";
-import { comparisonTable } from "../../../../reports/documents/lock-tables.ts";
+import { jobOutcomeTable } from "../../../../reports/documents/lock-tables.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
 /** The cells beside a label. */
 const row = (label: string, result = lockResult()) =>
-  comparisonTable(result)
+  jobOutcomeTable(result)
     .rows.find(([first]) => cellText(first).trim() === label)
     ?.slice(1);
 const tonesOf = (cells: ReturnType<typeof row>) =>
@@ -13,7 +13,7 @@ const tonesOf = (cells: ReturnType<typeof row>) =>
 
 describe("the table without / with lock", () => {
   it("a lock report's job table has a column for each lock and baseline", () => {
-    const { head, rows } = comparisonTable(lockResult());
+    const { head, rows } = jobOutcomeTable(lockResult());
     expect(head.map(cellText)).toEqual(["In the rounds", "none-literal", "none", "set-nx"]);
     expect(rows.every(({ length }) => length === 4)).toBe(true);
   });

@@ -1,6 +1,6 @@
 import { describe, expect, it, test } from "vitest";
-import { type ShownFinding, timesText } from "../../../../harness/results/causes.ts";
-import { causesOf, textOfFinding } from "../../../../reports/evidence/describe.ts";
+import { formatOccurrenceCount, type ShownFinding } from "../../../../harness/results/causes.ts";
+import { groupFindingsByCause, textOfFinding } from "../../../../reports/evidence/describe.ts";
 
 const found = (check: string, kind: string, count = 1, more: Partial<ShownFinding> = {}): ShownFinding => ({
   check,
@@ -14,7 +14,7 @@ const found = (check: string, kind: string, count = 1, more: Partial<ShownFindin
 
 describe("the causes of findings", () => {
   it("one incident's findings are merged, with the worst symptom as the title and the expired lease as the reason", () => {
-    const causes = causesOf([
+    const causes = groupFindingsByCause([
       found("exclusion", "expired hold", 101),
       found("duplicates", "concurrent", 92),
       found("late effects", "after the promise", 340),
@@ -22,14 +22,17 @@ describe("the causes of findings", () => {
     expect(causes).toHaveLength(1);
     const [cause] = causes;
     expect(cause?.title).toBe("The same job ran twice at the same time");
-    expect(cause && timesText(cause)).toBe(" (92 times)");
+    expect(cause && formatOccurrenceCount(cause)).toBe(" (92 times)");
     expect(cause?.why).toContain("expired while one worker was still working");
     expect(cause?.fix).toContain("Renew the lock");
     expect(cause?.findings.map(({ check }) => check)).toEqual(["exclusion", "duplicates", "late effects"]);
   });
 
   it("the reported cause of a mutual exclusion violation names the lock's defect if a check detected it", () => {
-    const [cause, ...others] = causesOf([found("exclusion", "broken promise"), found("ownership", "deleted")]);
+    const [cause, ...others] = groupFindingsByCause([
+      found("exclusion", "broken promise"),
+      found("ownership", "deleted"),
+    ]);
     expect(others).toEqual([]);
     expect(cause?.title).toBe("Two workers held the same lock at the same time");
     expect(cause?.why).toContain("A worker deleted a lock that may belong to another worker.");
@@ -37,18 +40,23 @@ describe("the causes of findings", () => {
   });
 
   it("a finding has no suggested fix if no lock can prevent the failure", () => {
-    expect(causesOf([found("validity", "no majority")])[0]?.fix).toBeDefined();
-    expect(causesOf([found("validity", "no majority", 1, { inherent: true })])[0]?.fix).toBeUndefined();
+    expect(groupFindingsByCause([found("validity", "no majority")])[0]?.fix).toBeDefined();
+    expect(groupFindingsByCause([found("validity", "no majority", 1, { inherent: true })])[0]?.fix).toBeUndefined();
   });
 
   it("grouping findings by cause keeps different locks and unrelated findings apart", () => {
     const other = { arm: "my-lock" };
-    expect(causesOf([found("exclusion", "expired hold"), found("duplicates", "concurrent", 1, other)])).toHaveLength(2);
-    expect(causesOf([found("exclusion", "expired hold"), found("hygiene", "leftovers")])).toHaveLength(2);
+    expect(
+      groupFindingsByCause([found("exclusion", "expired hold"), found("duplicates", "concurrent", 1, other)]),
+    ).toHaveLength(2);
+    expect(groupFindingsByCause([found("exclusion", "expired hold"), found("hygiene", "leftovers")])).toHaveLength(2);
   });
 
   it("grouping findings by cause lists failures first, and keeps the stored text of a check that no longer exists", () => {
-    const causes = causesOf([found("duplicates", "inherent", 2, { inherent: true }), found("old check", "old kind")]);
+    const causes = groupFindingsByCause([
+      found("duplicates", "inherent", 2, { inherent: true }),
+      found("old check", "old kind"),
+    ]);
     expect(causes.map(({ title }) => title)).toEqual([
       "old check: old kind",
       "A job was done again after a crash or a lost acknowledgement",
@@ -75,7 +83,8 @@ test("a lost job is attributed to its root cause, a renewal that continued after
   });
   const neverDone = finding("lost work", "never executed");
   const left = finding("liveness", "left by a release");
-  const titles = (...findings: ReturnType<typeof finding>[]) => causesOf(findings).map(({ title }) => title);
+  const titles = (...findings: ReturnType<typeof finding>[]) =>
+    groupFindingsByCause(findings).map(({ title }) => title);
   expect(titles(neverDone)).toEqual(["A job was never done"]);
   expect(titles(neverDone, left)).toEqual(["The lock was released, but its key stayed in Redis"]);
   expect(titles(neverDone, left, finding("hygiene", "renewal after release"))).toEqual([

@@ -1,13 +1,13 @@
 import { describe, expect, it } from "vitest";
 import type { Evidence } from "../../../../harness/contracts/check.ts";
-import { cellFaultsNear, faultsNear, laneDiagram } from "../../../../reports/evidence/lanes.ts";
+import { clipFaultsToEvidence, faultsDuringFinding, layOutWorkerTimeline } from "../../../../reports/evidence/lanes.ts";
 import { lockResult, overlapFinding } from "../../../fixtures/results/lock-result.ts";
 
 const evidence = overlapFinding().evidence as Evidence[];
 
 describe("the lanes of a finding", () => {
   it("a finding's timeline has a row for each job execution, with the lock held from the grant to the release call", () => {
-    const { lanes, endMs } = laneDiagram(evidence);
+    const { lanes, endMs } = layOutWorkerTimeline(evidence);
     expect(lanes.map(({ worker, execution }) => [worker, execution])).toEqual([
       [1, "r2-41/1@1.1"],
       [3, "r2-41/2@3.1"],
@@ -19,17 +19,17 @@ describe("the lanes of a finding", () => {
   });
 
   it("a finding's timeline shows when two workers held the lock at the same time", () => {
-    expect(laneDiagram(evidence).overlaps).toEqual([{ fromMs: 1503.6, toMs: 3000.6 }]);
+    expect(layOutWorkerTimeline(evidence).overlaps).toEqual([{ fromMs: 1503.6, toMs: 3000.6 }]);
   });
 
   it("a finding's timeline includes the span of a worker pause", () => {
-    expect(laneDiagram(evidence).faults).toEqual([
+    expect(layOutWorkerTimeline(evidence).faults).toEqual([
       { name: "worker-stop", target: "worker:1", worker: 1, fromMs: 402, toMs: 1602 },
     ]);
   });
 
   it("a finding's timeline leaves a lock hold open if its end is missing, and infers no overlap from it", () => {
-    const { lanes, overlaps } = laneDiagram(evidence.filter(({ op }) => op !== "release"));
+    const { lanes, overlaps } = layOutWorkerTimeline(evidence.filter(({ op }) => op !== "release"));
     expect(lanes.map(({ holds: [hold] }) => hold)).toMatchObject([
       { open: true, toMs: 3000.4 },
       { open: true, toMs: 3000.4 },
@@ -50,13 +50,13 @@ describe("the lanes of a finding", () => {
           ? { ...event, holdEndsAtNs: (first?.atNs ?? 0) + (ends.get(event.worker) ?? 0) * 1e6 }
           : event,
       );
-    expect(laneDiagram(told).overlaps).toEqual([{ fromMs: 1503.6, toMs: expect.closeTo(2013.6, 6) }]);
+    expect(layOutWorkerTimeline(told).overlaps).toEqual([{ fromMs: 1503.6, toMs: expect.closeTo(2013.6, 6) }]);
   });
 
   it("a finding's timeline ends a lock hold exactly when the lock is reported lost, but treats a crash only as an upper bound", () => {
     const grant = evidence[2] as Evidence;
     const end = (event: Partial<Evidence>) =>
-      laneDiagram([grant, { ...grant, atNs: grant.atNs + 5e6, ...event }]).lanes[0]?.holds[0];
+      layOutWorkerTimeline([grant, { ...grant, atNs: grant.atNs + 5e6, ...event }]).lanes[0]?.holds[0];
     expect(end({ op: "lost", phase: "info" })).toMatchObject({ open: false, toMs: 5 });
     expect(end({ op: "worker", phase: "info", outcome: "crashed" })).toMatchObject({ open: true, toMs: 5 });
     expect(end({ op: "effect", phase: "invoke" })).toMatchObject({ open: true });
@@ -64,7 +64,7 @@ describe("the lanes of a finding", () => {
 
   it("a finding's timeline uses the lease expiry that the check computed if the lock library reports none", () => {
     const { validUntilMs: _, ...grant } = evidence[2] as Evidence;
-    const [hold] = laneDiagram([{ ...grant, promiseEndsAtNs: grant.atNs + 7e6 }]).lanes[0]?.holds ?? [];
+    const [hold] = layOutWorkerTimeline([{ ...grant, promiseEndsAtNs: grant.atNs + 7e6 }]).lanes[0]?.holds ?? [];
     expect(hold?.claimEndsMs).toBe(7);
   });
 });
@@ -80,7 +80,7 @@ describe("faults around a finding", () => {
     if (round === undefined) throw new Error("the fixture has a second round");
     // The load began 1 s before the first event: the pause from 1.2 s to 3.2 s begins 0.2 s after it.
     round.loadStartNs = firstNs - 1e9;
-    const near = faultsNear(result, finding);
+    const near = faultsDuringFinding(result, finding);
     expect(near.map(({ name, worker }) => [name, worker])).toEqual([
       ["redis-pause", undefined],
       ["worker-stop", 1],
@@ -97,14 +97,14 @@ describe("faults around a finding", () => {
       { name: "redis-pause", target: "node:1", fromNs: at(100), toNs: at(60_000) },
       { name: "redis-flush", target: "node:1", fromNs: at(-80), toNs: at(-80) },
     ];
-    expect(cellFaultsNear(faults, finding)).toEqual([
+    expect(clipFaultsToEvidence(faults, finding)).toEqual([
       { name: "worker-stop", target: "worker:2", worker: 2, fromMs: 0, toMs: 400 },
       { name: "redis-pause", target: "node:1", worker: undefined, fromMs: 100, toMs: 3120 },
     ]);
-    expect(cellFaultsNear(faults, { evidence: [] })).toEqual([]);
+    expect(clipFaultsToEvidence(faults, { evidence: [] })).toEqual([]);
   });
 
   it("a finding's timeline shows no faults if the load's start time is unknown", () => {
-    expect(faultsNear(lockResult(), finding)).toEqual([]);
+    expect(faultsDuringFinding(lockResult(), finding)).toEqual([]);
   });
 });

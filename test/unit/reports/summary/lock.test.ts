@@ -1,18 +1,23 @@
 import { describe, expect, it } from "vitest";
 import type { LockResult, TrialResult } from "../../../../harness/results/lock-schema.ts";
-import { adviceSentences, footnotes, headline, trialSentences } from "../../../../reports/summary/lock.ts";
+import {
+  describeFailureTrials,
+  describeLockAdvice,
+  lockReportFootnotes,
+  lockRunHeadline,
+} from "../../../../reports/summary/lock.ts";
 import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/lock-result.ts";
 
 describe("a lock report's headline", () => {
   it("the headline of a passing lock run says that there were no duplicates", () => {
-    expect(headline(lockResult())).toMatch(
+    expect(lockRunHeadline(lockResult())).toMatch(
       /^No duplicates with set-nx plus the "already done\?" check\. All checks passed\.$/,
     );
   });
 
   it("the headline of --preset incident says how often one job ran", () => {
     const incident = { ...lockResult(), config: { ...lockResult().config, preset: "incident" } };
-    expect(headline(incident)).toContain("Without a lock, one job ran 3 times, and ");
+    expect(lockRunHeadline(incident)).toContain("Without a lock, one job ran 3 times, and ");
   });
 });
 
@@ -35,9 +40,9 @@ describe("the headline of a failure", () => {
   };
 
   it("a failed lock run's headline says N of M jobs only if no duplicate came from an extra failure scenario", () => {
-    expect(headline(failed(2))).toMatch(/ \(2 of \d+ jobs\)\.$/);
+    expect(lockRunHeadline(failed(2))).toMatch(/ \(2 of \d+ jobs\)\.$/);
     // One of the three was seen in a trial.
-    expect(headline(failed(3))).toMatch(/ \(3 times\)\.$/);
+    expect(lockRunHeadline(failed(3))).toMatch(/ \(3 times\)\.$/);
   });
 });
 
@@ -48,14 +53,14 @@ describe("a lock report's trial notes", () => {
   };
 
   it("a lock report says that a duplicate caused deliberately by a failure scenario is excluded from the counts", () => {
-    expect(trialSentences(tried())[0]).toContain(
+    expect(describeFailureTrials(tried())[0]).toContain(
       "as this trial intends. As a result, 1 job ran twice, which the duplicate counts exclude",
     );
   });
 
   it("a lock report says so if its virtual-time search ran no schedule, instead of claiming that nothing was found", () => {
     const explored = [{ arm: "set-nx", schedules: 0, mistakes: [], command: "npx harness explore" }];
-    expect(trialSentences({ ...lockResult(), explored })).toEqual([
+    expect(describeFailureTrials({ ...lockResult(), explored })).toEqual([
       "Virtual time, set-nx: no schedule ran within the time limit. To search longer: npx harness explore",
     ]);
   });
@@ -63,7 +68,7 @@ describe("a lock report's trial notes", () => {
   it("a lock report calls a simulated defect reproduced if it occurred anywhere in the run on real processes", () => {
     const found = { check: "exclusion", class: "broken promise", arm: "set-nx", count: 1, message: "", evidence: [] };
     const defect = { tag: "exclusion: broken promise", title: "Two workers held the same lock at the same time" };
-    const said = (findings: LockResult["findings"]) => trialSentences({ ...tried({ defect }), findings })[0];
+    const said = (findings: LockResult["findings"]) => describeFailureTrials({ ...tried({ defect }), findings })[0];
     expect(said([])).toMatch(/The defect did not reproduce with real processes\.$/);
     expect(said([found])).toMatch(/It also occurred with real processes, in another part of this run\.$/);
     expect(said([{ ...found, class: "worker's clock" }])).toMatch(/It also occurred with real processes/);
@@ -80,7 +85,7 @@ describe("a lock report's advice", () => {
       notes: [],
       lockWorthIt: { ...result.advice.lockWorthIt, product: 22, productPerKey },
     };
-    return adviceSentences(result).find((one) => one.topic === topic)?.text;
+    return describeLockAdvice(result).find((one) => one.topic === topic)?.text;
   };
 
   it("the advice on whether to use a lock cites the run's duplicates, and mentions key overlap only if jobs share keys", () => {
@@ -106,10 +111,10 @@ describe("a lock report's footnotes", () => {
   };
 
   it("a lock report's footnotes say how many rows an idempotent job's duplicates damaged", () => {
-    expect(footnotes(lockResult()).join(" ")).not.toContain("idempotent");
-    const unharmed = footnotes(withArms(() => ({ harmedRows: 0 }))).join(" ");
+    expect(lockReportFootnotes(lockResult()).join(" ")).not.toContain("idempotent");
+    const unharmed = lockReportFootnotes(withArms(() => ({ harmedRows: 0 }))).join(" ");
     expect(unharmed).toMatch(/is idempotent: \d+ jobs ran more than once .*, so this job needs no lock\./);
-    expect(footnotes(withArms(() => ({ harmedRows: 1 }))).join(" ")).toMatch(
+    expect(lockReportFootnotes(withArms(() => ({ harmedRows: 1 }))).join(" ")).toMatch(
       /\d+ rows? differed from the result of a single execution/,
     );
   });
@@ -124,7 +129,7 @@ describe("a lock report's footnotes", () => {
       ...result,
       arms: result.arms.map((arm) => (arm.role === "lock" ? { ...arm, changedDefaults } : arm)),
     };
-    expect(footnotes(changed).join(" ")).toContain(
+    expect(lockReportFootnotes(changed).join(" ")).toContain(
       "set-nx runs with non-default library options: retryCount 0, instead of 10 (one attempt); ttl the TTL, which has no default (it has to be given).",
     );
   });
@@ -132,7 +137,7 @@ describe("a lock report's footnotes", () => {
 
 it("a lock report says that a lock chose a longer TTL itself, instead of claiming that it renewed its lease", () => {
   const trial = { scenario: "slow-network", verdict: "held", ttlMs: 1_900, givenTtlMs: 30_000, outlivedLeases: 0 };
-  expect(trialSentences({ arms: [], trials: [trial] })).toEqual([
+  expect(describeFailureTrials({ arms: [], trials: [trial] })).toEqual([
     "Renewal of a lease of 1.9 s: no renewal was seen, and the lock used its own lease of 30 s.",
   ]);
 });

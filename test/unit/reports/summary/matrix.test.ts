@@ -1,15 +1,15 @@
 import { describe, expect, it } from "vitest";
-import type { CellVerdict, MatrixResult } from "../../../../harness/results/matrix-schema.ts";
+import type { MatrixCellVerdict, MatrixResult } from "../../../../harness/results/matrix-schema.ts";
 import { builtInReporters } from "../../../../reports/registry.ts";
-import { mainCause, matrixSentences } from "../../../../reports/summary/matrix.ts";
-import { spokenVerdict } from "../../../../reports/summary/verdict.ts";
+import { mainMatrixFailureCause, summarizeMatrixResult } from "../../../../reports/summary/matrix.ts";
+import { verdictWordingOf } from "../../../../reports/summary/verdict.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { matrixResult } from "../../../fixtures/results/matrix-result.ts";
 
 type Status = MatrixResult["status"];
 
 /** One row a lock: its verdicts, scenario by scenario. */
-function matrixOf(rows: Record<string, readonly CellVerdict[]>, status: Status = "passed"): MatrixResult {
+function matrixOf(rows: Record<string, readonly MatrixCellVerdict[]>, status: Status = "passed"): MatrixResult {
   const base = matrixResult();
   const locks = Object.keys(rows).map((name) => ({ name, summary: name, brokenOnPurpose: name.startsWith("broken/") }));
   const cells = Object.entries(rows).flatMap(([lock, verdicts]) =>
@@ -25,8 +25,8 @@ function matrixOf(rows: Record<string, readonly CellVerdict[]>, status: Status =
   );
   return { ...base, status, statusReason: "No cell reached a verdict, such as this: It says why.", locks, cells };
 }
-const said = (result: MatrixResult) => matrixSentences(result).join(" ");
-const headline = (rows: Record<string, readonly CellVerdict[]>, status?: Status) => said(matrixOf(rows, status));
+const said = (result: MatrixResult) => summarizeMatrixResult(result).join(" ");
+const headline = (rows: Record<string, readonly MatrixCellVerdict[]>, status?: Status) => said(matrixOf(rows, status));
 
 describe("a matrix's summary", () => {
   it.each([["not-applicable"], ["unknown"]] as const)(
@@ -36,7 +36,7 @@ describe("a matrix's summary", () => {
       expect(headline({ a: ["broke"], b: [verdict] })).toMatch(/^a failed in 1 of 1 case\. No verdict for b\./);
       const held = matrixOf({ a: ["held"], b: [verdict] });
       expect(said(held)).toMatch(/^1 lock passed every test that reached a verdict\. No verdict for b\./);
-      expect(spokenVerdict(held).word).toBe("finished");
+      expect(verdictWordingOf(held).word).toBe("finished");
     },
   );
 
@@ -52,7 +52,7 @@ describe("a matrix's summary", () => {
   });
 
   it("a matrix summary gives the most frequent cause of failure and its fix", () => {
-    const { reason, fix } = spokenVerdict(matrixResult());
+    const { reason, fix } = verdictWordingOf(matrixResult());
     expect(reason).toMatch(/Look at this first, in \S+: Two workers held the same lock/);
     expect(fix).toMatch(/^Renew the lock/);
   });
@@ -67,7 +67,7 @@ describe("a matrix's summary", () => {
     for (const [index, cell] of result.cells.entries()) {
       cell.evidence = [{ arm: "a", count: 1, message: "", evidence: [], ...kinds[index]! }];
     }
-    expect(mainCause(result)?.root.class).toBe("no TTL");
+    expect(mainMatrixFailureCause(result)?.root.class).toBe("no TTL");
   });
 
   it("a matrix summary does not count a deliberately broken lock without a verdict as missed", () => {
@@ -80,7 +80,7 @@ describe("a matrix's summary", () => {
     const result = matrixOf({ "broken/x": ["held"] });
     const { lock, scenario } = result.cells[0]!;
     const said = (verdict) =>
-      matrixSentences({ ...result, selfTest: [{ lock, scenario, checks: ["liveness"], verdict }] });
+      summarizeMatrixResult({ ...result, selfTest: [{ lock, scenario, checks: ["liveness"], verdict }] });
     expect(said("as expected")[0]).toContain("found 1 of 1");
     expect(said("missed")[0]).toContain("found 0 of 1");
   });

@@ -1,10 +1,10 @@
 import { expect, it } from "vitest";
 import type { Result } from "../../../../harness/results/result-schema.ts";
-import { unbroken } from "../../../../reports/format.ts";
-import { spokenVerdict } from "../../../../reports/summary/verdict.ts";
+import { withNoBreakSpaces } from "../../../../reports/format.ts";
+import { verdictWordingOf } from "../../../../reports/summary/verdict.ts";
 import { exampleResults } from "../../../fixtures/results/all.ts";
 
-const spoken = (name: string) => spokenVerdict(exampleResults[name]?.() as Result);
+const spoken = (name: string) => verdictWordingOf(exampleResults[name]?.() as Result);
 
 it.each(Object.keys(exampleResults))(
   "the verdict of %s does not repeat its status or reason in the headline",
@@ -27,8 +27,8 @@ it("a matrix in which a lock failed a scenario is reported as finished, not pass
 });
 
 it("no line break separates a number from its unit or noun", () => {
-  expect(unbroken("39.3% of 6 windows (15 → 0), 794 (−21.3%)")).toBe(
+  expect(withNoBreakSpaces("39.3% of 6 windows (15 → 0), 794 (−21.3%)")).toBe(
     "39.3% of 6\u00a0windows (15\u00a0→\u00a00), 794 (−21.3%)",
   );
-  expect(unbroken("worker 12 did job 3 again")).toBe("worker\u00a012 did job\u00a03 again");
+  expect(withNoBreakSpaces("worker 12 did job 3 again")).toBe("worker\u00a012 did job\u00a03 again");
 });

@@ -1,20 +1,23 @@
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import {
-  columns,
-  createPaint,
+  createTerminalStyles,
   padEnd,
   padStart,
-  paragraph,
   renderTable,
+  terminalWidthOf,
   wrap,
+  wrapParagraph,
 } from "../../../../reports/terminal/text.ts";
 
 describe("terminalWidthOf", () => {
   it("terminalWidthOf counts wide characters as two columns, and ignores combining marks and colour codes", () => {
-    expect([columns("abc"), columns("日本"), columns("e\u0301"), columns("\u001b[31mred\u001b[39m")]).toEqual([
-      3, 4, 1, 3,
-    ]);
+    expect([
+      terminalWidthOf("abc"),
+      terminalWidthOf("日本"),
+      terminalWidthOf("e\u0301"),
+      terminalWidthOf("\u001b[31mred\u001b[39m"),
+    ]).toEqual([3, 4, 1, 3]);
   });
 });
 
@@ -24,7 +27,7 @@ describe("wrap", () => {
       fc.property(fc.array(fc.string({ unit: fc.constantFrom("a", "b", "日") }), { maxLength: 30 }), (words) => {
         const lines = wrap(words.join(" "), 20);
         expect(lines.join("").replaceAll(" ", "")).toBe(words.join(""));
-        expect(Math.max(...lines.map(columns))).toBeLessThanOrEqual(20);
+        expect(Math.max(...lines.map(terminalWidthOf))).toBeLessThanOrEqual(20);
       }),
     );
   });
@@ -35,7 +38,7 @@ it("padEnd and padStart pad by terminal columns, not by characters", () => {
 });
 
 it("a wrapped paragraph indents every line after the first", () => {
-  expect(paragraph("one two three four", 12, "  ", "- ")).toBe("- one two\n  three four");
+  expect(wrapParagraph("one two three four", 12, "  ", "- ")).toBe("- one two\n  three four");
 });
 
 describe("a terminal table", () => {
@@ -44,7 +47,7 @@ describe("a terminal table", () => {
     align: "lrt",
     rows: [["set-nx", "1,200", "a worker held the lock for longer than its lease"]],
   };
-  const lines = (width: number) => renderTable(table, createPaint(false), width).split("\n");
+  const lines = (width: number) => renderTable(table, createTerminalStyles(false), width).split("\n");
 
   it("a table wraps its text columns in a narrow terminal", () => {
     expect(lines(80)).toHaveLength(3);
@@ -60,7 +63,7 @@ describe("a terminal table", () => {
 
   it("a terminal table falls back to fewer columns only if wrapping is not enough", () => {
     const both = { ...table, narrow: { head: ["Lock"], align: "l", rows: [["short"]] } };
-    const render = (width: number) => renderTable(both, createPaint(false), width).split("\n");
+    const render = (width: number) => renderTable(both, createTerminalStyles(false), width).split("\n");
     expect(render(50)).toEqual(lines(50));
     expect(render(20)).toEqual(["Lock", "─────", "short"]);
   });

@@ -8,13 +8,13 @@ import { virtualOptions } from "../../../../../harness/app/virtual/options.ts";
 import { command as appCommand } from "../../../../../harness/cli/commands/app.ts";
 import { formatHelp } from "../../../../../harness/cli/help.ts";
 import { findSubjects } from "../../../../../harness/cli/init/subjects.ts";
-import { checkApp } from "../../../../../harness/commands/app/check.ts";
-import { MODES } from "../../../../../harness/commands/app/modes.ts";
+import { validateAppOptions } from "../../../../../harness/commands/app/check.ts";
+import { APP_RUN_MODES } from "../../../../../harness/commands/app/modes.ts";
 import { prepareApp } from "../../../../../harness/commands/app/prepare.ts";
-import { appTable } from "../../../../../harness/commands/app/request.ts";
+import { appOptionTable } from "../../../../../harness/commands/app/request.ts";
 import { commonOptions } from "../../../../../harness/commands/config/common-options.ts";
-import { appReplay } from "../../../../../harness/commands/replay/app.ts";
-import { flagName, fromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
+import { prepareAppReplay } from "../../../../../harness/commands/replay/app.ts";
+import { flagName, optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
 
 const cwd = mkdtempSync(join(tmpdir(), "holdfast-modes-"));
@@ -31,14 +31,15 @@ const effect = "sent (\\S+)";
 const scenario = "shop.scenario.mjs";
 
 const toTexts = (options) => Object.fromEntries(Object.entries(options).map(([key, text]) => [key, [text]]));
-const resolve = (options, ...more) => resolveOptions(appTable, [fromFlags(toTexts(options)), ...more]);
+const resolve = (options, ...more) =>
+  resolveOptions(appOptionTable, [optionSourceFromFlags(toTexts(options)), ...more]);
 const dryRun = async (options, command = node) =>
   JSON.parse((await prepareApp(resolve(options), command, context)).planText());
 
 /** Empty: the command line is accepted. */
 async function findRefusal(options, command = node) {
   try {
-    await checkApp(resolve(options), command, context);
+    await validateAppOptions(resolve(options), command, context);
     return "";
   } catch (error) {
     if (error instanceof UsageError && error.exitCode === 64) return error.message;
@@ -108,7 +109,7 @@ test("every option of harness app has a sample value in this test", () => {
   expect(Object.keys(SAMPLES).toSorted()).toEqual(Object.keys({ ...appOptions, ...virtualOptions }).toSorted());
 });
 
-describe.each(MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
+describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
   test("harness app --dry-run shows the selected mode with its defaults and faults", async () => {
     expect(await dryRun(withQueue(mode))).toMatchObject({
       mode: name,
@@ -219,13 +220,15 @@ test.each([
 
 test("search options in environment variables are accepted by a run without a search", async () => {
   const variable = { kind: "environment", nameOf: () => "HARNESS_TIME", texts: { time: ["5s"] } };
-  expect((await checkApp(resolve({ effect }, variable), node, context)).mode.name).toBe("jobs on real processes");
+  expect((await validateAppOptions(resolve({ effect }, variable), node, context)).mode.name).toBe(
+    "jobs on real processes",
+  );
 });
 
 async function storePlan(options, command, change = (plan) => plan) {
   const folder = join(cwd, "harness-results", "latest");
   mkdirSync(folder, { recursive: true });
-  const { plan } = await checkApp(resolve(options), command, context);
+  const { plan } = await validateAppOptions(resolve(options), command, context);
   writeFileSync(join(folder, "plan.json"), JSON.stringify(change(plan)));
   return join(folder, "plan.json");
 }
@@ -233,7 +236,7 @@ async function storePlan(options, command, change = (plan) => plan) {
 test("an older plan without --effect-http replays with {effects} as an empty string", async () => {
   const given = { options: toTexts({ effect, env: "MAIL={effects}/send" }), command: [...node, "--to={effects}"] };
   const path = await storePlan({ effect }, node, (plan) => ({ ...plan, given }));
-  const { planText } = await appReplay(path, resolveOptions(commonOptions, []), context);
+  const { planText } = await prepareAppReplay(path, resolveOptions(commonOptions, []), context);
   expect(JSON.parse(planText())).toMatchObject({ env: { MAIL: "/send" }, command: [...node, "--to="] });
 });
 

@@ -3,12 +3,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { convergeOptionTable, makeConvergeRequest } from "../../../../../harness/commands/converge/request.ts";
-import { fromFlags, type OptionSource, resolveOptions } from "../../../../../harness/core/config/option.ts";
+import { type OptionSource, optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 
 /** A run with these flags, beside a configuration file. */
 function request(flags: OptionSource["texts"], inFile: OptionSource["texts"] = {}) {
   const file: OptionSource = { kind: "file", nameOf: (key) => `harness.config.ts: converge.${key}`, texts: inFile };
-  const options = resolveOptions(convergeOptionTable, [fromFlags({ seed: ["1"], ...flags }), file]);
+  const options = resolveOptions(convergeOptionTable, [optionSourceFromFlags({ seed: ["1"], ...flags }), file]);
   return makeConvergeRequest(options, { cwd: tmpdir(), argv: [], file: undefined });
 }
 
@@ -60,7 +60,7 @@ test("two CRDT modules with the same name are told apart by their paths, and a m
     writeFileSync(join(cwd, folder, "crdt.mjs"), "export const createAdapter = () => ({});");
   }
   const crdt = ["./one/crdt.mjs", "./two/crdt.mjs", "pn-counter", "pn-counter"];
-  const options = resolveOptions(convergeOptionTable, [fromFlags({ seed: ["1"], crdt })]);
+  const options = resolveOptions(convergeOptionTable, [optionSourceFromFlags({ seed: ["1"], crdt })]);
   const { plan } = await makeConvergeRequest(options, { cwd, argv: [], file: undefined });
   expect(plan.crdts.map(({ name }) => name)).toEqual(["./one/crdt.mjs", "./two/crdt.mjs", "pn-counter"]);
 });

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { prepareThread } from "../../../../../harness/simulation/node/replace-globals.ts";
 
-const { subjectOf } = await import("../../../../../harness/commands/explore/explore.ts");
+const { prepareLockForSearch } = await import("../../../../../harness/commands/explore/explore.ts");
 const { findMatrixLocks } = await import("../../../../../harness/commands/workloads.ts");
-const subject = await subjectOf((await findMatrixLocks(["set-nx"], "."))[0]);
+const subject = await prepareLockForSearch((await findMatrixLocks(["set-nx"], "."))[0]);
 // Every test file runs in a process of its own, so that this harms no other.
 await prepareThread();
 const { planOfSchedule } = await import("../../../../../harness/lock/explore/play.ts");

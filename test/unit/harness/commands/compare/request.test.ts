@@ -2,9 +2,13 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { readSide, sameOption, splitWords } from "../../../../../harness/commands/compare/request.ts";
-import { orderOf } from "../../../../../harness/commands/compare/run.ts";
-import { differencesOf, refusal } from "../../../../../reports/compare/compare.ts";
+import {
+  isSameOptionValue,
+  parseBaseOrHeadArgument,
+  splitShellWords,
+} from "../../../../../harness/commands/compare/request.ts";
+import { baseHeadRunOrder } from "../../../../../harness/commands/compare/run.ts";
+import { explainWhyNotComparable, listRunSettingDifferences } from "../../../../../reports/compare/compare.ts";
 import { lockResult } from "../../../../fixtures/results/lock-result.ts";
 
 let cwd: string;
@@ -16,7 +20,7 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(cwd, { recursive: true, force: true }));
 
-const side = (text: string, common?: string) => readSide(text, common, cwd);
+const side = (text: string, common?: string) => parseBaseOrHeadArgument(text, common, cwd);
 
 describe("a BASE or HEAD argument of compare --run", () => {
   it("the base or head of compare --run can be quoted options, for harness lock by default", () => {
@@ -70,16 +74,17 @@ it("two stored results may be compared if they have the same rate, in whatever u
     const result = lockResult();
     return { ...result, config: { ...result.config, rate } };
   };
-  const refused = (rate: string) => refusal(differencesOf(ran("1200/min"), ran(rate), sameOption));
+  const refused = (rate: string) =>
+    explainWhyNotComparable(listRunSettingDifferences(ran("1200/min"), ran(rate), isSameOptionValue));
   expect(refused("1200")).toBeUndefined();
   expect(refused("1201")).toContain("rate: 1200/min vs. 1201");
 });
 
 it("compare --run alternates base and head in ABBA order", () => {
-  expect([1, 2, 3].map((number) => orderOf(number)[0])).toEqual(["base", "head", "base"]);
+  expect([1, 2, 3].map((number) => baseHeadRunOrder(number)[0])).toEqual(["base", "head", "base"]);
 });
 
-describe("splitWords", () => {
+describe("splitShellWords", () => {
   it.each([
     ["", []],
     ["  --rate   600 ", ["--rate", "600"]],
@@ -87,10 +92,10 @@ describe("splitWords", () => {
     ["a\\ b '' \"\"", ["a b", "", ""]],
     [`--faults "latency(delay=3ms), jitter(base='1ms')"`, ["--faults", "latency(delay=3ms), jitter(base='1ms')"]],
   ])("the command line %j is split into words as a shell would split it", (text, words) => {
-    expect(splitWords(text)).toEqual(words);
+    expect(splitShellWords(text)).toEqual(words);
   });
 
   it("splitting a command line into words throws for an unclosed quote", () => {
-    expect(() => splitWords("--lock 'a")).toThrow("is not closed");
+    expect(() => splitShellWords("--lock 'a")).toThrow("is not closed");
   });
 });

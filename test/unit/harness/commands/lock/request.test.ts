@@ -1,11 +1,11 @@
 import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
-import { lockTable, makeLockRequest } from "../../../../../harness/commands/lock/request.ts";
-import { fromFlags, type OptionSource, resolveOptions } from "../../../../../harness/core/config/option.ts";
+import { lockOptionTable, makeLockRequest } from "../../../../../harness/commands/lock/request.ts";
+import { type OptionSource, optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { orderArmRounds } from "../../../../../harness/lock/run/planned-rounds.ts";
 
 const request = (flags: OptionSource["texts"] = {}) =>
-  makeLockRequest(resolveOptions(lockTable, [fromFlags({ seed: ["1"], ...flags })]), {
+  makeLockRequest(resolveOptions(lockOptionTable, [optionSourceFromFlags({ seed: ["1"], ...flags })]), {
     cwd: tmpdir(),
     argv: ["lock"],
     file: undefined,

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { focusOnDefect, outcomeOf } from "../../../../../harness/commands/replay/defect.ts";
+import { describeDefectReplay, putReplayedDefectFirst } from "../../../../../harness/commands/replay/defect.ts";
 import type { LockPlan } from "../../../../../harness/contracts/lock-plan.ts";
 import { NO_BASELINE_MESSAGE } from "../../../../../harness/lock/result/status.ts";
 import type { LockResult } from "../../../../../harness/results/lock-schema.ts";
-import { headline } from "../../../../../reports/summary/lock.ts";
+import { lockRunHeadline } from "../../../../../reports/summary/lock.ts";
 import { lockResult, overlapFinding } from "../../../../fixtures/results/lock-result.ts";
 
 const defect = { tag: "ownership: deleted", title: "A worker deleted the lock of another worker", inherent: false };
@@ -11,18 +11,20 @@ const unknown: LockResult = { ...lockResult(), status: "unknown", statusReason: 
 
 test("a replay's headline names the replayed defect", () => {
   const findings = ["extended", "deleted"].map((kind) => ({ ...overlapFinding(), check: "ownership", class: kind }));
-  expect(headline(focusOnDefect({ ...unknown, status: "failed", findings }, defect))).toMatch(/^A worker deleted/);
+  expect(lockRunHeadline(putReplayedDefectFirst({ ...unknown, status: "failed", findings }, defect))).toMatch(
+    /^A worker deleted/,
+  );
 });
 
 test("a replay's verdict does not ask for a baseline, but keeps other reasons for UNKNOWN", () => {
-  expect(focusOnDefect(unknown, defect).statusReason).not.toContain("baseline");
-  expect(focusOnDefect({ ...unknown, statusReason: "Redis died." }, defect).statusReason).toBe("Redis died.");
+  expect(putReplayedDefectFirst(unknown, defect).statusReason).not.toContain("baseline");
+  expect(putReplayedDefectFirst({ ...unknown, statusReason: "Redis died." }, defect).statusReason).toBe("Redis died.");
 });
 
 test("a rerun is not suggested if the lock never sent the fault's trigger command", () => {
   const plan = { rounds: [{ faults: [{ id: "f1", trigger: { kind: "on", event: "command" } }] }] };
   const said = (injectedAtMs: number | null) =>
-    outcomeOf(
+    describeDefectReplay(
       defect,
       { ...unknown, faults: [{ ...unknown.faults[0]!, id: "f1", injectedAtMs }] },
       plan as unknown as LockPlan,

@@ -1,27 +1,27 @@
 import { expect, test } from "vitest";
 import {
-  duration,
+  durationParser,
   flag,
   flagText,
-  fromEnvironment,
-  fromFlags,
+  integerParser,
   listOption,
   type OptionSource,
   oneOf,
   option,
+  optionEnvVariableName,
+  optionSourceFromEnv,
+  optionSourceFromFlags,
   resolveOptions,
   splitList,
-  text,
-  variableName,
-  whole,
+  stringParser,
 } from "../../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
 
 const group = "Test";
 const table = {
-  workers: option({ group, summary: "Workers", type: whole({ max: 64 }), default: "4" }),
-  commandTimeout: option({ group, summary: "Timeout", type: duration(), whenAbsent: "none" }),
-  lock: listOption({ group, summary: "Locks", type: text("NAME"), default: ["set-nx"] }),
+  workers: option({ group, summary: "Workers", type: integerParser({ max: 64 }), default: "4" }),
+  commandTimeout: option({ group, summary: "Timeout", type: durationParser(), whenAbsent: "none" }),
+  lock: listOption({ group, summary: "Locks", type: stringParser("NAME"), default: ["set-nx"] }),
   ack: option({ group, summary: "Ack", type: oneOf("inside", "after"), default: "inside" }),
   quiet: flag({ group, summary: "Quiet" }),
   color: flag({ group, summary: "Colour", default: "true" }),
@@ -35,7 +35,11 @@ const file: OptionSource = {
 
 test("a flag overrides the environment, the configuration file and the default, and each value records its origin", () => {
   const environment = { HARNESS_WORKERS: "5", HARNESS_COMMAND_TIMEOUT: "2s", HARNESS_LOCK: "a, b(c=1, d=2)" };
-  const resolved = resolveOptions(table, [fromFlags({ workers: ["8"] }), fromEnvironment(table, environment), file]);
+  const resolved = resolveOptions(table, [
+    optionSourceFromFlags({ workers: ["8"] }),
+    optionSourceFromEnv(table, environment),
+    file,
+  ]);
   expect(resolved.values).toEqual({
     workers: 8,
     commandTimeout: 2_000,
@@ -52,10 +56,10 @@ test("a flag overrides the environment, the configuration file and the default, 
 
 test("a repeatable option takes comma lists everywhere, unless its values hold commas of their own", () => {
   const whole = {
-    faults: listOption({ group, summary: "Faults", type: text("PLAN"), split: false }),
+    faults: listOption({ group, summary: "Faults", type: stringParser("PLAN"), split: false }),
     lock: table.lock,
   };
-  const flags = fromFlags({ faults: ["a(b=1), c", "d"], lock: ["a,b", "c(d=1, e=2)"] });
+  const flags = optionSourceFromFlags({ faults: ["a(b=1), c", "d"], lock: ["a,b", "c(d=1, e=2)"] });
   expect(resolveOptions(whole, [flags]).values).toEqual({
     faults: ["a(b=1), c", "d"],
     lock: ["a", "b", "c(d=1, e=2)"],
@@ -63,16 +67,16 @@ test("a repeatable option takes comma lists everywhere, unless its values hold c
 });
 
 test("an empty HARNESS_* environment variable leaves its option at the default", () => {
-  expect(resolveOptions(table, [fromEnvironment(table, { HARNESS_WORKERS: " " })]).values.workers).toBe(4);
+  expect(resolveOptions(table, [optionSourceFromEnv(table, { HARNESS_WORKERS: " " })]).values.workers).toBe(4);
 });
 
 test.each([
-  [fromFlags({ workers: ["0"] }), "--workers 0: 0 is too small: the minimum is 1."],
-  [fromFlags({ workers: ["4", "5"] }), "--workers 4 5: it was given 2 times: 4 and 5."],
-  [fromFlags({ ack: ["insdie"] }), '--ack insdie: "insdie" is not a valid choice. Did you mean "inside"?'],
-  [fromEnvironment(table, { HARNESS_COMMAND_TIMEOUT: "15" }), 'HARNESS_COMMAND_TIMEOUT 15: "15" has no unit'],
+  [optionSourceFromFlags({ workers: ["0"] }), "--workers 0: 0 is too small: the minimum is 1."],
+  [optionSourceFromFlags({ workers: ["4", "5"] }), "--workers 4 5: it was given 2 times: 4 and 5."],
+  [optionSourceFromFlags({ ack: ["insdie"] }), '--ack insdie: "insdie" is not a valid choice. Did you mean "inside"?'],
+  [optionSourceFromEnv(table, { HARNESS_COMMAND_TIMEOUT: "15" }), 'HARNESS_COMMAND_TIMEOUT 15: "15" has no unit'],
   [{ ...file, texts: { commandTimeout: ["0s"] } }, "harness.config.ts: lock.commandTimeout 0s: 0s is too short"],
-  [fromEnvironment(table, { HARNESS_QUIET: "perhaps" }), '"perhaps" is neither true nor false'],
+  [optionSourceFromEnv(table, { HARNESS_QUIET: "perhaps" }), '"perhaps" is neither true nor false'],
 ])("the error for an invalid option value names its source", (source, message) => {
   expect(() => resolveOptions(table, [source as OptionSource])).toThrow(message as string);
   expect(() => resolveOptions(table, [source as OptionSource])).toThrow(UsageError);
@@ -81,7 +85,7 @@ test.each([
 test("flag and environment variable names are derived from the option's key", () => {
   expect(flagText("commandTimeout", table.commandTimeout)).toBe("--command-timeout");
   expect(flagText("color", table.color)).toBe("--no-color");
-  expect(variableName("commandTimeout")).toBe("HARNESS_COMMAND_TIMEOUT");
+  expect(optionEnvVariableName("commandTimeout")).toBe("HARNESS_COMMAND_TIMEOUT");
 });
 
 test("splitList splits only at commas outside parentheses", () => {

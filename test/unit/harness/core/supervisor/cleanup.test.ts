@@ -2,8 +2,8 @@ import { describe, expect, it } from "vitest";
 import {
   type CleanupSystem,
   cleanUp,
-  emptyRegister,
-  updateRegister,
+  emptyCleanupRegistry,
+  updateCleanupRegistry,
 } from "../../../../../harness/core/supervisor/cleanup.ts";
 
 /** A system of processes that only exist in a map, from process id to start time. */
@@ -29,7 +29,7 @@ function fakeSystem(running: Map<number, string>, overrides: Partial<CleanupSyst
 
 describe("cleanUp", () => {
   it("cleanup sends SIGCONT and SIGKILL, then runs commands, then removes folders", async () => {
-    const register = emptyRegister();
+    const register = emptyCleanupRegistry();
     register.processes.set(7, { pid: 7, startTime: "a" });
     register.commands.set("", ["umount", "/tmp/x"]);
     register.folders.add("/tmp/x");
@@ -39,7 +39,7 @@ describe("cleanUp", () => {
   });
 
   it("cleanup spares a new process that reuses a registered PID", async () => {
-    const register = emptyRegister();
+    const register = emptyCleanupRegistry();
     register.processes.set(7, { pid: 7, startTime: "a" });
     const running = new Map([[7, "later"]]);
     const { system, calls } = fakeSystem(running);
@@ -58,13 +58,13 @@ describe("cleanUp", () => {
         return running.has(9) ? [{ pid: 9, startTime: "b" }] : [];
       },
     });
-    expect((await cleanUp(emptyRegister(), system, 3)).killed).toEqual([9]);
+    expect((await cleanUp(emptyCleanupRegistry(), system, 3)).killed).toEqual([9]);
     expect(calls).toEqual(["SIGCONT 9", "SIGKILL 9"]);
     expect(looks).toBe(5);
   });
 
   it("cleanup reports failed steps and continues with the rest", async () => {
-    const register = emptyRegister();
+    const register = emptyCleanupRegistry();
     register.processes.set(7, { pid: 7, startTime: "a" });
     register.commands.set("", ["false"]);
     register.folders.add("/tmp/stuck").add("/tmp/gone").add("/tmp/there");
@@ -89,26 +89,26 @@ describe("cleanUp", () => {
 });
 
 it("processes, folders and commands can be registered for cleanup, and unregistered", () => {
-  const register = emptyRegister();
-  updateRegister(register, { type: "own", pid: 7, startTime: "first" });
-  updateRegister(register, { type: "own", pid: 8, startTime: "x" });
-  updateRegister(register, { type: "own-folder", path: "/tmp/a" });
-  updateRegister(register, { type: "own-folder", path: "/tmp/b" });
-  updateRegister(register, { type: "own-command", command: ["docker", "rm", "x"] });
-  updateRegister(register, { type: "own-command", command: ["umount", "y"] });
+  const register = emptyCleanupRegistry();
+  updateCleanupRegistry(register, { type: "own", pid: 7, startTime: "first" });
+  updateCleanupRegistry(register, { type: "own", pid: 8, startTime: "x" });
+  updateCleanupRegistry(register, { type: "own-folder", path: "/tmp/a" });
+  updateCleanupRegistry(register, { type: "own-folder", path: "/tmp/b" });
+  updateCleanupRegistry(register, { type: "own-command", command: ["docker", "rm", "x"] });
+  updateCleanupRegistry(register, { type: "own-command", command: ["umount", "y"] });
   expect([...register.processes.keys()]).toEqual([7, 8]);
 
-  updateRegister(register, { type: "disown", pid: 8 });
-  updateRegister(register, { type: "disown-folder", path: "/tmp/a" });
-  updateRegister(register, { type: "disown-command", command: ["docker", "rm", "x"] });
+  updateCleanupRegistry(register, { type: "disown", pid: 8 });
+  updateCleanupRegistry(register, { type: "disown-folder", path: "/tmp/a" });
+  updateCleanupRegistry(register, { type: "disown-command", command: ["docker", "rm", "x"] });
   expect([...register.processes.values()]).toEqual([{ pid: 7, startTime: "first" }]);
   expect([...register.folders]).toEqual(["/tmp/b"]);
   expect([...register.commands.values()]).toEqual([["umount", "y"]]);
 });
 
 it("a reused PID is registered for cleanup with its latest start time", () => {
-  const register = emptyRegister();
-  updateRegister(register, { type: "own", pid: 7, startTime: "first" });
-  updateRegister(register, { type: "own", pid: 7, startTime: "second" });
+  const register = emptyCleanupRegistry();
+  updateCleanupRegistry(register, { type: "own", pid: 7, startTime: "first" });
+  updateCleanupRegistry(register, { type: "own", pid: 7, startTime: "second" });
   expect(register.processes.get(7)).toEqual({ pid: 7, startTime: "second" });
 });

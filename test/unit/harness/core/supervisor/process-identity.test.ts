@@ -2,10 +2,10 @@ import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { describe, expect, it, test } from "vitest";
 import {
-  identify,
+  identifyProcess,
   isAlive,
-  killGroupOf,
-  markedProcesses,
+  killProcessGroup,
+  listProcessesOfRun,
   parseProcStat,
   parsePs,
   RUN_ID_VARIABLE,
@@ -49,7 +49,7 @@ describe.each(["linux", "darwin"] as const)("identify, as on %s", (platform) => 
     "the start time distinguishes processes with the same PID",
     async () => {
       const child = spawn("sleep", ["60"]);
-      const identity = identify(child.pid!, platform);
+      const identity = identifyProcess(child.pid!, platform);
       expect(identity).toBeDefined();
       expect(isAlive(identity!, platform)).toBe(true);
       expect(isAlive({ pid: identity!.pid, startTime: "another time" }, platform)).toBe(false);
@@ -57,7 +57,7 @@ describe.each(["linux", "darwin"] as const)("identify, as on %s", (platform) => 
       child.kill("SIGKILL");
       await once(child, "exit");
       expect(isAlive(identity!, platform)).toBe(false);
-      expect(identify(child.pid!, platform)).toBeUndefined();
+      expect(identifyProcess(child.pid!, platform)).toBeUndefined();
     },
   );
 });
@@ -70,12 +70,12 @@ it.runIf(process.platform === "linux")(
     const children = [start(runId), start(`${runId}0`)];
     try {
       await Promise.all(children.map((child) => once(child, "spawn")));
-      expect(markedProcesses(runId).map(({ pid }) => pid)).toEqual([children[0]!.pid]);
+      expect(listProcessesOfRun(runId).map(({ pid }) => pid)).toEqual([children[0]!.pid]);
     } finally {
       for (const child of children) child.kill("SIGKILL");
     }
     await Promise.all(children.map((child) => child.exitCode ?? child.signalCode ?? once(child, "exit")));
-    expect(markedProcesses(runId)).toEqual([]);
+    expect(listProcessesOfRun(runId)).toEqual([]);
   },
 );
 
@@ -89,7 +89,7 @@ it.runIf(canMark)("the scan for a run's processes finds an orphaned daemon with 
   const later = spawn("sleep", ["60"]);
   try {
     if (shell.exitCode === null) await once(shell, "exit");
-    expect(markedProcesses(runId).map(({ pid }) => pid)).toEqual([Number(line)]);
+    expect(listProcessesOfRun(runId).map(({ pid }) => pid)).toEqual([Number(line)]);
   } finally {
     later.kill("SIGKILL");
     process.kill(Number(line), "SIGKILL");
@@ -105,19 +105,19 @@ async function startGroup(): Promise<{ leader: ChildProcess; member: number }> {
 }
 
 async function untilGone(...pids: number[]): Promise<void> {
-  while (pids.some((pid) => identify(pid))) await new Promise((resolve) => setTimeout(resolve, 5));
+  while (pids.some((pid) => identifyProcess(pid))) await new Promise((resolve) => setTimeout(resolve, 5));
 }
 
 test("a process that reuses an exited process's PID is not signalled, nor is its group", async () => {
   const { leader, member } = await startGroup();
-  const identity = identify(leader.pid!)!;
+  const identity = identifyProcess(leader.pid!)!;
 
   signalProcess({ ...identity, startTime: "earlier" }, "SIGKILL");
-  killGroupOf({ pid: leader.pid, exitCode: 0, signalCode: null } as ChildProcess);
-  killGroupOf({ pid: leader.pid, exitCode: null, signalCode: "SIGKILL" } as ChildProcess);
+  killProcessGroup({ pid: leader.pid, exitCode: 0, signalCode: null } as ChildProcess);
+  killProcessGroup({ pid: leader.pid, exitCode: null, signalCode: "SIGKILL" } as ChildProcess);
   leader.stdin!.write("alive\n");
   expect(String((await once(leader.stdout!, "data"))[0])).toBe("alive\n");
-  expect(identify(member)).toBeDefined();
+  expect(identifyProcess(member)).toBeDefined();
 
   signalProcess(identity, "SIGKILL");
   await untilGone(leader.pid!, member);
@@ -125,6 +125,6 @@ test("a process that reuses an exited process's PID is not signalled, nor is its
 
 test("killing a running child also kills its whole process group", async () => {
   const { leader, member } = await startGroup();
-  killGroupOf(leader);
+  killProcessGroup(leader);
   await untilGone(leader.pid!, member);
 });

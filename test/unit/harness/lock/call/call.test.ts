@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { addCall } from "../../../../../harness/commands/workloads.ts";
+import { applyCallOptionToLocks } from "../../../../../harness/commands/workloads.ts";
 import { createAdapterFromCall } from "../../../../../harness/lock/call/call.ts";
 
 const context = { nodes: [], keyPrefix: "run:", clock: Date, options: {} };
@@ -100,8 +100,8 @@ test("a module's own `redis` export takes precedence over the supplied client", 
 test("--call applies to lock files, but not to built-in locks", () => {
   const call = "f(name, work)";
   const own = "./b.js(call=g(name, work))";
-  expect(addCall(["set-nx", "./a.js", own], call, {})).toEqual(["set-nx", `./a.js(call=${call})`, own]);
-  expect(() => addCall(["set-nx"], call, {})).toThrow("it needs the file of your lock");
+  expect(applyCallOptionToLocks(["set-nx", "./a.js", own], call, {})).toEqual(["set-nx", `./a.js(call=${call})`, own]);
+  expect(() => applyCallOptionToLocks(["set-nx"], call, {})).toThrow("it needs the file of your lock");
   const origins = { call: { kind: "file", detail: "" }, lock: { kind: "flag", detail: "" } } as const;
-  expect(addCall(["./adapter.js"], call, origins)).toEqual(["./adapter.js"]);
+  expect(applyCallOptionToLocks(["./adapter.js"], call, origins)).toEqual(["./adapter.js"]);
 });

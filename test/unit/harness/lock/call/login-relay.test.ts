@@ -1,7 +1,11 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
-import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../../../../harness/core/supervisor/parent.ts";
+import {
+  makeSupervisedTempFolder,
+  type Supervisor,
+  startSupervisor,
+} from "../../../../../harness/core/supervisor/parent.ts";
 import { startLoginRelay } from "../../../../../harness/lock/call/login-relay.ts";
 import { encodeRequest } from "../../../../../harness/redis/encode-request.ts";
 import { findRedis } from "../../../../../harness/redis/find.ts";
@@ -12,7 +16,7 @@ let supervisor: Supervisor;
 let server: RedisServer;
 beforeAll(async () => {
   supervisor = await startSupervisor({ runId: `test-relay-${process.pid}` });
-  const folder = makeOwnedFolder(supervisor);
+  const folder = makeSupervisedTempFolder(supervisor);
   server = await startRedisServer({
     redis: await findRedis(),
     supervisor,

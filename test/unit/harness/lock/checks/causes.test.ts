@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { causesOf, listStderr } from "../../../../../reports/evidence/describe.ts";
+import { groupFindingsByCause, listStderr } from "../../../../../reports/evidence/describe.ts";
 import { command, execution, fault, worker } from "./hand-written.ts";
 import { about } from "./rules/rule.ts";
 
@@ -33,7 +33,7 @@ test("a finding shows what its own worker had written to stderr", () => {
     wrote(52, 1, "  ConnectionError"),
     wrote(15_000, 1, "later"),
   ];
-  const [cause] = causesOf(about(/hang/).found([hangs, lines], { real: true }));
+  const [cause] = groupFindingsByCause(about(/hang/).found([hangs, lines], { real: true }));
   expect(
     listStderr(cause)
       .slice(1)

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { subjectOf } from "../../../../../harness/commands/explore/explore.ts";
+import { prepareLockForSearch } from "../../../../../harness/commands/explore/explore.ts";
 import { findMatrixLocks } from "../../../../../harness/commands/workloads.ts";
 import { COMMAND_FAULTS, LOCK_SEARCH_FAULTS, SEARCH_FAULTS } from "../../../../../harness/contracts/command-fault.ts";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
@@ -22,7 +22,7 @@ test("a fault's description names only commands that the lock has sent", () => {
 test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
   "all targeted schedules of %s can be planned, and they cover the faults that simulations inject",
   async (name) => {
-    const subject = await subjectOf((await findMatrixLocks([name], "."))[0]);
+    const subject = await prepareLockForSearch((await findMatrixLocks([name], "."))[0]);
     const commands = [0, 1, 400, 2_520].map((atMs) => ({ name: atMs === 0 ? "SET" : "EVAL", atMs }));
     const aimed = [
       ...targetedSchedules({ worker: 1, commands, longestTtlMs: 0 }, contentionSchedule(subject.lock), subject.lock),

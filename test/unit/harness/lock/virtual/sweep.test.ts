@@ -12,7 +12,7 @@ const { nextStep, shortestRoundMs } = await import("../../../../../harness/lock/
 const { assembleSweep } = await import("../../../../../harness/results/sweep.ts");
 const { compareResults } = await import("../../../../../reports/compare/compare.ts");
 const { documentOf } = await import("../../../../../reports/documents/registry.ts");
-const { headline } = await import("../../../../../reports/summary/lock.ts");
+const { lockRunHeadline } = await import("../../../../../reports/summary/lock.ts");
 const { loadWorkload } = await import("../../../../fixtures/workloads/load-workload.ts");
 const { planOf } = await import("../checks/hand-written.ts");
 const { meta } = await import("../result/meta.ts");
@@ -85,7 +85,7 @@ test.each([
 
 test("a rate sweep's report gives the highest sustained rate, and the lock as the bottleneck", () => {
   const held = `${slower.sweep!.knees![0]!.heldPerSecond}/s`;
-  expect(headline(slower)).toBe(`Highest sustained rate: ${held} with slow.`);
+  expect(lockRunHeadline(slower)).toBe(`Highest sustained rate: ${held} with slow.`);
   expect(documentOf(slower).figures!.rows).toEqual([["slow", held, expect.any(String), "lock"]]);
 });
 
@@ -102,7 +102,7 @@ test("the lock is not named as the bottleneck if the machine is busy, or the bas
     "rate",
     points.map((point) => ({ ...point, machine: machine(0.95) })),
   );
-  expect(headline({ ...slower, sweep: busy })).toContain("with the machine at its limit");
+  expect(lockRunHeadline({ ...slower, sweep: busy })).toContain("with the machine at its limit");
   const baseline = points.map((point) => ({ ...point, name: "none", role: "control" as const }));
   expect(notesOf([...points, ...baseline])).toContain(
     "the harness was the bottleneck: without a lock, the backlog grew at",

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { excerptOf } from "../../../../../harness/simulation/explore/excerpt.ts";
-import { joinEntries } from "../../../../../harness/traffic/join-entries.ts";
+import { mergeRelatedTimelineEntries } from "../../../../../harness/traffic/join-entries.ts";
 import { timelineText } from "../../../../../reports/documents/simulation.ts";
 
 const entry = (atMs, process, kind, text) => ({ atMs, process, kind, text });
@@ -17,7 +17,7 @@ const linesOf = (entries) =>
     .trimEnd()
     .split("\n")
     .map((line) => line.slice(28));
-const shown = (entries) => linesOf(excerptOf(joinEntries(entries)));
+const shown = (entries) => linesOf(excerptOf(mergeRelatedTimelineEntries(entries)));
 
 const transaction = (atMs, n) => [
   ...asked(atMs, "MULTI", "OK"),
@@ -122,7 +122,7 @@ test("of the polls after a fault on their key, only the first is shown", () => {
 
 test("nothing from outside the span of the violation is shown", () => {
   const [before, after] = [1, 500].map((atMs) => entry(atMs, "a-1", "life", "is told to end"));
-  const entries = joinEntries([before, ...asked(100, "INCR n", "2"), after, violation]);
+  const entries = mergeRelatedTimelineEntries([before, ...asked(100, "INCR n", "2"), after, violation]);
   const excerpt = excerptOf(entries, { span: { fromMs: 50, untilMs: 499 } });
   expect(linesOf(excerpt)).toEqual(["INCR n → 2", "✗ it counts once"]);
   expect(excerpt.map(({ skipped }) => skipped)).toEqual([1, 1]);
@@ -141,7 +141,7 @@ test("a complaint that comes again and again is shown twice, and of a printed st
 });
 
 const terminated = (...between) =>
-  joinEntries([
+  mergeRelatedTimelineEntries([
     { ...entry(5, "a-1", "fault", "INCR n: got SIGTERM"), isWithCommand: true },
     ...between,
     { ...sent(between.at(-1).atMs, "INCR n"), fault: "got SIGTERM" },

@@ -3,7 +3,7 @@ import type { Finding } from "../../../../../../harness/contracts/check.ts";
 import type { HistoryEvent } from "../../../../../../harness/contracts/history.ts";
 import type { LockPlan } from "../../../../../../harness/contracts/lock-plan.ts";
 import { type JudgeOptions, judgeLock } from "../../../../../../harness/lock/judge.ts";
-import { tagOf } from "../../../../../../harness/results/causes.ts";
+import { findingTag } from "../../../../../../harness/results/causes.ts";
 import { milestone, runOf, worker } from "../hand-written.ts";
 
 export type History = readonly (HistoryEvent | false | undefined | History)[];
@@ -35,7 +35,9 @@ export function about(topic: RegExp, usual: Setting = {}) {
     const all = { ...usual, ...setting, lock: { ...usual.lock, ...setting.lock } };
     const { findings, warnings, limits, checkErrors } = judge(history, all);
     expect(checkErrors).toEqual([]);
-    return [...findings, ...warnings, ...limits].filter((one) => topic.test(one.property!) || topic.test(tagOf(one)));
+    return [...findings, ...warnings, ...limits].filter(
+      (one) => topic.test(one.property!) || topic.test(findingTag(one)),
+    );
   };
   const label = ({ kind, limit, class: name }: Finding) => (kind === "violation" ? name : `${limit ?? kind}: ${name}`);
   return {
