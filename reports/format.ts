@@ -76,7 +76,7 @@ export function formatPercent(share: number | null | undefined): string {
   return `${trimZeros(percent.toFixed(digits))}%`;
 }
 
-/** A relative change with its sign: -0.017 -> "−1.7 %". From a factor of ten on, as a ratio: "2,600 times", "1/40". */
+/** A relative change with its sign: -0.017 -> "−1.7%". From a factor of ten on, as a ratio: "2,600 times", "1/40". */
 export function formatChange(ratioMinusOne: number): string {
   const ratio = 1 + ratioMinusOne;
   const rounded = (factor: number) => formatNumber(Number(factor.toPrecision(2)));
@@ -162,7 +162,7 @@ export function escapeXml(text: string): string {
   return escapeHtml(text.replace(invisible, (c) => (/[\n\t]/.test(c) ? c : escapeAndTruncate(c))));
 }
 
-/** Prevents a line break between a number and its unit or noun: "39.3 %", "4 cells", "worker 1". */
+/** Prevents a line break between a number and its unit or noun: "39.3 ms", "4 cells", "worker 1". */
 export function withNoBreakSpaces(text: string): string {
   return text
     .replace(/\b(worker|job|round|node) (?=\d)/gi, "$1\u00a0")

@@ -4,7 +4,7 @@ import wrapAnsi from "wrap-ansi";
 export interface ProgressState {
   /** The current activity for the progress line, such as `round 2 of 3, set-nx`. */
   phase: string;
-  /** Progress that is not measured in time, such as `12 % of about 40,000 schedules`. */
+  /** Progress that is not measured in time, such as `12% of about 40,000 schedules`. */
   done?: string | undefined;
   /** The number of schedules run so far, which an agent reports to its coordinator. */
   schedules?: number | undefined;

@@ -205,7 +205,7 @@ function progressOf(progress: ConvergeProgress, elapsedMs: number): ProgressStat
   };
 }
 
-/** The progress of an exhaustive search: `12 % of about 1,234,000 schedules`. */
+/** The progress of an exhaustive search: `12% of about 1,234,000 schedules`. */
 function formatExhaustiveProgress(schedules: number, about: number): string {
   const percent = about > 0 ? Math.floor((schedules / about) * 100) : 0;
   const count = about < 1e9 ? Number(about.toPrecision(2)).toLocaleString("en") : about.toExponential(0);
