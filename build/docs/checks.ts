@@ -1,6 +1,6 @@
 import { ORACLES } from "../../harness/converge/oracles/registry.ts";
 import { propertyOfOracle } from "../../harness/converge/properties.ts";
-import { checkers } from "../../harness/lock/checks/registry.ts";
+import { lockCheckers } from "../../harness/lock/checks/registry.ts";
 import { propertyDisplayName } from "../../reports/summary/properties.ts";
 import { definitions, page, sentence } from "./markdown.ts";
 
@@ -8,7 +8,7 @@ export function checksPage(): string {
   return page("Checks", "This page lists the findings that Holdfast can report, with the names used in results.", [
     "## Locks",
     "Findings are grouped by [property](verdicts.md#properties).",
-    ...checkers.flatMap(({ property, classes }) => [
+    ...lockCheckers.flatMap(({ property, classes }) => [
       `### ${property}`,
       definitions(
         Object.entries(classes).map(([tag, { title, why, fix, suspicion }]) => [

@@ -33,7 +33,7 @@ import type { Counterexample } from "../converge/search/counterexample.ts";
 import { listRegionIds } from "../converge/world/region.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { readTextFile } from "../core/text-file.ts";
-import type { KnownDefect, WrittenSchedule } from "../lock/explore/schedule.ts";
+import type { KnownDefect, SerializedSchedule } from "../lock/explore/schedule.ts";
 import type { lockOptions } from "../lock/options.ts";
 import type { AppResult } from "../results/app-schema.ts";
 import type { CompareResult } from "../results/compare-schema.ts";
@@ -79,7 +79,7 @@ export async function converge(given: ConvergeRunOptions = {}): Promise<Converge
 /** The options of `harness explore`. */
 export interface ExploreRunOptions extends GatedRunOptions, CodeSection<typeof exploreOptions> {
   /** The schedule of a known defect, from the test that `harness explore` wrote. It needs `defect`. */
-  readonly schedule?: WrittenSchedule | undefined;
+  readonly schedule?: SerializedSchedule | undefined;
   /** The defect that `schedule` once showed. If the lock passes the schedule, a short search looks for this defect. */
   readonly defect?: KnownDefect | undefined;
 }

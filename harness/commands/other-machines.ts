@@ -12,13 +12,16 @@ import { messageOf, UnavailableError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { type NodeAddress, printableAddress } from "../core/redis-url.ts";
 import type { WorkerAssignment } from "../lock/messages.ts";
-import type { SentModule } from "../lock/remote/wire.ts";
+import type { ModuleFingerprint } from "../lock/remote/wire.ts";
 import { adminClient } from "../redis/admin-client.ts";
 import { clientOptions } from "../redis/topologies/external.ts";
 import { findWorkload } from "./workloads.ts";
 
 /** The user's own modules that a remote host needs, by their local path. */
-export function listModulesForRemoteHost({ arm, plan }: WorkerAssignment, cwd: string): Record<string, SentModule> {
+export function listModulesForRemoteHost(
+  { arm, plan }: WorkerAssignment,
+  cwd: string,
+): Record<string, ModuleFingerprint> {
   const own = [arm.lock, plan.queue, plan.job].filter(({ path }) => !path.startsWith(builtFile("workloads")));
   return Object.fromEntries(own.map(({ path }) => [path, { file: relative(cwd, path), sha256: sha256OfFile(path) }]));
 }
@@ -30,7 +33,7 @@ export function listModulesForRemoteHost({ arm, plan }: WorkerAssignment, cwd: s
 export function resolveModuleOnRemoteHost(
   kind: "lock" | "queue" | "job",
   { name }: ModuleRef,
-  sent: SentModule | undefined,
+  sent: ModuleFingerprint | undefined,
   cwd: string,
 ): ModuleRef {
   if (!sent) return findWorkload(kind, name, cwd).ref;

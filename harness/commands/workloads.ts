@@ -31,11 +31,11 @@ import { invalidOptionsError, messageOf, UnavailableError, UsageError } from "..
 import { builtFile } from "../core/folders.ts";
 import { exportedFunction } from "../core/load-module.ts";
 import { BRIDGE_GUIDE_PATH } from "../lock/bridge/languages.ts";
-import { readCallOption, WRAPPER_ENDING } from "../lock/call/call.ts";
+import { readCallOption, WRAPPER_FILE_SUFFIX } from "../lock/call/call.ts";
 import { parseCall } from "../lock/call/parse-call.ts";
 import { loadWorkload } from "../lock/call/project.ts";
-import { type MatrixLock, type MatrixWorkloads, plainCapabilities } from "../lock/matrix/cells.ts";
-import { armName } from "../lock/plan/make-lock-plan.ts";
+import { type MatrixLock, type MatrixWorkloads, minimalLockCapabilities } from "../lock/matrix/cells.ts";
+import { lockDisplayName } from "../lock/plan/make-lock-plan.ts";
 import { describeLock } from "./module-probe/describe-lock.ts";
 import { type ModuleProbe, probeModule } from "./module-probe.ts";
 
@@ -67,7 +67,7 @@ export function findWorkload(kind: WorkloadKind, text: string, folder: string): 
     if (!existsSync(path))
       throw new UsageError(`--${kind} ${place}: there is no such file (${path}).`, { code: "NO_FILE" });
     return {
-      ref: { name: basename(path, path.endsWith(WRAPPER_ENDING) ? WRAPPER_ENDING : extname(path)), path },
+      ref: { name: basename(path, path.endsWith(WRAPPER_FILE_SUFFIX) ? WRAPPER_FILE_SUFFIX : extname(path)), path },
       options,
     };
   }
@@ -521,10 +521,10 @@ export function matrixLockOf({ text, found, capabilities, suppliedClient }: Load
   const module = { ...found.ref, options: found.options };
   return {
     text: entry ? text : text.replace(/^[^(]+/, found.ref.path),
-    name: armName(module),
+    name: lockDisplayName(module),
     summary: entry?.summary ?? `A lock of your own: ${found.ref.path}`,
     family: entry?.family ?? "own",
-    capabilities: { ...plainCapabilities, ...capabilities },
+    capabilities: { ...minimalLockCapabilities, ...capabilities },
     queue: entry?.queue,
     isBridged: isBridged(module) || undefined,
     module,

@@ -13,7 +13,7 @@ import {
   stringParser,
 } from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
-import { MAX_TIME_FOR_MINIMUM_MS, MIN_SCHEDULES } from "../search/minimum-depth.ts";
+import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../search/minimum-depth.ts";
 import { GENERATOR } from "./generator.ts";
 import { findFlawOfNames } from "./region-names.ts";
 
@@ -131,7 +131,7 @@ export const convergeOptions = {
   time: option({
     group: campaign,
     type: durationParser(),
-    whenAbsent: `${formatDurationMs(convergeDefaults.timeMs)}, up to ${formatDurationMs(MAX_TIME_FOR_MINIMUM_MS)} to reach ${MIN_SCHEDULES.replicas} schedules, and longer on a busy machine, unless --schedules is given`,
+    whenAbsent: `${formatDurationMs(convergeDefaults.timeMs)}, up to ${formatDurationMs(MAX_DEFAULT_SEARCH_MS)} to reach ${MIN_SCHEDULES.replicas} schedules, and longer on a busy machine, unless --schedules is given`,
     summary: "Time to spend on testing each data type",
   }),
   threads: option({

@@ -2,7 +2,7 @@ import type { OracleName } from "../contracts/crdt-adapter.ts";
 import { findingTag, toSentence } from "../results/causes.ts";
 import type { ConvergeCrdt, ConvergeFailure } from "../results/converge-schema.ts";
 import { sum } from "../statistics/sums.ts";
-import { type PropertyEvidence, weighEvidence } from "../verdict/evidence.ts";
+import { decidePassedOrUntested, type PropertyEvidence } from "../verdict/evidence.ts";
 import { type PropertyKind, REQUIRED_EVIDENCE } from "../verdict/needs.ts";
 import type { Property } from "../verdict/property.ts";
 import { hasSequentialBaseline } from "./generator.ts";
@@ -201,7 +201,7 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
         state: "not tested",
         message: "Late joining is tested only after the other replicas converge. Fix that failure first.",
       };
-    return weighEvidence({ name, arm }, findSupport(crdt, name, passed));
+    return decidePassedOrUntested({ name, arm }, findSupport(crdt, name, passed));
   });
 }
 

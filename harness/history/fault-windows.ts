@@ -1,7 +1,7 @@
 import { type FaultEffects, parseTargets } from "../contracts/fault.ts";
 import type { FaultDetail, HistoryEvent } from "../contracts/history.ts";
 import { memoizePerObject } from "../core/collections.ts";
-import { capabilitiesOf, loopDelayMs, type RoundIndex, SAMPLE_EVERY_NS } from "./round-index.ts";
+import { loopDelayMs, type RoundIndex, readLockCapabilities, WORKER_SAMPLE_INTERVAL_NS } from "./round-index.ts";
 
 /** One fault as it really happened: from its injection to its healing, on the monotonic clock. */
 export interface FaultWindow extends Pick<FaultDetail, "id" | "name" | "target" | "params" | "plannedAtMs"> {
@@ -31,23 +31,23 @@ export function failedInjections(index: RoundIndex): HistoryEvent[] {
 }
 
 /** True if two time intervals overlap. A shared endpoint counts only if one interval has zero length. */
-export function intersects(window: { startNs: number; endNs: number }, startNs: number, endNs: number): boolean {
+export function overlapsInterval(window: { startNs: number; endNs: number }, startNs: number, endNs: number): boolean {
   if (window.startNs === window.endNs || startNs === endNs) return window.startNs <= endNs && window.endNs >= startNs;
   return window.startNs < endNs && window.endNs > startNs;
 }
 
 /** Did the fault interrupt the work of a worker, a server or a connection? Other faults only make something slow or wrong. */
-export function isInterruption({ effects: { worker, server, link } }: Pick<FaultWindow, "effects">): boolean {
+export function isInterruptingFault({ effects: { worker, server, link } }: Pick<FaultWindow, "effects">): boolean {
   return worker !== undefined || server !== undefined || link !== undefined;
 }
 
 /** Does the fault concern this worker? Faults of servers and of the whole network concern every worker. */
-export function reachesWorker({ workers }: FaultWindow, worker: number): boolean {
+export function faultAffectsWorker({ workers }: FaultWindow, worker: number): boolean {
   return workers.length === 0 || workers.includes(worker);
 }
 
 /** Indexes time spans for overlap queries. A long run has thousands of spans, and queries them for every job. */
-export function spansDuring<Some extends Span>(spans: readonly Some[]): (span: Span) => Some[] {
+export function createOverlapLookup<Some extends TimeSpan>(spans: readonly Some[]): (span: TimeSpan) => Some[] {
   const sorted = spans.toSorted((a, b) => a.startNs - b.startNs);
   const longestNs = sorted.reduce((longest, { startNs, endNs }) => Math.max(longest, endNs - startNs), 0);
   return ({ startNs, endNs }) => {
@@ -68,7 +68,7 @@ export function spansDuring<Some extends Span>(spans: readonly Some[]): (span: S
 
 /** Returns a lookup of the faults that interrupted a worker, server or connection during a time span. */
 export const interruptionsDuring = memoizePerObject((index: RoundIndex) =>
-  spansDuring(faultWindows(index).filter(isInterruption)),
+  createOverlapLookup(faultWindows(index).filter(isInterruptingFault)),
 );
 
 /** Did the fault stop a server, or cut it off from everybody? Then no client can reach it. */
@@ -77,7 +77,7 @@ export function makesServerUnreachable({ effects: { server, link }, isAimedAtNod
 }
 
 /** True if the fault affects this Redis server. A fault that names no server may affect all of them. */
-export function reachesNode({ nodes }: Pick<FaultWindow, "nodes">, node: number): boolean {
+export function faultAffectsNode({ nodes }: Pick<FaultWindow, "nodes">, node: number): boolean {
   return nodes.length === 0 || nodes.includes(node);
 }
 
@@ -138,13 +138,13 @@ function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): Fau
 const detailOf = ({ detail = {} }: HistoryEvent): Partial<FaultDetail> => detail;
 
 /** A stretch of time, ns. */
-export interface Span {
+export interface TimeSpan {
   startNs: number;
   endNs: number;
 }
 
 /** For how long the span is covered by at least one of the other spans, ns. Overlaps count once. */
-export function coveredNs({ startNs, endNs }: Span, others: readonly Span[]): number {
+export function totalOverlapNs({ startNs, endNs }: TimeSpan, others: readonly TimeSpan[]): number {
   const within = others
     .map((span) => ({ startNs: Math.max(span.startNs, startNs), endNs: Math.min(span.endNs, endNs) }))
     .filter((span) => span.endNs > span.startNs)
@@ -169,10 +169,10 @@ export function pausesWorker({ effects: { worker } }: Pick<FaultWindow, "effects
 }
 
 /** How long the machine let a process wait for a processor, ms. The time for which a fault stopped or blocked the process does not count. */
-export function machineDelayMs(index: RoundIndex, sample: HistoryEvent): number {
+export function sampledCpuWaitMs(index: RoundIndex, sample: HistoryEvent): number {
   const delayMs = loopDelayMs(sample) ?? 0;
-  const sampled: Span = { startNs: sample.atNs - SAMPLE_EVERY_NS - delayMs * 1e6, endNs: sample.atNs };
-  const pausedNs = workerPauses(index, sample.worker).map((window) => coveredNs(sampled, [window]));
+  const sampled: TimeSpan = { startNs: sample.atNs - WORKER_SAMPLE_INTERVAL_NS - delayMs * 1e6, endNs: sample.atNs };
+  const pausedNs = workerPauses(index, sample.worker).map((window) => totalOverlapNs(sampled, [window]));
   return Math.max(0, delayMs - Math.max(0, ...pausedNs) / 1e6);
 }
 
@@ -180,14 +180,15 @@ export function machineDelayMs(index: RoundIndex, sample: HistoryEvent): number 
  * Estimates the CPU scheduling delay in a time span: the smallest of the workers' maximum event loop delays. If only one worker is
  * delayed, its lock may be the cause rather than machine load.
  */
-export function machineWaitNs(index: RoundIndex, { startNs, endNs }: Span): number {
+export function estimateCpuWaitNs(index: RoundIndex, { startNs, endNs }: TimeSpan): number {
   const delays = new Map<number, number>();
   for (const sample of index.samples) {
     const { worker, atNs } = sample;
     const delayMs = loopDelayMs(sample);
-    if (delayMs === undefined || atNs < startNs || atNs > endNs + SAMPLE_EVERY_NS) continue;
+    if (delayMs === undefined || atNs < startNs || atNs > endNs + WORKER_SAMPLE_INTERVAL_NS) continue;
     // Skip paused workers, whose event loop delay comes from the injected pause rather than machine load.
-    if (workerPauses(index, worker).some((pause) => intersects(pause, atNs - SAMPLE_EVERY_NS, atNs))) continue;
+    if (workerPauses(index, worker).some((pause) => overlapsInterval(pause, atNs - WORKER_SAMPLE_INTERVAL_NS, atNs)))
+      continue;
     delays.set(worker, Math.max(delayMs, delays.get(worker) ?? 0));
   }
   return delays.size === 0 ? 0 : Math.min(...delays.values()) * 1e6;
@@ -205,7 +206,8 @@ const STEPS_TO_LEARN = 4;
 export function workerPauseAt(index: RoundIndex, workerNumber: number, atNs: number): FaultWindow | undefined {
   return workerPauses(index, workerNumber).findLast(
     ({ startNs, endNs }) =>
-      startNs <= atNs && atNs <= endNs + AWAKE_NS + STEPS_TO_LEARN * machineWaitNs(index, { startNs: endNs, endNs }),
+      startNs <= atNs &&
+      atNs <= endNs + AWAKE_NS + STEPS_TO_LEARN * estimateCpuWaitNs(index, { startNs: endNs, endNs }),
   );
 }
 
@@ -213,7 +215,7 @@ export function workerPauseAt(index: RoundIndex, workerNumber: number, atNs: num
  * Every lock in Redis assumes that servers keep their keys and measure time correctly. This is a fault that broke one of these
  * assumptions. A finding names the broken assumption that caused it.
  */
-export interface BrokenAssumption extends Pick<FaultWindow, "nodes"> {
+export interface DataLossOrClockFault extends Pick<FaultWindow, "nodes"> {
   name: Exclude<FaultEffects["takesKeys"], "amnesia" | undefined> | "restart without data" | "server clock step";
   startNs: number;
   endNs: number;
@@ -221,29 +223,29 @@ export interface BrokenAssumption extends Pick<FaultWindow, "nodes"> {
 }
 
 /** Lists, in time order, the faults that made Redis lose keys or changed its clock. Every Redis lock assumes that neither happens. */
-const brokenAssumptions = memoizePerObject((index: RoundIndex): readonly BrokenAssumption[] =>
+const brokenAssumptions = memoizePerObject((index: RoundIndex): readonly DataLossOrClockFault[] =>
   faultWindows(index)
     .flatMap(assumptionsBrokenBy)
     .sort((a, b) => a.startNs - b.startNs),
 );
 
 /** Lists the faults that made any Redis server lose keys, or changed its clock, between two times. */
-export function brokenAssumptionsBetween(index: RoundIndex, startNs: number, endNs: number): BrokenAssumption[] {
+export function listDataLossOrClockFaults(index: RoundIndex, startNs: number, endNs: number): DataLossOrClockFault[] {
   return brokenAssumptions(index).filter((broken) => broken.startNs <= endNs && broken.endNs >= startNs);
 }
 
 /** The first fault that moved the clock of this server between two moments. Its keys then expire earlier or later than planned. */
-export function serverClockStep(
+export function findServerClockJump(
   index: RoundIndex,
   node: number,
-  { startNs, endNs }: Span,
-): BrokenAssumption | undefined {
-  return brokenAssumptionsBetween(index, startNs, endNs).find(
-    (broken) => broken.name === "server clock step" && reachesNode(broken, node),
+  { startNs, endNs }: TimeSpan,
+): DataLossOrClockFault | undefined {
+  return listDataLossOrClockFaults(index, startNs, endNs).find(
+    (broken) => broken.name === "server clock step" && faultAffectsNode(broken, node),
   );
 }
 
-function assumptionsBrokenBy(window: FaultWindow): BrokenAssumption[] {
+function assumptionsBrokenBy(window: FaultWindow): DataLossOrClockFault[] {
   const { startNs, endNs, injected, nodes } = window;
   const { clock, takesKeys } = window.effects;
   if (!injected) return [];
@@ -273,21 +275,21 @@ function clockSteps({ effects, startNs, endNs, injected, healed }: FaultWindow) 
  * For how long faults interrupted this worker within a stretch, ns. A lock that needs a majority of servers is interrupted only
  * when too few of them are left.
  */
-export function interruptedNs(index: RoundIndex, span: Span, worker: number): number {
-  const interruptions = interruptionsDuring(index)(span).filter((window) => reachesWorker(window, worker));
-  const { nodes } = capabilitiesOf(index);
+export function workerOutageNs(index: RoundIndex, span: TimeSpan, worker: number): number {
+  const interruptions = interruptionsDuring(index)(span).filter((window) => faultAffectsWorker(window, worker));
+  const { nodes } = readLockCapabilities(index);
   const ofNodes = nodes > 1 ? interruptions.filter((window) => window.nodes.length > 0) : [];
-  return coveredNs(span, [
+  return totalOverlapNs(span, [
     ...interruptions.filter((window) => !ofNodes.includes(window)),
     ...withoutMajority(ofNodes, nodes),
   ]);
 }
 
 /** The time spans in which faults left fewer than a majority of the servers available. */
-function withoutMajority(interruptions: readonly FaultWindow[], nodes: number): Span[] {
+function withoutMajority(interruptions: readonly FaultWindow[], nodes: number): TimeSpan[] {
   const spare = nodes - (Math.floor(nodes / 2) + 1);
   const edges = [...new Set(interruptions.flatMap(({ startNs, endNs }) => [startNs, endNs]))].sort((a, b) => a - b);
-  return edges.slice(1).flatMap((endNs, position): Span[] => {
+  return edges.slice(1).flatMap((endNs, position): TimeSpan[] => {
     const startNs = edges[position]!;
     const lasting = interruptions.filter((one) => one.startNs < endNs && one.endNs > startNs);
     const silent = new Set(lasting.flatMap((one) => one.nodes));

@@ -24,7 +24,7 @@ export type JournalEntry = Pick<HistoryEvent, "op" | "phase"> & {
 };
 
 /** The delivery of a job that an event belongs to. */
-export type DeliveryFields = Pick<JournalEntry, "job" | "key" | "execution" | "attempt">;
+export type JobDeliveryFields = Pick<JournalEntry, "job" | "key" | "execution" | "attempt">;
 
 /**
  * An append-only log of one process's events in one test round, with one JSON event per line. Entries are buffered until the end of
@@ -35,7 +35,7 @@ export interface Journal {
   /** Now, in ns since the start of the run. */
   now(): number;
   /** Appends an event, with the job delivery that it belongs to. Does nothing once the journal is closed. */
-  record(entry: JournalEntry, of?: DeliveryFields): void;
+  record(entry: JournalEntry, of?: JobDeliveryFields): void;
   /** For a hot path: records an event at the current time. Its fields are given as JSON, without the braces. */
   recordJson(fields: string): void;
   flush(): void;
@@ -167,12 +167,12 @@ function wholeWriter(descriptor: number): (text: string) => void {
  */
 export async function storeHistory(folder: string, header: Omit<HistoryHeader, "schema">): Promise<void> {
   const to = join(folder, HISTORY_FILE);
-  await mergeJournals(journalsOf(folder), { to, header: { schema: "harness.history/1", ...header } });
+  await mergeJournals(listJournalFiles(folder), { to, header: { schema: "harness.history/1", ...header } });
   rmSync(join(folder, JOURNALS_FOLDER), { recursive: true, force: true });
 }
 
 /** Lists the paths of a run's per-process event logs (journals), sorted by name. */
-export function journalsOf(folder: string): string[] {
+export function listJournalFiles(folder: string): string[] {
   const journals = join(folder, JOURNALS_FOLDER);
   if (!existsSync(journals)) return [];
   const names = readdirSync(journals, { recursive: true, encoding: "utf8" });

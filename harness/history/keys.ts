@@ -1,7 +1,13 @@
 import type { CommandDetail, TraceDetail } from "../contracts/history.ts";
-import type { Span } from "./fault-windows.ts";
+import type { TimeSpan } from "./fault-windows.ts";
 import { fieldsWithTtl, type KeyChange, type KeyWrite, keyChangeOf } from "./key-changes.ts";
-import { type CommandEvent, isCommand, isSameToken, type TraceEvent, wordsOf } from "./trace-events.ts";
+import {
+  type CommandEvent,
+  isCommandEvent,
+  isSameToken,
+  listNonKeyArguments,
+  type TraceEvent,
+} from "./trace-events.ts";
 
 // The state of keys, from a command trace. A trace has the commands, but not their replies. So they are replayed:
 //
@@ -13,16 +19,16 @@ import { type CommandEvent, isCommand, isSameToken, type TraceEvent, wordsOf } f
 // Where the replay cannot be sure, the key is unknown until a command or a reading settles it. Nothing is guessed.
 
 /** The lifetime of one Redis string, hash field or set member on one server, from its creation to its removal. */
-export interface KeyEntry extends Span {
+export interface KeyLifetime extends TimeSpan {
   node: number;
   physicalKey: string;
   type: KeyWrite["type"];
   /** The field or the member. "" for a string. */
   member: string;
   value: string;
-  written: EntryChange;
+  written: AppliedKeyChange;
   /** Later commands that rewrote the entry or set its key's TTL. */
-  changes: EntryChange[];
+  changes: AppliedKeyChange[];
   /**
    * How the entry ended. Absent, with an infinite `endNs`, if it outlived the trace. `lost` means data loss, such as a flush or
    * eviction.
@@ -30,12 +36,12 @@ export interface KeyEntry extends Span {
   end?: {
     how: "deleted" | "replaced" | "expired" | "lost" | "unknown";
     event?: TraceEvent | undefined;
-    by?: EntryChange;
+    by?: AppliedKeyChange;
   };
 }
 
 /** A Redis command that wrote or removed a key, hash field or set member, or changed its TTL. */
-export interface EntryChange {
+export interface AppliedKeyChange {
   event: CommandEvent;
   /** When Redis executed the command. */
   atNs: number;
@@ -46,28 +52,31 @@ export interface EntryChange {
   /** True if the command itself set the key's TTL, and false if it kept the existing one. */
   setsTtl: boolean;
   /** The earlier command whose TTL still applies, even after a RENAME. Undefined if this command reset the TTL, or the key has none. */
-  ttlFrom?: EntryChange | undefined;
+  ttlFrom?: AppliedKeyChange | undefined;
   /** True for an atomic check-and-set: a conditional command, a script that read the key first, or a transaction under WATCH. */
   isChecked: boolean;
 }
 
 export interface KeyStates {
   /** All key entries, in order of creation. */
-  entries: KeyEntry[];
+  entries: KeyLifetime[];
   /** The periods in which a key's state is unknown. A period without `physicalKey` applies to all keys on the server. */
-  unknown: (Span & { node: number; physicalKey?: string })[];
+  unknown: (TimeSpan & { node: number; physicalKey?: string })[];
 }
 
 /**
  * Reconstructs the lifetime of each Redis key by replaying the traced commands of one or more servers.
  * @param timeOf when the server ran a command, ns
  */
-export function replayKeys(trace: readonly TraceEvent[], timeOf = (event: TraceEvent) => event.atNs): KeyStates {
+export function reconstructKeyStates(
+  trace: readonly TraceEvent[],
+  timeOf = (event: TraceEvent) => event.atNs,
+): KeyStates {
   const states: KeyStates = { entries: [], unknown: [] };
-  const servers = new Map<number, ServerReplay>();
+  const servers = new Map<number, KeyspaceReplayer>();
   for (const event of trace) {
     const { node } = event.detail;
-    if (!servers.has(node)) servers.set(node, new ServerReplay(node, states));
+    if (!servers.has(node)) servers.set(node, new KeyspaceReplayer(node, states));
     servers.get(node)!.apply(event, timeOf(event));
   }
   for (const server of servers.values()) server.finish();
@@ -75,46 +84,49 @@ export function replayKeys(trace: readonly TraceEvent[], timeOf = (event: TraceE
 }
 
 /** The last command up to a moment that wrote an entry or set its TTL. */
-export const lastChangeOf = ({ written, changes }: KeyEntry, atNs = Number.POSITIVE_INFINITY): EntryChange =>
-  changes.findLast((change) => change.atNs <= atNs) ?? written;
+export const findLastKeyChange = (
+  { written, changes }: KeyLifetime,
+  atNs = Number.POSITIVE_INFINITY,
+): AppliedKeyChange => changes.findLast((change) => change.atNs <= atNs) ?? written;
 
 /**
  * The command that last started or renewed an entry's lease, as of `atNs`. For a set member any write counts, because its score may
  * encode the lease.
  */
-export function lastLeaseOf(entry: KeyEntry, atNs?: number): EntryChange {
-  const last = lastChangeOf(entry, atNs);
+export function findLastLeaseChange(entry: KeyLifetime, atNs?: number): AppliedKeyChange {
+  const last = findLastKeyChange(entry, atNs);
   return entry.type === "set" ? last : (last.ttlFrom ?? last);
 }
 
 /** When the key would expire after this change, ns. */
-export const expiryNsOf = ({ atNs, ttlMs }: EntryChange): number => atNs + (ttlMs ?? Number.POSITIVE_INFINITY) * 1e6;
+export const expiryNsOf = ({ atNs, ttlMs }: AppliedKeyChange): number =>
+  atNs + (ttlMs ?? Number.POSITIVE_INFINITY) * 1e6;
 
 interface Key {
   physicalKey: string;
   db: number;
-  entries: Map<string, KeyEntry>;
+  entries: Map<string, KeyLifetime>;
   /** The expiry time on the Redis server's clock, which is authoritative. */
   expiresMs: number;
   expiresNs: number;
   /** The Redis command that set the key's current expiry time. */
-  ttlFrom?: EntryChange | undefined;
+  ttlFrom?: AppliedKeyChange | undefined;
   /** The current time span in which the key's state is unknown, if any. */
-  unknown?: Span | undefined;
+  unknown?: TimeSpan | undefined;
   /** Recently expired entries whose keyspace notification has not arrived yet. */
-  unnoticed: KeyEntry[];
+  unnoticed: KeyLifetime[];
 }
 
 /** A command this close to a key's expiry cannot be ordered against it, because real Redis timestamps commands slightly late. */
 const UNSURE_MS = 5;
 
 /** Reconstructs one Redis server's keys by replaying its command trace. */
-export class ServerReplay {
+export class KeyspaceReplayer {
   private readonly node: number;
   private readonly states: KeyStates | undefined;
   private readonly keys = new Map<string, Key>();
   /** What the running script has read and written. A server runs one script at a time. */
-  private script: { read: string[]; written: KeyEntry[] } = { read: [], written: [] };
+  private script: { read: string[]; written: KeyLifetime[] } = { read: [], written: [] };
   /** The keys that each connection watches, and whether it has sent MULTI. */
   private readonly watches = new Map<string, { keys: string[]; isInTransaction: boolean }>();
   /** Until this time, a key seen for the first time has an unknown state, because it may have been written during a gap in the trace. */
@@ -131,7 +143,7 @@ export class ServerReplay {
   apply(event: TraceEvent, atNs: number): void {
     this.nowNs = atNs;
     const { detail } = event;
-    if (isCommand(event)) this.run(event);
+    if (isCommandEvent(event)) this.run(event);
     else if (detail.kind === "state") this.correct(event, detail);
     else if (detail.kind === "gap") this.skip(detail);
     else if (detail.kind === "unknown") this.forget(this.keyOf(detail), event);
@@ -140,7 +152,7 @@ export class ServerReplay {
   }
 
   /** The string stored at a command's key when the command runs. Undefined if the key is absent or its state is unknown. */
-  findString({ db = 0, physicalKey, serverMs }: CommandDetail): KeyEntry | undefined {
+  findString({ db = 0, physicalKey, serverMs }: CommandDetail): KeyLifetime | undefined {
     const key = this.keys.get(`${db} ${physicalKey}`);
     return key && key.expiresMs >= serverMs ? key.entries.get("") : undefined;
   }
@@ -206,7 +218,7 @@ export class ServerReplay {
   }
 
   /** Builds the record of a command's change to a key. Call it after updating the key's TTL. */
-  private changeBy(event: CommandEvent, key: Key, { hasCondition = false, setsTtl = false } = {}): EntryChange {
+  private changeBy(event: CommandEvent, key: Key, { hasCondition = false, setsTtl = false } = {}): AppliedKeyChange {
     const { detail } = event;
     const ttlMs = Number.isFinite(key.expiresMs) ? Math.round(key.expiresMs - detail.serverMs) : null;
     const isChecked = hasCondition || this.isGuarded(detail);
@@ -275,17 +287,17 @@ export class ServerReplay {
    * Whether a write updates an entry rather than replacing it: the value is unchanged, or its owner does a compare-and-set, as in
    * renewing `token:expiry`.
    */
-  private continues(entry: KeyEntry, value: string, { worker, isChecked, event }: EntryChange): boolean {
+  private continues(entry: KeyLifetime, value: string, { worker, isChecked, event }: AppliedKeyChange): boolean {
     if (entry.type === "set" || entry.value === value || this.script.written.includes(entry)) return true;
     if (worker !== entry.written.worker || !isChecked) return false;
-    return entry.type === "hash" || wordsOf(event.detail).some((word) => isSameToken(word, entry.value));
+    return entry.type === "hash" || listNonKeyArguments(event.detail).some((word) => isSameToken(word, entry.value));
   }
 
   private begin(
     key: Key,
-    { type, member, value }: Pick<KeyEntry, "type" | "member" | "value">,
-    written: EntryChange,
-  ): KeyEntry {
+    { type, member, value }: Pick<KeyLifetime, "type" | "member" | "value">,
+    written: AppliedKeyChange,
+  ): KeyLifetime {
     const { node, nowNs: startNs } = this;
     const endNs = Number.POSITIVE_INFINITY;
     const entry = { node, physicalKey: key.physicalKey, type, member, value, written, changes: [], startNs, endNs };
@@ -317,13 +329,13 @@ export class ServerReplay {
     this.longestTtlMs = Math.max(this.longestTtlMs, ttlMs ?? 0);
   }
 
-  private end(key: Key, entry: KeyEntry, end: NonNullable<KeyEntry["end"]>, atNs = this.nowNs): void {
+  private end(key: Key, entry: KeyLifetime, end: NonNullable<KeyLifetime["end"]>, atNs = this.nowNs): void {
     entry.end = { ...end };
     entry.endNs = Math.max(entry.startNs, atNs);
     key.entries.delete(entry.member);
   }
 
-  private clear(key: Key, end: NonNullable<KeyEntry["end"]>, atNs = this.nowNs): void {
+  private clear(key: Key, end: NonNullable<KeyLifetime["end"]>, atNs = this.nowNs): void {
     for (const entry of key.entries.values()) this.end(key, entry, end, atNs);
     this.setTtl(key, null, 0);
   }
@@ -335,7 +347,7 @@ export class ServerReplay {
   }
 
   /** Expires a set member. Discards the TTLs that other holders later set on the key, which did not extend this member's lease. */
-  private expireMember(key: Key, entry: KeyEntry, event: CommandEvent, atNs: number): void {
+  private expireMember(key: Key, entry: KeyLifetime, event: CommandEvent, atNs: number): void {
     entry.changes = entry.changes.filter((change) => change.atNs <= lastWriteOf(entry).atNs + 1e6);
     this.end(key, entry, { how: "expired", event }, atNs);
   }
@@ -398,12 +410,12 @@ export class ServerReplay {
   }
 }
 
-const lastWriteOf = ({ written, changes }: KeyEntry): EntryChange =>
+const lastWriteOf = ({ written, changes }: KeyLifetime): AppliedKeyChange =>
   changes.findLast(({ setsTtl }) => !setsTtl) ?? written;
 
 /** When a sorted set member's lease ends. Members have no TTL, so the score is read as the Unix time of the lease's end or start. */
-function leaseEndMs(entry: KeyEntry): number {
-  const { ttlMs } = lastChangeOf(entry);
+function leaseEndMs(entry: KeyLifetime): number {
+  const { ttlMs } = findLastKeyChange(entry);
   if (!/^\d{13}$/.test(entry.value)) return Number.POSITIVE_INFINITY;
   const scoreMs = Number(entry.value);
   const writtenMs = lastWriteOf(entry).event.detail.serverMs;

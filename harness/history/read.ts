@@ -6,8 +6,8 @@ import { historyHeaderSchema, OPERATIONS, PHASES } from "../contracts/history-sc
 import { messageOf, UsageError } from "../core/errors.ts";
 import { tryParseJson } from "../core/try-or.ts";
 import { decodeHistory } from "./export/binary.ts";
-import { binary } from "./export/registry.ts";
-import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, readLines } from "./journal.ts";
+import { binaryExportFormat } from "./export/registry.ts";
+import { HISTORY_FILE, JOURNALS_FOLDER, listJournalFiles, readLines } from "./journal.ts";
 
 export interface StoredHistory {
   armRounds: ArmRound[];
@@ -22,8 +22,9 @@ export interface StoredHistory {
 export async function readStoredHistory(folder: string): Promise<StoredHistory> {
   const file = join(folder, HISTORY_FILE);
   const merged = existsSync(file);
-  if (!merged && existsSync(join(folder, binary.file))) return readBinary(join(folder, binary.file));
-  const files = merged ? [file] : journalsOf(folder);
+  if (!merged && existsSync(join(folder, binaryExportFormat.file)))
+    return readBinary(join(folder, binaryExportFormat.file));
+  const files = merged ? [file] : listJournalFiles(folder);
   if (files.length === 0) {
     throw new UsageError(`There is no history in ${folder}: neither ${HISTORY_FILE} nor ${JOURNALS_FOLDER}/*.ndjson.`, {
       code: "NO_HISTORY",
@@ -42,7 +43,7 @@ export async function readHistoryFiles(files: readonly string[], merged: boolean
   let header: HistoryHeader | undefined;
   let events = 0;
   for (const each of files) {
-    const notes: ReadNotes = { torn };
+    const notes: HistoryFileMetadata = { torn };
     for await (const batch of readEvents(each, notes, { lenient: !merged })) {
       events += batch.length;
       rounds.add(batch);
@@ -120,7 +121,7 @@ function inOrder(events: readonly HistoryEvent[]): boolean {
   return true;
 }
 
-export interface ReadNotes {
+export interface HistoryFileMetadata {
   /** The history file's first line, which identifies the run. Absent in a per-process event log, which has no header. */
   header?: HistoryHeader;
   torn: TornLine[];
@@ -134,7 +135,7 @@ export interface ReadNotes {
  */
 export async function* readEvents(
   file: string,
-  notes: ReadNotes = { torn: [] },
+  notes: HistoryFileMetadata = { torn: [] },
   { lenient = false }: { lenient?: boolean } = {},
 ): AsyncGenerator<HistoryEvent[]> {
   let line = 1;

@@ -12,7 +12,7 @@ export interface RecordedCall {
 }
 
 /** Everything that a worker did for one delivery of a job. Each list is in the order of time. */
-export interface Execution {
+export interface JobExecution {
   id: string;
   worker: number;
   incarnation: number;
@@ -33,7 +33,7 @@ export interface Execution {
 }
 
 /** The lifetime of one worker process. Each restart of a worker begins a new incarnation. */
-export interface Incarnation {
+export interface WorkerIncarnation {
   worker: number;
   incarnation: number;
   started?: HistoryEvent;
@@ -53,11 +53,11 @@ export interface Incarnation {
 export interface RoundIndex {
   armRound: ArmRound;
   /** Each attempt to run a job, keyed by execution id and ordered by start time. */
-  executions: ReadonlyMap<string, Execution>;
+  executions: ReadonlyMap<string, JobExecution>;
   /** The calls that enqueued the jobs, by job id. */
   arrivals: ReadonlyMap<string, RecordedCall>;
   /** The worker processes, keyed by `<worker>.<incarnation>`. */
-  incarnations: ReadonlyMap<string, Incarnation>;
+  incarnations: ReadonlyMap<string, WorkerIncarnation>;
   faults: readonly HistoryEvent[];
   /** The side effects that jobs performed, in the order in which the shared effect log received them. */
   witness: readonly HistoryEvent[];
@@ -72,14 +72,14 @@ export interface RoundIndex {
 export const indexRound = memoizePerObject((armRound: ArmRound): RoundIndex => buildIndex(armRound));
 
 type Building<Shape> = { -readonly [Name in keyof Shape]: Shape[Name] };
-type ExecutionDraft = Building<Execution>;
+type ExecutionDraft = Building<JobExecution>;
 
 const NONE: readonly never[] = [];
 
 function buildIndex(armRound: ArmRound): RoundIndex {
   const executions = new Map<string, ExecutionDraft>();
   const arrivals = new Map<string, RecordedCall>();
-  const incarnations = new Map<string, Incarnation>();
+  const incarnations = new Map<string, WorkerIncarnation>();
   const milestones = new Map<string, HistoryEvent>();
   const faults: HistoryEvent[] = [];
   const witness: HistoryEvent[] = [];
@@ -133,7 +133,7 @@ function noteArrival(arrivals: Map<string, RecordedCall>, job: string, event: Hi
 }
 
 /** Finds the worker process that an event is about. The orchestrator's events have `worker` 0, and name the worker in `detail`. */
-function incarnationOf(incarnations: Map<string, Incarnation>, event: HistoryEvent): Incarnation {
+function incarnationOf(incarnations: Map<string, WorkerIncarnation>, event: HistoryEvent): WorkerIncarnation {
   const worker = event.worker > 0 ? event.worker : numberOr(event.detail?.worker, 0);
   const incarnation = event.incarnation ?? numberOr(event.detail?.incarnation, 1);
   const id = `${worker}.${incarnation}`;
@@ -141,7 +141,7 @@ function incarnationOf(incarnations: Map<string, Incarnation>, event: HistoryEve
   return known;
 }
 
-function noteWorker(incarnation: Incarnation, event: HistoryEvent): void {
+function noteWorker(incarnation: WorkerIncarnation, event: HistoryEvent): void {
   switch (event.outcome) {
     case "started":
       incarnation.started ??= event;
@@ -267,7 +267,7 @@ type KnownCapabilities = Pick<LockCapabilities, "renewal" | "nodes"> &
   };
 
 /** What the lock can do, as its workers report when they are ready. Without a report, the simplest lock is assumed. */
-export const capabilitiesOf = memoizePerObject(({ incarnations }: RoundIndex): KnownCapabilities => {
+export const readLockCapabilities = memoizePerObject(({ incarnations }: RoundIndex): KnownCapabilities => {
   const detail = [...incarnations.values()].find(({ ready }) => ready?.detail?.capabilities)?.ready?.detail;
   const reported: Partial<LockCapabilities> = detail?.capabilities ?? {};
   const { renewal, lease, fencing = "none", nodes = 1, holders = 1, budgetMs } = reported;
@@ -287,9 +287,12 @@ export const capabilitiesOf = memoizePerObject(({ incarnations }: RoundIndex): K
   };
 });
 
-type IncarnationId = Pick<Incarnation, "worker" | "incarnation">;
+type IncarnationId = Pick<WorkerIncarnation, "worker" | "incarnation">;
 
-export function findIncarnation(index: RoundIndex, { worker, incarnation }: IncarnationId): Incarnation | undefined {
+export function findIncarnation(
+  index: RoundIndex,
+  { worker, incarnation }: IncarnationId,
+): WorkerIncarnation | undefined {
   return index.incarnations.get(`${worker}.${incarnation}`);
 }
 
@@ -302,7 +305,7 @@ export function clockErrorNs(index: RoundIndex, id: IncarnationId): number {
 }
 
 /** The expected gap between a worker's event loop delay samples: one second, plus slack for a busy machine. */
-export const SAMPLE_EVERY_NS = 1.2e9;
+export const WORKER_SAMPLE_INTERVAL_NS = 1.2e9;
 
 /**
  * A worker's maximum event loop delay since the previous sample, or undefined if unmeasured. A recorded 0 counts as unmeasured,
@@ -317,18 +320,18 @@ export function loopDelayMs({ detail }: HistoryEvent): number | undefined {
  * Was the lock refused because somebody held it? A refusal for another reason (the work is done, a circuit is open) does not
  * count.
  */
-export function isPlainRefusal({ end }: RecordedCall): boolean {
+export function isRefusedAsHeld({ end }: RecordedCall): boolean {
   return end?.phase === "fail" && end.outcome === "refused" && end.detail?.reason === undefined;
 }
 
 /** A call of acquire that returned without the lock. */
 export interface FailedAcquire {
-  execution: Execution;
+  execution: JobExecution;
   invoke: HistoryEvent;
   end: HistoryEvent;
 }
 
 /** Did acquire fail with an error, or was the lock held by somebody? */
-export function isUnsuccessful(acquire: RecordedCall): boolean {
-  return isPlainRefusal(acquire) || (acquire.end?.phase === "fail" && acquire.end.outcome === "failed");
+export function isUnsuccessfulAcquire(acquire: RecordedCall): boolean {
+  return isRefusedAsHeld(acquire) || (acquire.end?.phase === "fail" && acquire.end.outcome === "failed");
 }

@@ -5,14 +5,14 @@ import { isScript } from "../redis/commands.ts";
 export type TraceEvent = Omit<HistoryEvent, "op" | "detail"> & { op: "trace"; detail: TraceDetail };
 export type CommandEvent = TraceEvent & { detail: CommandDetail };
 
-export const isCommand = (event: HistoryEvent): event is CommandEvent => event.detail?.kind === "command";
+export const isCommandEvent = (event: HistoryEvent): event is CommandEvent => event.detail?.kind === "command";
 
 /** True for a command that a worker sent directly. Commands from a Lua script or from fault injection are excluded. */
-export const isRequest = (event: HistoryEvent): event is CommandEvent =>
-  isCommand(event) && event.detail.client !== "lua" && event.detail.client !== "fault";
+export const isDirectClientCommand = (event: HistoryEvent): event is CommandEvent =>
+  isCommandEvent(event) && event.detail.client !== "lua" && event.detail.client !== "fault";
 
 /** Lists the arguments that may contain a lock token: those of the command and of its calling script, except the key. */
-export function wordsOf({ command, args, scriptArgs = [], physicalKey }: CommandDetail): string[] {
+export function listNonKeyArguments({ command, args, scriptArgs = [], physicalKey }: CommandDetail): string[] {
   const own = isScript(command) ? args.slice(2) : args;
   return [...own, ...scriptArgs].filter((word) => word !== physicalKey);
 }

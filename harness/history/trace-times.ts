@@ -1,16 +1,18 @@
 import type { HistoryEvent, TraceDetail } from "../contracts/history.ts";
 import { groupBy, memoizePerObject } from "../core/collections.ts";
-import { coveredNs, faultWindows, makesServerUnreachable, reachesNode } from "./fault-windows.ts";
-import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
+import { faultAffectsNode, faultWindows, makesServerUnreachable, totalOverlapNs } from "./fault-windows.ts";
+import { type RoundIndex, readLockCapabilities } from "./round-index.ts";
 
 /** The error bound of a traced command's execution time on a real Redis server. */
 const COMMAND_TIME_ERROR_NS = 50e6;
 
 /** Whether the trace's timestamps are exact, as they are in virtual time. */
-export const hasExactTraceTimes = memoizePerObject((index: RoundIndex): boolean => capabilitiesOf(index).isSimulated);
+export const hasExactTraceTimes = memoizePerObject(
+  (index: RoundIndex): boolean => readLockCapabilities(index).isSimulated,
+);
 
 /** The maximum amount by which a traced command's estimated execution time can be late. */
-export const timeErrorNs = (index: RoundIndex): number => (hasExactTraceTimes(index) ? 0 : COMMAND_TIME_ERROR_NS);
+export const traceTimeErrorNs = (index: RoundIndex): number => (hasExactTraceTimes(index) ? 0 : COMMAND_TIME_ERROR_NS);
 
 const originals = new WeakMap<HistoryEvent, HistoryEvent>();
 
@@ -22,14 +24,14 @@ export function amendTraceEvent<Event extends HistoryEvent>(event: Event, facts:
 }
 
 /** The longest plausible delay in receiving a traced command. A longer one may be a jump of the server's clock. */
-export const MAX_LATE_NS = 5e9;
+export const MAX_TRACE_DELAY_NS = 5e9;
 
 /**
  * Estimates when Redis executed a traced command: the receive time minus the measured delay. The estimate is late by the smallest
  * delay of any command, and never exceeds the receive time.
  */
 export const executedAtNs = memoizePerObject((index: RoundIndex): ((event: HistoryEvent) => number) => {
-  const lateness = traceLateness(index);
+  const lateness = measureTraceDelays(index);
   if (lateness.size === 0) return ({ atNs }) => atNs;
   return (event) => event.atNs - (lateness.get(originals.get(event) ?? event) ?? 0);
 });
@@ -38,11 +40,11 @@ export const executedAtNs = memoizePerObject((index: RoundIndex): ((event: Histo
  * True if it is known when a command was carried out. The time is unknown while a fault changes the speed of the
  * server's clock, and where the clock may have jumped. An unknown time must not count against a lock.
  */
-export const isTimeKnown = memoizePerObject((index: RoundIndex): ((event: HistoryEvent) => boolean) => {
-  const lateness = traceLateness(index);
+export const isCommandTimeKnown = memoizePerObject((index: RoundIndex): ((event: HistoryEvent) => boolean) => {
+  const lateness = measureTraceDelays(index);
   return (event) =>
     hasExactTraceTimes(index) ||
-    (lateness.get(originals.get(event) ?? event) ?? Number.POSITIVE_INFINITY) <= MAX_LATE_NS;
+    (lateness.get(originals.get(event) ?? event) ?? Number.POSITIVE_INFINITY) <= MAX_TRACE_DELAY_NS;
 });
 
 /**
@@ -50,17 +52,20 @@ export const isTimeKnown = memoizePerObject((index: RoundIndex): ((event: Histor
  * server. A clock step changes the offset, so events before and after it are handled separately. No delay is known while the clock
  * drifts.
  */
-export const traceLateness = memoizePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, number> => {
+export const measureTraceDelays = memoizePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, number> => {
   const lateness = new Map<HistoryEvent, number>();
   if (hasExactTraceTimes(index)) return lateness;
   const commands = index.trace.filter(({ detail }) => typeof detail?.serverMs === "number");
   for (const own of groupBy(commands, ({ detail }) => String(detail?.node)).values()) {
     for (const stretch of splitAtClockSteps(index, own)) {
-      const shortestNs = stretch.reduce((least, event) => Math.min(least, distanceOf(event)), Number.POSITIVE_INFINITY);
+      const shortestNs = stretch.reduce(
+        (least, event) => Math.min(least, receiveOffsetNs(event)),
+        Number.POSITIVE_INFINITY,
+      );
       // A server timestamp in whole milliseconds is rounded down by up to 1 ms, which must not count as delay.
       const roundedNs = stretch.every(({ detail }) => Number.isInteger(detail?.serverMs)) ? 1e6 : 0;
       for (const event of stretch) {
-        lateness.set(event, Math.max(0, distanceOf(event) - shortestNs - roundedNs));
+        lateness.set(event, Math.max(0, receiveOffsetNs(event) - shortestNs - roundedNs));
       }
     }
   }
@@ -71,19 +76,19 @@ export const traceLateness = memoizePerObject((index: RoundIndex): ReadonlyMap<H
  * Subtracts injected server pauses from a traced command's delay. A server that is paused right after a command reports it only when
  * it resumes.
  */
-export function subtractPauses(index: RoundIndex, { atNs, detail }: HistoryEvent, lateNs: number): number {
+export function subtractServerPauses(index: RoundIndex, { atNs, detail }: HistoryEvent, lateNs: number): number {
   if (lateNs <= COMMAND_TIME_ERROR_NS) return lateNs;
   const pauses = faultWindows(index).filter(
-    (window) => makesServerUnreachable(window) && reachesNode(window, Number(detail?.node)),
+    (window) => makesServerUnreachable(window) && faultAffectsNode(window, Number(detail?.node)),
   );
-  return lateNs - coveredNs({ startNs: atNs - lateNs, endNs: atNs }, pauses);
+  return lateNs - totalOverlapNs({ startNs: atNs - lateNs, endNs: atNs }, pauses);
 }
 
 /**
  * The time at which a traced command was received, minus Redis's timestamp for it, in ns. The two clocks have different origins, so
  * only differences between such offsets are meaningful.
  */
-function distanceOf({ atNs, detail }: HistoryEvent): number {
+function receiveOffsetNs({ atNs, detail }: HistoryEvent): number {
   return atNs - Number(detail?.serverMs) * 1e6;
 }
 
@@ -120,7 +125,7 @@ const STEP_SEEN_NS = 2e9;
 function clockSteps(index: RoundIndex, node: number): ClockStep[] {
   return faultWindows(index)
     .filter((window) => window.effects.clock?.of === "server")
-    .filter((window) => reachesNode(window, node))
+    .filter((window) => faultAffectsNode(window, node))
     .flatMap(({ startNs, endNs, healed, effects }): ClockStep[] => [
       {
         earliestNs: startNs,
@@ -142,7 +147,7 @@ function stepAt(commands: readonly HistoryEvent[], from: number, { earliestNs, l
     if (event.atNs < earliestNs) continue;
     if (event.atNs > latestNs && changes.length > 0) break;
     const before = position > from ? commands[position - 1]! : event;
-    changes.push({ position, changeNs: Math.abs(distanceOf(event) - distanceOf(before)) });
+    changes.push({ position, changeNs: Math.abs(receiveOffsetNs(event) - receiveOffsetNs(before)) });
   }
   const most = changes.reduce((greatest, { changeNs }) => Math.max(greatest, changeNs), 0);
   return changes.find(({ changeNs }) => changeNs >= most / 2)?.position ?? commands.length;

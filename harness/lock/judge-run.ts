@@ -3,25 +3,25 @@ import { findHotKeys, type LockPlan, type PlannedArm } from "../contracts/lock-p
 import type { Scenario } from "../contracts/scenario.ts";
 import { formatNanoseconds } from "../core/words.ts";
 import { indexRound, type RoundIndex } from "../history/round-index.ts";
-import { hasExactTraceTimes, MAX_LATE_NS, traceLateness } from "../history/trace-times.ts";
+import { hasExactTraceTimes, MAX_TRACE_DELAY_NS, measureTraceDelays } from "../history/trace-times.ts";
 import { findingTag, mergeFindingLists } from "../results/causes.ts";
 import type { ArmResult, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
 import { mergeProperties } from "../verdict/verdict.ts";
 import { judgeBenchmarkCrashes } from "./benchmark/crashes.ts";
-import { judgeAudits, judgeLastingFailures } from "./benchmark/failures.ts";
-import { warnOfSharedModules } from "./bridge/shared-module.ts";
+import { reportKeyspaceMismatches, reportUnrecoveredLocks } from "./benchmark/failures.ts";
+import { listThreadSafetyWarnings } from "./bridge/shared-module.ts";
 import { withSourceLinesFrom } from "./checks/places.ts";
 import { checkRegistry, sortBySeverity } from "./checks/registry.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
 import { judgeLock, type LockCheckResults, listNotGuaranteed } from "./judge.ts";
-import { judgeTrials, listUnsearched, roundsOfPlan } from "./judge-trials.ts";
-import { handlerOf } from "./plan/plain-handler.ts";
-import { adviceOf } from "./result/advice.ts";
-import { armResultOf } from "./result/arm-figures.ts";
+import { judgeTrials, listUntestedFailureCases, roundsOfPlan } from "./judge-trials.ts";
+import { jobHandlerKindOf } from "./plan/plain-handler.ts";
+import { buildLockAdvice } from "./result/advice.ts";
+import { computeLockOrBaselineMetrics } from "./result/arm-figures.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
-import { chooseDuplicateExample, countPlainDuplicates } from "./result/plain-handler.ts";
-import { roundFactsOf } from "./result/round-facts.ts";
+import { chooseDuplicateExample, countDuplicatesWithoutDoneCheck } from "./result/plain-handler.ts";
+import { collectRoundMeasurements } from "./result/round-facts.ts";
 import { decideRunStatus, duplicateRateBounds, isPerformanceOnly, statisticalPowerOf } from "./result/status.ts";
 
 /** A lock run's metadata, such as its id, command line and environment, which cannot be derived from its plan or recorded events. */
@@ -50,14 +50,23 @@ interface JudgedRun
 }
 
 /** The results of the phases that are not in the history: the search in virtual time, and the benchmarks. */
-export type OtherPhases = Pick<LockResult, "explored" | "costs" | "latency" | "fullLoad" | "benchmarkCrashes">;
+export type SearchAndBenchmarkResults = Pick<
+  LockResult,
+  "explored" | "costs" | "latency" | "fullLoad" | "benchmarkCrashes"
+>;
 
-export function pickOtherPhases({ explored, costs, latency, fullLoad, benchmarkCrashes }: OtherPhases): OtherPhases {
+export function pickSearchAndBenchmarkResults({
+  explored,
+  costs,
+  latency,
+  fullLoad,
+  benchmarkCrashes,
+}: SearchAndBenchmarkResults): SearchAndBenchmarkResults {
   const lists = Object.entries({ explored, costs, latency, fullLoad, benchmarkCrashes });
   return Object.fromEntries(lists.filter(([, list]) => list?.length));
 }
 
-interface RunOptions extends OtherPhases {
+interface RunOptions extends SearchAndBenchmarkResults {
   scenarios: readonly Scenario[];
   /** The user's own checks. */
   checks?: readonly Check[] | undefined;
@@ -66,11 +75,15 @@ interface RunOptions extends OtherPhases {
 /** Judges a run that has just ended, and makes its result. */
 export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOptions): LockResult {
   const judged = judgeRun(run, options);
-  const warnings = [...(meta.warnings ?? []), ...traceWarnings(run), ...warnOfSharedModules(run.plan, judged.findings)];
+  const warnings = [
+    ...(meta.warnings ?? []),
+    ...traceWarnings(run),
+    ...listThreadSafetyWarnings(run.plan, judged.findings),
+  ];
   const unknown = [...(meta.unknown ?? []), ...unansweredServers(run.armRounds)];
   return {
     ...assembleLockResult(run, judged, { ...meta, unknown, warnings }),
-    ...pickOtherPhases(options),
+    ...pickSearchAndBenchmarkResults(options),
   };
 }
 
@@ -94,7 +107,7 @@ export function judgeRun(
     ...real.map((one) => withSourceLinesFrom(searched, one)),
     ...searched.filter(isNew),
   ]);
-  const audits = { properties: judgeAudits(latency, fullLoad) };
+  const audits = { properties: reportKeyspaceMismatches(latency, fullLoad) };
   const properties = mergeProperties([...all, crashes, audits, ...explored].flatMap((one) => one.properties ?? []));
   const isExplained = (one: Finding) =>
     findings.some((other) => other.arm === one.arm && findingTag(other) === findingTag(one));
@@ -104,7 +117,7 @@ export function judgeRun(
     findings: [...findings, ...comparison.limits],
     warnings: mergeFindingLists(all.map(({ warnings }) => warnings)).filter((one) => !isExplained(one)),
     limits: [...all.flatMap(({ limits }) => limits), ...searched.filter(({ inherent }) => inherent)],
-    doubts: [...all.flatMap(({ doubts }) => doubts), ...judgeLastingFailures(latency)],
+    doubts: [...all.flatMap(({ doubts }) => doubts), ...reportUnrecoveredLocks(latency)],
     checkErrors: [...new Set(all.flatMap(({ checkErrors }) => checkErrors))],
     trials: trials.map(({ result }) => result),
     checks: [...checkRegistry, ...checks].map(({ name }) => name),
@@ -122,9 +135,9 @@ export function assembleLockResult(
 ): LockResult {
   const { findings = [], trials = [], properties = [], limits = [], checkErrors = [], doubts = [] } = outcome;
   const armRounds = roundsOfPlan(all, plan);
-  const facts = armRounds.map((armRound) => roundFactsOf(armRound, plan));
+  const facts = armRounds.map((armRound) => collectRoundMeasurements(armRound, plan));
   const factsOf = ({ name }: PlannedArm) => facts.filter(({ arm }) => arm === name);
-  const arms = plan.arms.map((arm) => armResultOf(arm, factsOf(arm), plan));
+  const arms = plan.arms.map((arm) => computeLockOrBaselineMetrics(arm, factsOf(arm), plan));
   const faults = faultRecordsOf(armRounds, plan);
   const control = plan.arms.find(({ role, look }) => role === "control" && look) ?? plan.arms.find(isControl);
   const roundsOf = (arm: PlannedArm) => factsOf(arm).map(({ index }) => index);
@@ -141,7 +154,7 @@ export function assembleLockResult(
     startedAt,
     durationMs,
     ...decideRunStatus({ plan, arms, findings, power, bounds, properties, doubts: [...ofRun, ...doubts], interrupted }),
-    leftOut: outcome.leftOut && [...outcome.leftOut, ...listUnsearched(plan)],
+    leftOut: outcome.leftOut && [...outcome.leftOut, ...listUntestedFailureCases(plan)],
     limits: listNotGuaranteed(limits),
     seed: plan.seed,
     argv,
@@ -159,7 +172,7 @@ export function assembleLockResult(
       rounds: plan.rounds.length,
       ttlMs: plan.ttlMs,
       hotKeys: findHotKeys(plan),
-      handler: handlerOf(plan),
+      handler: jobHandlerKindOf(plan),
       bullmq: bullmqSettingsOf(plan),
     },
     checks: outcome.checks,
@@ -169,9 +182,9 @@ export function assembleLockResult(
     arms,
     power,
     bounds,
-    advice: adviceOf(facts, findings, plan),
+    advice: buildLockAdvice(facts, findings, plan),
     removed: preventedDuplicates(arms, plan),
-    plainHandler: countPlainDuplicates(plan, all),
+    plainHandler: countDuplicatesWithoutDoneCheck(plan, all),
     duplicateExample: chooseDuplicateExample(plan, all),
     trials: trials.length > 0 ? [...trials] : undefined,
     warnings: [...warnings, ...checkErrors],
@@ -257,12 +270,14 @@ function traceGaps({ name, rounds }: TracedLock): string[] {
 function untimedCommands({ name, rounds }: TracedLock): string[] {
   if (rounds.every(hasExactTraceTimes)) return [];
   const timed = rounds.flatMap((index) =>
-    [...traceLateness(index)].filter(([{ detail }, lateNs]) => detail?.kind === "command" && lateNs <= MAX_LATE_NS),
+    [...measureTraceDelays(index)].filter(
+      ([{ detail }, lateNs]) => detail?.kind === "command" && lateNs <= MAX_TRACE_DELAY_NS,
+    ),
   );
   const commands = rounds.flatMap(({ trace }) => trace.filter(({ detail }) => detail?.kind === "command"));
   const untimed = commands.length - timed.length;
   if (untimed <= 0) return [];
   return [
-    `For ${untimed} of ${commands.length} commands in the trace of ${name}, the timestamp is unknown: a server's clock jumped, or the commands were read more than ${formatNanoseconds(MAX_LATE_NS)} late. The checks ignored these times.`,
+    `For ${untimed} of ${commands.length} commands in the trace of ${name}, the timestamp is unknown: a server's clock jumped, or the commands were read more than ${formatNanoseconds(MAX_TRACE_DELAY_NS)} late. The checks ignored these times.`,
   ];
 }

@@ -6,10 +6,10 @@ import { loadStartNs } from "../history/fault-windows.ts";
 import type { FaultRecord, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
 import { whyScenarioNotReached } from "./checks/as-planned.ts";
-import { jobs } from "./checks/jobs.ts";
-import { lockRoundOf } from "./checks/round.ts";
+import { jobsChecker } from "./checks/jobs.ts";
+import { analyzeLockRound } from "./checks/round.ts";
 import { type InconclusiveReason, judgeLock, type LockCheckResults } from "./judge.ts";
-import { plainHandlerArms } from "./plan/plain-handler.ts";
+import { planArmsWithoutDoneCheck } from "./plan/plain-handler.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
 
 interface JudgedTrial extends LockCheckResults {
@@ -67,9 +67,9 @@ function judgeTrial(
   const { findings, limits } = judgement;
   // Ignore unfinished jobs. In this test they only set up the failure case, and a lock that polls or has a long TTL may not finish
   // them in time.
-  const unfinished = jobs.doubts!(lockRoundOf(armRound, plan));
+  const unfinished = jobsChecker.doubts!(analyzeLockRound(armRound, plan));
   const doubts = judgement.doubts.filter(({ message }) => !unfinished.includes(message));
-  const round = lockRoundOf(armRound, plan);
+  const round = analyzeLockRound(armRound, plan);
   const faults = faultRecordsOf([armRound], plan);
   const doubt =
     findings.length > 0
@@ -123,7 +123,7 @@ function missingFault(faults: readonly FaultRecord[]): string | undefined {
  * "already done?" check.
  */
 export function roundsOfPlan(armRounds: readonly ArmRound[], plan: LockPlan): ArmRound[] {
-  const unjudged = plainHandlerArms(plan).map(({ name }) => name);
+  const unjudged = planArmsWithoutDoneCheck(plan).map(({ name }) => name);
   return armRounds.filter(
     (each) => !unjudged.includes(each.arm) && plan.rounds.some(({ round }) => round === each.round),
   );
@@ -132,7 +132,7 @@ export function roundsOfPlan(armRounds: readonly ArmRound[], plan: LockPlan): Ar
 const BEYOND_TRIALS = `outages longer than ${LONGEST_OUTAGE_MS / 1_000} s and calls that hang after a connection fault`;
 
 /** Describes the failure cases that went untested because a lock could not be searched in virtual time. */
-export function listUnsearched({ arms, trials = [] }: LockPlan): string[] {
+export function listUntestedFailureCases({ arms, trials = [] }: LockPlan): string[] {
   return [
     ...(arms.some(({ lock }) => isBridged(lock))
       ? [

@@ -3,16 +3,16 @@ import { groupBy } from "../core/collections.ts";
 import { messageOf } from "../core/errors.ts";
 import { findingTag } from "../results/causes.ts";
 import { NOT_GUARANTEED_MESSAGES } from "../results/lock-limits.ts";
-import { addEvidence, weighEvidence } from "../verdict/evidence.ts";
+import { decidePassedOrUntested, mergeCoverageEvidence } from "../verdict/evidence.ts";
 import type { Limit, Property } from "../verdict/property.ts";
-import { whyMachineTooBusy, whyNotAsPlanned, whyScenarioNotReached } from "./checks/as-planned.ts";
-import type { Checker } from "./checks/checker.ts";
-import { type ClassifiedAnomaly, findingsOf } from "./checks/findings.ts";
-import { withIncidents } from "./checks/incidents.ts";
-import { jobs, lostJobs } from "./checks/jobs.ts";
-import { checkers, sortBySeverity } from "./checks/registry.ts";
-import { type LockRound, lockRoundOf } from "./checks/round.ts";
-import { type ClassifyOptions, classifyAnomaly } from "./checks/sort-case.ts";
+import { explainDeviationFromPlan, whyMachineTooBusy, whyScenarioNotReached } from "./checks/as-planned.ts";
+import type { LockPropertyChecker } from "./checks/checker.ts";
+import { type ClassifiedAnomaly, groupAnomaliesIntoFindings } from "./checks/findings.ts";
+import { attachViolationCauses } from "./checks/incidents.ts";
+import { findLostJobs, jobsChecker } from "./checks/jobs.ts";
+import { lockCheckers, sortBySeverity } from "./checks/registry.ts";
+import { analyzeLockRound, type LockRound } from "./checks/round.ts";
+import { type ClassifyAnomalyOptions, classifyAnomaly } from "./checks/sort-case.ts";
 
 export interface LockCheckResults {
   /** One row for each lock and property. */
@@ -43,7 +43,7 @@ export interface InconclusiveReason {
   message: string;
 }
 
-export interface JudgeOptions extends ClassifyOptions {
+export interface JudgeOptions extends ClassifyAnomalyOptions {
   /** The user's own checks. Each is a property. */
   checks?: readonly Check[] | undefined;
 }
@@ -55,7 +55,7 @@ export interface JudgeOptions extends ClassifyOptions {
 export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockCheckResults {
   const { plan, armRounds } = run;
   const { scenario, checks = [] } = options;
-  const rounds = armRounds.map((armRound) => lockRoundOf(armRound, plan));
+  const rounds = armRounds.map((armRound) => analyzeLockRound(armRound, plan));
   const doubts: InconclusiveReason[] = [];
   const checkErrors: string[] = [];
   /** Runs one check. If it throws, only its own property becomes inconclusive, and the other checks still count. */
@@ -63,18 +63,18 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
     try {
       return find();
     } catch (error) {
-      checkErrors.push(`${CHECK_ERROR} ${property}: ${messageOf(error).replace(/\.$/, "")}.`);
+      checkErrors.push(`${CHECK_ERROR_PREFIX} ${property}: ${messageOf(error).replace(/\.$/, "")}.`);
       doubts.push({ property, message: checkErrors.at(-1)! });
       return [];
     }
   };
   let judged = rounds.flatMap((round) =>
-    (round.isControl ? [jobs] : checkers).flatMap((checker) =>
+    (round.isControl ? [jobsChecker] : lockCheckers).flatMap((checker) =>
       guarded(checker.property, () => {
         const { property } = checker;
         const arm = round.isControl ? undefined : round.index.armRound.arm;
         doubts.push(...(checker.doubts?.(round) ?? []).map((message) => ({ arm, property, message })));
-        return (round.isControl ? lostJobs(round) : checker.cases(round)).flatMap((found) =>
+        return (round.isControl ? findLostJobs(round) : checker.cases(round)).flatMap((found) =>
           classifyAnomaly(found, round, checker, options),
         );
       }),
@@ -87,10 +87,10 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
       late !== undefined && one.kind === "violation" && one.text.timed === true;
     doubts.push(...judged.filter(isInconclusive).map(({ property }) => ({ property, message: late! })));
     judged = judged.filter((one) => !isInconclusive(one));
-    const missed = whyNotAsPlanned(armRounds) ?? whyScenarioNotReached(scenario, armRounds, plan);
+    const missed = explainDeviationFromPlan(armRounds) ?? whyScenarioNotReached(scenario, armRounds, plan);
     if (missed !== undefined) doubts.unshift({ message: missed });
   }
-  const { findings, warnings, limits } = findingsOf(judged);
+  const { findings, warnings, limits } = groupAnomaliesIntoFindings(judged);
   const locks = rounds.filter(({ isControl }) => !isControl);
   for (const check of checks) {
     const ofLocks = { plan, armRounds: locks.map(({ index }) => index.armRound) };
@@ -99,7 +99,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
   }
   const { rows, leftOut } = tableOf(locks, checks, scenario !== undefined);
   return {
-    properties: markInconclusive(withIncidents(withViolations(rows, findings), judged), doubts),
+    properties: markInconclusive(attachViolationCauses(withViolations(rows, findings), judged), doubts),
     leftOut,
     findings: sortBySeverity(findings),
     warnings,
@@ -111,7 +111,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
 }
 
 /** The message prefix for a check that threw an error. */
-export const CHECK_ERROR = "There was an error in a check:";
+export const CHECK_ERROR_PREFIX = "There was an error in a check:";
 
 function ownFindings(check: Check, run: CheckedRun, doubts: InconclusiveReason[]): Finding[] {
   const { name: property } = check;
@@ -142,7 +142,7 @@ function tableOf(
 ): { rows: Property[]; leftOut: string[] } {
   const leftOut: { arm: string; name: string; why: string }[] = [];
   const rows = [...groupBy(rounds, ({ index }) => index.armRound.arm)].flatMap(([arm, own]) => [
-    ...checkers.flatMap((checker): Property[] => {
+    ...lockCheckers.flatMap((checker): Property[] => {
       const row = weighRounds(arm, own, checker);
       if (typeof row === "object") return isScenario && hasNoOccasion(row, own, checker) ? [] : [row];
       leftOut.push({ arm, name: checker.property, why: row });
@@ -150,7 +150,7 @@ function tableOf(
     }),
     ...checks.map(({ name }) => {
       const evidence = { rounds: own.length, grants: own.some(({ holds }) => holds.length > 0) };
-      return weighEvidence({ arm, name }, { claim: "lock: own check", evidence });
+      return decidePassedOrUntested({ arm, name }, { claim: "lock: own check", evidence });
     }),
   ]);
   const lines = leftOut.map(({ arm, name, why }) => {
@@ -161,20 +161,20 @@ function tableOf(
 }
 
 /** Returns a property's table row, or the reason why it is not applicable. */
-function weighRounds(arm: string, rounds: readonly LockRound[], checker: Checker): Property | string {
+function weighRounds(arm: string, rounds: readonly LockRound[], checker: LockPropertyChecker): Property | string {
   const answers = rounds.map(checker.tested);
   const ofRounds = answers.filter((answer) => typeof answer === "object");
   if (ofRounds.length === 0) return `${answers[0]}`;
   const claim = typeof checker.claim === "function" ? checker.claim(rounds) : checker.claim;
-  const support = { claim, evidence: ofRounds.reduce(addEvidence) };
-  return weighEvidence({ arm, name: checker.property }, support, () => checker.whyNotTested?.(rounds[0]!));
+  const support = { claim, evidence: ofRounds.reduce(mergeCoverageEvidence) };
+  return decidePassedOrUntested({ arm, name: checker.property }, support, () => checker.whyNotTested?.(rounds[0]!));
 }
 
 /**
  * True if an untested property is merely irrelevant to a failure scenario, and can be omitted. It must stay, and make the verdict
  * UNKNOWN, if it lacks any successful acquire or the lock's keys were not traced.
  */
-function hasNoOccasion(row: Property, rounds: readonly LockRound[], { claim }: Checker): boolean {
+function hasNoOccasion(row: Property, rounds: readonly LockRound[], { claim }: LockPropertyChecker): boolean {
   if (row.state !== "not tested") return false;
   if (claim === "lock: keys") return rounds.every(({ holds }) => holds.length === 0);
   return !row.missing?.includes("grants");

@@ -26,7 +26,7 @@ export interface WorkerAssignment {
   witnessNode: LockNode;
   keyPrefix: string;
   /** How the worker marks its connections, so that the fault proxy knows whose they are. */
-  mark?: ClientMark;
+  mark?: ProxyClientIdentity;
   /**
    * The configuration of a second job handler in the same process, which skips the "already done?" check for comparison. It uses the
    * same lock, with its own queue and logs.
@@ -35,7 +35,7 @@ export interface WorkerAssignment {
 }
 
 /** How the proxy recognises the connections of a worker. */
-export type ClientMark =
+export type ProxyClientIdentity =
   /** The worker connects to these ports of the proxy from an address of its own. */
   | { localAddress: string; ports: readonly number[] }
   /** Maps each shared proxy port to a port that only this worker uses. */
@@ -59,18 +59,18 @@ const CANNOT_RECORD = "holdfast-cannot-record: ";
 const CANNOT_RECORD_CODE = 69;
 
 /** Ends a worker that cannot write its journal, with the reason on stderr: nobody would know what the worker did. */
-export function endWithoutJournal(error: unknown): never {
+export function exitOnJournalError(error: unknown): never {
   process.stderr.write(`\n${CANNOT_RECORD}${messageOf(error)}\n`);
   process.exit(CANNOT_RECORD_CODE);
 }
 
-/** Builds the exit status for a remote worker whose journal cannot be written, to match a local worker's `endWithoutJournal`. */
-export function exitWithoutJournal(error: unknown): WorkerExit {
+/** Builds the exit status for a remote worker whose journal cannot be written, to match a local worker's `exitOnJournalError`. */
+export function journalErrorExitStatus(error: unknown): WorkerExit {
   return { code: CANNOT_RECORD_CODE, signal: undefined, stderr: `${CANNOT_RECORD}${messageOf(error)}` };
 }
 
 /** Why a worker could not write its journal, if it ended because of that. */
-export function recordingFailure({ code, stderr }: WorkerExit): StorageError | undefined {
+export function parseJournalWriteError({ code, stderr }: WorkerExit): StorageError | undefined {
   if (code !== CANNOT_RECORD_CODE) return undefined;
   const words = stderr.split("\n").find((line) => line.startsWith(CANNOT_RECORD));
   return words === undefined ? undefined : new StorageError(words.slice(CANNOT_RECORD.length));

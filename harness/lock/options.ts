@@ -24,8 +24,8 @@ import { invalidOptionsError } from "../core/errors.ts";
 import { DEFAULT_SIZES, extraPauseMs, SIZE_NAMES } from "../faults/profiles.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
-import { parseJobTime, type WrittenJobTime } from "./plan/job-time.ts";
-import { MAX_WORKERS, sweep } from "./sweep/option.ts";
+import { type JobTimeOption, parseJobTime } from "./plan/job-time.ts";
+import { MAX_WORKERS, sweepOptionType } from "./sweep/option.ts";
 
 const load = "Load";
 const lock = "Lock";
@@ -34,7 +34,7 @@ const trouble = "Faults";
 const servers = "Redis";
 const hosts = "Other hosts";
 
-const jobTime: OptionValueParser<WrittenJobTime> = { argument: "DISTRIBUTION", parse: parseJobTime };
+const jobTime: OptionValueParser<JobTimeOption> = { argument: "DISTRIBUTION", parse: parseJobTime };
 
 /** How many keys the jobs share; `per-job` gives each its own. */
 const keys: OptionValueParser<number | "per-job"> = {
@@ -53,7 +53,7 @@ const DEFAULT_DURATION_MS = 15_000;
 export const HOT_KEY_DEFAULTS = { holdMs: 2, retryAfterMs: 10 } as const;
 
 /** The token with which a host joins a run. The run prints it, and `harness worker` needs it. */
-export const joinToken = option({
+export const joinTokenOption = option({
   group: hosts,
   type: secretTokenParser,
   whenAbsent: "random, and printed",
@@ -133,7 +133,7 @@ export const lockOptions = {
   }),
   sweep: option({
     group: load,
-    type: sweep,
+    type: sweepOptionType,
     examples: ["rate", "workers=1,2,4,8", "keys=1,8,64"],
     summary:
       "Measure without faults at each value of rate, workers or keys. Without values, the rate rises until the backlog grows",
@@ -328,7 +328,7 @@ export const lockOptions = {
     default: "0",
     summary: "Port to which other hosts connect. 0: any free port, which is printed",
   }),
-  joinToken,
+  joinToken: joinTokenOption,
 
   topology: option({
     group: servers,
@@ -358,11 +358,11 @@ export const lockOptions = {
   seed: option({ group: load, type: seedParser, whenAbsent: "random", summary: "Random seed for the plan" }),
 } as const;
 
-export type LockValues = OptionValues<typeof lockOptions>;
+export type LockOptionValues = OptionValues<typeof lockOptions>;
 type Origins = Readonly<Record<string, OptionOrigin>>;
 
 /** A rule for values that exclude each other. Returns the error message, or undefined. */
-type Rule = (values: LockValues, given: (key: keyof LockValues) => boolean) => string | undefined;
+type Rule = (values: LockOptionValues, given: (key: keyof LockOptionValues) => boolean) => string | undefined;
 
 const shortestRoundMs = 200;
 /** The memory that the checks need for one execution of a job, in bytes. 72,000 executions took just over 500 MB. */
@@ -377,14 +377,17 @@ const jobsPerPart = 3_000;
 const shortestPartMs = 15_000;
 
 /** How many shorter runs (parts) a long simulation is split into, to bound memory use. It is not split if the user set `--rounds`. */
-export function countParts({ virtual, rate, duration, sweep }: LockValues, hasChosenRounds: boolean): number {
+export function countLongRunParts(
+  { virtual, rate, duration, sweep }: LockOptionValues,
+  hasChosenRounds: boolean,
+): number {
   const jobs = rate === "max" ? 0 : (rate.perMinute * duration) / 60_000;
   if (!virtual || sweep || hasChosenRounds || jobs <= maxJobsInOnePart) return 1;
   return Math.max(1, Math.floor(Math.min(jobs / jobsPerPart, duration / shortestPartMs)));
 }
 
 /** Whether workers compete for a few keys, as fast as they can. */
-export const hasHotKeys = ({ rate, keys }: Pick<LockValues, "rate" | "keys">): boolean =>
+export const hasHotKeys = ({ rate, keys }: Pick<LockOptionValues, "rate" | "keys">): boolean =>
   rate === "max" && keys !== "per-job";
 
 /** The minimum number of lock holds per round. With fewer, a single hold changes the round's metrics by more than 10%. */
@@ -470,7 +473,7 @@ const rules: readonly Rule[] = [
       : undefined,
   (values, given) => {
     const { rate, duration, lock } = values;
-    if (rate === "max" || countParts(values, given("rounds")) > 1) return undefined;
+    if (rate === "max" || countLongRunParts(values, given("rounds")) > 1) return undefined;
     const jobsPerMs = (rate.perMinute / 60_000) * (lock.length + controls);
     const longestMs = getHeapStatistics().heap_size_limit / bytesPerJobRun / jobsPerMs;
     if (duration <= longestMs) return undefined;
@@ -527,13 +530,13 @@ const rules: readonly Rule[] = [
   ({ lock }) => (lock.length === 0 ? "There is no lock to test: give --lock NAME or a file." : undefined),
 ];
 
-type Defaults = Partial<Record<keyof LockValues, string>>;
+type Defaults = Partial<Record<keyof LockOptionValues, string>>;
 
 /**
  * The option defaults for `--sweep`, in command-line syntax. Short jobs at equal intervals leave the lock as the only source of
  * variation.
  */
-export function chooseSweepDefaults({ sweep, virtual }: LockValues): Defaults {
+export function chooseSweepDefaults({ sweep, virtual }: LockOptionValues): Defaults {
   if (!sweep) return {};
   const always = { faults: "none", jobTime: "constant(1ms)", arrivals: "constant" };
   if (sweep.of !== "rate") return { ...always, rate: "max", duration: "6s" };
@@ -542,13 +545,13 @@ export function chooseSweepDefaults({ sweep, virtual }: LockValues): Defaults {
 }
 
 /** Extends the default duration for a long Redis pause, so that the other faults still fit in each round. */
-export function choosePauseDefaults({ pause, rounds }: LockValues): Defaults {
+export function choosePauseDefaults({ pause, rounds }: LockOptionValues): Defaults {
   const extraMs = extraPauseMs(pause);
   return extraMs === 0 ? {} : { duration: `${DEFAULT_DURATION_MS + rounds * extraMs}ms` };
 }
 
 /** The option defaults for a hot-key run, in command-line syntax. */
-export function chooseHotKeyDefaults(values: LockValues): Defaults {
+export function chooseHotKeyDefaults(values: LockOptionValues): Defaults {
   const keys = values.sweep?.of === "keys" ? 1 : values.keys;
   if (!hasHotKeys({ ...values, keys })) return {};
   const { holdMs, retryAfterMs } = HOT_KEY_DEFAULTS;
@@ -556,21 +559,24 @@ export function chooseHotKeyDefaults(values: LockValues): Defaults {
 }
 
 /** Returns the options for one step of a sweep. They are unchanged without a sweep or a value. */
-export function atSweptValue<Values extends LockValues>(values: Values, value: number | undefined): Values {
+export function optionsForSweepStep<Values extends LockOptionValues>(
+  values: Values,
+  value: number | undefined,
+): Values {
   if (values.sweep === undefined || value === undefined) return values;
   const { of } = values.sweep;
   return { ...values, [of]: of === "rate" ? { perMinute: 60 * value } : value };
 }
 
 /** Refuses options that exclude each other, before anything is started. Throws `UsageError`. */
-export function rejectConflictingOptions(values: LockValues, origins: Origins): void {
-  const given = (key: keyof LockValues) => isSetByUser(origins[key]);
+export function rejectConflictingOptions(values: LockOptionValues, origins: Origins): void {
+  const given = (key: keyof LockOptionValues) => isSetByUser(origins[key]);
   const { of, values: swept } = values.sweep ?? {};
   if (of && swept && origins[of]?.kind === "flag")
     throw invalidOptionsError(`--sweep ${of}=... gives the values of --${of}: remove --${of}.`);
   for (const value of swept ?? [undefined]) {
     for (const rule of rules) {
-      const problem = rule(atSweptValue(values, value), given);
+      const problem = rule(optionsForSweepStep(values, value), given);
       if (problem !== undefined) throw invalidOptionsError(problem);
     }
   }

@@ -4,7 +4,7 @@ import type { Check } from "../contracts/check.ts";
 import type { LockPlan } from "../contracts/lock-plan.ts";
 import { UsageError } from "../core/errors.ts";
 import { loadModule } from "../core/load-module.ts";
-import { checkers } from "./checks/registry.ts";
+import { lockCheckers } from "./checks/registry.ts";
 
 const callable = z.custom<() => unknown>((value) => typeof value === "function", "must be a function");
 
@@ -19,7 +19,7 @@ const checkSchema = z.object({
  * Loads the user's own checks. A module exports a `Check`, or a list of them, as `checks` or as its default.
  * @throws UsageError if a module has none, or a name is taken
  */
-export async function loadChecks({ checks: paths = [] }: Pick<LockPlan, "checks">): Promise<Check[]> {
+export async function loadCustomChecks({ checks: paths = [] }: Pick<LockPlan, "checks">): Promise<Check[]> {
   const checks: Check[] = [];
   for (const path of paths) {
     const module = await loadModule(path);
@@ -27,7 +27,10 @@ export async function loadChecks({ checks: paths = [] }: Pick<LockPlan, "checks"
       const [issue] = checkSchema.safeParse(given).error?.issues ?? [];
       if (issue) throw badCheck(path, `\`${issue.path.join(".")}\`: ${issue.message}`);
       const check = given as Check;
-      if (checkers.some(({ property }) => property === check.name) || checks.some(({ name }) => name === check.name))
+      if (
+        lockCheckers.some(({ property }) => property === check.name) ||
+        checks.some(({ name }) => name === check.name)
+      )
         throw badCheck(path, `the name "${check.name}" is taken`);
       checks.push(check);
     }
@@ -37,11 +40,11 @@ export async function loadChecks({ checks: paths = [] }: Pick<LockPlan, "checks"
 
 /**
  * Resolves and validates the `--check` files, for the plan.
- * @throws UsageError as `loadChecks`
+ * @throws UsageError as `loadCustomChecks`
  */
-export async function findChecks(files: readonly string[], folder: string): Promise<string[] | undefined> {
+export async function resolveCustomCheckFiles(files: readonly string[], folder: string): Promise<string[] | undefined> {
   const checks = files.map((file) => resolve(folder, file));
-  await loadChecks({ checks });
+  await loadCustomChecks({ checks });
   return checks.length === 0 ? undefined : checks;
 }
 

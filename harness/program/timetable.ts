@@ -2,7 +2,7 @@
 import { CronExpressionParser } from "cron-parser";
 import { parseDurationMs } from "../core/config/units.ts";
 import { getOrCompute } from "../core/remembered.ts";
-import { findOffsetMs } from "../search/midnights.ts";
+import { findUtcOffsetMs } from "../search/midnights.ts";
 import type { Timetable } from "./plan.ts";
 
 const MINUTE_MS = 60_000;
@@ -70,7 +70,7 @@ export function findEarlyMs({ timeZone }: Timetable, tickMs: number, gapMs: numb
   return getOrCompute(earlyTimes, `${timeZone} ${tickMs} ${gapMs}`, () => {
     // Schedulers disagree on when 02:30 is in a night that has it twice or never. Any one time will do.
     const isAmbiguous =
-      gapMs > 2 * HOUR_MS && findOffsetMs(timeZone, tickMs - HOUR_MS) !== findOffsetMs(timeZone, tickMs);
+      gapMs > 2 * HOUR_MS && findUtcOffsetMs(timeZone, tickMs - HOUR_MS) !== findUtcOffsetMs(timeZone, tickMs);
     return Math.min(MAX_EARLY_MS, gapMs / 4) + (isAmbiguous ? HOUR_MS : 0);
   });
 }
@@ -83,11 +83,11 @@ export function listClockChanges(timeZone: string, afterMs: number): { atMs: num
   const weeks = Array.from({ length: 52 }, (_, week) => afterMs + week * WEEK_MS);
   return weeks.flatMap((startMs) => {
     let [lowMs, highMs] = [startMs, startMs + WEEK_MS];
-    const [before, after] = [findOffsetMs(timeZone, lowMs), findOffsetMs(timeZone, highMs)];
+    const [before, after] = [findUtcOffsetMs(timeZone, lowMs), findUtcOffsetMs(timeZone, highMs)];
     if (before === after) return [];
     while (highMs - lowMs > 1) {
       const middleMs = Math.floor((lowMs + highMs) / 2);
-      if (findOffsetMs(timeZone, middleMs) === before) lowMs = middleMs;
+      if (findUtcOffsetMs(timeZone, middleMs) === before) lowMs = middleMs;
       else highMs = middleMs;
     }
     return { atMs: highMs, isForward: after > before };

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { LIMITS } from "../contracts/check.ts";
 import { historyEventSchema } from "../contracts/history-schema.ts";
-import { verdictShape } from "../verdict/property.ts";
+import { verdictSchemaFields } from "../verdict/property.ts";
 
 /** The parts that all kinds of results share. Times are ms, unless the name says otherwise. */
 
@@ -81,7 +81,7 @@ export const commonResultFields = {
   tool: holdfastVersionSchema,
   environment: environmentSchema,
   findings: z.array(findingSchema),
-  ...verdictShape,
+  ...verdictSchemaFields,
 } as const;
 
 export type StackFrame = z.infer<typeof stackFrameSchema>;

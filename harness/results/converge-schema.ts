@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { addCountsByName } from "../statistics/sums.ts";
-import { addEvidence } from "../verdict/evidence.ts";
+import { mergeCoverageEvidence } from "../verdict/evidence.ts";
 import { commonResultFields } from "./common-schema.ts";
 import { mergedShardSchema } from "./shards.ts";
 
@@ -253,7 +253,7 @@ export function mergeCrdtCoverage(
   const limits = keepShortestLossExamples(parts.flatMap((part) => part.limits ?? []));
   const most = (what: "operations" | "rows") => Math.max(...parts.map(({ reached }) => reached?.[what] ?? 0));
   return {
-    evidence: parts.map(({ evidence }) => evidence!).reduce(addEvidence),
+    evidence: parts.map(({ evidence }) => evidence!).reduce(mergeCoverageEvidence),
     reached: { operations: most("operations"), rows: most("rows") },
     limits: limits.length > 0 ? limits : undefined,
     agreement: mergeConvergenceTimes(parts.map(({ agreement }) => agreement)),

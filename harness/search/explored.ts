@@ -5,7 +5,7 @@ import type { HttpRouteOutcome, ShardProgress } from "../results/simulation-sche
 import type { FindingKey } from "../verdict/finding-key.ts";
 import type { Assumption, Limit, Property } from "../verdict/property.ts";
 import type { MatchedKnownFinding } from "./known-findings.ts";
-import type { Observed, RecordedTimeline } from "./observed.ts";
+import type { RecordedTimeline, ScheduleRunResult } from "./observed.ts";
 import type { SearchProgress } from "./pool.ts";
 import type { Violation } from "./properties.ts";
 import type { FaultCoverage, FaultSchedule } from "./strategy.ts";
@@ -49,14 +49,14 @@ export interface ConfirmedViolation {
   schedule: FaultSchedule;
   violation: Violation;
   timeline: RecordedTimeline;
-  residue?: Observed["residue"];
+  residue?: ScheduleRunResult["residue"];
   foundAfter?: number | undefined;
   needsExactTiming?: boolean | undefined;
   /** Other kinds of violation with the same cause. */
   alike?: string[] | undefined;
 }
 
-export interface Explored {
+export interface FaultSearchResult {
   properties: Property[];
   leftOut: string[];
   limits: Limit[];

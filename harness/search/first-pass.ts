@@ -2,22 +2,22 @@ import { formatCountWithNoun } from "../core/words.ts";
 import type { FaultCoverage } from "./strategy.ts";
 
 /** The name of the property that is reported as not tested if a search ends before it has tried each fault at each kind of command. */
-export const FIRST_PASS = "each fault at each kind of command";
+export const FAULT_COVERAGE_PROPERTY = "each fault at each kind of command";
 
 type Kinds = Pick<FaultCoverage, "kinds" | "kindsCovered">;
 
-export const describeUntestedKinds = ({ kinds, kindsCovered }: Kinds): string =>
+export const describeUntestedCommandKinds = ({ kinds, kindsCovered }: Kinds): string =>
   `${kinds - kindsCovered} of ${kinds} kinds of commands were not tested with every fault`;
 
 /** The "not tested" note for a search whose `--schedules` is too small to try each fault at each kind of command. */
 export const describeTooFewSchedules = (schedules: number, covered: Kinds): string =>
-  `with ${schedules} schedules, ${describeUntestedKinds(covered)}`;
+  `with ${schedules} schedules, ${describeUntestedCommandKinds(covered)}`;
 
 /**
  * Suggests a `--time` for a search that timed out before trying each fault once.
  * @param left how many more schedules that would have taken
  */
-export function describeNeededTime(left: number, spent: { schedules: number; cpuMs: number }): string {
+export function suggestLongerSearchTime(left: number, spent: { schedules: number; cpuMs: number }): string {
   const option = estimateTimeOption(spent.schedules + left, { schedules: spent.schedules, ms: spent.cpuMs });
   return `Trying each fault once needs ${formatCountWithNoun(left, "more schedule")}: rerun with ${option}.`;
 }

@@ -1,7 +1,7 @@
 import { coversFinding, type FindingKey, pickFindingKey, uniqueFaultNames } from "../verdict/finding-key.ts";
-import type { Observed } from "./observed.ts";
+import type { ScheduleRunResult } from "./observed.ts";
 import type { Violation } from "./properties.ts";
-import { shrink } from "./shrink.ts";
+import { shrinkCounterexample } from "./shrink.ts";
 import type { FaultSchedule } from "./strategy.ts";
 
 /** A search reports at most this many findings of one property and kind. */
@@ -21,7 +21,7 @@ export interface ScheduleRun<Run> {
 }
 
 /** Known findings, which the search skips. To check that a violation really is the known one, its schedule is rerun without each of the known finding's faults. */
-export class KnownFindings<Run extends Observed> {
+export class KnownFindings<Run extends ScheduleRunResult> {
   readonly keys: FindingKey[];
   /** The findings that this search has already reported. Later violations match them by cause, regardless of the faults. */
   private readonly reported = new Set<FindingKey>();
@@ -70,7 +70,7 @@ export class KnownFindings<Run extends Observed> {
   async add(schedule: FaultSchedule, violation: Violation, foundAfter: number): Promise<void> {
     const withOneLess = (one: FaultSchedule) =>
       one.faults.map((_, at) => ({ ...one, faults: one.faults.toSpliced(at, 1) }));
-    const small = await shrink({ schedule, violation }, withOneLess, async (smaller) => {
+    const small = await shrinkCounterexample({ schedule, violation }, withOneLess, async (smaller) => {
       const { schedule: struck, run } = await this.replay(smaller);
       return run.violation && isSame(run.violation, violation)
         ? { schedule: struck, violation: run.violation }
@@ -93,7 +93,7 @@ export class KnownFindings<Run extends Observed> {
   }
 
   /** True if a schedule stopped at a violation that has since been added to the known findings, so that its result is stale. */
-  isOutdated({ violation, struck }: Observed): boolean {
+  isOutdated({ violation, struck }: ScheduleRunResult): boolean {
     return (
       violation !== undefined &&
       this.keys.some((key) => coversFinding(key, { ...violation, faults: uniqueFaultNames(struck) }))

@@ -10,12 +10,12 @@ export interface ZonedRunTime {
 /** Lists start times (Unix ms) that put midnight at `atMs` into the run, for both UTC and the process's time zone. */
 export function findStartsBeforeMidnight({ atMs, timeZone }: ZonedRunTime): number[] {
   if (atMs === undefined) return [];
-  const midnightsMs = NEW_DAYS_MS.flatMap((dayMs) => [dayMs, dayMs - findOffsetMs(timeZone, dayMs)]);
+  const midnightsMs = NEW_DAYS_MS.flatMap((dayMs) => [dayMs, dayMs - findUtcOffsetMs(timeZone, dayMs)]);
   return [...new Set(midnightsMs)].map((midnightMs) => midnightMs - atMs).filter((startMs) => startMs >= 0);
 }
 
 /** A time zone's UTC offset at the given time. An unknown zone counts as UTC, as it does in Node. */
-export function findOffsetMs(timeZone: string | undefined, atMs: number): number {
+export function findUtcOffsetMs(timeZone: string | undefined, atMs: number): number {
   if (timeZone === undefined) return 0;
   try {
     const text = new Intl.DateTimeFormat("en", { timeZone, timeZoneName: "longOffset" }).format(atMs);

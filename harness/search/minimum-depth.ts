@@ -7,7 +7,7 @@ import { estimateTimeOption } from "./first-pass.ts";
  */
 export const MIN_SCHEDULES = { replicas: 1_000, simulation: 2_000 } as const;
 /** A default search gives up on the minimum after this time. */
-export const MAX_TIME_FOR_MINIMUM_MS = 60_000;
+export const MAX_DEFAULT_SEARCH_MS = 60_000;
 
 /** The warning for a search that timed out before running the minimum number of schedules. */
 export function describeShallowSearch(

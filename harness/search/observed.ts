@@ -11,7 +11,7 @@ import type { FaultSchedule, ObservedTimeouts, SeenCommand } from "./strategy.ts
 export type TimedCommand = CommandPlace & { atMs: number };
 
 /** A request to run one schedule, with the options that control what is recorded. */
-export interface RunOrder {
+export interface ScheduleRunRequest {
   schedule: FaultSchedule;
   /** True if every process loads its own copy of every package. */
   isFresh?: boolean | undefined;
@@ -49,7 +49,7 @@ export interface RunOrder {
 }
 
 /** A run's warnings, tolerated failures and assumptions, which are reported with its verdict. */
-export interface Remarks {
+export interface VerdictCaveats {
   /** Warnings by subject. A search keeps the first for each subject. */
   warnings: Record<string, string>;
   /**
@@ -63,20 +63,20 @@ export interface Remarks {
 }
 
 /** An alternative workload that a simulation can run. A schedule selects it by naming it in its `trial` field. */
-export interface LoadOffer {
+export interface AlternativeWorkload {
   name: string;
   /** Where to inject faults: at the kinds of commands that the default workload never sends, or at an SQL statement mid-workload. */
   aimsAt: "new kinds" | "statements";
 }
 
 /** The result of running a simulation under one fault schedule: any violation, the faults injected, and the commands sent. */
-export interface Observed {
+export interface ScheduleRunResult {
   /** Credentials observed in the run's requests, which the reporting process must also redact. */
   seenSecrets?: string[] | undefined;
   /** Summaries of the scenarios that this simulation runs, if any. */
   scenarios?: unknown;
   /** Other workloads that the search may select, in which the program keeps working while a fault is repeated. */
-  loads?: LoadOffer[] | undefined;
+  loads?: AlternativeWorkload[] | undefined;
   /**
    * Extra schedules that the simulation requests, such as faults at a cron tick. They cover clock skew, replacing the
    * search's own clock faults.
@@ -86,7 +86,7 @@ export interface Observed {
   residue?: Record<string, string> | undefined;
   /** The final state that a scenario run produced. */
   outcome?: unknown;
-  remarks?: Remarks | undefined;
+  remarks?: VerdictCaveats | undefined;
   violation?: Violation | undefined;
   /**
    * The violations that did not fail this run because they match known findings, each with the names of the faults injected before

@@ -16,7 +16,7 @@ const LOOKS_AHEAD = 200;
  * order. Each delay is one priority change in probabilistic concurrency testing (Burckhardt et al., 2010).
  * @param commands the fault-free run's commands, in order
  */
-export function drawOvertaking(
+export function drawReorderingDelays(
   commands: readonly ReorderableCommand[],
   maxDelays: number,
   random: RandomStream,

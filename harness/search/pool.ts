@@ -1,7 +1,7 @@
 import { deferred } from "../core/deferred.ts";
 
 /** Runs one schedule, usually in another process. It must queue calls that arrive while a schedule is running. */
-export type Runner<Schedule, Outcome> = (schedule: Schedule) => Promise<Outcome>;
+export type ScheduleExecutor<Schedule, Outcome> = (schedule: Schedule) => Promise<Outcome>;
 
 /** Adds the CPU time that `run` used to its outcome. Search budgets are measured in CPU time. */
 export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<Outcome & { cpuMs: number }> {
@@ -12,21 +12,21 @@ export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<O
 }
 
 /** A search's budget, as CPU time or as a number of schedules. The systematic schedules that precede the random ones may exceed it. */
-export type Budget = { timeMs: number } | { schedules: number };
+export type SearchBudget = { timeMs: number } | { schedules: number };
 
 export interface SearchProgress {
   phase: "searching" | "measuring margins" | "running sequential baselines" | "confirming";
   /** The number of schedules searched so far. Excludes reruns that minimize a failure or measure how much delay a lock tolerates. */
   schedules: number;
   cpuMs: number;
-  budget: Budget;
+  budget: SearchBudget;
   /** How many more schedules it takes to try each fault at each kind of command, if known. */
   left?: number | undefined;
   /** The estimated wall-clock time until each fault has been tried at each kind of command. */
   remainingMs?: number | undefined;
 }
 
-export interface Campaign<Schedule, Outcome> {
+export interface SearchDriver<Schedule, Outcome> {
   /** Returns the next schedule, or undefined if none is available now. A later outcome may produce more schedules. */
   next(): Schedule | undefined;
   /** Receives each outcome, in the order in which the schedules were generated. Returns true to end the search. */
@@ -52,14 +52,14 @@ interface Task<Schedule, Outcome> {
  * @param concurrency the schedules queued per runner. 2 avoids idle time, but 1 balances a few long schedules better
  * @throws the earliest schedule's error, or a runner's startup error
  */
-export async function runInOrder<Schedule, Outcome>(
-  runners: readonly (Runner<Schedule, Outcome> | Promise<Runner<Schedule, Outcome>>)[],
-  campaign: Campaign<Schedule, Outcome>,
+export async function runParallelWithOrderedResults<Schedule, Outcome>(
+  runners: readonly (ScheduleExecutor<Schedule, Outcome> | Promise<ScheduleExecutor<Schedule, Outcome>>)[],
+  campaign: SearchDriver<Schedule, Outcome>,
   concurrency = 2,
 ): Promise<void> {
   const drawn: Task<Schedule, Outcome>[] = [];
   const waiting: Task<Schedule, Outcome>[] = [];
-  const free: Runner<Schedule, Outcome>[] = [];
+  const free: ScheduleExecutor<Schedule, Outcome>[] = [];
   const dispatch = () => {
     while (waiting.length > 0 && free.length > 0) {
       const [task, runner] = [waiting.shift()!, free.shift()!];
@@ -72,7 +72,7 @@ export async function runInOrder<Schedule, Outcome>(
       task.settle(outcome);
     }
   };
-  const join = (runner: Runner<Schedule, Outcome>) => {
+  const join = (runner: ScheduleExecutor<Schedule, Outcome>) => {
     free.push(...new Array(concurrency).fill(runner));
     dispatch();
   };

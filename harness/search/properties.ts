@@ -6,8 +6,8 @@ import { callerOf } from "../traffic/places/caller.ts";
 import { findPackage, findUserCodeLocation, parseFrames } from "../traffic/places/places.ts";
 
 /** The names of the built-in properties that are checked in every simulation. */
-export const RUNS_TO_END = "the simulation runs to its end";
-export const NO_CRASH = "no crash without faults";
+export const RUNS_TO_END_PROPERTY = "the simulation runs to its end";
+export const NO_CRASH_PROPERTY = "no crash without faults";
 
 export interface Violation {
   property: string;
@@ -43,7 +43,7 @@ export function findUserLocation(stack: string | undefined): string | undefined 
 const STRINGS = /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`(?:[^`\\]|\\.)*`/g;
 
 /** An assertion is named by its own code, without the message that describes its failure: `assert.equal(sent(), 1)`. */
-export function assertionAt(place: string): string {
+export function readAssertionSource(place: string): string {
   return getOrCompute(assertions, place, () => {
     const [, file = "", line] = /^(.*):(\d+)$/.exec(place) ?? [];
     const lines = readFileSync(file, "utf8")
@@ -76,7 +76,7 @@ export function assertionAt(place: string): string {
 export const isAssertion = (error: unknown): boolean =>
   error instanceof Error && (error.name === "AssertionError" || "matcherResult" in error);
 
-export function violationOf(error: unknown, property: string, atMs: number): Violation {
+export function errorToViolation(error: unknown, property: string, atMs: number): Violation {
   if (!(error instanceof Error))
     return { property, message: `It threw ${redactAndTruncate(inspect(error), 300)}`, atMs };
   const text = isAssertion(error) ? error.message : `${error.name}: ${error.message}${causeOf(error)}`;
@@ -96,7 +96,7 @@ const causeOf = ({ cause }: Error): string => (cause instanceof Error ? ` (${cau
  * Wraps `node:assert` to report each call's source location, so that each assertion can be listed as a property.
  * @param wantsPlace returns false while an assertion runs as part of another property's check
  */
-export function watchedAssert<Assert extends object>(
+export function instrumentAssert<Assert extends object>(
   assert: Assert,
   wantsPlace: () => boolean,
   called: (place: string) => void,
@@ -112,7 +112,7 @@ export function watchedAssert<Assert extends object>(
     get(target, name) {
       const member: unknown = Reflect.get(target, name);
       if (typeof member !== "function" || !Object.hasOwn(target, name) || !/^[a-z]/.test(String(name))) return member;
-      return getOrCompute(members, name, () => watchedAssert(member, wantsPlace, called));
+      return getOrCompute(members, name, () => instrumentAssert(member, wantsPlace, called));
     },
   });
 }

@@ -5,7 +5,7 @@ import type { CommandFault } from "../contracts/command-fault.ts";
  * @param smallerThan returns the candidates that are one step simpler, most aggressive first
  * @param findAgain runs a schedule, and returns undefined if the finding does not reproduce
  */
-export async function shrink<Schedule, Found extends { schedule: Schedule }>(
+export async function shrinkCounterexample<Schedule, Found extends { schedule: Schedule }>(
   found: Found,
   smallerThan: (schedule: Schedule) => Iterable<Schedule>,
   findAgain: (schedule: Schedule) => Promise<Found | undefined>,
@@ -42,7 +42,7 @@ const ROUND_MS = [1, 10, 100, 1e3, 1e4, 1e5, 1e6].flatMap((unit) => [10, 20, 50]
  * Yields shrink candidates: first with one fault removed, then with one fault repeated less often or cut to about a tenth or half of
  * its duration.
  */
-export function* smallerFaults<Fault extends Pick<CommandFault, "ms" | "times">>(
+export function* listFaultShrinkCandidates<Fault extends Pick<CommandFault, "ms" | "times">>(
   faults: readonly Fault[],
 ): Generator<Fault[]> {
   for (const index of faults.keys()) yield faults.toSpliced(index, 1);

@@ -17,7 +17,7 @@ const PARTS: Partial<Record<CommandFaultName, readonly CommandFaultName[]>> = {
  * @param allowed the faults enabled for the search; candidates use no others
  * @param longestMs the duration of a delay that lasts until faults are healed
  */
-export function* simplerFaults(
+export function* listFaultSimplifications(
   faults: readonly CommandFault[],
   allowed: readonly CommandFaultName[],
   longestMs: number,

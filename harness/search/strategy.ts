@@ -13,7 +13,7 @@ import type { Autocommit } from "../postgres/held-commit.ts";
 import type { Shard } from "../results/shards.ts";
 import type { faultScheduleSchema } from "../results/simulation-schema.ts";
 import { findStartsBeforeMidnight, type ZonedRunTime } from "./midnights.ts";
-import { drawOvertaking } from "./overtaking.ts";
+import { drawReorderingDelays } from "./overtaking.ts";
 import { RepeatedFaultQueue } from "./repeats.ts";
 import { SINGLE_SHARD, selectForShard } from "./split.ts";
 
@@ -87,7 +87,7 @@ export function chooseFaultDurationsMs({ ttlsMs, timeoutsMs, windowMs }: Observe
 }
 
 /** Expands faults into their variants, such as durations, ordered so that every fault appears once before any repeats. */
-export function variantsOf(names: readonly CommandFaultName[], lengthsMs: readonly number[]): FaultVariant[] {
+export function listFaultVariants(names: readonly CommandFaultName[], lengthsMs: readonly number[]): FaultVariant[] {
   const longestMs = Math.max(...lengthsMs);
   const ofName = (name: CommandFaultName): FaultVariant[] => {
     const { varies } = SEARCH_FAULTS[name];
@@ -153,7 +153,7 @@ interface SystematicSchedule {
 }
 
 /** Chooses the schedules of a search. The first pass injects each fault at one command of each kind. After it, the remaining single faults alternate with combinations. */
-export class Strategy {
+export class FaultSearchStrategy {
   private readonly random: RandomStream;
   private readonly variants: readonly FaultVariant[];
   private readonly commands: readonly SeenCommand[];
@@ -404,7 +404,7 @@ export class Strategy {
 
   private overtaking(): FaultSchedule | undefined {
     if (!this.variants.some(({ name }) => name === "delay-request") || this.commands.length === 0) return undefined;
-    const faults = drawOvertaking(this.commands, this.random.whole(1, MAX_FAULTS), this.random);
+    const faults = drawReorderingDelays(this.commands, this.random.whole(1, MAX_FAULTS), this.random);
     return faults.length > 0 ? { seed: this.seed, faults } : undefined;
   }
 

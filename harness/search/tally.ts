@@ -1,18 +1,18 @@
 import { type CommandFault, describeFault, NO_BUSY_LOOP } from "../contracts/command-fault.ts";
-import { addEvidence, type PropertyEvidence, weighEvidence } from "../verdict/evidence.ts";
+import { decidePassedOrUntested, mergeCoverageEvidence, type PropertyEvidence } from "../verdict/evidence.ts";
 import { uniqueFaultNames } from "../verdict/finding-key.ts";
 import { REQUIRED_EVIDENCE } from "../verdict/needs.ts";
 import type { Assumption, Limit, Property } from "../verdict/property.ts";
 import { isNewViolation } from "../verdict/verdict.ts";
-import type { Observed } from "./observed.ts";
-import { NO_CRASH, RUNS_TO_END, type Violation } from "./properties.ts";
+import type { ScheduleRunResult } from "./observed.ts";
+import { NO_CRASH_PROPERTY, RUNS_TO_END_PROPERTY, type Violation } from "./properties.ts";
 
 const MAX_CRASHES = 3;
 /** The size of the largest fault combination to record. Larger combinations are too numerous to store. */
 const MAX_COMBINED_FAULTS = 3;
 
 /** Accumulates the results of all schedules of one simulation, to report each property as passed, violated or not tested. */
-export class Tally {
+export class SearchResultAggregator {
   schedules = 0;
   /** Element N counts the schedules in which N faults were injected. */
   readonly schedulesByFaults: number[] = [];
@@ -52,7 +52,7 @@ export class Tally {
       Object.assign(known, { limit, example });
   }
 
-  add(run: Observed): void {
+  add(run: ScheduleRunResult): void {
     const { checked, situations, violation, gap, crashes, struck, passedOver = [], isCutShort, remarks } = run;
     for (const { needsExample, ...limit } of remarks?.limits ?? []) this.noteLimit(limit, needsExample ? struck : []);
     for (const assumption of remarks?.assumptions ?? [])
@@ -61,7 +61,7 @@ export class Tally {
     while (this.schedulesByFaults.length <= struck.length) this.schedulesByFaults.push(0);
     this.schedulesByFaults[struck.length]! += 1;
     if (gap !== undefined) {
-      this.markUntested(RUNS_TO_END, gap);
+      this.markUntested(RUNS_TO_END_PROPERTY, gap);
       return;
     }
     this.noteKnown(passedOver);
@@ -72,7 +72,7 @@ export class Tally {
     // A schedule that stopped at a violation, new or known, does not count as having run to completion.
     const hasEnded = !violation && !isCutShort;
     for (const name of checked)
-      if (name !== violation?.property && (hasEnded || name !== RUNS_TO_END))
+      if (name !== violation?.property && (hasEnded || name !== RUNS_TO_END_PROPERTY))
         this.held.set(name, (this.held.get(name) ?? 0) + 1);
     for (const [name, support] of Object.entries(run.support ?? {})) this.addSupport(name, support);
     const names = uniqueFaultNames(struck);
@@ -85,7 +85,10 @@ export class Tally {
 
   /** Adds evidence for a property, from a run or from the search as a whole. */
   addSupport(name: string, { claim, evidence }: PropertyEvidence): void {
-    this.support.set(name, { claim, evidence: addEvidence(this.support.get(name)?.evidence ?? {}, evidence) });
+    this.support.set(name, {
+      claim,
+      evidence: mergeCoverageEvidence(this.support.get(name)?.evidence ?? {}, evidence),
+    });
   }
 
   noteKnown(violations: readonly Pick<Violation, "property" | "message">[]): void {
@@ -105,16 +108,16 @@ export class Tally {
   properties(violation?: Violation, further?: readonly Violation[]): Property[] {
     const rows = new Map<string, Property>();
     for (const [name, support] of violation && !further ? [] : this.gatherSupport())
-      rows.set(name, weighEvidence({ name }, support));
+      rows.set(name, decidePassedOrUntested({ name }, support));
     for (const [name, message] of this.known) rows.set(name, { ...makeViolated(name, message), isKnown: true });
-    if (!violation && this.hasBeenCutShort && !this.held.has(RUNS_TO_END))
-      rows.set(RUNS_TO_END, { name: RUNS_TO_END, state: "not tested", message: ALL_CUT_SHORT });
+    if (!violation && this.hasBeenCutShort && !this.held.has(RUNS_TO_END_PROPERTY))
+      rows.set(RUNS_TO_END_PROPERTY, { name: RUNS_TO_END_PROPERTY, state: "not tested", message: ALL_CUT_SHORT });
     for (const [name, message] of this.untestedReasons) rows.set(name, { name, state: "not tested", message });
     const violations = violation ? [violation, ...(further ?? [])] : [];
     for (const { property } of violations) rows.delete(property);
     for (const { property, message } of violations)
       if (!rows.has(property)) rows.set(property, makeViolated(property, message));
-    const rank = (row: Property) => (isNewViolation(row) ? -1 : Number(isBuiltIn(row.name)));
+    const rank = (row: Property) => (isNewViolation(row) ? -1 : Number(isBuiltInProperty(row.name)));
     return [...rows.values()].sort((a, b) => rank(a) - rank(b));
   }
 
@@ -125,10 +128,10 @@ export class Tally {
   private gatherSupport(): Map<string, PropertyEvidence> {
     const all = new Map<string, PropertyEvidence>();
     const hasDoneAnything = [...this.held.keys(), ...this.situations.keys(), ...this.known.keys()].some(
-      (name) => name !== RUNS_TO_END,
+      (name) => name !== RUNS_TO_END_PROPERTY,
     );
     for (const [name, schedules] of this.held) {
-      const claim = name === RUNS_TO_END ? "simulation: end" : "simulation: check";
+      const claim = name === RUNS_TO_END_PROPERTY ? "simulation: end" : "simulation: check";
       all.set(name, {
         claim,
         evidence: { schedules, evaluations: schedules > 0, "processes or assertions": hasDoneAnything },
@@ -144,7 +147,8 @@ export class Tally {
   /** The "not tested" note for the properties that were not fully checked, because a violation stopped the search. */
   nameUnfinished({ property }: Violation): string[] {
     const names = [...new Set([...this.held.keys(), ...this.situations.keys()])].filter(
-      (name) => name !== property && !this.untestedReasons.has(name) && !this.known.has(name) && !isBuiltIn(name),
+      (name) =>
+        name !== property && !this.untestedReasons.has(name) && !this.known.has(name) && !isBuiltInProperty(name),
     );
     const listed = names.length > 0 ? ` (${names.map((name) => `"${name}"`).join(", ")})` : "";
     return [`the other properties${listed}, because the first violation ends the run`];
@@ -155,7 +159,7 @@ export class Tally {
    * @param areCrashesFindings true to omit the crashes, because they are already reported as findings
    */
   warnings(areCrashesFindings = false): string[] {
-    const assertsNothing = this.held.has(RUNS_TO_END) && [...this.held.keys()].every(isBuiltIn);
+    const assertsNothing = this.held.has(RUNS_TO_END_PROPERTY) && [...this.held.keys()].every(isBuiltInProperty);
     return [
       ...(assertsNothing
         ? ["The simulation used neither sim.always nor node:assert, so only an error that it throws can fail it."]
@@ -178,5 +182,6 @@ function makeViolated(name: string, text: string): Extract<Property, { state: "v
 
 const ALL_CUT_SHORT =
   "Every schedule ended at a known finding, so nothing after that point was tested. Fix the finding, or check that condition with sim.always, which does not stop a schedule.";
-export const isBuiltIn = (name: string): boolean => name === RUNS_TO_END || name === NO_CRASH || name === NO_BUSY_LOOP;
-export const NOT_REACHED = REQUIRED_EVIDENCE["simulation: situation"].occurrences;
+export const isBuiltInProperty = (name: string): boolean =>
+  name === RUNS_TO_END_PROPERTY || name === NO_CRASH_PROPERTY || name === NO_BUSY_LOOP;
+export const CONDITION_NEVER_TRUE_MESSAGE = REQUIRED_EVIDENCE["simulation: situation"].occurrences;

@@ -2,18 +2,18 @@ import { type PropertyKind, REQUIRED_EVIDENCE, type RequiredEvidence } from "./n
 import type { Property } from "./property.ts";
 
 /** Which of the required test cases have run, such as `{ "pay + cancel": true, "pay + pay": false }`. */
-export type Checklist = Readonly<Record<string, boolean>>;
+export type TestCaseChecklist = Readonly<Record<string, boolean>>;
 
 /**
  * Counts of what a run exercised, such as `{ grants: 120 }`, which show that a pass is not vacuous. There may be more entries than a
  * property needs. Where a count would be meaningless, the entry is a boolean, which reports do not show.
  */
-export type Evidence = Readonly<Record<string, number | boolean | Checklist>>;
+export type CoverageEvidence = Readonly<Record<string, number | boolean | TestCaseChecklist>>;
 
 /** Counts of what a run exercised for one property. `claim` selects which counts must be nonzero for the property to pass. */
 export interface PropertyEvidence {
   claim: PropertyKind;
-  evidence: Evidence;
+  evidence: CoverageEvidence;
 }
 
 type Unviolated = Exclude<Property, { state: "violated" }>;
@@ -25,7 +25,7 @@ const MOST_NAMED = 5;
  * Decides whether an unviolated property passed (`held`) or was not tested. No other function lets a property pass.
  * @param explain returns a more specific message for missing evidence than the one in `REQUIRED_EVIDENCE`
  */
-export function weighEvidence(
+export function decidePassedOrUntested(
   named: Pick<Property, "name" | "arm">,
   { claim, evidence }: PropertyEvidence,
   explain?: (unit: string) => string | undefined,
@@ -44,7 +44,7 @@ export function weighEvidence(
 }
 
 /** The evidence of two runs together. Counts add up, and an entry of a checklist is done if either run did it. */
-export function addEvidence(one: Evidence, other: Evidence): Evidence {
+export function mergeCoverageEvidence(one: CoverageEvidence, other: CoverageEvidence): CoverageEvidence {
   const both = { ...one };
   for (const [unit, seen] of Object.entries(other)) {
     const before = both[unit];
@@ -54,9 +54,9 @@ export function addEvidence(one: Evidence, other: Evidence): Evidence {
   return both;
 }
 
-type EvidenceValue = Evidence[string] | undefined;
+type EvidenceValue = CoverageEvidence[string] | undefined;
 
-function uniteChecklists(before: EvidenceValue, added: Checklist): Checklist {
+function uniteChecklists(before: EvidenceValue, added: TestCaseChecklist): TestCaseChecklist {
   const united = new Map(Object.entries(before ?? {}));
   for (const [name, isDone] of Object.entries(added)) united.set(name, isDone || united.get(name) === true);
   return Object.fromEntries(united);

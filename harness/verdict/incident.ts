@@ -14,10 +14,10 @@ export const incidentSchema = z.object({
   message: z.string(),
 });
 
-export type Incident = z.infer<typeof incidentSchema>;
+export type ViolationIncident = z.infer<typeof incidentSchema>;
 
 /** Deduplicates violations by symptom and cause. One is also dropped if the same violation occurred with only a subset of its faults. */
-export function uniteIncidents<Some extends Incident>(incidents: readonly Some[]): Some[] {
+export function deduplicateIncidents<Some extends ViolationIncident>(incidents: readonly Some[]): Some[] {
   let kept: Some[] = [];
   for (const incident of incidents) {
     if (kept.some((other) => repeats(incident, other))) continue;
@@ -26,7 +26,7 @@ export function uniteIncidents<Some extends Incident>(incidents: readonly Some[]
   return kept;
 }
 
-const repeats = (incident: Incident, other: Incident): boolean =>
+const repeats = (incident: ViolationIncident, other: ViolationIncident): boolean =>
   incident.kind === other.kind &&
   incident.causes.join() === other.causes.join() &&
   (other.faults ?? []).every((name) => incident.faults?.includes(name));

@@ -1,7 +1,7 @@
 /** Maps each required kind of evidence, such as `grants`, to the explanation and advice to show if a run has none. */
 export type RequiredEvidence = Readonly<Record<string, string>>;
 
-export const NEVER_GRANTED = "The lock was never granted.";
+export const LOCK_NEVER_GRANTED_MESSAGE = "The lock was never granted.";
 const NOTHING_CHANGED =
   "No operation changed a value. Check that view() or value() reflects the operations. An adapter finds a custom operation's name in that operation's `field` property.";
 
@@ -19,15 +19,15 @@ export const REQUIRED_EVIDENCE = {
   "lock: keys": { grants: "The command trace contains no key for any acquired lock." },
   "lock: renewal": { "long jobs": "No job held the lock for longer than its TTL, so renewal was never needed." },
   "lock: progress": {
-    grants: NEVER_GRANTED,
+    grants: LOCK_NEVER_GRANTED_MESSAGE,
     "grants after a refusal":
       "No worker got the lock after it had been refused or kept waiting. Check that the release frees the key, or use a longer --duration.",
   },
-  "lock: progress without rivals": { grants: NEVER_GRANTED },
+  "lock: progress without rivals": { grants: LOCK_NEVER_GRANTED_MESSAGE },
   "lock: fencing": { tokens: "The lock declares fencing tokens, but no acquire returned one." },
   "lock: jobs": { jobs: "No job was done." },
   "lock: no crash": { calls: "No worker called the lock." },
-  "lock: own check": { grants: NEVER_GRANTED },
+  "lock: own check": { grants: LOCK_NEVER_GRANTED_MESSAGE },
 
   // What must have happened in a custom simulation before each property can pass, with the message to show if it did not.
   "simulation: end": {

@@ -47,7 +47,7 @@ export const propertySchema = z.discriminatedUnion("state", [
 export type Property = z.infer<typeof propertySchema>;
 
 /** A failure that the tested system cannot prevent by design. It is reported as "not guaranteed", and never changes the verdict. */
-export const limitSchema = z.object({
+export const notGuaranteedSchema = z.object({
   arm: named.arm,
   /** The property that is not guaranteed. If absent, this applies to all properties. */
   property: z.string().optional(),
@@ -55,7 +55,7 @@ export const limitSchema = z.object({
   message: z.string(),
 });
 
-export type Limit = z.infer<typeof limitSchema>;
+export type Limit = z.infer<typeof notGuaranteedSchema>;
 
 /** An assumption on which a property's result depends. */
 export const assumptionSchema = z.object({
@@ -69,11 +69,11 @@ export const assumptionSchema = z.object({
 export type Assumption = z.infer<typeof assumptionSchema>;
 
 /** The result fields from which the verdict is derived. They are added to version 0.1 results on reading. */
-export const verdictShape = {
+export const verdictSchemaFields = {
   properties: z.array(propertySchema).optional(),
   /** The properties that were skipped or not applicable, each with a short reason: `fencing: the lock has no tokens`. */
   leftOut: z.array(z.string()).optional(),
-  limits: z.array(limitSchema).optional(),
+  limits: z.array(notGuaranteedSchema).optional(),
   assumptions: z.array(assumptionSchema).optional(),
   /** The entries in the known-findings file that apply to this run. */
   known: z.array(knownFindingSchema).optional(),

@@ -1,5 +1,5 @@
 import { groupBy } from "../core/collections.ts";
-import { type Incident, uniteIncidents } from "./incident.ts";
+import { deduplicateIncidents, type ViolationIncident } from "./incident.ts";
 import type { Property } from "./property.ts";
 
 export type Verdict = "passed" | "failed" | "unknown";
@@ -29,7 +29,7 @@ function mergeTwo(first: Property, second: Property): Property {
     if (first.isKnown && !second.isKnown) return second;
     const findings = [...new Set([...(first.findings ?? []), ...(second.findings ?? [])])];
     if (first.incidents || second.incidents)
-      return { ...first, findings, incidents: uniteIncidents([first, second].flatMap(listIncidents)) };
+      return { ...first, findings, incidents: deduplicateIncidents([first, second].flatMap(listIncidents)) };
     return findings.length === 0 ? first : { ...first, findings };
   }
   if (first.state === "held" && second.state === "held") {
@@ -48,7 +48,7 @@ export const listIncidents = ({
   incidents,
   findings = [],
   message,
-}: Extract<Property, { state: "violated" }>): Incident[] =>
+}: Extract<Property, { state: "violated" }>): ViolationIncident[] =>
   incidents ?? findings.map((kind) => ({ kind, causes: [], message }));
 
 const WEIGHT = { "not tested": 0, held: 1, violated: 2 } as const;

@@ -8,7 +8,7 @@ import { Backend } from "../../harness/postgres/backend.ts";
 import { makeRunnable } from "../../harness/postgres/data-folder.ts";
 import { findPostgres } from "../../harness/postgres/find.ts";
 import { startPostgres } from "../../harness/postgres/server.ts";
-import { chooseFaultDurationsMs, Strategy, variantsOf } from "../../harness/search/strategy.ts";
+import { chooseFaultDurationsMs, FaultSearchStrategy, listFaultVariants } from "../../harness/search/strategy.ts";
 import { Cluster } from "../../harness/simulation/postgres/cluster.ts";
 import { IN_LOCKSTEP } from "../../harness/simulation/postgres/variant.ts";
 import { startWatchedProcess } from "../../harness/simulation/process/simulation-process.ts";
@@ -95,7 +95,11 @@ async function prepareSearch(bench: Bench, name: string): Promise<Step> {
   bench.ends.push(child.end);
   if (server) await child.call("usePostgres", server.folder);
   const first = await child.call("run", simulation, { schedule: { seed: 1, faults: [] }, keeps: "commands" });
-  const strategy = new Strategy(1, first.commands, variantsOf(COMMAND_FAULTS, chooseFaultDurationsMs(first.times)));
+  const strategy = new FaultSearchStrategy(
+    1,
+    first.commands,
+    listFaultVariants(COMMAND_FAULTS, chooseFaultDurationsMs(first.times)),
+  );
   let serverMs = server?.readCpuMs() ?? 0;
   return async () => {
     const schedule = strategy.next();

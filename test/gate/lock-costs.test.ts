@@ -4,7 +4,7 @@ import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { prepareLockForSearch } from "../../harness/commands/explore/explore.ts";
 import { findMatrixLocks } from "../../harness/commands/workloads.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { countCosts } from "../../harness/lock/explore/explore.ts";
+import { countLockCallCosts } from "../../harness/lock/explore/explore.ts";
 import { folderForTest, startHarness } from "../support/run-harness.ts";
 
 const LOCK = `${resolve("test/fixtures/locks/changed-lock.mjs")}(call="withLock(name, ttlMs, work)")`;
@@ -21,7 +21,7 @@ test.each([
     const supervisor = await startSupervisor({ runId: `costs-${process.pid}-${change}` });
     onTestFinished(() => supervisor.close());
     const [lock] = await findMatrixLocks([LOCK], ".");
-    const costs = await countCosts(await prepareLockForSearch(lock), {
+    const costs = await countLockCallCosts(await prepareLockForSearch(lock), {
       supervisor,
       signal: new AbortController().signal,
     });

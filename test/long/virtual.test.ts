@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { parseLockPlan } from "../../harness/contracts/lock-plan.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { runLaterParts } from "../../harness/lock/virtual/long-run.ts";
-import { onAllCores } from "../../harness/lock/virtual/process.ts";
+import { simulateRestOfLongRun } from "../../harness/lock/virtual/long-run.ts";
+import { runTasksOnAllCores } from "../../harness/lock/virtual/process.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixResult } from "../../harness/results/matrix-schema.ts";
 import { folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
@@ -99,7 +99,7 @@ test("a run in parts ends at the first part that fails, and only this part has i
   const supervisor = await startSupervisor({ runId: randomUUID() });
   onTestFinished(async () => void (await supervisor.close()));
   const owner = { supervisor, signal: new AbortController().signal };
-  await runLaterParts({ count: 9, planOf }, meta, owner, ({ result, lines }) => {
+  await simulateRestOfLongRun({ count: 9, planOf }, meta, owner, ({ result, lines }) => {
     parts.push([result.status, lines?.includes('"op":"acquire"')]);
     return lines !== undefined;
   });
@@ -118,7 +118,7 @@ test.each([
   const tasks = { count: 2, mostProcesses: 1, fullBytes, owner: { supervisor, signal: new AbortController().signal } };
   const used = new Set();
   const task = (process) => process.call("residentBytes").then(() => used.add(process));
-  await onAllCores(tasks, task, () => false);
+  await runTasksOnAllCores(tasks, task, () => false);
   expect(used.size).toBe(processes);
 });
 

@@ -1,6 +1,6 @@
 import type { CommandDetail } from "../../contracts/history.ts";
 import { type KeyChange, keyChangeOf } from "../../history/key-changes.ts";
-import { lastChangeOf, ServerReplay } from "../../history/keys.ts";
+import { findLastKeyChange, KeyspaceReplayer } from "../../history/keys.ts";
 import type { CommandEvent } from "../../history/trace-events.ts";
 import { hasRole } from "../../program/queues.ts";
 import type { LockStep } from "../../program/record/activity.ts";
@@ -24,7 +24,7 @@ export interface SeenCommand {
  * state.
  */
 export function createLockOperationDetector(): (command: SeenCommand) => LockStep[] {
-  const replay = new ServerReplay(1);
+  const replay = new KeyspaceReplayer(1);
   const lateReleases = new LateReleaseDetector();
   return ({ words: [name = "", ...args], ...seen }) => {
     const command = name.toUpperCase();
@@ -38,7 +38,7 @@ export function createLockOperationDetector(): (command: SeenCommand) => LockSte
 }
 
 /** Works out whether a Redis command acquired, extended or released a lock, by applying it to a model of the key and comparing before and after. */
-function readLockOperation(replay: ServerReplay, detail: CommandDetail): LockStep | undefined {
+function readLockOperation(replay: KeyspaceReplayer, detail: CommandDetail): LockStep | undefined {
   const { physicalKey: key, worker = 0, serverMs } = detail;
   const change = keyChangeOf(detail);
   const held = replay.findString(detail);
@@ -54,7 +54,7 @@ function readLockOperation(replay: ServerReplay, detail: CommandDetail): LockSte
     return { step: "released", key, token, worker, holder, checked: held.end.by!.isChecked };
   const entry = replay.findString(detail);
   if (!entry) return undefined;
-  const last = lastChangeOf(entry);
+  const last = findLastKeyChange(entry);
   if (last.event === event) {
     const step = held && entry.value === token ? "extended" : "granted";
     return { step, key, token: entry.value, worker, holder, leaseMs: last.ttlMs ?? undefined };
@@ -63,7 +63,7 @@ function readLockOperation(replay: ServerReplay, detail: CommandDetail): LockSte
   return { step: "refused", key, token: change.members[0]![1], worker, holder };
 }
 
-function isAcquireAttempt(change: KeyChange, detail: CommandDetail, replay: ServerReplay): boolean {
+function isAcquireAttempt(change: KeyChange, detail: CommandDetail, replay: KeyspaceReplayer): boolean {
   if (change.kind !== "write" || change.type !== "string") return false;
   const { client, physicalKey } = detail;
   // A script that checks a key before it sets it with a TTL takes a lock. A cache write has no such check.

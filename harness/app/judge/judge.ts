@@ -1,5 +1,5 @@
 import { groupBy } from "../../core/collections.ts";
-import { weighEvidence } from "../../verdict/evidence.ts";
+import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
 import { checkDeliveryGuarantee } from "./guarantee.ts";
 import type { AppRecord, Failure, InvariantResult, JobRecord, Trial, ViolationEvent } from "./record.ts";
@@ -70,7 +70,7 @@ function decidePropertyResult(
   const faults = harms.filter(({ excuse }) => !excuse).map(({ trial }) => trial.fault ?? "no fault");
   if (faults.length > 0)
     return { name, state: "violated", message: `Violated with ${[...new Set(faults)].join(", ")}.` };
-  const weighed = weighEvidence({ name }, { claim, evidence: tested });
+  const weighed = decidePassedOrUntested({ name }, { claim, evidence: tested });
   if (refusals === undefined && inconclusiveReasons.length === 0) return weighed;
   const reasons = weighed.state === "not tested" ? [...inconclusiveReasons, weighed.message] : inconclusiveReasons;
   return { name, state: "not tested", message: refusals ?? [...new Set(reasons)].join(" ") };

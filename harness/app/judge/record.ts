@@ -1,5 +1,5 @@
 // Types for the facts from which the verdict is computed: jobs, side effects, faults and recovery checks. Times are in ns since the run started.
-import type { Evidence } from "../../verdict/evidence.ts";
+import type { CoverageEvidence } from "../../verdict/evidence.ts";
 import type { PropertyKind } from "../../verdict/needs.ts";
 
 export interface Effect {
@@ -153,5 +153,5 @@ export interface InvariantResult {
   harms: Failure[];
   inconclusiveReasons: string[];
   claim: PropertyKind;
-  tested: Evidence;
+  tested: CoverageEvidence;
 }

@@ -1,4 +1,4 @@
-import { intersects, reachesWorker } from "../../history/fault-windows.ts";
+import { faultAffectsWorker, overlapsInterval } from "../../history/fault-windows.ts";
 import { type AppPlan, GIVEN_STEP } from "../../program/plan.ts";
 import { type AppEvent, isWork, listAnswers, listMarks, processOf, sentNs } from "../../program/record/events.ts";
 import { listStops } from "../../program/stops.ts";
@@ -58,7 +58,7 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
   }
   const trialAt = ({ round, atNs, worker }: AppEvent) => {
     const own = trials.filter((trial) => trial.round === round);
-    const isCause = (fault: AppFault) => fault.startNs <= atNs && worker > 0 && reachesWorker(fault, worker);
+    const isCause = (fault: AppFault) => fault.startNs <= atNs && worker > 0 && faultAffectsWorker(fault, worker);
     const last = own[0]?.events.faults.findLast(isCause);
     return (own.find(({ faults }) => last && faults.includes(last)) ?? own.find(hasOwnRecoveryPhase)!).id;
   };
@@ -186,7 +186,7 @@ function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: r
   const findAim = (fault: AppFault) => round.marks("aimed").find(({ detail }) => detail.fault === fault.id)?.detail;
   const inJob = faults.filter((fault) => {
     const meetsRequest = answers.some(
-      (one) => reachesWorker(fault, one.worker) && sentNs(one) < fault.startNs && one.atNs > fault.startNs,
+      (one) => faultAffectsWorker(fault, one.worker) && sentNs(one) < fault.startNs && one.atNs > fault.startNs,
     );
     return findAim(fault)?.inJob !== false || meetsRequest;
   });
@@ -249,7 +249,7 @@ function faultOverlapsWork(
   const awayNs = process === undefined ? 0 : FAULT_OVERLAP_MARGIN_NS;
   if (listMarks(events, "tick-over").length > 0)
     return units.some(({ offeredNs, effects }) =>
-      intersects(fault, offeredNs - awayNs, effects[0]!.atNs + FAULT_OVERLAP_MARGIN_NS),
+      overlapsInterval(fault, offeredNs - awayNs, effects[0]!.atNs + FAULT_OVERLAP_MARGIN_NS),
     );
   if (process === undefined) {
     if (!fault.healed || plan.work.from === "program") return true;
@@ -261,7 +261,7 @@ function faultOverlapsWork(
   const isOwn = (event: AppEvent) => processOf(event) === process || (event.worker === 0 && event.atNs < startNs);
   return (
     events.some((event) => (isWork(event) || event.op === "deliver") && isOwn(event) && isNear(event)) ||
-    holds.some(({ grant, release }) => isOwn(grant) && intersects(fault, grant.atNs, release?.atNs ?? Infinity))
+    holds.some(({ grant, release }) => isOwn(grant) && overlapsInterval(fault, grant.atNs, release?.atNs ?? Infinity))
   );
 }
 

@@ -1,5 +1,5 @@
 import type { ArmRound } from "../../contracts/check.ts";
-import { type FaultWindow, faultWindows, intersects, reachesWorker } from "../../history/fault-windows.ts";
+import { type FaultWindow, faultAffectsWorker, faultWindows, overlapsInterval } from "../../history/fault-windows.ts";
 import { indexRound } from "../../history/round-index.ts";
 import { type AppPlan, hasSelfReportedEffects, roleOf } from "../../program/plan.ts";
 import {
@@ -120,6 +120,8 @@ function indexParsedRound(
     endOf: (process) => ends.find((event) => processOf(event) === process),
     nameWorker: (worker) => (worker === 0 ? "a worker" : `${roleOf(plan, worker).name ?? "worker"} ${worker}`),
     wasInterrupted: (worker, fromNs, toNs) =>
-      interruptions.some((fault) => reachesWorker(fault, worker) && intersects(fault, fromNs, toNs + FAULT_LOG_LAG_NS)),
+      interruptions.some(
+        (fault) => faultAffectsWorker(fault, worker) && overlapsInterval(fault, fromNs, toNs + FAULT_LOG_LAG_NS),
+      ),
   };
 }

@@ -11,7 +11,7 @@ import {
   isCrashFailure,
   listCrashes,
 } from "../../results/app-schema.ts";
-import { weighEvidence } from "../../verdict/evidence.ts";
+import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 
 const MAX_SHOWN_DIFFERENCES = 4;
@@ -73,7 +73,10 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
     if (failure) return { name, state: "violated", message: failure.message };
     if (isPartial) return { name, state: "not tested", message: "The crash test was interrupted." };
     if (!open)
-      return weighEvidence({ name }, { claim: "app: crash steps", evidence: { "crash points": steps.length } });
+      return decidePassedOrUntested(
+        { name },
+        { claim: "app: crash steps", evidence: { "crash points": steps.length } },
+      );
     const message = !fixedClockReason
       ? `After a kill that followed ${open.after}, the job was still stored at the end of the wait, and a run on a fast clock was inconclusive. To wait longer in real time, set --recover-within 15m.`
       : `After a kill that followed ${open.after}, the job was still stored, and may be redelivered later. Holdfast could not advance the clocks to check, because ${fixedClockReason}. Set a deadline with --recover-within.`;

@@ -1,7 +1,7 @@
 import type { Evidence } from "../../contracts/check.ts";
 import { commandText } from "../../contracts/history.ts";
 import { formatNanoseconds } from "../../core/words.ts";
-import { isInterruption, reachesWorker } from "../../history/fault-windows.ts";
+import { faultAffectsWorker, isInterruptingFault } from "../../history/fault-windows.ts";
 import {
   type AppEvent,
   type CommandEvent,
@@ -152,7 +152,7 @@ function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: Lo
   const endNs = Math.min(leaseEndNs, next.atNs);
   // If several faults occurred, blame the lock's expiry on the one that ended last. After the earlier ones, the worker still had time to renew the lock.
   const during = faults
-    .filter((one) => isInterruption(one) && one.startNs < endNs && one.endNs >= renewal.atNs)
+    .filter((one) => isInterruptingFault(one) && one.startNs < endNs && one.endNs >= renewal.atNs)
     .sort((a, b) => Math.min(b.endNs, endNs) - Math.min(a.endNs, endNs));
   const end = endOf(processOf(lost));
   const ended = end && end.atNs < endNs ? end : undefined;
@@ -160,7 +160,7 @@ function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: Lo
   const fault = ended
     ? own.find(({ effects }) => effects.worker !== "stopped")
     : (during.find((one) => own.includes(one)) ??
-      during.find((one) => one.process === undefined && reachesWorker(one, lost.worker)));
+      during.find((one) => one.process === undefined && faultAffectsWorker(one, lost.worker)));
   const handOver = `The ${lock} of ${formatWorkerName(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "expired"}, and ${formatWorkerName(next)} acquired it.`;
   const exit = workerEvents("exited").find((one) => processOf(one) === processOf(lost));
   if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {

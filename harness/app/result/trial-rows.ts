@@ -1,5 +1,5 @@
 import { groupBy } from "../../core/collections.ts";
-import { reachesWorker } from "../../history/fault-windows.ts";
+import { faultAffectsWorker } from "../../history/fault-windows.ts";
 import { isWork, listAnswers, listWorkerEvents, sentNs } from "../../program/record/events.ts";
 import type { FaultOutcome, FaultTrialOutcome } from "../../results/app-schema.ts";
 import { isMissing, isRepeated } from "../judge/guarantee.ts";
@@ -45,7 +45,7 @@ export function faultOutcomes(
   return faults.map((fault) => {
     const { id, name, target, startNs, endNs } = fault;
     const during = round.events.filter(({ atNs }) => atNs >= startNs && atNs < overNs);
-    const own = during.filter(({ worker }) => reachesWorker(fault, worker));
+    const own = during.filter(({ worker }) => faultAffectsWorker(fault, worker));
     const answers = listAnswers(own).filter((answer) => sentNs(answer) >= startNs);
     // Measure latency only for successful requests, because immediate failures would understate it.
     const tookMs = answers.flatMap(({ phase, detail }) => (phase === "ok" ? detail.tookMs : [])).sort((a, b) => a - b);

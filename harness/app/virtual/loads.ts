@@ -3,7 +3,7 @@
 import { waitUntil } from "../../program/clock.ts";
 import { jobsOf } from "../../program/plan.ts";
 import type { Service } from "../../program/virtual/service.ts";
-import type { LoadOffer } from "../../search/observed.ts";
+import type { AlternativeWorkload } from "../../search/observed.ts";
 import type { QueueInspector } from "../infer/stored-work.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import { createsOwnJobs, type TrialTestbed } from "../trial/testbed.ts";
@@ -25,9 +25,9 @@ export const isColdStart = ({ loadName }: Service): boolean =>
   loadName === COLD_START_WORKLOAD_NAME || loadName === LEGACY_COLD_START.name;
 
 /** Lists the additional workloads that apply to this program: a cold start after an idle hour, and a burst. */
-export function listWorkloads(service: Service): LoadOffer[] {
+export function listWorkloads(service: Service): AlternativeWorkload[] {
   const { plan, place } = service;
-  const loads: LoadOffer[] = [];
+  const loads: AlternativeWorkload[] = [];
   // Skip the cold-start workload for a program that is never idle, because restarting its workers would interrupt a job.
   if (!createsOwnJobs(service)) loads.push({ name: COLD_START_WORKLOAD_NAME, aimsAt: "new kinds" });
   const canBurst = plan.work.from === "requests" || plan.work.from === "bullmq";

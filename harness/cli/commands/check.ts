@@ -22,10 +22,10 @@ import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
 import { explainIncompleteHistory, truncatedLineWarnings } from "../../history/read.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
-import { recheckCells } from "../../lock/matrix/judge-stored.ts";
+import { recheckMatrixCells } from "../../lock/matrix/judge-stored.ts";
 import { lockOptions } from "../../lock/options.ts";
-import { findChecks } from "../../lock/own-checks.ts";
-import { recheck } from "../../lock/result/recheck.ts";
+import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
+import { recheckStoredRun } from "../../lock/result/recheck.ts";
 import { appPlanSchema } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import { acceptedFindingsOfResult, applyAcceptedFindings } from "../../results/known.ts";
@@ -54,7 +54,7 @@ export const command = defineCommand({
     const reporters = await loadReporters(names, baseFolderOfOption(origins.reporter, { file, cwd: io.cwd }));
     const judged = await recheckAny(
       folder,
-      await findChecks(values.check, baseFolderOfOption(origins.check, { file, cwd: io.cwd })),
+      await resolveCustomCheckFiles(values.check, baseFolderOfOption(origins.check, { file, cwd: io.cwd })),
       io,
     );
     const result = applyAcceptedFindings(judged, acceptedFindingsOfResult(readResult(folder)));
@@ -117,7 +117,7 @@ async function recheckAny(
       };
     return assembleAppResult({ plan, armRounds: history.armRounds, meta: { ...stored, interrupted } });
   }
-  const { result, run } = await recheck(folder, knownScenarios, checks);
+  const { result, run } = await recheckStoredRun(folder, knownScenarios, checks);
   for (const warning of truncatedLineWarnings(run)) io.stderr(`${warning}\n`);
   return result;
 }
@@ -129,7 +129,7 @@ async function recheckMatrix(folder: string, stored: MatrixResult): Promise<Matr
   const locks = await findMatrixLocks(plan.locks, ".");
   const cells = listPlannedMatrixCells(plan, { locks, scenarios });
   const expectations = listSelfTestExpectations(plan);
-  const outcomes = await recheckCells(folder, cells);
+  const outcomes = await recheckMatrixCells(folder, cells);
   const { config } = stored;
   const failOn = readFailOnOption(config);
   const interrupted =

@@ -7,7 +7,7 @@ import { BRIDGED_LANGUAGES } from "../../contracts/module-ref.ts";
 import { flag, isSetByUser, option, shellQuote, stringParser } from "../../core/config/option.ts";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { tryOr } from "../../core/try-or.ts";
-import { shippedBridgeFolder } from "../../lock/bridge/languages.ts";
+import { languageBridgeFolder } from "../../lock/bridge/languages.ts";
 import { defineCommand } from "../command.ts";
 import { SCENARIO_COMMAND, SCENARIO_FOLDER, scenarioFiles } from "../init/scenario.ts";
 import { type Template, templates } from "../init/templates.ts";
@@ -144,12 +144,12 @@ const filesOfSimulation = (name: string): Template[] =>
 const isBridge = (file: string): boolean => file.startsWith("holdfast-bridge.");
 
 const filesOfLanguage = (name: string): Template[] =>
-  readdirSync(shippedBridgeFolder(name)).map((path) => ({
+  readdirSync(languageBridgeFolder(name)).map((path) => ({
     path,
     does: isBridge(path)
       ? "the bridge, through which Holdfast calls the locks in this folder"
       : "a lock, to replace with yours",
-    contents: readFileSync(join(shippedBridgeFolder(name), path), "utf8"),
+    contents: readFileSync(join(languageBridgeFolder(name), path), "utf8"),
   }));
 
 interface Manifest {

@@ -5,7 +5,7 @@ import { holdfastBuildId } from "../../commands/version.ts";
 import { durationParser, hostPortParser, integerParser, nameParser, option } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
 import { makeSupervisedTempFolder, startSupervisor } from "../../core/supervisor/parent.ts";
-import { joinToken } from "../../lock/options.ts";
+import { joinTokenOption } from "../../lock/options.ts";
 import { joinRun } from "../../lock/remote/join.ts";
 import { defineCommand } from "../command.ts";
 
@@ -20,7 +20,7 @@ export const command = defineCommand({
       examples: ["10.0.0.1:7070"],
       summary: "Address of the run: harness lock --remote-workers prints it",
     }),
-    joinToken,
+    joinToken: joinTokenOption,
     slots: option({ group, type: integerParser({ max: 256 }), default: "1", summary: "How many workers to run here" }),
     name: option({ group, type: nameParser, whenAbsent: "host name", summary: "Name of this host in messages" }),
     wait: option({

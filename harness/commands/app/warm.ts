@@ -14,8 +14,8 @@ import type { JobRedeliveryOptions } from "../../scenario/search/job-search.ts";
 import { replayScenario } from "../../scenario/search/replay.ts";
 import { createUntestedRouteRow } from "../../scenario/search/routes.ts";
 import { ScenarioSearch } from "../../scenario/search/search.ts";
-import type { Explored } from "../../search/explored.ts";
-import type { Observed } from "../../search/observed.ts";
+import type { FaultSearchResult } from "../../search/explored.ts";
+import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
@@ -52,8 +52,8 @@ export interface ReusedProcessContext extends ReusedProcessOptions {
 export async function searchOnReusedProcesses(
   context: ReusedProcessContext,
   options: SimulationSearchOptions,
-  live: { listRoutes?(): Explored["routes"] },
-): Promise<Explored> {
+  live: { listRoutes?(): FaultSearchResult["routes"] },
+): Promise<FaultSearchResult> {
   const { namedFaults = [], redelivers } = context;
   const own = {
     seed: options.seed,
@@ -73,14 +73,17 @@ export async function searchOnReusedProcesses(
     result.leftOut.push(...(source.leftOut ?? []));
     if (source instanceof RecordedRequestSource) result.warnings.push(...source.adaptations.assumptions);
     return result;
-  }).catch((error: unknown): Explored => {
+  }).catch((error: unknown): FaultSearchResult => {
     if (!(error instanceof UntestableJob)) throw error;
     const properties = [{ name: IDEMPOTENT, state: "not tested" as const, message: error.message }];
     return { properties, leftOut: [], limits: [], warnings: [], schedules: 0 };
   });
 }
 
-export function replayOnReusedProcesses(context: ReusedProcessContext, schedule: FaultSchedule): Promise<Observed> {
+export function replayOnReusedProcesses(
+  context: ReusedProcessContext,
+  schedule: FaultSchedule,
+): Promise<ScheduleRunResult> {
   const own = { seed: schedule.seed, killsSlowStarters: true, replayed: schedule };
   return withRunner(context, own, async (runner) => (await replayScenario(runner, schedule)).run);
 }

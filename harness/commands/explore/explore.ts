@@ -10,7 +10,7 @@ import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { sortBySeverity } from "../../lock/checks/registry.ts";
 import type { Defect } from "../../lock/explore/defects.ts";
-import { type ExploreOptions, explore, type LockExploration } from "../../lock/explore/explore.ts";
+import { type ExploreOptions, exploreLock, type LockExploration } from "../../lock/explore/explore.ts";
 import { type LockUnderSearch, planOfSchedule } from "../../lock/explore/play.ts";
 import {
   describeScheduleSteps,
@@ -18,15 +18,15 @@ import {
   parseKnownDefect,
   parseSchedule,
   type Schedule,
+  serializeSchedule,
   TTL_MS,
-  writtenSchedule,
 } from "../../lock/explore/schedule.ts";
 import { listNotGuaranteed } from "../../lock/judge.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
-import { findChecks } from "../../lock/own-checks.ts";
+import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
 import { defectPlanFileName, serializePlan } from "../../results/store.ts";
-import type { Budget } from "../../search/pool.ts";
+import type { SearchBudget } from "../../search/pool.ts";
 import type { Limit } from "../../verdict/property.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
@@ -58,7 +58,7 @@ export const exploreOptionTable = { ...exploreOptions, ...knownFindingsOptions, 
 interface ExploreRequest extends ResolvedRequest {
   subject: LockUnderSearch;
   seed: number;
-  budget: Budget;
+  budget: SearchBudget;
   skipFaults: readonly LockSearchFaultName[];
   cores: number | undefined;
   /** A schedule to replay instead of searching. */
@@ -94,7 +94,7 @@ export async function makeExploreRequest(
   }
   const subject = await prepareLockForSearch(
     lock!,
-    await findChecks(values.check, baseFolderOfOption(origins.check, context)),
+    await resolveCustomCheckFiles(values.check, baseFolderOfOption(origins.check, context)),
   );
   const schedule = given.schedule === undefined ? undefined : parseSchedule(given.schedule);
   const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect, subject.checks !== undefined);
@@ -185,7 +185,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
   });
   run.begin(unfinished);
   const startedMs = performance.now();
-  const explored = await explore(subject, {
+  const explored = await exploreLock(subject, {
     seed,
     budget,
     skipFaults,
@@ -356,5 +356,5 @@ export const makeDefectTest = ({ title, schedule, defect, ...options }: TestedDe
     "This replays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may have changed its commands since the schedule was recorded.",
   ],
   timeoutMs: 120_000,
-  ...generateExploreTestBody(options, { schedule: writtenSchedule(schedule), defect }),
+  ...generateExploreTestBody(options, { schedule: serializeSchedule(schedule), defect }),
 });

@@ -1,11 +1,11 @@
 import { plural } from "../../../reports/format.ts";
 import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import type { LockUnderSearch } from "../../lock/explore/play.ts";
-import { explainRealTrials, withoutAdvice } from "../../lock/explore/unsimulated.ts";
+import { explainRealProcessFallback, stripRealProcessAdvice } from "../../lock/explore/unsimulated.ts";
 import { listNotGuaranteed, markInconclusive } from "../../lock/judge.ts";
 import { judgeRun } from "../../lock/judge-run.ts";
-import { listUnsearched } from "../../lock/judge-trials.ts";
-import { loadChecks } from "../../lock/own-checks.ts";
+import { listUntestedFailureCases } from "../../lock/judge-trials.ts";
+import { loadCustomChecks } from "../../lock/own-checks.ts";
 import type { ExploreResult } from "../../results/explore-schema.ts";
 import type { CommandIo } from "../io.ts";
 import {
@@ -25,21 +25,21 @@ export async function judgeLockOnRealProcesses(
   io: CommandIo,
 ): Promise<Partial<ExploreResult> | undefined> {
   const plan = { ...planUncontendedLockRun(subject), trials: await planFallbackLockTrials(subject.lock, { seed }, 1) };
-  io.progress.announce(`${withoutAdvice(reason)} Trials on real processes take up to two minutes.`);
+  io.progress.announce(`${stripRealProcessAdvice(reason)} Trials on real processes take up to two minutes.`);
   const played = await runPlanOnRealProcesses(plan, run, io).catch((error: unknown) => {
     if (!isRedisMissingError(error)) throw error;
   });
   if (!played) return undefined;
-  const judged = judgeRun(played, { scenarios: knownScenarios, checks: await loadChecks(plan) });
+  const judged = judgeRun(played, { scenarios: knownScenarios, checks: await loadCustomChecks(plan) });
   const properties = markInconclusive(judged.properties, judged.doubts);
   return {
     ...statusOfSearch(properties, `${plural(plan.trials.length, "trial")} on real processes`),
     properties,
-    leftOut: [...judged.leftOut, ...listUnsearched(plan)],
+    leftOut: [...judged.leftOut, ...listUntestedFailureCases(plan)],
     limits: listNotGuaranteed(judged.limits),
     findings: judged.findings.map(storedFinding),
     defects: [],
     realTrials: plan.trials.map(({ scenario }) => scenario),
-    warnings: [explainRealTrials(reason), ...judged.warnings.map(({ message }) => message)],
+    warnings: [explainRealProcessFallback(reason), ...judged.warnings.map(({ message }) => message)],
   };
 }

@@ -1,11 +1,11 @@
 // Adjusts the options for a lock whose Redis key is hard-coded. It runs one job at a time, so it cannot sustain the default load.
 import { invalidOptionsError } from "../../core/errors.ts";
 import { hasFixedKey } from "../../lock/call/call.ts";
-import type { LockValues } from "../../lock/options.ts";
+import type { LockOptionValues } from "../../lock/options.ts";
 import { applyCallOptionToLocks, parseWorkloadText } from "../workloads.ts";
 
 interface Options {
-  values: LockValues;
+  values: LockOptionValues;
   origins: Parameters<typeof applyCallOptionToLocks>[2];
 }
 

@@ -7,15 +7,15 @@ import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { UsageError } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
-import { type BenchmarkName, type Benchmarks, runBenchmarks } from "../../lock/benchmark/run-benchmarks.ts";
+import { type BenchmarkName, type BenchmarkResults, runBenchmarks } from "../../lock/benchmark/run-benchmarks.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
-import { newToken } from "../../lock/remote/wire.ts";
-import { planRepeats } from "../../lock/run/repeat-trials.ts";
-import { canShareMachine, openResources, type RunResources } from "../../lock/run/resources.ts";
+import { generateJoinToken } from "../../lock/remote/wire.ts";
+import { planInconclusiveTrialRetries } from "../../lock/run/repeat-trials.ts";
+import { canRunRoundsConcurrently, type RunResources, startServersAndWorkerPool } from "../../lock/run/resources.ts";
 import { runRounds } from "../../lock/run/run.ts";
 import type { ServerEnvironment } from "../../lock/run/run-servers.ts";
-import { WorkerRefusal } from "../../lock/run/worker-process.ts";
+import { WorkerModuleError } from "../../lock/run/worker-process.ts";
 import type { PlannedSweep } from "../../lock/sweep/steps.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { withFullStop } from "../../results/causes.ts";
@@ -65,7 +65,7 @@ interface PlayedPhases {
   error?: unknown;
   hadServers: boolean;
   repeats: PlannedTrial[];
-  benchmarks?: Benchmarks;
+  benchmarks?: BenchmarkResults;
   costs?: LockCosts[];
 }
 
@@ -83,7 +83,7 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
     hosts: await remoteHosts(request, io),
     startedAtMonotonicNs: String(process.hrtime.bigint()),
   };
-  const isConcurrent = benchmarks.length > 0 && canShareMachine(plan);
+  const isConcurrent = benchmarks.length > 0 && canRunRoundsConcurrently(plan);
   const played: PlayedPhases = { hadServers: false, repeats: [] };
   let resources: RunResources | undefined;
   const over = new AbortController();
@@ -95,14 +95,16 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
   const shown = showLockProgress(plan, io.progress, { hasBenchmarks: benchmarks.length > 0, isConcurrent });
 
   async function repeatTrials(trials: readonly PlannedTrial[]): Promise<PlannedTrial[]> {
-    const planned = request.repeatsTrials ? await planRepeats(trials, folder.path, knownScenarios) : [];
+    const planned = request.repeatsTrials
+      ? await planInconclusiveTrialRetries(trials, folder.path, knownScenarios)
+      : [];
     played.repeats.push(...planned);
     return planned;
   }
 
   async function playRounds(): Promise<void> {
     const needs = { isSweep: request.sweep !== undefined, needsQueueServer: benchmarks.includes("throughput") };
-    resources = await openResources({ ...request, ...setup, ...needs, redis, environment });
+    resources = await startServersAndWorkerPool({ ...request, ...setup, ...needs, redis, environment });
     await runRounds({
       ...setup,
       ...resources,
@@ -124,7 +126,7 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
 
   function keepError(error: unknown): void {
     played.error ??=
-      error instanceof WorkerRefusal
+      error instanceof WorkerModuleError
         ? new UsageError(withFullStop(error.message), { code: "WORKER_REFUSED", cause: error })
         : error;
   }
@@ -147,13 +149,13 @@ export async function runRoundsAndBenchmarks(request: RealRunRequest, options: P
 async function countAllCosts(locks: readonly MatrixLock[], owner: ProcessOwner): Promise<LockCosts[]> {
   const all: LockCosts[] = [];
   for (const lock of locks) {
-    const [{ countCosts }, { prepareLockForSearch }] = [
+    const [{ countLockCallCosts }, { prepareLockForSearch }] = [
       await import("../../lock/explore/explore.ts"),
       await import("../explore/explore.ts"),
     ];
     if (owner.signal.aborted) break;
     // A lock that cannot be simulated gets no command counts, only measured timings.
-    const costs = await countCosts(await prepareLockForSearch(lock), owner).catch(() => undefined);
+    const costs = await countLockCallCosts(await prepareLockForSearch(lock), owner).catch(() => undefined);
     if (costs) all.push({ arm: lock.name, ...costs });
   }
   return all;
@@ -162,13 +164,13 @@ async function countAllCosts(locks: readonly MatrixLock[], owner: ProcessOwner):
 /** Waits for the hosts of `--remote-workers` to connect, and assigns them the highest worker numbers. */
 async function remoteHosts({ plan, remote }: RealRunRequest, io: CommandIo): Promise<RemoteHosts | undefined> {
   if (!remote) return undefined;
-  const { awaitHosts } = await import("../../lock/remote/hosts.ts");
+  const { awaitRemoteHosts } = await import("../../lock/remote/hosts.ts");
   const first = plan.workers - remote.workers + 1;
-  return await awaitHosts({
+  return await awaitRemoteHosts({
     host: remote.host,
     port: remote.port,
     signal: io.signal,
-    token: remote.token ?? newToken(),
+    token: remote.token ?? generateJoinToken(),
     tellsToken: remote.token === undefined,
     build: holdfastBuildId(),
     workers: Array.from({ length: remote.workers }, (_, index) => first + index),

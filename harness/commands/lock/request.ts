@@ -15,30 +15,30 @@ import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/p
 import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
 import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
-import { benchmarkScale } from "../../lock/benchmark/phase.ts";
+import { benchmarkDurationFactor } from "../../lock/benchmark/phase.ts";
 import type { BenchmarkName } from "../../lock/benchmark/run-benchmarks.ts";
-import { planTrials } from "../../lock/matrix/cell-plan.ts";
+import { planFailureTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import {
-  atSweptValue,
   chooseHotKeyDefaults,
   choosePauseDefaults,
   chooseSweepDefaults,
-  countParts,
+  countLongRunParts,
   hasHotKeys,
-  type LockValues,
+  type LockOptionValues,
   lockOptions,
+  optionsForSweepStep,
   rejectConflictingOptions,
 } from "../../lock/options.ts";
-import { findChecks } from "../../lock/own-checks.ts";
-import { fitRounds } from "../../lock/plan/fit-rounds.ts";
-import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
+import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
+import { fitRoundsToFaults } from "../../lock/plan/fit-rounds.ts";
+import { type JobTimeOption, parseRecordedJobTimesMs } from "../../lock/plan/job-time.ts";
 import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
-import { PLAIN_BASELINE } from "../../lock/plan/plain-handler.ts";
+import { NO_DONE_CHECK_BASELINE } from "../../lock/plan/plain-handler.ts";
 import { isPerformanceOnly } from "../../lock/result/status.ts";
-import type { WrittenSweep } from "../../lock/sweep/option.ts";
+import type { ParsedSweepOption } from "../../lock/sweep/option.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
-import type { PlannedParts } from "../../lock/virtual/long-run.ts";
+import type { LongRunPlan } from "../../lock/virtual/long-run.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { notSimulated, SPEED_OF_CODE } from "../../simulation/servers/server-faults.ts";
@@ -72,7 +72,7 @@ export interface LockRequest extends ResolvedRequest, RealRunRequest {
   /** True: the run is in virtual time only because no Redis was found. */
   lacksRedis?: true | undefined;
   /** The plans of the shorter runs into which a long simulation is split to bound its memory. Undefined for other runs. */
-  parts?: PlannedParts | undefined;
+  parts?: LongRunPlan | undefined;
   /** The locks to search for defects in virtual time, in addition to running the planned jobs. */
   searchedLocks: readonly MatrixLock[];
   /** The user's locks, if the planned load has no contention. Each gets one mutual exclusion check in virtual time after the rounds. */
@@ -144,11 +144,14 @@ function completeOptions(given: LockOptions): { options: LockOptions; adjustment
     ...chooseSweepDefaults(given.values),
   });
   rejectFixedKeyConflicts(swept);
-  const { defaults, adjustments } = fitRounds({ ...swept.values, faults: faultTexts(swept.values) }, swept.origins);
+  const { defaults, adjustments } = fitRoundsToFaults(
+    { ...swept.values, faults: faultTexts(swept.values) },
+    swept.origins,
+  );
   const options = withDefaults(lockOptionTable, swept, { ...chooseHotKeyDefaults(swept.values), ...defaults });
   rejectConflictingOptions(options.values, options.origins);
   return {
-    options: { ...options, values: atSweptValue(options.values, options.values.sweep?.values?.[0]) },
+    options: { ...options, values: optionsForSweepStep(options.values, options.values.sweep?.values?.[0]) },
     adjustments,
   };
 }
@@ -167,7 +170,7 @@ async function planRun(
 ): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "searchedLocks"> & { locks: MatrixLock[] }> {
   const { values, origins } = options;
   const folderOf = (key: keyof typeof lockOptionTable) => baseFolderOfOption(origins[key], context);
-  const count = countParts(values, isSetByUser(origins.rounds));
+  const count = countLongRunParts(values, isSetByUser(origins.rounds));
   const roundMs = Math.floor(values.duration / count / values.rounds);
   const shape = shapeOf(values);
   const faultContext: PlanContext = {
@@ -204,7 +207,7 @@ async function planRun(
       changedDefaults: changedDefaults?.filter(({ unlessWaiting }) => !(unlessWaiting && hasHotKeys(values))),
     })),
     lockInQueue,
-    checks: await findChecks(values.check, folderOf("check")),
+    checks: await resolveCustomCheckFiles(values.check, folderOf("check")),
     control: noLockBaselineModule(),
     faults: usesDoneMarker ? await readFaultsFor(BULLMQ_CATCH_UP_MS) : faults,
     faultContext,
@@ -225,13 +228,13 @@ async function planRun(
     rounds: values.rounds,
     maxConcurrency: values.concurrency,
   };
-  const trials = planTrials(toPlan, await matrixWorkloads());
+  const trials = planFailureTrials(toPlan, await matrixWorkloads());
   return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, searchedLocks, locks: tried };
 }
 
 /** Plans a `--sweep`. The last parameter is the plan that the same options would produce without `--sweep`. */
 function planSweep(
-  { of, values: swept }: WrittenSweep,
+  { of, values: swept }: ParsedSweepOption,
   { values, origins }: LockOptions,
   experiment: LockExperiment,
   { arms, load, roundMs }: LockPlan,
@@ -245,13 +248,13 @@ function planSweep(
     first: {
       value,
       // A sweep has no faults, so the baseline without the "already done?" check would add no information.
-      arms: arms.map(({ name }) => name).filter((name) => name !== PLAIN_BASELINE),
+      arms: arms.map(({ name }) => name).filter((name) => name !== NO_DONE_CHECK_BASELINE),
       roundMs: of === "rate" ? shortestRoundMs(value, askedMs) : roundMs,
     },
     planOf: (step) =>
       makeLockPlan({
         ...experiment,
-        values: atSweptValue(values, step.value),
+        values: optionsForSweepStep(values, step.value),
         onlyArms: step.arms,
         faultContext: { ...experiment.faultContext, roundMs: step.roundMs },
       }),
@@ -312,7 +315,7 @@ const isSpecial = ({ values, origins }: LockOptions): boolean =>
  * Whether the run uses only its own standalone Redis servers, the built-in fault proxy and local workers. The extra failure
  * scenarios require that.
  */
-function isSelfContained({ redis, toxiproxy, remoteWorkers, topology }: LockValues): boolean {
+function isSelfContained({ redis, toxiproxy, remoteWorkers, topology }: LockOptionValues): boolean {
   const elsewhere = redis.length > 0 || toxiproxy !== undefined || remoteWorkers > 0;
   return !elsewhere && (topology === "single" || topology === "redlock");
 }
@@ -326,7 +329,7 @@ const hasTrials = (options: LockOptions): boolean => !isSpecial(options) && isSe
 function chooseBenchmarks(options: LockOptions, plan: LockPlan): BenchmarkName[] {
   const { values } = options;
   if (values.sweep !== undefined || values.rate === "max" || !isSelfContained({ ...values, redis: [] })) return [];
-  if (isSpecial(options) && benchmarkScale(plan) < 1) return [];
+  if (isSpecial(options) && benchmarkDurationFactor(plan) < 1) return [];
   // The latency and throughput benchmarks need many keys, so a fixed-key lock cannot run them.
   if (testsLockWithFixedKey(options)) return [];
   return values.redis.length === 0 || values.allowSaturation ? ["latency", "throughput"] : ["latency"];
@@ -339,7 +342,7 @@ interface Shape {
   clientNodes: number;
 }
 
-function shapeOf({ topology, redis }: LockValues): Shape {
+function shapeOf({ topology, redis }: LockOptionValues): Shape {
   if (redis.length > 0) {
     return { topology: "external", nodes: redis.length, sentinels: 0, clientNodes: redis.length };
   }
@@ -362,7 +365,7 @@ function findQueue({ values, origins }: LockOptions, locks: readonly FoundWorklo
 }
 
 /** Rejects `--keys` for a queue's built-in lock, which locks individual jobs and so cannot protect a shared key. */
-function refuseSharedKeys({ keys }: LockValues, locks: readonly FoundWorkload[]): void {
+function refuseSharedKeys({ keys }: LockOptionValues, locks: readonly FoundWorkload[]): void {
   const lock = locks.find((one) => queueOfLock(one) !== undefined);
   if (lock === undefined || keys === "per-job") return;
   throw invalidOptionsError(
@@ -371,7 +374,7 @@ function refuseSharedKeys({ keys }: LockValues, locks: readonly FoundWorkload[])
 }
 
 /** Rejects options that a non-JavaScript lock cannot support: remote workers, and verified TLS through the fault proxy. */
-function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers }: LockValues): void {
+function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers }: LockOptionValues): void {
   const path = arms.find(({ lock }) => isBridged(lock))?.lock.path;
   if (path === undefined) return;
   if (remoteWorkers > 0)
@@ -397,7 +400,7 @@ function acknowledgement({ values, origins }: LockOptions, queue: FoundWorkload)
 }
 
 /** The faults that the user chose, or the default. */
-function faultTexts({ faults, rate }: LockValues): readonly string[] {
+function faultTexts({ faults, rate }: LockOptionValues): readonly string[] {
   if (faults.length > 0) return faults;
   return rate === "max" ? ["none"] : ["article"];
 }
@@ -428,12 +431,12 @@ export async function readFaults(
   return resolveEntries(entries, context);
 }
 
-function readJobTime(written: WrittenJobTime, folder: string): JobTime {
+function readJobTime(written: JobTimeOption, folder: string): JobTime {
   if (written.kind !== "recorded") return written;
   const what = `--job-time recorded(${written.file})`;
   const contents = readText(resolve(folder, written.file), what);
   try {
-    return { kind: "recorded", valuesMs: parseRecordedMs(contents) };
+    return { kind: "recorded", valuesMs: parseRecordedJobTimesMs(contents) };
   } catch (error) {
     throw new UsageError(`${what}: ${messageOf(error)}`, { code: "BAD_VALUE", cause: error });
   }

@@ -3,9 +3,14 @@ import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { readStoredHistory, truncatedLineWarnings } from "../../history/read.ts";
-import { assembleLockResult, type LockRunMeta, type OtherPhases, resultOfRun } from "../../lock/judge-run.ts";
-import { loadChecks } from "../../lock/own-checks.ts";
-import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
+import {
+  assembleLockResult,
+  type LockRunMeta,
+  resultOfRun,
+  type SearchAndBenchmarkResults,
+} from "../../lock/judge-run.ts";
+import { loadCustomChecks } from "../../lock/own-checks.ts";
+import { formatPlannedFaults, listPlanCaveats } from "../../lock/plan/make-lock-plan.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import type { LockRequest } from "./request.ts";
@@ -18,8 +23,8 @@ export function buildLockRunMetadata(
     config,
     replay,
     lacksRedis,
-    plan: { ...storedPlan, faultsText: faultsText(plan, faultRegistry) },
-    warnings: [...warnings, ...planNotes(plan)],
+    plan: { ...storedPlan, faultsText: formatPlannedFaults(plan, faultRegistry) },
+    warnings: [...warnings, ...listPlanCaveats(plan)],
   };
 }
 
@@ -31,13 +36,13 @@ export async function judgeHistory(
   plan: LockPlan,
   folder: RunFolder,
   meta: LockRunMeta,
-  phases: OtherPhases = {},
+  phases: SearchAndBenchmarkResults = {},
 ): Promise<LockResult> {
   const history = await readStoredHistory(folder.path);
   const warnings = [...(meta.warnings ?? []), ...truncatedLineWarnings(history)];
   return resultOfRun(
     { plan, armRounds: history.armRounds },
     { ...meta, warnings },
-    { ...phases, scenarios: knownScenarios, checks: await loadChecks(plan) },
+    { ...phases, scenarios: knownScenarios, checks: await loadCustomChecks(plan) },
   );
 }

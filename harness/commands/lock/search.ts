@@ -5,10 +5,10 @@ import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltIn } from "../../core/folders.ts";
-import { explore, type LockExploration, violatesExclusionWithoutFaults } from "../../lock/explore/explore.ts";
+import { exploreLock, type LockExploration, violatesExclusionWithoutFaults } from "../../lock/explore/explore.ts";
 import { planOfSchedule } from "../../lock/explore/play.ts";
 import { describeScheduleSteps } from "../../lock/explore/schedule.ts";
-import { explainRealTrials } from "../../lock/explore/unsimulated.ts";
+import { explainRealProcessFallback } from "../../lock/explore/unsimulated.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { listArmRounds } from "../../lock/run/planned-rounds.ts";
 import type { LockResult, LockSearchSummary } from "../../results/lock-schema.ts";
@@ -84,7 +84,7 @@ export function searchLocks(
       hasKnownFindings: run.hasKnownFindings(lock.name),
       failsOnRealProcesses: makeRealProcessCrossCheck(subject, run, { ...io, signal }),
     };
-    const explored = await explore(subject, { ...options, signal, supervisor: await run.supervisor() });
+    const explored = await exploreLock(subject, { ...options, signal, supervisor: await run.supervisor() });
     if (explored.gap && explored.defects.length === 0) throw new Error(explored.gap);
     const defects = sortDefectsBySeverity(explored.defects);
     const titles = defects.map(({ findings }) => rootCauseOfSchedule(findings).title);
@@ -120,7 +120,7 @@ export function searchLocks(
   async function replaceSearch(lock: MatrixLock, reason: string): Promise<void> {
     if (signal.aborted) return;
     found.unsimulated.push(`${lock.name}: ${reason}`);
-    const told = plan.trials ? explainRealTrials(reason) : `${reason} Connection faults were not tested.`;
+    const told = plan.trials ? explainRealProcessFallback(reason) : `${reason} Connection faults were not tested.`;
     found.warnings.push(`${lock.name} was not tested in virtual time: ${told}`);
     if (plan.trials) found.trials.push(...(await planFallbackLockTrials(lock, plan, lastRound + found.trials.length)));
   }

@@ -5,7 +5,7 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import { decideRunStatus } from "../../lock/result/status.ts";
-import { nextStep, type PlannedSweep, roundMsForJobs, type SweepStep } from "../../lock/sweep/steps.ts";
+import { nextSweepStep, type PlannedSweep, roundMsForJobs, type SweepStep } from "../../lock/sweep/steps.ts";
 import { hasGrowingBacklog, mergeRoundMetrics } from "../../results/add-figures.ts";
 import { mergeFindingLists } from "../../results/causes.ts";
 import type { LockResult, SweepPoint } from "../../results/lock-schema.ts";
@@ -33,7 +33,11 @@ export async function recordSweep(sweep: PlannedSweep, tools: SweepRunContext): 
   const { run } = tools;
   const recorder = new SweepRecorder(sweep, tools);
   run.begin((reason) => recorder.result(reason));
-  for (let step = nextStep(sweep, []); step && !tools.io.signal.aborted; step = nextStep(sweep, recorder.points)) {
+  for (
+    let step = nextSweepStep(sweep, []);
+    step && !tools.io.signal.aborted;
+    step = nextSweepStep(sweep, recorder.points)
+  ) {
     await recorder.measure(step);
     run.save();
   }

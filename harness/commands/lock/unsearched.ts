@@ -5,18 +5,18 @@ import { knownScenarios, trialScenarios } from "../../../workloads/matrix-cases/
 import type { CheckedRun } from "../../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
-import { journalsOf } from "../../history/journal.ts";
+import { listJournalFiles } from "../../history/journal.ts";
 import { readHistoryFiles } from "../../history/read.ts";
-import { lockRoundOf } from "../../lock/checks/round.ts";
+import { analyzeLockRound } from "../../lock/checks/round.ts";
 import { type LockUnderSearch, planOfSchedule } from "../../lock/explore/play.ts";
 import { findUncontendedFailure, UNCONTENDED_SCHEDULE } from "../../lock/explore/unsimulated.ts";
-import { planTrials } from "../../lock/matrix/cell-plan.ts";
+import { planFailureTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
-import { planRepeats } from "../../lock/run/repeat-trials.ts";
-import { openResources } from "../../lock/run/resources.ts";
+import { planInconclusiveTrialRetries } from "../../lock/run/repeat-trials.ts";
+import { startServersAndWorkerPool } from "../../lock/run/resources.ts";
 import { runRounds } from "../../lock/run/run.ts";
 import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
-import { WorkerRefusal } from "../../lock/run/worker-process.ts";
+import { WorkerModuleError } from "../../lock/run/worker-process.ts";
 import { withFullStop } from "../../results/causes.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
@@ -40,7 +40,7 @@ export async function planFallbackLockTrials(
     ({ name, reach }) => !planned.includes(name) || reach.some(({ isCoveredBySearch }) => isCoveredBySearch),
   );
   const toPlan = { scenarios, locks: [{ ...lock, isUnsimulated: true }], seed, rounds: lastRound };
-  return planTrials(toPlan, await matrixWorkloads()).map((trial) => ({ ...trial, replacesSearch: true }));
+  return planFailureTrials(toPlan, await matrixWorkloads()).map((trial) => ({ ...trial, replacesSearch: true }));
 }
 
 export const planUncontendedLockRun = (subject: LockUnderSearch): LockPlan => ({
@@ -62,7 +62,7 @@ export const isUnusableLockError = (error: unknown): error is UsageError =>
 export async function failsOnRealProcesses(subject: LockUnderSearch, run: AnyLockRun, io: CommandIo): Promise<boolean> {
   try {
     const { plan, armRounds } = await runPlanOnRealProcesses(planUncontendedLockRun(subject), run, io);
-    return findUncontendedFailure(lockRoundOf(armRounds[0]!, plan)) !== undefined;
+    return findUncontendedFailure(analyzeLockRound(armRounds[0]!, plan)) !== undefined;
   } catch (error) {
     io.signal.throwIfAborted();
     if (isUnusableLockError(error)) throw error;
@@ -83,7 +83,13 @@ export async function runPlanOnRealProcesses(
   const folder = mkdtempSync(join(await run.temporaryFolder(), "real-"));
   const setup = { plan, runId: run.folder.id, folder, temporaryFolder: folder, supervisor, signal, hosts: undefined };
   const environment = await prepareServerEnvironment(plan, redis, { supervisor });
-  const resources = await openResources({ ...setup, redis, environment, externalServers: [], isSweep: false });
+  const resources = await startServersAndWorkerPool({
+    ...setup,
+    redis,
+    environment,
+    externalServers: [],
+    isSweep: false,
+  });
   const trials = [...(plan.trials ?? [])];
   const startedMs = performance.now();
   await runRounds({
@@ -92,7 +98,7 @@ export async function runPlanOnRealProcesses(
     startedAtMonotonicNs: String(process.hrtime.bigint()),
     triesLocksFirst: true,
     async repeatTrials(played) {
-      const repeats = await planRepeats(played, folder, knownScenarios);
+      const repeats = await planInconclusiveTrialRetries(played, folder, knownScenarios);
       trials.push(...repeats);
       return repeats;
     },
@@ -102,12 +108,12 @@ export async function runPlanOnRealProcesses(
     },
   })
     .catch((error: unknown) => {
-      throw error instanceof WorkerRefusal
+      throw error instanceof WorkerModuleError
         ? new UsageError(withFullStop(error.message), { code: "WORKER_REFUSED", cause: error })
         : error;
     })
     .finally(resources.close);
   signal.throwIfAborted();
-  const { armRounds } = await readHistoryFiles(journalsOf(folder), false);
+  const { armRounds } = await readHistoryFiles(listJournalFiles(folder), false);
   return { plan: { ...plan, trials }, armRounds };
 }

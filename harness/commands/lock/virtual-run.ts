@@ -6,7 +6,7 @@ import { withStorageErrors } from "../../core/storage-error.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import type { LockRunMeta } from "../../lock/judge-run.ts";
 import { listArmRounds } from "../../lock/run/planned-rounds.ts";
-import type { PlannedParts } from "../../lock/virtual/long-run.ts";
+import type { LongRunPlan } from "../../lock/virtual/long-run.ts";
 import { applyAcceptedFindings } from "../../results/known.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { isGap } from "../../simulation/redis/gaps.ts";
@@ -64,13 +64,15 @@ async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Pro
  * Runs a long simulation as a series of shorter runs, called parts. The first part is an ordinary run; the others use all cores, and
  * stop at the first new finding.
  */
-async function recordLongSimulation(parts: PlannedParts, simulation: Simulation): Promise<LockResult> {
+async function recordLongSimulation(parts: LongRunPlan, simulation: Simulation): Promise<LockResult> {
   const { request, run, io, metaNow } = simulation;
   const { plan } = request;
   let resultSoFar = (interrupted: string | undefined) => unfinishedResult(request, metaNow(interrupted));
   run.begin((reason) => resultSoFar(reason));
   const startedMs = performance.now();
-  const { addPartResult, runLaterParts, mergePartResults } = await import("../../lock/virtual/long-run.ts");
+  const { appendLongRunResult, simulateRestOfLongRun, mergeLongRunResults } = await import(
+    "../../lock/virtual/long-run.ts"
+  );
   const results: LockResult[] = [];
   const over = new AbortController();
   const hasNewFinding = (part: LockResult) => applyAcceptedFindings(part, request.accepted ?? []).status === "failed";
@@ -78,7 +80,7 @@ async function recordLongSimulation(parts: PlannedParts, simulation: Simulation)
   const hasFailedFirst = simulateAndSearch(simulation).then((first) => {
     results.push(first);
     resultSoFar = (interrupted) => ({
-      ...mergePartResults(results, { plan, planned: parts.count, interrupted }),
+      ...mergeLongRunResults(results, { plan, planned: parts.count, interrupted }),
       explored: first.explored,
       ...run.envelope(),
     });
@@ -86,9 +88,9 @@ async function recordLongSimulation(parts: PlannedParts, simulation: Simulation)
   });
   hasFailedFirst.catch((error: unknown) => over.abort(error));
   const owner = { supervisor: await run.supervisor(), signal: AbortSignal.any([io.signal, over.signal]) };
-  await runLaterParts(parts, metaNow(), owner, async ({ result, lines }) => {
+  await simulateRestOfLongRun(parts, metaNow(), owner, async ({ result, lines }) => {
     if (await hasFailedFirst) return true;
-    addPartResult(results, result);
+    appendLongRunResult(results, result);
     const done = results.length;
     showSimulated(io.progress, `simulating: ${done} of ${parts.count} parts`, startedMs, done / parts.count);
     if (lines !== undefined) {
@@ -125,7 +127,7 @@ export async function storeSimulatedHistory(
   io: CommandIo,
   into = run.folder,
 ): Promise<string[]> {
-  const { onAllCores } = await import("../../lock/virtual/process.ts");
+  const { runTasksOnAllCores } = await import("../../lock/virtual/process.ts");
   const plannedRounds = listArmRounds(plan);
   const startedMs = performance.now();
   // Show no time estimate during a long simulation's first part, which includes extra failure scenarios and so takes longer than the
@@ -148,7 +150,7 @@ export async function storeSimulatedHistory(
   into.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n`);
   const history = join(into.path, HISTORY_FILE);
   try {
-    await onAllCores(
+    await runTasksOnAllCores(
       { count: plannedRounds.length, mostProcesses, owner },
       ({ call }, index) => call("recordRound", plan, index, fileOf(index)),
       (_, index) => {

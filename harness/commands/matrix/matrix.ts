@@ -13,15 +13,15 @@ import { invalidOptionsError, UsageError } from "../../core/errors.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { assembleMatrixResult, expectationsOf, type SelfTestExpectation } from "../../lock/matrix/assemble-matrix.ts";
-import { planOfCell } from "../../lock/matrix/cell-plan.ts";
+import { planMatrixCell } from "../../lock/matrix/cell-plan.ts";
 import {
-  type Cell,
-  type CellOutcome,
-  cellsOf,
+  type LockScenarioCell,
+  listMatrixCells,
+  type MatrixCellOutcome,
   type MatrixLock,
   type MatrixWorkloads,
 } from "../../lock/matrix/cells.ts";
-import { type MatrixProgress, runCells } from "../../lock/matrix/run-matrix.ts";
+import { type MatrixProgress, runMatrixCells } from "../../lock/matrix/run-matrix.ts";
 import { lockOptions } from "../../lock/options.ts";
 import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
 import { openRunFolder, PLAN_FILE, readResult } from "../../results/store.ts";
@@ -72,7 +72,7 @@ interface MatrixRequest extends ResolvedRequest {
   plan: MatrixPlan;
   locks: readonly MatrixLock[];
   scenarios: readonly Scenario[];
-  cells: readonly Cell[];
+  cells: readonly LockScenarioCell[];
   workloads: MatrixWorkloads;
   /** For --self-test: the verdict that each lock/scenario pair must have. */
   expectations?: readonly SelfTestExpectation[] | undefined;
@@ -189,11 +189,11 @@ export function listSelfTestExpectations({
 export function listPlannedMatrixCells(
   plan: MatrixPlan,
   { locks, scenarios }: { locks: readonly MatrixLock[]; scenarios: readonly Scenario[] },
-): Cell[] {
+): LockScenarioCell[] {
   const expectations = listSelfTestExpectations(plan);
-  if (!expectations) return cellsOf({ ...plan, locks, scenarios });
+  if (!expectations) return listMatrixCells({ ...plan, locks, scenarios });
   const { repeat } = plan;
-  return cellsOf({ ...plan, repeat: Math.max(repeat, BROKEN_REPEATS), locks, scenarios }).filter(
+  return listMatrixCells({ ...plan, repeat: Math.max(repeat, BROKEN_REPEATS), locks, scenarios }).filter(
     (cell) => isExpected(expectations, cell) && (cell.repeat <= repeat || cell.lock.family === "broken"),
   );
 }
@@ -204,7 +204,7 @@ export function listPlannedMatrixCells(
  */
 const BROKEN_REPEATS = 2;
 
-function isExpected(expectations: readonly SelfTestExpectation[], { lock, scenario }: Cell): boolean {
+function isExpected(expectations: readonly SelfTestExpectation[], { lock, scenario }: LockScenarioCell): boolean {
   return expectations.some((expected) => expected.lock === lock.name && expected.scenario === scenario.name);
 }
 
@@ -254,7 +254,7 @@ export function describeMatrix(
     ...scenarios.flatMap((scenario) => {
       const own = cells.filter((cell) => cell.scenario === scenario);
       const [first] = own;
-      const faults = first ? formatFaults(planOfCell(first, workloads).rounds[0]!.faults, faultRegistry) : "";
+      const faults = first ? formatFaults(planMatrixCell(first, workloads).rounds[0]!.faults, faultRegistry) : "";
       const names = [...new Set(own.map(({ lock }) => lock.name))];
       return [
         scenario.name,
@@ -284,7 +284,7 @@ export async function recordMatrixRun(request: MatrixRequest, io: CommandIo): Pr
     const { folder } = run;
     const ranBeforeMs = resumed === undefined ? 0 : readResult(folder.path).durationMs;
     if (resumed === undefined) folder.writePlan(plan);
-    const outcomes = new Map<string, CellOutcome>();
+    const outcomes = new Map<string, MatrixCellOutcome>();
     const resultNow = (interrupted: string | undefined) => {
       const envelope = run.envelope();
       return assembleMatrixResult({
@@ -308,7 +308,7 @@ export async function recordMatrixRun(request: MatrixRequest, io: CommandIo): Pr
         const { simulateMatrix } = await import("../../lock/virtual/simulate-matrix.ts");
         await simulateMatrix({ ...options, onCell });
       } else {
-        await runCells({
+        await runMatrixCells({
           ...options,
           redis,
           onCell,

@@ -6,8 +6,8 @@ import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import { UsageError } from "../../core/errors.ts";
 import { withStorageErrors } from "../../core/storage-error.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
-import type { Cell, CellOutcome } from "../../lock/matrix/cells.ts";
-import { CELLS_FOLDER, storedOutcome } from "../../lock/matrix/stored-cells.ts";
+import type { LockScenarioCell, MatrixCellOutcome } from "../../lock/matrix/cells.ts";
+import { MATRIX_CELLS_FOLDER, readMatrixCellOutcome } from "../../lock/matrix/stored-cells.ts";
 import type { ConvergeResult } from "../../results/converge-schema.ts";
 import { acceptedFindingsOfResult } from "../../results/known.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
@@ -217,9 +217,9 @@ async function mergeMatrix(
     folder.writePlan(plan);
     run.storing(() => {
       for (const part of parts) {
-        const from = join(part.folder, CELLS_FOLDER);
+        const from = join(part.folder, MATRIX_CELLS_FOLDER);
         if (existsSync(from))
-          withStorageErrors(from, () => cpSync(from, join(folder.path, CELLS_FOLDER), { recursive: true }));
+          withStorageErrors(from, () => cpSync(from, join(folder.path, MATRIX_CELLS_FOLDER), { recursive: true }));
       }
     });
     return {
@@ -249,12 +249,12 @@ function readMatrixPart({ source, folder, result }: MergeInput<"matrix">): Matri
 }
 
 /** Collects the outcome of each lock/scenario pair from the matrix's shards. @throws UsageError if a pair ran in two shards */
-function unite(parts: readonly MatrixPart[], cells: readonly Cell[]): Map<string, CellOutcome> {
-  const outcomes = new Map<string, CellOutcome>();
+function unite(parts: readonly MatrixPart[], cells: readonly LockScenarioCell[]): Map<string, MatrixCellOutcome> {
+  const outcomes = new Map<string, MatrixCellOutcome>();
   const ranIn = new Map<string, MatrixPart>();
   for (const cell of cells) {
     for (const part of parts) {
-      const outcome = storedOutcome(part.folder, cell);
+      const outcome = readMatrixCellOutcome(part.folder, cell);
       if (!outcome) continue;
       const other = ranIn.get(cell.id);
       if (other) {

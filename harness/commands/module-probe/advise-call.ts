@@ -1,9 +1,9 @@
 import { dirname, join, parse, relative } from "node:path";
 import { shellLiteral } from "../../core/config/option.ts";
-import { WRAPPER_ENDING } from "../../lock/call/call.ts";
-import type { Exports } from "../../lock/call/project.ts";
+import { WRAPPER_FILE_SUFFIX } from "../../lock/call/call.ts";
+import type { ModuleExports } from "../../lock/call/project.ts";
 import { suggestCall } from "../../lock/call/suggest/suggest-call.ts";
-import { WRAPPER_CALL, writeWrapper } from "../../lock/call/suggest/wrapper.ts";
+import { generateWrapperModule, WRAPPER_CALL } from "../../lock/call/suggest/wrapper.ts";
 import { createLockCallTester } from "./try-call.ts";
 import { suggestMissingRedisVariables } from "./unset-variables.ts";
 
@@ -12,7 +12,7 @@ import { suggestMissingRedisVariables } from "./unset-variables.ts";
  * Undefined if no export looks like a lock.
  */
 export async function suggestLockCallOption(
-  module: Exports,
+  module: ModuleExports,
   path: string,
   stubPort: number,
   command: string,
@@ -33,10 +33,10 @@ export async function suggestLockCallOption(
     return `${others.length > 0 ? "Each of these calls" : "This call"} acquired and released a key in a trial run:\n\n${commands.join("\n")}`;
   }
   const variables = suggestMissingRedisVariables();
-  const wrapper = join(dirname(path), parse(path).name + WRAPPER_ENDING);
+  const wrapper = join(dirname(path), parse(path).name + WRAPPER_FILE_SUFFIX);
   return [
     `Holdfast tried ${shellLiteral(call)}, but ${problem}. ${variables ? `${variables}\n\nOtherwise save` : "Save"} this wrapper as ${near(wrapper)}, and correct its arguments:`,
-    writeWrapper(call, module, path)
+    generateWrapperModule(call, module, path)
       .map((line) => `  ${line}`)
       .join("\n"),
     "Then run:",

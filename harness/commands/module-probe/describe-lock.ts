@@ -4,8 +4,8 @@ import { messageOf } from "../../core/errors.ts";
 import { exportedFunction } from "../../core/load-module.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import { createAdapterFromCall, readCallOption } from "../../lock/call/call.ts";
-import { type Exports, projectOf } from "../../lock/call/project.ts";
-import { capabilitiesOfLock, findCapabilityError, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
+import { type ModuleExports, projectImporterFor } from "../../lock/call/project.ts";
+import { capabilitiesOfLock, findCapabilityError, SAMPLE_LOCK_NAME } from "../../lock/worker/verify-lock.ts";
 
 export interface LockDescription extends Omit<LockModule, "createLock"> {
   /** The error message, if the lock module is unusable. */
@@ -52,9 +52,9 @@ export async function probeLockCallExpression(
   onSetUp: (description: LockDescription) => Promise<unknown>,
 ): Promise<LockDescription> {
   const call = readCallOption(options)!;
-  const project = projectOf(path);
+  const project = projectImporterFor(path);
   let isClientSupplied = false;
-  function importClientLibrary(): Promise<Exports> {
+  function importClientLibrary(): Promise<ModuleExports> {
     isClientSupplied = true;
     return project.importClientLibrary();
   }
@@ -70,7 +70,7 @@ export async function probeLockCallExpression(
     await onSetUp({ capabilities: capabilitiesOfLock(lock), isClientSupplied });
     const grant = await awaitWithIdleTimeout(
       CALL_LIMIT_MS,
-      lock.acquire(PROBE_KEY, 60_000, { signal: new AbortController().signal }),
+      lock.acquire(SAMPLE_LOCK_NAME, 60_000, { signal: new AbortController().signal }),
     );
     if (grant !== TIMED_OUT && "error" in grant && isMisuse(grant.error)) throw grant.error;
     return { capabilities: capabilitiesOfLock(lock), isClientSupplied };

@@ -9,7 +9,7 @@ import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import { readCallOption } from "../../lock/call/call.ts";
 import { chooseRedisEnv, watchRedisAddresses } from "../../lock/call/own-address.ts";
 import { loadWorkload } from "../../lock/call/project.ts";
-import { redirectLock } from "../../lock/call/redirect-real.ts";
+import { redirectLockConnections } from "../../lock/call/redirect-real.ts";
 import type { ProbeMessage } from "../module-probe.ts";
 import { appendEnvFileHint, describeLock, type LockDescription, probeLockCallExpression } from "./describe-lock.ts";
 import { tryMakingLock } from "./make-lock.ts";
@@ -33,7 +33,7 @@ const given: { host: string; port: number }[] = [];
 let connections = 0;
 const stubPort = options ? await startStubRedis(() => connections++) : 0;
 if (options) {
-  redirectLock({
+  redirectLockConnections({
     to: { host: "127.0.0.1", port: stubPort },
     given,
     isAdapter: call === undefined && !commandToAdvise,

@@ -3,7 +3,7 @@ import { type AddressInfo, createServer } from "node:net";
 import type { Lock, LockCapabilities, LockModule } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
-import { capabilitiesOfLock, PROBE_KEY, verifyLock } from "../../lock/worker/verify-lock.ts";
+import { capabilitiesOfLock, SAMPLE_LOCK_NAME, verifyLock } from "../../lock/worker/verify-lock.ts";
 
 /** The timeout for createLock and `close`. The probe's server never replies, so waiting for Redis would hang forever. */
 const MAKE_LIMIT_MS = 300;
@@ -59,8 +59,8 @@ async function judge(made: unknown, path: string): Promise<LockProbeResult> {
     return { flaw: messageOf(error) };
   }
   const outside = lock
-    .redisKeys(PROBE_KEY)
-    .find(({ key, role = "lock" }) => role === "lock" && key.includes(PROBE_KEY) && !key.includes(KEY_PREFIX));
+    .redisKeys(SAMPLE_LOCK_NAME)
+    .find(({ key, role = "lock" }) => role === "lock" && key.includes(SAMPLE_LOCK_NAME) && !key.includes(KEY_PREFIX));
   await awaitWithIdleTimeout(MAKE_LIMIT_MS, (async () => lock.close())()).catch(() => {});
   if (outside === undefined) return { capabilities: capabilitiesOfLock(lock) };
   return {

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { globSync } from "tinyglobby";
 import { findClientLibrary, REDIS_LIBRARIES, readImports, readSource } from "../../lock/call/imports.ts";
-import type { SuppliedClient } from "../../lock/matrix/cells.ts";
+import type { InjectedRedisClient } from "../../lock/matrix/cells.ts";
 import { findPackageVersion, packageNameOf } from "../../simulation/scene/workspace-sources.ts";
 
 /** Packages whose clients take the same arguments as those of another package. */
@@ -21,7 +21,7 @@ const NOT_THE_APPLICATION = [
 ];
 const MAX_FILES = 5_000;
 
-export function describeSuppliedClient(file: string): SuppliedClient {
+export function describeSuppliedClient(file: string): InjectedRedisClient {
   const { specifier, from } = findClientLibrary(file);
   const name = [specifier, findPackageVersion(specifier, from)].join(" ").trim();
   const other = findClientOf(

@@ -5,8 +5,8 @@ import { messageOf } from "../../core/errors.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { awaitWithIdleTimeout, createFailureChannel, TIMED_OUT } from "../../core/waiting.ts";
 import { createBridgedLock } from "../../lock/bridge/bridged-lock.ts";
-import { BRIDGE_GUIDE_PATH, findLanguage } from "../../lock/bridge/languages.ts";
-import { capabilitiesOfLock, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
+import { BRIDGE_GUIDE_PATH, detectLockLanguage } from "../../lock/bridge/languages.ts";
+import { capabilitiesOfLock, SAMPLE_LOCK_NAME } from "../../lock/worker/verify-lock.ts";
 import type { LockProbeResult } from "./make-lock.ts";
 import { startStubRedis } from "./stub-redis.ts";
 
@@ -20,7 +20,7 @@ export async function probeNonJavaScriptLock(
   waitMs: number,
 ): Promise<LockProbeResult> {
   const { path, options = {} } = module;
-  const language = findLanguage(module);
+  const language = detectLockLanguage(module);
   const example = language ? `\`npx harness init ${language.name}\` writes a lock and its bridge ` : "See the guide ";
   const refuse = (problem: string): LockProbeResult => ({
     flaw: `${problem.replace(/\.$/, "")}. ${example}(${BRIDGE_GUIDE_PATH})`,
@@ -41,7 +41,7 @@ export async function probeNonJavaScriptLock(
   try {
     const lock = await awaitWithIdleTimeout(waitMs, createBridgedLock(module, context, breakWith));
     if (lock === TIMED_OUT) return refuse(`${path} was not ready after ${waitMs / 1_000} s`);
-    const answer = lock.acquire(PROBE_KEY, 1_000, { signal: new AbortController().signal });
+    const answer = lock.acquire(SAMPLE_LOCK_NAME, 1_000, { signal: new AbortController().signal });
     const first = await awaitWithIdleTimeout(waitMs, Promise.race([connected, answer, broken]));
     if (first === true) return { capabilities: capabilitiesOfLock(lock) };
     const error = first !== TIMED_OUT && "error" in first ? ` It threw ${messageOf(first.error)}.` : "";

@@ -3,8 +3,8 @@ import { Redis } from "ioredis";
 import { messageOf } from "../../core/errors.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import { createAdapterFromCall, hasFixedKey } from "../../lock/call/call.ts";
-import type { Exports } from "../../lock/call/project.ts";
-import type { CallTrial, TryCall } from "../../lock/call/suggest/suggest-call.ts";
+import type { ModuleExports } from "../../lock/call/project.ts";
+import type { CallAttemptResult, TryCallExpression } from "../../lock/call/suggest/suggest-call.ts";
 
 /** An unusual TTL. Finding it on a key proves that the call passes the TTL, and in the right unit. */
 const TTL_MS = 47_000;
@@ -28,7 +28,7 @@ async function inTime<Value>(step: Value | Promise<Value>): Promise<Value> {
 }
 
 /** Returns a function that runs a `--call` expression against the Redis stub on `port`, and inspects the keys written. */
-export function createLockCallTester(module: Exports, path: string, port: number): TryCall {
+export function createLockCallTester(module: ModuleExports, path: string, port: number): TryCallExpression {
   const node = { host: "127.0.0.1", port, db: 0 };
   const observer = new Redis(node);
   const counts = { hanging: 0, calls: 0 };
@@ -42,7 +42,7 @@ export function createLockCallTester(module: Exports, path: string, port: number
     return ttlsMs;
   }
 
-  async function cycle(call: string, trial: CallTrial): Promise<string | undefined> {
+  async function cycle(call: string, trial: CallAttemptResult): Promise<string | undefined> {
     const name = `holdfast${++counts.calls}probe`;
     const $inspect = (value: unknown, work: () => unknown) => {
       trial.inspected = value;
@@ -70,9 +70,9 @@ export function createLockCallTester(module: Exports, path: string, port: number
     return undefined;
   }
 
-  async function tryOnce(call: string): Promise<CallTrial> {
+  async function tryOnce(call: string): Promise<CallAttemptResult> {
     if (counts.hanging >= LIMITS.hanging || counts.calls >= LIMITS.calls) return { problem: "it was not tried" };
-    const trial: CallTrial = {};
+    const trial: CallAttemptResult = {};
     const problem = await cycle(call, trial).catch((error: unknown) => {
       if (!(error instanceof Hang)) return `it threw "${messageOf(error)}"`;
       counts.hanging += 1;

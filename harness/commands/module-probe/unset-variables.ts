@@ -1,4 +1,4 @@
-import { REST_LOGIN } from "../../lock/call/rest/address.ts";
+import { PLACEHOLDER_REST_CREDENTIALS } from "../../lock/call/rest/address.ts";
 import { DEFAULT_REDIS_VARIABLES } from "../../redis/default-address.ts";
 
 // Detects unset Redis environment variables, without which many applications fall back to an in-memory lock or to no lock.
@@ -6,8 +6,8 @@ import { DEFAULT_REDIS_VARIABLES } from "../../redis/default-address.ts";
 const VALUES: readonly (readonly [RegExp, string])[] = [
   [/^(?!.*(REST|SENTINEL|CLUSTER)).*(REDIS|VALKEY).*_(UR[LI]|DSN|STRING)$/, DEFAULT_REDIS_VARIABLES.REDIS_URL],
   [/^(?!.*(SENTINEL|CLUSTER)).*(REDIS|VALKEY).*_HOST$/, DEFAULT_REDIS_VARIABLES.REDIS_HOST],
-  [/(REDIS|UPSTASH|KV)_REST_(API_)?URL$|UPSTASH_URL$/, REST_LOGIN.url],
-  [/(REDIS|UPSTASH|KV)_(REST_(API_)?)?TOKEN$/, REST_LOGIN.token],
+  [/(REDIS|UPSTASH|KV)_REST_(API_)?URL$|UPSTASH_URL$/, PLACEHOLDER_REST_CREDENTIALS.url],
+  [/(REDIS|UPSTASH|KV)_(REST_(API_)?)?TOKEN$/, PLACEHOLDER_REST_CREDENTIALS.token],
   [/(REDIS|VALKEY)_ENABLED?$|(USE|ENABLE)_(REDIS|VALKEY)$/, "true"],
 ];
 

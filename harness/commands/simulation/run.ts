@@ -8,10 +8,10 @@ import { explainAllViolationsKnown, selectAcceptedFindings } from "../../results
 import type { Shard } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
 import { makeRunSubfolder, type RunFolder } from "../../results/store.ts";
-import type { ConfirmedViolation, Explored } from "../../search/explored.ts";
+import type { ConfirmedViolation, FaultSearchResult } from "../../search/explored.ts";
 import type { RecordedTimeline } from "../../search/observed.ts";
 import type { SearchProgress } from "../../search/pool.ts";
-import { isBuiltIn, Tally } from "../../search/tally.ts";
+import { isBuiltInProperty, SearchResultAggregator } from "../../search/tally.ts";
 import { askRealityBeforeAccusing } from "../../simulation/explore/ask-reality.ts";
 import { explainViolation, listEntries } from "../../simulation/explore/explain.ts";
 import { judgeReplay } from "../../simulation/explore/replay.ts";
@@ -108,7 +108,7 @@ export function recordSimulationRun(
     const searched = searchVirtually(simulation, options);
     const tell = (text: string) => io.progress.note(text);
     const explored = await askRealityBeforeAccusing(searched, { simulation, seed, cwd: io.cwd, tell, ...owner });
-    if (advice && explored.properties.some(({ name, state }) => isBuiltIn(name) && state === "not tested"))
+    if (advice && explored.properties.some(({ name, state }) => isBuiltInProperty(name) && state === "not tested"))
       explored.warnings.push(advice);
     const isCutShort = explored.confirmed && !search.goesOn;
     return isCutShort ? explored : { ...explored, leftOut: [...explored.leftOut, ...(request.leftOut ?? [])] };
@@ -132,7 +132,7 @@ interface Recording extends ResolvedRequest {
 interface PartialSearchResult {
   schedules: number;
   found?: string;
-  listRoutes?(): Explored["routes"];
+  listRoutes?(): FaultSearchResult["routes"];
   /** Stores the findings immediately, so that they survive an interruption. */
   save(findings: readonly ConfirmedViolation[]): void;
 }
@@ -173,7 +173,7 @@ export function makeUnfinishedSimulationResult(
 export function recordSearchOrReplay(
   request: Recording,
   io: CommandIo,
-  work: (owner: ProcessOwner, run: Run<"simulation">, soFar: PartialSearchResult) => Promise<Explored>,
+  work: (owner: ProcessOwner, run: Run<"simulation">, soFar: PartialSearchResult) => Promise<FaultSearchResult>,
 ): Promise<RecordedRun<SimulationResult>> {
   const { mode, replay } = request;
   return recordRun({ kind: "simulation", request, io, folder: request.folder }, async (run) => {
@@ -184,7 +184,7 @@ export function recordSearchOrReplay(
       save(findings) {
         stored = storeFindings(findings, stored, request, run, io.cwd);
         const [first, ...others] = findings.map(({ violation }) => violation);
-        violated = { properties: new Tally().properties(first, others) };
+        violated = { properties: new SearchResultAggregator().properties(first, others) };
         run.save();
       },
     };
@@ -253,7 +253,7 @@ export function explainSimulationStatus(
     properties,
     schedules,
     limits = [],
-  }: Pick<Explored, "properties" | "schedules"> & { limits?: readonly Limit[] | undefined },
+  }: Pick<FaultSearchResult, "properties" | "schedules"> & { limits?: readonly Limit[] | undefined },
   mode: SimulationResult["mode"],
 ): string {
   const violated = properties.find(isNewViolation);

@@ -1,7 +1,7 @@
 // Dispatches virtual-time searches and replays: scenarios have their own search and checks, and other simulations use the generic
 // ones.
 import type { VirtualReplay } from "../../scenario/virtual/search.ts";
-import type { Explored } from "../../search/explored.ts";
+import type { FaultSearchResult } from "../../search/explored.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { runOnce } from "../../simulation/explore/replay.ts";
 import { type SimulationSearchOptions, searchSimulation } from "../../simulation/explore/search.ts";
@@ -11,7 +11,10 @@ import type { SimulationRef } from "../../simulation/scene/definition.ts";
 /** The scenario search is imported lazily, because it is slow to load and few simulations need it. */
 const loadScenarioSearch = () => import("../../scenario/virtual/search.ts");
 
-export function searchVirtually(simulation: SimulationRef, options: SimulationSearchOptions): Promise<Explored> {
+export function searchVirtually(
+  simulation: SimulationRef,
+  options: SimulationSearchOptions,
+): Promise<FaultSearchResult> {
   return searchSimulation(simulation, {
     ...options,
     searchScenarios: async (...args) => await (await loadScenarioSearch()).searchInVirtualTime(...args),

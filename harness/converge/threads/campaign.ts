@@ -1,5 +1,5 @@
 import { schedulerTimesMs } from "../../core/process-state.ts";
-import { MAX_TIME_FOR_MINIMUM_MS, MIN_SCHEDULES } from "../../search/minimum-depth.ts";
+import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import { addCountsByName, sum } from "../../statistics/sums.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { addFailures, countFailures, crashOf, type FoundFailure, MAX_BROKEN } from "../search/found-failures.ts";
@@ -138,7 +138,7 @@ export class Campaign {
       const isBusy = now.waitedMs - before.waitedMs > elapsedMs / 2;
       const lacksProcessorTime = isBusy && now.ranMs - before.ranMs < timeMs;
       const lacksSchedules =
-        this.coverage.schedules < MIN_SCHEDULES.replicas / shard.count && elapsedMs < MAX_TIME_FOR_MINIMUM_MS;
+        this.coverage.schedules < MIN_SCHEDULES.replicas / shard.count && elapsedMs < MAX_DEFAULT_SEARCH_MS;
       if (!lacksProcessorTime && !lacksSchedules) return false;
       if (elapsedMs >= LONGEST_MS) return true;
       this.untilMs = absoluteNowMs() + EXTENSION_MS;

@@ -23,17 +23,17 @@ const COLUMNS = [
 ] as const satisfies readonly (keyof HistoryEvent)[];
 
 /** One row for each event, as in RFC 4180. The detail is JSON. */
-export const csv: ExportFormat = {
+export const csvExportFormat: ExportFormat = {
   name: "csv",
   summary: "One row per event, for spreadsheets, DuckDB and data frames",
   file: "history.csv",
   write({ events }) {
-    const rows = events.map((event) => COLUMNS.map((column) => cell(event[column])).join(","));
+    const rows = events.map((event) => COLUMNS.map((column) => formatCsvField(event[column])).join(","));
     return `${[COLUMNS.join(","), ...rows].join("\r\n")}\r\n`;
   },
 };
 
-function cell(value: unknown): string {
+function formatCsvField(value: unknown): string {
   if (value === undefined || value === null) return "";
   const text = typeof value === "object" ? JSON.stringify(value) : String(value);
   // Prevent CSV injection: a spreadsheet treats text that starts with these characters as a formula.
@@ -41,7 +41,7 @@ function cell(value: unknown): string {
   return /[",\r\n]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
 }
 
-export const json: ExportFormat = {
+export const jsonExportFormat: ExportFormat = {
   name: "json",
   summary: "One JSON document: the header and a list of events",
   file: "history.json",
@@ -55,7 +55,7 @@ const FUNCTIONS: ReadonlySet<string> = new Set(["acquire", "extend", "release"])
  * and a call that never returned stays open. Each round of each lock is a separate history: filter by `:arm` (the lock's name) and
  * `:round` before checking.
  */
-export const jepsen: ExportFormat = {
+export const jepsenExportFormat: ExportFormat = {
   name: "jepsen",
   summary: "The lock operations as Jepsen's EDN, for Knossos and other checkers",
   file: "history.edn",
@@ -100,7 +100,7 @@ const optional = (name: string, value: string | undefined): [string, string][] =
 /** EDN strings use the same escapes as JSON strings. */
 const text = (value: string | undefined): string => (value === undefined ? "nil" : JSON.stringify(value));
 
-export const binary: ExportFormat = {
+export const binaryExportFormat: ExportFormat = {
   name: "binary",
   summary:
     "A compact binary format, a tenth of the size of history.ndjson; harness check and harness export read it if that file is missing",
@@ -109,7 +109,12 @@ export const binary: ExportFormat = {
 };
 
 /** Every format that `harness export` writes. */
-export const exportFormats: readonly ExportFormat[] = [csv, json, jepsen, binary];
+export const exportFormats: readonly ExportFormat[] = [
+  csvExportFormat,
+  jsonExportFormat,
+  jepsenExportFormat,
+  binaryExportFormat,
+];
 
 /** A format in which other programs read a history. */
 export interface ExportFormat {

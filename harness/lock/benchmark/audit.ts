@@ -23,7 +23,7 @@ interface AuditedSystem {
  * Checks after a benchmark that the lock really wrote and deleted its keys. Resolves with the mismatch, or with undefined if Redis's
  * counters match the lock's calls.
  */
-export type FinishAudit = () => Promise<BenchmarkAudit | undefined>;
+export type FinishKeyspaceAudit = () => Promise<BenchmarkAudit | undefined>;
 
 /**
  * How many times to measure the Redis writes of an isolated lock call. Once is not enough, because the first calls may include
@@ -38,7 +38,7 @@ const UNCHANGED_READINGS = 20;
 const READ_EVERY_MS = 100;
 
 /** Measures the Redis writes and keys of isolated lock calls. The returned function compares the calls under load with that baseline. */
-export async function startAudit(system: AuditedSystem): Promise<FinishAudit> {
+export async function startKeyspaceAudit(system: AuditedSystem): Promise<FinishKeyspaceAudit> {
   const read = async (): Promise<CallCounts & KeyspaceCounts> => ({
     ...(await system.countCalls()),
     ...(await system.readKeyspace()),

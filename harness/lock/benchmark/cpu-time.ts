@@ -4,7 +4,7 @@ import { groupBy } from "../../core/collections.ts";
 import type { LatencyBenchmark } from "../../results/lock-schema.ts";
 import { type EstimateWithInterval, intervalOfRatio } from "../../statistics/intervals.ts";
 import { quantile, quantileConfidenceBounds, sorted } from "../../statistics/quantiles.ts";
-import type { TimedCycle } from "./time-calls.ts";
+import type { TimedLockCycle } from "./time-calls.ts";
 
 /** Each CPU time sample spans this many acquire-release cycles, so that it includes the lock's background work between them. */
 const CYCLES_PER_SAMPLE = 10;
@@ -14,7 +14,10 @@ const MIN_SAMPLES = 10;
  * Compares the CPU time of an acquire and release with that of two PINGs. Uses medians, because V8 compiles in bursts. Undefined if
  * either has too few samples.
  */
-export function summariseCpu(cycles: readonly TimedCycle[], pings: readonly TimedCycle[]): LatencyBenchmark["cpu"] {
+export function summariseCpu(
+  cycles: readonly TimedLockCycle[],
+  pings: readonly TimedLockCycle[],
+): LatencyBenchmark["cpu"] {
   const [lock, reference] = [estimateCycleMs(cycles), estimateCycleMs(pings)];
   return (
     lock &&
@@ -22,7 +25,7 @@ export function summariseCpu(cycles: readonly TimedCycle[], pings: readonly Time
   );
 }
 
-function estimateCycleMs(cycles: readonly TimedCycle[]): EstimateWithInterval | undefined {
+function estimateCycleMs(cycles: readonly TimedLockCycle[]): EstimateWithInterval | undefined {
   const samplesMs = sorted([...groupBy(cycles, ({ worker }) => worker).values()].flatMap(sampleWorker));
   if (samplesMs.length < MIN_SAMPLES) return undefined;
   const [low, high] = quantileConfidenceBounds(samplesMs.length, 0.5);
@@ -31,7 +34,7 @@ function estimateCycleMs(cycles: readonly TimedCycle[]): EstimateWithInterval | 
   return at(low) > 0 ? { value: at(0.5), interval: [at(low), at(high)] } : undefined;
 }
 
-function sampleWorker(cycles: readonly TimedCycle[]): number[] {
+function sampleWorker(cycles: readonly TimedLockCycle[]): number[] {
   const readingsNs = sorted(cycles.flatMap(({ workerCpuNs }) => workerCpuNs ?? []));
   const edgesNs = [...readingsNs].filter((_, index) => index % CYCLES_PER_SAMPLE === 0);
   return edgesNs.slice(1).map((endNs, index) => (endNs - edgesNs[index]!) / CYCLES_PER_SAMPLE / 1e6);

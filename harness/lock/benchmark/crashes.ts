@@ -6,7 +6,7 @@ import { type Journal, nullJournal } from "../../history/journal.ts";
 import { findingTag, toSentence } from "../../results/causes.ts";
 import type { BenchmarkCrash } from "../../results/lock-schema.ts";
 import type { Property } from "../../verdict/property.ts";
-import { noCrash } from "../checks/no-crash.ts";
+import { noCrashChecker } from "../checks/no-crash.ts";
 
 /** A journal that records nothing, and reports each crash of a worker with its last error. */
 export const watchCrashes = (startNs: bigint, onCrash: (error: string) => void): Journal => ({
@@ -33,7 +33,7 @@ export function judgeBenchmarkCrashes(crashes: readonly BenchmarkCrash[]): {
   const properties = findings.map(
     (finding): Property => ({
       arm: finding.arm,
-      name: noCrash.property,
+      name: noCrashChecker.property,
       state: "violated",
       message: finding.message,
       findings: [findingTag(finding)],

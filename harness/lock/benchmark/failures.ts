@@ -3,9 +3,9 @@ import { formatCountWithNoun } from "../../core/words.ts";
 import { toSentence } from "../../results/causes.ts";
 import type { BenchmarkAudit, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
 import type { Property } from "../../verdict/property.ts";
-import { progress } from "../checks/progress.ts";
+import { progressChecker } from "../checks/progress.ts";
 import type { InconclusiveReason } from "../judge.ts";
-import type { TimedCycle } from "./time-calls.ts";
+import type { TimedLockCycle } from "./time-calls.ts";
 
 /** How long a lock may take to recover from the benchmark's load. */
 const RECOVERY_MS = 10_000;
@@ -15,12 +15,12 @@ const RECOVERY_MS = 10_000;
  * @param sendSingleCalls has every worker make a few calls, far apart
  * @returns the last failure of a worker whose lock worked at first, and then never again
  */
-export async function findLastingFailure(
-  cycles: readonly TimedCycle[],
-  sendSingleCalls: () => Promise<TimedCycle[]>,
+export async function findUnrecoveredFailure(
+  cycles: readonly TimedLockCycle[],
+  sendSingleCalls: () => Promise<TimedLockCycle[]>,
   nowNs: () => number,
 ): Promise<string | undefined> {
-  const hasWorked = (worker: number, among: readonly TimedCycle[]): boolean =>
+  const hasWorked = (worker: number, among: readonly TimedLockCycle[]): boolean =>
     among.some((cycle) => cycle.worker === worker && cycle.failure === undefined);
   const lastByWorker = new Map(cycles.map((cycle) => [cycle.worker, cycle]));
   let failing = [...lastByWorker.values()].filter(({ worker, failure }) => failure && hasWorked(worker, cycles));
@@ -36,19 +36,26 @@ export async function findLastingFailure(
  * Reports a lock that never recovered as inconclusive, because its circuit breaker may stay open for longer than the benchmark
  * waits.
  */
-export const judgeLastingFailures = (benchmarks: readonly LatencyBenchmark[]): InconclusiveReason[] =>
+export const reportUnrecoveredLocks = (benchmarks: readonly LatencyBenchmark[]): InconclusiveReason[] =>
   benchmarks.flatMap(({ arm, lastingFailure }) => {
     if (lastingFailure === undefined) return [];
     const stopped = `The lock ${arm} stopped working in the latency benchmark, and did not recover within ${RECOVERY_MS / 1_000} s without load.`;
     const advice = "Look for a leak of connections, listeners or pool slots.";
-    return { arm, property: progress.property, message: `${stopped} ${toSentence(`Its ${lastingFailure}`)} ${advice}` };
+    return {
+      arm,
+      property: progressChecker.property,
+      message: `${stopped} ${toSentence(`Its ${lastingFailure}`)} ${advice}`,
+    };
   });
 
 /**
  * Reports benchmarks in which Redis's write or key counts did not match the lock's calls. Counts cannot prove that two workers held
  * one key, so the verdict is UNKNOWN instead of FAILED.
  */
-export function judgeAudits(latency: readonly LatencyBenchmark[], fullLoad: readonly PeakThroughput[]): Property[] {
+export function reportKeyspaceMismatches(
+  latency: readonly LatencyBenchmark[],
+  fullLoad: readonly PeakThroughput[],
+): Property[] {
   return Object.entries({ latency, throughput: fullLoad }).flatMap(([benchmark, results]) =>
     results.flatMap(({ arm, audit }): Property[] => {
       if (!audit) return [];

@@ -5,11 +5,11 @@ import type { Latency, LatencyBenchmark } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { quantile, quantileConfidenceBounds, sorted } from "../../statistics/quantiles.ts";
 import { summariseCpu } from "./cpu-time.ts";
-import { findLastingFailure } from "./failures.ts";
-import type { Leaks } from "./leaks.ts";
+import { findUnrecoveredFailure } from "./failures.ts";
+import type { ResourceLeakCounts } from "./leaks.ts";
 import type { BenchmarkPhase } from "./phase.ts";
-import { countDueInStalls, countStalledCycles, recordStallsDuring, selectUndisturbedCycles } from "./stalls.ts";
-import type { CallSchedule, TimedCycle } from "./time-calls.ts";
+import { countRequestsDueInStalls, countStalledCycles, dropSamplesNearStalls, recordStallsDuring } from "./stalls.ts";
+import type { CallSchedule, TimedLockCycle } from "./time-calls.ts";
 
 /** The latency benchmark's acquire rate: high enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
 const CALLS_PER_SECOND = 300;
@@ -55,14 +55,14 @@ export interface LatencyConditions extends Pick<CallSchedule, "serverPids"> {
    * Times the plain PINGs that lock latency is compared with. They run in a separate process, so that the lock cannot slow them
    * down.
    */
-  timePings(schedule: CallSchedule): Promise<TimedCycle[]>;
-  countLeaks: (() => Promise<Leaks>) | undefined;
+  timePings(schedule: CallSchedule): Promise<TimedLockCycle[]>;
+  countLeaks: (() => Promise<ResourceLeakCounts>) | undefined;
 }
 
 /** The timed acquire-release cycles of one measurement period, and the plain PINGs that they are compared with. */
 interface Block {
-  cycles: TimedCycle[];
-  pings: TimedCycle[];
+  cycles: TimedLockCycle[];
+  pings: TimedLockCycle[];
 }
 
 /** Measures acquire and release under the run's network jitter, and then acquire across one Redis pause. */
@@ -73,7 +73,7 @@ export async function measureLatency(
 ): Promise<MeasuredLatency> {
   const { workers, scale, nowNs, nextStartNs, signal } = phase;
 
-  async function send(forMs: number, perSecond: number, catchUpMs = 0): Promise<TimedCycle[]> {
+  async function send(forMs: number, perSecond: number, catchUpMs = 0): Promise<TimedLockCycle[]> {
     const startNs = nextStartNs();
     const schedule = { startNs, endNs: startNs + forMs * 1e6, gapNs: 1e9 / perSecond, catchUpNs: catchUpMs * 1e6 };
     return (await workers.timeCalls({ ...schedule, serverPids })).sort((a, b) => a.dueNs - b.dueNs);
@@ -90,7 +90,7 @@ export async function measureLatency(
     return { cycles, pings };
   }
 
-  const jitter = permanentJitter(faults, roundMs);
+  const jitter = selectPermanentJitterFaults(faults, roundMs);
   const measured = await underFaults({ faults: jitter, system, signal }, async () => {
     const { cycles: warmUp } = await sendWithPings(
       WARM_UP_MS * Math.max(scale, 0.5),
@@ -99,7 +99,7 @@ export async function measureLatency(
     const { cycles: settling } = await sendWithPings(SETTLE_MS * scale, CALLS_PER_SECOND);
     const perSecond = chooseCallsPerSecond([warmUp, settling]);
     const { all, summary } = await collectSamples(phase, () => sendWithPings(BLOCK_MS, perSecond));
-    const lastingFailure = await findLastingFailure(
+    const lastingFailure = await findUnrecoveredFailure(
       [...warmUp, ...settling, ...all],
       () => send(BLOCK_MS, workerCount),
       nowNs,
@@ -116,14 +116,14 @@ export async function measureLatency(
     const [cycles, stalls] = await underFaults({ faults: withPause, system, signal }, () =>
       recordStallsDuring(nowNs, () => send(phaseMs, perSecond, phaseMs)),
     );
-    const calls = summariseFromSchedule(cycles, Math.floor((phaseMs * perSecond) / 1_000));
+    const calls = summariseLatencyFromDueTime(cycles, Math.floor((phaseMs * perSecond) / 1_000));
     const notGranted = cycles.filter(({ acquireNs }) => acquireNs === undefined);
     return {
       underPause: { pauseMs: pause.forMs, phaseMs, ...calls },
       stalledCalls: stalledCalls && {
         ...stalledCalls,
         errors: countStalledCycles(notGranted, stalls),
-        unfinished: Math.min(calls.unfinished, countDueInStalls(stalls, perSecond)),
+        unfinished: Math.min(calls.unfinished, countRequestsDueInStalls(stalls, perSecond)),
       },
     };
   }
@@ -133,14 +133,14 @@ export async function measureLatency(
 }
 
 /** Chooses the benchmark's request rate from the highest rate that the lock sustained in the warm-up phases. */
-export function chooseCallsPerSecond(phases: readonly (readonly TimedCycle[])[]): number {
+export function chooseCallsPerSecond(phases: readonly (readonly TimedLockCycle[])[]): number {
   const capacity = Math.max(...phases.map(answersPerSecond));
   return capacity === 0 || capacity >= SUSTAINED_SHARE * CALLS_PER_SECOND
     ? CALLS_PER_SECOND
     : CAPACITY_SHARE * capacity;
 }
 
-function answersPerSecond(cycles: readonly TimedCycle[]): number {
+function answersPerSecond(cycles: readonly TimedLockCycle[]): number {
   const endsNs = sorted(cycles.flatMap(({ endedNs, returnedNs }) => endedNs ?? returnedNs ?? []));
   return endsNs.length === 0 ? 0 : (endsNs.length * 1e9) / (endsNs.at(-1)! - cycles[0]!.dueNs);
 }
@@ -173,10 +173,10 @@ async function underFaults<Measured>(
 async function collectSamples(
   { scale, nowNs }: BenchmarkPhase,
   sendBlock: () => Promise<Block>,
-): Promise<{ all: TimedCycle[]; summary: MeasuredLatency }> {
-  const all: TimedCycle[] = [];
-  const undisturbed: TimedCycle[] = [];
-  const pings: TimedCycle[] = [];
+): Promise<{ all: TimedLockCycle[]; summary: MeasuredLatency }> {
+  const all: TimedLockCycle[] = [];
+  const undisturbed: TimedLockCycle[] = [];
+  const pings: TimedLockCycle[] = [];
   const stalledCalls = { failures: 0 };
   let measuredMs = 0;
   do {
@@ -184,14 +184,14 @@ async function collectSamples(
     const cycles = attachPings(block);
     const failed = cycles.filter(({ failure }) => failure !== undefined);
     all.push(...cycles);
-    undisturbed.push(...selectUndisturbedCycles(cycles, stalls));
+    undisturbed.push(...dropSamplesNearStalls(cycles, stalls));
     pings.push(...block.pings);
     stalledCalls.failures += countStalledCycles(failed, stalls);
     measuredMs += BLOCK_MS;
   } while (needsMoreSamples(undisturbed, measuredMs, scale));
   return {
     all,
-    summary: { ...summariseCycles(all, measuredMs, undisturbed), stalledCalls, cpu: summariseCpu(all, pings) },
+    summary: { ...summariseLockLatencies(all, measuredMs, undisturbed), stalledCalls, cpu: summariseCpu(all, pings) },
   };
 }
 
@@ -199,7 +199,7 @@ async function collectSamples(
  * Attaches to each acquire-release cycle the baseline PINGs that followed it, so that both are discarded together if the machine
  * stalled.
  */
-const attachPings = ({ cycles, pings }: Block): TimedCycle[] =>
+const attachPings = ({ cycles, pings }: Block): TimedLockCycle[] =>
   cycles.map((cycle, index) => {
     const nextDueNs = cycles[index + 1]?.dueNs ?? Number.POSITIVE_INFINITY;
     const own = pings.find(({ dueNs }) => cycle.dueNs <= dueNs && dueNs < nextDueNs);
@@ -207,7 +207,7 @@ const attachPings = ({ cycles, pings }: Block): TimedCycle[] =>
   });
 
 /** Whether the latency benchmark should continue. It stops early if samples arrive too slowly to give a p99 within the time limit. */
-export function needsMoreSamples(undisturbed: readonly TimedCycle[], measuredMs: number, scale: number): boolean {
+export function needsMoreSamples(undisturbed: readonly TimedLockCycle[], measuredMs: number, scale: number): boolean {
   const count = undisturbed.length;
   const wanted = Math.max(P99_SAMPLES, WANTED_SAMPLES * scale);
   if (count >= wanted) return measuredMs < MAX_MEASURE_MS * scale && isP99Uncertain(undisturbed);
@@ -215,14 +215,14 @@ export function needsMoreSamples(undisturbed: readonly TimedCycle[], measuredMs:
   return measuredMs < (1_000 * wanted) / CALLS_PER_SECOND || (count * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
 }
 
-function isP99Uncertain(cycles: readonly TimedCycle[]): boolean {
+function isP99Uncertain(cycles: readonly TimedLockCycle[]): boolean {
   const acquiresNs = sorted(cycles.flatMap(({ acquireNs }) => acquireNs ?? []));
   const [lower, upper] = quantileConfidenceBounds(acquiresNs.length, 0.99);
   return (quantile(acquiresNs, upper) ?? 0) > MAX_P99_SPREAD * (quantile(acquiresNs, lower) ?? 0);
 }
 
 /** Selects the latency faults that span the whole round, and removes their time limit. */
-export const permanentJitter = (faults: readonly PlannedFault[], roundMs: number): PlannedFault[] =>
+export const selectPermanentJitterFaults = (faults: readonly PlannedFault[], roundMs: number): PlannedFault[] =>
   faults.flatMap(({ forMs = roundMs, ...fault }) => {
     const { name, trigger } = fault;
     return name === "latency" && trigger.kind === "at" && trigger.atMs === 0 && forMs >= roundMs ? fault : [];
@@ -233,7 +233,11 @@ export const permanentJitter = (faults: readonly PlannedFault[], roundMs: number
  * @param cycles the timed acquire-release pairs, in scheduled order. A slow lock hits the concurrency limit, and has fewer than
  * planned
  */
-export function summariseCycles(cycles: readonly TimedCycle[], phaseMs: number, undisturbed = cycles): MeasuredLatency {
+export function summariseLockLatencies(
+  cycles: readonly TimedLockCycle[],
+  phaseMs: number,
+  undisturbed = cycles,
+): MeasuredLatency {
   const isFiltered =
     undisturbed.length >= (cycles.length >= P99_SAMPLES ? P99_SAMPLES : MOSTLY_UNDISTURBED * cycles.length);
   const kept = isFiltered ? undisturbed : cycles;
@@ -250,8 +254,8 @@ export function summariseCycles(cycles: readonly TimedCycle[], phaseMs: number, 
   };
 }
 
-function summariseCalls(cycles: readonly TimedCycle[]): LatencyBenchmark["slices"][number] {
-  const of = (field: Exclude<keyof TimedCycle, "failure">): Latency =>
+function summariseCalls(cycles: readonly TimedLockCycle[]): LatencyBenchmark["slices"][number] {
+  const of = (field: Exclude<keyof TimedLockCycle, "failure">): Latency =>
     summariseLatencies(cycles.flatMap((cycle) => cycle[field] ?? []));
   return {
     acquire: of("acquireNs"),
@@ -264,8 +268,8 @@ function summariseCalls(cycles: readonly TimedCycle[]): LatencyBenchmark["slices
  * Measures acquire latency from each request's scheduled time, to avoid coordinated omission.
  * @param requests how many requests were scheduled, including those that were never sent
  */
-export function summariseFromSchedule(
-  cycles: readonly TimedCycle[],
+export function summariseLatencyFromDueTime(
+  cycles: readonly TimedLockCycle[],
   requests: number,
 ): { acquire: Latency; errors: number; unfinished: number } {
   const returned = cycles.filter(({ returnedNs }) => returnedNs !== undefined);

@@ -6,7 +6,7 @@ import { getOrCompute } from "../../core/remembered.ts";
 import type { LatencyBenchmark } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
 
-export type Leaks = LatencyBenchmark["leaks"];
+export type ResourceLeakCounts = LatencyBenchmark["leaks"];
 
 const CYCLES = 20;
 /** The fewest acquire-release cycles in a leak check, even for a slow lock. With fewer, a single timer would look like a leak. */
@@ -23,7 +23,7 @@ interface Cycle {
  * Counts the mean leaked resources per lock cycle. Async hooks slow every later promise, so call this last in a process.
  * @param runCycle acquires and releases a free key, and resolves with whether both calls succeeded
  */
-export async function countLeaks(runCycle: (index: number) => Promise<boolean>): Promise<Leaks> {
+export async function countLeaks(runCycle: (index: number) => Promise<boolean>): Promise<ResourceLeakCounts> {
   const context = new AsyncLocalStorage<Cycle>();
   const [stopHandles, stopListeners] = [watchHandles(context), watchListeners(context)];
   const endMs = performance.now() + LIMIT_MS;

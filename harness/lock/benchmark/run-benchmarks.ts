@@ -7,24 +7,24 @@ import { awaitWithTimeout, unlessAborted } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { BenchmarkCrash, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
 import { mean } from "../../statistics/quantiles.ts";
-import { findLanguage } from "../bridge/languages.ts";
+import { detectLockLanguage } from "../bridge/languages.ts";
 import {
   listArmRounds,
-  loadProducer,
+  loadQueueProducer,
   type PlannedArmRound,
+  startWorkersForRound,
   type WorkerSetup,
-  workersFor,
 } from "../run/planned-rounds.ts";
 import type { RoundWorkers } from "../run/worker-process.ts";
-import { readKeyspace, startAudit } from "./audit.ts";
+import { readKeyspace, startKeyspaceAudit } from "./audit.ts";
 import { watchCrashes } from "./crashes.ts";
 import { measureLatency } from "./latency.ts";
-import { type BenchmarkPhase, benchmarkScale } from "./phase.ts";
+import { type BenchmarkPhase, benchmarkDurationFactor } from "./phase.ts";
 import { measureThroughput } from "./throughput.ts";
 
 export type BenchmarkName = BenchmarkCrash["benchmark"];
 
-export interface Benchmarks {
+export interface BenchmarkResults {
   latency: LatencyBenchmark[];
   fullLoad: PeakThroughput[];
   benchmarkCrashes: BenchmarkCrash[];
@@ -54,9 +54,12 @@ interface Step {
 }
 
 /** Runs the benchmarks sequentially. An unfinished benchmark gives a warning, and a worker crash fails the run. */
-export async function runBenchmarks(names: readonly BenchmarkName[], options: BenchmarkOptions): Promise<Benchmarks> {
+export async function runBenchmarks(
+  names: readonly BenchmarkName[],
+  options: BenchmarkOptions,
+): Promise<BenchmarkResults> {
   const { plan, signal } = options;
-  const results: Benchmarks = { latency: [], fullLoad: [], benchmarkCrashes: [], warnings: [] };
+  const results: BenchmarkResults = { latency: [], fullLoad: [], benchmarkCrashes: [], warnings: [] };
   for (const step of planSteps(plan))
     if (names.includes(step.name) && !signal.aborted) await runStep(step, options, results);
   const baseline = plan.arms.findLast(({ role }) => role === "control");
@@ -65,7 +68,7 @@ export async function runBenchmarks(names: readonly BenchmarkName[], options: Be
   return results;
 }
 
-async function runStep(step: Step, options: BenchmarkOptions, results: Benchmarks): Promise<void> {
+async function runStep(step: Step, options: BenchmarkOptions, results: BenchmarkResults): Promise<void> {
   const { name, armRound } = step;
   const { name: arm, lock } = armRound.arm;
   const { servers, signal, startedAtMonotonicNs } = options;
@@ -73,7 +76,7 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
   const workers = startWorkers(step, options);
   const reference =
     name === "latency"
-      ? workersFor({ ...armRound, plan: { ...armRound.plan, workers: 1 } }, options, "benchmark")
+      ? startWorkersForRound({ ...armRound, plan: { ...armRound.plan, workers: 1 } }, options, "benchmark")
       : undefined;
   const journal = watchCrashes(BigInt(startedAtMonotonicNs), (error) => {
     results.benchmarkCrashes.push({ arm, benchmark: name, error });
@@ -88,7 +91,7 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
       return;
     }
     results.fullLoad.push(await throughputOf(armRound, workers, options));
-    if (isBridged(lock) && !findLanguage(lock))
+    if (isBridged(lock) && !detectLockLanguage(lock))
       results.warnings.push(
         `The throughput of ${arm} includes the cost of its bridge, which cannot run without the lock.`,
       );
@@ -123,9 +126,9 @@ function planSteps(plan: LockPlan): Step[] {
  * would be its bottleneck.
  */
 function startWorkers({ name, armRound }: Step, options: WorkerSetup): RoundWorkers {
-  if (name === "latency") return workersFor(armRound, options, "benchmark");
+  if (name === "latency") return startWorkersForRound(armRound, options, "benchmark");
   const { servers } = options;
-  return workersFor(
+  return startWorkersForRound(
     armRound,
     { ...options, servers: { ...servers, lockNodes: servers.directNodes, markOf: () => ({}) } },
     "benchmark",
@@ -159,7 +162,7 @@ async function throughputOf(
   workers: RoundWorkers,
   options: BenchmarkOptions,
 ): Promise<PeakThroughput> {
-  const queue = (await loadProducer(plan))(options.servers.queueNodes(plan).direct, keyPrefixOf(options.runId));
+  const queue = (await loadQueueProducer(plan))(options.servers.queueNodes(plan).direct, keyPrefixOf(options.runId));
   try {
     return { arm: arm.name, ...(await runPhase(workers, options, (phase) => measureThroughput(phase, queue))) };
   } finally {
@@ -188,8 +191,8 @@ async function runPhase<Measured>(
   async function measureWithAudit(): Promise<Measured> {
     const { countCalls } = workers;
     const system = { sendSingleCalls, countCalls, readKeyspace: () => readKeyspace(servers.topology.nodes), signal };
-    const finishAudit = plan.topology === "external" ? undefined : await startAudit(system);
-    return await measure({ workers, scale: benchmarkScale(plan), nowNs, nextStartNs, finishAudit, signal });
+    const finishAudit = plan.topology === "external" ? undefined : await startKeyspaceAudit(system);
+    return await measure({ workers, scale: benchmarkDurationFactor(plan), nowNs, nextStartNs, finishAudit, signal });
   }
 
   const racing = unlessAborted(signal, Promise.race([measureWithAudit(), workers.broken]));

@@ -2,10 +2,10 @@
 
 import { quantile, sorted } from "../../statistics/quantiles.ts";
 import { sum } from "../../statistics/sums.ts";
-import type { TimedCycle } from "./time-calls.ts";
+import type { TimedLockCycle } from "./time-calls.ts";
 
 /** A machine stall: a period in which a monitoring timer was due, but its process did not run. */
-export interface Stall {
+export interface MachineStall {
   startNs: number;
   endNs: number;
 }
@@ -36,14 +36,14 @@ const MAX_TAIL_SHARE = 0.15;
 export async function recordStallsDuring<Measured>(
   nowNs: () => number,
   measure: () => Promise<Measured>,
-): Promise<[Measured, readonly Stall[]]> {
+): Promise<[Measured, readonly MachineStall[]]> {
   const meter = startStallMeter(nowNs);
   return [await measure().finally(meter.stop), meter.stalls];
 }
 
 /** Records stalls until `stop`. It runs in the orchestrator, which is otherwise idle, and uses neither the lock nor its Redis. */
-function startStallMeter(nowNs: () => number): { stalls: readonly Stall[]; stop(): void } {
-  const stalls: Stall[] = [];
+function startStallMeter(nowNs: () => number): { stalls: readonly MachineStall[]; stop(): void } {
+  const stalls: MachineStall[] = [];
   let dueNs = nowNs() + TICK_MS * 1e6;
   const timer = setInterval(() => {
     const atNs = nowNs();
@@ -59,8 +59,11 @@ function startStallMeter(nowNs: () => number): { stalls: readonly Stall[]; stop(
  * - A stall is ignored if it began during a cycle with unusually high CPU use, which may have caused it.
  * Without CPU times, any slow cycle is assumed to be the cause, unless the stall stopped all other calls too.
  */
-export function selectUndisturbedCycles(cycles: readonly TimedCycle[], stalls: readonly Stall[]): TimedCycle[] {
-  const median = (read: (cycle: TimedCycle) => number | undefined): number =>
+export function dropSamplesNearStalls(
+  cycles: readonly TimedLockCycle[],
+  stalls: readonly MachineStall[],
+): TimedLockCycle[] {
+  const median = (read: (cycle: TimedLockCycle) => number | undefined): number =>
     quantile(sorted(cycles.flatMap((cycle) => read(cycle) ?? [])), 0.5) ?? 0;
   const [acquireNs, releaseNs] = [median((one) => one.acquireNs), median((one) => one.releaseNs)];
   const usualBusyNs = median(busyNsOf);
@@ -71,7 +74,7 @@ export function selectUndisturbedCycles(cycles: readonly TimedCycle[], stalls: r
   const ofMachine = stalls
     .filter(({ startNs, endNs }) => endNs - startNs > NEGLIGIBLE_SHARE * acquireNs)
     .filter((stall) => !busy.some((cycle) => mayHaveCaused(cycle, stall, cycles)))
-    .map((stall, index, all): Stall => {
+    .map((stall, index, all): MachineStall => {
       const next = all[index + 1];
       return next && next.startNs - stall.endNs < BURST_GAP_NS ? { ...stall, endNs: next.startNs } : stall;
     });
@@ -83,17 +86,17 @@ export function selectUndisturbedCycles(cycles: readonly TimedCycle[], stalls: r
 }
 
 function mayHaveCaused(
-  { calledNs = 0, endedNs = 0, cpuNs }: TimedCycle,
-  { startNs, endNs }: Stall,
-  all: readonly TimedCycle[],
+  { calledNs = 0, endedNs = 0, cpuNs }: TimedLockCycle,
+  { startNs, endNs }: MachineStall,
+  all: readonly TimedLockCycle[],
 ): boolean {
   if (startNs < calledNs || endedNs <= startNs) return false;
-  const beganMeanwhile = ({ calledNs = 0 }: TimedCycle): boolean => startNs < calledNs && calledNs < endNs;
+  const beganMeanwhile = ({ calledNs = 0 }: TimedLockCycle): boolean => startNs < calledNs && calledNs < endNs;
   return cpuNs !== undefined || all.some(beganMeanwhile);
 }
 
 /** Counts the acquire-release cycles that may have timed out because a machine stall took a significant part of their duration. */
-export const countStalledCycles = (cycles: readonly TimedCycle[], stalls: readonly Stall[]): number =>
+export const countStalledCycles = (cycles: readonly TimedLockCycle[], stalls: readonly MachineStall[]): number =>
   cycles.filter(({ dueNs, calledNs = dueNs, returnedNs = Number.POSITIVE_INFINITY, endedNs = returnedNs }) =>
     stalls.some(
       ({ startNs, endNs }) =>
@@ -103,10 +106,10 @@ export const countStalledCycles = (cycles: readonly TimedCycle[], stalls: readon
   ).length;
 
 /** Counts the requests scheduled during machine stalls. Up to this many may be unanswered at the end through no fault of the lock. */
-export const countDueInStalls = (stalls: readonly Stall[], perSecond: number): number =>
+export const countRequestsDueInStalls = (stalls: readonly MachineStall[], perSecond: number): number =>
   Math.floor((perSecond * sum(stalls, ({ startNs, endNs }) => endNs - startNs)) / 1e9);
 
-const callsNsOf = ({ acquireNs = 0, releaseNs = 0 }: TimedCycle): number => acquireNs + releaseNs;
+const callsNsOf = ({ acquireNs = 0, releaseNs = 0 }: TimedLockCycle): number => acquireNs + releaseNs;
 
 /** The CPU time of an acquire and its release. If it was not measured, assumes that the lock computed throughout both calls. */
-const busyNsOf = (cycle: TimedCycle): number => Math.min(cycle.cpuNs ?? Number.POSITIVE_INFINITY, callsNsOf(cycle));
+const busyNsOf = (cycle: TimedLockCycle): number => Math.min(cycle.cpuNs ?? Number.POSITIVE_INFINITY, callsNsOf(cycle));

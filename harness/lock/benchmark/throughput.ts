@@ -6,9 +6,9 @@ import { ratioMargin95 } from "../../statistics/intervals.ts";
 import { mean } from "../../statistics/quantiles.ts";
 import { sum } from "../../statistics/sums.ts";
 import { lockName } from "../plan/lock-name.ts";
-import { watchProcessors } from "../run/processors.ts";
+import { watchCpuUtilization } from "../run/processors.ts";
 import type { BenchmarkPhase } from "./phase.ts";
-import { type JobSpan, type SliceSchedule, sliceAt, sliceUsesLock, type TimedJobs } from "./time-jobs.ts";
+import { type JobSpan, sliceUsesLock, type TimedJobs, type TimeSliceSchedule, timeSliceIndexAt } from "./time-jobs.ts";
 
 /** The warm-up is not shortened for short runs, because cold workers reach only half of their peak throughput. */
 const WARM_UP_MS = 2_000;
@@ -59,7 +59,7 @@ async function keepFilled(queue: QueueProducer, signal: AbortSignal): Promise<vo
 }
 
 async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): Promise<Omit<PeakThroughput, "arm">> {
-  const plan = (sliceMs: number, forMs: number): SliceSchedule => ({
+  const plan = (sliceMs: number, forMs: number): TimeSliceSchedule => ({
     startNs: nextStartNs(),
     sliceNs: sliceMs * 1e6,
     pairs: Math.max(MIN_PAIRS, Math.round(forMs / sliceMs / 2)),
@@ -68,19 +68,19 @@ async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): P
   let timed = await workers.timeJobs(schedule);
   const slices: PeakThroughputSamples = { withLock: [], withoutLock: [] };
   let workerCpuMs = 0;
-  const readBusyShare = watchProcessors();
+  const readBusyShare = watchCpuUtilization();
   let measuredMs = 0;
   do {
     // Jobs get faster as V8 optimizes them, so shorten the time slices to get more comparisons with and without the lock.
-    schedule = plan(chooseSliceMs(spansOf(timed), schedule), BLOCK_MS * scale);
+    schedule = plan(chooseTimeSliceMs(spansOf(timed), schedule), BLOCK_MS * scale);
     timed = await workers.timeJobs(schedule);
-    const rates = ratesBySlice(spansOf(timed), schedule);
+    const rates = throughputByTimeSlice(spansOf(timed), schedule);
     slices.withLock.push(...rates.withLock);
     slices.withoutLock.push(...rates.withoutLock);
     workerCpuMs += sum(timed, ({ cpuMs }) => cpuMs);
     measuredMs += (2 * schedule.pairs * schedule.sliceNs) / 1e6;
-  } while (needsMoreSlices(slices, measuredMs / scale));
-  requireSeparateSlices(spansOf(timed), schedule);
+  } while (needsMoreThroughputSamples(slices, measuredMs / scale));
+  assertJobsFitTimeSlices(spansOf(timed), schedule);
   const machine = {
     busyShare: readBusyShare(),
     workerBusyShare: Math.max(...timed.map(({ busyShare }) => busyShare)),
@@ -90,7 +90,10 @@ async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): P
   return { jobsPerSecond: mean(slices.withLock) ?? 0, slices, sliceMs, machine };
 }
 
-export function needsMoreSlices({ withLock, withoutLock }: PeakThroughputSamples, measuredMs: number): boolean {
+export function needsMoreThroughputSamples(
+  { withLock, withoutLock }: PeakThroughputSamples,
+  measuredMs: number,
+): boolean {
   const isPrecise = (ratioMargin95(withLock, withoutLock) ?? 1) <= TARGET_MARGIN;
   return measuredMs + BLOCK_MS / 2 < (isPrecise ? MIN_MEASURE_MS : MAX_MEASURE_MS);
 }
@@ -101,13 +104,13 @@ const spansOf = (timed: readonly TimedJobs[]): JobSpan[] => timed.flatMap(({ spa
  * Chooses how often the throughput benchmark switches between lock and no lock. The start of each period is discarded, and must be
  * long enough for an average locked job from the previous period to finish.
  */
-export function chooseSliceMs(spans: readonly JobSpan[], previous: SliceSchedule): number {
+export function chooseTimeSliceMs(spans: readonly JobSpan[], previous: TimeSliceSchedule): number {
   const jobMs = meanLockedJobMs(spans, previous) ?? MAX_SLICE_MS;
   return Math.round(Math.min(MAX_SLICE_MS, Math.max(MIN_SLICE_MS, jobMs / HANDOVER_SHARE)));
 }
 
 /** @throws Error if jobs with the lock are so slow that they fill the no-lock time slices too, which would distort both throughputs */
-export function requireSeparateSlices(spans: readonly JobSpan[], schedule: SliceSchedule): void {
+export function assertJobsFitTimeSlices(spans: readonly JobSpan[], schedule: TimeSliceSchedule): void {
   const jobMs = meanLockedJobMs(spans, schedule);
   if (jobMs === null) throw new Error("at saturation, jobs with the lock stopped finishing.");
   if (jobMs > MAX_SLICE_MS)
@@ -117,8 +120,10 @@ export function requireSeparateSlices(spans: readonly JobSpan[], schedule: Slice
 }
 
 /** The mean duration of jobs that used the lock. Only the later half counts, because the workers may still have been warming up. */
-function meanLockedJobMs(spans: readonly JobSpan[], schedule: SliceSchedule): number | null {
-  const locked = spans.filter(([startNs]) => sliceUsesLock(sliceAt(schedule, startNs))).sort(([a], [b]) => a - b);
+function meanLockedJobMs(spans: readonly JobSpan[], schedule: TimeSliceSchedule): number | null {
+  const locked = spans
+    .filter(([startNs]) => sliceUsesLock(timeSliceIndexAt(schedule, startNs)))
+    .sort(([a], [b]) => a - b);
   return mean(locked.slice(Math.floor(locked.length / 2)).map(([startNs, endNs]) => (endNs - startNs) / 1e6));
 }
 
@@ -126,9 +131,9 @@ function meanLockedJobMs(spans: readonly JobSpan[], schedule: SliceSchedule): nu
  * Computes jobs per second in each of the alternating time slices with and without the lock. Jobs finish in batches, so one that
  * crosses a slice's edge counts proportionally.
  */
-export function ratesBySlice(
+export function throughputByTimeSlice(
   spans: readonly JobSpan[],
-  { startNs, sliceNs, pairs }: SliceSchedule,
+  { startNs, sliceNs, pairs }: TimeSliceSchedule,
 ): PeakThroughputSamples {
   const slices: PeakThroughputSamples = { withLock: [], withoutLock: [] };
   for (let slice = 0; slice < 2 * pairs; slice += 1) {

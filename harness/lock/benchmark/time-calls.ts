@@ -11,8 +11,8 @@ import { sum } from "../../statistics/sums.ts";
 import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
 import { callAsPromise, readReportedDuration } from "../worker/contract-answers.ts";
-import type { ReferenceProbe } from "../worker/reference.ts";
-import { countLeaks, type Leaks } from "./leaks.ts";
+import type { PingLatencyProbe } from "../worker/reference.ts";
+import { countLeaks, type ResourceLeakCounts } from "./leaks.ts";
 
 /** When the workers request locks. Times are ns since the start of the run, on a clock that all processes share. */
 export interface CallSchedule {
@@ -30,7 +30,7 @@ export interface CallSchedule {
 }
 
 /** One acquire and its release. A duration is absent if its call was not made or did not return. */
-export interface TimedCycle {
+export interface TimedLockCycle {
   worker: number;
   dueNs: number;
   /** What went wrong, such as "acquire did not return". Absent: both calls succeeded. */
@@ -63,11 +63,11 @@ export interface BenchmarkCaller extends Pick<ConnectedWorker, "journal" | "assi
 const LAST_CALLS_MS = 3_000;
 
 /** Acquires and releases unused keys on schedule, with at most `--concurrency` calls in flight. */
-export async function timeCalls(worker: BenchmarkCaller, schedule: CallSchedule): Promise<TimedCycle[]> {
+export async function timeCalls(worker: BenchmarkCaller, schedule: CallSchedule): Promise<TimedLockCycle[]> {
   const { startNs, endNs, gapNs, catchUpNs } = schedule;
   const { journal, assignment } = worker;
   const { workers, concurrency } = assignment.plan;
-  const cycles: TimedCycle[] = [];
+  const cycles: TimedLockCycle[] = [];
   let lastEndNs = endNs + catchUpNs;
   let cpu = schedule.serverPids && openCpuClock(schedule.serverPids);
 
@@ -75,7 +75,7 @@ export async function timeCalls(worker: BenchmarkCaller, schedule: CallSchedule)
     while (journal.now() < endNs + catchUpNs) {
       const index = cycles.length;
       // Stagger the workers' lock calls, so that they do not compete for a processor.
-      const cycle: TimedCycle = {
+      const cycle: TimedLockCycle = {
         worker: assignment.worker,
         dueNs: startNs + (index * workers + assignment.worker - 1) * gapNs,
       };
@@ -104,15 +104,15 @@ export async function timeCalls(worker: BenchmarkCaller, schedule: CallSchedule)
  * Creates a stub lock whose acquire and release each send one PING, so that the same code can time both a lock and bare Redis round
  * trips.
  */
-export const createPingLock = ({ ping }: ReferenceProbe): BenchmarkCaller["lock"] => ({
+export const createPingLock = ({ ping }: PingLatencyProbe): BenchmarkCaller["lock"] => ({
   acquire: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "granted", token: "" }),
   release: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "released" }),
 });
 
 /** Counts the resources that the worker's lock leaks. Resolves with undefined if too few calls succeeded in time. */
-export function countWorkerLeaks(worker: BenchmarkCaller): Promise<Leaks> {
+export function countWorkerLeaks(worker: BenchmarkCaller): Promise<ResourceLeakCounts> {
   const counting = countLeaks(async (index) => {
-    const cycle: TimedCycle = { worker: worker.assignment.worker, dueNs: 0 };
+    const cycle: TimedLockCycle = { worker: worker.assignment.worker, dueNs: 0 };
     await timeCycle(worker, lockName(`leaks-${index}`), cycle);
     return cycle.failure === undefined;
   });
@@ -139,7 +139,7 @@ function openCpuClock(pids: readonly number[]): { readNs(): number; close(): voi
 }
 
 /** Fills in `cycle` step by step, so that a call that never returns still leaves a record. */
-async function timeCycle(worker: BenchmarkCaller, key: string, cycle: TimedCycle): Promise<void> {
+async function timeCycle(worker: BenchmarkCaller, key: string, cycle: TimedLockCycle): Promise<void> {
   const { lock, journal, assignment, ending: signal } = worker;
   const calledNs = journal.now();
   cycle.calledNs = calledNs;

@@ -7,7 +7,7 @@ import type { ConnectedWorker } from "../worker/connected-worker.ts";
 import { executeDelivery } from "../worker/execution.ts";
 
 /** Time slices that alternate between running jobs with the lock (first) and without it. Workers switch by a shared clock. */
-export interface SliceSchedule {
+export interface TimeSliceSchedule {
   /** When the first time slice begins, relative to the start of the run. */
   startNs: number;
   sliceNs: number;
@@ -24,7 +24,7 @@ export interface TimedJobs {
   cpuMs: number;
 }
 
-export const sliceAt = ({ startNs, sliceNs }: SliceSchedule, atNs: number): number =>
+export const timeSliceIndexAt = ({ startNs, sliceNs }: TimeSliceSchedule, atNs: number): number =>
   Math.floor((atNs - startNs) / sliceNs);
 
 export const sliceUsesLock = (slice: number): boolean => slice % 2 === 0;
@@ -33,7 +33,7 @@ export const sliceUsesLock = (slice: number): boolean => slice % 2 === 0;
  * Runs jobs in alternating time slices with and without the lock, and returns when each job started and ended.
  * @param noLock a stub that grants every acquire immediately
  */
-export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: SliceSchedule): Promise<TimedJobs> {
+export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: TimeSliceSchedule): Promise<TimedJobs> {
   const { now } = worker.journal;
   const spans: JobSpan[] = [];
   worker.runJobsWith(async (delivery, tools) => {
@@ -44,7 +44,7 @@ export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: 
       isDone = true;
     };
     // Jobs that start before the first time slice are treated as part of it, and so use the lock.
-    const lock = sliceUsesLock(Math.max(0, sliceAt(schedule, startNs))) ? tools.lock : noLock;
+    const lock = sliceUsesLock(Math.max(0, timeSliceIndexAt(schedule, startNs))) ? tools.lock : noLock;
     await executeDelivery({ ...delivery, look: () => delivery.look(), ack }, { ...tools, lock });
     if (isDone) spans.push([startNs, now()]);
   });

@@ -24,7 +24,7 @@ const lineSchema = z.union([
   z.tuple([z.literal("over"), z.int(), tookNs, z.string().nullable()]),
 ]);
 
-export type BridgeReport = Exclude<z.infer<typeof lineSchema>, ["ready"]>;
+export type LanguageBridgeMessage = Exclude<z.infer<typeof lineSchema>, ["ready"]>;
 
 export interface BridgeProcess {
   send(request: BridgeRequest): void;
@@ -32,7 +32,7 @@ export interface BridgeProcess {
 }
 
 interface BridgeListeners {
-  onReport(report: BridgeReport): void;
+  onReport(report: LanguageBridgeMessage): void;
   /** Called if the bridge process exits unexpectedly or writes an invalid message. */
   onFailure(error: Error): void;
 }

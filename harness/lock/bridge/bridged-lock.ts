@@ -1,8 +1,8 @@
 import { defineLock, type Lock, type LockCapabilities, type LockContext } from "../../contracts/lock-adapter.ts";
 import type { ConfiguredModule } from "../../contracts/module-ref.ts";
 import { messageOf } from "../../core/errors.ts";
-import { type BridgeReport, startBridgeProcess } from "./bridge-process.ts";
-import { bridgeCommand, findLanguage } from "./languages.ts";
+import { type LanguageBridgeMessage, startBridgeProcess } from "./bridge-process.ts";
+import { detectLockLanguage, languageBridgeCommand } from "./languages.ts";
 
 type BridgedModule = Omit<ConfiguredModule, "name">;
 
@@ -11,11 +11,11 @@ interface BridgedCall {
   name: string;
   /** How long the latest step took in the other process: first the acquire, then the release. */
   tookNs?: number;
-  onReport?(report: BridgeReport): void;
+  onReport?(report: LanguageBridgeMessage): void;
 }
 
 export function describeBridgedLock(module: BridgedModule): Partial<LockCapabilities> {
-  const client = findLanguage(module)?.name ?? "another language";
+  const client = detectLockLanguage(module)?.name ?? "another language";
   // A lock in another language gets a single Redis address, so it cannot use Sentinel or Cluster.
   return { renewal: module.options?.renews === true ? "auto" : "none", client, sentinel: false, cluster: false };
 }
@@ -30,7 +30,7 @@ export async function createBridgedLock(
   onFailure: (error: Error) => void = crash,
 ): Promise<Lock> {
   const calls = new Map<number, BridgedCall>();
-  const bridge = await startBridgeProcess(bridgeCommand(module), context.nodes[0]!, {
+  const bridge = await startBridgeProcess(languageBridgeCommand(module), context.nodes[0]!, {
     onReport: (report) => calls.get(report[1])?.onReport?.(report),
     onFailure,
   });

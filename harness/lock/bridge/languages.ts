@@ -6,10 +6,10 @@ import { builtFile } from "../../core/folders.ts";
 export const BRIDGE_GUIDE_PATH = "docs/guides/lock-in-another-language.md";
 
 /** The folder with a language's example lock and its bridge, the script through which Holdfast calls a lock in that language. */
-export const shippedBridgeFolder = (name: string): string => builtFile(`workloads/bridges/${name}`);
+export const languageBridgeFolder = (name: string): string => builtFile(`workloads/bridges/${name}`);
 
 /** Detects a lock's language from its file extension. Undefined if the file implements the bridge protocol itself. */
-export function findLanguage({ path, options }: Omit<ConfiguredModule, "name">): BridgedLanguage | undefined {
+export function detectLockLanguage({ path, options }: Omit<ConfiguredModule, "name">): BridgedLanguage | undefined {
   return options?.bridge === true ? undefined : BRIDGED_LANGUAGES.find(({ ending }) => ending === extname(path));
 }
 
@@ -17,18 +17,18 @@ export function findLanguage({ path, options }: Omit<ConfiguredModule, "name">):
  * Builds the command line that runs a lock in another language. A `holdfast-bridge` script next to the lock overrides the bundled
  * one.
  */
-export function bridgeCommand(lock: Omit<ConfiguredModule, "name">): string[] {
-  const language = findLanguage(lock);
+export function languageBridgeCommand(lock: Omit<ConfiguredModule, "name">): string[] {
+  const language = detectLockLanguage(lock);
   const interpreter = lock.options?.interpreter ?? language?.interpreter;
   const start = interpreter === undefined ? [] : [String(interpreter)];
   if (!language) return [...start, lock.path];
   const file = `holdfast-bridge${language.ending}`;
   const own = join(dirname(lock.path), file);
-  return [...start, existsSync(own) ? own : join(shippedBridgeFolder(language.name), file), lock.path];
+  return [...start, existsSync(own) ? own : join(languageBridgeFolder(language.name), file), lock.path];
 }
 
 /** Finds the no-op lock for the same language. Undefined if the lock is JavaScript, or implements the bridge protocol itself. */
 export function findNoOpLock<Module extends ConfiguredModule>(lock: Module): Module | undefined {
-  const language = findLanguage(lock);
-  return language && { ...lock, path: join(shippedBridgeFolder("baselines"), `no-lock${language.ending}`) };
+  const language = detectLockLanguage(lock);
+  return language && { ...lock, path: join(languageBridgeFolder("baselines"), `no-lock${language.ending}`) };
 }

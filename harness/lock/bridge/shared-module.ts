@@ -1,18 +1,20 @@
 import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { findLanguage } from "./languages.ts";
+import { detectLockLanguage } from "./languages.ts";
 
 /**
  * Warns that a failed lock in another language was called from several threads or fibers. It may not be thread-safe, yet work in an
  * application that runs one job per process.
  */
-export function warnOfSharedModules(
+export function listThreadSafetyWarnings(
   { arms, concurrency }: Pick<LockPlan, "arms" | "concurrency">,
   findings: readonly Pick<Finding, "arm" | "inherent">[],
 ): string[] {
   if (concurrency === 1) return [];
   return arms
-    .filter(({ name, lock }) => findLanguage(lock) && findings.some(({ arm, inherent }) => arm === name && !inherent))
+    .filter(
+      ({ name, lock }) => detectLockLanguage(lock) && findings.some(({ arm, inherent }) => arm === name && !inherent),
+    )
     .map(
       ({ name }) =>
         `${name} failed in workers that run up to ${concurrency} jobs concurrently, in threads or fibers that share the module and its Redis client. ` +

@@ -15,7 +15,7 @@ export interface VariableReference {
   isCalled: boolean;
 }
 
-export interface StepSyntax {
+export interface ParsedCallStatement {
   /** The source text of the statement's expression. */
   code: string;
   /** The variable to which the statement assigns its value. */
@@ -25,12 +25,12 @@ export interface StepSyntax {
 
 const OPTIONS: Acorn.Options = { ecmaVersion: "latest", allowAwaitOutsideFunction: true };
 /** Loads acorn lazily, because most commands have no `--call` to parse. */
-export const loadParser = (): typeof Acorn => createRequire(import.meta.url)("acorn");
+export const loadJavaScriptParser = (): typeof Acorn => createRequire(import.meta.url)("acorn");
 
 /** @throws SyntaxError */
-export function parseCallSteps(text: string): StepSyntax[] {
+export function parseCallStatements(text: string): ParsedCallStatement[] {
   const code = renameDefault(text);
-  const statements = loadParser().parse(code, OPTIONS).body;
+  const statements = loadJavaScriptParser().parse(code, OPTIONS).body;
   return statements
     .filter(({ type }) => type !== "EmptyStatement")
     .map((statement) => {
@@ -43,21 +43,25 @@ export function parseCallSteps(text: string): StepSyntax[] {
  * Hoists each inline instance, such as `new Locks(redis)` in `new Locks(redis).run(name, work)`, into a separate statement.
  * @param isFixed whether a variable has the same value for all jobs. Instances that use per-job variables are not hoisted
  */
-export function extractInstances(
-  steps: readonly StepSyntax[],
+export function hoistConstructorCalls(
+  steps: readonly ParsedCallStatement[],
   isFixed: (variable: string) => boolean,
-): { instances: StepSyntax[]; rest: StepSyntax[] } {
-  const instances = new Map<string, StepSyntax>();
+): { instances: ParsedCallStatement[]; rest: ParsedCallStatement[] } {
+  const instances = new Map<string, ParsedCallStatement>();
   const rest = steps.map((step) => {
-    const node = listReceivers(loadParser().parseExpressionAt(step.code, 0, OPTIONS)).find((receiver) => {
+    const node = listReceivers(loadJavaScriptParser().parseExpressionAt(step.code, 0, OPTIONS)).find((receiver) => {
       const variables = findReferences(receiver).map(({ path }) => path[0]!);
       const isFactory = receiver.type === "CallExpression" && variables.includes("redis");
       return (receiver.type === "NewExpression" || isFactory) && variables.every(isFixed);
     });
     if (!node) return step;
     const code = step.code.slice(node.start, node.end);
-    const { result } = getOrCompute(instances, code, () => parseCallSteps(`$instance${instances.size} = ${code}`)[0]!);
-    const [shortened] = parseCallSteps(step.code.slice(0, node.start) + result + step.code.slice(node.end));
+    const { result } = getOrCompute(
+      instances,
+      code,
+      () => parseCallStatements(`$instance${instances.size} = ${code}`)[0]!,
+    );
+    const [shortened] = parseCallStatements(step.code.slice(0, node.start) + result + step.code.slice(node.end));
     return { ...shortened!, result: step.result };
   });
   return { instances: [...instances.values()], rest };
@@ -73,7 +77,7 @@ function listReceivers(node: Acorn.AnyNode): Acorn.AnyNode[] {
 }
 
 function renameDefault(text: string): string {
-  const { tokenizer, tokTypes } = loadParser();
+  const { tokenizer, tokTypes } = loadJavaScriptParser();
   const tokens = [...tokenizer(text, OPTIONS)];
   const isAt = (index: number, ...types: Acorn.TokenType[]) => types.some((type) => type === tokens[index]?.type);
   const isExport = (_: Acorn.Token, index: number) =>

@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto";
 import { defineLock, type LockContext, type LockModule } from "../../contracts/lock-adapter.ts";
 import { resolveCallVariables } from "./names.ts";
 import { type CompiledCall, parseCall } from "./parse-call.ts";
-import { type Exports, type Project, projectOf } from "./project.ts";
+import { type ModuleExports, type ProjectImporter, projectImporterFor } from "./project.ts";
 
 /**
  * Reads the `--call` expression from a lock's options. It must contain a parenthesis, because an adapter may have its own option
@@ -21,14 +21,14 @@ export function hasFixedKey(options: Readonly<Record<string, unknown>>): boolean
  * The file suffix of a wrapper module that sets up the user's lock for testing: `locks.holdfast.mts` wraps `locks.ts`. Reports call
  * both `locks`.
  */
-export const WRAPPER_ENDING = ".holdfast.mts";
+export const WRAPPER_FILE_SUFFIX = ".holdfast.mts";
 
-export const GRANT_FLAGS = ["acquired", "granted", "locked", "ok", "success"];
+export const ACQUIRE_SUCCESS_FIELDS = ["acquired", "granted", "locked", "ok", "success"];
 
 /** An acquire signals refusal with a falsy value, or with an object such as `{ acquired: false }`. */
 function isGrant(result: unknown): boolean {
   if (typeof result !== "object" || result === null) return Boolean(result);
-  return !GRANT_FLAGS.some((flag) => (result as Exports)[flag] === false);
+  return !ACQUIRE_SUCCESS_FIELDS.some((flag) => (result as ModuleExports)[flag] === false);
 }
 
 /**
@@ -36,10 +36,10 @@ function isGrant(result: unknown): boolean {
  * @throws Error if the expression is invalid, or does not match the module's exports
  */
 export function createAdapterFromCall(
-  module: Exports,
+  module: ModuleExports,
   text: string,
   file: string,
-  project: Project = projectOf(file),
+  project: ProjectImporter = projectImporterFor(file),
 ): LockModule {
   const call = parseCall(text);
   const loadNames = resolveCallVariables(call.references, module, file, project);
@@ -53,7 +53,7 @@ export function createAdapterFromCall(
 
 function defineByCall(
   call: CompiledCall,
-  loadNames: (context: LockContext) => Promise<Exports>,
+  loadNames: (context: LockContext) => Promise<ModuleExports>,
   renewal: "auto" | "none",
 ): LockModule {
   const { setup, preparation, acquire, release } = call;
@@ -65,7 +65,7 @@ function defineByCall(
       for (const step of setup) ofWorker[step.result] = await step.run(ofWorker, {});
 
       async function run(name: string, work: (signal?: AbortSignal) => Promise<void>, ttlMs: number): Promise<unknown> {
-        const ofJob: Exports = {
+        const ofJob: ModuleExports = {
           name: context.keyPrefix + name,
           ttlMs,
           ttlSeconds: Math.ceil(ttlMs / 1_000),

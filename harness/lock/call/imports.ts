@@ -9,19 +9,19 @@ import { tryOr } from "../../core/try-or.ts";
 import type { Loader } from "../../simulation/scene/loader.ts";
 import { resolveFile } from "../../simulation/scene/resolve.ts";
 import { findPackageFolder, IN_PACKAGE, packageNameOf } from "../../simulation/scene/workspace-sources.ts";
-import { REST_LIBRARIES } from "./rest/address.ts";
+import { REDIS_REST_LIBRARIES } from "./rest/address.ts";
 
-export type Exports = Record<string, unknown>;
+export type ModuleExports = Record<string, unknown>;
 
 /** Imports values from the project that contains a lock's file, within one process. */
-export interface Project {
+export interface ProjectImporter {
   /**
    * Loads a value that the lock's file or its local dependencies import. Undefined if there is no such import, or if Holdfast
    * supplies the value.
    */
   importName(name: string): Promise<unknown>;
   /** The exports of the project's Redis library. */
-  importClientLibrary(): Promise<Exports>;
+  importClientLibrary(): Promise<ModuleExports>;
 }
 
 /** Where a name comes from: the file `from` gets it with `import { exported } from "specifier"`. */
@@ -101,7 +101,7 @@ export function listImports(file: string): ReadonlyMap<string, ImportBinding> {
  * True if this `--call` variable is the Redis client that Holdfast creates. That is `redis`, unless the lock's file imports a
  * `redis` from its own project.
  */
-export function isSuppliedClient(name: string, file: string): boolean {
+export function isInjectedRedisClient(name: string, file: string): boolean {
   if (name !== "redis") return false;
   const binding = listImports(file).get(name);
   return !binding?.isDirect || withRealFileSystem(() => resolveProjectFile(binding)) === undefined;
@@ -109,7 +109,7 @@ export function isSuppliedClient(name: string, file: string): boolean {
 
 const toRealPath = (file: string): string => withRealFileSystem(() => tryOr(() => realpathSync(file), file));
 
-export const REDIS_LIBRARIES = ["ioredis", "redis", "@redis/client", "iovalkey", ...REST_LIBRARIES];
+export const REDIS_LIBRARIES = ["ioredis", "redis", "@redis/client", "iovalkey", ...REDIS_REST_LIBRARIES];
 /** Matches source code written for node-redis, the only client that takes SET options such as `{ NX: true }`. */
 const OF_NODE_REDIS = /\bNX: true|\bcondition: ["']NX/;
 const librariesByFile = new Map<string, Omit<ImportBinding, "exported">>();
@@ -131,24 +131,24 @@ function chooseLibrary(from: string): Omit<ImportBinding, "exported"> {
   const installed = (specifiers: string[]): Omit<ImportBinding, "exported">[] =>
     specifiers.map((specifier) => ({ specifier, from }));
   // Rank REST clients last, because an application often has one only for its rate limiter.
-  const isRest = ({ specifier }: { specifier: string }): number => Number(REST_LIBRARIES.includes(specifier));
+  const isRest = ({ specifier }: { specifier: string }): number => Number(REDIS_REST_LIBRARIES.includes(specifier));
   const library = [imported.filter(({ isDirect }) => isDirect), imported, installed(names), installed(REDIS_LIBRARIES)]
     .flatMap((candidates) => candidates.toSorted((a, b) => isRest(a) - isRest(b)))
     .find((one) => REDIS_LIBRARIES.includes(one.specifier) && findPackageFolder(one.specifier, one.from));
   return library ?? { specifier: "ioredis", from: fileURLToPath(import.meta.url) };
 }
 
-export function openProject(file: string, loader: Loader): Project {
+export function createProjectImporter(file: string, loader: Loader): ProjectImporter {
   return {
     async importName(name) {
       const binding = listImports(file).get(name);
-      if (!binding || isSuppliedClient(name, file)) return undefined;
-      const module = (await loader.importFrom(binding.specifier, binding.from)) as Exports;
+      if (!binding || isInjectedRedisClient(name, file)) return undefined;
+      const module = (await loader.importFrom(binding.specifier, binding.from)) as ModuleExports;
       return binding.exported === "*" ? module : module[binding.exported];
     },
     async importClientLibrary() {
       const { specifier, from } = findClientLibrary(file);
-      return loader.require(specifier, from) as Exports;
+      return loader.require(specifier, from) as ModuleExports;
     },
   };
 }

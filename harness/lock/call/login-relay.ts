@@ -15,7 +15,7 @@ export interface LoginRelay {
 
 const LOOPBACK = "127.0.0.1";
 
-export const needsRelay = ({ password, tls, db }: LockNode): boolean => Boolean(password || tls || db);
+export const needsLoginRelay = ({ password, tls, db }: LockNode): boolean => Boolean(password || tls || db);
 
 export async function startLoginRelay(node: LockNode): Promise<LoginRelay> {
   const admitted = new Set<string>();

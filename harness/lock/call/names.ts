@@ -3,10 +3,10 @@ import type { LockContext } from "../../contracts/lock-adapter.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import type { VariableReference } from "./call-syntax.ts";
 import { CALL_PLACEHOLDERS } from "./parse-call.ts";
-import type { Exports, Project } from "./project.ts";
-import { config, connectClient, stub } from "./supplied.ts";
+import type { ModuleExports, ProjectImporter } from "./project.ts";
+import { connectClient, envConfigService, noOpStub } from "./supplied.ts";
 
-const GLOBALS: Exports = {
+const GLOBALS: ModuleExports = {
   Math,
   Date,
   JSON,
@@ -22,7 +22,7 @@ const GLOBALS: Exports = {
   console,
   process,
 };
-const SUPPLIED: Exports = { config, stub };
+const SUPPLIED: ModuleExports = { config: envConfigService, stub: noOpStub };
 
 /**
  * Returns a function that resolves the variables of `--call` for one worker, and rejects on an unknown name. Methods of the default
@@ -31,13 +31,13 @@ const SUPPLIED: Exports = { config, stub };
  */
 export function resolveCallVariables(
   references: readonly VariableReference[],
-  module: Exports,
+  module: ModuleExports,
   file: string,
-  project: Project,
-): (context: LockContext) => Promise<Exports> {
+  project: ProjectImporter,
+): (context: LockContext) => Promise<ModuleExports> {
   // Node exposes `module.exports` as the default export, whereas Holdfast's loader exposes its properties directly.
-  const inner = Object(module.default ?? module) as Exports;
-  const found: Exports = {};
+  const inner = Object(module.default ?? module) as ModuleExports;
+  const found: ModuleExports = {};
   const others = new Set<string>();
   for (const { path, isCalled } of references) {
     const [name = "", ...members] = path;
@@ -48,7 +48,7 @@ export function resolveCallVariables(
       others.add(name);
       continue;
     }
-    const target = members.reduce<unknown>((owner, member) => (owner as Exports | undefined)?.[member], value);
+    const target = members.reduce<unknown>((owner, member) => (owner as ModuleExports | undefined)?.[member], value);
     if (isCalled && typeof target !== "function")
       throw new Error(
         `\`${path.join(".")}\` in ${file} is not a function. Call a function or a method that the file exports`,

@@ -2,18 +2,18 @@ import { withRealFileSystem } from "../../core/disk.ts";
 import { LOOPBACK_HOST } from "../../core/host-names.ts";
 import { DEFAULT_REDIS_VARIABLES } from "../../redis/default-address.ts";
 import { findPackageFolder } from "../../simulation/scene/workspace-sources.ts";
-import { REST_LIBRARIES, REST_VARIABLES } from "./rest/address.ts";
+import { REDIS_REST_ENV, REDIS_REST_LIBRARIES } from "./rest/address.ts";
 
 /**
  * Chooses the environment variables that point a lock at Redis. Only REST clients get the REST variables, because a module that
  * supports both protocols would switch to REST.
  */
 export async function chooseRedisEnv(file: string): Promise<NodeJS.ProcessEnv> {
-  const mayUseRest = REST_LIBRARIES.some((name) => withRealFileSystem(() => findPackageFolder(name, file)));
+  const mayUseRest = REDIS_REST_LIBRARIES.some((name) => withRealFileSystem(() => findPackageFolder(name, file)));
   // Analyze the lock's imports only if a Redis REST client is installed, because the module resolver is slow to load.
   const usesRest =
-    mayUseRest && REST_LIBRARIES.includes((await import("./imports.ts")).findClientLibrary(file).specifier);
-  return { ...DEFAULT_REDIS_VARIABLES, ...(usesRest && REST_VARIABLES) };
+    mayUseRest && REDIS_REST_LIBRARIES.includes((await import("./imports.ts")).findClientLibrary(file).specifier);
+  return { ...DEFAULT_REDIS_VARIABLES, ...(usesRest && REDIS_REST_ENV) };
 }
 
 /** Sets any of these environment variables that are unset, since many modules need them to load. Returns a function that undoes this. */

@@ -3,12 +3,12 @@ import { messageOf } from "../../core/errors.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import {
   DEFAULT_EXPORT_ALIAS,
-  extractInstances,
-  parseCallSteps,
-  type StepSyntax,
+  hoistConstructorCalls,
+  type ParsedCallStatement,
+  parseCallStatements,
   type VariableReference,
 } from "./call-syntax.ts";
-import type { Exports } from "./project.ts";
+import type { ModuleExports } from "./project.ts";
 
 /** The variables in `--call` that get a new value for each job. */
 export const CALL_PLACEHOLDERS: readonly string[] = ["name", "ttlMs", "ttlSeconds", "work", "token"];
@@ -20,7 +20,7 @@ interface Step {
    * Evaluates the statement. Worker and job variables are passed separately, because merging them would cost a tenth of a `--rate
    * max` cycle.
    */
-  run(ofWorker: Exports, ofJob: Exports): unknown;
+  run(ofWorker: ModuleExports, ofJob: ModuleExports): unknown;
   /** The variable to which the statement assigns its value, or an empty string. */
   result: string;
 }
@@ -52,14 +52,14 @@ function refuse(problem: string): never {
   throw new Error(`${problem}. Write it like ${EXAMPLES}`);
 }
 
-const uses = (steps: readonly StepSyntax[], ...variables: string[]): boolean =>
+const uses = (steps: readonly ParsedCallStatement[], ...variables: string[]): boolean =>
   steps.some(({ references }) => references.some(({ path }) => variables.includes(path[0]!)));
 
 /** @throws Error if the text is not JavaScript, or does not both acquire and release a lock */
-function readValidSteps(text: string): StepSyntax[] {
-  let steps: StepSyntax[];
+function readValidSteps(text: string): ParsedCallStatement[] {
+  let steps: ParsedCallStatement[];
   try {
-    steps = parseCallSteps(text);
+    steps = parseCallStatements(text);
   } catch (error) {
     refuse(`it is not valid JavaScript (${messageOf(error)})`);
   }
@@ -83,12 +83,12 @@ function compileCall(text: string): CompiledCall {
   );
   const jobSteps = steps.slice(firstOfJob);
   const varying = [...CALL_PLACEHOLDERS, ...jobSteps.map(({ result }) => result)];
-  const { instances, rest } = extractInstances(jobSteps, (variable) => !varying.includes(variable));
+  const { instances, rest } = hoistConstructorCalls(jobSteps, (variable) => !varying.includes(variable));
 
   const ofWorker = new Set<string>();
   const ofJob = new Set(CALL_PLACEHOLDERS);
   const references: VariableReference[] = [];
-  function compile({ code, result = "", references: all }: StepSyntax, scope: Set<string>): Step {
+  function compile({ code, result = "", references: all }: ParsedCallStatement, scope: Set<string>): Step {
     const used = all.filter(({ path }) => !CONSTANTS.includes(path[0]!));
     references.push(...used.filter(({ path }) => !ofJob.has(path[0]!) && !ofWorker.has(path[0]!)));
     const run = toFunction(code, [...new Set(used.map(({ path }) => path[0]!))], ofJob);

@@ -6,9 +6,9 @@ import { builtFile } from "../../core/folders.ts";
 import { loadModule } from "../../core/load-module.ts";
 import type { Loader } from "../../simulation/scene/loader.ts";
 import { findPackageFolder } from "../../simulation/scene/workspace-sources.ts";
-import type { Exports, Project } from "./imports.ts";
+import type { ModuleExports, ProjectImporter } from "./imports.ts";
 
-export type { Exports, Project };
+export type { ModuleExports, ProjectImporter };
 
 const BUILT = builtFile("") + sep;
 export const isHoldfastFile = (file: string): boolean => file.startsWith(BUILT);
@@ -69,11 +69,11 @@ async function importFile(file: string): Promise<unknown> {
 }
 
 /** Loads a lock, job or queue module in a real process. Falls back to the simulation's module loader if Node cannot load the file. */
-export const loadWorkload = (path: string): Promise<Exports> => loadModule(path, importFile);
+export const loadWorkload = (path: string): Promise<ModuleExports> => loadModule(path, importFile);
 
 /** Gives access to the imports and the Redis library of a lock's file, which `loadWorkload` must have loaded. */
-export function projectOf(file: string): Project {
-  const open = async () => (await import("./imports.ts")).openProject(file, await findLoader(file));
+export function projectImporterFor(file: string): ProjectImporter {
+  const open = async () => (await import("./imports.ts")).createProjectImporter(file, await findLoader(file));
   return {
     importName: async (name) => await (await open()).importName(name),
     importClientLibrary: async () => await (await open()).importClientLibrary(),

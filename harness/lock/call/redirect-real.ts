@@ -10,7 +10,7 @@ import { addressIn } from "../../simulation/real/redirect.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
 import type { LoginRelay } from "./login-relay.ts";
 import { hasNonHandshakeCommand, setMissingEnv } from "./own-address.ts";
-import { answerRestCalls } from "./rest/fetch.ts";
+import { emulateRedisRestApi } from "./rest/fetch.ts";
 
 type Address = Pick<LockNode, "host" | "port">;
 
@@ -45,17 +45,19 @@ let restore = (): void => {};
 const inLock = new AsyncLocalStorage<true>();
 
 /**
- * Redirects a lock's connections to the run's Redis, whatever their address. Call it after `markConnections`, which needs the new
+ * Redirects a lock's connections to the run's Redis, whatever their address. Call it after `identifyConnectionsToProxy`, which needs the new
  * address.
  */
-export function redirectLock(redirection: Redirection): void {
+export function redirectLockConnections(redirection: Redirection): void {
   current = redirection;
   // Set variables such as REDIS_URL for the lock, unless the user's job runs in this process too and would mistake them for its own
   // server.
   const withdrawAddress = redirection.sharesProcess ? undefined : setMissingEnv(redirection.variables);
-  const restoreFetch = answerRestCalls(() => (redirection.sharesProcess && !inLock.getStore() ? undefined : process));
+  const restoreFetch = emulateRedisRestApi(() =>
+    redirection.sharesProcess && !inLock.getStore() ? undefined : process,
+  );
   const stopIntercepting = interceptConnect(net.Socket.prototype, (socket, destination) => {
-    if (!isOwnAddress([destination], redirection)) return undefined;
+    if (!shouldRedirect([destination], redirection)) return undefined;
     const { host, port } = addressIn([destination]);
     redirection.onOwnAddress?.();
     // Wrap the socket's `write` only on the next tick, because `connect` resets that method.
@@ -67,7 +69,7 @@ export function redirectLock(redirection: Redirection): void {
   withoutEncryption();
   const plain = tls.connect;
   const connectTls = (...args: unknown[]) =>
-    Reflect.apply(isOwnAddress(args, redirection) ? plain : encrypted, tls, args);
+    Reflect.apply(shouldRedirect(args, redirection) ? plain : encrypted, tls, args);
   Object.assign(tls, { connect: connectTls });
   syncBuiltinESMExports();
   restore = () => {
@@ -81,12 +83,12 @@ export function redirectLock(redirection: Redirection): void {
 }
 
 /** Stops redirecting connections, so that the worker process can be reused. */
-export function endRedirection(): void {
+export function stopRedirectingConnections(): void {
   if (current) restore();
   current = undefined;
 }
 
-function isOwnAddress(args: readonly unknown[], { to, given, isAdapter, sharesProcess }: Redirection): boolean {
+function shouldRedirect(args: readonly unknown[], { to, given, isAdapter, sharesProcess }: Redirection): boolean {
   if (sharesProcess && !inLock.getStore()) return false;
   const { host, port } = addressIn(args);
   // Do not redirect a `tls.connect` call that only upgrades an existing socket, because it opens no new connection.

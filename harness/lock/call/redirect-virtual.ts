@@ -7,7 +7,7 @@ import { hasNonHandshakeCommand } from "./own-address.ts";
 export type RedirectedProcesses = Map<VirtualProcess, (host: string, port: number) => void>;
 
 /** Redirects connections for unknown addresses to the simulated Redis. Call it once all servers are listening. */
-export function redirectInNetwork(network: VirtualNetwork, redisPort: number): RedirectedProcesses {
+export function redirectToSimulatedRedis(network: VirtualNetwork, redisPort: number): RedirectedProcesses {
   const processes: RedirectedProcesses = new Map();
   // Remember the servers' ports now, so that connections to a server are not redirected while it is down.
   const given = new Set(network.listeners.keys());

@@ -2,8 +2,8 @@
 import type { EventEmitter } from "node:events";
 import { ioredisOptions, type LockContext } from "../../contracts/lock-adapter.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
-import type { Project } from "./project.ts";
-import { REST_LOGIN } from "./rest/address.ts";
+import type { ProjectImporter } from "./project.ts";
+import { PLACEHOLDER_REST_CREDENTIALS } from "./rest/address.ts";
 
 type Client = EventEmitter & { connect?(): Promise<unknown> };
 
@@ -15,10 +15,10 @@ const ignore = (): void => {};
  * Creates the `redis` variable of a `--call` expression: a client from the project's own Redis library, with that library's
  * defaults.
  */
-export async function connectClient(context: LockContext, project: Project): Promise<object> {
+export async function connectClient(context: LockContext, project: ProjectImporter): Promise<object> {
   const library = await project.importClientLibrary();
   const RestClient = Object(library.VercelKV ?? library.Redis);
-  if ("fromEnv" in RestClient) return new RestClient(REST_LOGIN);
+  if ("fromEnv" in RestClient) return new RestClient(PLACEHOLDER_REST_CREDENTIALS);
   const options = ioredisOptions(context.nodes[0]!, context);
   let client: Client;
   if ("Cluster" in library) {
@@ -36,21 +36,22 @@ export async function connectClient(context: LockContext, project: Project): Pro
 }
 
 /** `stub`: has every method, and does nothing. It replaces a logger, a tracer or a metrics client. */
-export const stub: unknown = new Proxy(ignore, {
+export const noOpStub: unknown = new Proxy(ignore, {
   get(_, name) {
     if (name === Symbol.toPrimitive) return () => "stub";
     // When stubbing an OpenTelemetry tracer, run the callback of `startActiveSpan`, because it contains the application's code.
-    if (name === "startActiveSpan") return (...args: unknown[]) => (args.at(-1) as (span: unknown) => unknown)(stub);
-    return name === "then" || typeof name === "symbol" ? undefined : stub;
+    if (name === "startActiveSpan")
+      return (...args: unknown[]) => (args.at(-1) as (span: unknown) => unknown)(noOpStub);
+    return name === "then" || typeof name === "symbol" ? undefined : noOpStub;
   },
-  apply: () => stub,
+  apply: () => noOpStub,
 });
 
 /** `redis.url`, `redisUrl` and `REDIS_URL` all mean the variable REDIS_URL. */
 const variableOf = (key: string): string => key.replace(/\W|(?<=[a-z])(?=[A-Z])/g, "_").toUpperCase();
 
 /** `config`: reads environment variables through the methods of NestJS's ConfigService. */
-export const config = {
+export const envConfigService = {
   get(key: string, fallback?: unknown): unknown {
     const { REDIS_URL: url, REDIS_HOST: host, REDIS_PORT: port } = process.env;
     if (key === "redis") return { url, host, port: Number(port) };
@@ -58,7 +59,7 @@ export const config = {
     return process.env[variableOf(key)] ?? (Object(fallback).infer ? undefined : fallback);
   },
   getOrThrow(key: string, fallback?: unknown): unknown {
-    const value = config.get(key, fallback);
+    const value = envConfigService.get(key, fallback);
     if (value === undefined) throw new TypeError(`the setting ${key} is missing. Set the variable ${variableOf(key)}`);
     return value;
   },

@@ -1,13 +1,13 @@
 import type { ArmRound } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
-import { machineDelayMs } from "../../history/fault-windows.ts";
+import { sampledCpuWaitMs } from "../../history/fault-windows.ts";
 import { indexRound } from "../../history/round-index.ts";
-import { subtractPauses, traceLateness } from "../../history/trace-times.ts";
+import { measureTraceDelays, subtractServerPauses } from "../../history/trace-times.ts";
 
 // Starts the message for a failure test that proved nothing, because the situation it was meant to provoke never occurred.
 
-export const NOT_REACHED = "A situation that this test requires did not occur:";
+export const SCENARIO_NOT_REACHED_PREFIX = "A situation that this test requires did not occur:";
 
 /** Explains which of the scenario's required situations did not occur, and why. Undefined if all occurred. */
 export function whyScenarioNotReached(
@@ -19,14 +19,14 @@ export function whyScenarioNotReached(
   if (missed.length === 0) return undefined;
   const why = whyMachineTooBusy(armRounds, plan) ?? missed[0]!.usualReason;
   const needed = missed.map(({ name }) => name).join("; ");
-  return `${NOT_REACHED} ${needed}.${why === undefined ? "" : ` ${why}`}`;
+  return `${SCENARIO_NOT_REACHED_PREFIX} ${needed}.${why === undefined ? "" : ` ${why}`}`;
 }
 
 /** If a job or a fault starts more than this late, the machine counts as too busy for the test's timing to be trusted. */
 export const MAX_START_DELAY_MS = 150;
 
 /** Why the run was not the planned one: a fault failed, or it was cut short. Undefined: it ran as planned. */
-export function whyNotAsPlanned(armRounds: readonly ArmRound[]): string | undefined {
+export function explainDeviationFromPlan(armRounds: readonly ArmRound[]): string | undefined {
   const events = armRounds.flatMap((round) => round.events);
   const failed = events.find(({ op, error }) => op === "fault" && error !== undefined);
   if (failed) return `The fault ${String(failed.detail?.name)} could not be injected or healed: ${failed.error}.`;
@@ -52,7 +52,7 @@ function starvedWorker(armRounds: readonly ArmRound[], { ttlMs, commandTimeoutMs
   const limitMs = Math.max(USUAL_DELAY_MS, Math.min(ttlMs / 5, (commandTimeoutMs ?? Number.POSITIVE_INFINITY) / 2));
   for (const index of armRounds.map(indexRound)) {
     for (const sample of index.samples) {
-      const delayMs = machineDelayMs(index, sample);
+      const delayMs = sampledCpuWaitMs(index, sample);
       if (delayMs <= limitMs) continue;
       return `The machine was too busy: worker ${sample.worker} had to wait ${Math.round(delayMs)} ms for a CPU.`;
     }
@@ -66,8 +66,8 @@ const LATE_TRACE_MS = 250;
 function lateTrace(armRounds: readonly ArmRound[]): string | undefined {
   let worstNs = 0;
   for (const index of armRounds.map(indexRound)) {
-    for (const [event, lateNs] of traceLateness(index))
-      worstNs = Math.max(worstNs, subtractPauses(index, event, lateNs));
+    for (const [event, lateNs] of measureTraceDelays(index))
+      worstNs = Math.max(worstNs, subtractServerPauses(index, event, lateNs));
   }
   if (worstNs <= LATE_TRACE_MS * 1e6) return undefined;
   return `The machine was too busy: the Redis command trace was read up to ${Math.round(worstNs / 1e6)} ms late.`;

@@ -2,14 +2,14 @@ import type { Diagnosis, Evidence, FindingClass, Limit } from "../../contracts/c
 import { commandText, type HistoryEvent } from "../../contracts/history.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import type { Execution } from "../../history/round-index.ts";
-import { type CommandEvent, isRequest } from "../../history/trace-events.ts";
+import type { JobExecution } from "../../history/round-index.ts";
+import { type CommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
 import type { PropertyEvidence } from "../../verdict/evidence.ts";
-import { NEVER_GRANTED, type PropertyKind } from "../../verdict/needs.ts";
+import { LOCK_NEVER_GRANTED_MESSAGE, type PropertyKind } from "../../verdict/needs.ts";
 import type { LockRound } from "./round.ts";
 
 /** Checks one lock property, such as mutual exclusion, against a round's history. */
-export interface Checker {
+export interface LockPropertyChecker {
   property: string;
   /** Describes each kind of problem that this checker can report, keyed by its tag, such as `ownership: deleted`. */
   classes: Readonly<Record<string, FindingClass>>;
@@ -32,14 +32,14 @@ export interface Anomaly {
   tag: string;
   atNs: number;
   /** The job executions involved. Shared executions link a cause to its consequences. */
-  executions: readonly Execution[];
+  executions: readonly JobExecution[];
   /** The severity. A finding shows the occurrence with the greatest weight. Default: 0. */
   weight?: number;
   /** For how long a key without a holder stayed in Redis. */
   blockedNs?: number;
   /** Describes what was observed, in full sentences and without guessing at the cause. */
   message(): string;
-  notes(): readonly EventNote[];
+  notes(): readonly AnnotatedEvent[];
   /**
    * Set if no lock could have prevented this anomaly, for example because the job outlasted its TTL. The run may then report it as
    * not guaranteed instead of failing.
@@ -52,7 +52,7 @@ export interface Anomaly {
 }
 
 /** An event in a finding's timeline, with its annotation. */
-export type EventNote = readonly [
+export type AnnotatedEvent = readonly [
   event: HistoryEvent | undefined,
   note: string,
   ends?: Pick<Evidence, "promiseEndsAtNs" | "holdEndsAtNs">,
@@ -70,13 +70,13 @@ export function formatCommand({ key, detail: { command, args, physicalKey, clien
   return `${commandText({ command, args: named, physicalKey: key ?? physicalKey })}${client === "lua" ? " in a script" : ""}`;
 }
 
-export const durationOfMs = (ms: number): string => formatNanoseconds(ms * 1e6);
+export const formatMilliseconds = (ms: number): string => formatNanoseconds(ms * 1e6);
 
 export const provenCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "proven", fix });
 export const likelyCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "likely", fix });
 
 /** Counts the lock grants whose Redis key appears in the command trace, or returns the reason why keys cannot be traced. */
-export function countTracedHolds(round: LockRound): { grants: number } | string {
+export function countTracedAcquisitions(round: LockRound): { grants: number } | string {
   const { decides, usesRedis } = round.capabilities;
   if (!decides || !usesRedis) return "the lock stores no keys of its own in Redis";
   if (!round.plan.trace && round.trace.length === 0) return "no command trace";
@@ -84,10 +84,10 @@ export function countTracedHolds(round: LockRound): { grants: number } | string 
   return { grants: followed.length };
 }
 
-export function whyNoKeys(round: LockRound): string {
+export function explainUntracedKeys(round: LockRound): string {
   const { holds, trace } = round;
-  if (holds.length === 0) return NEVER_GRANTED;
-  if (!trace.some(isRequest))
+  if (holds.length === 0) return LOCK_NEVER_GRANTED_MESSAGE;
+  if (!trace.some(isDirectClientCommand))
     return "Holdfast recorded no Redis commands from the lock. The lock must use the servers in `context.nodes`. Behind TLS or Toxiproxy, commands cannot be read: use `--trace on`, which uses MONITOR.";
   const unread = trace.find(
     (event) =>
@@ -99,10 +99,10 @@ export function whyNoKeys(round: LockRound): string {
   return `Holdfast could not identify the lock's Redis key. It tracks strings, hashes, sets and sorted sets that are written during acquire.${example}`;
 }
 
-export const whyNoGrant = ({ holds }: LockRound): string | undefined =>
-  holds.length === 0 ? NEVER_GRANTED : undefined;
+export const explainNeverAcquired = ({ holds }: LockRound): string | undefined =>
+  holds.length === 0 ? LOCK_NEVER_GRANTED_MESSAGE : undefined;
 
-export const whyNoJob = ({ index, plan }: LockRound): string | undefined =>
+export const explainNoJobArrived = ({ index, plan }: LockRound): string | undefined =>
   plan.load.kind === "open" && index.arrivals.size === 0
     ? "No job arrived. Use a higher --rate or a longer --duration."
     : undefined;

@@ -1,11 +1,11 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { memoizePerObject } from "../../core/collections.ts";
-import { capabilitiesOf, clockErrorNs, findIncarnation, type RoundIndex } from "../../history/round-index.ts";
+import { clockErrorNs, findIncarnation, type RoundIndex, readLockCapabilities } from "../../history/round-index.ts";
 import { type ExecutionEffect, effectsByJob } from "./effects.ts";
-import { plannedKill } from "./holds.ts";
+import { findInjectedKill } from "./holds.ts";
 
 /** A duplicate job: one whose side effect was performed by more than one execution. */
-export interface Duplicate {
+export interface DuplicateJob {
   index: RoundIndex;
   job: string;
   /** The job's effects, in the order in which they were sent. */
@@ -23,11 +23,11 @@ export interface Duplicate {
  * Finds the jobs whose side effect happened more than once. In the no-lock baseline, they prove that the injected faults can cause
  * duplicates.
  */
-export const duplicatesOf = memoizePerObject((index: RoundIndex): readonly Duplicate[] =>
+export const findDuplicateJobs = memoizePerObject((index: RoundIndex): readonly DuplicateJob[] =>
   [...effectsByJob(index)].flatMap(([job, effects]) => (effects.length > 1 ? [classify(index, job, effects)] : [])),
 );
 
-function classify(index: RoundIndex, job: string, effects: readonly ExecutionEffect[]): Duplicate {
+function classify(index: RoundIndex, job: string, effects: readonly ExecutionEffect[]): DuplicateJob {
   const concurrent = overlappingPair(index, effects);
   if (concurrent) return { index, job, effects, class: "concurrent", pair: concurrent };
   const pairs = effects.slice(1).map((effect, before) => [effects[before]!, effect] as const);
@@ -69,7 +69,7 @@ export function redeliveryCause(index: RoundIndex, { steps }: ExecutionEffect): 
   // If the queue rejected the acknowledgement (`gone`), it redelivers the job. The duplicate is then not the lock's fault, unless
   // the queue's own lock is under test.
   const gone = steps.acks.find(({ end }) => end?.phase === "fail" && end.outcome === "gone");
-  if (gone && capabilitiesOf(index).decides) return gone.end;
+  if (gone && readLockCapabilities(index).decides) return gone.end;
   const incarnation = findIncarnation(index, steps);
-  return incarnation && plannedKill(index, incarnation)?.event;
+  return incarnation && findInjectedKill(index, incarnation)?.event;
 }

@@ -1,14 +1,14 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy, memoizePerObject } from "../../core/collections.ts";
 import { getOrCompute } from "../../core/remembered.ts";
-import { clockErrorNs, type Execution, type RoundIndex } from "../../history/round-index.ts";
+import { clockErrorNs, type JobExecution, type RoundIndex } from "../../history/round-index.ts";
 
 /** The side effect of one job execution. It counts once, even if a client resent it. */
 export interface ExecutionEffect {
   execution: string;
   job: string;
   /** The steps that the worker recorded. Absent if the worker's journal was lost. */
-  steps: Execution | undefined;
+  steps: JobExecution | undefined;
   /**
    * The event that proves the side effect happened: its entry in the shared effect log, or else the confirmation that the worker
    * received.
@@ -55,7 +55,7 @@ function readEffects(index: RoundIndex): Map<string, ExecutionEffect[]> {
 }
 
 function describe(
-  steps: Execution | undefined,
+  steps: JobExecution | undefined,
   execution: string,
   job: string,
   proof: HistoryEvent,
@@ -81,7 +81,7 @@ function describe(
  * Lists the documents that received different values. Repeating an idempotent job produces none, because it always writes the same
  * value.
  */
-export function differingRows(index: RoundIndex): string[] {
+export function findConflictingDocuments(index: RoundIndex): string[] {
   const writes = index.witness.flatMap(({ outcome, detail }) =>
     outcome === "accepted" && typeof detail?.document === "string" && typeof detail.value === "number"
       ? [{ document: detail.document, value: detail.value }]

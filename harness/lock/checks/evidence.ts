@@ -1,11 +1,11 @@
 import type { Evidence, Finding } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
-import type { Span } from "../../history/fault-windows.ts";
+import type { TimeSpan } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import { type CommandEvent, isCommand } from "../../history/trace-events.ts";
+import { type CommandEvent, isCommandEvent } from "../../history/trace-events.ts";
 import type { Anomaly } from "./checker.ts";
-import { listFaultHits } from "./fault-hits.ts";
+import { listCommandsHitByFault } from "./fault-hits.ts";
 import type { LockRound } from "./round.ts";
 
 /** The most Redis commands and fault events that a timeline shows besides its annotated events. The latest are kept. */
@@ -13,7 +13,10 @@ const MAX_COMMANDS = 8;
 const MAX_FAULT_EVENTS = 4;
 
 /** Builds a finding's timeline: its annotated events, plus the involved workers' commands and faults, in time order. */
-export function evidenceOf(round: LockRound, { notes, executions, kind }: Anomaly & { kind?: string }): Evidence[] {
+export function buildFindingTimeline(
+  round: LockRound,
+  { notes, executions, kind }: Anomaly & { kind?: string },
+): Evidence[] {
   const noted = new Map<HistoryEvent, Evidence>();
   for (const [event, note, ends] of notes()) {
     if (!event) continue;
@@ -85,11 +88,11 @@ function withoutRepeats(round: LockRound, commands: readonly CommandEvent[]): Co
  * Lists the fault events for a finding's timeline: each of these workers' commands that a fault hit, and the start and end of other
  * faults that affected them.
  */
-export function faultEventsIn(round: LockRound, span: Span, workers: readonly number[]): HistoryEvent[] {
+export function faultEventsIn(round: LockRound, span: TimeSpan, workers: readonly number[]): HistoryEvent[] {
   return [...new Set([...new Set(workers)].flatMap((worker) => round.faultsDuring(span, worker)))]
     .flatMap((fault) =>
       fault.healed?.detail?.hits
-        ? listFaultHits(fault).filter(({ detail }) => workers.includes(Number(detail?.worker)))
+        ? listCommandsHitByFault(fault).filter(({ detail }) => workers.includes(Number(detail?.worker)))
         : [fault.injected ?? [], fault.healed ?? []].flat(),
     )
     .filter(({ atNs }) => atNs >= span.startNs && atNs <= span.endNs)
@@ -98,7 +101,7 @@ export function faultEventsIn(round: LockRound, span: Span, workers: readonly nu
 
 /** Infers the reply to SET, DEL or EXPIRE from the replayed key state, because a server's trace has no replies. */
 function replayedReply(round: LockRound, event: CommandEvent): string | undefined {
-  if (!isCommand(event) || event.key === undefined) return undefined;
+  if (!isCommandEvent(event) || event.key === undefined) return undefined;
   const { command, args, node, physicalKey } = event.detail;
   const atNs = round.timeOf(event);
   if (round.isUnknown(event.key, { startNs: atNs, endNs: atNs }, node)) return undefined;

@@ -3,25 +3,31 @@ import { hasRivalLoops } from "../../contracts/lock-plan.ts";
 import { memoizePerObject } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds, withArticle } from "../../core/words.ts";
 import {
-  type BrokenAssumption,
-  brokenAssumptionsBetween,
+  type DataLossOrClockFault,
   type FaultWindow,
-  isInterruption,
-  machineDelayMs,
-  reachesNode,
+  faultAffectsNode,
+  isInterruptingFault,
+  listDataLossOrClockFaults,
+  sampledCpuWaitMs,
   workerPauseAt,
   workerPauses,
 } from "../../history/fault-windows.ts";
-import { lastLeaseOf } from "../../history/keys.ts";
-import { SAMPLE_EVERY_NS } from "../../history/round-index.ts";
-import { type Anomaly, type Checker, type EventNote, whyNoGrant, workerName } from "./checker.ts";
+import { findLastLeaseChange } from "../../history/keys.ts";
+import { WORKER_SAMPLE_INTERVAL_NS } from "../../history/round-index.ts";
+import {
+  type AnnotatedEvent,
+  type Anomaly,
+  explainNeverAcquired,
+  type LockPropertyChecker,
+  workerName,
+} from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
 import { findFailedRenewal } from "./failed-renewal.ts";
-import { type Hold, type LeasePromise, trimClockError } from "./holds.ts";
+import { type LockHold, type PromisedLease, trimClockError } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import type { OverlappingHolders } from "./takeover.ts";
-import { explainTakeover, type OverlapExplanation } from "./takeover.ts";
-import { lateGrantOf } from "./valid-grant.ts";
+import { explainSecondHolder, type OverlapExplanation } from "./takeover.ts";
+import { findGrantAfterExpiry } from "./valid-grant.ts";
 
 const FENCE = "Make the protected resource check a fencing token.";
 
@@ -34,7 +40,7 @@ const FENCE = "Make the protected resource check a fencing token.";
  *                   startNs ╰───────╯ endNs
  * ```
  */
-export const mutualExclusion: Checker = {
+export const mutualExclusionChecker: LockPropertyChecker = {
   property: "mutual exclusion",
   classes: {
     "exclusion: broken promise": {
@@ -132,13 +138,13 @@ export const mutualExclusion: Checker = {
       ? "no two workers requested the same lock"
       : { "contested acquires": contested.length };
   },
-  whyNotTested: whyNoGrant,
+  whyNotTested: explainNeverAcquired,
   cases: (round) => [
-    ...overlapsOf(round).flatMap((overlap) => (starvedMs(round, overlap) === undefined ? [overlap.case] : [])),
+    ...findHolderOverlaps(round).flatMap((overlap) => (starvedMs(round, overlap) === undefined ? [overlap.case] : [])),
     ...lateEffectsOf(round),
   ],
   doubts: (round) =>
-    overlapsOf(round).flatMap((overlap) => {
+    findHolderOverlaps(round).flatMap((overlap) => {
       const waitedMs = starvedMs(round, overlap);
       if (waitedMs === undefined) return [];
       const who = workerName(overlap.earlier.execution);
@@ -146,7 +152,7 @@ export const mutualExclusion: Checker = {
     }),
 };
 
-export interface Overlap extends OverlappingHolders {
+export interface LockHolderOverlap extends OverlappingHolders {
   startNs: number;
   endNs: number;
 }
@@ -157,9 +163,9 @@ export const LOSS_SIGNAL_GRACE_NS = 25e6;
 const ROUNDING_NS = 1e6;
 
 /** Finds each grant after which a lock had more holders than it allows, for a nonzero time. */
-export const overlapsOf = memoizePerObject((round: LockRound): (Overlap & { case: Anomaly })[] => {
-  const overlaps: (Overlap & { case: Anomaly })[] = [];
-  const active = new Map<string, Hold[]>();
+export const findHolderOverlaps = memoizePerObject((round: LockRound): (LockHolderOverlap & { case: Anomaly })[] => {
+  const overlaps: (LockHolderOverlap & { case: Anomaly })[] = [];
+  const active = new Map<string, LockHold[]>();
   const certain = round.holds.map((hold) => ({ ...trimClockError(hold), hold })).sort((a, b) => a.startNs - b.startNs);
   for (const { hold: later, startNs, endNs } of certain) {
     const others = (active.get(later.key) ?? []).filter(
@@ -179,13 +185,13 @@ export const overlapsOf = memoizePerObject((round: LockRound): (Overlap & { case
   return overlaps;
 });
 
-const hasExpired = ({ errorNs }: Hold, { endNs }: LeasePromise, atNs: number): boolean =>
+const hasExpired = ({ errorNs }: LockHold, { endNs }: PromisedLease, atNs: number): boolean =>
   endNs - errorNs - ROUNDING_NS <= atNs;
 
-function anomalyOf(round: LockRound, overlap: Overlap): Anomaly {
+function anomalyOf(round: LockRound, overlap: LockHolderOverlap): Anomaly {
   const { earlier, later, holders, startNs, endNs } = overlap;
   const { reason, notes, ...explained } =
-    endedLease(round, overlap) ?? lostKey(round, overlap) ?? explainTakeover(round, overlap);
+    endedLease(round, overlap) ?? lostKey(round, overlap) ?? explainSecondHolder(round, overlap);
   const ending = earlier.endNs <= later.endNs ? earlier : later;
   return {
     ...explained,
@@ -195,7 +201,7 @@ function anomalyOf(round: LockRound, overlap: Overlap): Anomaly {
     message: () => `${whoHeld(overlap)}: ${reason}.`,
     notes: () => [
       [earlier.acquire.invoke, `${workerName(earlier.execution)} asks for ${earlier.key}`],
-      ...holders.map((hold): EventNote => {
+      ...holders.map((hold): AnnotatedEvent => {
         const note = `${workerName(hold.execution)} is granted ${hold.key}`;
         const ends = { holdEndsAtNs: Math.round(hold.endNs) };
         return [hold.acquire.end, hold === later ? `${note} too, while the first still holds it` : note, ends];
@@ -206,7 +212,7 @@ function anomalyOf(round: LockRound, overlap: Overlap): Anomaly {
   };
 }
 
-function whoHeld({ earlier, holders, startNs, endNs }: Overlap): string {
+function whoHeld({ earlier, holders, startNs, endNs }: LockHolderOverlap): string {
   const names = [...new Set(holders.map(({ execution }) => workerName(execution)))];
   const all = names.join(", ").replace(/, (?!.*, )/, " and ");
   const who = names.length === holders.length ? all : `${formatCountWithNoun(holders.length, "job")} of ${all}`;
@@ -214,7 +220,7 @@ function whoHeld({ earlier, holders, startNs, endNs }: Overlap): string {
 }
 
 /** Explains two simultaneous lock holders by the expiry of one holder's lease. This takes precedence over any server or clock fault. */
-function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): OverlapExplanation | undefined {
+function endedLease(round: LockRound, { earlier, later, startNs }: LockHolderOverlap): OverlapExplanation | undefined {
   const leases = [earlier, later].map((hold) => ({ hold, lease: leaseAt(round, hold, startNs) }));
   const ended = leases.find(({ hold, lease }) => hasExpired(hold, lease, startNs));
   if (!ended) return undefined;
@@ -228,8 +234,8 @@ function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Ove
   const tag = "exclusion: expired hold";
   // Two holders after a lease has expired are normally unavoidable. It is still a violation if a quorum lock's acquire returned a
   // lease that had already expired.
-  const limit = lateGrantOf(round, hold)?.isViolation ? undefined : "outlived lease";
-  const promised: EventNote = [
+  const limit = findGrantAfterExpiry(round, hold)?.isViolation ? undefined : "outlived lease";
+  const promised: AnnotatedEvent = [
     hold.acquire.end,
     "it relies on its lease",
     { promiseEndsAtNs: Math.round(lease.endNs) },
@@ -254,9 +260,9 @@ function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Ove
  * The lease that a holder could rely on at this time. A self-renewing lock's lease lasts until it reports a loss, or a fault
  * prevents that.
  */
-function leaseAt(round: LockRound, hold: Hold, atNs: number): LeasePromise {
+function leaseAt(round: LockRound, hold: LockHold, atNs: number): PromisedLease {
   if (round.renewal !== "auto") return round.promiseOf(hold, atNs);
-  const late = lateGrantOf(round, hold);
+  const late = findGrantAfterExpiry(round, hold);
   if (late) return { endNs: late.key.endNs, from: hold.acquire.end, basis: "ttl" };
   const fault = renewalStoppedBy(round, hold, atNs);
   const endNs = fault?.startNs ?? (hold.endedBy === "lost" ? hold.endNs : Number.POSITIVE_INFINITY);
@@ -264,11 +270,11 @@ function leaseAt(round: LockRound, hold: Hold, atNs: number): LeasePromise {
 }
 
 /** True if the lock claims to notify this holder when its lease is lost, for example through an abort signal. */
-export const signalsLostLock = ({ capabilities }: LockRound, { acquire }: Hold): boolean =>
+export const signalsLostLock = ({ capabilities }: LockRound, { acquire }: LockHold): boolean =>
   capabilities.tellsLoss || acquire.end.detail?.watchesLease === true;
 
 /** The fault that keeps a worker from renewing its lock, and from noticing that the lock is lost. */
-function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWindow | undefined {
+function renewalStoppedBy(round: LockRound, hold: LockHold, atNs: number): FaultWindow | undefined {
   const { worker: number } = hold.execution;
   const pause = round.capabilities.lease === "ttl" ? workerPauseAt(round.index, number, atNs) : undefined;
   if (pause && pause.startNs >= hold.startNs) return pause;
@@ -286,24 +292,24 @@ function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWind
   const failed = findFailedRenewal(round, hold);
   if (failed && !failed.hasStopped) return failed.fault;
   const sinceNs = key
-    ? Math.min(lastLeaseOf(key).atNs, key.endNs - round.ttlMs * 1e6) - round.errorNs
+    ? Math.min(findLastLeaseChange(key).atNs, key.endNs - round.ttlMs * 1e6) - round.errorNs
     : (hold.acquire.invoke?.atNs ?? hold.startNs);
   return round
     .faultsDuring({ startNs: sinceNs, endNs: key?.end?.how === "expired" ? key.endNs : atNs }, number)
-    .find((fault) => isInterruption(fault) && !fault.effects.hitsOneCommand && !leavesTime(fault));
+    .find((fault) => isInterruptingFault(fault) && !fault.effects.hitsOneCommand && !leavesTime(fault));
 }
 
 /**
  * Explains an overlap by a fault that removed the first holder's key. With several servers, the fault must have hit one that stored
  * that key, and that the second holder needed for its majority.
  */
-function lostKey(round: LockRound, { earlier, later }: Overlap): OverlapExplanation | undefined {
+function lostKey(round: LockRound, { earlier, later }: LockHolderOverlap): OverlapExplanation | undefined {
   const askedNs = Math.min(
     ...[earlier, later].map(({ acquire, startNs, errorNs }) => (acquire.invoke?.atNs ?? startNs) - errorNs),
   );
   const keys = round.keysOf(earlier);
-  const broken: Pick<BrokenAssumption, "name" | "event" | "nodes">[] = [
-    ...brokenAssumptionsBetween(round.index, askedNs, later.startNs),
+  const broken: Pick<DataLossOrClockFault, "name" | "event" | "nodes">[] = [
+    ...listDataLossOrClockFaults(round.index, askedNs, later.startNs),
     // A server can also lose a key without a planned fault, such as when its memory is full.
     ...keys.flatMap(({ node, end, endNs }) => {
       const name = end?.event?.detail.kind === "command" ? "flush" : "eviction";
@@ -315,7 +321,7 @@ function lostKey(round: LockRound, { earlier, later }: Overlap): OverlapExplanat
   const mayHaveKey = (node: number) =>
     keys.some((key) => key.node === node) ||
     round.isUnknown(earlier.key, { startNs: askedNs, endNs: later.startNs }, node);
-  const hitting = (node: number) => broken.find((one) => reachesNode(one, node) && mayHaveKey(node));
+  const hitting = (node: number) => broken.find((one) => faultAffectsNode(one, node) && mayHaveKey(node));
   const taken = round.keysOf(later).map(({ node }) => node);
   const isKnown = round.capabilities.nodes > 1 && keys.length >= round.quorum;
   if (isKnown && taken.filter((node) => !hitting(node)).length >= round.quorum) return undefined;
@@ -326,21 +332,21 @@ function lostKey(round: LockRound, { earlier, later }: Overlap): OverlapExplanat
 }
 
 /** How long a self-renewing lock's holder waited for a CPU. Undefined unless that wait explains why the holder's key expired. */
-function starvedMs(round: LockRound, { earlier, startNs }: Overlap): number | undefined {
+function starvedMs(round: LockRound, { earlier, startNs }: LockHolderOverlap): number | undefined {
   const key = round.decidingKeyOf(earlier);
   if (round.renewal !== "auto" || key?.end?.how !== "expired" || round.capabilities.isSimulated) return undefined;
   if (key.endNs > startNs + round.errorNs) return undefined;
   const next = round.renewalsOf(earlier).find((event) => round.timeOf(event) > key.endNs);
   const actedNs = next ? round.timeOf(next) : earlier.endedBy === "release" ? Number.POSITIVE_INFINITY : earlier.endNs;
-  const longestMs = longestCpuWaitMs(round, earlier, lastLeaseOf(key).atNs, Math.min(actedNs, earlier.endNs));
+  const longestMs = longestCpuWaitMs(round, earlier, findLastLeaseChange(key).atNs, Math.min(actedNs, earlier.endNs));
   return Math.min(actedNs, earlier.endNs) - key.endNs <= longestMs * 1e6 ? longestMs : undefined;
 }
 
 /** The longest time that a lock holder waited for a CPU within the period, in ms. */
-export function longestCpuWaitMs({ index }: LockRound, { execution }: Hold, fromNs: number, toNs: number): number {
+export function longestCpuWaitMs({ index }: LockRound, { execution }: LockHold, fromNs: number, toNs: number): number {
   const isWithin = ({ worker: number, atNs }: HistoryEvent) =>
-    number === execution.worker && atNs >= fromNs && atNs <= toNs + SAMPLE_EVERY_NS;
-  return Math.max(0, ...index.samples.filter(isWithin).map((sample) => machineDelayMs(index, sample)));
+    number === execution.worker && atNs >= fromNs && atNs <= toNs + WORKER_SAMPLE_INTERVAL_NS;
+  return Math.max(0, ...index.samples.filter(isWithin).map((sample) => sampledCpuWaitMs(index, sample)));
 }
 
 /** Finds writes that a worker made after it could no longer rely on its lock. */
@@ -355,15 +361,16 @@ function lateEffectsOf(round: LockRound): Anomaly[] {
     );
 }
 
-function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Anomaly | undefined {
+function lateEffect(round: LockRound, hold: LockHold, effect: HistoryEvent): Anomaly | undefined {
   const { execution, startNs, acquire } = hold;
   const { atNs } = effect;
-  const late = (kind: string, byNs: number, when: string, ...notes: EventNote[]): Anomaly => ({
+  const late = (kind: string, byNs: number, when: string, ...notes: AnnotatedEvent[]): Anomaly => ({
     tag: `late effects: ${kind}`,
     atNs,
     executions: [execution],
     weight: byNs,
-    limit: kind === "after a lost signal" || lateGrantOf(round, hold)?.isViolation ? undefined : "outlived lease",
+    limit:
+      kind === "after a lost signal" || findGrantAfterExpiry(round, hold)?.isViolation ? undefined : "outlived lease",
     message: () => `${workerName(effect)} did the work of ${effect.job ?? execution.id} ${when}.`,
     notes: () => [
       [acquire.end, `${workerName(execution)} is granted ${hold.key}`],
@@ -382,7 +389,7 @@ function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Anomaly
     (pause) => Math.min(pause.endNs, atNs) - Math.max(pause.startNs, startNs) - hold.errorNs > ttlNs,
   );
   if (stop) {
-    const note: EventNote = [stop.healed ?? stop.injected, "it resumes after a pause longer than the TTL"];
+    const note: AnnotatedEvent = [stop.healed ?? stop.injected, "it resumes after a pause longer than the TTL"];
     return late("after a long stop", atNs - startNs - ttlNs, "after a pause that was longer than the TTL", note);
   }
   if (round.renewal === "auto") return undefined;
@@ -397,8 +404,8 @@ function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Anomaly
   // A wrapper such as `withLock` may have waited for the lock, so its lease may start as late as the grant.
   const mayStay = key ? key.endNs + round.errorNs > atNs : choosesTtl || (!tellsLoss && atNs < startNs + ttlNs);
   if (basis === "ttl" && mayStay) return undefined;
-  const note: EventNote = [from, `the lease ends ${formatNanoseconds(endNs - from.atNs)} after this`];
-  const promised: EventNote = [acquire.end, "it relies on its lease", { promiseEndsAtNs: Math.round(endNs) }];
+  const note: AnnotatedEvent = [from, `the lease ends ${formatNanoseconds(endNs - from.atNs)} after this`];
+  const promised: AnnotatedEvent = [acquire.end, "it relies on its lease", { promiseEndsAtNs: Math.round(endNs) }];
   return late(
     "after the promise",
     atNs - endNs,

@@ -1,17 +1,17 @@
 import type { Diagnosis } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { formatNanoseconds } from "../../core/words.ts";
-import { type FaultWindow, intersects } from "../../history/fault-windows.ts";
-import { type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
+import { type FaultWindow, overlapsInterval } from "../../history/fault-windows.ts";
+import { findLastLeaseChange, type KeyLifetime } from "../../history/keys.ts";
 import { provenCause, workerName } from "./checker.ts";
-import { listFaultHits } from "./fault-hits.ts";
-import type { Hold } from "./holds.ts";
+import { listCommandsHitByFault } from "./fault-hits.ts";
+import type { LockHold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 
 export interface FailedRenewal {
   fault: FaultWindow;
   error: HistoryEvent;
-  key: KeyEntry;
+  key: KeyLifetime;
   /** True if the lock stopped renewing: the next renewal was due during the job, but was never sent. */
   hasStopped: boolean;
 }
@@ -23,13 +23,13 @@ export interface FailedRenewal {
 const LATEST_INTERVALS = 1.25;
 
 /** A single renewal that got an error reply, after which the key expired during the job. No other fault was active. */
-export function findFailedRenewal(round: LockRound, hold: Hold): FailedRenewal | undefined {
+export function findFailedRenewal(round: LockRound, hold: LockHold): FailedRenewal | undefined {
   const key = round.decidingKeyOf(hold);
   if (round.renewal !== "auto" || key?.end?.how !== "expired" || key.endNs >= hold.endNs) return undefined;
-  const leased = { startNs: lastLeaseOf(key).atNs, endNs: key.endNs };
+  const leased = { startNs: findLastLeaseChange(key).atNs, endNs: key.endNs };
   const [fault, another] = round.faultsDuring(leased, hold.execution.worker);
   if (!fault?.effects.hitsOneCommand || another) return undefined;
-  const error = listFaultHits(fault).find(
+  const error = listCommandsHitByFault(fault).find(
     ({ atNs }) => atNs > Math.max(leased.startNs, hold.startNs) && atNs < leased.endNs,
   );
   if (!error) return undefined;
@@ -47,7 +47,7 @@ export function findFailedRenewal(round: LockRound, hold: Hold): FailedRenewal |
 }
 
 /** Diagnoses why a holder sent no renewal after `sinceNs`, although no fault was active. */
-export function explainMissingRenewal(round: LockRound, hold: Hold, sinceNs: number): Diagnosis {
+export function explainMissingRenewal(round: LockRound, hold: LockHold, sinceNs: number): Diagnosis {
   const { execution } = hold;
   const silence = `The lock sent no renewal for ${formatNanoseconds(hold.endNs - sinceNs)}.`;
   const own = round.holds.filter(
@@ -62,7 +62,7 @@ export function explainMissingRenewal(round: LockRound, hold: Hold, sinceNs: num
         (one.effects.link ?? one.effects.server) &&
         one.startNs < sinceNs &&
         lastNs < hold.endNs &&
-        own.some((held) => intersects(one, held.startNs, held.endNs)),
+        own.some((held) => overlapsInterval(one, held.startNs, held.endNs)),
     );
   const isEverRenewed = round.holds.some((one) => round.renewalsOf(one).length > 0);
   if (!fault && !isEverRenewed)

@@ -6,13 +6,15 @@ import type { FaultWindow } from "../../history/fault-windows.ts";
  * Creates a history event for each Redis command that a fault hit. Commands that the proxy answered or dropped never reach Redis, so
  * its trace lacks them.
  */
-export const listFaultHits = memoizePerObject(({ healed, id, name, params }: FaultWindow): readonly HistoryEvent[] => {
-  if (!healed) return [];
-  const { hits = [] } = healed.detail as Partial<FaultDetail>;
-  return hits.map(({ source, atNs, ...sent }) => ({
-    ...healed,
-    atNs,
-    outcome: "hit",
-    detail: { id, name, worker: Number(source.split(":")[1]), reply: params.error, ...sent },
-  }));
-});
+export const listCommandsHitByFault = memoizePerObject(
+  ({ healed, id, name, params }: FaultWindow): readonly HistoryEvent[] => {
+    if (!healed) return [];
+    const { hits = [] } = healed.detail as Partial<FaultDetail>;
+    return hits.map(({ source, atNs, ...sent }) => ({
+      ...healed,
+      atNs,
+      outcome: "hit",
+      detail: { id, name, worker: Number(source.split(":")[1]), reply: params.error, ...sent },
+    }));
+  },
+);

@@ -1,22 +1,22 @@
 import { groupBy, maxBy, memoizePerObject } from "../../core/collections.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import { type CommandEvent, isCommand } from "../../history/trace-events.ts";
+import { type CommandEvent, isCommandEvent } from "../../history/trace-events.ts";
 import {
+  type AnnotatedEvent,
   type Anomaly,
-  type Checker,
-  type EventNote,
+  explainNeverAcquired,
   formatCommand,
+  type LockPropertyChecker,
   provenCause,
-  whyNoGrant,
   workerName,
 } from "./checker.ts";
-import type { Hold } from "./holds.ts";
+import type { LockHold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 
 const COUNT_WITH_THE_KEY =
   "Increment the token in the same step that takes the key: one Lua script with SET NX and INCR. Give the token counter no TTL.";
 
-export const fencing: Checker = {
+export const fencingChecker: LockPropertyChecker = {
   property: "fencing",
   classes: {
     "fencing: worker's clock": {
@@ -62,7 +62,7 @@ export const fencing: Checker = {
     round.capabilities.hasTokens && round.capabilities.holders === 1
       ? { tokens: fencedHolds(round).length }
       : "the lock has no tokens",
-  whyNotTested: whyNoGrant,
+  whyNotTested: explainNeverAcquired,
   cases(round) {
     const fenced = fencedHolds(round);
     if (fenced.length === 0) return [];
@@ -79,7 +79,7 @@ export const fencing: Checker = {
 };
 
 interface FencedHold {
-  hold: Hold;
+  hold: LockHold;
   fence: number;
 }
 
@@ -88,17 +88,17 @@ const fencedHolds = ({ holds }: LockRound): FencedHold[] =>
     hold.acquire.end.fencingToken === undefined ? [] : { hold, fence: hold.acquire.end.fencingToken },
   );
 
-const granted = ({ hold, fence }: FencedHold): EventNote => [
+const granted = ({ hold, fence }: FencedHold): AnnotatedEvent => [
   hold.acquire.end,
   `${workerName(hold.execution)} is granted ${hold.key} with token ${fence}`,
 ];
-const calledNs = ({ acquire, startNs, errorNs }: Hold) => (acquire.invoke?.atNs ?? startNs) - errorNs;
+const calledNs = ({ acquire, startNs, errorNs }: LockHold) => (acquire.invoke?.atNs ?? startNs) - errorNs;
 
 const anomalyOf = (
   kind: string,
   pair: readonly [FencedHold, FencedHold],
   message: string,
-  ...notes: EventNote[]
+  ...notes: AnnotatedEvent[]
 ): Anomaly => ({
   tag: `fencing: ${kind}`,
   atNs: Math.max(...pair.map(({ hold }) => hold.startNs)),
@@ -150,7 +150,7 @@ function outOfOrder(round: LockRound, holds: readonly FencedHold[]): Anomaly[] {
       if (one.fence >= former.fence) return [];
       const message = `In Redis, ${one.hold.key} passed from the holder of fencing token ${former.fence} to the holder of token ${one.fence}.`;
       const notes = [former, one].map(
-        ({ key, fence }): EventNote => [key.written.event, `the key belongs to the holder of token ${fence}`],
+        ({ key, fence }): AnnotatedEvent => [key.written.event, `the key belongs to the holder of token ${fence}`],
       );
       const counted = countsOf(round, former.hold).find((event) => round.timeOf(event) > one.key.startNs);
       const diagnosis = () =>
@@ -173,7 +173,7 @@ function outOfOrder(round: LockRound, holds: readonly FencedHold[]): Anomaly[] {
 }
 
 /** The INCR commands by which a hold's acquire may have generated its fencing token. */
-function countsOf(round: LockRound, hold: Hold): CommandEvent[] {
+function countsOf(round: LockRound, hold: LockHold): CommandEvent[] {
   return (
     countsByWorker(round)
       .get(String(hold.execution.worker))
@@ -185,7 +185,7 @@ function countsOf(round: LockRound, hold: Hold): CommandEvent[] {
 
 const countsByWorker = memoizePerObject(({ trace }: LockRound) =>
   groupBy(
-    trace.filter(isCommand).filter(({ detail }) => /^H?INCR(BY)?$/.test(detail.command)),
+    trace.filter(isCommandEvent).filter(({ detail }) => /^H?INCR(BY)?$/.test(detail.command)),
     ({ detail }) => String(detail.worker),
   ),
 );
@@ -198,7 +198,7 @@ function expiringCounter(round: LockRound, [first]: readonly FencedHold[]): Anom
   const counts = first && first.fence < LARGEST_COUNT ? countsOf(round, first.hold) : [];
   const expiries = counts.map((count) => {
     const all = round.trace
-      .filter(isCommand)
+      .filter(isCommandEvent)
       .filter(({ detail }) => detail.physicalKey === count.detail.physicalKey && keyChangeOf(detail).kind === "expire");
     // Check the counter's TTL at the grant too. A release may remove that TTL, but a holder that crashes never releases.
     const atGrant = all.findLast((event) => round.timeOf(event) <= first!.hold.startNs + round.errorNs);
@@ -241,7 +241,7 @@ function judgeWrite(round: LockRound, one: FencedHold, holds: readonly FencedHol
         )
       : undefined;
   }
-  const leaseEndNs = (of: Hold) =>
+  const leaseEndNs = (of: LockHold) =>
     Math.min(
       of.endNs,
       round.renewal === "auto" ? (round.decidingKeyOf(of)?.endNs ?? of.endNs) : round.promiseOf(of, atNs).endNs,
@@ -267,7 +267,7 @@ const CLOCKS_APART_MS = 500;
  * True if each fencing token equals its worker's wall clock during the acquire, in s, ms or µs. False if a single clock explains all
  * tokens, because that clock could be Redis's.
  */
-function areFromClocks(holds: readonly (Hold & { fence: number })[]): boolean {
+function areFromClocks(holds: readonly (LockHold & { fence: number })[]): boolean {
   return [1_000, 1, 0.001].some((unitMs) => {
     // Assuming that each token is a timestamp taken during its acquire, bound the offset between its clock and the run's clock.
     const ranges = holds.map(({ fence, acquire: { end, invoke = end } }) => ({

@@ -1,8 +1,8 @@
 import type { Diagnosis, Finding, FindingClass } from "../../contracts/check.ts";
 import { groupBy, maxBy } from "../../core/collections.ts";
 import type { Anomaly } from "./checker.ts";
-import { evidenceOf, stderrOf } from "./evidence.ts";
-import { callBudgetNs } from "./hang.ts";
+import { buildFindingTimeline, stderrOf } from "./evidence.ts";
+import { lockCallTimeLimitNs } from "./hang.ts";
 import type { LockRound } from "./round.ts";
 
 /** Wrong or suspicious lock behavior, classified as a violation, a warning, or a failure that no lock can prevent (`limit`). */
@@ -14,7 +14,9 @@ export interface ClassifiedAnomaly extends Anomaly {
 }
 
 /** Merges each lock's anomalies into one finding per class. A warning that explains a violation is listed with the violations. */
-export function findingsOf(cases: readonly ClassifiedAnomaly[]): Record<"findings" | "warnings" | "limits", Finding[]> {
+export function groupAnomaliesIntoFindings(
+  cases: readonly ClassifiedAnomaly[],
+): Record<"findings" | "warnings" | "limits", Finding[]> {
   const idOf = ({ round, tag, kind, limit }: ClassifiedAnomaly) =>
     `${round.index.armRound.arm}\n${tag}\n${kind}\n${limit}`;
   const groups = groupBy(cases, idOf);
@@ -55,7 +57,7 @@ function toFinding(shown: ClassifiedAnomaly, count: number, cases: readonly Clas
     causedBy: reason?.tag,
     diagnosis: diagnosisOf(shown, cases),
     ...(kind === "violation" && stderrOf(round, shown)),
-    evidence: evidenceOf(round, shown),
+    evidence: buildFindingTimeline(round, shown),
   };
 }
 
@@ -67,7 +69,7 @@ interface CausalLink {
 
 /** True if a leftover Redis key disappeared too early to have blocked a lock call at `laterNs`: by more than the call's time limit. */
 const isLongGone = ({ kind, atNs, blockedNs, round }: ClassifiedAnomaly, laterNs: number): boolean =>
-  kind === "warning" && blockedNs !== undefined && laterNs - (atNs + blockedNs) > callBudgetNs(round);
+  kind === "warning" && blockedNs !== undefined && laterNs - (atNs + blockedNs) > lockCallTimeLimitNs(round);
 
 /** Finds the anomaly that caused this one. `followsFrom` lists the possible causes, and the history shows whether one applies. */
 export function findCausalLink(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): CausalLink | undefined {

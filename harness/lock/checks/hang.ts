@@ -1,43 +1,49 @@
 import { formatNanoseconds } from "../../core/words.ts";
-import { coveredNs, type FaultWindow, type Span, workerPauses } from "../../history/fault-windows.ts";
-import type { Execution, RecordedCall } from "../../history/round-index.ts";
-import { isRequest } from "../../history/trace-events.ts";
+import { type FaultWindow, type TimeSpan, totalOverlapNs, workerPauses } from "../../history/fault-windows.ts";
+import type { JobExecution, RecordedCall } from "../../history/round-index.ts";
+import { isDirectClientCommand } from "../../history/trace-events.ts";
 import { type Anomaly, provenCause, workerName } from "./checker.ts";
 import type { LockRound } from "./round.ts";
-import { isLockedByAttempt, lockedPeriodsOf, processEndNs, processOrRoundEndNs } from "./taken-times.ts";
-import { findRetryEndNs } from "./unheld-keys.ts";
+import { isBlockedByOwnKey, lockedPeriodsOf, processEndNs, processOrRoundEndNs } from "./taken-times.ts";
+import { findJobRetryEndNs } from "./unheld-keys.ts";
 
 /** If a lock declares no `budgetMs`, each call may take one TTL plus this grace period. */
 const GRACE_MS = 5000;
 
-export const callBudgetNs = (round: LockRound): number =>
+export const lockCallTimeLimitNs = (round: LockRound): number =>
   (round.capabilities.budgetMs ?? round.ttlMs + GRACE_MS + (round.plan.ownTimerMs ?? 0)) * 1e6;
 
 /**
  * Detects a lock call that exceeded its time limit. Time does not count while another worker may hold the key, or a fault pauses the
  * process.
  */
-export function detectHang(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Anomaly | undefined {
-  const budgetNs = callBudgetNs(round);
+export function detectHang(
+  round: LockRound,
+  execution: JobExecution,
+  { invoke, end }: RecordedCall,
+): Anomaly | undefined {
+  const budgetNs = lockCallTimeLimitNs(round);
   const pending = { startNs: invoke?.atNs ?? 0, endNs: end?.atNs ?? processOrRoundEndNs(round, execution) };
   if (!invoke || pending.endNs - pending.startNs <= budgetNs) return undefined;
-  if (invoke.op === "release" && findRetryEndNs(round, execution) !== undefined) return undefined;
+  if (invoke.op === "release" && findJobRetryEndNs(round, execution) !== undefined) return undefined;
   const taken =
     invoke.op === "acquire"
       ? lockedPeriodsOf(round)(execution.key ?? "")
-          .filter((time) => time.execution !== execution && !isLockedByAttempt(time, { execution, invoke }))
+          .filter((time) => time.execution !== execution && !isBlockedByOwnKey(time, { execution, invoke }))
           .map((time) =>
             time.isGuess ? { ...time, startNs: Math.max(time.startNs, time.endNs - 2 * round.ttlMs * 1e6) } : time,
           )
       : [];
   const countedNs =
-    pending.endNs - pending.startNs - coveredNs(pending, [...taken, ...workerPauses(round.index, execution.worker)]);
+    pending.endNs -
+    pending.startNs -
+    totalOverlapNs(pending, [...taken, ...workerPauses(round.index, execution.worker)]);
   if (countedNs <= budgetNs) return undefined;
   const faults = round.faultsDuring(pending, execution.worker);
   // Blame a slow lock call on a fault only if the call would otherwise have met its time limit. Injected error replies add no delay,
   // so they do not count.
   const delaying = faults.filter((one) => holdsCommands(one) && one.params.error === undefined);
-  const fault = countedNs - coveredNs(pending, delaying) <= budgetNs ? delaying[0] : undefined;
+  const fault = countedNs - totalOverlapNs(pending, delaying) <= budgetNs ? delaying[0] : undefined;
   const shortFaults = countShortFaults(round, execution, pending, budgetNs);
   const isCutShort = faults.some(endsWorker) && processEndNs(round, execution) !== undefined;
   const isHarmless = (end !== undefined || isCutShort) && countedNs <= shortFaults * budgetNs;
@@ -99,10 +105,10 @@ export function detectHang(round: LockRound, execution: Execution, { invoke, end
 const MANY_REQUESTS = 6;
 
 /** The commands that a worker sent for a job's key, while none of its other jobs was calling the lock. */
-const countRequests = (round: LockRound, execution: Execution, during: Span): number =>
+const countRequests = (round: LockRound, execution: JobExecution, during: TimeSpan): number =>
   round
     .commandsOn(execution.key ?? "", during)
-    .filter((event) => isRequest(event) && event.detail.worker === execution.worker)
+    .filter((event) => isDirectClientCommand(event) && event.detail.worker === execution.worker)
     .filter((event) => !round.hasOtherCall(execution, round.timeOf(event))).length;
 
 const holdsCommands = ({ effects }: FaultWindow): boolean => (effects.server ?? effects.link) !== undefined;
@@ -112,13 +118,15 @@ const holdsCommands = ({ effects }: FaultWindow): boolean => (effects.server ?? 
  * seed, so each extends the call's time limit. Returns 0 if the user chose the faults, if the lock declares a limit, or if one fault
  * alone outlasts the limit.
  */
-function countShortFaults(round: LockRound, execution: Execution, pending: Span, budgetNs: number): number {
+function countShortFaults(round: LockRound, execution: JobExecution, pending: TimeSpan, budgetNs: number): number {
   if (!round.plan.excusesLimits || round.capabilities.budgetMs !== undefined) return 0;
   // Include faults from shortly before the lock call, because the Redis client may still be waiting to reconnect.
   const faults = round
     .faultsDuring({ ...pending, startNs: pending.startNs - budgetNs }, execution.worker)
     .filter(holdsCommands);
-  return faults.some((fault) => coveredNs(pending, [fault]) > budgetNs) ? 0 : new Set(faults.map(({ id }) => id)).size;
+  return faults.some((fault) => totalOverlapNs(pending, [fault]) > budgetNs)
+    ? 0
+    : new Set(faults.map(({ id }) => id)).size;
 }
 
 const endsWorker = ({ effects }: FaultWindow): boolean =>

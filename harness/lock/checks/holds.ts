@@ -3,11 +3,11 @@ import { memoizePerObject } from "../../core/collections.ts";
 import { endOfRoundNs, faultWindows } from "../../history/fault-windows.ts";
 import {
   clockErrorNs,
-  type Execution,
   findIncarnation,
-  type Incarnation,
+  type JobExecution,
   type RecordedCall,
   type RoundIndex,
+  type WorkerIncarnation,
 } from "../../history/round-index.ts";
 
 /**
@@ -15,9 +15,9 @@ import {
  * ends when release is called or the lock reports a loss. The time on the network lies outside. So two holds that overlap
  * prove that two workers had the lock at once.
  */
-export interface Hold {
+export interface LockHold {
   key: string;
-  execution: Execution;
+  execution: JobExecution;
   acquire: RecordedCall & { end: HistoryEvent };
   startNs: number;
   endNs: number;
@@ -30,10 +30,10 @@ export interface Hold {
 }
 
 /** Lists each period in which a worker believed that it held a lock, ordered by start time. */
-export const holdsOf = memoizePerObject((index: RoundIndex): readonly Hold[] => readHolds(index));
+export const listLockHolds = memoizePerObject((index: RoundIndex): readonly LockHold[] => readHolds(index));
 
-function readHolds(index: RoundIndex): Hold[] {
-  const holds: Hold[] = [];
+function readHolds(index: RoundIndex): LockHold[] {
+  const holds: LockHold[] = [];
   for (const execution of index.executions.values()) {
     const granted = execution.acquires.filter(isGranted);
     granted.forEach((acquire, position) => {
@@ -59,7 +59,7 @@ function readHolds(index: RoundIndex): Hold[] {
  * Shrinks a lock-holding period by the worker's clock error at both ends, so that clock error cannot make two holders appear to
  * overlap.
  */
-export function trimClockError<Some extends Pick<Hold, "startNs" | "endNs" | "errorNs">>(hold: Some): Some {
+export function trimClockError<Some extends Pick<LockHold, "startNs" | "endNs" | "errorNs">>(hold: Some): Some {
   const { startNs, endNs, errorNs } = hold;
   return errorNs === 0 ? hold : { ...hold, startNs: startNs + errorNs, endNs: endNs - errorNs };
 }
@@ -70,13 +70,13 @@ export function isGranted(acquire: RecordedCall): acquire is RecordedCall & { en
 
 function endOfHold(
   index: RoundIndex,
-  execution: Execution,
+  execution: JobExecution,
   granted: HistoryEvent,
   nextGrantNs: number,
-): Pick<Hold, "endNs" | "endedBy" | "endEvent"> {
+): Pick<LockHold, "endNs" | "endedBy" | "endEvent"> {
   const incarnation = findIncarnation(index, execution);
   const reported = reportedEnd(index, execution, granted, nextGrantNs);
-  const kill = incarnation && plannedKill(index, incarnation);
+  const kill = incarnation && findInjectedKill(index, incarnation);
   // A kill is timestamped before its signal is sent, and the worker may record events in between. The earlier time ends the hold.
   if (kill && kill.atNs >= granted.atNs && (!reported || kill.atNs < reported.endEvent.atNs)) {
     return { endNs: kill.atNs, endedBy: "planned kill", endEvent: kill.event };
@@ -93,10 +93,10 @@ function endOfHold(
 
 function reportedEnd(
   { armRound: { events } }: RoundIndex,
-  execution: Execution,
+  execution: JobExecution,
   granted: HistoryEvent,
   nextGrantNs: number,
-): { endedBy: Hold["endedBy"]; endEvent: HistoryEvent } | undefined {
+): { endedBy: LockHold["endedBy"]; endEvent: HistoryEvent } | undefined {
   const within = (event: HistoryEvent | undefined) =>
     event !== undefined && event.atNs >= granted.atNs && event.atNs <= nextGrantNs;
   const release = execution.releases.map(({ invoke, end }) => invoke ?? end).find(within);
@@ -115,9 +115,9 @@ function reportedEnd(
  * The last time at which a deliberately killed worker was certainly alive: the kill fault's timestamp, which precedes the signal.
  * For a worker that was killed for ignoring a shutdown request, it is the worker's last event.
  */
-export function plannedKill(
+export function findInjectedKill(
   index: RoundIndex,
-  { killed, worker, started, lastOwn }: Incarnation,
+  { killed, worker, started, lastOwn }: WorkerIncarnation,
 ): { atNs: number; event: HistoryEvent } | undefined {
   if (!killed) return undefined;
   const injected = faultWindows(index).findLast(
@@ -132,7 +132,7 @@ export function plannedKill(
 }
 
 /** The lease that a lock reported to its holder, on the monotonic clock. */
-export interface LeasePromise {
+export interface PromisedLease {
   /** When the lease ends. Infinite for a self-renewing lock, until it reports a loss. */
   endNs: number;
   /** The event from which the lease's end was derived. */
@@ -147,16 +147,16 @@ export interface LeasePromise {
  * - Otherwise the lease lasts one TTL from the call of acquire, or of the last successful extend.
  */
 export function promisedLeaseOf(
-  { acquire, execution }: Hold,
+  { acquire, execution }: LockHold,
   { ttlMs, atNs }: { ttlMs: number; atNs: number },
-): LeasePromise {
+): PromisedLease {
   const extension = execution.extends.findLast(
     ({ end }) => end?.phase === "ok" && end.atNs >= acquire.end.atNs && end.atNs <= atNs,
   );
   return promiseIn(extension ?? acquire, extension?.end ?? acquire.end, ttlMs);
 }
 
-function promiseIn({ invoke }: RecordedCall, returned: HistoryEvent, ttlMs: number): LeasePromise {
+function promiseIn({ invoke }: RecordedCall, returned: HistoryEvent, ttlMs: number): PromisedLease {
   const { validUntilMs, wallMs, atNs } = returned;
   if (validUntilMs !== undefined && wallMs !== undefined) {
     return { endNs: atNs + Math.round((validUntilMs - wallMs) * 1e6), from: returned, basis: "validUntil" };

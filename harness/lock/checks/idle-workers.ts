@@ -2,24 +2,24 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import {
-  coveredNs,
   endOfRoundNs,
-  interruptedNs,
+  estimateCpuWaitNs,
+  faultAffectsWorker,
   interruptionsDuring,
-  machineWaitNs,
-  reachesWorker,
-  type Span,
+  type TimeSpan,
+  totalOverlapNs,
+  workerOutageNs,
 } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
 import type { Anomaly } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 
 /** Finds workers that took no job for a long time, although jobs waited and the worker had room for them. */
-export function wedgedWorkers({ index, plan, allowedWaitNs }: LockRound): Anomaly[] {
+export function findStuckWorkers({ index, plan, allowedWaitNs }: LockRound): Anomaly[] {
   return idleStretches(index, plan).flatMap((idle): Anomaly[] => {
     const lengthNs = idle.endNs - idle.startNs;
     if (lengthNs <= allowedWaitNs) return [];
-    const excusedNs = interruptedNs(index, idle, idle.worker) + STEPS_TO_TAKE_A_JOB * machineWaitNs(index, idle);
+    const excusedNs = workerOutageNs(index, idle, idle.worker) + STEPS_TO_TAKE_A_JOB * estimateCpuWaitNs(index, idle);
     if (lengthNs <= allowedWaitNs + excusedNs) return [];
     return [
       {
@@ -42,7 +42,7 @@ export function wedgedWorkers({ index, plan, allowedWaitNs }: LockRound): Anomal
 /** How often a worker needs a CPU to take one job: to poll the queue, read the reply, call acquire and record the event. */
 const STEPS_TO_TAKE_A_JOB = 4;
 
-interface IdleStretch extends Span {
+interface IdleStretch extends TimeSpan {
   worker: number;
   /** A job that waited in the queue while the worker was idle. */
   waitingJob: string;
@@ -147,8 +147,8 @@ function jobsInTheQueue(index: RoundIndex, { visibilityMs }: LockPlan): QueuedJo
     if (!delivery) return [{ job, sinceNs: end.atNs + visibilityMs * 1e6 }];
     if ((delivery.attempt ?? 1) > 1 || delivery.outcome === "redelivered") return [];
     const wait = { startNs: end.atNs, endNs: delivery.atNs };
-    const held = interruptionsDuring(index)(wait).filter((window) => reachesWorker(window, delivery.worker));
-    return coveredNs(wait, held) > 0 ? [] : [{ job, sinceNs: end.atNs }];
+    const held = interruptionsDuring(index)(wait).filter((window) => faultAffectsWorker(window, delivery.worker));
+    return totalOverlapNs(wait, held) > 0 ? [] : [{ job, sinceNs: end.atNs }];
   });
 }
 

@@ -5,10 +5,10 @@ import type { FaultEffects } from "../../contracts/fault.ts";
 import { groupBy } from "../../core/collections.ts";
 import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
 import { GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
-import { type Incident, uniteIncidents } from "../../verdict/incident.ts";
+import { deduplicateIncidents, type ViolationIncident } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { type ClassifiedAnomaly, findCausalLink } from "./findings.ts";
-import type { Hold } from "./holds.ts";
+import type { LockHold } from "./holds.ts";
 
 /**
  * Groups faults that a lock cannot tell apart. For example, a client timeout makes a delay look like an error, so both are
@@ -30,7 +30,7 @@ const FAULT_KINDS: Readonly<Record<string, (effects: FaultEffects) => unknown>> 
 const MAX_TRACED = 200;
 
 /** Adds to each violated property its incidents: the distinct combinations of symptom, root cause and preceding faults. */
-export function withIncidents(rows: readonly Property[], cases: readonly ClassifiedAnomaly[]): Property[] {
+export function attachViolationCauses(rows: readonly Property[], cases: readonly ClassifiedAnomaly[]): Property[] {
   return rows.map((row) => {
     if (row.state !== "violated") return row;
     const own = cases.filter(
@@ -39,11 +39,13 @@ export function withIncidents(rows: readonly Property[], cases: readonly Classif
     );
     const alike = groupBy(own, ({ round, tag }) => `${round.index.armRound.round} ${tag}`);
     const traced = [...alike.values()].flatMap((same) => same.sort((a, b) => a.atNs - b.atNs).slice(0, MAX_TRACED));
-    return own.length === 0 ? row : { ...row, incidents: uniteIncidents(traced.map((one) => toIncident(one, cases))) };
+    return own.length === 0
+      ? row
+      : { ...row, incidents: deduplicateIncidents(traced.map((one) => toIncident(one, cases))) };
   });
 }
 
-function toIncident(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): Incident {
+function toIncident(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): ViolationIncident {
   return {
     kind: found.tag,
     causes: [findCause(found, cases)],
@@ -89,7 +91,7 @@ function hasHolderFromOutage(found: ClassifiedAnomaly, cases: readonly Classifie
   );
 }
 
-const holdsOf = ({ round, executions }: ClassifiedAnomaly): Hold[] =>
+const holdsOf = ({ round, executions }: ClassifiedAnomaly): LockHold[] =>
   executions.flatMap((execution) =>
     round.holdsNamed(execution.key ?? "").filter((hold) => hold.execution === execution),
   );

@@ -1,12 +1,17 @@
 import type { HistoryEvent, WitnessDetail } from "../../contracts/history.ts";
 import { memoizePerObject } from "../../core/collections.ts";
-import { faultWindows, isInterruption } from "../../history/fault-windows.ts";
-import { type Execution, isPlainRefusal, isUnsuccessful, type RoundIndex } from "../../history/round-index.ts";
+import { faultWindows, isInterruptingFault } from "../../history/fault-windows.ts";
+import {
+  isRefusedAsHeld,
+  isUnsuccessfulAcquire,
+  type JobExecution,
+  type RoundIndex,
+} from "../../history/round-index.ts";
 import { effectsByJob } from "./effects.ts";
-import { holdsOf, isGranted } from "./holds.ts";
+import { isGranted, listLockHolds } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import { lockedPeriodsOf, processOrRoundEndNs } from "./taken-times.ts";
-import { findRetryEndNs } from "./unheld-keys.ts";
+import { findJobRetryEndNs } from "./unheld-keys.ts";
 
 /** What happened to the jobs of a round. */
 interface JobFates {
@@ -33,7 +38,7 @@ interface LostUpdate {
   by: HistoryEvent;
 }
 
-export const jobFates = memoizePerObject((round: LockRound): JobFates => {
+export const classifyJobOutcomes = memoizePerObject((round: LockRound): JobFates => {
   const { index } = round;
   const executed = new Set(effectsByJob(index).keys());
   const confirmed = [...index.arrivals].filter(([, { end }]) => end?.phase === "ok").map(([job]) => job);
@@ -46,7 +51,7 @@ export const jobFates = memoizePerObject((round: LockRound): JobFates => {
   for (const job of dropped) offered.add(job);
   const cameToItsEnd = index.milestones.has("drained") || index.milestones.has("gave-up");
   const open = cameToItsEnd ? [...offered].filter((job) => !executed.has(job) && !dropped.has(job)) : [];
-  const waiting = open.length > 0 && !neverWorked(index) ? keptOut(round) : new Map<string, number>();
+  const waiting = open.length > 0 && !neverWorked(index) ? findLockedOutJobs(round) : new Map<string, number>();
   const queued = open.length > 0 && isBusyToTheEnd(round) ? neverAnswered(index, open) : new Set<string>();
   for (const job of listStuckInQueue(round, open)) if (!waiting.has(job)) queued.add(job);
   return {
@@ -61,10 +66,10 @@ export const jobFates = memoizePerObject((round: LockRound): JobFates => {
 
 /** True if nobody ever got the lock, and the acquires threw even before any fault. Then no job can have waited for a holder. */
 function neverWorked(index: RoundIndex): boolean {
-  if (holdsOf(index).length > 0) return false;
+  if (listLockHolds(index).length > 0) return false;
   const firstFaultNs = Math.min(
     ...faultWindows(index)
-      .filter(isInterruption)
+      .filter(isInterruptingFault)
       .map(({ startNs }) => startNs),
   );
   const calls = [...index.executions.values()].flatMap(({ acquires }) => acquires);
@@ -78,7 +83,7 @@ function isNearTheEnd({ index, allowedWaitNs }: LockRound, atNs: number): boolea
 }
 
 /** The executions that waited for a key whose lease still ran when the round had to end. */
-function listLeaseWaiters(round: LockRound): Execution[] {
+function listLeaseWaiters(round: LockRound): JobExecution[] {
   // A lease may expire while the workers shut down. An acquire that returns then is too late for the queued jobs.
   const gaveUpNs = round.index.milestones.get("gave-up")?.atNs ?? Number.POSITIVE_INFINITY;
   return [...round.index.executions.values()].filter(
@@ -100,7 +105,7 @@ const isBusyToTheEnd = (round: LockRound): boolean =>
 function listStuckInQueue(round: LockRound, open: readonly string[]): string[] {
   if (open.length === 0) return [];
   const retrying = [...round.index.executions.values()].filter((one) =>
-    isNearTheEnd(round, findRetryEndNs(round, one) ?? Number.NaN),
+    isNearTheEnd(round, findJobRetryEndNs(round, one) ?? Number.NaN),
   );
   if (new Set([...listLeaseWaiters(round), ...retrying].map(({ worker }) => worker)).size < round.plan.workers)
     return [];
@@ -125,11 +130,11 @@ interface AcquireAttempt {
   key: string;
   atNs: number;
   endNs: number;
-  execution: Execution;
+  execution: JobExecution;
 }
 
 /** The jobs whose last try was refused, or still waited, while another job may have had the key, with the time of that try. */
-function keptOut(round: LockRound): Map<string, number> {
+function findLockedOutJobs(round: LockRound): Map<string, number> {
   const { index } = round;
   const { tellsLoss } = round.capabilities;
   const endOfDrainNs = index.milestones.get("gave-up")?.atNs ?? Number.POSITIVE_INFINITY;
@@ -142,7 +147,7 @@ function keptOut(round: LockRound): Map<string, number> {
     // Treat a job as still waiting if it got the lock only after the round had timed out, because it had no time left to run.
     const wasWaiting = !last.end || (isGranted(last) && last.end.atNs > endOfDrainNs);
     // For a wrapper such as `withLock`, count an error as a refusal too, because it may throw when the lock is taken.
-    const refused = wasWaiting || (tellsLoss ? isPlainRefusal(last) : isUnsuccessful(last));
+    const refused = wasWaiting || (tellsLoss ? isRefusedAsHeld(last) : isUnsuccessfulAcquire(last));
     if (atNs >= (lastTries.get(job)?.atNs ?? 0))
       lastTries.set(job, {
         key,

@@ -2,26 +2,26 @@ import type { HistoryEvent, WitnessDetail } from "../../contracts/history.ts";
 import { maxBy } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { faultWindows } from "../../history/fault-windows.ts";
-import type { Execution } from "../../history/round-index.ts";
-import { adviseCarefulHandler } from "../plan/plain-handler.ts";
+import type { JobExecution } from "../../history/round-index.ts";
+import { adviseAlreadyDoneCheck } from "../plan/plain-handler.ts";
 import {
+  type AnnotatedEvent,
   type Anomaly,
-  type Checker,
-  type EventNote,
+  explainNoJobArrived,
+  type LockPropertyChecker,
   likelyCause,
   provenCause,
-  whyNoJob,
   workerName,
 } from "./checker.ts";
-import { type Duplicate, duplicatesOf, redeliveryCause } from "./duplicates.ts";
+import { type DuplicateJob, findDuplicateJobs, redeliveryCause } from "./duplicates.ts";
 import { type ExecutionEffect, effectsByJob } from "./effects.ts";
-import { overlapsOf } from "./exclusion.ts";
-import { jobFates, lostUpdatesOf } from "./job-fates.ts";
+import { findHolderOverlaps } from "./exclusion.ts";
+import { classifyJobOutcomes, lostUpdatesOf } from "./job-fates.ts";
 import type { LockRound } from "./round.ts";
 
 const AFTER_TWO_HOLDERS = ["exclusion", "fencing: token out of order", "fencing: token went backwards"];
 
-export const jobs: Checker = {
+export const jobsChecker: LockPropertyChecker = {
   property: "jobs",
   classes: {
     "duplicates: concurrent": {
@@ -69,31 +69,31 @@ export const jobs: Checker = {
   },
   claim: "lock: jobs",
   tested: ({ index, plan }) => (plan.load.kind === "max" ? "--rate max has none" : { jobs: effectsByJob(index).size }),
-  whyNotTested: whyNoJob,
+  whyNotTested: explainNoJobArrived,
   cases(round) {
     // For a semaphore, check only for lost jobs. It admits several holders, so it cannot prevent duplicates.
-    if (round.capabilities.holders > 1) return lostJobs(round);
+    if (round.capabilities.holders > 1) return findLostJobs(round);
     return [
-      ...duplicatesOf(round.index).map((one) => duplicate(round, one)),
-      ...lostJobs(round),
+      ...findDuplicateJobs(round.index).map((one) => duplicate(round, one)),
+      ...findLostJobs(round),
       ...lostUpdates(round),
     ];
   },
-  doubts: unfinishedJobs,
+  doubts: describeUnfinishedJobs,
 };
 
 /**
  * Returns why no lock could have kept two executions from running concurrently, or undefined if the lock is at fault. If they never
  * held the lock together, the first must have lost its lease or died.
  */
-function limitOf(round: LockRound, pair: readonly (Execution | undefined)[]): Anomaly["limit"] {
-  const overlap = overlapsOf(round).find(({ holders }) =>
+function limitOf(round: LockRound, pair: readonly (JobExecution | undefined)[]): Anomaly["limit"] {
+  const overlap = findHolderOverlaps(round).find(({ holders }) =>
     pair.every((one) => holders.some(({ execution }) => execution === one)),
   );
   return overlap ? overlap.case.limit : "outlived lease";
 }
 
-function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplicate): Anomaly {
+function duplicate(round: LockRound, { class: kind, job, effects, pair }: DuplicateJob): Anomaly {
   const [first, second] = pair;
   const executions = pair.flatMap(({ steps }) => steps ?? []);
   const ack = first.steps?.acks.at(-1);
@@ -103,7 +103,7 @@ function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplic
     if (isReleasedFirst && !round.plan.usesDoneMarker)
       return provenCause(
         "The worker released the lock before it acknowledged the job.",
-        adviseCarefulHandler(round.plan),
+        adviseAlreadyDoneCheck(round.plan),
       );
     if (second.steps?.looks.length !== 0) return undefined;
     return provenCause(
@@ -136,9 +136,10 @@ function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplic
   };
 }
 
-const grantOf = (execution: Execution | undefined) => execution?.acquires.find(({ end }) => end?.phase === "ok")?.end;
+const grantOf = (execution: JobExecution | undefined) =>
+  execution?.acquires.find(({ end }) => end?.phase === "ok")?.end;
 
-function notesOf({ steps, proof }: ExecutionEffect, which: string): EventNote[] {
+function notesOf({ steps, proof }: ExecutionEffect, which: string): AnnotatedEvent[] {
   const { invoke, end } = steps?.effects[0] ?? {};
   return [
     [grantOf(steps) ?? steps?.deliver, `the ${which} execution begins on ${steps && workerName(steps)}`],
@@ -148,9 +149,9 @@ function notesOf({ steps, proof }: ExecutionEffect, which: string): EventNote[] 
 }
 
 /** Finds jobs that never took effect. This check also applies to the baseline without a lock. */
-export function lostJobs(round: LockRound): Anomaly[] {
+export function findLostJobs(round: LockRound): Anomaly[] {
   const { index, plan } = round;
-  const { lost } = jobFates(round);
+  const { lost } = classifyJobOutcomes(round);
   if (lost.size === 0) return [];
   const durationsUs = new Map(
     plan.rounds.flatMap(({ arrivals }) => arrivals.map(({ job, durationUs }) => [job, durationUs] as const)),
@@ -202,7 +203,7 @@ export function lostJobs(round: LockRound): Anomaly[] {
 }
 
 /** Why the last delivery of a job had no effect, as the end of a sentence. */
-function lastAnswer(steps: readonly Execution[]): string {
+function lastAnswer(steps: readonly JobExecution[]): string {
   const write = steps.flatMap(({ effects }) => effects).at(-1)?.end;
   if (write?.outcome === "fenced")
     return `, and its last write was refused, because its fencing token ${write.fencingToken} was too low`;
@@ -238,9 +239,9 @@ function lostUpdates(round: LockRound): Anomaly[] {
 }
 
 /** Describes unfinished jobs that a longer round might have completed. */
-export function unfinishedJobs(round: LockRound): string[] {
+export function describeUnfinishedJobs(round: LockRound): string[] {
   const { index, plan } = round;
-  const { queued, waiting } = jobFates(round);
+  const { queued, waiting } = classifyJobOutcomes(round);
   const some = (names: Iterable<string>, size: number) =>
     `${formatCountWithNoun(size, "job")} of ${index.armRound.arm}, such as ${[...names][0]},`;
   const doubts: string[] = [];

@@ -2,19 +2,19 @@
 import type { Diagnosis } from "../../contracts/check.ts";
 import { maxBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
-import { intersects } from "../../history/fault-windows.ts";
-import type { KeyEntry } from "../../history/keys.ts";
-import { type CommandEvent, isRequest, wordsOf } from "../../history/trace-events.ts";
+import { overlapsInterval } from "../../history/fault-windows.ts";
+import type { KeyLifetime } from "../../history/keys.ts";
+import { type CommandEvent, isDirectClientCommand, listNonKeyArguments } from "../../history/trace-events.ts";
 import { type Anomaly, formatCommand, provenCause, workerName } from "./checker.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
 import { type AcquireSpan, acquiresDuring } from "./trace.ts";
 import {
-  blockedAcquireNotes,
+  annotateBlockedAcquire,
   expiryGraceNs,
   findBlockedAcquire,
-  isReleaseMarker,
-  isUndisturbed,
-  unheldSpan,
+  findOrphanedKeyPeriod,
+  isKeyKeptByRelease,
+  ranWithoutFaultOrStall,
 } from "./unheld-keys.ts";
 
 type Ending = "was refused" | "threw" | "kept waiting";
@@ -23,14 +23,14 @@ type Ending = "was refused" | "threw" | "kept waiting";
  * Detects a key left by an unsuccessful acquire. It is a violation if it blocked a worker without any fault, and otherwise a
  * warning.
  */
-export function detectKeyLeftByAcquire(round: LockRound, entry: KeyEntry): Anomaly | undefined {
+export function detectKeyLeftByAcquire(round: LockRound, entry: KeyLifetime): Anomaly | undefined {
   const { written, startNs } = entry;
-  if (round.holderOf(entry) || written.worker === undefined || isReleaseMarker(round, entry)) return undefined;
+  if (round.holderOf(entry) || written.worker === undefined || isKeyKeptByRelease(round, entry)) return undefined;
   const calls = findCalls(round, entry);
   const [call] = calls;
   const ending = call && findEnding(round, entry, calls);
   if (!ending) return undefined;
-  const unheld = unheldSpan(round, entry);
+  const unheld = findOrphanedKeyPeriod(round, entry);
   const blocked = findBlockedAcquire(round, call.name, unheld);
   const isLate = call.endNs + round.errorNs < startNs;
   const isQuorum = round.capabilities.nodes > 1;
@@ -38,7 +38,7 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyEntry): Anoma
   // a quorum lock leaves during the call is exempt, because a minority of servers blocks nobody.
   const needsNoFault = isLate
     ? startNs - call.endNs > expiryGraceNs(round) && round.faultsDuring({ startNs: 0, endNs: startNs }).length === 0
-    : !isQuorum && isUndisturbed(round, call, entry);
+    : !isQuorum && ranWithoutFaultOrStall(round, call, entry);
   const isHarmless = !(blocked && needsNoFault);
   const hasExpired = entry.end?.how === "expired";
   if (
@@ -69,14 +69,14 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyEntry): Anoma
     notes: () => [
       [written.event, "this takes the key"],
       [answer, ending === "kept waiting" ? "the acquire returns only now" : "the acquire ends without the lock"],
-      ...(isHarmless ? [] : blockedAcquireNotes(blocked)),
+      ...(isHarmless ? [] : annotateBlockedAcquire(blocked)),
       [entry.end?.event, "only now is the key gone"],
     ],
   };
 }
 
 /** The acquire calls that may have written a Redis entry: those that its worker had in flight, or else that worker's latest. */
-function findCalls(round: LockRound, entry: KeyEntry): AcquireSpan[] {
+function findCalls(round: LockRound, entry: KeyLifetime): AcquireSpan[] {
   const since = (startNs: number): AcquireSpan[] =>
     acquiresDuring(round.index)({ startNs, endNs: entry.startNs }).filter(
       ({ name, execution }) => name === lockNameOf(entry) && execution.worker === entry.written.worker,
@@ -89,15 +89,15 @@ function findCalls(round: LockRound, entry: KeyEntry): AcquireSpan[] {
 const requestsOf = (round: LockRound, call: AcquireSpan): CommandEvent[] =>
   round
     .commandsOn(call.name, call)
-    .filter((event) => isRequest(event) && event.detail.worker === call.execution.worker);
+    .filter((event) => isDirectClientCommand(event) && event.detail.worker === call.execution.worker);
 
 /** How the acquire that left a key ended. Undefined if the lock deleted the key, or may have used it. */
-function findEnding(round: LockRound, entry: KeyEntry, calls: readonly AcquireSpan[]): Ending | undefined {
+function findEnding(round: LockRound, entry: KeyLifetime, calls: readonly AcquireSpan[]): Ending | undefined {
   const call = calls[0]!;
   const holds = round.holdsNamed(call.name).filter(({ execution }) => execution.worker === entry.written.worker);
   // Only definite failures count here, because an "indeterminate" acquire already admits that it may have written the key.
   if (calls.every(({ execution }) => execution.acquires[0]?.end?.phase === "fail")) {
-    const isUsed = holds.some((hold) => intersects(hold, entry.startNs, entry.endNs));
+    const isUsed = holds.some((hold) => overlapsInterval(hold, entry.startNs, entry.endNs));
     if (isUsed || !entry.written.isChecked || entry.end?.by || entry.endNs <= call.endNs) return undefined;
     return call.execution.acquires[0]?.end?.outcome === "refused" ? "was refused" : "threw";
   }
@@ -112,7 +112,7 @@ function findEnding(round: LockRound, entry: KeyEntry, calls: readonly AcquireSp
 }
 
 /** True if a fault may have delayed the write until after its call, or defeated a lock's attempt to clean up its servers. */
-function isExplainedByFault(round: LockRound, entry: KeyEntry, call: AcquireSpan, isLate: boolean): boolean {
+function isExplainedByFault(round: LockRound, entry: KeyLifetime, call: AcquireSpan, isLate: boolean): boolean {
   const since = { startNs: call.startNs - round.ttlMs * 1e6, endNs: entry.endNs };
   const faults = round.faultsDuring(since, call.execution.worker);
   if (faults.length === 0) return false;
@@ -124,12 +124,14 @@ function isExplainedByFault(round: LockRound, entry: KeyEntry, call: AcquireSpan
       .commandsOn(call.name, { startNs: entry.startNs, endNs: Number.POSITIVE_INFINITY })
       .some(
         ({ detail }) =>
-          detail !== entry.written.event.detail && detail.node === entry.node && wordsOf(detail).includes(entry.value),
+          detail !== entry.written.event.detail &&
+          detail.node === entry.node &&
+          listNonKeyArguments(detail).includes(entry.value),
       )
   );
 }
 
-function diagnose(round: LockRound, entry: KeyEntry, call: AcquireSpan, ending: Ending): Diagnosis {
+function diagnose(round: LockRound, entry: KeyLifetime, call: AcquireSpan, ending: Ending): Diagnosis {
   const { event, isChecked, atNs } = entry.written;
   if (!isChecked)
     return provenCause(

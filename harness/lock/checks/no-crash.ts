@@ -2,11 +2,19 @@ import type { HistoryEvent, SampleDetail } from "../../contracts/history.ts";
 import { groupBy, maxBy } from "../../core/collections.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { formatNanoseconds } from "../../core/words.ts";
-import { type Anomaly, type Checker, durationOfMs, likelyCause, provenCause, whyNoJob, workerName } from "./checker.ts";
+import {
+  type Anomaly,
+  explainNoJobArrived,
+  formatMilliseconds,
+  type LockPropertyChecker,
+  likelyCause,
+  provenCause,
+  workerName,
+} from "./checker.ts";
 import { faultEventsIn } from "./evidence.ts";
 import type { LockRound } from "./round.ts";
 
-export const noCrash: Checker = {
+export const noCrashChecker: LockPropertyChecker = {
   property: "no crash",
   classes: {
     "hygiene: unhandled error": {
@@ -36,7 +44,7 @@ export const noCrash: Checker = {
     workers: Math.max(index.incarnations.size, plan.workers),
     calls: [...index.executions.values()].some(({ acquires }) => acquires.length > 0),
   }),
-  whyNotTested: whyNoJob,
+  whyNotTested: explainNoJobArrived,
   cases: (round) => [
     ...round.index.samples.flatMap((sample) => reportedBy(round, sample)),
     ...exits(round),
@@ -79,7 +87,7 @@ function reportedBy(round: LockRound, sample: HistoryEvent): Anomaly[] {
       ),
     );
   if (closingForMs !== undefined)
-    add("leftovers", `In ${who}, the lock's close() had not returned after ${durationOfMs(closingForMs)}`);
+    add("leftovers", `In ${who}, the lock's close() had not returned after ${formatMilliseconds(closingForMs)}`);
   if (leftOpen.length === 0) return cases;
   const found = anomalyAt(
     round,
@@ -107,7 +115,7 @@ function exits(round: LockRound): Anomaly[] {
       ended,
       anomalyAt(round, ended, "unplanned exit", `${workerName(ended)} ended ${how}, unplanned${words}`),
     );
-    const { why, fix } = noCrash.classes["hygiene: unhandled error"]!;
+    const { why, fix } = noCrashChecker.classes["hygiene: unhandled error"]!;
     return code === 1 && words.includes("Error") ? { ...found, diagnosis: () => likelyCause(why, fix) } : found;
   });
 }

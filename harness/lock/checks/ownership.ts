@@ -2,27 +2,27 @@ import type { Diagnosis } from "../../contracts/check.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import type { EntryChange, KeyEntry } from "../../history/keys.ts";
-import type { Execution } from "../../history/round-index.ts";
-import { type CommandEvent, isRequest, wordsOf } from "../../history/trace-events.ts";
+import type { AppliedKeyChange, KeyLifetime } from "../../history/keys.ts";
+import type { JobExecution } from "../../history/round-index.ts";
+import { type CommandEvent, isDirectClientCommand, listNonKeyArguments } from "../../history/trace-events.ts";
 import {
+  type AnnotatedEvent,
   type Anomaly,
-  type Checker,
-  countTracedHolds,
-  type EventNote,
+  countTracedAcquisitions,
+  explainUntracedKeys,
   formatCommand,
+  type LockPropertyChecker,
   likelyCause,
   provenCause,
-  whyNoKeys,
   workerName,
 } from "./checker.ts";
-import type { Hold } from "./holds.ts";
+import type { LockHold } from "./holds.ts";
 import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
 import { LONG_LEASE_FACTOR, type LockRound, lockNameOf } from "./round.ts";
 import { findCausingClockFault } from "./takeover.ts";
 import { acquiresDuring } from "./trace.ts";
 
-export const ownership: Checker = {
+export const ownershipChecker: LockPropertyChecker = {
   property: "ownership",
   classes: {
     "ownership: replaced": {
@@ -54,8 +54,8 @@ export const ownership: Checker = {
     },
   },
   claim: "lock: keys",
-  tested: countTracedHolds,
-  whyNotTested: whyNoKeys,
+  tested: countTracedAcquisitions,
+  whyNotTested: explainUntracedKeys,
   cases: (round) => [
     ...round.holds.flatMap((hold) => round.entriesOf(hold).flatMap((entry) => changesOf(round, hold, entry))),
     ...tokensUsedAgain(round),
@@ -66,13 +66,13 @@ type Verb = "deleted" | "extended" | "replaced";
 
 /** One Redis command that changed a holder's key. */
 interface HeldKeyChange {
-  hold: Hold;
-  entry: KeyEntry;
-  change: EntryChange;
+  hold: LockHold;
+  entry: KeyLifetime;
+  change: AppliedKeyChange;
   verb: Verb;
 }
 
-function changesOf(round: LockRound, hold: Hold, entry: KeyEntry): Anomaly[] {
+function changesOf(round: LockRound, hold: LockHold, entry: KeyLifetime): Anomaly[] {
   const { how, by } = entry.end ?? {};
   const touches: HeldKeyChange[] = [
     ...entry.changes.flatMap((change, at): HeldKeyChange[] => {
@@ -104,19 +104,19 @@ function changesOf(round: LockRound, hold: Hold, entry: KeyEntry): Anomaly[] {
 function thiefOf(
   round: LockRound,
   { hold, entry, change, verb }: HeldKeyChange,
-): Pick<Execution, "worker"> | Execution | undefined {
+): Pick<JobExecution, "worker"> | JobExecution | undefined {
   const { worker: sender, atNs } = change;
   if (sender === undefined) return undefined;
   const candidates = [
     ...acquiresDuring(round.index)({ startNs: atNs, endNs: atNs }).map(({ execution }) => execution),
     ...round.holdsNamed(hold.key).flatMap(({ execution, startNs }) => (startNs <= atNs ? [execution] : [])),
   ].filter((execution) => execution.worker === sender && execution.key === hold.key && execution !== hold.execution);
-  const isReleasing = ({ releases }: Execution) =>
+  const isReleasing = ({ releases }: JobExecution) =>
     releases.some(({ invoke, end }) => invoke && invoke.atNs <= atNs && (end?.atNs ?? atNs) + round.errorNs >= atNs);
   const releasing = candidates.find(isReleasing);
   if (sender !== hold.execution.worker) return releasing ?? candidates.at(-1) ?? { worker: sender };
   // An earlier job's leftover renewal timer is recognized by the token that it writes.
-  const hasValue = ({ value }: KeyEntry) => value !== entry.value && change.event.detail.args.includes(value);
+  const hasValue = ({ value }: KeyLifetime) => value !== entry.value && change.event.detail.args.includes(value);
   if (verb === "replaced" && entry.type === "string" && !change.isChecked)
     return round
       .holdsNamed(hold.key)
@@ -137,12 +137,12 @@ function isTheft(round: LockRound, { hold, entry, change, verb }: HeldKeyChange)
   const siblings = round
     .entriesOf(hold)
     .filter(({ node, physicalKey }) => node === entry.node && physicalKey === entry.physicalKey);
-  const isLast = (other: KeyEntry) =>
+  const isLast = (other: KeyLifetime) =>
     other.endNs < entry.endNs || (other.endNs === entry.endNs && siblings.indexOf(other) >= siblings.indexOf(entry));
   return siblings.every(isLast);
 }
 
-function theft(round: LockRound, touch: HeldKeyChange, thief: Pick<Execution, "worker"> | Execution): Anomaly {
+function theft(round: LockRound, touch: HeldKeyChange, thief: Pick<JobExecution, "worker"> | JobExecution): Anomaly {
   const { hold, entry, change, verb } = touch;
   const { execution, key } = hold;
   const isOtherJob = thief.worker === execution.worker && "id" in thief;
@@ -169,7 +169,7 @@ function theft(round: LockRound, touch: HeldKeyChange, thief: Pick<Execution, "w
     message: () =>
       `${who} ${verb === "replaced" ? "overwrote" : verb} ${whose}'s key for ${key} on node ${entry.node}, with ${formatCommand(change.event)}.`,
     diagnosis: () => diagnose(round, touch, { read: read(), ownKey }),
-    notes: (): EventNote[] => [
+    notes: (): AnnotatedEvent[] => [
       [ownKey?.written.event, `the key of worker ${thief.worker}`],
       [
         read(),
@@ -187,7 +187,7 @@ function theft(round: LockRound, touch: HeldKeyChange, thief: Pick<Execution, "w
 function separateRead(round: LockRound, { hold, entry, change }: HeldKeyChange): CommandEvent | undefined {
   const own = round
     .commandsOn(hold.key, { startNs: 0, endNs: change.atNs })
-    .filter(isRequest)
+    .filter(isDirectClientCommand)
     .filter(
       ({ detail }) =>
         detail.worker === change.worker && detail.node === entry.node && detail.physicalKey === entry.physicalKey,
@@ -203,7 +203,7 @@ function separateRead(round: LockRound, { hold, entry, change }: HeldKeyChange):
 function diagnose(
   round: LockRound,
   { entry, change, verb }: HeldKeyChange,
-  { read, ownKey }: { read: CommandEvent | undefined; ownKey: KeyEntry | undefined },
+  { read, ownKey }: { read: CommandEvent | undefined; ownKey: KeyLifetime | undefined },
 ): Diagnosis | undefined {
   const { command, client } = change.event.detail;
   const act = { deleted: "delete", extended: "extend", replaced: "write" }[verb];
@@ -233,7 +233,9 @@ function diagnose(
         : `Compare the token and ${act} the key in one Lua script.`;
     return provenCause(`${command} does not check who owns the key.`, fix);
   }
-  const token = [entry.value, entry.member].find((text) => text !== "" && wordsOf(change.event.detail).includes(text));
+  const token = [entry.value, entry.member].find(
+    (text) => text !== "" && listNonKeyArguments(change.event.detail).includes(text),
+  );
   if (token === undefined) return undefined;
   if (ownKey && [ownKey.value, ownKey.member].includes(token))
     return provenCause(
@@ -248,12 +250,16 @@ function diagnose(
 }
 
 /** True if an acquire sent the command, after it had written the key without a TTL. */
-function isSecondStep(round: LockRound, entry: KeyEntry, { atNs, worker: sender, event }: EntryChange): boolean {
+function isSecondStep(
+  round: LockRound,
+  entry: KeyLifetime,
+  { atNs, worker: sender, event }: AppliedKeyChange,
+): boolean {
   const lackTtl = round
     .entriesNamed(lockNameOf(entry))
     .filter(({ written }) => written.worker === sender && written.ttlMs === null && written.atNs <= atNs);
   return (
-    isRequest(event) &&
+    isDirectClientCommand(event) &&
     acquiresDuring(round.index)({ startNs: atNs, endNs: atNs }).some(
       ({ execution, startNs }) => execution.worker === sender && lackTtl.some((own) => own.startNs >= startNs),
     )
@@ -284,7 +290,7 @@ function tokensUsedAgain(round: LockRound): Anomaly[] {
   const tokens = round.holds.flatMap((hold) => {
     const { token } = hold.acquire.end;
     // Check that the value is still the one that acquire wrote, because a release may overwrite the token with a marker.
-    const isToken = ({ type, end, value, written }: KeyEntry) =>
+    const isToken = ({ type, end, value, written }: KeyLifetime) =>
       type === "string" && end?.by?.isChecked && written.event.detail.args.includes(value);
     const key = round.keysOf(hold).find(isToken);
     return [

@@ -2,39 +2,44 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds, withArticle } from "../../core/words.ts";
 import {
-  brokenAssumptionsBetween,
   faultCompletedAtNs,
   faultWindows,
-  interruptedNs,
-  intersects,
-  type Span,
+  listDataLossOrClockFaults,
+  overlapsInterval,
+  type TimeSpan,
+  workerOutageNs,
 } from "../../history/fault-windows.ts";
 import {
-  type Execution,
   type FailedAcquire,
-  isPlainRefusal,
-  isUnsuccessful,
+  isRefusedAsHeld,
+  isUnsuccessfulAcquire,
+  type JobExecution,
   type RecordedCall,
 } from "../../history/round-index.ts";
-import { type CommandEvent, isCommand, isRequest, wordsOf } from "../../history/trace-events.ts";
+import {
+  type CommandEvent,
+  isCommandEvent,
+  isDirectClientCommand,
+  listNonKeyArguments,
+} from "../../history/trace-events.ts";
 import { sum } from "../../statistics/sums.ts";
 import {
+  type AnnotatedEvent,
   type Anomaly,
-  type Checker,
-  type EventNote,
+  explainNoJobArrived,
   formatCommand,
+  type LockPropertyChecker,
   provenCause,
-  whyNoJob,
   workerName,
 } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
-import { countHandOvers, describeUnservedKeys, requiresHandOver } from "./hand-overs.ts";
+import { countLockHandovers, describeStarvedKeys, requiresLockHandover } from "./hand-overs.ts";
 import { detectHang } from "./hang.ts";
-import type { Hold } from "./holds.ts";
-import { wedgedWorkers } from "./idle-workers.ts";
+import type { LockHold } from "./holds.ts";
+import { findStuckWorkers } from "./idle-workers.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
-import { deadlocks, TAKE_KEYS_TOGETHER } from "./several-keys.ts";
-import { isLockedByAttempt, type LockedPeriod, lockedPeriodsOf } from "./taken-times.ts";
+import { findDeadlocks, MULTI_KEY_LOCK_ADVICE } from "./several-keys.ts";
+import { isBlockedByOwnKey, type LockedPeriod, lockedPeriodsOf } from "./taken-times.ts";
 import { acquiresDuring } from "./trace.ts";
 
 const LEFTOVERS = [
@@ -45,7 +50,7 @@ const LEFTOVERS = [
   "liveness: left by a refusal",
 ];
 
-export const progress: Checker = {
+export const progressChecker: LockPropertyChecker = {
   property: "progress",
   classes: {
     "liveness: no grant": {
@@ -63,7 +68,7 @@ export const progress: Checker = {
     "liveness: deadlock": {
       title: "Two workers each took one key of a lock, and waited until the other's key expired",
       why: "The lock takes its keys in no fixed order, and keeps one while it waits for another, which is a deadlock.",
-      fix: TAKE_KEYS_TOGETHER,
+      fix: MULTI_KEY_LOCK_ADVICE,
     },
     "hygiene: one key for two names": {
       title: "Two different lock names map to the same Redis key",
@@ -134,35 +139,35 @@ export const progress: Checker = {
       suspicion: true,
     },
   },
-  claim: (rounds) => (rounds.some(requiresHandOver) ? "lock: progress" : "lock: progress without rivals"),
+  claim: (rounds) => (rounds.some(requiresLockHandover) ? "lock: progress" : "lock: progress without rivals"),
   tested: (round) => ({
     calls: sum([...round.index.executions.values()], (execution) => callsOf(execution).length),
     grants: round.holds.length,
-    "grants after a refusal": countHandOvers(round),
+    "grants after a refusal": countLockHandovers(round),
   }),
-  whyNotTested: whyNoJob,
-  doubts: describeUnservedKeys,
+  whyNotTested: explainNoJobArrived,
+  doubts: describeStarvedKeys,
   cases: (round) => [
     ...refusals(round),
     ...sharedKeys(round),
-    ...deadlocks(round),
+    ...findDeadlocks(round),
     ...[...round.index.executions.values()].flatMap((execution) =>
       callsOf(execution).flatMap(
         (call) => detectHang(round, execution, call) ?? forgottenScript(round, execution, call) ?? [],
       ),
     ),
-    ...wedgedWorkers(round),
+    ...findStuckWorkers(round),
     ...round.holds.flatMap((hold) => wrongAnswer(round, hold) ?? []),
   ],
 };
 
-const callsOf = (execution: Execution): RecordedCall[] => [
+const callsOf = (execution: JobExecution): RecordedCall[] => [
   ...execution.acquires,
   ...execution.extends,
   ...execution.releases,
 ];
 
-const spanOf = ({ invoke, end }: FailedAcquire): Span => ({ startNs: invoke.atNs, endNs: end.atNs + 1 });
+const spanOf = ({ invoke, end }: FailedAcquire): TimeSpan => ({ startNs: invoke.atNs, endNs: end.atNs + 1 });
 
 /** The calls of acquire that did not get the lock, for jobs that were not done yet. */
 function unsuccessful({ index }: LockRound): FailedAcquire[] {
@@ -171,7 +176,7 @@ function unsuccessful({ index }: LockRound): FailedAcquire[] {
     .flatMap((execution) =>
       execution.acquires.flatMap((acquire): FailedAcquire[] => {
         const { invoke, end } = acquire;
-        if (!invoke || !end || !isUnsuccessful(acquire)) return [];
+        if (!invoke || !end || !isUnsuccessfulAcquire(acquire)) return [];
         return effects.get(execution.job ?? "")?.some(({ endNs }) => endNs <= end.atNs)
           ? []
           : [{ execution, invoke, end }];
@@ -196,7 +201,7 @@ function refusals(round: LockRound): Anomaly[] {
     return stretches.flatMap((stretch): Anomaly[] => {
       const [first, last] = [stretch[0]!, stretch.at(-1)!];
       const span = { startNs: first.invoke.atNs, endNs: last.end.atNs };
-      if (span.endNs - span.startNs - interruptedNs(index, span, last.execution.worker) > allowedNs)
+      if (span.endNs - span.startNs - workerOutageNs(index, span, last.execution.worker) > allowedNs)
         return [noGrant(round, stretch, span)];
       const isAlone = (attempt: FailedAcquire) =>
         acquiresDuring(index)(spanOf(attempt)).every(
@@ -205,7 +210,7 @@ function refusals(round: LockRound): Anomaly[] {
       const alone =
         isQuorum || !capabilities.decides
           ? undefined
-          : stretch.find((attempt) => isPlainRefusal(attempt) && isAlone(attempt) && !isInLastMs(round, attempt));
+          : stretch.find((attempt) => isRefusedAsHeld(attempt) && isAlone(attempt) && !isInLastMs(round, attempt));
       return alone ? [refusedWhileFree(alone)] : [];
     });
   });
@@ -237,7 +242,7 @@ function findFreeSince(
       beforeCallNs = Math.max(beforeCallNs, taken[begun]!.endNs);
     let latestNs = beforeCallNs;
     for (let at = begun; at < taken.length && taken[at]!.startNs < attempt.end.atNs; at += 1)
-      if (!(isQuorum && isLockedByAttempt(taken[at]!, attempt))) latestNs = Math.max(latestNs, taken[at]!.endNs);
+      if (!(isQuorum && isBlockedByOwnKey(taken[at]!, attempt))) latestNs = Math.max(latestNs, taken[at]!.endNs);
     freeSince.set(attempt, latestNs);
   }
   return freeSince;
@@ -253,7 +258,7 @@ function isExcused(round: LockRound, attempt: FailedAcquire): boolean {
   const span = spanOf(attempt);
   const isHit =
     capabilities.nodes > 1
-      ? interruptedNs(index, span, execution.worker) > 0
+      ? workerOutageNs(index, span, execution.worker) > 0
       : round.faultsDuring(span, execution.worker).some(({ effects }) => !effects.clock);
   if (isHit) return true;
   if (capabilities.tellsLoss || !round.isFollowed || attempt.end.outcome !== "refused") return false;
@@ -271,7 +276,7 @@ const refusedWhileFree = ({ execution, invoke, end }: FailedAcquire): Anomaly =>
   ],
 });
 
-function noGrant(round: LockRound, attempts: readonly FailedAcquire[], { startNs, endNs }: Span): Anomaly {
+function noGrant(round: LockRound, attempts: readonly FailedAcquire[], { startNs, endNs }: TimeSpan): Anomaly {
   const [first, last] = [attempts[0]!, attempts.at(-1)!];
   const { key: name = "" } = first.execution;
   const before = round.holdsNamed(name).findLast((hold) => hold.startNs < startNs);
@@ -319,8 +324,8 @@ function sharedKeys(round: LockRound): Anomaly[] {
     if (!same || (round.plan.trace && (round.holds.length === 0 || round.trace.length === 0))) continue;
     // Two lock names may safely share a Redis key if it is a hash or sorted set with one member per name.
     const hasName = ({ detail }: CommandEvent) =>
-      detail.physicalKey === same.key && wordsOf(detail).some((word) => round.holdsNamed(word).length > 0);
-    if (round.trace.filter(isCommand).some(hasName)) break;
+      detail.physicalKey === same.key && listNonKeyArguments(detail).some((word) => round.holdsNamed(word).length > 0);
+    if (round.trace.filter(isCommandEvent).some(hasName)) break;
     const message = () =>
       `The lock's redisKeys() returns the same Redis key for the names ${same.names.map(quoted).join(" and ")}: ${quoted(same.key)}.`;
     return [{ ...found, executions: [], message, notes: () => [[ready, "Holdfast calls the lock's redisKeys()"]] }];
@@ -342,7 +347,7 @@ function sharedKeys(round: LockRound): Anomaly[] {
     if (!tried || round.faultsDuring({ startNs: 0, endNs: end.atNs }).length > 0) return [];
     const message = () =>
       `${workerName(execution)} was refused ${quoted(execution.key!)} while ${quoted(lockNameOf(blocking))} was held. Both lock names map to the Redis key ${quoted(blocking.physicalKey)}.`;
-    const notes = (): EventNote[] => [
+    const notes = (): AnnotatedEvent[] => [
       [blocking.written.event, "the key of the other lock"],
       [invoke, "a worker asks for this lock"],
       [tried, "the same key"],
@@ -353,7 +358,11 @@ function sharedKeys(round: LockRound): Anomaly[] {
 }
 
 /** A call that failed because it relied on a script that the server did not have any more. */
-function forgottenScript(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Anomaly | undefined {
+function forgottenScript(
+  round: LockRound,
+  execution: JobExecution,
+  { invoke, end }: RecordedCall,
+): Anomaly | undefined {
   if (!end?.error?.includes("NOSCRIPT")) return undefined;
   // Do not report NOSCRIPT if Redis lost its script cache during or just before the call, because the lock may have reloaded the
   // script a moment earlier.
@@ -380,7 +389,7 @@ function forgottenScript(round: LockRound, execution: Execution, { invoke, end }
  * Detects a release whose result contradicts what happened to its Redis key, such as success after the key had expired. The server's
  * command order is the ground truth.
  */
-function wrongAnswer(round: LockRound, hold: Hold): Anomaly | undefined {
+function wrongAnswer(round: LockRound, hold: LockHold): Anomaly | undefined {
   const { execution, acquire } = hold;
   const { invoke, end } = execution.releases[0] ?? {};
   if (!invoke || !end || !round.capabilities.tellsLoss) return undefined;
@@ -397,7 +406,7 @@ function wrongAnswer(round: LockRound, hold: Hold): Anomaly | undefined {
       [end, `the answer: ${end.outcome}`],
     ],
   });
-  const [fault] = brokenAssumptionsBetween(round.index, acquire.invoke?.atNs ?? hold.startNs, end.atNs);
+  const [fault] = listDataLossOrClockFaults(round.index, acquire.invoke?.atNs ?? hold.startNs, end.atNs);
   if (fault) {
     const isLost = end.outcome === "not-owner" && round.promiseOf(hold, end.atNs).endNs > end.atNs;
     return isLost
@@ -407,11 +416,14 @@ function wrongAnswer(round: LockRound, hold: Hold): Anomaly | undefined {
   if (!key?.end || key.end.how === "unknown" || round.capabilities.nodes > 1 || key.type !== "string") return undefined;
   const { how, by, event } = key.end;
   const isDeletedByIt =
-    by?.worker === execution.worker && intersects(key, invoke.atNs, end.atNs) && key.endNs <= end.atNs + round.errorNs;
+    by?.worker === execution.worker &&
+    overlapsInterval(key, invoke.atNs, end.atNs) &&
+    key.endNs <= end.atNs + round.errorNs;
   const hasAnother = round
     .entriesNamed(hold.key)
     .some(
-      (entry) => entry !== key && entry.written.worker === execution.worker && intersects(entry, invoke.atNs, end.atNs),
+      (entry) =>
+        entry !== key && entry.written.worker === execution.worker && overlapsInterval(entry, invoke.atNs, end.atNs),
     );
   if (end.phase === "ok" && key.endNs < invoke.atNs - round.errorNs && !hasAnother)
     return found("released without holding", `Its key had been ${how} before`, event, `its key is ${how}`);
@@ -424,7 +436,7 @@ function wrongAnswer(round: LockRound, hold: Hold): Anomaly | undefined {
   // A release that is resent after a lost reply may answer "not-owner", because its first attempt already deleted the key.
   const requests = round
     .commandsOn(hold.key, { startNs: invoke.atNs, endNs: end.atNs + round.errorNs })
-    .filter((one) => isRequest(one) && one.detail.worker === execution.worker);
+    .filter((one) => isDirectClientCommand(one) && one.detail.worker === execution.worker);
   if (end.outcome === "not-owner" && new Set(requests.map(({ detail }) => detail.client)).size > 1) return undefined;
   const kind = end.outcome === "not-owner" ? "owner told it is not" : "failed release freed the key";
   return found(kind, `${formatCommand(by.event)} had deleted its key during this call`, event, "this deletes the key");

@@ -1,15 +1,15 @@
 import type { Diagnosis } from "../../contracts/check.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import type { EntryChange, KeyEntry } from "../../history/keys.ts";
-import type { Execution } from "../../history/round-index.ts";
-import { type CommandEvent, isRequest } from "../../history/trace-events.ts";
+import type { AppliedKeyChange, KeyLifetime } from "../../history/keys.ts";
+import type { JobExecution } from "../../history/round-index.ts";
+import { type CommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
 import { provenCause } from "./checker.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
 import { acquiresDuring } from "./trace.ts";
 
 /** An acquire that found the key free, and wrote it without a condition after another job had taken it. */
 export interface RacedAcquire {
-  execution: Execution;
+  execution: JobExecution;
   read: CommandEvent;
 }
 
@@ -17,11 +17,15 @@ export interface RacedAcquire {
  * Finds the acquire that overwrote this entry in a check-then-set race. Values are ignored, because both acquires may write the same
  * one.
  */
-export function findRacedAcquire(round: LockRound, entry: KeyEntry, change: EntryChange): RacedAcquire | undefined {
+export function findRacedAcquire(
+  round: LockRound,
+  entry: KeyLifetime,
+  change: AppliedKeyChange,
+): RacedAcquire | undefined {
   const { event, atNs, worker, isChecked } = change;
-  if (isChecked || !isRequest(event) || keyChangeOf(event.detail).kind !== "write") return undefined;
+  if (isChecked || !isDirectClientCommand(event) || keyChangeOf(event.detail).kind !== "write") return undefined;
   const name = lockNameOf(entry);
-  const isOnKey = ({ node, physicalKey }: Pick<KeyEntry, "node" | "physicalKey">) =>
+  const isOnKey = ({ node, physicalKey }: Pick<KeyLifetime, "node" | "physicalKey">) =>
     node === entry.node && physicalKey === entry.physicalKey;
   const wasFree = (readNs: number) =>
     readNs <= entry.startNs &&
@@ -33,7 +37,7 @@ export function findRacedAcquire(round: LockRound, entry: KeyEntry, change: Entr
       .commandsOn(name, { startNs, endNs: atNs })
       .findLast(
         (one) =>
-          isRequest(one) &&
+          isDirectClientCommand(one) &&
           one.detail.worker === worker &&
           isOnKey(one.detail) &&
           keyChangeOf(one.detail).kind === "read",
@@ -43,7 +47,7 @@ export function findRacedAcquire(round: LockRound, entry: KeyEntry, change: Entr
   return undefined;
 }
 
-export function diagnoseRace({ read }: RacedAcquire, { event: { detail } }: EntryChange): Diagnosis {
+export function diagnoseRace({ read }: RacedAcquire, { event: { detail } }: AppliedKeyChange): Diagnosis {
   const lacks = detail.command === "SET" ? "The SET lacks NX" : `${detail.command} writes without a condition`;
   return provenCause(
     `${lacks}. The lock found the key free with ${read.detail.command}, and another job took it before the ${detail.command}.`,

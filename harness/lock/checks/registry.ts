@@ -1,30 +1,30 @@
 import type { Check, Finding, FindingClass } from "../../contracts/check.ts";
 import { findingTag } from "../../results/causes.ts";
-import type { Checker } from "./checker.ts";
-import { mutualExclusion } from "./exclusion.ts";
-import { fencing } from "./fencing.ts";
-import { jobs } from "./jobs.ts";
-import { noCrash } from "./no-crash.ts";
-import { ownership } from "./ownership.ts";
-import { progress } from "./progress.ts";
-import { release } from "./release.ts";
-import { renewal } from "./renewal.ts";
-import { validGrant } from "./valid-grant.ts";
+import type { LockPropertyChecker } from "./checker.ts";
+import { mutualExclusionChecker } from "./exclusion.ts";
+import { fencingChecker } from "./fencing.ts";
+import { jobsChecker } from "./jobs.ts";
+import { noCrashChecker } from "./no-crash.ts";
+import { ownershipChecker } from "./ownership.ts";
+import { progressChecker } from "./progress.ts";
+import { releaseChecker } from "./release.ts";
+import { renewalChecker } from "./renewal.ts";
+import { validGrantChecker } from "./valid-grant.ts";
 
 /** One checker for each property of a lock, in the order in which they are shown. */
-export const checkers: readonly Checker[] = [
-  mutualExclusion,
-  ownership,
-  validGrant,
-  renewal,
-  release,
-  progress,
-  fencing,
-  jobs,
-  noCrash,
+export const lockCheckers: readonly LockPropertyChecker[] = [
+  mutualExclusionChecker,
+  ownershipChecker,
+  validGrantChecker,
+  renewalChecker,
+  releaseChecker,
+  progressChecker,
+  fencingChecker,
+  jobsChecker,
+  noCrashChecker,
 ];
 
-const classes = new Map(checkers.flatMap((checker) => Object.entries(checker.classes)));
+const classes = new Map(lockCheckers.flatMap((checker) => Object.entries(checker.classes)));
 
 /**
  * Looks up the title, explanation and fix for a kind of finding. Undefined if it comes from another Holdfast version or from a

@@ -1,27 +1,33 @@
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
-import { coveredNs, faultWindows, makesServerUnreachable, reachesNode } from "../../history/fault-windows.ts";
-import { type EntryChange, type KeyEntry, lastChangeOf } from "../../history/keys.ts";
-import { isRequest, wordsOf } from "../../history/trace-events.ts";
+import { faultAffectsNode, faultWindows, makesServerUnreachable, totalOverlapNs } from "../../history/fault-windows.ts";
+import { type AppliedKeyChange, findLastKeyChange, type KeyLifetime } from "../../history/keys.ts";
+import { isDirectClientCommand, listNonKeyArguments } from "../../history/trace-events.ts";
 import {
+  type AnnotatedEvent,
   type Anomaly,
-  type Checker,
-  countTracedHolds,
-  durationOfMs,
-  type EventNote,
+  countTracedAcquisitions,
+  explainUntracedKeys,
   formatCommand,
+  formatMilliseconds,
+  type LockPropertyChecker,
   likelyCause,
   provenCause,
-  whyNoKeys,
   workerName,
 } from "./checker.ts";
-import type { Hold } from "./holds.ts";
+import type { LockHold } from "./holds.ts";
 import { detectKeyLeftByAcquire } from "./left-by-acquire.ts";
 import { LONG_LEASE_FACTOR, type LockRound, lockNameOf } from "./round.ts";
 import { type AcquireSpan, acquiresDuring } from "./trace.ts";
-import { blockedAcquireNotes, expiryGraceNs, findBlockedAcquire, isReleaseMarker, unheldSpan } from "./unheld-keys.ts";
+import {
+  annotateBlockedAcquire,
+  expiryGraceNs,
+  findBlockedAcquire,
+  findOrphanedKeyPeriod,
+  isKeyKeptByRelease,
+} from "./unheld-keys.ts";
 import { hasRelativeTtl } from "./valid-grant.ts";
 
-export const release: Checker = {
+export const releaseChecker: LockPropertyChecker = {
   property: "release",
   classes: {
     "orphan lock: no TTL": {
@@ -90,8 +96,8 @@ export const release: Checker = {
     },
   },
   claim: "lock: keys",
-  tested: countTracedHolds,
-  whyNotTested: whyNoKeys,
+  tested: countTracedAcquisitions,
+  whyNotTested: explainUntracedKeys,
   cases: (round) => [
     ...blockingEntries(round).flatMap(
       (entry) =>
@@ -110,12 +116,12 @@ export const release: Checker = {
  * The Redis entries that can block an acquire: holders' keys, and similar keys from unsuccessful acquires. Other keys may be mere
  * metadata.
  */
-function blockingEntries(round: LockRound): KeyEntry[] {
+function blockingEntries(round: LockRound): KeyLifetime[] {
   const ofHolds = round.holds.flatMap((hold) => round.keysOf(hold));
-  const shapeOf = (entry: KeyEntry) =>
+  const shapeOf = (entry: KeyLifetime) =>
     `${entry.physicalKey.replace(lockNameOf(entry), "")} ${entry.written.event.detail.command}`;
   const shapes = new Set(ofHolds.map(shapeOf));
-  const isLikeHolds = (entry: KeyEntry) =>
+  const isLikeHolds = (entry: KeyLifetime) =>
     (entry.type !== "set" || (shapes.size === 0 && entry.written.event.detail.command === "SADD")) &&
     entry.written.isChecked &&
     (shapes.size === 0 || shapes.has(shapeOf(entry)));
@@ -123,33 +129,36 @@ function blockingEntries(round: LockRound): KeyEntry[] {
 }
 
 /** The longest time for which a server had a key that nobody held, ns. */
-export const longestOrphanNs = (round: LockRound): number =>
+export const longestOrphanedKeyNs = (round: LockRound): number =>
   blockingEntries(round).reduce((longest, entry) => {
-    const { startNs, endNs } = unheldSpan(round, entry);
+    const { startNs, endNs } = findOrphanedKeyPeriod(round, entry);
     return Math.max(longest, endNs - startNs);
   }, 0);
 
 /** Detects a key that stayed in Redis for more than one lease after its holder was gone. */
-function orphan(round: LockRound, entry: KeyEntry): Anomaly | undefined {
+function orphan(round: LockRound, entry: KeyLifetime): Anomaly | undefined {
   const name = lockNameOf(entry);
   const hold = round.holderOf(entry);
-  const unheld = unheldSpan(round, entry);
+  const unheld = findOrphanedKeyPeriod(round, entry);
   const leaseNs = round.ttlMs * 1e6;
-  if (unheld.endNs - unheld.startNs <= leaseNs + expiryGraceNs(round) || isReleaseMarker(round, entry))
+  if (unheld.endNs - unheld.startNs <= leaseNs + expiryGraceNs(round) || isKeyKeptByRelease(round, entry))
     return undefined;
   const isStall = (fault: ReturnType<typeof faultWindows>[number]) =>
-    (makesServerUnreachable(fault) && reachesNode(fault, entry.node)) ||
+    (makesServerUnreachable(fault) && faultAffectsNode(fault, entry.node)) ||
     (fault.effects.link !== undefined && !fault.effects.hitsOneCommand) ||
     fault.effects.worker === "stopped" ||
     fault.effects.worker === "blocked";
   const overdue = {
     startNs:
-      unheld.startNs + leaseNs + expiryGraceNs(round) + coveredNs(unheld, faultWindows(round.index).filter(isStall)),
+      unheld.startNs +
+      leaseNs +
+      expiryGraceNs(round) +
+      totalOverlapNs(unheld, faultWindows(round.index).filter(isStall)),
     endNs: unheld.endNs,
   };
   if (overdue.endNs <= overdue.startNs) return undefined;
   const blocked = findBlockedAcquire(round, name, overdue);
-  const last = lastChangeOf(entry);
+  const last = findLastKeyChange(entry);
   const stood = `On node ${entry.node}, the key for ${name} remained for ${formatNanoseconds(unheld.endNs - unheld.startNs)} although nobody held the lock`;
   const renewals = entry.changes.filter(
     (change) => change.setsTtl && change.atNs > unheld.startNs && change.worker === entry.written.worker,
@@ -159,7 +168,7 @@ function orphan(round: LockRound, entry: KeyEntry): Anomaly | undefined {
     executions: [hold, blocked].flatMap((one) => one?.execution ?? []),
     weight: unheld.endNs - unheld.startNs,
     blockedNs: unheld.endNs - unheld.startNs,
-    notes: (): EventNote[] => [
+    notes: (): AnnotatedEvent[] => [
       [entry.written.event, "the key is written"],
       [hold?.endEvent, `${hold && workerName(hold.execution)} ends its hold (${hold?.endedBy})`],
       [hold?.execution.releases.at(-1)?.end, "the key stays"],
@@ -167,7 +176,7 @@ function orphan(round: LockRound, entry: KeyEntry): Anomaly | undefined {
         last === entry.written ? undefined : last.event,
         last.ttlMs === null ? "this leaves the key without a TTL" : "this is the last command that sets the key's TTL",
       ],
-      ...blockedAcquireNotes(blocked),
+      ...annotateBlockedAcquire(blocked),
     ],
   };
   if (last.ttlMs === null) {
@@ -186,7 +195,7 @@ function orphan(round: LockRound, entry: KeyEntry): Anomaly | undefined {
       message: () => `${stood}. It has no TTL after ${formatCommand(last.event)}.`,
     };
   }
-  const message = () => `${stood}. Its lease is ${durationOfMs(round.ttlMs)}.`;
+  const message = () => `${stood}. Its lease is ${formatMilliseconds(round.ttlMs)}.`;
   const isRenewed =
     hold &&
     renewals.length > 1 &&
@@ -199,27 +208,27 @@ function orphan(round: LockRound, entry: KeyEntry): Anomaly | undefined {
 }
 
 /** True if the change may come from the same worker's later acquire, which reenters the lock with the same value. */
-const mayHaveAsked = (round: LockRound, entry: KeyEntry, { atNs, worker: sender }: EntryChange): boolean =>
+const mayHaveAsked = (round: LockRound, entry: KeyLifetime, { atNs, worker: sender }: AppliedKeyChange): boolean =>
   acquiresDuring(round.index)({ startNs: atNs - round.errorNs, endNs: atNs }).some(
     ({ name, execution }) => name === lockNameOf(entry) && execution.worker === sender,
   );
 
 /** Detects a release that left its key in Redis until expiry, although no fault was active. */
-function leftByRelease(round: LockRound, entry: KeyEntry): Anomaly | undefined {
+function leftByRelease(round: LockRound, entry: KeyLifetime): Anomaly | undefined {
   const hold = round.holderOf(entry);
   const { invoke, end } = hold?.execution.releases[0] ?? {};
   if (!hold || !invoke || !end || entry.end?.how !== "expired" || entry !== round.decidingKeyOf(hold)) return undefined;
-  const left = { startNs: unheldSpan(round, entry).startNs, endNs: entry.endNs };
+  const left = { startNs: findOrphanedKeyPeriod(round, entry).startNs, endNs: entry.endNs };
   const isLong = left.endNs - Math.max(left.startNs, end.atNs) > Math.min(round.ttlMs * 1e6, 2e9) / 2;
   const isDisturbed = () =>
     faultWindows(round.index).some((fault) => fault.startNs <= entry.endNs && fault.endNs >= hold.startNs);
-  if (!isLong || end.error !== undefined || isDisturbed() || isReleaseMarker(round, entry)) return undefined;
+  if (!isLong || end.error !== undefined || isDisturbed() || isKeyKeptByRelease(round, entry)) return undefined;
   const blocked = findBlockedAcquire(round, hold.key, { ...left, startNs: Math.max(left.startNs, end.atNs) });
   const sent = round
     .commandsOn(hold.key, { startNs: invoke.atNs, endNs: entry.endNs })
     .find(
       (event) =>
-        isRequest(event) &&
+        isDirectClientCommand(event) &&
         event.detail.worker === hold.execution.worker &&
         round.timeOf(event) <= end.atNs + round.errorNs,
     );
@@ -255,23 +264,25 @@ function leftByRelease(round: LockRound, entry: KeyEntry): Anomaly | undefined {
       [entry.written.event, "the key is written"],
       [threw, "the job throws"],
       [end, "the release returns, and the key stays"],
-      ...blockedAcquireNotes(blocked),
+      ...annotateBlockedAcquire(blocked),
     ],
   };
 }
 
 /** Detects a key that its former holder recreated after the release had reached the server, and that stayed until it expired. */
-function writtenAgain(round: LockRound, entry: KeyEntry): Anomaly | undefined {
+function writtenAgain(round: LockRound, entry: KeyLifetime): Anomaly | undefined {
   const { written, node, value, startNs } = entry;
   if (round.holderOf(entry) || entry.end?.how !== "expired" || entry.type !== "string") return undefined;
-  const isOwn = ({ execution }: Hold | AcquireSpan) => execution.worker === written.worker;
+  const isOwn = ({ execution }: LockHold | AcquireSpan) => execution.worker === written.worker;
   const hold = round
     .holdsNamed(lockNameOf(entry))
     .findLast((one) => isOwn(one) && one.endNs < startNs && round.keysOf(one).some((key) => key.value === value));
   if (hold?.endedBy !== "release") return undefined;
   const since = { startNs: hold.endNs, endNs: startNs };
-  const sent = round.commandsOn(hold.key, since).filter((event) => isRequest(event) && event.detail.node === node);
-  const before = sent.find((event) => event !== written.event && wordsOf(event.detail).includes(value));
+  const sent = round
+    .commandsOn(hold.key, since)
+    .filter((event) => isDirectClientCommand(event) && event.detail.node === node);
+  const before = sent.find((event) => event !== written.event && listNonKeyArguments(event.detail).includes(value));
   if (!before || acquiresDuring(round.index)(since).some(isOwn) || written.event.detail.client === "lua")
     return undefined;
   return {
@@ -301,7 +312,7 @@ const MISTAKEN_UNIT = 1_000;
  * Detects an overlong lease by comparing a holder's TTLs with the requested TTL and with each other. A lock that chooses its own TTL
  * is reported only for confusing time units.
  */
-function longLease(round: LockRound, hold: Hold): [Anomaly] | undefined {
+function longLease(round: LockRound, hold: LockHold): [Anomaly] | undefined {
   const key = round.decidingKeyOf(hold);
   if (!key) return undefined;
   const given = [key.written, ...key.changes].filter(
@@ -321,30 +332,32 @@ function longLease(round: LockRound, hold: Hold): [Anomaly] | undefined {
       atNs: given[at]!.atNs,
       executions: [hold.execution],
       message: () =>
-        `${formatCommand(given[at]!.event)} gave ${hold.key} a lease of ${durationOfMs(ttls[at]!)} on node ${key.node}. ${what}.`,
+        `${formatCommand(given[at]!.event)} gave ${hold.key} a lease of ${formatMilliseconds(ttls[at]!)} on node ${key.node}. ${what}.`,
       notes: () => [
-        [hold.acquire.invoke, `${workerName(hold.execution)} asks for ${durationOfMs(askedMs)}`],
-        [given[at]!.event, `the key is given ${durationOfMs(ttls[at]!)}`],
+        [hold.acquire.invoke, `${workerName(hold.execution)} asks for ${formatMilliseconds(askedMs)}`],
+        [given[at]!.event, `the key is given ${formatMilliseconds(ttls[at]!)}`],
       ],
     },
   ];
   const [firstMs = 0] = ttls;
   if (isChosen ? firstMs === askedMs * MISTAKEN_UNIT : firstMs >= askedMs * LONG_LEASE_FACTOR)
-    return found("validity: long lease", 0, `The worker had asked for ${durationOfMs(askedMs)}`);
+    return found("validity: long lease", 0, `The worker had asked for ${formatMilliseconds(askedMs)}`);
   const wrong = ttls.indexOf(firstMs * MISTAKEN_UNIT);
-  if (wrong > 0) return found("renewal: wrong unit", wrong, `Its first lease was ${durationOfMs(firstMs)}`);
+  if (wrong > 0) return found("renewal: wrong unit", wrong, `Its first lease was ${formatMilliseconds(firstMs)}`);
   const grown = ttls.findIndex(
     (ttlMs, at) =>
       at >= 3 && ttlMs >= 2 * ttls[at - 3]! && [0, 1, 2].every((back) => ttls[at - back]! > ttls[at - back - 1]!),
   );
-  return grown < 0 ? undefined : found("renewal: growing lease", grown, `Its first lease was ${durationOfMs(firstMs)}`);
+  return grown < 0
+    ? undefined
+    : found("renewal: growing lease", grown, `Its first lease was ${formatMilliseconds(firstMs)}`);
 }
 
 /** A command that was on its way when release returned arrives within this time, ns. */
 const UNDER_WAY_NS = 50e6;
 
 /** Detects commands that a former holder sent for a key after releasing it, without a new acquire. */
-function commandsAfterRelease(round: LockRound, hold: Hold): [Anomaly] | undefined {
+function commandsAfterRelease(round: LockRound, hold: LockHold): [Anomaly] | undefined {
   const { key, execution } = hold;
   const returned = execution.releases.find(({ end }) => end?.phase === "ok")?.end;
   const deletedNs = round.decidingKeyOf(hold)?.end?.by?.atNs;
@@ -367,7 +380,7 @@ function commandsAfterRelease(round: LockRound, hold: Hold): [Anomaly] | undefin
   const endNs = Math.min(returned.atNs + round.ttlMs * 1e6, ...others.map((other) => other.startNs));
   const late = round
     .commandsOn(key, { startNs, endNs })
-    .find((event) => isRequest(event) && event.detail.worker === execution.worker);
+    .find((event) => isDirectClientCommand(event) && event.detail.worker === execution.worker);
   if (!late || round.faultsDuring({ startNs: hold.endNs, endNs: round.timeOf(late) }, execution.worker).length > 0)
     return undefined;
   return [

@@ -1,27 +1,27 @@
 import { formatNanoseconds } from "../../core/words.ts";
-import { faultWindows, intersects, workerPauseAt } from "../../history/fault-windows.ts";
-import { expiryNsOf, type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
+import { faultWindows, overlapsInterval, workerPauseAt } from "../../history/fault-windows.ts";
+import { expiryNsOf, findLastLeaseChange, type KeyLifetime } from "../../history/keys.ts";
 import { loopDelayMs } from "../../history/round-index.ts";
-import { isRequest } from "../../history/trace-events.ts";
+import { isDirectClientCommand } from "../../history/trace-events.ts";
 import {
+  type AnnotatedEvent,
   type Anomaly,
-  type Checker,
-  countTracedHolds,
-  durationOfMs,
-  type EventNote,
+  countTracedAcquisitions,
+  explainUntracedKeys,
   formatCommand,
+  formatMilliseconds,
+  type LockPropertyChecker,
   likelyCause,
   provenCause,
-  whyNoKeys,
   workerName,
 } from "./checker.ts";
 import { LOSS_SIGNAL_GRACE_NS, longestCpuWaitMs, signalsLostLock } from "./exclusion.ts";
 import { explainMissingRenewal, findFailedRenewal } from "./failed-renewal.ts";
-import type { Hold } from "./holds.ts";
+import type { LockHold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import { hasRelativeTtl } from "./valid-grant.ts";
 
-export const renewal: Checker = {
+export const renewalChecker: LockPropertyChecker = {
   property: "renewal",
   classes: {
     "renewal: ran out": {
@@ -96,8 +96,8 @@ export const renewal: Checker = {
     return { "long jobs": holds.filter(({ startNs, endNs }) => endNs - startNs > ttlMs * 1e6).length };
   },
   whyNotTested(round) {
-    const followed = countTracedHolds(round);
-    return typeof followed === "object" && followed.grants === 0 ? whyNoKeys(round) : undefined;
+    const followed = countTracedAcquisitions(round);
+    return typeof followed === "object" && followed.grants === 0 ? explainUntracedKeys(round) : undefined;
   },
   cases: (round) =>
     round.holds.flatMap((hold) =>
@@ -109,16 +109,16 @@ export const renewal: Checker = {
         shortened,
         extendedNothing,
         takenAgain,
-        flood,
+        detectCommandFlood,
         lostAfterRelease,
       ].flatMap((find) => find(round, hold) ?? []),
     ),
 };
 
 const anomalyOf = (
-  hold: Hold,
+  hold: LockHold,
   found: Pick<Anomaly, "tag" | "atNs" | "message"> & Partial<Anomaly>,
-  ...notes: EventNote[]
+  ...notes: AnnotatedEvent[]
 ): Anomaly => ({
   executions: [hold.execution],
   notes: () => [[hold.acquire.end, `${workerName(hold.execution)} is granted ${hold.key}`], ...notes],
@@ -129,14 +129,14 @@ const anomalyOf = (
 const DUE_PART = 0.75;
 
 /** Detects a self-renewing lock whose key expired during the job, or that gave up renewing. */
-function lostKey(round: LockRound, hold: Hold): Anomaly | undefined {
+function lostKey(round: LockRound, hold: LockHold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
   if (round.renewal !== "auto" || round.capabilities.lease !== "ttl" || !key) return undefined;
-  const last = lastLeaseOf(key, hold.endNs);
+  const last = findLastLeaseChange(key, hold.endNs);
   if (last.ttlMs === null || last.worker !== hold.execution.worker) return undefined;
   const ttlNs = last.ttlMs * 1e6;
   const who = workerName(hold.execution);
-  const notes: EventNote[] = [
+  const notes: AnnotatedEvent[] = [
     [last.event, `the key expires ${formatNanoseconds(ttlNs)} after this`],
     [key.end?.how === "expired" ? key.end.event : undefined, "it has expired"],
     [hold.endEvent, hold.endedBy === "lost" ? "the job is told that the lock is lost" : "the job ends"],
@@ -227,7 +227,7 @@ function lostKey(round: LockRound, hold: Hold): Anomaly | undefined {
 }
 
 /** Detects a key that expired after a single failed renewal. `lostKey` judges locks that can abort their job. */
-function afterError(round: LockRound, hold: Hold): Anomaly | undefined {
+function afterError(round: LockRound, hold: LockHold): Anomaly | undefined {
   const failed = signalsLostLock(round, hold) ? undefined : findFailedRenewal(round, hold);
   if (!failed) return undefined;
   const { error, key, hasStopped } = failed;
@@ -249,11 +249,11 @@ const USUAL_RENEWAL_INTERVAL = 1 / 3;
  * Finds a lock that sent no renewal after a fault, although the fault ended in time to save the key. A long backoff leaves the same
  * history as a dead renewal loop, so this is only a warning. `lostKey` judges locks that can abort their job.
  */
-function notResumed(round: LockRound, hold: Hold): Anomaly | undefined {
+function notResumed(round: LockRound, hold: LockHold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
   if (round.renewal !== "auto" || signalsLostLock(round, hold) || key?.end?.how !== "expired") return undefined;
   if (key.endNs < hold.startNs || key.endNs >= hold.endNs) return undefined;
-  const last = lastLeaseOf(key, hold.endNs);
+  const last = findLastLeaseChange(key, hold.endNs);
   const faults = round.faultsDuring({ startNs: last.atNs, endNs: hold.endNs }, hold.execution.worker);
   if (last.ttlMs === null || !faults.some(({ effects }) => effects.link)) return undefined;
   const recoveredNs = Math.max(...faults.map(({ endNs }) => endNs));
@@ -264,7 +264,7 @@ function notResumed(round: LockRound, hold: Hold): Anomaly | undefined {
   const message = () =>
     `${workerName(hold.execution)} sent no renewal for ${hold.key} after a connection fault had ended. The key expired ${formatNanoseconds(leftNs)} later, while the job was still running.`;
   const tag = "renewal: not resumed";
-  const { why, fix } = renewal.classes[tag]!;
+  const { why, fix } = renewalChecker.classes[tag]!;
   return anomalyOf(
     hold,
     { tag, atNs: key.endNs, message, diagnosis: () => likelyCause(why, fix) },
@@ -274,7 +274,7 @@ function notResumed(round: LockRound, hold: Hold): Anomaly | undefined {
 }
 
 /** Detects a lock that has still not notified its job a whole lease after Redis lost the key. */
-function ignoredLoss(round: LockRound, hold: Hold): Anomaly | undefined {
+function ignoredLoss(round: LockRound, hold: LockHold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
   if (round.renewal !== "auto" || key?.end?.how !== "lost" || !signalsLostLock(round, hold)) return undefined;
   const { worker: number } = hold.execution;
@@ -306,10 +306,10 @@ function ignoredLoss(round: LockRound, hold: Hold): Anomaly | undefined {
 const SMALL_DELAY_MS = 50;
 
 /** True if a fault, a gap in the trace or a blocked event loop could explain a missing renewal. Also true if the history cannot tell. */
-function isDisturbed(round: LockRound, hold: Hold, startNs: number, endNs: number): boolean {
+function isDisturbed(round: LockRound, hold: LockHold, startNs: number, endNs: number): boolean {
   const { index, capabilities } = round;
   const disturbs = faultWindows(index).some(
-    (fault) => intersects(fault, startNs, endNs) && fault.effects.clock?.of !== "worker",
+    (fault) => overlapsInterval(fault, startNs, endNs) && fault.effects.clock?.of !== "worker",
   );
   if (disturbs || round.isUnknown(hold.key, { startNs, endNs })) return true;
   if (capabilities.isSimulated) return false;
@@ -324,7 +324,7 @@ function isDisturbed(round: LockRound, hold: Hold, startNs: number, endNs: numbe
 /** TTL differences below this are treated as rounding. */
 const CLOSE_MS = 50;
 
-function shortened(round: LockRound, hold: Hold): Anomaly | undefined {
+function shortened(round: LockRound, hold: LockHold): Anomaly | undefined {
   const { extends: extensions, worker: number } = hold.execution;
   // Expect a manual extend to set at least 95% of the TTL, unless the lock reports its own expiry time.
   const isAsked = extensions.length > 0 && extensions.every(({ end }) => end?.validUntilMs === undefined);
@@ -342,11 +342,11 @@ function shortened(round: LockRound, hold: Hold): Anomaly | undefined {
       );
       const dueMs = Math.max(before.ttlMs - sinceMs, askedMs);
       if (change.ttlMs >= Math.min(dueMs, round.plan.ttlMs) - CLOSE_MS) continue;
-      const given = change.ttlMs > 0 ? `only ${durationOfMs(change.ttlMs)}` : "no time, which deletes it";
+      const given = change.ttlMs > 0 ? `only ${formatMilliseconds(change.ttlMs)}` : "no time, which deletes it";
       const message = () =>
-        `A renewal by ${workerName(hold.execution)} shortened its lease on ${hold.key}: on node ${node}, ${formatCommand(change.event)} gave the key ${given}, instead of at least ${durationOfMs(dueMs)}.`;
-      const notes: EventNote[] = [
-        [before.event, `the key expires ${durationOfMs(before.ttlMs)} after this`],
+        `A renewal by ${workerName(hold.execution)} shortened its lease on ${hold.key}: on node ${node}, ${formatCommand(change.event)} gave the key ${given}, instead of at least ${formatMilliseconds(dueMs)}.`;
+      const notes: AnnotatedEvent[] = [
+        [before.event, `the key expires ${formatMilliseconds(before.ttlMs)} after this`],
         [change.event, `the renewal gives it ${given}`],
       ];
       return anomalyOf(
@@ -360,7 +360,7 @@ function shortened(round: LockRound, hold: Hold): Anomaly | undefined {
 }
 
 /** A call of extend that succeeded although the key had been gone before it. */
-function extendedNothing(round: LockRound, hold: Hold): Anomaly | undefined {
+function extendedNothing(round: LockRound, hold: LockHold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
   if (!key?.end || key.end.how === "unknown" || key.end.by?.worker === hold.execution.worker) return undefined;
   const { invoke, end } =
@@ -368,13 +368,13 @@ function extendedNothing(round: LockRound, hold: Hold): Anomaly | undefined {
       (call) => call.end?.phase === "ok" && (call.invoke?.atNs ?? 0) > key.endNs + round.errorNs,
     ) ?? {};
   // With a quorum lock, an earlier renewal may have recreated the key on other servers.
-  const isOwn = (entry: KeyEntry) =>
+  const isOwn = (entry: KeyLifetime) =>
     entry.written.worker === hold.execution.worker && !round.holderOf(entry) && entry.startNs > hold.startNs;
   const later = round.entriesNamed(hold.key).filter(isOwn);
   if (!invoke || !end || later.some(({ startNs }) => startNs < invoke.atNs)) return undefined;
   // Report nothing if the next holder got the same token because Redis lost its token counter. The renewal could not tell that key
   // from its own.
-  const hasSameToken = (entry: KeyEntry) =>
+  const hasSameToken = (entry: KeyLifetime) =>
     entry !== key && !isOwn(entry) && entry.value === key.value && entry.startNs > key.endNs;
   if (key.end.how === "lost" && key.type === "string" && round.entriesNamed(hold.key).some(hasSameToken))
     return undefined;
@@ -394,7 +394,7 @@ function extendedNothing(round: LockRound, hold: Hold): Anomaly | undefined {
  * Detects a self-renewing lock that recreated its expired key and let the job continue. Expiry during a pause is unavoidable, but if
  * another worker held the key in between, a lock that can abort its job must do so.
  */
-function takenAgain(round: LockRound, hold: Hold): Anomaly | undefined {
+function takenAgain(round: LockRound, hold: LockHold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
   if (round.renewal !== "auto" || key?.end?.how !== "expired" || key.endNs < hold.startNs) return undefined;
   const { execution } = hold;
@@ -433,11 +433,11 @@ function takenAgain(round: LockRound, hold: Hold): Anomaly | undefined {
 }
 
 /** The most commands that a holder sent to any one server during one hold of the lock. */
-export function countCommandsInHold(round: LockRound, hold: Hold): number {
+export function countCommandsWhileHeld(round: LockRound, hold: LockHold): number {
   const { key, execution, endNs } = hold;
   const untilNs = (execution.releases.at(-1)?.end?.atNs ?? endNs) + round.errorNs;
   const counts = round.keysOf(hold).map(({ node, startNs }) => {
-    const later = round.commandsOn(key, { startNs, endNs: untilNs }).filter(isRequest);
+    const later = round.commandsOn(key, { startNs, endNs: untilNs }).filter(isDirectClientCommand);
     return (
       1 +
       later.filter(
@@ -449,7 +449,7 @@ export function countCommandsInHold(round: LockRound, hold: Hold): number {
   return Math.max(0, ...counts);
 }
 
-function flood(round: LockRound, hold: Hold): Anomaly | undefined {
+function detectCommandFlood(round: LockRound, hold: LockHold): Anomaly | undefined {
   // The duration can be negative, because a lease may expire before acquire returns.
   const heldNs = Math.max(0, hold.endNs - hold.startNs);
   // The command budget per server is 10, plus 10 for each TTL that the lock was held, plus 2 for each explicit call of extend.
@@ -459,7 +459,7 @@ function flood(round: LockRound, hold: Hold): Anomaly | undefined {
   const sent = round.renewal === "none" ? [] : round.renewalsOf(hold, 0);
   if (sent.length <= allowed) return undefined;
   const message = () =>
-    `One acquisition of ${hold.key} took ${sent.length} commands in ${formatNanoseconds(heldNs)}, with a TTL of ${durationOfMs(round.ttlMs)}. The last command was ${formatCommand(sent.at(-1)!)}.`;
+    `One acquisition of ${hold.key} took ${sent.length} commands in ${formatNanoseconds(heldNs)}, with a TTL of ${formatMilliseconds(round.ttlMs)}. The last command was ${formatCommand(sent.at(-1)!)}.`;
   return anomalyOf(
     hold,
     { tag: "hygiene: too many commands", atNs: hold.endNs, weight: sent.length / allowed, message },
@@ -470,7 +470,7 @@ function flood(round: LockRound, hold: Hold): Anomaly | undefined {
 /** A renewal that was on its way when release was called may be answered this long after it, ns. */
 const UNDER_WAY_NS = 50e6;
 
-function lostAfterRelease(round: LockRound, hold: Hold): Anomaly | undefined {
+function lostAfterRelease(round: LockRound, hold: LockHold): Anomaly | undefined {
   const { execution, key, endNs } = hold;
   const returned = execution.releases.find(({ end }) => end?.phase === "ok")?.end;
   const lost = returned && execution.lost.find(({ atNs }) => atNs > returned.atNs + UNDER_WAY_NS);

@@ -3,22 +3,34 @@ import type { ArmRound } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { type LockPlan, otherTimesMs } from "../../contracts/lock-plan.ts";
 import { groupBy, memoizePerObject } from "../../core/collections.ts";
-import { type FaultWindow, faultWindows, intersects, reachesWorker, type Span } from "../../history/fault-windows.ts";
+import {
+  type FaultWindow,
+  faultAffectsWorker,
+  faultWindows,
+  overlapsInterval,
+  type TimeSpan,
+} from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import {
-  type EntryChange,
+  type AppliedKeyChange,
   expiryNsOf,
-  type KeyEntry,
+  findLastKeyChange,
+  findLastLeaseChange,
+  type KeyLifetime,
   type KeyStates,
-  lastChangeOf,
-  lastLeaseOf,
-  replayKeys,
+  reconstructKeyStates,
 } from "../../history/keys.ts";
-import { capabilitiesOf, type Execution, indexRound, type RoundIndex } from "../../history/round-index.ts";
-import { type CommandEvent, isCommand, isRequest, isSameToken, type TraceEvent } from "../../history/trace-events.ts";
-import { executedAtNs, isTimeKnown, timeErrorNs } from "../../history/trace-times.ts";
-import { type Hold, holdsOf, type LeasePromise, promisedLeaseOf } from "./holds.ts";
-import { acquiresDuring, traceOf } from "./trace.ts";
+import { indexRound, type JobExecution, type RoundIndex, readLockCapabilities } from "../../history/round-index.ts";
+import {
+  type CommandEvent,
+  isCommandEvent,
+  isDirectClientCommand,
+  isSameToken,
+  type TraceEvent,
+} from "../../history/trace-events.ts";
+import { executedAtNs, isCommandTimeKnown, traceTimeErrorNs } from "../../history/trace-times.ts";
+import { type LockHold, listLockHolds, type PromisedLease, promisedLeaseOf } from "./holds.ts";
+import { acquiresDuring, annotateCommandTrace } from "./trace.ts";
 
 /**
  * A TTL this many times longer than requested is reported as a mix-up of seconds and milliseconds. Rounding, or a library's minimum
@@ -31,7 +43,7 @@ const FAILOVER_NOTICE_LAG_NS = 2e9;
 const known = memoizePerObject((_: RoundIndex): { round?: LockRound } => ({}));
 
 /** Returns the cached analysis of one lock's round, which the checkers, the metrics and the search share. */
-export function lockRoundOf(armRound: ArmRound, plan: LockPlan): LockRound {
+export function analyzeLockRound(armRound: ArmRound, plan: LockPlan): LockRound {
   const index = indexRound(armRound);
   const slot = known(index);
   if (slot.round?.plan !== plan) slot.round = new LockRound(index, plan);
@@ -42,8 +54,8 @@ export function lockRoundOf(armRound: ArmRound, plan: LockPlan): LockRound {
 export class LockRound {
   readonly index: RoundIndex;
   readonly plan: LockPlan;
-  readonly capabilities: ReturnType<typeof capabilitiesOf>;
-  readonly holds: readonly Hold[];
+  readonly capabilities: ReturnType<typeof readLockCapabilities>;
+  readonly holds: readonly LockHold[];
   readonly trace: readonly TraceEvent[];
   /** When the server ran a command, ns. */
   readonly timeOf: (event: TraceEvent) => number;
@@ -60,7 +72,7 @@ export class LockRound {
   readonly chosenTtlMs: number | undefined;
   /** The effective TTL of the lock's keys. */
   readonly ttlMs: number;
-  readonly entries: readonly KeyEntry[];
+  readonly entries: readonly KeyLifetime[];
   /** True if the command trace shows at least one holder's key. */
   readonly isFollowed: boolean;
   /** True if the round belongs to the baseline without a lock. */
@@ -68,11 +80,11 @@ export class LockRound {
   /** How long a job or a free lock may go untaken, excluding the time in which a fault interrupts the worker. */
   readonly allowedWaitNs: number;
   private readonly unknown: Map<string, KeyStates["unknown"]>;
-  private readonly holdsByName: Map<string, Hold[]>;
-  private readonly entriesByName: Map<string, KeyEntry[]>;
+  private readonly holdsByName: Map<string, LockHold[]>;
+  private readonly entriesByName: Map<string, KeyLifetime[]>;
   private readonly commandsByName: Map<string, CommandEvent[]>;
-  private readonly entriesByHold = new Map<Hold, KeyEntry[]>();
-  private readonly holders = new Map<KeyEntry, Hold>();
+  private readonly entriesByHold = new Map<LockHold, KeyLifetime[]>();
+  private readonly holders = new Map<KeyLifetime, LockHold>();
 
   constructor(index: RoundIndex, plan: LockPlan) {
     this.index = index;
@@ -80,21 +92,21 @@ export class LockRound {
     const arm = plan.arms.find(({ name }) => name === index.armRound.arm);
     this.isControl = arm?.role === "control";
     this.allowedWaitNs = (plan.claimIntervalMs + otherTimesMs(plan) + 1_000) * 1e6;
-    this.capabilities = capabilitiesOf(index);
-    this.holds = holdsOf(index);
-    this.trace = traceOf(index);
+    this.capabilities = readLockCapabilities(index);
+    this.holds = listLockHolds(index);
+    this.trace = annotateCommandTrace(index);
     this.timeOf = executedAtNs(index);
-    this.errorNs = timeErrorNs(index);
+    this.errorNs = traceTimeErrorNs(index);
     this.quorum = Math.floor(this.capabilities.nodes / 2) + 1;
-    const { entries, unknown } = replayKeys(this.replayedTrace(), this.timeOf);
-    const names = new Map(this.trace.filter(isCommand).map(({ key, detail }) => [detail.physicalKey, key]));
+    const { entries, unknown } = reconstructKeyStates(this.replayedTrace(), this.timeOf);
+    const names = new Map(this.trace.filter(isCommandEvent).map(({ key, detail }) => [detail.physicalKey, key]));
     this.entries = entries.filter(({ written }) => written.event.key !== undefined);
     this.unknown = groupBy(unknown, ({ physicalKey }) =>
       physicalKey === undefined ? "" : (names.get(physicalKey) ?? "\n"),
     );
     this.holdsByName = groupBy(this.holds, ({ key }) => key);
     this.entriesByName = groupBy(this.entries, lockNameOf);
-    this.commandsByName = groupBy(this.trace.filter(isCommand), ({ key = "" }) => key);
+    this.commandsByName = groupBy(this.trace.filter(isCommandEvent), ({ key = "" }) => key);
     for (const hold of this.holds) this.claimEntries(hold);
     this.isFollowed = this.holders.size > 0;
     const { renewal, choosesTtl } = this.capabilities;
@@ -110,32 +122,32 @@ export class LockRound {
     return this.plan.fencing === "on" && this.index.witness.some(hasToken);
   }
 
-  holdsNamed(name: string): readonly Hold[] {
+  holdsNamed(name: string): readonly LockHold[] {
     return this.holdsByName.get(name) ?? [];
   }
 
-  entriesNamed(name: string): readonly KeyEntry[] {
+  entriesNamed(name: string): readonly KeyLifetime[] {
     return this.entriesByName.get(name) ?? [];
   }
 
   /** Lists the Redis commands that ran on the named lock's keys within a time span. */
-  commandsOn(name: string, { startNs, endNs }: Span): CommandEvent[] {
+  commandsOn(name: string, { startNs, endNs }: TimeSpan): CommandEvent[] {
     return (this.commandsByName.get(name) ?? []).filter(
       (event) => this.timeOf(event) >= startNs && this.timeOf(event) <= endNs,
     );
   }
 
   /** The Redis keys or members that a holder's acquire wrote, on all servers. Empty if the command trace does not show them. */
-  entriesOf(hold: Hold): readonly KeyEntry[] {
+  entriesOf(hold: LockHold): readonly KeyLifetime[] {
     return this.entriesByHold.get(hold) ?? [];
   }
 
-  holderOf(entry: KeyEntry): Hold | undefined {
+  holderOf(entry: KeyLifetime): LockHold | undefined {
     return this.holders.get(entry);
   }
 
   /** The holder's longest-lived Redis entry on each server. */
-  keysOf(hold: Hold): KeyEntry[] {
+  keysOf(hold: LockHold): KeyLifetime[] {
     const longestFirst = this.entriesOf(hold).toSorted((a, b) => (a.endNs === b.endNs ? 0 : b.endNs - a.endNs));
     return longestFirst.filter(({ node }, at) => longestFirst.findIndex((other) => other.node === node) === at);
   }
@@ -144,12 +156,12 @@ export class LockRound {
    * The Redis key whose expiry or deletion ended the holder's ownership: its only key or, for a quorum lock, the one that cost it
    * the majority. Undefined if the trace shows no majority.
    */
-  decidingKeyOf(hold: Hold): KeyEntry | undefined {
+  decidingKeyOf(hold: LockHold): KeyLifetime | undefined {
     return this.keysOf(hold)[this.quorum - 1];
   }
 
   /** The command that started a lease. An acquire may set the TTL earlier than it takes the lock key, for example before a rename. */
-  leaseStartOf({ acquire, startNs, errorNs, execution }: Hold, change: EntryChange): EntryChange {
+  leaseStartOf({ acquire, startNs, errorNs, execution }: LockHold, change: AppliedKeyChange): AppliedKeyChange {
     const { ttlFrom } = change;
     const calledNs = (acquire.invoke?.atNs ?? startNs) - errorNs;
     return ttlFrom && ttlFrom.atNs >= calledNs && (ttlFrom.worker ?? execution.worker) === execution.worker
@@ -158,7 +170,7 @@ export class LockRound {
   }
 
   /** True if the state of the lock's keys was not known for some of this time, on this server or on any. */
-  isUnknown(name: string, { startNs, endNs }: Span, node?: number): boolean {
+  isUnknown(name: string, { startNs, endNs }: TimeSpan, node?: number): boolean {
     return [...(this.unknown.get(name) ?? []), ...(this.unknown.get("") ?? [])].some(
       (span) =>
         (node ?? span.node) === span.node &&
@@ -168,11 +180,15 @@ export class LockRound {
   }
 
   /** The holder's presumed renewals: commands for its key during the job that no other lock call in the worker explains. */
-  renewalsOf({ key, execution, startNs, endNs }: Hold, marginNs = SAME_CALL_NS): CommandEvent[] {
+  renewalsOf({ key, execution, startNs, endNs }: LockHold, marginNs = SAME_CALL_NS): CommandEvent[] {
     const during = { startNs: startNs + marginNs + this.errorNs, endNs: endNs - marginNs };
     if (during.endNs <= during.startNs) return [];
     return this.commandsOn(key, during).filter((event) => {
-      if (!isRequest(event) || event.detail.worker !== execution.worker || !isTimeKnown(this.index)(event))
+      if (
+        !isDirectClientCommand(event) ||
+        event.detail.worker !== execution.worker ||
+        !isCommandTimeKnown(this.index)(event)
+      )
         return false;
       return !this.hasOtherCall(execution, this.timeOf(event));
     });
@@ -182,7 +198,7 @@ export class LockRound {
    * True if the holder attempted a renewal. Some locks release as soon as the lease ends, so a command sent at expiry counts as a
    * renewal only if a separate release followed.
    */
-  private triesToRenew(hold: Hold): boolean {
+  private triesToRenew(hold: LockHold): boolean {
     const [first] = this.renewalsOf(hold);
     if (!first) return false;
     const [key] = this.keysOf(hold);
@@ -197,8 +213,8 @@ export class LockRound {
   }
 
   /** Finds an ineffective renewal: a write that the holder sent before its key expired, but that did not reset the TTL. */
-  idleRenewalOf(hold: Hold, key: KeyEntry): CommandEvent | undefined {
-    const startNs = Math.max(lastLeaseOf(key).atNs, hold.startNs) + SAME_CALL_NS + this.errorNs;
+  idleRenewalOf(hold: LockHold, key: KeyLifetime): CommandEvent | undefined {
+    const startNs = Math.max(findLastLeaseChange(key).atNs, hold.startNs) + SAME_CALL_NS + this.errorNs;
     const endNs = Math.min(key.endNs, hold.endNs) - SAME_CALL_NS - this.errorNs;
     return this.commandsOn(hold.key, { startNs, endNs }).find(({ detail }) => {
       if (detail.worker !== hold.execution.worker || detail.node !== key.node || detail.physicalKey !== key.physicalKey)
@@ -213,8 +229,8 @@ export class LockRound {
   }
 
   /** True if a command of this worker at this time may belong to another of its jobs with the same lock. */
-  hasOtherCall(execution: Execution, atNs: number): boolean {
-    const isOther = (other: Execution) =>
+  hasOtherCall(execution: JobExecution, atNs: number): boolean {
+    const isOther = (other: JobExecution) =>
       other !== execution && other.worker === execution.worker && other.key === execution.key;
     // Look for other lock calls back to the start of any active fault, because a fault can deliver a command long after its call.
     const faults = this.faultsDuring({ startNs: atNs - SAME_CALL_NS, endNs: atNs }, execution.worker);
@@ -228,7 +244,7 @@ export class LockRound {
   }
 
   /** True if the sender of a command was releasing this lock. A release may leave a marker, or hand the key to a waiter. */
-  isOfRelease(name: string, { atNs, worker }: EntryChange): boolean {
+  isOfRelease(name: string, { atNs, worker }: AppliedKeyChange): boolean {
     return this.holdsNamed(name).some(({ execution }) => {
       const { invoke, end } = execution.releases[0] ?? {};
       const isDuring = invoke && invoke.atNs <= atNs && atNs <= (end?.atNs ?? Number.POSITIVE_INFINITY);
@@ -237,19 +253,19 @@ export class LockRound {
   }
 
   /** The faults with any effect that a worker could notice in a span. */
-  faultsDuring({ startNs, endNs }: Span, worker?: number): FaultWindow[] {
+  faultsDuring({ startNs, endNs }: TimeSpan, worker?: number): FaultWindow[] {
     return faultWindows(this.index).filter(
       (fault) =>
-        intersects(fault, startNs, endNs) &&
+        overlapsInterval(fault, startNs, endNs) &&
         Object.values(fault.effects).some(Boolean) &&
-        (worker === undefined || reachesWorker(fault, worker)),
+        (worker === undefined || faultAffectsWorker(fault, worker)),
     );
   }
 
   /** The lease that a holder could rely on at `atNs`, for a lock that does not renew itself. */
-  promiseOf(hold: Hold, atNs: number): LeasePromise {
+  promiseOf(hold: LockHold, atNs: number): PromisedLease {
     const key = this.decidingKeyOf(hold);
-    const given = key && this.leaseStartOf(hold, lastChangeOf(key, Math.min(atNs, hold.endNs)));
+    const given = key && this.leaseStartOf(hold, findLastKeyChange(key, Math.min(atNs, hold.endNs)));
     const { choosesTtl, keepsTtl } = this.capabilities;
     // Cap the lease at the requested TTL. The Redis key may live longer, but the caller cannot rely on that.
     const ttlMs =
@@ -260,7 +276,7 @@ export class LockRound {
     if (promise.from !== hold.acquire.invoke) return promise;
     // If acquire waits for the lock, the lease begins after the wait.
     const asking = { startNs: promise.from.atNs, endNs: hold.startNs };
-    const hadFault = faultWindows(this.index).some((fault) => intersects(fault, asking.startNs, asking.endNs));
+    const hadFault = faultWindows(this.index).some((fault) => overlapsInterval(fault, asking.startNs, asking.endNs));
     const isUndisturbed = this.capabilities.isSimulated && !hadFault;
     const first = Math.min(...this.keysOf(hold).map(({ written }) => this.leaseStartOf(hold, written).atNs));
     const begunNs = key ? first - 2 * this.errorNs : isUndisturbed ? asking.endNs - SAME_CALL_NS : asking.startNs;
@@ -271,7 +287,7 @@ export class LockRound {
   }
 
   /** Until when a holder could rely on a Redis entry, as of `atNs`: the TTL from its own last command, capped by the promised lease. */
-  reliableUntilNs(hold: Hold, entry: KeyEntry, atNs: number): number {
+  reliableUntilNs(hold: LockHold, entry: KeyLifetime, atNs: number): number {
     const last =
       entry.changes.findLast((change) => change.atNs < atNs && change.worker === hold.execution.worker) ??
       entry.written;
@@ -301,13 +317,13 @@ export class LockRound {
    * Works out which Redis keys or members belong to a lock holder: those that its worker wrote during the acquire and did not roll
    * back.
    */
-  private claimEntries(hold: Hold): void {
+  private claimEntries(hold: LockHold): void {
     const { key, execution, acquire, startNs, errorNs } = hold;
     const calledNs = (acquire.invoke?.atNs ?? startNs) - errorNs;
-    const hasToken = ({ value, member }: KeyEntry) =>
+    const hasToken = ({ value, member }: KeyLifetime) =>
       [value, member].some((text) => isSameToken(text, acquire.end.token ?? "\n"));
     // An entry belongs to an earlier attempt if another worker removed it, and this worker then retried.
-    const isOfEarlierTry = ({ end, endNs }: KeyEntry) =>
+    const isOfEarlierTry = ({ end, endNs }: KeyLifetime) =>
       (end?.by?.worker ?? execution.worker) !== execution.worker &&
       endNs < startNs &&
       this.commandsOn(key, { startNs: endNs, endNs: startNs }).some(({ detail }) => detail.worker === execution.worker);
@@ -323,7 +339,7 @@ export class LockRound {
       acquiresDuring(this.index)({ startNs: calledNs, endNs: startNs }).some(
         (call) => call.execution !== execution && call.execution.worker === execution.worker && call.name === key,
       );
-    const isTakenBack = ({ end, endNs }: KeyEntry) => end?.by?.worker === execution.worker && endNs <= startNs;
+    const isTakenBack = ({ end, endNs }: KeyLifetime) => end?.by?.worker === execution.worker && endNs <= startNs;
     const own = [...groupBy(written, ({ node }) => String(node)).values()].flatMap((onNode) => {
       // Prefer conditional writes, because a lock writes its metadata keys unconditionally.
       const taken = preferring(
@@ -333,7 +349,7 @@ export class LockRound {
       const kept = preferring(taken, (entry) => !isTakenBack(entry));
       const named = kept.filter(hasToken);
       const last = kept.at(-1)!;
-      const ofLastTry = (entries: KeyEntry[]) => entries.filter((entry) => entry.endNs >= entries.at(-1)!.startNs);
+      const ofLastTry = (entries: KeyLifetime[]) => entries.filter((entry) => entry.endNs >= entries.at(-1)!.startNs);
       if (named.length > 0) return ofLastTry(named);
       // If two jobs in this worker acquired concurrently, a Redis entry may belong to the other job.
       const mayBeOfOther = kept.some((entry) => !isOfOneRequest(entry, last) || isTakenBack(entry));
@@ -345,7 +361,7 @@ export class LockRound {
 
   /** The longest lease that the lock gave a key. A TTL that a release sets, to keep the key as a marker, does not count. */
   longestTtlMs(): number | undefined {
-    const isLease = (entry: KeyEntry, { atNs, ttlMs }: EntryChange) =>
+    const isLease = (entry: KeyLifetime, { atNs, ttlMs }: AppliedKeyChange) =>
       ttlMs !== null && atNs < (this.holderOf(entry)?.endNs ?? Number.POSITIVE_INFINITY);
     const given = (this.holders.size > 0 ? [...this.holders.keys()] : this.entries).flatMap((entry) =>
       [entry.written, ...entry.changes].flatMap((change) =>
@@ -365,11 +381,11 @@ const ONE_SCRIPT_NS = 20e3;
  * True if one request wrote both entries. Arguments are compared too, because Redis runs all waiting requests at the same instant
  * after a pause.
  */
-const isOfOneRequest = (first: KeyEntry, last: KeyEntry): boolean =>
+const isOfOneRequest = (first: KeyLifetime, last: KeyLifetime): boolean =>
   last.startNs - first.startNs <= ONE_SCRIPT_NS &&
   isDeepStrictEqual(first.written.event.detail.scriptArgs, last.written.event.detail.scriptArgs);
 
-export const lockNameOf = ({ written }: KeyEntry): string => written.event.key ?? "";
+export const lockNameOf = ({ written }: KeyLifetime): string => written.event.key ?? "";
 
 /** Returns the items that match the predicate, or all items if none matches. */
 function preferring<Item>(items: Item[], fits: (item: Item) => boolean): Item[] {

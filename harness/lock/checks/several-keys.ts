@@ -1,23 +1,23 @@
 // Checks for locks that take several keys on one server, one at a time. They can deadlock, or lose the first key while waiting for
 // the last.
 import { formatNanoseconds } from "../../core/words.ts";
-import type { KeyEntry } from "../../history/keys.ts";
+import type { KeyLifetime } from "../../history/keys.ts";
 import { type Anomaly, workerName } from "./checker.ts";
-import type { Hold } from "./holds.ts";
+import type { LockHold } from "./holds.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
 import type { AcquireSpan } from "./trace.ts";
-import { findWritingAcquire } from "./unheld-keys.ts";
+import { findAcquireThatWroteKey } from "./unheld-keys.ts";
 
-export const TAKE_KEYS_TOGETHER =
+export const MULTI_KEY_LOCK_ADVICE =
   "Take all keys in one Lua script. Or take them one at a time in sorted order, and renew the earlier keys once you have the last.";
 
-const isTakenKey = ({ type, written }: KeyEntry): boolean => type === "string" && written.isChecked;
+const isTakenKey = ({ type, written }: KeyLifetime): boolean => type === "string" && written.isChecked;
 
-const areSiblings = (one: KeyEntry, other: KeyEntry): boolean =>
+const areSiblings = (one: KeyLifetime, other: KeyLifetime): boolean =>
   one.node === other.node && one.physicalKey !== other.physicalKey && isTakenKey(one) && isTakenKey(other);
 
 /** Two acquires each had one key and kept asking for the other's, until one of the keys expired. */
-export function deadlocks(round: LockRound): Anomaly[] {
+export function findDeadlocks(round: LockRound): Anomaly[] {
   return round.entries
     .filter(({ end }) => end?.how === "expired")
     .flatMap((first) =>
@@ -27,15 +27,15 @@ export function deadlocks(round: LockRound): Anomaly[] {
     );
 }
 
-function deadlock(round: LockRound, first: KeyEntry, second: KeyEntry): Anomaly | undefined {
+function deadlock(round: LockRound, first: KeyLifetime, second: KeyLifetime): Anomaly | undefined {
   const span = { startNs: Math.max(first.startNs, second.startNs), endNs: first.endNs };
   if (span.endNs <= span.startNs || second.endNs < span.endNs) return undefined;
-  const [one, other] = [findWritingAcquire(round, first), findWritingAcquire(round, second)];
+  const [one, other] = [findAcquireThatWroteKey(round, first), findAcquireThatWroteKey(round, second)];
   if (!one || !other || one.execution.worker === other.execution.worker) return undefined;
   // Report no deadlock after a fault, because a lost reply can leave a worker holding a key without knowing it.
   if (Math.min(one.endNs, other.endNs) < span.endNs || round.faultsDuring({ ...span, startNs: 0 }).length > 0)
     return undefined;
-  const findTry = ({ execution, name }: AcquireSpan, { physicalKey }: KeyEntry) =>
+  const findTry = ({ execution, name }: AcquireSpan, { physicalKey }: KeyLifetime) =>
     round
       .commandsOn(name, span)
       .find(({ detail }) => detail.worker === execution.worker && detail.physicalKey === physicalKey);
@@ -59,7 +59,7 @@ function deadlock(round: LockRound, first: KeyEntry, second: KeyEntry): Anomaly 
 }
 
 /** For a lock with several keys, finds an earlier key of the same acquire that had expired by `atNs`. */
-export function findExpiredSiblingKey(round: LockRound, hold: Hold, atNs: number): KeyEntry | undefined {
+export function findExpiredSiblingKey(round: LockRound, hold: LockHold, atNs: number): KeyLifetime | undefined {
   const last = round.decidingKeyOf(hold);
   return round
     .entriesNamed(hold.key)
@@ -69,6 +69,6 @@ export function findExpiredSiblingKey(round: LockRound, hold: Hold, atNs: number
         areSiblings(entry, last) &&
         entry.end?.how === "expired" &&
         entry.endNs <= atNs &&
-        findWritingAcquire(round, entry)?.execution === hold.execution,
+        findAcquireThatWroteKey(round, entry)?.execution === hold.execution,
     );
 }

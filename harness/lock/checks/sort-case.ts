@@ -1,12 +1,12 @@
 import type { Limit } from "../../contracts/check.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
-import { brokenAssumptionsBetween, faultWindows, isInterruption } from "../../history/fault-windows.ts";
+import { faultWindows, isInterruptingFault, listDataLossOrClockFaults } from "../../history/fault-windows.ts";
 import { findingTag } from "../../results/causes.ts";
-import type { Anomaly, Checker } from "./checker.ts";
+import type { Anomaly, LockPropertyChecker } from "./checker.ts";
 import type { ClassifiedAnomaly } from "./findings.ts";
 import type { LockRound } from "./round.ts";
 
-export interface ClassifyOptions {
+export interface ClassifyAnomalyOptions {
   /**
    * The failure scenario under test, if any. It can pass only if its jobs and faults ran on time and provoked the intended
    * situation.
@@ -55,8 +55,8 @@ const RULES: readonly [kind: ClassifiedAnomaly["kind"] | "ignored", applies: (fa
 export function classifyAnomaly(
   found: Anomaly,
   round: LockRound,
-  checker: Checker,
-  options: ClassifyOptions,
+  checker: LockPropertyChecker,
+  options: ClassifyAnomalyOptions,
 ): ClassifiedAnomaly[] {
   const facts = gatherFacts(found, round, checker, options);
   const [kind = "violation"] = RULES.find(([, applies]) => applies(facts)) ?? [];
@@ -69,10 +69,15 @@ export function classifyAnomaly(
 const hasOwnTtl = ({ chosenTtlMs, capabilities, plan }: LockRound): boolean =>
   chosenTtlMs !== undefined && !(capabilities.keepsTtl && chosenTtlMs >= plan.ttlMs);
 
-function gatherFacts(found: Anomaly, round: LockRound, checker: Checker, { scenario, defect }: ClassifyOptions): Facts {
+function gatherFacts(
+  found: Anomaly,
+  round: LockRound,
+  checker: LockPropertyChecker,
+  { scenario, defect }: ClassifyAnomalyOptions,
+): Facts {
   const { index, plan } = round;
   const text = checker.classes[found.tag]!;
-  const isAfterLoss = checker.property !== "no crash" && brokenAssumptionsBetween(index, 0, found.atNs).length > 0;
+  const isAfterLoss = checker.property !== "no crash" && listDataLossOrClockFaults(index, 0, found.atNs).length > 0;
   const limit = found.limit ?? (isAfterLoss && !text.despiteLostWrites ? "lost writes" : undefined);
   return {
     limit,
@@ -81,6 +86,6 @@ function gatherFacts(found: Anomaly, round: LockRound, checker: Checker, { scena
     isKnownDefect: found.tag === defect,
     isPremise: scenario?.premises?.some((premise) => findingTag(premise) === found.tag) === true,
     isFenced: Boolean(text.harmlessWhenFenced && (scenario || plan.excusesLimits) && round.isFenced),
-    outlastsOwnTtl: () => hasOwnTtl(round) && round.renewal === "auto" && faultWindows(index).some(isInterruption),
+    outlastsOwnTtl: () => hasOwnTtl(round) && round.renewal === "auto" && faultWindows(index).some(isInterruptingFault),
   };
 }

@@ -1,15 +1,15 @@
 import { memoizePerObject } from "../../core/collections.ts";
-import { endOfRoundNs, type Span } from "../../history/fault-windows.ts";
+import { endOfRoundNs, type TimeSpan } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import { clockErrorNs, type Execution, type FailedAcquire, findIncarnation } from "../../history/round-index.ts";
-import { isCommand } from "../../history/trace-events.ts";
-import { type Hold, isGranted } from "./holds.ts";
+import { clockErrorNs, type FailedAcquire, findIncarnation, type JobExecution } from "../../history/round-index.ts";
+import { isCommandEvent } from "../../history/trace-events.ts";
+import { isGranted, type LockHold } from "./holds.ts";
 import { LONG_LEASE_FACTOR, type LockRound, lockNameOf } from "./round.ts";
 
 /** A period in which a lock may have been held, so that a refusal is correct. It errs on the long side. */
-export interface LockedPeriod extends Span {
+export interface LockedPeriod extends TimeSpan {
   /** The job execution that held the lock. Absent if the trace shows a key, but not its owner. */
-  execution?: Execution | undefined;
+  execution?: JobExecution | undefined;
   /** The worker that wrote the key without being granted the lock. */
   writer?: number | undefined;
   /** True for an acquire with an unknown outcome and no traced commands. It may have held the key for one lease within the period. */
@@ -67,7 +67,7 @@ export const lockedPeriodsOf = memoizePerObject((round: LockRound): ((name: stri
   return (name) => byName.get(name) ?? [];
 });
 
-function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: Hold, leaseNs: number): LockedPeriod {
+function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: LockHold, leaseNs: number): LockedPeriod {
   const [release] = execution.releases;
   const calledNs = acquire.invoke?.atNs ?? acquire.end.atNs;
   const startNs =
@@ -101,23 +101,23 @@ function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: Hold,
   return { execution, startNs, endNs: Math.max(endNs, (mayRenew ? renewedNs : acquire.end.atNs) + leaseNs) + errorNs };
 }
 
-export const processEndNs = ({ index }: LockRound, execution: Execution): number | undefined =>
+export const processEndNs = ({ index }: LockRound, execution: JobExecution): number | undefined =>
   findIncarnation(index, execution)?.ended?.atNs;
 
 /** When a job execution's process exited, or the end of the round if it did not. */
-export const processOrRoundEndNs = (round: LockRound, execution: Execution): number =>
+export const processOrRoundEndNs = (round: LockRound, execution: JobExecution): number =>
   processEndNs(round, execution) ?? endOfRoundNs(round.index);
 
 /** The longest lease that the lock may use. If its TTL is unknown, the TTL of any traced key may be the lease. */
 function longestLeaseMs(round: LockRound): number {
   if (!round.capabilities.choosesTtl || round.chosenTtlMs !== undefined) return round.ttlMs;
   return round.trace.reduce((longestMs, event) => {
-    const change = isCommand(event) ? keyChangeOf(event.detail) : undefined;
+    const change = isCommandEvent(event) ? keyChangeOf(event.detail) : undefined;
     const ttlMs = (change && "ttlMs" in change && change.ttlMs) || 0;
     return ttlMs < LONG_LEASE_FACTOR * round.ttlMs ? Math.max(longestMs, ttlMs) : longestMs;
   }, round.ttlMs);
 }
 
 /** True if a failed acquire was blocked by a key that it wrote itself. Such a key does not justify the failure. */
-export const isLockedByAttempt = (time: LockedPeriod, { execution, invoke }: Omit<FailedAcquire, "end">): boolean =>
+export const isBlockedByOwnKey = (time: LockedPeriod, { execution, invoke }: Omit<FailedAcquire, "end">): boolean =>
   (time.writer === execution.worker || time.execution === execution) && time.startNs >= invoke.atNs;

@@ -1,40 +1,40 @@
 import { formatNanoseconds } from "../../core/words.ts";
-import { type FaultWindow, faultWindows, intersects } from "../../history/fault-windows.ts";
+import { type FaultWindow, faultWindows, overlapsInterval } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import { type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
-import { type CommandEvent, isCommand, wordsOf } from "../../history/trace-events.ts";
+import { findLastLeaseChange, type KeyLifetime } from "../../history/keys.ts";
+import { type CommandEvent, isCommandEvent, listNonKeyArguments } from "../../history/trace-events.ts";
 import { readExpiry } from "../../redis/commands.ts";
 import { hostNameOf } from "../host-name.ts";
-import { type Anomaly, type EventNote, formatCommand, likelyCause, provenCause, workerName } from "./checker.ts";
-import type { Hold } from "./holds.ts";
+import { type AnnotatedEvent, type Anomaly, formatCommand, likelyCause, provenCause, workerName } from "./checker.ts";
+import type { LockHold } from "./holds.ts";
 import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
-import { findExpiredSiblingKey, TAKE_KEYS_TOGETHER } from "./several-keys.ts";
+import { findExpiredSiblingKey, MULTI_KEY_LOCK_ADVICE } from "./several-keys.ts";
 
 /** Why two workers held a lock at the same time, with the supporting events. */
 export interface OverlapExplanation extends Pick<Anomaly, "tag" | "limit" | "diagnosis"> {
   /** The cause, as a clause that completes the finding's message. */
   reason: string;
-  notes: readonly EventNote[];
+  notes: readonly AnnotatedEvent[];
 }
 
 export interface OverlappingHolders {
   /** The worker that already held the lock when `later` acquired it. Among several, one whose lease had expired is preferred. */
-  earlier: Hold;
-  later: Hold;
+  earlier: LockHold;
+  later: LockHold;
   /** All simultaneous holders of the lock, including the one that acquired it last. */
-  holders: readonly Hold[];
+  holders: readonly LockHold[];
 }
 
 /** Explains how a worker acquired the lock while other holders' leases were still valid, from what happened to their keys. */
-export function explainTakeover(round: LockRound, overlap: OverlappingHolders): OverlapExplanation {
+export function explainSecondHolder(round: LockRound, overlap: OverlappingHolders): OverlapExplanation {
   const { later, holders } = overlap;
   const gone = holders.flatMap((hold) => {
     const key = round.decidingKeyOf(hold);
     return key?.end && key.end.how !== "unknown" && key.endNs <= later.startNs + round.errorNs ? [{ hold, key }] : [];
   })[0];
   const given = round.keysOf(later)[0]?.written.event;
-  const notes: EventNote[] = [[given, `this gives the key to ${workerName(later.execution)}`]];
+  const notes: AnnotatedEvent[] = [[given, `this gives the key to ${workerName(later.execution)}`]];
   const plain = { tag: "exclusion: broken promise", notes };
   const race = overwrittenKey(round, overlap);
   if (race) return { ...plain, ...race };
@@ -53,7 +53,7 @@ export function explainTakeover(round: LockRound, overlap: OverlappingHolders): 
   const who = workerName(hold.execution);
   notes.push([event, `${who}'s key is ${how}`]);
   if (!by) {
-    const last = lastLeaseOf(key);
+    const last = findLastLeaseChange(key);
     notes.push([last.event, `this is the last command that sets the TTL of ${who}'s key`]);
     return {
       ...plain,
@@ -64,7 +64,7 @@ export function explainTakeover(round: LockRound, overlap: OverlappingHolders): 
     const sender = by.worker === undefined ? "" : ` from worker ${by.worker}`;
     return { ...plain, reason: `${formatCommand(by.event)}${sender} had ${how} ${who}'s key` };
   }
-  const hasUnreleasedKey = (other: Hold) =>
+  const hasUnreleasedKey = (other: LockHold) =>
     other.execution.worker === hold.execution.worker &&
     other.endNs <= by.atNs &&
     round.decidingKeyOf(other)?.end?.how === "expired";
@@ -120,7 +120,7 @@ function expiredPart(
     return {
       reason: `${who}'s key ${part.physicalKey} had expired`,
       diagnosis: () =>
-        provenCause("The lease of one key ran down while the lock waited for another key.", TAKE_KEYS_TOGETHER),
+        provenCause("The lease of one key ran down while the lock waited for another key.", MULTI_KEY_LOCK_ADVICE),
       notes: [
         [part.written.event, `${who} takes its first key`],
         [part.end?.event, `${who}'s first key is gone`],
@@ -138,11 +138,11 @@ function separateKeys(
   const [first, second] = [earlier, later].map((hold) => round.keysOf(hold)[0]);
   if (!first || !second || round.capabilities.holders > 1) return undefined;
   const sent = round.commandsOn(later.key, { startNs: 0, endNs: later.startNs + round.errorNs });
-  const keysOf = ({ execution }: Hold) =>
+  const keysOf = ({ execution }: LockHold) =>
     sent.flatMap(({ detail }) => (detail.worker === execution.worker ? [detail.physicalKey] : []));
   const ofEarlier = new Set([first.physicalKey, ...keysOf(earlier)]);
   if ([second.physicalKey, ...keysOf(later)].some((key) => ofEarlier.has(key))) return undefined;
-  const hasHostName = ({ physicalKey, written }: KeyEntry) =>
+  const hasHostName = ({ physicalKey, written }: KeyLifetime) =>
     physicalKey.includes(hostNameOf(round.plan, written.worker ?? 0) ?? "\n");
   const fix = "Derive the key only from the lock's name. Put the holder's identity in the value.";
   return {
@@ -165,7 +165,7 @@ function separateKeys(
 function sameHolder(round: LockRound, { holders }: OverlappingHolders): OverlapExplanation | undefined {
   for (const { key, execution, acquire, startNs } of holders.filter((hold) => round.entriesOf(hold).length === 0)) {
     const asking = { startNs: acquire.invoke?.atNs ?? startNs, endNs: startNs + round.errorNs };
-    const isOwnWrite = (entry: KeyEntry) =>
+    const isOwnWrite = (entry: KeyLifetime) =>
       entry.written.worker === execution.worker &&
       entry.startNs >= asking.startNs &&
       entry.startNs <= asking.endNs &&
@@ -174,7 +174,7 @@ function sameHolder(round: LockRound, { holders }: OverlappingHolders): OverlapE
     const shared = round
       .entriesNamed(key)
       .filter((entry) => round.holderOf(entry)?.execution.worker === execution.worker);
-    for (const entry of shared.filter((one) => intersects(one, asking.startNs, asking.endNs))) {
+    for (const entry of shared.filter((one) => overlapsInterval(one, asking.startNs, asking.endNs))) {
       const name = entry.type === "string" ? entry.value : entry.member;
       const again = round
         .commandsOn(key, {
@@ -185,7 +185,7 @@ function sameHolder(round: LockRound, { holders }: OverlappingHolders): OverlapE
           ({ detail }) =>
             detail.worker === execution.worker &&
             detail !== entry.written.event.detail &&
-            wordsOf(detail).includes(name),
+            listNonKeyArguments(detail).includes(name),
         );
       if (!again) continue;
       return {
@@ -208,19 +208,19 @@ function sameHolder(round: LockRound, { holders }: OverlappingHolders): OverlapE
 function trustedClock(
   round: LockRound,
   overlap: OverlappingHolders,
-  gone: { hold: Hold; key: KeyEntry } | undefined,
+  gone: { hold: LockHold; key: KeyLifetime } | undefined,
 ): OverlapExplanation | undefined {
   const { holders, later } = overlap;
-  const moved = (hold: Hold, fromNs: number, toNs: number) =>
+  const moved = (hold: LockHold, fromNs: number, toNs: number) =>
     clockFaults(round, hold.execution.worker).find((fault) => changesWithin(fault, fromNs, toNs));
-  const explained = (reason: string, fault: FaultWindow, ...notes: EventNote[]) => ({
+  const explained = (reason: string, fault: FaultWindow, ...notes: AnnotatedEvent[]) => ({
     tag: "exclusion: worker's clock",
     reason,
-    notes: [[fault.injected, "a worker's wall clock jumps"], ...notes] satisfies EventNote[],
+    notes: [[fault.injected, "a worker's wall clock jumps"], ...notes] satisfies AnnotatedEvent[],
   });
   const taking = gone?.key.end?.event;
   const wrong = gone && findCausingClockFault(round, gone.key);
-  if (wrong && taking && isCommand(taking)) {
+  if (wrong && taking && isCommandEvent(taking)) {
     const reason = `${formatCommand(taking)} took over ${workerName(gone.hold.execution)}'s key by comparing timestamps from the workers' clocks, which differed`;
     return explained(
       reason,
@@ -242,7 +242,7 @@ function trustedClock(
       );
   }
   if (gone?.key.end?.how !== "expired" || round.renewal !== "auto") return undefined;
-  const silence = { startNs: lastLeaseOf(gone.key).atNs, endNs: gone.key.endNs };
+  const silence = { startNs: findLastLeaseChange(gone.key).atNs, endNs: gone.key.endNs };
   const step = moved(gone.hold, silence.startNs, silence.endNs);
   const others = round.faultsDuring(silence, gone.hold.execution.worker).filter(({ effects }) => !effects.clock);
   if (!step || others.length > 0 || round.idleRenewalOf(gone.hold, gone.key)) return undefined;
@@ -262,25 +262,26 @@ function trustedClock(
  */
 export function findCausingClockFault(
   round: LockRound,
-  entry: KeyEntry,
+  entry: KeyLifetime,
   taking = entry.end?.event,
 ): FaultWindow | undefined {
   const { written, value } = entry;
-  if (!taking || !isCommand(taking)) return undefined;
+  if (!taking || !isCommandEvent(taking)) return undefined;
   const hasTime = (words: readonly string[]) => words.some((word) => /(?<!\d)(\d{13}|\d{10})(?!\d)/.test(word));
   // A script that receives no timestamp must have taken the time from Redis.
   const sent = [written.event, taking].map(({ detail }) => detail.scriptArgs ?? detail.args);
   if (!hasTime([value]) || !sent.some(hasTime) || isBlind(round, entry, taking)) return undefined;
   // No clock is to blame if the worker merely sent back its own timestamp, because it then serves as an owner token.
-  if (taking.detail.worker === written.worker && wordsOf(taking.detail).includes(value)) return undefined;
+  if (taking.detail.worker === written.worker && listNonKeyArguments(taking.detail).includes(value)) return undefined;
   const faults = [written.worker, taking.detail.worker].flatMap((number) => clockFaults(round, number));
   return faults.find(
-    (fault) => intersects(fault, written.atNs, round.timeOf(taking)) || (!fault.healed && fault.startNs <= taking.atNs),
+    (fault) =>
+      overlapsInterval(fault, written.atNs, round.timeOf(taking)) || (!fault.healed && fault.startNs <= taking.atNs),
   );
 }
 
 /** True if the command's effect did not depend on the entry's timestamp, so that no clock can be the cause. */
-function isBlind(round: LockRound, entry: KeyEntry, taking: CommandEvent): boolean {
+function isBlind(round: LockRound, entry: KeyLifetime, taking: CommandEvent): boolean {
   const { detail } = taking;
   const change = [entry.end?.by, ...entry.changes].find((one) => one?.event === taking);
   const does = keyChangeOf(detail);
@@ -308,6 +309,6 @@ const clockFaults = ({ index }: LockRound, number: number | undefined): FaultWin
  * speed throughout.
  */
 function changesWithin(fault: FaultWindow, fromNs: number, toNs: number): boolean {
-  if ((fault.effects.clock?.speed ?? 1) !== 1) return intersects(fault, fromNs, toNs);
+  if ((fault.effects.clock?.speed ?? 1) !== 1) return overlapsInterval(fault, fromNs, toNs);
   return [fault.injected, fault.healed].some((event) => event && event.atNs >= fromNs && event.atNs <= toNs);
 }

@@ -1,33 +1,33 @@
 import { groupBy, memoizePerObject } from "../../core/collections.ts";
-import { type Span, spansDuring } from "../../history/fault-windows.ts";
+import { createOverlapLookup, type TimeSpan } from "../../history/fault-windows.ts";
 import { fieldsWithTtl, keyChangeOf } from "../../history/key-changes.ts";
-import { type Execution, findIncarnation, type RoundIndex } from "../../history/round-index.ts";
+import { findIncarnation, type JobExecution, type RoundIndex } from "../../history/round-index.ts";
 import {
   type CommandEvent,
   containsWord,
-  isCommand,
-  isRequest,
+  isCommandEvent,
+  isDirectClientCommand,
+  listNonKeyArguments,
   type TraceEvent,
-  wordsOf,
 } from "../../history/trace-events.ts";
-import { amendTraceEvent, executedAtNs, timeErrorNs } from "../../history/trace-times.ts";
+import { amendTraceEvent, executedAtNs, traceTimeErrorNs } from "../../history/trace-times.ts";
 
 /**
  * Returns the Redis commands of a round, each attributed to the worker that sent it. Events on a lock's Redis key get the lock's
  * name in `key`.
  */
-export const traceOf = memoizePerObject((index: RoundIndex): readonly TraceEvent[] =>
+export const annotateCommandTrace = memoizePerObject((index: RoundIndex): readonly TraceEvent[] =>
   withNames(index, withFieldsAsKeys(index, withSenders(index, index.trace as readonly TraceEvent[]))),
 );
 
 /** The time span of one acquire call. */
-export interface AcquireSpan extends Span {
-  execution: Execution;
+export interface AcquireSpan extends TimeSpan {
+  execution: JobExecution;
   name: string;
 }
 
 /** Finds the calls of acquire that were under way at some time in a span. */
-export const acquiresDuring = memoizePerObject((index: RoundIndex): ((span: Span) => AcquireSpan[]) => {
+export const acquiresDuring = memoizePerObject((index: RoundIndex): ((span: TimeSpan) => AcquireSpan[]) => {
   const calls = [...index.executions.values()].flatMap((execution) =>
     execution.acquires.flatMap(({ invoke, end }): AcquireSpan[] => {
       if (!invoke || execution.key === undefined) return [];
@@ -36,11 +36,11 @@ export const acquiresDuring = memoizePerObject((index: RoundIndex): ((span: Span
       return [{ execution, name: execution.key, startNs: invoke.atNs, endNs }];
     }),
   );
-  return spansDuring(calls);
+  return createOverlapLookup(calls);
 });
 
 /** The acquire calls that may have sent a traced command. Its timestamp may be up to `errorNs` late, but is never early. */
-function mayHaveSent(index: RoundIndex, event: CommandEvent, errorNs = timeErrorNs(index)): AcquireSpan[] {
+function mayHaveSent(index: RoundIndex, event: CommandEvent, errorNs = traceTimeErrorNs(index)): AcquireSpan[] {
   const atNs = executedAtNs(index)(event);
   const { worker } = event.detail;
   return acquiresDuring(index)({ startNs: atNs - errorNs, endNs: atNs }).filter(
@@ -64,7 +64,7 @@ function withNames(index: RoundIndex, trace: readonly TraceEvent[]): readonly Tr
   const writtenFor = new Map<string, Set<string>>();
   const askedFor = new Map<TraceEvent, string>();
   for (const event of trace) {
-    if (!isCommand(event) || event.detail.client === "fault" || containing.has(event.detail.physicalKey)) continue;
+    if (!isCommandEvent(event) || event.detail.client === "fault" || containing.has(event.detail.physicalKey)) continue;
     const { physicalKey } = event.detail;
     const names = [...new Set(acquiresAt(index, event).map(({ name }) => name))];
     // Trace timestamps can be late, so also consider acquire calls that ended just before this command.
@@ -89,13 +89,13 @@ function withNames(index: RoundIndex, trace: readonly TraceEvent[]): readonly Tr
 function withFieldsAsKeys(index: RoundIndex, trace: readonly TraceEvent[]): readonly TraceEvent[] {
   const lockFields = new Set<string>();
   for (const event of trace) {
-    if (!isCommand(event) || !event.detail.command.startsWith("H")) continue;
+    if (!isCommandEvent(event) || !event.detail.command.startsWith("H")) continue;
     for (const field of fieldsWithTtl(keyChangeOf(event.detail)) ?? [])
       if (mayHaveSent(index, event).some(({ name }) => containsWord(field, name))) lockFields.add(field);
   }
   if (lockFields.size === 0) return trace;
   return trace.map((event) => {
-    if (!isCommand(event)) return event;
+    if (!isCommandEvent(event)) return event;
     const { detail } = event;
     const field = detail.args.find((word) => lockFields.has(word));
     return field
@@ -115,13 +115,13 @@ function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly 
   const owners = new Map(
     trace.flatMap(({ detail }) => (detail.kind === "owners" ? [[connectionOf({ detail }), detail.owners]] : [])),
   );
-  const isIncomplete = trace.some((event) => isRequest(event) && event.detail.worker === undefined);
+  const isIncomplete = trace.some((event) => isDirectClientCommand(event) && event.detail.worker === undefined);
   if (owners.size === 0 && !isIncomplete) return trace;
   const inferred = isIncomplete ? inferSenders(index, trace) : undefined;
   const timeOf = executedAtNs(index);
   const callers = new Map<number, number | undefined>();
   return trace.map((event) => {
-    if (!isCommand(event) || event.detail.client === "fault") return event;
+    if (!isCommandEvent(event) || event.detail.client === "fault") return event;
     const { node, client, worker: recorded } = event.detail;
     if (client !== "lua") {
       const owner = owners.get(connectionOf(event))?.findLast(({ sinceNs }) => sinceNs <= timeOf(event) + ROUNDING_NS);
@@ -143,9 +143,10 @@ function inferSenders(index: RoundIndex, trace: readonly TraceEvent[]): Readonly
   const grants = index.armRound.events.filter(({ op, phase }) => op === "acquire" && phase === "ok");
   const byToken = groupBy(grants, ({ token = "" }) => token);
   const senders = new Map<string, number | undefined>();
-  for (const [connection, sent] of groupBy(trace.filter(isRequest), connectionOf)) {
+  for (const [connection, sent] of groupBy(trace.filter(isDirectClientCommand), connectionOf)) {
     const recorded = sent.find(({ detail }) => detail.worker !== undefined)?.detail.worker;
-    const holders = () => sent.flatMap(({ detail }) => wordsOf(detail).flatMap((word) => byToken.get(word) ?? []));
+    const holders = () =>
+      sent.flatMap(({ detail }) => listNonKeyArguments(detail).flatMap((word) => byToken.get(word) ?? []));
     senders.set(connection, recorded ?? theOnly(holders().map(({ worker }) => worker)) ?? onlyAsker(index, sent));
   }
   return senders;

@@ -1,27 +1,33 @@
 import { formatNanoseconds } from "../../core/words.ts";
-import { faultWindows, intersects, serverClockStep, workerPauses } from "../../history/fault-windows.ts";
+import { faultWindows, findServerClockJump, overlapsInterval, workerPauses } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import { type EntryChange, expiryNsOf, type KeyEntry, lastChangeOf, lastLeaseOf } from "../../history/keys.ts";
-import { containsWord, isCommand } from "../../history/trace-events.ts";
-import { isTimeKnown } from "../../history/trace-times.ts";
+import {
+  type AppliedKeyChange,
+  expiryNsOf,
+  findLastKeyChange,
+  findLastLeaseChange,
+  type KeyLifetime,
+} from "../../history/keys.ts";
+import { containsWord, isCommandEvent } from "../../history/trace-events.ts";
+import { isCommandTimeKnown } from "../../history/trace-times.ts";
 import { readExpiry, readTtlMs } from "../../redis/commands.ts";
 import {
+  type AnnotatedEvent,
   type Anomaly,
-  type Checker,
-  countTracedHolds,
-  durationOfMs,
-  type EventNote,
+  countTracedAcquisitions,
+  explainUntracedKeys,
   formatCommand,
+  formatMilliseconds,
+  type LockPropertyChecker,
   likelyCause,
   provenCause,
-  whyNoKeys,
   workerName,
 } from "./checker.ts";
-import type { Hold } from "./holds.ts";
+import type { LockHold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import { findCausingClockFault } from "./takeover.ts";
 
-export const validGrant: Checker = {
+export const validGrantChecker: LockPropertyChecker = {
   property: "valid grant",
   classes: {
     "validity: no key": {
@@ -64,8 +70,8 @@ export const validGrant: Checker = {
     },
   },
   claim: "lock: keys",
-  tested: countTracedHolds,
-  whyNotTested: whyNoKeys,
+  tested: countTracedAcquisitions,
+  whyNotTested: explainUntracedKeys,
   cases(round) {
     if (!round.isFollowed && !round.trace.some(({ detail }) => detail.kind === "watching")) return [];
     return round.holds.flatMap((hold) =>
@@ -75,9 +81,9 @@ export const validGrant: Checker = {
 };
 
 const anomalyOf = (
-  hold: Hold,
+  hold: LockHold,
   found: Pick<Anomaly, "tag" | "message"> & Partial<Anomaly>,
-  ...notes: EventNote[]
+  ...notes: AnnotatedEvent[]
 ): Anomaly => ({
   atNs: hold.startNs,
   executions: [hold.execution],
@@ -86,17 +92,17 @@ const anomalyOf = (
 });
 
 /** Detects a grant without a key on a majority of the servers. A server counts against the lock only if it certainly lacked the key. */
-function missingKey(round: LockRound, hold: Hold): Anomaly | undefined {
+function missingKey(round: LockRound, hold: LockHold): Anomaly | undefined {
   const { key, acquire, execution, startNs, errorNs } = hold;
   const own = round.keysOf(hold);
   if (own.length >= round.quorum || !acquire.invoke || !round.capabilities.decides || !isKeyKnown(round, key))
     return undefined;
   const asking = { startNs: acquire.invoke.atNs - errorNs, endNs: startNs + errorNs + 2 * round.errorNs };
   const { nodes } = round.capabilities;
-  const standing = round.entriesNamed(key).filter((entry) => intersects(entry, asking.startNs, asking.endNs));
+  const standing = round.entriesNamed(key).filter((entry) => overlapsInterval(entry, asking.startNs, asking.endNs));
   // Only a rival's key is evidence against the grant, because a lock may keep its key for the next job, hand it over, or be
   // reentrant.
-  const isOfRival = (entry: KeyEntry) => {
+  const isOfRival = (entry: KeyLifetime) => {
     const holder = round.holderOf(entry);
     if (entry.written.worker === undefined || entry.written.worker === execution.worker || entry.type !== "string")
       return false;
@@ -144,9 +150,9 @@ function missingKey(round: LockRound, hold: Hold): Anomaly | undefined {
  * name.
  */
 function isKeyKnown({ trace, entries }: LockRound, name: string): boolean {
-  const hasName = ({ written: { event } }: KeyEntry) => containsWord(event.detail.physicalKey, event.key ?? "\n");
+  const hasName = ({ written: { event } }: KeyLifetime) => containsWord(event.detail.physicalKey, event.key ?? "\n");
   if (entries.some(hasName) || trace.some(({ detail }) => detail.kind === "watching")) return true;
-  const commands = trace.filter(isCommand);
+  const commands = trace.filter(isCommandEvent);
   const keys = new Set(commands.filter(({ key }) => key === name).map(({ detail }) => detail.physicalKey));
   // If several lock names share a Redis key, an unattributed command may have taken it.
   return keys.size > 0 && !commands.some(({ key, detail }) => key === undefined && keys.has(detail.physicalKey));
@@ -157,13 +163,13 @@ function isKeyKnown({ trace, entries }: LockRound, name: string): boolean {
  * right after acquiring. For a quorum lock it is a violation, because Redlock requires an elapsed-time check, unless the worker was
  * paused after the last reply.
  */
-export function lateGrantOf(
+export function findGrantAfterExpiry(
   round: LockRound,
-  hold: Hold,
-): { key: KeyEntry; isViolation: boolean; isPaused: boolean } | undefined {
+  hold: LockHold,
+): { key: KeyLifetime; isViolation: boolean; isPaused: boolean } | undefined {
   const key = round.decidingKeyOf(hold);
   if (key?.end?.how !== "expired" || key.endNs + hold.errorNs + round.errorNs >= hold.startNs) return undefined;
-  if (serverClockStep(round.index, key.node, { startNs: key.startNs, endNs: hold.startNs })) return undefined;
+  if (findServerClockJump(round.index, key.node, { startNs: key.startNs, endNs: hold.startNs })) return undefined;
   if (findCausingClockFault(round, key)) return undefined;
   const repliedNs = Math.max(...round.keysOf(hold).map(({ startNs }) => startNs));
   const holdsReplies = (atNs: number) =>
@@ -176,8 +182,8 @@ export function lateGrantOf(
   return { key, isPaused, isViolation: round.capabilities.nodes > 1 && !isPaused };
 }
 
-function lateGrant(round: LockRound, hold: Hold): Anomaly | undefined {
-  const { key, isViolation } = lateGrantOf(round, hold) ?? {};
+function lateGrant(round: LockRound, hold: LockHold): Anomaly | undefined {
+  const { key, isViolation } = findGrantAfterExpiry(round, hold) ?? {};
   if (!key) return undefined;
   const byNs = hold.startNs - key.endNs;
   return anomalyOf(
@@ -189,7 +195,7 @@ function lateGrant(round: LockRound, hold: Hold): Anomaly | undefined {
       message: () =>
         `${workerName(hold.execution)} was granted ${hold.key} ${formatNanoseconds(byNs)} after its lease on node ${key.node} had expired.`,
     },
-    [lastLeaseOf(key).event, `the lease on node ${key.node} starts here`],
+    [findLastLeaseChange(key).event, `the lease on node ${key.node} starts here`],
     [hold.acquire.end, "acquire succeeds after the lease has expired"],
   );
 }
@@ -198,7 +204,7 @@ function lateGrant(round: LockRound, hold: Hold): Anomaly | undefined {
  * Detects an acquire that waited longer than the TTL, and then used an expiry time in the past. A delay or a clock jump would look
  * the same, and only virtual time can rule out both.
  */
-function usedUpLease(round: LockRound, hold: Hold): Anomaly | undefined {
+function usedUpLease(round: LockRound, hold: LockHold): Anomaly | undefined {
   const { key, acquire, execution, startNs } = hold;
   const askedNs = acquire.invoke?.atNs ?? startNs;
   if (!round.capabilities.isSimulated || startNs - askedNs <= round.ttlMs * 1e6) return undefined;
@@ -231,11 +237,11 @@ const MARGIN = { part: 0.05, ms: 50 };
 const DEADLINE_ERROR_NS = 10e6;
 
 /** Detects a key whose TTL in Redis is shorter than the caller requested, or than the expiry that the lock reported. */
-function shortLease(round: LockRound, hold: Hold): Anomaly | undefined {
+function shortLease(round: LockRound, hold: LockHold): Anomaly | undefined {
   const given = round
     .keysOf(hold)
-    .map((key) => round.leaseStartOf(hold, lastChangeOf(key, hold.startNs + round.errorNs)))
-    .filter((change) => isTimeKnown(round.index)(change.event))
+    .map((key) => round.leaseStartOf(hold, findLastKeyChange(key, hold.startNs + round.errorNs)))
+    .filter((change) => isCommandTimeKnown(round.index)(change.event))
     .sort((a, b) => expiryNsOf(b) - expiryNsOf(a))[round.quorum - 1];
   if (!given || given.ttlMs === null || round.renewal === "auto") return undefined;
   const { endNs, basis, from } = round.promiseOf(hold, hold.startNs);
@@ -249,10 +255,10 @@ function shortLease(round: LockRound, hold: Hold): Anomaly | undefined {
     basis === "ttl" ? (!choosesTtl || keepsTtl) && !hold.acquire.end.detail?.watchesLease : isOverpromised;
   const askedMs = round.plan.ttlMs;
   const isShort = hasRelativeTtl(given) && given.ttlMs < askedMs * (1 - MARGIN.part) - MARGIN.ms;
-  const note: EventNote = [given.event, `the key is given ${durationOfMs(given.ttlMs)}`];
+  const note: AnnotatedEvent = [given.event, `the key is given ${formatMilliseconds(given.ttlMs)}`];
   if (promisesTtl && isShort) {
     const message = () =>
-      `${workerName(hold.execution)} requested ${hold.key} for ${durationOfMs(askedMs)}, but ${formatCommand(given.event)} set a TTL of ${durationOfMs(given.ttlMs!)}.`;
+      `${workerName(hold.execution)} requested ${hold.key} for ${formatMilliseconds(askedMs)}, but ${formatCommand(given.event)} set a TTL of ${formatMilliseconds(given.ttlMs!)}.`;
     return anomalyOf(hold, { tag: "validity: short lease", weight: askedMs - given.ttlMs, message }, note, [
       hold.acquire.end,
       "and it is granted",
@@ -268,5 +274,5 @@ function shortLease(round: LockRound, hold: Hold): Anomaly | undefined {
 }
 
 /** False if the command sets an absolute expiry time, as PXAT does. The TTL then depends on the client's clock and on network delay. */
-export const hasRelativeTtl = ({ event: { detail } }: EntryChange): boolean =>
+export const hasRelativeTtl = ({ event: { detail } }: AppliedKeyChange): boolean =>
   !readExpiry(detail.command, detail.args)?.isAbsolute;

@@ -1,6 +1,6 @@
-import { at, COMMAND_FAULT_WINDOW_MS, type Fault, nthCommand } from "./faults.ts";
-import { SAME_CALL_MS } from "./faults-at-commands.ts";
-import { jobAt, LONGEST_WAIT_MS, MAX_WORKERS, ROUND_MS, type Schedule, sortJobsByArrival } from "./schedule.ts";
+import { COMMAND_FAULT_WINDOW_MS, type Fault, faultStartAt, nthCommand } from "./faults.ts";
+import { MAX_GAP_WITHIN_CALL_MS } from "./faults-at-commands.ts";
+import { jobAt, MAX_SIMULATED_WAIT_MS, MAX_WORKERS, ROUND_MS, type Schedule, sortJobsByArrival } from "./schedule.ts";
 
 // A warning marks an unsafe command that happened not to race with another worker. These schedules use the command's timing to force
 // that race.
@@ -47,17 +47,22 @@ function overtaken(
   { name, worker, atMs, earlierMs, freeAtMs }: SuspiciousRequest,
   key: string,
 ): Schedule[] {
-  const rivalMs = Math.max(freeAtMs + SAME_CALL_MS, atMs - HEAD_START_MS);
+  const rivalMs = Math.max(freeAtMs + MAX_GAP_WITHIN_CALL_MS, atMs - HEAD_START_MS);
   const forMs = Math.ceil((rivalMs + HEAD_START_MS - atMs) / 100) * 100;
-  if (forMs > LONGEST_WAIT_MS) return [];
+  if (forMs > MAX_SIMULATED_WAIT_MS) return [];
   // Add two rival jobs, so that at least one goes to a worker other than the sender.
-  const rivals = [rivalMs, rivalMs + SAME_CALL_MS].map((startMs) => jobAt(startMs, RIVAL_MS, key));
+  const rivals = [rivalMs, rivalMs + MAX_GAP_WITHIN_CALL_MS].map((startMs) => jobAt(startMs, RIVAL_MS, key));
   if (forMs <= 0) return [extendSchedule(past, rivals)];
-  const fromMs = Math.max(0, atMs - SAME_CALL_MS);
+  const fromMs = Math.max(0, atMs - MAX_GAP_WITHIN_CALL_MS);
   const command = nthCommand(1 + earlierMs.filter((sentMs) => sentMs >= fromMs).length, name, fromMs);
   return [
     extendSchedule(past, rivals, { name: "delay-request", worker, forMs, command }),
-    extendSchedule(past, rivals, { name: "worker-stop", worker, forMs: forMs + SAME_CALL_MS, when: at(fromMs) }),
+    extendSchedule(past, rivals, {
+      name: "worker-stop",
+      worker,
+      forMs: forMs + MAX_GAP_WITHIN_CALL_MS,
+      when: faultStartAt(fromMs),
+    }),
   ];
 }
 
@@ -66,11 +71,11 @@ function overtaken(
  * killed.
  */
 function abandoned(past: Schedule, { worker, atMs, leaseMs }: SuspiciousRequest, key: string): Schedule[] {
-  if (leaseMs > LONGEST_WAIT_MS) return [];
-  const rivals = [SAME_CALL_MS, leaseMs + RIVAL_MS].map((afterMs) => jobAt(atMs + afterMs, RIVAL_MS, key));
+  if (leaseMs > MAX_SIMULATED_WAIT_MS) return [];
+  const rivals = [MAX_GAP_WITHIN_CALL_MS, leaseMs + RIVAL_MS].map((afterMs) => jobAt(atMs + afterMs, RIVAL_MS, key));
   return [
     extendSchedule(past, rivals),
-    extendSchedule(past, rivals, { name: "worker-kill", worker, when: at(atMs + SAME_CALL_MS) }),
+    extendSchedule(past, rivals, { name: "worker-kill", worker, when: faultStartAt(atMs + MAX_GAP_WITHIN_CALL_MS) }),
   ];
 }
 

@@ -4,14 +4,20 @@ import type { Finding } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
-import { faultWindows, intersects, loadStartNs } from "../../history/fault-windows.ts";
+import { faultWindows, loadStartNs, overlapsInterval } from "../../history/fault-windows.ts";
 import { findingTag } from "../../results/causes.ts";
 import { provenCause } from "../checks/checker.ts";
 import { faultEventsIn } from "../checks/evidence.ts";
-import { listFaultHits } from "../checks/fault-hits.ts";
+import { listCommandsHitByFault } from "../checks/fault-hits.ts";
 import type { LockRound } from "../checks/round.ts";
-import { at } from "./faults.ts";
-import { findLatestUse, type Leftover, type LockUse, listUses, outlastsLease } from "./leftovers.ts";
+import { faultStartAt } from "./faults.ts";
+import {
+  type AcquireReleaseCycle,
+  findLatestLockCycle,
+  type LeftoverRedisItem,
+  listLockCycles,
+  outlastsLease,
+} from "./leftovers.ts";
 import type { PlayedSchedule, SchedulePlayer } from "./play.ts";
 import type { Schedule } from "./schedule.ts";
 
@@ -29,7 +35,7 @@ interface Experiment {
 }
 
 /** Adds a diagnosis to each finding whose cause a rerun of the schedule confirms. */
-export async function withTestedCauses(
+export async function diagnoseByRerunning(
   schedule: Schedule,
   played: PlayedSchedule,
   play: SchedulePlayer,
@@ -80,7 +86,7 @@ async function removeLeftovers(finding: Finding, { schedule, played, play }: Exp
 
 function blameLeftover(
   finding: Finding,
-  { kind, written, sinceNs, endNs, ending }: Leftover,
+  { kind, written, sinceNs, endNs, ending }: LeftoverRedisItem,
   round: LockRound,
 ): Finding {
   const { command, worker, place } = (written as HistoryEvent).detail ?? {};
@@ -117,17 +123,17 @@ function blameLeftover(
  */
 async function restartWorker(finding: Finding, { schedule, played, play }: Experiment): Promise<Finding | undefined> {
   const { round, faultCalls = [] } = played;
-  const isShown = ({ execution }: LockUse): boolean =>
+  const isShown = ({ execution }: AcquireReleaseCycle): boolean =>
     finding.evidence.some((event) => event.op === "acquire" && event.execution === execution.id);
   const failing =
     finding.property === "release"
       ? undefined
-      : listUses(round).find((use) => isShown(use) && isUndisturbed(round, use));
+      : listLockCycles(round).find((use) => isShown(use) && isUndisturbed(round, use));
   if (!failing) return undefined;
   const { worker, incarnation, job } = failing.execution;
-  const earlier = findLatestUse(round, worker, failing.startNs - 1);
+  const earlier = findLatestLockCycle(round, worker, failing.startNs - 1);
   if (earlier?.execution.incarnation !== incarnation || earlier.endNs > failing.startNs) return undefined;
-  const when = at(Math.ceil((failing.startNs - loadStartNs(round.index)) / 1e6));
+  const when = faultStartAt(Math.ceil((failing.startNs - loadStartNs(round.index)) / 1e6));
   const again = await play({ ...schedule, faults: [...schedule.faults, { name: "worker-kill", worker, when }] });
   const hasRecovered = again?.round.holds.some(
     ({ execution }) => execution.worker === worker && execution.incarnation > incarnation && execution.job === job,
@@ -150,11 +156,11 @@ async function restartWorker(finding: Finding, { schedule, played, play }: Exper
 }
 
 /** True if neither a fault nor a rival delayed the lock call. Otherwise a restart would end the call without proving its cause. */
-function isUndisturbed(round: LockRound, use: LockUse): boolean {
+function isUndisturbed(round: LockRound, use: AcquireReleaseCycle): boolean {
   const isHit = faultWindows(round.index).some((fault) =>
     fault.params.error === undefined
-      ? intersects(fault, use.startNs, use.endNs)
-      : listFaultHits(fault).some(({ atNs }) => atNs >= use.startNs),
+      ? overlapsInterval(fault, use.startNs, use.endNs)
+      : listCommandsHitByFault(fault).some(({ atNs }) => atNs >= use.startNs),
   );
   const isTaken = round
     .entriesNamed(use.execution.key ?? "")

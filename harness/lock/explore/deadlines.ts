@@ -1,17 +1,17 @@
 // Schedules that target an acquire's timeout, because an acquire may take the key just before it gives up.
 import { type Fault, nthCommand } from "./faults.ts";
-import { type FirstHolder, numberCommands, SAME_CALL_MS } from "./faults-at-commands.ts";
-import { type LockTimings, RIVAL_AT_MS, waiterSchedule } from "./own-times.ts";
+import { type FirstLockHolder, MAX_GAP_WITHIN_CALL_MS, numberCommandOccurrences } from "./faults-at-commands.ts";
+import { COMPETING_ACQUIRE_AT_MS, type LockTimings, waiterSchedule } from "./own-times.ts";
 import { jobAt, type Schedule, TTL_MS } from "./schedule.ts";
 
 /** How long after an acquire's deadline the next worker requests the lock. */
 const AFTERWARDS_MS = 300;
 
-export function* deadlineSchedules(
+export function* acquireTimeoutSchedules(
   { wait, tryIntervalMs = 0, replyTimeoutMs }: LockTimings,
-  holder: FirstHolder,
+  holder: FirstLockHolder,
 ): Generator<Schedule> {
-  if (wait?.hasGivenUp) yield* withReleaseAtDeadline(RIVAL_AT_MS + wait.forMs, tryIntervalMs);
+  if (wait?.hasGivenUp) yield* withReleaseAtDeadline(COMPETING_ACQUIRE_AT_MS + wait.forMs, tryIntervalMs);
   if (replyTimeoutMs !== undefined) yield* withReplyAfterTimeout(replyTimeoutMs, holder);
 }
 
@@ -26,12 +26,14 @@ function* withReleaseAtDeadline(deadlineMs: number, tryIntervalMs: number): Gene
  * Schedules in which Redis runs an acquire's command, but the reply arrives just after the client's timeout, while the key still
  * exists.
  */
-function* withReplyAfterTimeout(timeoutMs: number, holder: FirstHolder): Generator<Schedule> {
+function* withReplyAfterTimeout(timeoutMs: number, holder: FirstLockHolder): Generator<Schedule> {
   const { worker, commands } = holder;
-  const forMs = timeoutMs + SAME_CALL_MS;
+  const forMs = timeoutMs + MAX_GAP_WITHIN_CALL_MS;
   const ttlMs = 2 * timeoutMs + TTL_MS;
   const jobs = [jobAt(0, 100), jobAt(timeoutMs + AFTERWARDS_MS, 100)];
-  for (const { command, nth } of numberCommands(holder).filter(({ atMs }) => atMs - commands[0]!.atMs < SAME_CALL_MS)) {
+  for (const { command, nth } of numberCommandOccurrences(holder).filter(
+    ({ atMs }) => atMs - commands[0]!.atMs < MAX_GAP_WITHIN_CALL_MS,
+  )) {
     const faults: Fault[] = [{ name: "delay-reply", worker, forMs, command: nthCommand(nth, command) }];
     yield {
       workers: Math.max(2, worker),

@@ -4,14 +4,20 @@ import { findingTag, groupByCause } from "../../results/causes.ts";
 import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { schedulesForWarning } from "./aimed-at-warnings.ts";
-import type { FaultCall } from "./lock-calls.ts";
+import type { FaultedCallSite } from "./lock-calls.ts";
 import type { ScheduleOutcome } from "./observe.ts";
 import { followUpSchedules } from "./random-schedules.ts";
-import { type FindingGroup, hasSameFix, isSameMistake, mayBeConsequence, outlivedLease } from "./same-mistake.ts";
+import {
+  type FindingGroup,
+  hasSameFix,
+  isCausedByExpiredLease,
+  isSymptomOfSameBug,
+  mayBeSymptomOfOtherBug,
+} from "./same-mistake.ts";
 import { describeScheduleSteps, type Schedule } from "./schedule.ts";
 import {
-  hasFewSteps,
   isFaultFree,
+  isShortSchedule,
   type ReproduceFinding,
   reproducesReliably,
   shrinkForReplay,
@@ -25,7 +31,7 @@ export interface Defect extends FindingExample {
   /** The start and end of each fault in `schedule`. */
   faults: FaultTimeSpan[];
   /** The lock call that each fault hit. */
-  faultCalls?: readonly (FaultCall | undefined)[] | undefined;
+  faultCalls?: readonly (FaultedCallSite | undefined)[] | undefined;
   /** How many faults `schedule` had before it was shrunk. */
   faultsBefore: number;
   /** The number of the first schedule that showed the defect. */
@@ -151,7 +157,7 @@ export class DefectCollector {
       if (!isWanted) continue;
       const found = { ...cause, foundAfter, foundAfterMs: cpuMs() };
       if (cause.kind === "warning") this.warnings.set(cause.tag, this.warnings.get(cause.tag) ?? cause);
-      else if (this.waiting && cause.kind === "violation" && mayBeConsequence(cause)) this.waiting.push(found);
+      else if (this.waiting && cause.kind === "violation" && mayBeSymptomOfOtherBug(cause)) this.waiting.push(found);
       else await this.report(found);
     }
   }
@@ -176,7 +182,7 @@ export class DefectCollector {
     const findAgain = this.finderOf(seen);
     if (known && !dropsFaults) {
       const tries = this.candidates.get(name) ?? 0;
-      if (tries >= (hasFewSteps(seen) ? MAX_CANDIDATES : MAX_CANDIDATES / 4)) return;
+      if (tries >= (isShortSchedule(seen) ? MAX_CANDIDATES : MAX_CANDIDATES / 4)) return;
       this.candidates.set(name, tries + 1);
       if (!(await reproducesReliably(seen, findAgain))) return;
     }
@@ -213,8 +219,8 @@ export class DefectCollector {
   /** Merges findings into a known defect with the same underlying bug. Returns false if there is none. */
   private joinOtherDefect(seen: FindingGroup, inherent: boolean, ownName: string): boolean {
     const others = this.all.filter((other) => other !== this.reported.get(ownName) && other.inherent === inherent);
-    if (inherent) return outlivedLease(seen) && others.some(outlivedLease);
-    const defect = others.find((other) => isSameMistake(seen, other));
+    if (inherent) return isCausedByExpiredLease(seen) && others.some(isCausedByExpiredLease);
+    const defect = others.find((other) => isSymptomOfSameBug(seen, other));
     if (defect) this.addConsequences(defect, seen);
     return defect !== undefined;
   }
@@ -322,7 +328,7 @@ function showsAsMuch(smaller: FindingGroup, first: FindingGroup): boolean {
   );
 }
 
-const isWeak = (defect: Defect): boolean => defect.needsExactTiming || !hasFewSteps(defect);
+const isWeak = (defect: Defect): boolean => defect.needsExactTiming || !isShortSchedule(defect);
 
 const isBetter = (one: Defect, other: Defect): boolean =>
   !one.needsExactTiming &&

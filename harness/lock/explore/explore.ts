@@ -1,6 +1,6 @@
 import { availableParallelism } from "node:os";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
-import type { Budget } from "../../search/pool.ts";
+import type { SearchBudget } from "../../search/pool.ts";
 import {
   isStuck,
   type ProcessOwner,
@@ -11,13 +11,13 @@ import { isGap } from "../../simulation/redis/gaps.ts";
 import { contentionSchedule } from "./aimed-schedules.ts";
 import type { Defect } from "./defects.ts";
 import { describeLongLease, findToleranceMargins, type ToleranceMargin } from "./margins.ts";
-import { withRenewal } from "./observe.ts";
+import { withRenewalMode } from "./observe.ts";
 import type { LockUnderSearch } from "./play.ts";
 import type { ScheduleRunner } from "./runner.ts";
 import { describeScheduleSteps, type KnownDefect, type Schedule } from "./schedule.ts";
-import { type LockSearchResult, type SearchOptions, search, searchForKnownDefect } from "./search.ts";
-import { markIfInconclusive, unfinishedTable } from "./table.ts";
-import { isBeyondSimulation } from "./unsimulated.ts";
+import { type LockSearchResult, type SearchOptions, searchForKnownDefect, searchForLockDefects } from "./search.ts";
+import { markIfInconclusive, propertiesOfAbortedSearch } from "./table.ts";
+import { isSimulatorLimitation } from "./unsimulated.ts";
 
 export interface ExploreOptions
   extends ProcessOwner,
@@ -56,7 +56,7 @@ const MARGINS_MISSING =
  * Searches for defects of a lock. The schedules run in other processes, and a fresh one confirms each defect.
  * @throws HarnessError when the lock's code keeps a process busy for ever, or blocks it
  */
-export async function explore(
+export async function exploreLock(
   subject: LockUnderSearch,
   options: ExploreOptions,
   start = startRunner,
@@ -75,11 +75,11 @@ export async function explore(
       },
     });
   } catch (error) {
-    if (!isBeyondSimulation(error)) throw error;
+    if (!isSimulatorLimitation(error)) throw error;
     const hasDefect = sofar.defects.some(({ inherent }) => !inherent);
     const { message } = error;
     if (isStuck(error) && !hasDefect) throw error;
-    const properties = unfinishedTable(subject.lock.name, sofar.defects, message);
+    const properties = propertiesOfAbortedSearch(subject.lock.name, sofar.defects, message);
     const nothing = { leftOut: [], further: [], limits: [], suspicions: [], margins: [], warnings: [] };
     return { ...sofar, ...nothing, properties, doubt: undefined, gap: message };
   }
@@ -106,7 +106,7 @@ async function searchAndMeasure(
     const { renewal, holder, ownLeaseMs, ownTimes, warnings } = observed;
     const searchOptions: SearchOptions = {
       ...options,
-      lock: withRenewal(subject.lock, renewal),
+      lock: withRenewalMode(subject.lock, renewal),
       holder,
       ownTimes,
       runners,
@@ -117,7 +117,7 @@ async function searchAndMeasure(
         return (await confirmer.call("run", schedule, subject.lock.family === "own")).outcome;
       },
     };
-    const searched = await (known ? searchForKnownDefect(known, searchOptions) : search(searchOptions));
+    const searched = await (known ? searchForKnownDefect(known, searchOptions) : searchForLockDefects(searchOptions));
     const doubt = searched.doubt ?? observed.doubt;
     // A generated regression test checks one defect, so untested properties do not affect its result.
     const tested = searched.properties.filter(({ state }) => state !== "not tested");
@@ -168,7 +168,7 @@ async function requirePlainUse(
 }
 
 /** Chooses the number of search processes. Each needs about a second and a few hundred schedules to warm up. */
-function coresFor(budget: Budget): number {
+function coresFor(budget: SearchBudget): number {
   const worthIt = "timeMs" in budget ? budget.timeMs / 4_000 : budget.schedules / 400;
   return Math.max(1, Math.min(availableParallelism(), Math.floor(worthIt)));
 }
@@ -183,7 +183,7 @@ export async function violatesExclusionWithoutFaults(subject: LockUnderSearch, o
   const { call, end } = startRunner(owner);
   try {
     await call("load", subject);
-    const { outcome } = await call("run", contentionSchedule(withRenewal(subject.lock, "none")));
+    const { outcome } = await call("run", contentionSchedule(withRenewalMode(subject.lock, "none")));
     return outcome?.properties.some(({ name, state }) => name === "mutual exclusion" && state === "violated") === true;
   } finally {
     end();
@@ -194,7 +194,7 @@ export async function violatesExclusionWithoutFaults(subject: LockUnderSearch, o
  * Counts a lock's commands, round trips and sleeps per call. Uses a fresh process, so that state left by a search cannot affect
  * them.
  */
-export async function countCosts(
+export async function countLockCallCosts(
   subject: LockUnderSearch,
   owner: ProcessOwner,
 ): ReturnType<ScheduleRunner["measureCosts"]> {

@@ -1,8 +1,15 @@
-import { at, COMMAND_FAULT_WINDOW_MS, type Fault, majorityOf, nthCommand, type PROXY_FAULTS } from "./faults.ts";
-import { PAST_LEASE_MS, type Schedule } from "./schedule.ts";
+import {
+  COMMAND_FAULT_WINDOW_MS,
+  type Fault,
+  faultStartAt,
+  majorityServerRange,
+  nthCommand,
+  type PROXY_FAULTS,
+} from "./faults.ts";
+import { JUST_OVER_TTL_MS, type Schedule } from "./schedule.ts";
 
 /** The first worker to acquire the lock in the `contentionSchedule`, and the Redis commands that it sends for that job. */
-export interface FirstHolder {
+export interface FirstLockHolder {
   worker: number;
   commands: readonly { name: string; atMs: number }[];
   /** The longest TTL that the holder's commands set on any key, including a fencing counter. */
@@ -12,7 +19,7 @@ export interface FirstHolder {
 }
 
 /** Commands that are closer than this belong to one call of the lock. */
-export const SAME_CALL_MS = 20;
+export const MAX_GAP_WITHIN_CALL_MS = 20;
 /** How many repeats of a Redis command get a targeted fault. The release's commands always get one. */
 const MAX_SAME_COMMANDS = 3;
 
@@ -25,7 +32,7 @@ interface NumberedCommand {
   next: string | undefined;
 }
 
-export const numberCommands = ({ commands }: Pick<FirstHolder, "commands">): NumberedCommand[] =>
+export const numberCommandOccurrences = ({ commands }: Pick<FirstLockHolder, "commands">): NumberedCommand[] =>
   commands
     .map(({ name, atMs }, index) => ({
       command: name,
@@ -33,12 +40,12 @@ export const numberCommands = ({ commands }: Pick<FirstHolder, "commands">): Num
       nth: commands.slice(0, index + 1).filter((one) => one.name === name).length,
       next: commands[index + 1]?.name,
     }))
-    .filter(({ nth, atMs }) => nth <= MAX_SAME_COMMANDS || commands.at(-1)!.atMs - atMs < SAME_CALL_MS);
+    .filter(({ nth, atMs }) => nth <= MAX_SAME_COMMANDS || commands.at(-1)!.atMs - atMs < MAX_GAP_WITHIN_CALL_MS);
 
 /** Generates a schedule for each kind of fault at each of the holder's Redis commands. */
-export function withFaultsAtCommands(holder: FirstHolder, schedule: Schedule, nodes: number): Schedule[] {
+export function withFaultsAtCommands(holder: FirstLockHolder, schedule: Schedule, nodes: number): Schedule[] {
   // Target the release first. Nearly every lock fails on a delayed acquire, so such a failure is less informative.
-  const places = numberCommands(holder).reverse();
+  const places = numberCommandOccurrences(holder).reverse();
   const faults = [
     ...places.flatMap((place) => Object.values(faultsAtCommand(place, holder)).flat()),
     ...places.flatMap((place) => Object.values(faultsAtCall(place, holder, nodes)).flat()),
@@ -53,14 +60,14 @@ export function withFaultsAtCommands(holder: FirstHolder, schedule: Schedule, no
 // Each fault lasts slightly longer than the lock's TTL. All can be written in the fault language, so that a schedule also runs on
 // real processes and in a generated test.
 
-const forMs = PAST_LEASE_MS;
+const forMs = JUST_OVER_TTL_MS;
 
 function faultsAtCommand(
   { command, nth, next, atMs }: NumberedCommand,
-  { worker, commands }: FirstHolder,
+  { worker, commands }: FirstLockHolder,
 ): Record<string, Fault[]> {
   // A delay ends when its fault does, so a fault for a command late in the round must start shortly before that command.
-  const fromMs = atMs + forMs < COMMAND_FAULT_WINDOW_MS ? 0 : atMs - SAME_CALL_MS;
+  const fromMs = atMs + forMs < COMMAND_FAULT_WINDOW_MS ? 0 : atMs - MAX_GAP_WITHIN_CALL_MS;
   const missed = commands.filter((one) => one.name === command && one.atMs < fromMs).length;
   const inProxy = (...names: (typeof PROXY_FAULTS)[number][]): Fault[] =>
     names.map((name) => ({ name, worker, forMs, command: nthCommand(nth - missed, command, fromMs) }));
@@ -86,18 +93,21 @@ function faultsAtCommand(
  */
 function faultsAtCall(
   { atMs, next }: NumberedCommand,
-  { worker, commands }: FirstHolder,
+  { worker, commands }: FirstLockHolder,
   nodes: number,
 ): Record<string, Fault[]> {
-  const callMs = commands.find((one) => atMs - one.atMs < SAME_CALL_MS)!.atMs;
-  const [before, after] = [at(Math.max(0, callMs - SAME_CALL_MS)), at(callMs + SAME_CALL_MS)];
-  const servers = majorityOf(nodes);
+  const callMs = commands.find((one) => atMs - one.atMs < MAX_GAP_WITHIN_CALL_MS)!.atMs;
+  const [before, after] = [
+    faultStartAt(Math.max(0, callMs - MAX_GAP_WITHIN_CALL_MS)),
+    faultStartAt(callMs + MAX_GAP_WITHIN_CALL_MS),
+  ];
+  const servers = majorityServerRange(nodes);
   const ofRedis = nodes > 1 && { servers };
   return {
     "worker-terminate": next === undefined ? [] : [{ name: "worker-terminate", worker, when: after }],
     partition: [{ name: "partition", worker, servers, forMs, when: before }],
     "redis-kill": [{ name: "redis-kill", forMs, when: before, ...ofRedis }],
     "redis-restart": [{ name: "redis-restart", keepsKeys: true, when: after, ...ofRedis }],
-    "redis-failover": nodes > 1 ? [] : [{ name: "redis-failover", lagMs: 2 * SAME_CALL_MS, when: before }],
+    "redis-failover": nodes > 1 ? [] : [{ name: "redis-failover", lagMs: 2 * MAX_GAP_WITHIN_CALL_MS, when: before }],
   };
 }

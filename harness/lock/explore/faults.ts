@@ -6,7 +6,7 @@ export type FaultStart =
   | { command: string; nth: number; next?: string | undefined };
 
 /** Selects a worker's nth command after `fromMs` that matches a name pattern such as `SET|EVAL`. */
-export interface AimedCommand {
+export interface TargetCommand {
   names: string;
   nth: number;
   fromMs: number;
@@ -18,13 +18,13 @@ export interface ServerRange {
   to: number;
 }
 
-export const majorityOf = (nodes: number): ServerRange => ({ from: 1, to: Math.floor(nodes / 2) + 1 });
+export const majorityServerRange = (nodes: number): ServerRange => ({ from: 1, to: Math.floor(nodes / 2) + 1 });
 
 /** The faults that the proxy applies to a single Redis command. */
 export const PROXY_FAULTS = ["delay-reply", "delay-request", "error-reply", "lose-reply", "reset-after-apply"] as const;
 
 /** A fault as text, both in the fault language and as an English sentence. Generated regression tests store faults in this form. */
-export interface WrittenFault {
+export interface SerializedFault {
   plan: string;
   told: string;
 }
@@ -35,17 +35,17 @@ export type Fault =
   | { name: "worker-kill" | "worker-terminate"; worker: number; when: FaultStart }
   | { name: "worker-clock"; worker: number; when: FaultStart; stepMs: number }
   | { name: "partition"; worker: number; when: FaultStart; forMs: number; servers: ServerRange }
-  | { name: (typeof PROXY_FAULTS)[number]; worker: number; command: AimedCommand; forMs: number }
+  | { name: (typeof PROXY_FAULTS)[number]; worker: number; command: TargetCommand; forMs: number }
   | { name: "redis-pause" | "redis-oom" | "redis-kill"; when: FaultStart; forMs: number; servers?: ServerRange }
   | { name: "redis-restart"; when: FaultStart; keepsKeys: boolean; servers?: ServerRange }
   | { name: "redis-script-flush"; when: FaultStart }
   /** The replica misses the writes of the first `lagMs`. Then it takes the place of the primary. */
   | { name: "redis-failover"; when: FaultStart; lagMs: number }
-  | ({ name: "written" } & WrittenFault);
+  | ({ name: "written" } & SerializedFault);
 
-export const at = (atMs: number): FaultStart => ({ atMs });
+export const faultStartAt = (atMs: number): FaultStart => ({ atMs });
 
-export const nthCommand = (nth: number, names: string, fromMs = 0): AimedCommand => ({ names, nth, fromMs });
+export const nthCommand = (nth: number, names: string, fromMs = 0): TargetCommand => ({ names, nth, fromMs });
 
 export const formatMsAsSeconds = (ms: number): string => `${ms / 1_000} s`;
 
@@ -73,7 +73,7 @@ function findEarliestMs(when: FaultStart): number {
   return "afterMs" in when ? when.afterMs : 0;
 }
 
-export function serializeFault(fault: Fault): WrittenFault {
+export function serializeFault(fault: Fault): SerializedFault {
   if (fault.name === "written") return { plan: fault.plan, told: fault.told };
   const [parameters, happened] = effectOf(fault);
   const planOf = (start: string) => `${fault.name}(${[start, ...parameters].join(", ")})`;
@@ -150,7 +150,7 @@ function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: stri
   }
 }
 
-function writtenMoment(when: FaultStart): WrittenFault {
+function writtenMoment(when: FaultStart): SerializedFault {
   if ("atMs" in when)
     return {
       plan: `at=${when.atMs}ms`,

@@ -13,7 +13,7 @@ import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import { ORCHESTRATOR } from "../../simulation/time/virtual-time.ts";
 
 /** A string, or one member of a collection, stored in the simulated Redis. */
-export interface StoredItem {
+export interface StoredRedisItem {
   kind: keyof typeof REMOVALS;
   /** The value of a string, or the name of a member. Empty for a counter. */
   member: string;
@@ -32,7 +32,7 @@ const REMOVALS = {
   "stream entry": (key: string, member: string) => ["XDEL", key, member],
 };
 
-function listMembers(value: Value): [StoredItem["kind"], string[]] {
+function listMembers(value: Value): [StoredRedisItem["kind"], string[]] {
   if (typeof value === "string") return ["key", [value]];
   if (Array.isArray(value)) return ["list element", value];
   if (value instanceof Map) return ["hash field", [...value.keys()]];
@@ -48,8 +48,8 @@ const findServer = ({ network }: VirtualWorld, node: number): SimulatedServer =>
 
 /** Notes everything that the servers store during one schedule. */
 export class KeyspaceMonitor {
-  readonly items: StoredItem[] = [];
-  private readonly presentByKey = new Map<string, Map<string, StoredItem>>();
+  readonly items: StoredRedisItem[] = [];
+  private readonly presentByKey = new Map<string, Map<string, StoredRedisItem>>();
   /** The writes to each key since it was last read. */
   private readonly unread = new Map<string, CommandEvent[]>();
   private world!: VirtualWorld;
@@ -79,7 +79,7 @@ export class KeyspaceMonitor {
     this.unread.clear();
   };
 
-  private read(present: Map<string, StoredItem>, writes: readonly CommandEvent[]): void {
+  private read(present: Map<string, StoredRedisItem>, writes: readonly CommandEvent[]): void {
     const { nowNs } = this.world.time;
     const { node, db = 0, physicalKey, serverMs } = writes[0]!.detail;
     const stored = findServer(this.world, node).model.read(db, physicalKey);
@@ -106,7 +106,7 @@ export class KeyspaceMonitor {
 }
 
 /** Deletes a Redis item that was found in an earlier run of the same schedule. The trace attributes the command to Holdfast. */
-export function removeItem(world: VirtualWorld, { kind, member, written }: StoredItem): void {
+export function removeRedisItem(world: VirtualWorld, { kind, member, written }: StoredRedisItem): void {
   const { node, db = 0, physicalKey } = written.detail;
   const ignore = (): void => {};
   const connection = findServer(world, node).model.connect(ignore, ignore, ORCHESTRATOR, true);

@@ -1,30 +1,30 @@
 // What the calls of a schedule leave behind: items in Redis, commands that still recur, and errors that a process may remember.
 import { memoizePerObject } from "../../core/collections.ts";
-import { faultWindows, loadStartNs, type Span } from "../../history/fault-windows.ts";
-import type { Execution } from "../../history/round-index.ts";
-import { isRequest } from "../../history/trace-events.ts";
-import { listFaultHits } from "../checks/fault-hits.ts";
+import { faultWindows, loadStartNs, type TimeSpan } from "../../history/fault-windows.ts";
+import type { JobExecution } from "../../history/round-index.ts";
+import { isDirectClientCommand } from "../../history/trace-events.ts";
+import { listCommandsHitByFault } from "../checks/fault-hits.ts";
 import type { LockRound } from "../checks/round.ts";
 import { processOrRoundEndNs } from "../checks/taken-times.ts";
-import { SAME_CALL_MS } from "./faults-at-commands.ts";
-import type { StoredItem } from "./keyspace-monitor.ts";
+import { MAX_GAP_WITHIN_CALL_MS } from "./faults-at-commands.ts";
+import type { StoredRedisItem } from "./keyspace-monitor.ts";
 
 /** One use of the lock, from the call of acquire to the end of its last call. */
-export interface LockUse extends Span {
-  execution: Execution;
+export interface AcquireReleaseCycle extends TimeSpan {
+  execution: JobExecution;
   ending: "returned" | "threw" | "crashed";
 }
 
 /** A Redis item that outlived the acquire-release cycle that wrote it. */
-export interface Leftover extends StoredItem {
+export interface LeftoverRedisItem extends StoredRedisItem {
   sinceNs: number;
-  ending: LockUse["ending"];
+  ending: AcquireReleaseCycle["ending"];
   /** The command and key pattern, such as `RPUSH line:*`, which groups items written by the same code. */
   shape: string;
 }
 
 /** State that a schedule left behind, named so that it is comparable across schedules. Times are relative to the start of the load. */
-export interface Aftereffect {
+export interface LingeringLockState {
   name: string;
   atMs: number;
   /** The earliest time at which this leftover state existed and all faults had ended, so that the lock should work again. */
@@ -32,10 +32,10 @@ export interface Aftereffect {
   outlastsLease: boolean;
 }
 
-const SAME_CALL_NS = SAME_CALL_MS * 1e6;
+const SAME_CALL_NS = MAX_GAP_WITHIN_CALL_MS * 1e6;
 
-export const listUses = memoizePerObject((round: LockRound): LockUse[] =>
-  [...round.index.executions.values()].flatMap((execution): LockUse[] => {
+export const listLockCycles = memoizePerObject((round: LockRound): AcquireReleaseCycle[] =>
+  [...round.index.executions.values()].flatMap((execution): AcquireReleaseCycle[] => {
     const [acquire] = execution.acquires;
     if (!acquire?.invoke) return [];
     const end = acquire.end?.phase === "ok" ? execution.releases[0]?.end : acquire.end;
@@ -47,9 +47,9 @@ export const listUses = memoizePerObject((round: LockRound): LockUse[] =>
 );
 
 /** Finds the worker's last-ending lock use among those that had started by `atNs`. */
-export function findLatestUse(round: LockRound, worker: unknown, atNs: number): LockUse | undefined {
-  let latest: LockUse | undefined;
-  for (const use of listUses(round))
+export function findLatestLockCycle(round: LockRound, worker: unknown, atNs: number): AcquireReleaseCycle | undefined {
+  let latest: AcquireReleaseCycle | undefined;
+  for (const use of listLockCycles(round))
     if (use.execution.worker === worker && use.startNs <= atNs && use.endNs >= (latest?.endNs ?? 0)) latest = use;
   return latest;
 }
@@ -58,10 +58,10 @@ export function findLatestUse(round: LockRound, worker: unknown, atNs: number): 
 const findEndOfJobsNs = ({ index: { milestones } }: LockRound): number =>
   (milestones.get("drained") ?? milestones.get("gave-up"))?.atNs ?? 0;
 
-export function listLeftovers(round: LockRound, items: readonly StoredItem[]): Leftover[] {
+export function listLeftoverRedisItems(round: LockRound, items: readonly StoredRedisItem[]): LeftoverRedisItem[] {
   return items.flatMap((item) => {
     const { atNs, detail } = item.written;
-    const use = findLatestUse(round, detail.worker, atNs);
+    const use = findLatestLockCycle(round, detail.worker, atNs);
     const sinceNs = Math.max(atNs, use?.endNs ?? 0);
     if (!use || item.endNs <= sinceNs + SAME_CALL_NS || sinceNs >= findEndOfJobsNs(round)) return [];
     const shape = `${detail.command} ${detail.physicalKey.replace(/[\w-]*\d[\w-]*/g, "*")}`;
@@ -69,18 +69,21 @@ export function listLeftovers(round: LockRound, items: readonly StoredItem[]): L
   });
 }
 
-export const outlastsLease = ({ ttlMs }: LockRound, { sinceNs, endNs }: Leftover): boolean =>
+export const outlastsLease = ({ ttlMs }: LockRound, { sinceNs, endNs }: LeftoverRedisItem): boolean =>
   endNs - sinceNs > ttlMs * 1e6 + SAME_CALL_NS;
 
 /** Lists the leftover keys, errors and recurring commands of a round, keeping the first of each kind. */
-export function listAftereffects(round: LockRound, leftovers: readonly Leftover[]): Aftereffect[] {
+export function listLingeringLockState(
+  round: LockRound,
+  leftovers: readonly LeftoverRedisItem[],
+): LingeringLockState[] {
   const faults = faultWindows(round.index);
   const healedNs = Math.max(
     0,
     ...faults.map(({ effects, startNs, endNs }) => (effects.clock || !Number.isFinite(endNs) ? startNs : endNs)),
   );
   const toMs = (atNs: number): number => Math.ceil((atNs - loadStartNs(round.index)) / 1e6);
-  const found = new Map<string, Aftereffect>();
+  const found = new Map<string, LingeringLockState>();
   function add(name: string, atNs: number, isLasting = false): void {
     if (!found.has(name) && atNs < findEndOfJobsNs(round))
       found.set(name, { name, atMs: toMs(atNs), quietAtMs: toMs(Math.max(atNs, healedNs)), outlastsLease: isLasting });
@@ -93,17 +96,17 @@ export function listAftereffects(round: LockRound, leftovers: readonly Leftover[
       isLasting,
     );
   }
-  for (const { execution, ending, endNs } of listUses(round))
+  for (const { execution, ending, endNs } of listLockCycles(round))
     if (ending === "threw") add(execution.releases.length > 0 ? "release threw" : "acquire threw", endNs);
-  for (const { atNs, detail } of faults.flatMap(listFaultHits)) {
+  for (const { atNs, detail } of faults.flatMap(listCommandsHitByFault)) {
     const isRenewal = round.holds.some(
       (hold) => hold.execution.worker === detail?.worker && hold.startNs < atNs && atNs < hold.endNs,
     );
     if (isRenewal) add(`a renewal was hit by ${detail?.name}`, atNs);
   }
   for (const event of round.trace) {
-    if (!isRequest(event) || event.atNs < healedNs) continue;
-    const use = findLatestUse(round, event.detail.worker, event.atNs);
+    if (!isDirectClientCommand(event) || event.atNs < healedNs) continue;
+    const use = findLatestLockCycle(round, event.detail.worker, event.atNs);
     if (use && event.atNs > use.endNs + SAME_CALL_NS) add(`${event.detail.command} recurs`, use.endNs);
   }
   return [...found.values()];

@@ -14,7 +14,7 @@ import type { CallLocation } from "../../traffic/places/quote-source.ts";
 import { abbreviateRedisReply } from "../../traffic/timeline.ts";
 
 /** The Redis command that a fault hit, and the source line that sent it. */
-export interface FaultCall extends CallLocation {
+export interface FaultedCallSite extends CallLocation {
   command: string;
 }
 
@@ -55,7 +55,7 @@ class Connection {
 const findPlace = ({ request: { origin } }: SentCommand): string | undefined => origin?.call ?? origin?.library;
 
 /** Finds the lines of code and the replies of the commands of one schedule. */
-export class LockCalls {
+export class LockCallSiteRecorder {
   private readonly sent: SentCommand[] = [];
   private readonly connections = new Map<object, Connection>();
   private calls: CallSiteTracker | undefined;
@@ -118,7 +118,7 @@ export class LockCalls {
   findCall(
     { name, targets, parameters, trigger }: PlannedFault,
     events: readonly HistoryEvent[],
-  ): FaultCall | undefined {
+  ): FaultedCallSite | undefined {
     const plannedAtMs = trigger.kind === "at" ? trigger.atMs : null;
     const injected = events.find(
       ({ op, outcome, error, detail = {} }) =>

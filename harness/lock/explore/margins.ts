@@ -1,7 +1,7 @@
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import type { ExploreResult } from "../../results/explore-schema.ts";
-import { at, type Fault, type FaultStart, formatMsAsSeconds, nthCommand } from "./faults.ts";
-import { type FirstHolder, numberCommands } from "./faults-at-commands.ts";
+import { type Fault, type FaultStart, faultStartAt, formatMsAsSeconds, nthCommand } from "./faults.ts";
+import { type FirstLockHolder, numberCommandOccurrences } from "./faults-at-commands.ts";
 import { jobAt, RENEW_EVERY_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
 /** How much of one fault a lock tolerates while nothing else goes wrong. */
@@ -34,10 +34,10 @@ interface VariedFault {
   say(howMuch: string): string;
 }
 
-export interface MeasuredLock {
+export interface FaultToleranceInput {
   /** Who renews the lock while a job runs. */
   renewal: LockCapabilities["renewal"];
-  holder: FirstHolder;
+  holder: FirstLockHolder;
   /** How many may hold the lock at the same time. */
   holders?: number | undefined;
   /**
@@ -49,22 +49,22 @@ export interface MeasuredLock {
   failsWithoutFault?: boolean | undefined;
 }
 
-function variedOf({ renewal, holder }: MeasuredLock): VariedFault[] {
+function variedOf({ renewal, holder }: FaultToleranceInput): VariedFault[] {
   const { worker } = holder;
   const rival = worker === 1 ? 2 : 1;
   const jobMs = renewal === "auto" || renewal === "manual" ? RENEWED_JOB_MS : SHORT_JOB_MS;
   const during = (faults: Fault[]) => faults.map((fault) => ({ ...askedFor(jobMs, renewal), faults: [fault] }));
-  const commands = numberCommands(holder).slice(0, MAX_COMMANDS);
+  const commands = numberCommandOccurrences(holder).slice(0, MAX_COMMANDS);
   const renewalMs = jobMs > TTL_MS ? holder.commands.find(({ atMs }) => atMs > SHORT_JOB_MS)?.atMs : undefined;
   const inHold: FaultStart[] = [
     { event: "effect", nth: 1, afterMs: 0 },
-    ...(renewalMs === undefined ? [] : [at(renewalMs - BEFORE_RENEWAL_MS)]),
+    ...(renewalMs === undefined ? [] : [faultStartAt(renewalMs - BEFORE_RENEWAL_MS)]),
   ];
   const afterCommands = commands.flatMap(({ command, nth, next }): FaultStart[] => (next ? [{ command, nth }] : []));
   const clockSteps = (stepMs: number) =>
     during([
-      { name: "worker-clock", worker: rival, when: at(0), stepMs },
-      ...[at(0), ...inHold].map((when): Fault => ({ name: "worker-clock", worker, when, stepMs })),
+      { name: "worker-clock", worker: rival, when: faultStartAt(0), stepMs },
+      ...[faultStartAt(0), ...inHold].map((when): Fault => ({ name: "worker-clock", worker, when, stepMs })),
     ]);
   const longJob: VariedFault = {
     fault: "long job",
@@ -81,7 +81,7 @@ function variedOf({ renewal, holder }: MeasuredLock): VariedFault[] {
     },
     {
       fault: "redis-pause",
-      schedules: (forMs) => during([at(0), ...inHold].map((when) => ({ name: "redis-pause", when, forMs }))),
+      schedules: (forMs) => during([faultStartAt(0), ...inHold].map((when) => ({ name: "redis-pause", when, forMs }))),
       say: (howMuch) => `The lock tolerates a Redis pause of ${howMuch}.`,
     },
     {
@@ -113,7 +113,7 @@ function variedOf({ renewal, holder }: MeasuredLock): VariedFault[] {
 }
 
 /** A schedule with one job of this length, and short jobs that keep requesting the same lock. */
-const askedFor = (forMs: number, renewal: MeasuredLock["renewal"]): Schedule => ({
+const askedFor = (forMs: number, renewal: FaultToleranceInput["renewal"]): Schedule => ({
   workers: 2,
   renewEveryMs: renewal === "manual" ? RENEW_EVERY_MS : undefined,
   jobs: [
@@ -133,7 +133,7 @@ const askedFor = (forMs: number, renewal: MeasuredLock["renewal"]): Schedule => 
  * @param isTimeOver once it returns true, the remaining margins are skipped
  */
 export async function findToleranceMargins(
-  lock: MeasuredLock,
+  lock: FaultToleranceInput,
   breaks: (schedule: Schedule) => Promise<boolean>,
   isTimeOver: () => boolean = () => false,
 ): Promise<ToleranceMargin[]> {

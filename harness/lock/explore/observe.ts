@@ -3,28 +3,28 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
 import { loadStartNs } from "../../history/fault-windows.ts";
-import { expiryNsOf, lastChangeOf } from "../../history/keys.ts";
-import { type Execution, indexRound } from "../../history/round-index.ts";
-import { type CommandEvent, isCommand, isRequest } from "../../history/trace-events.ts";
+import { expiryNsOf, findLastKeyChange } from "../../history/keys.ts";
+import { indexRound, type JobExecution } from "../../history/round-index.ts";
+import { type CommandEvent, isCommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
 import { findKeys, readTtlMs } from "../../redis/commands.ts";
 import { findingTag } from "../../results/causes.ts";
 import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
 import type { LockRound } from "../checks/round.ts";
 import { acquiresDuring } from "../checks/trace.ts";
-import { faultsToShow } from "../matrix/judge-cell.ts";
+import { selectTimelineFaults } from "../matrix/judge-cell.ts";
 import type { SuspiciousRequest } from "./aimed-at-warnings.ts";
 import { contentionSchedule } from "./aimed-schedules.ts";
-import type { FirstHolder } from "./faults-at-commands.ts";
-import { type Aftereffect, listAftereffects } from "./leftovers.ts";
+import type { FirstLockHolder } from "./faults-at-commands.ts";
+import { type LingeringLockState, listLingeringLockState } from "./leftovers.ts";
 import { type LockTimings, observeLockTimings } from "./own-times.ts";
 import type { PlayedSchedule, SchedulePlayer } from "./play.ts";
 import type { SuspiciousMoment } from "./random-schedules.ts";
-import { LONG_JOB } from "./schedule.ts";
+import { LONG_JOB_SCHEDULE } from "./schedule.ts";
 
 // Summarizes a schedule's run for the search. The full event history stays in the subprocess that ran the schedule.
 
 export interface ScheduleOutcome extends Omit<PlayedSchedule, "round" | "leftovers"> {
-  aftereffects?: Aftereffect[];
+  aftereffects?: LingeringLockState[];
   /** The sequence of lock calls and their outcomes, as a coverage key. Undefined if no worker acquired the lock. */
   order: string | undefined;
   /** The names of the commands that the lock sent. */
@@ -40,16 +40,16 @@ export interface ScheduleOutcome extends Omit<PlayedSchedule, "round" | "leftove
   faults: FaultTimeSpan[];
 }
 
-export function outcomeOf({ round, leftovers, ...judged }: PlayedSchedule): ScheduleOutcome {
+export function summarizeScheduleRun({ round, leftovers, ...judged }: PlayedSchedule): ScheduleOutcome {
   const { findings, warnings } = judged;
   const { armRound } = round.index;
   return {
-    aftereffects: listAftereffects(round, leftovers),
+    aftereffects: listLingeringLockState(round, leftovers),
     order: takeOverOrder(armRound),
     commands: [...new Set(commandsOf(round).map(nameOfCommand))],
     moments: Object.fromEntries([...findings, ...warnings].map((one) => [findingTag(one), momentsOf(one, armRound)])),
     targets: Object.fromEntries(warnings.map((one) => [findingTag(one), targetOf(one, round)])),
-    faults: findings.length === 0 ? [] : faultsToShow([armRound], Number.POSITIVE_INFINITY),
+    faults: findings.length === 0 ? [] : selectTimelineFaults([armRound], Number.POSITIVE_INFINITY),
     ...judged,
   };
 }
@@ -59,7 +59,7 @@ export interface ObservedLockBehavior {
   /** Who renews the lock while a job runs. */
   renewal: LockCapabilities["renewal"];
   /** The first worker to acquire the lock, and its commands. Undefined if none did. */
-  holder: FirstHolder | undefined;
+  holder: FirstLockHolder | undefined;
   /** The TTL that the lock gave its key, if it chooses the TTL itself. Otherwise 0. */
   ownLeaseMs: number;
   ownTimes: LockTimings;
@@ -71,7 +71,7 @@ export interface ObservedLockBehavior {
 
 export async function observeLock(lock: ScenarioLock, play: SchedulePlayer): Promise<ObservedLockBehavior> {
   const { renewal, warnings } = await observeRenewal(lock, play);
-  const { round } = (await play(contentionSchedule(withRenewal(lock, renewal))))!;
+  const { round } = (await play(contentionSchedule(withRenewalMode(lock, renewal))))!;
   return {
     renewal,
     holder: findFirstHolder(round),
@@ -82,7 +82,7 @@ export async function observeLock(lock: ScenarioLock, play: SchedulePlayer): Pro
   };
 }
 
-export const withRenewal = (lock: ScenarioLock, renewal: ObservedLockBehavior["renewal"]): ScenarioLock => ({
+export const withRenewalMode = (lock: ScenarioLock, renewal: ObservedLockBehavior["renewal"]): ScenarioLock => ({
   ...lock,
   capabilities: { ...lock.capabilities, renewal },
 });
@@ -100,7 +100,7 @@ async function observeRenewal(
   play: SchedulePlayer,
 ): Promise<Pick<ObservedLockBehavior, "renewal" | "warnings">> {
   if (lock.capabilities.renewal === "manual") return { renewal: "manual", warnings: [] };
-  const { holds, renewal, capabilities } = (await play(LONG_JOB))!.round;
+  const { holds, renewal, capabilities } = (await play(LONG_JOB_SCHEDULE))!.round;
   if (holds.length === 0) return { renewal, warnings: [] };
   const canTell = capabilities.tellsLoss || holds.some(({ acquire }) => acquire.end.detail?.watchesLease === true);
   return { renewal, warnings: renewal === "auto" && !canTell ? [LOSS_NOT_TOLD] : [] };
@@ -110,7 +110,7 @@ const LOSS_NOT_TOLD =
   "This lock renews its key, but cannot tell a job that the lock is lost. Call work(signal) with an AbortSignal, and abort it when no renewal " +
   "has succeeded for almost one TTL. The search will then test that signal too.";
 
-export function findFirstHolder(round: LockRound): FirstHolder | undefined {
+export function findFirstHolder(round: LockRound): FirstLockHolder | undefined {
   const { index } = round;
   const grant = index.armRound.events.find(({ op, phase }) => op === "acquire" && phase === "ok");
   if (!grant) return undefined;
@@ -122,7 +122,7 @@ export function findFirstHolder(round: LockRound): FirstHolder | undefined {
     atMs: Math.floor((event.atNs - loadStartNs(index)) / 1e6),
   }));
   const ttlsMs = index.trace
-    .filter(isCommand)
+    .filter(isCommandEvent)
     .map(({ detail: { command, args, serverMs } }) => readTtlMs(command, args, serverMs) ?? 0);
   return {
     worker,
@@ -178,7 +178,9 @@ function targetOf({ evidence }: Finding, round: LockRound): SuspiciousRequest | 
   const msOf = (ns: number) => Math.max(0, Math.floor((ns - loadStartNs(round.index)) / 1e6));
   const name = nameOfCommand(request);
   const before = round.entriesNamed(shown.key ?? "").filter(({ startNs }) => startNs < atNs);
-  const endsNs = before.map((entry) => (entry.endNs < atNs ? entry.endNs : expiryNsOf(lastChangeOf(entry, atNs - 1))));
+  const endsNs = before.map((entry) =>
+    entry.endNs < atNs ? entry.endNs : expiryNsOf(findLastKeyChange(entry, atNs - 1)),
+  );
   const jobNumbers = round.holds.flatMap(({ startNs, execution }) => (startNs <= atNs ? numberOfJob(execution) : []));
   return {
     name,
@@ -195,12 +197,12 @@ function targetOf({ evidence }: Finding, round: LockRound): SuspiciousRequest | 
 }
 
 /** Parses the 1-based number from a job name such as `j1`. */
-const numberOfJob = ({ job }: Execution): number => Number(job?.slice(1));
+const numberOfJob = ({ job }: JobExecution): number => Number(job?.slice(1));
 
 /** The commands that the lock sent, without those inside scripts. The trace has a command once for each of its keys. */
 const commandsOf = ({ trace }: LockRound): CommandEvent[] =>
   trace
-    .filter(isRequest)
+    .filter(isDirectClientCommand)
     .filter(
       ({ detail: { command, args, physicalKey } }) =>
         physicalKey === (findKeys(command, args)[0] ?? "") && !/^(MULTI|EXEC|DISCARD|UNWATCH)$/.test(command),

@@ -7,9 +7,9 @@ import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import { sourceLocationOfCaller } from "../../traffic/places/caller.ts";
 import type { LockRound } from "../checks/round.ts";
 import { extendSchedule } from "./aimed-at-warnings.ts";
-import { at, COMMAND_FAULT_WINDOW_MS, type Fault, type ServerRange } from "./faults.ts";
-import { SAME_CALL_MS } from "./faults-at-commands.ts";
-import { jobAt, LONGEST_WAIT_MS, type Schedule } from "./schedule.ts";
+import { COMMAND_FAULT_WINDOW_MS, type Fault, faultStartAt, type ServerRange } from "./faults.ts";
+import { MAX_GAP_WITHIN_CALL_MS } from "./faults-at-commands.ts";
+import { jobAt, MAX_SIMULATED_WAIT_MS, type Schedule } from "./schedule.ts";
 
 export interface LockTimer {
   /** The source file and line that set the timer. */
@@ -57,7 +57,7 @@ export class TimerMonitor {
 }
 
 /** For each long timer that a lock sets, extends the first schedule in which it appears until the timer fires. */
-export class TimerFollower {
+export class LongTimerTestPlanner {
   private readonly known = new Set<string>();
   private followed = 0;
   private readonly unfollowedMs: number[] = [];
@@ -76,7 +76,7 @@ export class TimerFollower {
       const name = `${timer.place} ${Math.round(Math.log2(timer.forMs))}`;
       if (this.known.has(name)) return [];
       this.known.add(name);
-      if (timer.forMs <= LONGEST_WAIT_MS && this.followed++ < MAX_FOLLOWED)
+      if (timer.forMs <= MAX_SIMULATED_WAIT_MS && this.followed++ < MAX_FOLLOWED)
         return untilItFires(schedule, timer, this.servers);
       this.unfollowedMs.push(timer.forMs);
       return [];
@@ -102,8 +102,8 @@ function untilItFires(schedule: Schedule, { worker, atMs, forMs }: LockTimer, se
   // Add two competing jobs just before the timer fires, so that one goes to another worker. Add a third afterwards, when a late
   // command may have freed the key.
   const rivals = [jobAt(firesMs - 100, 700, key), jobAt(firesMs - 80, 700, key), jobAt(firesMs + 400, 100, key)];
-  const fromMs = Math.max(0, atMs - SAME_CALL_MS);
-  const cut: Fault = { name: "partition", worker, servers, when: at(fromMs), forMs: firesMs + 300 - fromMs };
+  const fromMs = Math.max(0, atMs - MAX_GAP_WITHIN_CALL_MS);
+  const cut: Fault = { name: "partition", worker, servers, when: faultStartAt(fromMs), forMs: firesMs + 300 - fromMs };
   // Raise the visibility timeout, because the waiting worker would skip its job if the queue redelivered it.
   const visibilityMs = forMs + COMMAND_FAULT_WINDOW_MS;
   return [extendSchedule(past, rivals), extendSchedule({ ...past, visibilityMs }, rivals, cut)];

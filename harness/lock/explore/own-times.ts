@@ -1,13 +1,13 @@
 // Tests a lock's built-in durations that outlast the normal schedules, such as a 30 s lease or a 5 s acquire timeout.
 import { LONGEST_OUTAGE_MS } from "../../contracts/scenario.ts";
 import { formatNanoseconds } from "../../core/words.ts";
-import { isUnsuccessful } from "../../history/round-index.ts";
-import { isRequest } from "../../history/trace-events.ts";
+import { isUnsuccessfulAcquire } from "../../history/round-index.ts";
+import { isDirectClientCommand } from "../../history/trace-events.ts";
 import type { LockRound } from "../checks/round.ts";
 import { acquiresDuring } from "../checks/trace.ts";
-import { at, type Fault, nthCommand } from "./faults.ts";
+import { type Fault, faultStartAt, nthCommand } from "./faults.ts";
 import type { SchedulePlayer } from "./play.ts";
-import { jobAt, LONGEST_WAIT_MS, PAST_LEASE_MS, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
+import { JUST_OVER_TTL_MS, jobAt, MAX_SIMULATED_WAIT_MS, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
 export interface LockTimings {
   /** The TTL that the lock gives its key in the usual schedules. */
@@ -33,7 +33,7 @@ const LONGEST_RENEWED_MS = 3_600_000;
 /** The first hold time used to measure an acquire timeout. Most locks give up sooner, so longer probes are rarely needed. */
 const FIRST_HOLD_MS = 7_000;
 /** The delay between the holder's acquire and its rival's. */
-export const RIVAL_AT_MS = 100;
+export const COMPETING_ACQUIRE_AT_MS = 100;
 
 /**
  * Measures a lock's built-in durations, such as its acquire timeout and retry interval, by running probe schedules.
@@ -67,13 +67,13 @@ const measureJobRetryMs = async (play: SchedulePlayer): Promise<number | undefin
   measureCallMs((await play({ ...ALONE, jobsThrow: true }))!.round, "releases");
 
 async function measureReplyTimeoutMs(play: SchedulePlayer): Promise<number | undefined> {
-  const stall: Fault = { name: "latency", worker: 1, forMs: LONGEST_OUTAGE_MS, when: at(0) };
+  const stall: Fault = { name: "latency", worker: 1, forMs: LONGEST_OUTAGE_MS, when: faultStartAt(0) };
   const tookMs = measureCallMs((await play({ ...ALONE, faults: [stall] }))!.round, "acquires");
   return tookMs !== undefined && tookMs < LONGEST_OUTAGE_MS - TTL_MS ? tookMs : undefined;
 }
 
 /** Extends a schedule to wait for the lock's retry of a failed job, since a job can fail in any schedule. */
-export const withTimeToRetry = (schedule: Schedule, times: LockTimings | undefined): Schedule =>
+export const extendForJobRetry = (schedule: Schedule, times: LockTimings | undefined): Schedule =>
   times?.jobRetryMs === undefined
     ? schedule
     : { ...schedule, ownTimerMs: Math.max(times.jobRetryMs, schedule.ownTimerMs ?? 0) };
@@ -81,8 +81,8 @@ export const withTimeToRetry = (schedule: Schedule, times: LockTimings | undefin
 async function observeWaits(contended: LockRound, play: SchedulePlayer): Promise<LockTimings> {
   const { ttlMs: leaseMs, capabilities, renewal } = contended;
   const everyMs = measureTryIntervalMs(contended);
-  if (everyMs === undefined || contended.holds.length === 0) return { leaseMs, longestWaitMs: LONGEST_WAIT_MS };
-  const longestWaitMs = Math.round(Math.min(LONGEST_WAIT_MS, MOST_TRIES * everyMs));
+  if (everyMs === undefined || contended.holds.length === 0) return { leaseMs, longestWaitMs: MAX_SIMULATED_WAIT_MS };
+  const longestWaitMs = Math.round(Math.min(MAX_SIMULATED_WAIT_MS, MOST_TRIES * everyMs));
   const hasFixedLease = capabilities.choosesTtl && !capabilities.keepsTtl && renewal !== "auto";
   const mostMs = hasFixedLease ? Math.min(longestWaitMs, Math.round(0.95 * leaseMs)) : longestWaitMs;
   for (let holdMs = FIRST_HOLD_MS; ; holdMs *= 10) {
@@ -95,7 +95,10 @@ async function measureWait(holdMs: number, play: SchedulePlayer): Promise<LockTi
   const { index } = (await play(waiterSchedule(holdMs)))!.round;
   const acquire = [...index.executions.values()].find(({ job }) => job === "j2")?.acquires[0];
   if (!acquire?.invoke || !acquire.end) return undefined;
-  return { forMs: Math.ceil((acquire.end.atNs - acquire.invoke.atNs) / 1e6), hasGivenUp: isUnsuccessful(acquire) };
+  return {
+    forMs: Math.ceil((acquire.end.atNs - acquire.invoke.atNs) / 1e6),
+    hasGivenUp: isUnsuccessfulAcquire(acquire),
+  };
 }
 
 /** The mean time between the commands of the longest acquire. Undefined: none waited. */
@@ -108,7 +111,7 @@ function measureTryIntervalMs(round: LockRound): number | undefined {
   if (!longest || waitedMs <= AT_ONCE_MS) return undefined;
   const tries = round
     .commandsOn(longest.name, longest)
-    .filter((event) => isRequest(event) && event.detail.worker === longest.execution.worker);
+    .filter((event) => isDirectClientCommand(event) && event.detail.worker === longest.execution.worker);
   return waitedMs / Math.max(1, tries.length);
 }
 
@@ -119,7 +122,7 @@ function measureTryIntervalMs(round: LockRound): number | undefined {
 export function waiterSchedule(holdMs: number, lateAtMs?: number): Schedule {
   const roundMs = (lateAtMs === undefined ? holdMs : lateAtMs + holdMs) + TTL_MS;
   const late = lateAtMs === undefined ? [] : [jobAt(lateAtMs, 100)];
-  const jobs = [jobAt(0, holdMs), jobAt(RIVAL_AT_MS, 100), ...late];
+  const jobs = [jobAt(0, holdMs), jobAt(COMPETING_ACQUIRE_AT_MS, 100), ...late];
   return { workers: jobs.length, ttlMs: roundMs, roundMs, visibilityMs: roundMs, jobs, faults: [], seed: 0 };
 }
 
@@ -130,7 +133,7 @@ export function waiterSchedule(holdMs: number, lateAtMs?: number): Schedule {
 const LONG_OUTAGE: Schedule = {
   workers: 1,
   jobs: [jobAt(0, 50), jobAt(500, 50, "k2")],
-  faults: [{ name: "redis-kill", forMs: LONGEST_OUTAGE_MS, when: at(300) }],
+  faults: [{ name: "redis-kill", forMs: LONGEST_OUTAGE_MS, when: faultStartAt(300) }],
   visibilityMs: LONGEST_OUTAGE_MS,
   judgesOnlyGrants: true,
   seed: 0,
@@ -148,24 +151,24 @@ export function* schedulesForLockTimings(times: LockTimings, holder: number, usu
     const death: Fault = {
       name: "worker-kill",
       worker: (holder % usual.workers) + 1,
-      when: at(RIVAL_AT_MS + AT_ONCE_MS),
+      when: faultStartAt(COMPETING_ACQUIRE_AT_MS + AT_ONCE_MS),
     };
-    yield { ...usual, jobs: [jobAt(0, 300), jobAt(RIVAL_AT_MS, 100)], faults: [death] };
+    yield { ...usual, jobs: [jobAt(0, 300), jobAt(COMPETING_ACQUIRE_AT_MS, 100)], faults: [death] };
   }
   if (wait?.hasGivenUp) {
     // The key is freed after the waiter has given up. A third job arrives once a stray retry has had time to take the key.
-    const holdMs = RIVAL_AT_MS + Math.ceil(1.1 * wait.forMs) + TTL_MS;
+    const holdMs = COMPETING_ACQUIRE_AT_MS + Math.ceil(1.1 * wait.forMs) + TTL_MS;
     for (const afterMs of [300, holdMs]) yield waiterSchedule(holdMs, holdMs + afterMs);
   }
-  if (leaseMs <= PAST_LEASE_MS) return;
+  if (leaseMs <= JUST_OVER_TTL_MS) return;
   if (leaseMs <= longestWaitMs) {
     // The holder dies, and the others must get the key when its lease ends.
-    const faults: Schedule["faults"] = [{ name: "worker-kill", worker: holder, when: at(50) }];
+    const faults: Schedule["faults"] = [{ name: "worker-kill", worker: holder, when: faultStartAt(50) }];
     const visibilityMs = Math.max(TTL_MS, Math.ceil(leaseMs / 10));
     yield { ...usual, jobs: [jobAt(0, 300)], faults, visibilityMs, roundMs: leaseMs + 2 * visibilityMs + 2 * ROUND_MS };
     // The holder is paused until a rival has the key. One of the two later jobs goes to another worker.
-    const rivals = [1, 2].map((nth) => jobAt(leaseMs + nth * RIVAL_AT_MS, TTL_MS));
-    const pause: Fault = { name: "worker-stop", worker: holder, forMs: leaseMs + TTL_MS / 2, when: at(50) };
+    const rivals = [1, 2].map((nth) => jobAt(leaseMs + nth * COMPETING_ACQUIRE_AT_MS, TTL_MS));
+    const pause: Fault = { name: "worker-stop", worker: holder, forMs: leaseMs + TTL_MS / 2, when: faultStartAt(50) };
     const roundMs = leaseMs + ROUND_MS;
     yield { ...usual, jobs: [jobAt(0, 300), ...rivals], faults: [pause], visibilityMs: roundMs, roundMs };
   }
@@ -175,7 +178,7 @@ export function* schedulesForLockTimings(times: LockTimings, holder: number, usu
     const long = { ...usual, workers: 1, jobs: [jobAt(0, forMs)], visibilityMs: forMs + ROUND_MS, roundMs: forMs };
     yield long;
     // Fail the second renewal with an error reply. The first must succeed, so that the checks can see that the lock renews itself.
-    const command = nthCommand(2, "EVAL|PEXPIRE|EXPIRE|SET", RIVAL_AT_MS);
+    const command = nthCommand(2, "EVAL|PEXPIRE|EXPIRE|SET", COMPETING_ACQUIRE_AT_MS);
     yield { ...long, faults: [{ name: "error-reply", worker: 1, forMs: 2 * leaseMs, command }] };
   }
 }

@@ -4,26 +4,26 @@ import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { UsageError } from "../../core/errors.ts";
 import { loadModule } from "../../core/load-module.ts";
 import { getOrCompute } from "../../core/remembered.ts";
-import { planOfCell } from "../../lock/matrix/cell-plan.ts";
+import { planMatrixCell } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock, MatrixWorkloads } from "../../lock/matrix/cells.ts";
-import { jobOf } from "../../lock/worker/lock-worker.ts";
+import { jobFromModule } from "../../lock/worker/lock-worker.ts";
 import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import type { Property } from "../../verdict/property.ts";
 import { readCallOption } from "../call/call.ts";
-import { type LockRound, lockRoundOf } from "../checks/round.ts";
-import { validGrant } from "../checks/valid-grant.ts";
+import { analyzeLockRound, type LockRound } from "../checks/round.ts";
+import { validGrantChecker } from "../checks/valid-grant.ts";
 import { hostNameOf } from "../host-name.ts";
 import { judgeLock } from "../judge.ts";
-import { loadChecks } from "../own-checks.ts";
+import { loadCustomChecks } from "../own-checks.ts";
 import { type LoadWorkloads, loadModuleCopies } from "../virtual/load-copies.ts";
 import { simulateRounds } from "../virtual/simulate.ts";
-import type { StartProcess } from "../virtual/worker.ts";
+import type { LoadWorkerModules } from "../virtual/worker.ts";
 import { type Fault, serializeFault } from "./faults.ts";
-import { KeyspaceMonitor, removeItem } from "./keyspace-monitor.ts";
-import { type Leftover, listLeftovers } from "./leftovers.ts";
-import type { FaultCall, LockCalls } from "./lock-calls.ts";
+import { KeyspaceMonitor, removeRedisItem } from "./keyspace-monitor.ts";
+import { type LeftoverRedisItem, listLeftoverRedisItems } from "./leftovers.ts";
+import type { FaultedCallSite, LockCallSiteRecorder } from "./lock-calls.ts";
 import { type LockTimer, TimerMonitor } from "./own-timers.ts";
-import { MAX_WORKERS, type Schedule, scenarioOf } from "./schedule.ts";
+import { MAX_WORKERS, type Schedule, scheduleToScenario } from "./schedule.ts";
 
 /** The lock under test, with the queue, jobs and checks that a search needs to run it. */
 export interface LockUnderSearch {
@@ -43,7 +43,7 @@ export function planOfSchedule(schedule: Schedule, subject: LockUnderSearch): Lo
   // Use the fault proxy only if a fault needs it, because it doubles the time to simulate a schedule.
   const proxied = schedule.faults.some((fault) => /client:|on=command|failover/.test(serializeFault(fault).plan));
   return {
-    ...planOfCell(cellOf(schedule, subject), workloadsOf(subject)),
+    ...planMatrixCell(cellOf(schedule, subject), workloadsOf(subject)),
     proxied,
     slowsFloods: !schedule.isMeasured,
     excusesLimits: true,
@@ -70,7 +70,7 @@ const cellOf = (schedule: Schedule, { lock }: LockUnderSearch) => ({
   id: "explored",
   repeat: 1,
   lock,
-  scenario: scenarioOf(schedule),
+  scenario: scheduleToScenario(schedule),
   seed: schedule.seed,
 });
 
@@ -83,7 +83,7 @@ const workloadsOf = ({ queue, jobs }: LockUnderSearch): MatrixWorkloads => ({
 /** The result of running one schedule. `broke` is true after any failure, even one that no lock can prevent. */
 export interface PlayedSchedule {
   round: LockRound;
-  leftovers: readonly Leftover[];
+  leftovers: readonly LeftoverRedisItem[];
   /** The violations, the warnings that explain them, and the failures that no lock can prevent. */
   findings: readonly Finding[];
   /** Suspicious behavior that did no harm. */
@@ -100,14 +100,14 @@ export interface PlayedSchedule {
   /** The long timers that the lock set. Absent: they were not watched. */
   timers?: LockTimer[] | undefined;
   /** The lock call that each fault hit. Absent if no stack traces were captured. */
-  faultCalls?: (FaultCall | undefined)[] | undefined;
+  faultCalls?: (FaultedCallSite | undefined)[] | undefined;
 }
 
 interface PlayOptions {
   /** If set, records the source line of each Redis command. */
-  calls?: LockCalls;
+  calls?: LockCallSiteRecorder;
   /** The Redis items that an earlier run of this schedule leaked. This run deletes each one as soon as it is leaked. */
-  removed?: readonly Leftover[];
+  removed?: readonly LeftoverRedisItem[];
 }
 
 /** Runs a schedule in virtual time. Resolves with undefined if its faults conflict. */
@@ -118,12 +118,12 @@ export type SchedulePlayer = (schedule: Schedule, options?: PlayOptions) => Prom
  * @param defect a kind of finding that counts as a violation, even if it is normally a warning or not guaranteed
  */
 export function createSchedulePlayer(subject: LockUnderSearch, defect?: string): SchedulePlayer {
-  let checks: ReturnType<typeof loadChecks> | undefined;
+  let checks: ReturnType<typeof loadCustomChecks> | undefined;
   // A package may read the host name while loading, so workers with separate host names need separate module copies.
   const copiesByHosts = new Map<boolean, Promise<LoadWorkloads[]>>();
-  const starters = new Map<string, Promise<StartProcess>>();
+  const starters = new Map<string, Promise<LoadWorkerModules>>();
   // The built-in jobs are stateless, so all workers can share one job module.
-  async function starterFor({ job: { path }, hasOwnHosts = false }: LockPlan): Promise<StartProcess> {
+  async function starterFor({ job: { path }, hasOwnHosts = false }: LockPlan): Promise<LoadWorkerModules> {
     const { module } = subject.lock;
     const hosts = Array.from({ length: MAX_WORKERS }, (_, index) => hostNameOf({ hasOwnHosts }, index + 1));
     const loaded = await getOrCompute(copiesByHosts, hasOwnHosts, () =>
@@ -132,14 +132,14 @@ export function createSchedulePlayer(subject: LockUnderSearch, defect?: string):
         hosts,
       ),
     );
-    const job = jobOf(await loadModule(path), path);
+    const job = jobFromModule(await loadModule(path), path);
     return async (worker) => ({ ...(await loaded[worker - 1]!()), job });
   }
   return async (schedule, { calls, removed = [] } = {}) => {
     const plan = planIfPossible(schedule, subject);
     if (!plan) return undefined;
     const startProcess = await getOrCompute(starters, `${plan.job.path} ${plan.hasOwnHosts}`, () => starterFor(plan));
-    checks ??= loadChecks(plan);
+    checks ??= loadCustomChecks(plan);
     await checks;
     const { areTimersExact } = schedule;
     // Track timers only for the user's locks. A built-in lock is bundled with the worker's code, so their timers cannot be told
@@ -148,7 +148,7 @@ export function createSchedulePlayer(subject: LockUnderSearch, defect?: string):
     const keyspace = new KeyspaceMonitor();
     const onWorld = (world: VirtualWorld) => {
       keyspace.watch(world);
-      for (const leftover of removed) world.time.at(leftover.sinceNs + 1, () => removeItem(world, leftover));
+      for (const leftover of removed) world.time.at(leftover.sinceNs + 1, () => removeRedisItem(world, leftover));
       calls?.watch(world);
       timers?.watch(world);
     };
@@ -167,11 +167,12 @@ export function createSchedulePlayer(subject: LockUnderSearch, defect?: string):
       { defect, checks: await checks },
     );
     const { properties, leftOut, warnings, broke } = judged;
-    const round = lockRoundOf(armRounds[0]!, plan);
-    const counts = (property: string | undefined) => !schedule.judgesOnlyGrants || property === validGrant.property;
+    const round = analyzeLockRound(armRounds[0]!, plan);
+    const counts = (property: string | undefined) =>
+      !schedule.judgesOnlyGrants || property === validGrantChecker.property;
     return {
       round,
-      leftovers: listLeftovers(round, keyspace.items),
+      leftovers: listLeftoverRedisItems(round, keyspace.items),
       findings: [...findings, ...limits].filter(({ property }) => counts(property)),
       warnings: warnings.filter(({ property }) => counts(property)),
       properties: properties.filter(({ name }) => counts(name)),

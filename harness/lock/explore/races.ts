@@ -1,5 +1,5 @@
 // An acquire of several commands can interleave with another worker's acquire or release, without any fault.
-import type { FirstHolder } from "./faults-at-commands.ts";
+import type { FirstLockHolder } from "./faults-at-commands.ts";
 import { jobAt, MAX_WORKERS, type Schedule } from "./schedule.ts";
 
 const HOLD_MS = 20;
@@ -13,7 +13,7 @@ const STEPS = 20;
 const SEEDS = 12;
 
 /** Short schedules in which workers ask for the lock at the same moment, or just as it is released. */
-export function* raceSchedules({ acquiresInSteps }: FirstHolder, usual: Schedule): Generator<Schedule> {
+export function* raceSchedules({ acquiresInSteps }: FirstLockHolder, usual: Schedule): Generator<Schedule> {
   if (!acquiresInSteps) return;
   for (let step = 0; step < STEPS; step++)
     yield { ...usual, workers: 2, jobs: [jobAt(0, HOLD_MS), jobAt(HOLD_MS + step * STEP_MS, HOLD_MS)] };

@@ -1,28 +1,28 @@
 import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { ScenarioJob, ScenarioLock } from "../../contracts/scenario.ts";
 import type { RandomStream } from "../../core/random-stream.ts";
-import { at, type Fault, type FaultStart, nthCommand, PROXY_FAULTS, type ServerRange } from "./faults.ts";
+import { type Fault, type FaultStart, faultStartAt, nthCommand, PROXY_FAULTS, type ServerRange } from "./faults.ts";
 import {
+  JUST_OVER_TTL_MS,
   jobAt,
-  LONGEST_WITHIN_LEASE_MS,
+  MAX_JOB_WITHIN_TTL_MS,
   MAX_WORKERS,
   outlivesLease,
-  PAST_LEASE_MS,
   RENEW_EVERY_MS,
   type Schedule,
   sortJobsByArrival,
 } from "./schedule.ts";
 
 /** The lock, and the names of the commands that it was seen to send. */
-export interface KnownLock extends Pick<ScenarioLock, "capabilities"> {
+export interface LockWithObservedCommands extends Pick<ScenarioLock, "capabilities"> {
   commands: readonly string[];
 }
 
 const MAX_FAULTS = 3;
 
-export function drawSchedule(random: RandomStream, lock: KnownLock): Schedule {
+export function drawSchedule(random: RandomStream, lock: LockWithObservedCommands): Schedule {
   const { renewal, fencing } = lock.capabilities;
-  const all = faultNamesOf(lock);
+  const all = listApplicableFaults(lock);
   const workers = random.whole(2, MAX_WORKERS);
   // A lock that leaves renewal to its user is renewed in most schedules, as a user would.
   const isRenewedByUser = renewal === "manual" && random.float() < 0.7;
@@ -48,10 +48,10 @@ export function drawSchedule(random: RandomStream, lock: KnownLock): Schedule {
 }
 
 /** Mutates a schedule: reseeds it, and adds a fault or replaces one fault or job. */
-export function varySchedule(schedule: Schedule, random: RandomStream, lock: KnownLock): Schedule {
+export function mutateSchedule(schedule: Schedule, random: RandomStream, lock: LockWithObservedCommands): Schedule {
   const seed = random.whole(0, 0x7fff_ffff);
   const { faults, jobs, workers } = schedule;
-  const fault = drawFault(random, random.pick(faultNamesOf(lock)), workers, lock);
+  const fault = drawFault(random, random.pick(listApplicableFaults(lock)), workers, lock);
   const chance = random.float();
   if (chance < 0.4 && faults.length > 0)
     return { ...schedule, seed, faults: faults.with(random.whole(0, faults.length - 1), fault) };
@@ -83,24 +83,24 @@ export function followUpSchedules(schedule: Schedule, moment: SuspiciousMoment, 
       ...jobs.map((job, index) =>
         holders.includes(`j${index + 1}`) ? { ...job, forMs: Math.max(job.forMs, holdMs) } : job,
       ),
-      ...[5, 100, 600, PAST_LEASE_MS - 100].map((afterMs) => jobAt(atMs + afterMs, 300)),
+      ...[5, 100, 600, JUST_OVER_TTL_MS - 100].map((afterMs) => jobAt(atMs + afterMs, 300)),
     ]),
     faults: [...faults, ...more],
   });
   const next = [
-    withRivals(random.pick([600, LONGEST_WITHIN_LEASE_MS])),
-    withRivals(600, { name: "worker-kill", worker: random.whole(1, schedule.workers), when: at(atMs + 1) }),
+    withRivals(random.pick([600, MAX_JOB_WITHIN_TTL_MS])),
+    withRivals(600, { name: "worker-kill", worker: random.whole(1, schedule.workers), when: faultStartAt(atMs + 1) }),
   ];
   if (!sent) return next;
   const command = nthCommand(1, sent.command, Math.max(0, atMs - 1));
-  return [...next, withRivals(300, { name: "delay-request", worker: sent.worker, forMs: PAST_LEASE_MS, command })];
+  return [...next, withRivals(300, { name: "delay-request", worker: sent.worker, forMs: JUST_OVER_TTL_MS, command })];
 }
 
 /** Draws a job that ends within its lease, so that a lock without renewal can pass. */
 const drawJob = (random: RandomStream): ScenarioJob =>
   jobAt(
     random.whole(0, 15) * 100,
-    random.float() < 0.03 ? LONGEST_WITHIN_LEASE_MS : random.pick([20, 50, 100, 200, 300]),
+    random.float() < 0.03 ? MAX_JOB_WITHIN_TTL_MS : random.pick([20, 50, 100, 200, 300]),
   );
 
 /** Some of these jobs last longer than the lease: the lock has to be renewed for them. */
@@ -111,7 +111,9 @@ const drawRenewedJob = (random: RandomStream): ScenarioJob =>
  * The faults that apply to a lock. A quorum lock also gets partitions and latency, since one late reply does not delay it. Only a
  * single server has a replica to fail over to.
  */
-export const faultNamesOf = ({ capabilities: { nodes } }: KnownLock): readonly LockSearchFaultName[] => [
+export const listApplicableFaults = ({
+  capabilities: { nodes },
+}: LockWithObservedCommands): readonly LockSearchFaultName[] => [
   ...(["worker-stop", "worker-kill", "worker-terminate", "worker-clock", "reset", ...PROXY_FAULTS] as const),
   ...(["redis-pause", "redis-oom", "redis-kill", "redis-script-flush", "redis-restart"] as const),
   ...(nodes > 1 ? (["partition", "latency"] as const) : (["redis-failover"] as const)),
@@ -127,7 +129,12 @@ const onlySent = (names: string, sent: readonly string[]): string =>
     .filter((name) => sent.includes(name))
     .join("|") || names;
 
-export function drawFault(random: RandomStream, name: LockSearchFaultName, workers: number, lock: KnownLock): Fault {
+export function drawFault(
+  random: RandomStream,
+  name: LockSearchFaultName,
+  workers: number,
+  lock: LockWithObservedCommands,
+): Fault {
   const { commands, capabilities } = lock;
   const nth = random.whole(1, 4);
   // Start the fault 30 ms before a possible job arrival. If both coincided, their order on real processes would be random.
@@ -169,7 +176,7 @@ export function drawFault(random: RandomStream, name: LockSearchFaultName, worke
 
   function drawMoment(): FaultStart {
     if (isKnown && random.float() < 0.5) return { command: names, nth };
-    if (random.float() < 0.4) return at(atMs);
+    if (random.float() < 0.4) return faultStartAt(atMs);
     const event = random.pick(["grant", "release", "effect"] as const);
     // Only a worker's pause or kill can start exactly at an event. Other faults get a delay, because they would precede the worker's
     // next command in virtual time, but follow it on real processes.

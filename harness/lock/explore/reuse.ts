@@ -1,8 +1,8 @@
 // Leftover state is harmless only if the lock still works afterwards, so these schedules use the lock again.
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
-import type { Aftereffect } from "./leftovers.ts";
+import type { LingeringLockState } from "./leftovers.ts";
 import type { LockTimings } from "./own-times.ts";
-import { jobAt, LONG_JOB, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
+import { jobAt, LONG_JOB_SCHEDULE, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
 /** The most kinds of leftover state for which a search adds a schedule. */
 const MAX_FOLLOWED = 24;
@@ -12,7 +12,7 @@ const GAP_MS = 100;
  * Finds leftover state that a fault-free run does not produce. The first schedule that leaves each kind is extended to use the lock
  * again.
  */
-export class ReusePlanner {
+export class LeftoverStateTestPlanner {
   private known: Set<string> | undefined;
   private differences = 0;
   private readonly holdMs: number;
@@ -20,7 +20,7 @@ export class ReusePlanner {
 
   constructor({ renewal }: LockCapabilities, ownTimes: LockTimings | undefined) {
     // Only a job that outlasts the lease shows whether the renewals still work.
-    this.holdMs = renewal === "auto" ? LONG_JOB.jobs[0]!.forMs : GAP_MS;
+    this.holdMs = renewal === "auto" ? LONG_JOB_SCHEDULE.jobs[0]!.forMs : GAP_MS;
     this.ownTimes = ownTimes;
   }
 
@@ -28,7 +28,7 @@ export class ReusePlanner {
    * Returns a schedule that uses the lock again, if this one left a new kind of state behind. The first call defines what is normal,
    * so its schedule must have no faults.
    */
-  follow(schedule: Schedule, aftereffects: readonly Aftereffect[]): Schedule[] {
+  follow(schedule: Schedule, aftereffects: readonly LingeringLockState[]): Schedule[] {
     this.known ??= new Set(aftereffects.map(({ name }) => name));
     const { known } = this;
     const news = aftereffects.filter(({ name }) => !known.has(name));
@@ -44,7 +44,7 @@ export class ReusePlanner {
   }
 
   /** After the faults, each worker acquires, holds and releases the lock. The queue gives a job to the worker that has been idle longest. */
-  private withReuse(schedule: Schedule, news: readonly Aftereffect[]): Schedule {
+  private withReuse(schedule: Schedule, news: readonly LingeringLockState[]): Schedule {
     const past = schedule.jobs.filter((job, index) => index === 0 || news.some(({ atMs }) => job.atMs <= atMs));
     const startMs =
       Math.max(...news.map(({ quietAtMs }) => quietAtMs), ...past.map(({ atMs, forMs }) => atMs + forMs)) + GAP_MS;

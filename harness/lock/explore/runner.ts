@@ -1,10 +1,10 @@
 import { withCpuMs } from "../../search/pool.ts";
 import { measureCosts } from "./costs.ts";
-import { withTestedCauses } from "./cures.ts";
-import { LockCalls } from "./lock-calls.ts";
-import { type ObservedLockBehavior, observeLock, outcomeOf, type ScheduleOutcome } from "./observe.ts";
+import { diagnoseByRerunning } from "./cures.ts";
+import { LockCallSiteRecorder } from "./lock-calls.ts";
+import { type ObservedLockBehavior, observeLock, type ScheduleOutcome, summarizeScheduleRun } from "./observe.ts";
 import { createSchedulePlayer, type LockUnderSearch, type SchedulePlayer } from "./play.ts";
-import { LONG_JOB, type Schedule } from "./schedule.ts";
+import { LONG_JOB_SCHEDULE, type Schedule } from "./schedule.ts";
 import { findUncontendedFailure, UNCONTENDED_SCHEDULE } from "./unsimulated.ts";
 
 export interface ScheduleRun {
@@ -24,7 +24,7 @@ export class ScheduleRunner {
    */
   async load(subject: LockUnderSearch, defect?: string): Promise<void> {
     this.loaded = { subject, play: createSchedulePlayer(subject, defect) };
-    await this.loaded.play({ ...LONG_JOB, jobs: [] });
+    await this.loaded.play({ ...LONG_JOB_SCHEDULE, jobs: [] });
   }
 
   /**
@@ -51,8 +51,10 @@ export class ScheduleRunner {
   run(schedule: Schedule, explains = false): Promise<ScheduleRun> {
     return withCpuMs(async () => {
       const { play } = this.loaded!;
-      const played = await play(schedule, explains ? { calls: new LockCalls() } : {});
-      return { outcome: played && outcomeOf(explains ? await withTestedCauses(schedule, played, play) : played) };
+      const played = await play(schedule, explains ? { calls: new LockCallSiteRecorder() } : {});
+      return {
+        outcome: played && summarizeScheduleRun(explains ? await diagnoseByRerunning(schedule, played, play) : played),
+      };
     });
   }
 }

@@ -15,18 +15,18 @@ export interface FindingGroup {
 }
 
 /** True if `seen` is only another symptom of the `known` defect. */
-export const isSameMistake = (seen: FindingGroup, known: FindingGroup): boolean =>
+export const isSymptomOfSameBug = (seen: FindingGroup, known: FindingGroup): boolean =>
   isConsequence(seen, known) ||
   hasSameFix(seen, known) ||
   (waitsForServers(known) && waitsForServers(seen)) ||
   MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen, known));
 
 /** True if a job outlived its lease. No lock can prevent that, so it is reported once, whatever the cause and the symptom. */
-export const outlivedLease = (seen: FindingGroup): boolean =>
+export const isCausedByExpiredLease = (seen: FindingGroup): boolean =>
   findingClassOf(rootOf(seen))?.outlivedLease === true || OVERLAP_SYMPTOM_TAGS.includes(seen.tag);
 
 /** True if the finding may be only a symptom of another bug, which a different schedule could reveal. */
-export const mayBeConsequence = (seen: FindingGroup): boolean =>
+export const mayBeSymptomOfOtherBug = (seen: FindingGroup): boolean =>
   reasonsOf(seen).length > 0 || rootOf(seen).kind === "warning";
 
 /** True if both findings have a proven cause, and the same fix. */

@@ -5,10 +5,10 @@ import { findingClassOf } from "../checks/registry.ts";
 import { type Fault, formatMsAsSeconds, minRoundMsForFault, serializeFault } from "./faults.ts";
 
 /** A schedule in the form that generated regression tests store, with its faults as text. */
-export type WrittenSchedule = Readonly<z.infer<typeof scheduleSchema>>;
+export type SerializedSchedule = Readonly<z.infer<typeof scheduleSchema>>;
 
 /** One test case of the lock search: jobs that compete for a lock, and the faults injected meanwhile. */
-export type Schedule = Omit<WrittenSchedule, "faults"> & {
+export type Schedule = Omit<SerializedSchedule, "faults"> & {
   readonly faults: readonly Fault[];
   /** True to fire timers without jitter. Only the shrinker's reliability check sets it, so it is never stored. */
   readonly areTimersExact?: boolean;
@@ -19,7 +19,7 @@ export type Schedule = Omit<WrittenSchedule, "faults"> & {
 /** A fractional TTL exposes locks that round it to whole seconds. */
 export const TTL_MS = 1_200;
 /** The longest job that ends within its lease, even if the lock subtracts a margin for clock drift. */
-export const LONGEST_WITHIN_LEASE_MS = 1_100;
+export const MAX_JOB_WITHIN_TTL_MS = 1_100;
 /** The minimum delay before a refused job is redelivered. It is raised above the longest job, so that no running job is redelivered. */
 const VISIBILITY_MS = 350;
 /** The default round length: enough for the last job to be redelivered after the last fault. */
@@ -28,11 +28,11 @@ export const ROUND_MS = 5_000;
 export const RENEW_EVERY_MS = 300;
 export const MAX_WORKERS = 3;
 /** A command delayed by this long arrives after its sender's lease has expired. */
-export const PAST_LEASE_MS = TTL_MS + 100;
+export const JUST_OVER_TTL_MS = TTL_MS + 100;
 /** The longest wait for a lease in any schedule. Refused jobs keep being redelivered, so longer waits are too slow to simulate. */
-export const LONGEST_WAIT_MS = 10 * 60_000;
+export const MAX_SIMULATED_WAIT_MS = 10 * 60_000;
 /** A lock is left unused this long, so that keys with a TTL of up to a minute expire. */
-export const IDLE_MS = 65_000;
+export const LOCK_IDLE_PERIOD_MS = 65_000;
 
 const scheduleSchema = z.strictObject({
   workers: z.int().min(1).max(MAX_WORKERS),
@@ -104,7 +104,7 @@ function makeRoomForFaults(schedule: Schedule): Schedule {
   return neededMs > (schedule.roundMs ?? ROUND_MS) ? { ...schedule, roundMs: neededMs } : schedule;
 }
 
-export const writtenSchedule = (schedule: Schedule): WrittenSchedule => ({
+export const serializeSchedule = (schedule: Schedule): SerializedSchedule => ({
   ...makeRoomForFaults(schedule),
   faults: schedule.faults.map(serializeFault),
 });
@@ -135,7 +135,7 @@ function parse<Value>(schema: z.ZodType<Value>, given: unknown, what: string): V
 }
 
 /** One job that lasts longer than two leases, without any fault. */
-export const LONG_JOB: Schedule = {
+export const LONG_JOB_SCHEDULE: Schedule = {
   workers: 1,
   jobs: [{ key: "k1", atMs: 0, forMs: 2.1 * TTL_MS }],
   faults: [],
@@ -171,7 +171,9 @@ export const describeScheduleSteps = ({
   ...(concurrency ? [`Each worker did up to ${concurrency} jobs at the same time.`] : []),
   ...(concurrency && jobs.some(outlivesLease) ? ["A job lasted longer than the lease."] : []),
   ...jobs
-    .filter(({ atMs }) => atMs >= IDLE_MS && jobs.every((other) => other.atMs >= atMs || other.forMs < atMs / 4))
+    .filter(
+      ({ atMs }) => atMs >= LOCK_IDLE_PERIOD_MS && jobs.every((other) => other.atMs >= atMs || other.forMs < atMs / 4),
+    )
     .slice(0, 1)
     .map(({ atMs }) => `Nobody used the lock for ${roughly(atMs)}.`),
   ...(jobsThrow ? ["Each job threw an error on its first attempt."] : []),
@@ -184,7 +186,7 @@ function roughly(ms: number): string {
 }
 
 /** Converts a schedule to a `Scenario`, the test case format from which runnable plans are built. */
-export function scenarioOf(schedule: Schedule): Scenario {
+export function scheduleToScenario(schedule: Schedule): Scenario {
   const { jobs, workers, concurrency = 1, ttlMs = TTL_MS, roundMs = ROUND_MS } = makeRoomForFaults(schedule);
   const faults = schedule.faults.map((fault) => serializeFault(fault).plan).join(", ");
   return {

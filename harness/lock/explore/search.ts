@@ -4,23 +4,28 @@ import type { ScenarioLock } from "../../contracts/scenario.ts";
 import type { HarnessError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
-import { type Budget, type Runner, runInOrder, type SearchProgress } from "../../search/pool.ts";
+import {
+  runParallelWithOrderedResults,
+  type ScheduleExecutor,
+  type SearchBudget,
+  type SearchProgress,
+} from "../../search/pool.ts";
 import type { Property } from "../../verdict/property.ts";
 import { contentionSchedule, targetedSchedules } from "./aimed-schedules.ts";
-import { deadlineSchedules } from "./deadlines.ts";
+import { acquireTimeoutSchedules } from "./deadlines.ts";
 import { type Defect, DefectCollector, type DefectCollectorOptions, type FindingExample } from "./defects.ts";
 import type { Fault } from "./faults.ts";
-import type { FirstHolder } from "./faults-at-commands.ts";
+import type { FirstLockHolder } from "./faults-at-commands.ts";
 import type { ScheduleOutcome } from "./observe.ts";
-import { TimerFollower } from "./own-timers.ts";
-import { type LockTimings, listUntestedWaits, schedulesForLockTimings, withTimeToRetry } from "./own-times.ts";
+import { LongTimerTestPlanner } from "./own-timers.ts";
+import { extendForJobRetry, type LockTimings, listUntestedWaits, schedulesForLockTimings } from "./own-times.ts";
 import { raceSchedules } from "./races.ts";
-import { drawSchedule, varySchedule } from "./random-schedules.ts";
-import { ReusePlanner } from "./reuse.ts";
+import { drawSchedule, mutateSchedule } from "./random-schedules.ts";
+import { LeftoverStateTestPlanner } from "./reuse.ts";
 import type { ScheduleRun } from "./runner.ts";
 import { type KnownDefect, type Schedule, withKeyPerJob } from "./schedule.ts";
-import { SearchTable } from "./table.ts";
-import { isBeyondSimulation } from "./unsimulated.ts";
+import { PropertyResultAggregator } from "./table.ts";
+import { isSimulatorLimitation } from "./unsimulated.ts";
 
 export interface SearchCoverage {
   schedules: number;
@@ -33,15 +38,15 @@ export interface SearchCoverage {
 export interface SearchOptions extends Pick<DefectCollectorOptions, "confirm" | "onDefects" | "isBrief"> {
   lock: ScenarioLock;
   /** The first holder's commands, at which faults are aimed. Undefined if no worker can acquire the lock. */
-  holder: FirstHolder | undefined;
+  holder: FirstLockHolder | undefined;
   ownTimes?: LockTimings | undefined;
   seed: number;
-  budget: Budget;
+  budget: SearchBudget;
   /** The faults to exclude from all schedules. */
   skipFaults?: readonly LockSearchFaultName[] | undefined;
   /** True if the user has accepted some findings as known. The search then must not stop at a violation, which may be one of them. */
   hasKnownFindings?: boolean | undefined;
-  runners: readonly (Runner<Schedule, ScheduleRun> | Promise<Runner<Schedule, ScheduleRun>>)[];
+  runners: readonly (ScheduleExecutor<Schedule, ScheduleRun> | Promise<ScheduleExecutor<Schedule, ScheduleRun>>)[];
   onProgress?(progress: SearchProgress): void;
 }
 
@@ -73,7 +78,7 @@ const AFTER_VIOLATION_MS = 20_000;
  * warnings. These do not depend on the seed. Random schedules then alternate with further follow-ups. The same seed and schedule
  * count give the same verdict on any machine.
  */
-export async function search(
+export async function searchForLockDefects(
   options: SearchOptions,
   accepts?: DefectCollectorOptions["accepts"],
 ): Promise<LockSearchResult> {
@@ -83,7 +88,7 @@ export async function search(
   const faultFree = contentionSchedule(lock);
   const long =
     holder && ownTimes
-      ? [...schedulesForLockTimings(ownTimes, holder.worker, faultFree), ...deadlineSchedules(ownTimes, holder)]
+      ? [...schedulesForLockTimings(ownTimes, holder.worker, faultFree), ...acquireTimeoutSchedules(ownTimes, holder)]
       : [];
   const aimed = [
     faultFree,
@@ -104,7 +109,7 @@ export async function search(
     if (provocation) return provocation;
     const known = { capabilities: lock.capabilities, commands: [...commands] };
     const varies = kept.length > 0 && draws % 3 === 0;
-    const schedule = varies ? varySchedule(random.pick(kept), random, known) : drawSchedule(random, known);
+    const schedule = varies ? mutateSchedule(random.pick(kept), random, known) : drawSchedule(random, known);
     return { schedule, role: "random" };
   };
   if (!isOver()) await run.all(next, isOver);
@@ -132,7 +137,7 @@ export async function searchForKnownDefect(
   // A changed lock's commands reorder the schedules, so the defect may appear later than before.
   const budget = { schedules: Math.min(2 * defect.foundAfter, MAX_SCHEDULES_AGAIN) };
   const isAsked = (tag: string) => mistakeOf(tag) === mistakeOf(defect.tag);
-  return await search({ ...options, seed: defect.seed, budget, isBrief: true }, isAsked);
+  return await searchForLockDefects({ ...options, seed: defect.seed, budget, isBrief: true }, isAsked);
 }
 
 /** Treats all ownership violations as one bug, because they differ only in the command that changed another worker's key. */
@@ -154,9 +159,9 @@ class Search {
   cpuMs = 0;
   private readonly options: SearchOptions;
   private readonly orders = new Set<string>();
-  private readonly table = new SearchTable();
-  private readonly timers: TimerFollower;
-  private readonly reuses: ReusePlanner;
+  private readonly table = new PropertyResultAggregator();
+  private readonly timers: LongTimerTestPlanner;
+  private readonly reuses: LeftoverStateTestPlanner;
   private readonly accepts: DefectCollectorOptions["accepts"];
   /** How many targeted schedules could not run because their faults conflict. Random schedules are simply redrawn. */
   private unplayed = 0;
@@ -169,8 +174,8 @@ class Search {
   constructor(options: SearchOptions, rules: Pick<DefectCollectorOptions, "accepts" | "keepsSchedules">) {
     this.options = options;
     this.accepts = rules.accepts;
-    this.timers = new TimerFollower(options.lock.capabilities.nodes);
-    this.reuses = new ReusePlanner(options.lock.capabilities, options.ownTimes);
+    this.timers = new LongTimerTestPlanner(options.lock.capabilities.nodes);
+    this.reuses = new LeftoverStateTestPlanner(options.lock.capabilities, options.ownTimes);
     const play = async (schedule: Schedule) => {
       if (this.failure) return undefined;
       const runner = await options.runners[0]!;
@@ -186,7 +191,7 @@ class Search {
   readonly isWanted = ({ name }: Fault): boolean => name === "written" || !this.options.skipFaults?.includes(name);
 
   private readonly noteFailure = (error: unknown): undefined => {
-    if (!isBeyondSimulation(error)) throw error;
+    if (!isSimulatorLimitation(error)) throw error;
     this.failure ??= error;
     this.earlyEnd = "the simulation could not run one of them";
   };
@@ -223,11 +228,11 @@ class Search {
       const run = await runner;
       return ({ schedule }: PlannedSchedule) => run(schedule);
     });
-    await runInOrder(ofPlanned, {
+    await runParallelWithOrderedResults(ofPlanned, {
       next: () => {
         const planned = next();
         if (!planned) return undefined;
-        const schedule = withTimeToRetry(
+        const schedule = extendForJobRetry(
           { ...planned.schedule, faults: planned.schedule.faults.filter(this.isWanted) },
           ownTimes,
         );

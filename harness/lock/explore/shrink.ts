@@ -1,6 +1,6 @@
 import { randomStream } from "../../core/random-stream.ts";
-import { memoizeBySchedule, shrink } from "../../search/shrink.ts";
-import { at, type Fault } from "./faults.ts";
+import { memoizeBySchedule, shrinkCounterexample } from "../../search/shrink.ts";
+import { type Fault, faultStartAt } from "./faults.ts";
 import { describeScheduleSteps, outlivesLease, type Schedule } from "./schedule.ts";
 
 /** Any result that carries the schedule which produced it. */
@@ -12,7 +12,7 @@ interface HasSchedule {
 export type ReproduceFinding<Found> = (schedule: Schedule) => Promise<Found | undefined>;
 
 /** True if a schedule is short enough for a reader to follow. Otherwise the search tries harder to find a smaller one. */
-export const hasFewSteps = ({ schedule }: HasSchedule): boolean => describeScheduleSteps(schedule).length <= 3;
+export const isShortSchedule = ({ schedule }: HasSchedule): boolean => describeScheduleSteps(schedule).length <= 3;
 
 export const isFaultFree = ({ schedule }: HasSchedule): boolean => schedule.faults.length === 0;
 
@@ -26,7 +26,7 @@ const MAX_SCHEDULES = 400;
 export const shrinkSchedule = <Found extends HasSchedule>(
   found: Found,
   findAgain: ReproduceFinding<Found>,
-): Promise<Found> => shrink(found, smallerThan, findAgain);
+): Promise<Found> => shrinkCounterexample(found, smallerThan, findAgain);
 
 /**
  * Shrinks a schedule for replay on real processes, preferring a reliable one to a smaller one that fails only by luck. Testing every
@@ -99,10 +99,10 @@ function* smallerThan(schedule: Schedule): Generator<Schedule> {
   // Try moving a fault to the start, where it hits the same jobs in every run.
   for (const [index, fault] of faults.entries()) {
     if ("when" in fault && !("atMs" in fault.when))
-      yield { ...schedule, faults: faults.with(index, { ...fault, when: at(0) }) };
+      yield { ...schedule, faults: faults.with(index, { ...fault, when: faultStartAt(0) }) };
   }
   // A fault may matter only because it steers a job to the right worker. Another seed can do that too.
-  if (!hasFewSteps({ schedule }))
+  if (!isShortSchedule({ schedule }))
     for (const variant of [1, 2, 3]) yield* shorter.map((one) => ({ ...one, seed: one.seed + variant }));
 }
 

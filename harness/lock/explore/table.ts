@@ -1,17 +1,17 @@
 import type { Finding } from "../../contracts/check.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { findingTag, GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS } from "../../results/causes.ts";
-import { type Incident, uniteIncidents } from "../../verdict/incident.ts";
+import { deduplicateIncidents, type ViolationIncident } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
-import { checkers } from "../checks/registry.ts";
+import { lockCheckers } from "../checks/registry.ts";
 import type { Defect } from "./defects.ts";
 import type { ScheduleOutcome } from "./observe.ts";
-import { type FindingGroup, isSameMistake } from "./same-mistake.ts";
+import { type FindingGroup, isSymptomOfSameBug } from "./same-mistake.ts";
 import { describeScheduleSteps, type Schedule } from "./schedule.ts";
 
 /** Merges the property results of all schedules in a search. */
-export class SearchTable {
+export class PropertyResultAggregator {
   /** One example of each failure that no lock can prevent. */
   readonly limits = new Map<string, Finding>();
   /** By property: the first reason why a schedule found it not applicable. */
@@ -23,7 +23,7 @@ export class SearchTable {
    * The distinct violations of each property, with their causes and faults. `seen` is the root cause's finding, if the schedule
    * reported one.
    */
-  private readonly incidents = new Map<string, (Incident & { seen: FindingGroup | undefined })[]>();
+  private readonly incidents = new Map<string, (ViolationIncident & { seen: FindingGroup | undefined })[]>();
 
   /**
    * Records each violation in a schedule with its cause and faults. Schedules tried during shrinking are included, because they show
@@ -36,7 +36,7 @@ export class SearchTable {
         const root = findings.find((one) => !one.inherent && findingTag(one) === incident.causes[0]);
         return { seen: root && { tag: findingTag(root), findings: [root], schedule }, ...incident };
       });
-      this.incidents.set(row.name, uniteIncidents([...(this.incidents.get(row.name) ?? []), ...added]));
+      this.incidents.set(row.name, deduplicateIncidents([...(this.incidents.get(row.name) ?? []), ...added]));
     }
   }
 
@@ -45,12 +45,12 @@ export class SearchTable {
    * explains it.
    */
   private withIncidents(row: Property, defects: readonly Defect[]): Property {
-    const incidents = this.incidents.get(row.name)?.map(({ seen, ...incident }): Incident => {
+    const incidents = this.incidents.get(row.name)?.map(({ seen, ...incident }): ViolationIncident => {
       if (!seen || seen.findings[0]!.diagnosis?.certainty === "proven" || seen.tag === GRANT_WITHOUT_KEY)
         return incident;
       const mistakes = defects.filter(({ inherent }) => !inherent);
       const { tag } =
-        mistakes.find((one) => one.tag === seen.tag) ?? mistakes.find((one) => isSameMistake(seen, one)) ?? seen;
+        mistakes.find((one) => one.tag === seen.tag) ?? mistakes.find((one) => isSymptomOfSameBug(seen, one)) ?? seen;
       return {
         ...incident,
         causes: [...new Set([seen.tag, KEYLESS_GRANT_TAGS.includes(tag) ? GRANT_WITHOUT_KEY : tag])],
@@ -105,7 +105,7 @@ export class SearchTable {
       }),
     );
     // The user's own properties come last.
-    const order = checkers.map(({ property }) => property);
+    const order = lockCheckers.map(({ property }) => property);
     const place = ({ name }: Property) => (order.includes(name) ? order.indexOf(name) : order.length);
     const properties = mergeProperties([...this.unviolated, ...violated]).sort((a, b) => place(a) - place(b));
     const leftOut = [...this.leftOut].flatMap(([name, line]) =>
@@ -129,7 +129,7 @@ export const markIfInconclusive = (properties: readonly Property[], doubt: strin
   );
 
 /** The property table of an aborted search: its violations still count, and all other properties are not tested. */
-export function unfinishedTable(arm: string, defects: readonly Defect[], message: string): Property[] {
-  const untested = checkers.map(({ property: name }): Property => ({ arm, name, state: "not tested", message }));
-  return mergeProperties([...untested, ...new SearchTable().result(defects).properties]);
+export function propertiesOfAbortedSearch(arm: string, defects: readonly Defect[], message: string): Property[] {
+  const untested = lockCheckers.map(({ property: name }): Property => ({ arm, name, state: "not tested", message }));
+  return mergeProperties([...untested, ...new PropertyResultAggregator().result(defects).properties]);
 }

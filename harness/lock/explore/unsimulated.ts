@@ -1,12 +1,12 @@
 // Tells a limit of the simulation from a defect of the lock.
 import { HarnessError } from "../../core/errors.ts";
-import { isRequest } from "../../history/trace-events.ts";
+import { isDirectClientCommand } from "../../history/trace-events.ts";
 import { isStuck } from "../../simulation/process/simulation-process.ts";
 import type { LockRound } from "../checks/round.ts";
 import { jobAt, MAX_WORKERS, type Schedule } from "./schedule.ts";
 
 /** True if the lock used something that the simulation lacks, such as a Redis command or UDP, or kept virtual time from advancing. */
-export const isBeyondSimulation = (error: unknown): error is HarnessError =>
+export const isSimulatorLimitation = (error: unknown): error is HarnessError =>
   (error instanceof HarnessError && error.exitCode === 69) || isStuck(error);
 
 /** Each worker takes a lock that nobody else wants, without any fault. They run sequentially, because the lock may have a fixed key. */
@@ -29,15 +29,18 @@ export function findUncontendedFailure({ index, trace, holds, capabilities }: Lo
       return acquired.error ? `acquire threw "${acquired.error}"` : "a free lock was refused";
     if (!released) return "release did not return";
     if (released.error) return `release threw "${released.error}"`;
-    if (capabilities.usesRedis && !trace.some((event) => isRequest(event) && event.detail.worker === worker))
+    if (
+      capabilities.usesRedis &&
+      !trace.some((event) => isDirectClientCommand(event) && event.detail.worker === worker)
+    )
       return "a worker got the lock without a command of its own";
   }
   return holds.length < UNCONTENDED_SCHEDULE.jobs.length ? "a job did not get its lock" : undefined;
 }
 
 /** Strips the advice to use real processes from a simulation error, once the run has done so. */
-export const withoutAdvice = (reason: string): string =>
+export const stripRealProcessAdvice = (reason: string): string =>
   reason.replace(/ (Use a real Redis|Run it on real processes|Virtual time cannot advance).*$/, "");
 
-export const explainRealTrials = (reason: string): string =>
-  `${withoutAdvice(reason)} The lock got trials on real processes instead.`;
+export const explainRealProcessFallback = (reason: string): string =>
+  `${stripRealProcessAdvice(reason)} The lock got trials on real processes instead.`;

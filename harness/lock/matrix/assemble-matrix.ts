@@ -2,7 +2,7 @@ import type { LockRegistryEntry } from "../../contracts/module-ref.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { toSentence } from "../../results/causes.ts";
 import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
-import { type Cell, type CellOutcome, type MatrixLock, whyNotApplicable } from "./cells.ts";
+import { type LockScenarioCell, type MatrixCellOutcome, type MatrixLock, whyNotApplicable } from "./cells.ts";
 
 export type MatrixMeta = Pick<
   MatrixResult,
@@ -20,8 +20,8 @@ interface MatrixRun {
   locks: readonly MatrixLock[];
   scenarios: readonly Scenario[];
   /** The lock-scenario combinations (matrix cells) that this run or shard tests. */
-  cells: readonly Cell[];
-  outcomes: ReadonlyMap<string, CellOutcome>;
+  cells: readonly LockScenarioCell[];
+  outcomes: ReadonlyMap<string, MatrixCellOutcome>;
   /** When Holdfast tests its own checks on known good and broken locks: the expected findings for each lock and scenario. */
   expectations?: readonly SelfTestExpectation[] | undefined;
   meta: MatrixMeta;
@@ -103,12 +103,12 @@ function notApplicable(lock: MatrixLock, scenario: Scenario, why: string, { repl
 }
 
 /** The precedence of verdicts when a lock ran the same scenario several times. The earliest in this list wins. */
-const RANK: readonly CellOutcome["verdict"][] = ["broke", "hung", "held", "unknown"];
+const RANK: readonly MatrixCellOutcome["verdict"][] = ["broke", "hung", "held", "unknown"];
 
 function cellOf(
   lock: MatrixLock,
   scenario: Scenario,
-  ran: readonly CellOutcome[],
+  ran: readonly MatrixCellOutcome[],
   { replayOf }: MatrixMeta,
 ): MatrixCell {
   const worst = [...ran].sort((a, b) => RANK.indexOf(a.verdict) - RANK.indexOf(b.verdict))[0]!;
@@ -193,7 +193,7 @@ interface SelfTestOutcome {
  */
 export function judgeSelfTest(
   expectations: readonly SelfTestExpectation[],
-  outcomeOf: (expectation: SelfTestExpectation) => Pick<CellOutcome, "verdict" | "reason" | "checks"> | undefined,
+  outcomeOf: (expectation: SelfTestExpectation) => Pick<MatrixCellOutcome, "verdict" | "reason" | "checks"> | undefined,
 ): SelfTestOutcome {
   const cases = expectations.flatMap((expectation): SelfTestCase[] => {
     const outcome = outcomeOf(expectation);
@@ -216,7 +216,7 @@ export function judgeSelfTest(
 
 function judge(
   { isHarmless, ...expectation }: SelfTestExpectation,
-  outcome: Pick<CellOutcome, "verdict" | "reason" | "checks"> | undefined,
+  outcome: Pick<MatrixCellOutcome, "verdict" | "reason" | "checks"> | undefined,
 ): SelfTestCase {
   const { checks } = expectation;
   if (!outcome) return { ...expectation, verdict: "not reached", reason: "It did not run." };

@@ -10,13 +10,13 @@ import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import { hasFixedKey } from "../call/call.ts";
 import { lockOptions } from "../options.ts";
 import { lockName } from "../plan/lock-name.ts";
-import { planArrivals, settingsOf } from "../plan/make-lock-plan.ts";
-import { type Cell, type MatrixLock, type MatrixWorkloads, whyNotApplicable } from "./cells.ts";
+import { planArrivals, planSettingsFromOptions } from "../plan/make-lock-plan.ts";
+import { type LockScenarioCell, type MatrixLock, type MatrixWorkloads, whyNotApplicable } from "./cells.ts";
 
 const DEFAULTS = resolveOptions(lockOptions, []).values;
 
 /** Plans the jobs and faults for testing one lock in one scenario, as a single round. The same input always gives the same plan. */
-export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWorkloads): LockPlan {
+export function planMatrixCell({ lock, scenario, seed }: LockScenarioCell, workloads: MatrixWorkloads): LockPlan {
   const plan = hasFixedKey(lock.module.options) ? withOneKey(scenario.plan(lock)) : scenario.plan(lock);
   const topology: TopologyName = plan.topology ?? (lock.capabilities.nodes > 1 ? "redlock" : "single");
   const shape = topologyNamed(topology);
@@ -43,7 +43,7 @@ export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWork
   const options = plan.queue?.options;
   const { faults: _, ...settings } = plan;
   return inFieldOrder({
-    ...settingsOf({ ...DEFAULTS, concurrency: 1, visibility: plan.visibilityMs }),
+    ...planSettingsFromOptions({ ...DEFAULTS, concurrency: 1, visibility: plan.visibilityMs }),
     ...(Object.fromEntries(Object.entries(settings).filter(([, value]) => value !== undefined)) as Pick<
       ScenarioPlan,
       "roundMs"
@@ -121,7 +121,7 @@ interface TrialsToPlan {
 }
 
 /** Plans a lock run's extra failure tests (trials): one additional round for each lock in each scenario that applies to it. */
-export function planTrials(
+export function planFailureTrials(
   { scenarios, locks, seed, rounds, maxConcurrency = Number.POSITIVE_INFINITY }: TrialsToPlan,
   workloads: MatrixWorkloads,
 ): PlannedTrial[] {
@@ -129,7 +129,7 @@ export function planTrials(
     locks.filter((lock) => whyNotApplicable(lock, scenario) === undefined).map((lock) => ({ scenario, lock })),
   );
   return cells.map(({ scenario, lock }, index) => {
-    const plan = planOfCell({ id: `${lock.name}~${scenario.name}`, repeat: 1, lock, scenario, seed }, workloads);
+    const plan = planMatrixCell({ id: `${lock.name}~${scenario.name}`, repeat: 1, lock, scenario, seed }, workloads);
     const round = rounds + index + 1;
     const concurrency = Math.min(plan.concurrency, maxConcurrency);
     return {

@@ -17,11 +17,11 @@ interface MatrixShape {
 }
 
 /** Lists the test runs (cells) of the lock-by-scenario matrix, ordered by lock, then scenario, then repetition. */
-export function cellsOf({ locks, scenarios, repeat, seed, shard }: MatrixShape): Cell[] {
+export function listMatrixCells({ locks, scenarios, repeat, seed, shard }: MatrixShape): LockScenarioCell[] {
   const cells = locks.flatMap((lock, lockIndex) =>
     scenarios.flatMap((scenario) =>
       whyNotApplicable(lock, scenario) === undefined
-        ? Array.from({ length: repeat }, (_, index): Cell => {
+        ? Array.from({ length: repeat }, (_, index): LockScenarioCell => {
             const number = index + 1;
             const id = `${fileName(lock.name)}${sameName(locks, lockIndex)}~${scenario.name}~${number}`;
             return { id, lock, scenario, repeat: number, seed: cellSeed(seed, scenario.name, number) };
@@ -87,11 +87,11 @@ export interface MatrixLock extends ScenarioLock {
   module: ModuleRef & { options: Readonly<Record<string, string | number | boolean>> };
   /** Why the lock cannot run at all: a package that is not installed. */
   missing?: string;
-  suppliedClient?: SuppliedClient | undefined;
+  suppliedClient?: InjectedRedisClient | undefined;
 }
 
 /** The client that `redis` in `--call` stands for. */
-export interface SuppliedClient {
+export interface InjectedRedisClient {
   /** The Redis client library and its version, such as `ioredis 5.4.1`. */
   name: string;
   /** Set if the project creates clients of another library. */
@@ -110,7 +110,7 @@ export interface MatrixWorkloads {
 }
 
 /** A matrix cell: one run of one lock in one scenario. */
-export interface Cell {
+export interface LockScenarioCell {
   /** Unique within the matrix, and a name for its folder: `set-nx~slow-job~1`. */
   id: string;
   lock: MatrixLock;
@@ -122,7 +122,7 @@ export interface Cell {
 }
 
 /** The verdict and findings for one lock in one failure scenario. */
-export interface CellOutcome {
+export interface MatrixCellOutcome {
   verdict: "held" | "broke" | "hung" | "unknown" | "not-applicable";
   /** One sentence that explains the verdict. */
   reason: string;
@@ -136,7 +136,7 @@ export interface CellOutcome {
 }
 
 /** The minimal capabilities, assumed for a lock whose own are unknown. */
-export const plainCapabilities: LockCapabilities = {
+export const minimalLockCapabilities: LockCapabilities = {
   renewal: "none",
   fencing: "none",
   nodes: 1,

@@ -1,7 +1,7 @@
 import { setPriority } from "node:os";
 import { Channel, parentProcessPort } from "../../core/channel.ts";
-import type { JudgeFunctions, JudgeRequest } from "./judge-process.ts";
-import { judgeRecordedCell } from "./judge-stored.ts";
+import type { HistoryCheckerRpc, HistoryCheckRequest } from "./judge-process.ts";
+import { judgeRecordedMatrixCell } from "./judge-stored.ts";
 
 /**
  * The nice value of this process, which checks finished tests. It yields the CPU to the running tests, because only they are
@@ -14,11 +14,11 @@ setPriority(NICENESS);
 let last: Promise<unknown> = Promise.resolve();
 
 /** Checks finished tests one at a time, because checking two concurrently would double the memory use and be no faster. */
-function judge(order: JudgeRequest) {
-  const judgement = last.then(() => judgeRecordedCell(order));
+function judge(order: HistoryCheckRequest) {
+  const judgement = last.then(() => judgeRecordedMatrixCell(order));
   last = judgement.catch(() => {});
   return judgement;
 }
 
-new Channel<Record<never, never>, JudgeFunctions>(parentProcessPort(), { judge });
+new Channel<Record<never, never>, HistoryCheckerRpc>(parentProcessPort(), { judge });
 process.on("disconnect", () => process.exit());

@@ -8,7 +8,7 @@ import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { judgeLock } from "../judge.ts";
-import type { CellOutcome } from "./cells.ts";
+import type { MatrixCellOutcome } from "./cells.ts";
 
 interface CellRecord {
   plan: LockPlan;
@@ -18,7 +18,7 @@ interface CellRecord {
 }
 
 /** Checks the recorded events of one lock in one scenario, and reduces the result to one verdict for the matrix table. */
-export function judgeCell({ plan, scenario, armRounds, durationMs }: CellRecord): CellOutcome {
+export function judgeMatrixCell({ plan, scenario, armRounds, durationMs }: CellRecord): MatrixCellOutcome {
   const { properties, findings: found, warnings, limits } = judgeLock({ plan, armRounds }, { scenario });
   const hung = onlyHung(found);
   const findings = hung ? found.toSorted((a, b) => Number(isHang(b)) - Number(isHang(a))) : found;
@@ -26,7 +26,7 @@ export function judgeCell({ plan, scenario, armRounds, durationMs }: CellRecord)
   const outcome = { checks: [...new Set([...findings, ...noticed].map(({ check }) => check))], durationMs, findings };
   switch (verdictOf(properties)) {
     case "failed": {
-      const faults = faultsToShow(armRounds, plan.roundMs);
+      const faults = selectTimelineFaults(armRounds, plan.roundMs);
       return { verdict: hung ? "hung" : "broke", reason: describeFindings(findings), ...outcome, faults };
     }
     case "unknown":
@@ -69,7 +69,7 @@ const MAX_FAULTS = 40;
 const NEARLY_ALL = 0.8;
 
 /** The faults that a report draws beside the events of a finding. */
-export function faultsToShow(armRounds: readonly ArmRound[], roundMs: number): FaultTimeSpan[] {
+export function selectTimelineFaults(armRounds: readonly ArmRound[], roundMs: number): FaultTimeSpan[] {
   return armRounds
     .flatMap((round) => faultWindows(indexRound(round)))
     .filter(({ startNs, endNs }) => endNs - startNs <= NEARLY_ALL * roundMs * 1e6)

@@ -5,32 +5,35 @@ import { messageOf } from "../../core/errors.ts";
 import { type NodeChild, startNodeChild } from "../../core/node-child.ts";
 import { STORAGE_ERROR_CODE, StorageError } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import type { CellOutcome } from "./cells.ts";
+import type { MatrixCellOutcome } from "./cells.ts";
 
 /**
  * Checks finished lock-scenario tests in a subprocess. Checking is slow, and would keep the main process from reading the Redis
  * command traces of running tests.
  */
-export interface JudgeProcess {
+export interface HistoryCheckerProcess {
   /**
    * Merges a finished test's per-process event logs, and checks them. Returns undefined if the request asks only for the merge.
    * @throws StorageError when the merged history cannot be written
    */
-  judge(order: JudgeRequest): Promise<JudgedCell | undefined>;
+  judge(order: HistoryCheckRequest): Promise<JudgedMatrixCell | undefined>;
   close(): void;
 }
 
-export interface JudgeFunctions {
-  judge(order: JudgeRequest): Promise<JudgedCell | undefined>;
+export interface HistoryCheckerRpc {
+  judge(order: HistoryCheckRequest): Promise<JudgedMatrixCell | undefined>;
 }
 
 const STDERR_TAIL = 2_000;
 
-export function createJudge(supervisor: Supervisor, start: typeof startJudge = startJudge): JudgeProcess {
-  let running: { child: ChildProcess; channel: Channel<JudgeFunctions> } | undefined;
+export function createHistoryChecker(
+  supervisor: Supervisor,
+  start: typeof startJudge = startJudge,
+): HistoryCheckerProcess {
+  let running: { child: ChildProcess; channel: Channel<HistoryCheckerRpc> } | undefined;
 
   /** Returns the channel to the judging process, starting or restarting the process if needed. */
-  function channel(): Channel<JudgeFunctions> {
+  function channel(): Channel<HistoryCheckerRpc> {
     if (running?.child.connected) return running.channel;
     const { child, port } = start(supervisor);
     let stderr = "";
@@ -64,7 +67,7 @@ function startJudge(supervisor: Supervisor): NodeChild {
 }
 
 /** A request to merge the per-process event logs of one lock-scenario test into a history, and to check that history. */
-export interface JudgeRequest {
+export interface HistoryCheckRequest {
   /** The folder of one lock-scenario test, with its plan and event logs. */
   folder: string;
   header: HistoryHeader;
@@ -77,8 +80,8 @@ export interface JudgeRequest {
   };
 }
 
-export interface JudgedCell {
-  outcome: CellOutcome;
+export interface JudgedMatrixCell {
+  outcome: MatrixCellOutcome;
   /** Describes the delay, if the machine was too busy to run the test's jobs and faults on time. */
   late?: string | undefined;
   /** True if the next test may reuse the Redis servers. False if a fault could not be undone, or a server does not answer. */

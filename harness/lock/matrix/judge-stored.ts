@@ -4,30 +4,37 @@ import type { ArmRound } from "../../contracts/check.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { loadModule } from "../../core/load-module.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
-import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, mergeJournals } from "../../history/journal.ts";
+import { HISTORY_FILE, JOURNALS_FOLDER, listJournalFiles, mergeJournals } from "../../history/journal.ts";
 import { explainIncompleteHistory } from "../../history/read.ts";
 import { whyMachineTooBusy } from "../checks/as-planned.ts";
 import { readPlan } from "../result/recheck.ts";
-import type { Cell, CellOutcome } from "./cells.ts";
-import { judgeCell } from "./judge-cell.ts";
-import type { JudgedCell, JudgeRequest } from "./judge-process.ts";
-import { cellFolder, storedOutcome } from "./stored-cells.ts";
+import type { LockScenarioCell, MatrixCellOutcome } from "./cells.ts";
+import { judgeMatrixCell } from "./judge-cell.ts";
+import type { HistoryCheckRequest, JudgedMatrixCell } from "./judge-process.ts";
+import { matrixCellFolder, readMatrixCellOutcome } from "./stored-cells.ts";
 
 /**
  * Reruns the checks on the stored events of each lock-scenario test. Unfinished tests are omitted, and a test without stored events
  * keeps its outcome.
  */
-export async function recheckCells(folder: string, cells: readonly Cell[]): Promise<Map<string, CellOutcome>> {
-  const outcomes = new Map<string, CellOutcome>();
+export async function recheckMatrixCells(
+  folder: string,
+  cells: readonly LockScenarioCell[],
+): Promise<Map<string, MatrixCellOutcome>> {
+  const outcomes = new Map<string, MatrixCellOutcome>();
   for (const cell of cells) {
-    const stored = storedOutcome(folder, cell);
+    const stored = readMatrixCellOutcome(folder, cell);
     if (!stored) continue;
-    outcomes.set(cell.id, await recheckCell(cellFolder(folder, cell), cell, stored));
+    outcomes.set(cell.id, await recheckCell(matrixCellFolder(folder, cell), cell, stored));
   }
   return outcomes;
 }
 
-async function recheckCell(folder: string, cell: Cell, stored: CellOutcome): Promise<CellOutcome> {
+async function recheckCell(
+  folder: string,
+  cell: LockScenarioCell,
+  stored: MatrixCellOutcome,
+): Promise<MatrixCellOutcome> {
   if (!existsSync(join(folder, HISTORY_FILE))) return stored;
   const plan = readPlan(folder);
   const { durationMs } = stored;
@@ -37,15 +44,19 @@ async function recheckCell(folder: string, cell: Cell, stored: CellOutcome): Pro
   const { armRounds } = history;
   // Keep the stored outcome if the run ended early, because the history does not record why.
   if (!armRounds.some(({ events }) => events.some(({ outcome }) => outcome === "healed"))) return stored;
-  return judgeCell({ plan, scenario: cell.scenario, armRounds, durationMs });
+  return judgeMatrixCell({ plan, scenario: cell.scenario, armRounds, durationMs });
 }
 
 /**
  * Merges the per-process event logs of one lock-scenario test into a history, and checks it.
  * @throws StorageError when the history cannot be written; the logs are then unchanged
  */
-export async function judgeRecordedCell({ folder, header, judge }: JudgeRequest): Promise<JudgedCell | undefined> {
-  await mergeJournals(journalsOf(folder), { to: join(folder, HISTORY_FILE), header });
+export async function judgeRecordedMatrixCell({
+  folder,
+  header,
+  judge,
+}: HistoryCheckRequest): Promise<JudgedMatrixCell | undefined> {
+  await mergeJournals(listJournalFiles(folder), { to: join(folder, HISTORY_FILE), header });
   rmSync(join(folder, JOURNALS_FOLDER), { recursive: true, force: true });
   if (!judge) return undefined;
   const { scenarios, durationMs } = judge;
@@ -53,7 +64,7 @@ export async function judgeRecordedCell({ folder, header, judge }: JudgeRequest)
   const plan = readPlan(folder);
   const { armRounds } = await readHistoryOfAnyVersion(folder);
   const late = whyMachineTooBusy(armRounds, plan);
-  const outcome = judgeCell({ plan, scenario, armRounds, durationMs });
+  const outcome = judgeMatrixCell({ plan, scenario, armRounds, durationMs });
   return {
     outcome,
     late: outcome.verdict === "unknown" ? late : undefined,

@@ -4,7 +4,7 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
-import { MIN_PROXY_CLIENTS, needsOwnPorts } from "../run/run-network.ts";
+import { MIN_PROXY_CLIENTS, needsProxyPortPerWorker } from "../run/run-network.ts";
 import {
   prepareServerEnvironment,
   type RunServers,
@@ -82,5 +82,11 @@ export function createServerPool(
 /** The pool key for a test's server setup. Tests with the same key can reuse each other's Redis servers. */
 function kindOf(plan: LockPlan, environment: ServerEnvironment): string {
   const { topology, queueOn, workers } = plan;
-  return JSON.stringify([topology, queueOn, Math.max(workers, MIN_PROXY_CLIENTS), needsOwnPorts(plan), environment]);
+  return JSON.stringify([
+    topology,
+    queueOn,
+    Math.max(workers, MIN_PROXY_CLIENTS),
+    needsProxyPortPerWorker(plan),
+    environment,
+  ]);
 }

@@ -7,29 +7,34 @@ import { StorageError } from "../../core/storage-error.ts";
 import { SUPERVISOR_LOST, type Supervisor } from "../../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER } from "../../history/journal.ts";
-import { NOT_REACHED } from "../checks/as-planned.ts";
+import { SCENARIO_NOT_REACHED_PREFIX } from "../checks/as-planned.ts";
 import { runRounds } from "../run/run.ts";
 import type { RunServers } from "../run/run-servers.ts";
 import { createWorkerPool, type WorkerPool } from "../run/worker-pool.ts";
-import { WorkerRefusal } from "../run/worker-process.ts";
-import { planOfCell } from "./cell-plan.ts";
-import type { Cell, CellOutcome, MatrixWorkloads } from "./cells.ts";
-import { createJudge, type JudgeProcess } from "./judge-process.ts";
+import { WorkerModuleError } from "../run/worker-process.ts";
+import { planMatrixCell } from "./cell-plan.ts";
+import type { LockScenarioCell, MatrixCellOutcome, MatrixWorkloads } from "./cells.ts";
+import { createHistoryChecker, type HistoryCheckerProcess } from "./judge-process.ts";
 import type { ServerPoolOptions } from "./pools.ts";
 import { createServerPool, type ServerPool } from "./pools.ts";
 import {
-  createAdaptiveCapacity,
+  createAdaptiveConcurrencyLimit,
   createSemaphore,
-  orderOfCells,
-  type Rerun,
+  estimateCpuWeight,
+  orderMatrixCells,
   runWeightedTasks,
-  watchTimers,
-  weightOf,
+  type TaskRetryDecision,
+  watchTimerLag,
 } from "./schedule.ts";
-import { cellFolder, storedOutcome, storeOutcome, storePlan } from "./stored-cells.ts";
+import {
+  matrixCellFolder,
+  readMatrixCellOutcome,
+  writeMatrixCellOutcome,
+  writeMatrixCellPlan,
+} from "./stored-cells.ts";
 
-export interface RunCellsOptions extends ServerPoolOptions {
-  cells: readonly Cell[];
+export interface RunMatrixCellsOptions extends ServerPoolOptions {
+  cells: readonly LockScenarioCell[];
   workloads: MatrixWorkloads;
   /** The run folder. Lock-scenario tests whose outcomes are already stored there are not run again. */
   folder: string;
@@ -40,7 +45,7 @@ export interface RunCellsOptions extends ServerPoolOptions {
   signal: AbortSignal;
   onCell(progress: MatrixProgress): void;
   /** Receives each lock-scenario test's outcome by id as soon as it ends, so that a later error loses none. */
-  outcomes: Map<string, CellOutcome>;
+  outcomes: Map<string, MatrixCellOutcome>;
 }
 
 export interface MatrixProgress {
@@ -49,37 +54,37 @@ export interface MatrixProgress {
   /** The ids of the lock-scenario tests that are running. */
   running: readonly string[];
   /** The lock-scenario test that has just ended, with its outcome. */
-  ended?: { cell: Cell; outcome: CellOutcome } | undefined;
+  ended?: { cell: LockScenarioCell; outcome: MatrixCellOutcome } | undefined;
 }
 
 /**
  * Runs each lock in each scenario, concurrently, and stores each outcome as soon as it is known. A test for which the machine was
  * too busy is retried with less concurrency, the last time after all others. Aborted tests have no outcome.
  */
-export async function runCells(options: RunCellsOptions): Promise<void> {
+export async function runMatrixCells(options: RunMatrixCellsOptions): Promise<void> {
   const { cells, workloads, folder, temporaryFolder, redis, supervisor, capacity, startsAtOnce, signal } = options;
   const { outcomes } = options;
   for (const cell of cells) {
-    const stored = storedOutcome(folder, cell);
+    const stored = readMatrixCellOutcome(folder, cell);
     if (stored) outcomes.set(cell.id, stored);
   }
   const running = new Set<string>();
   const serverPool = createServerPool({ redis, supervisor, temporaryFolder });
   const workers = createWorkerPool();
-  const judge = createJudge(supervisor);
+  const judge = createHistoryChecker(supervisor);
   const enterStart = createSemaphore(startsAtOnce);
   const reportProgress = (ended?: MatrixProgress["ended"]) =>
     options.onCell({ done: outcomes.size, of: cells.length, running: [...running], ended });
 
-  async function play(cell: Cell): Promise<CellRun | undefined> {
+  async function play(cell: LockScenarioCell): Promise<CellRun | undefined> {
     running.add(cell.id);
     reportProgress();
     try {
-      const plan = planOfCell(cell, workloads);
-      storePlan(folder, cell, plan);
+      const plan = planMatrixCell(cell, workloads);
+      writeMatrixCellPlan(folder, cell, plan);
       return await runCell(cell, {
         plan,
-        folder: cellFolder(folder, cell),
+        folder: matrixCellFolder(folder, cell),
         temporaryFolder,
         serverPool,
         workers,
@@ -97,17 +102,17 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
     }
   }
 
-  function keep(cell: Cell, outcome: CellOutcome): void {
-    storeOutcome(folder, cell, outcome);
+  function keep(cell: LockScenarioCell, outcome: MatrixCellOutcome): void {
+    writeMatrixCellOutcome(folder, cell, outcome);
     outcomes.set(cell.id, outcome);
     reportProgress({ cell, outcome });
   }
 
-  const adaptive = createAdaptiveCapacity(capacity);
-  const timers = watchTimers();
-  const tries = new Map<Cell, number>();
+  const adaptive = createAdaptiveConcurrencyLimit(capacity);
+  const timers = watchTimerLag();
+  const tries = new Map<LockScenarioCell, number>();
 
-  async function take(cell: Cell): Promise<Rerun> {
+  async function take(cell: LockScenarioCell): Promise<TaskRetryDecision> {
     const startedMs = performance.now();
     const ran = await play(cell);
     if (!ran) return undefined;
@@ -116,7 +121,8 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
     tries.set(cell, tried);
     if (late === undefined) {
       adaptive.wasInTime(startedMs);
-      if (tried === 1 && outcome.verdict === "unknown" && outcome.reason.startsWith(NOT_REACHED)) return "again";
+      if (tried === 1 && outcome.verdict === "unknown" && outcome.reason.startsWith(SCENARIO_NOT_REACHED_PREFIX))
+        return "again";
       keep(cell, outcome);
       return undefined;
     }
@@ -130,9 +136,9 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
   }
 
   try {
-    await runWeightedTasks(orderOfCells(cells.filter(({ id }) => !outcomes.has(id))), {
+    await runWeightedTasks(orderMatrixCells(cells.filter(({ id }) => !outcomes.has(id))), {
       capacity: adaptive.capacity,
-      weightOf: (cell) => weightOf(cell, tries.get(cell) ?? 0, adaptive.capacity()),
+      weightOf: (cell) => estimateCpuWeight(cell, tries.get(cell) ?? 0, adaptive.capacity()),
       waitsFor: () => (timers.areLate() ? sleepUnlessAborted(POLL_MS, signal) : undefined),
       signal,
       run: take,
@@ -160,7 +166,7 @@ interface RunCellOptions {
   temporaryFolder: string;
   serverPool: ServerPool;
   workers: WorkerPool;
-  judge: JudgeProcess;
+  judge: HistoryCheckerProcess;
   /** The path of the module that exports the failure scenarios as `scenarioRegistry`. */
   scenarios: string;
   supervisor: Supervisor;
@@ -173,7 +179,7 @@ interface RunCellOptions {
 }
 
 interface CellRun {
-  outcome: CellOutcome;
+  outcome: MatrixCellOutcome;
   /** Describes the delay, if the machine was too busy to run the test's jobs and faults on time. */
   late?: string | undefined;
 }
@@ -182,7 +188,7 @@ interface CellRun {
 const FINISH_GRACE_MS = 3_500;
 
 /** Runs one lock in one scenario on pooled Redis servers, stores its events, and checks them. */
-async function runCell(cell: Cell, options: RunCellOptions): Promise<CellRun> {
+async function runCell(cell: LockScenarioCell, options: RunCellOptions): Promise<CellRun> {
   const { plan, folder, serverPool, judge, scenarios, signal, enterStart } = options;
   for (const stale of [HISTORY_FILE, JOURNALS_FOLDER]) rmSync(join(folder, stale), { recursive: true, force: true });
   const leave = await enterStart();
@@ -213,7 +219,7 @@ async function runCell(cell: Cell, options: RunCellOptions): Promise<CellRun> {
 
 /** Runs a test's jobs and faults. If that throws, the per-process event logs are still merged into a history. */
 async function record(
-  cell: Cell,
+  cell: LockScenarioCell,
   {
     plan,
     folder,
@@ -258,7 +264,7 @@ async function record(
 
 function reasonOf(error: unknown): string {
   const text = messageOf(error);
-  const reason = error instanceof WorkerRefusal ? `The lock could not be created: ${text}` : text;
+  const reason = error instanceof WorkerModuleError ? `The lock could not be created: ${text}` : text;
   return /[.!?]$/.test(reason) ? reason : `${reason}.`;
 }
 
@@ -267,6 +273,6 @@ function endsTheRun(error: unknown): boolean {
   return error instanceof StorageError || (error instanceof UnavailableError && error.code === SUPERVISOR_LOST);
 }
 
-function unknown(reason: string, durationMs: number): CellOutcome {
+function unknown(reason: string, durationMs: number): MatrixCellOutcome {
   return { verdict: "unknown", reason, checks: [], findings: [], durationMs };
 }

@@ -1,14 +1,14 @@
-import type { Cell } from "./cells.ts";
+import type { LockScenarioCell } from "./cells.ts";
 
 /** Whether a task is retried next, retried after all others, or not retried (undefined). */
-export type Rerun = "again" | "at the end" | undefined;
+export type TaskRetryDecision = "again" | "at the end" | undefined;
 
 interface WeightedTaskOptions<Item> {
   /** The total weight that may run at once. A heavier item runs alone. Called before each item begins. */
   capacity(): number;
   weightOf(item: Item): number;
   /** Runs an item. Resolves with `again` to retry it before the queued items, or with `at the end` to retry it after them. */
-  run(item: Item): Promise<Rerun>;
+  run(item: Item): Promise<TaskRetryDecision>;
   /** Returns a promise to hold back new items even though capacity is free. Called again when the promise resolves. */
   waitsFor?(): Promise<void> | undefined;
   /** Once aborted, no further item starts. */
@@ -125,31 +125,31 @@ const LOCKS_AT_ONCE = 6;
  * - Each lock starts at a different scenario, because tests of one scenario need the same servers and are equally heavy.
  * - Deliberately broken locks come first of all, because they may hang and take longer than planned.
  */
-export function orderOfCells(cells: readonly Cell[]): Cell[] {
+export function orderMatrixCells(cells: readonly LockScenarioCell[]): LockScenarioCell[] {
   const all = [...new Set(cells.map(({ lock }) => lock))];
-  const isBroken = ({ family }: Cell["lock"]) => family === "broken";
+  const isBroken = ({ family }: LockScenarioCell["lock"]) => family === "broken";
   const locks = [...all.filter(isBroken), ...all.filter((lock) => !isBroken(lock))];
   const lists = locks.map((lock) => longestFirst(cells.filter((cell) => cell.lock === lock)));
   const lanes = lists.map((list, index) => rotated(list, (index % LOCKS_AT_ONCE) / LOCKS_AT_ONCE));
   const groups = Array.from({ length: Math.ceil(lanes.length / LOCKS_AT_ONCE) }, (_, group) =>
     lanes.slice(group * LOCKS_AT_ONCE, (group + 1) * LOCKS_AT_ONCE),
   );
-  return groups.flatMap(inTurns);
+  return groups.flatMap(interleave);
 }
 
-function longestFirst(cells: readonly Cell[]): Cell[] {
-  const length = ({ lock, scenario }: Cell) => scenario.plan(lock).roundMs;
+function longestFirst(cells: readonly LockScenarioCell[]): LockScenarioCell[] {
+  const length = ({ lock, scenario }: LockScenarioCell) => scenario.plan(lock).roundMs;
   return [...cells].sort((a, b) => length(b) - length(a));
 }
 
 /** Keeps the first test in place, and rotates the rest of the list by the fraction `part` of its length. */
-function rotated([first, ...rest]: readonly Cell[], part: number): Cell[] {
+function rotated([first, ...rest]: readonly LockScenarioCell[], part: number): LockScenarioCell[] {
   if (first === undefined) return [];
   const from = Math.floor(rest.length * part);
   return [first, ...rest.slice(from), ...rest.slice(0, from)];
 }
 
-function inTurns(lanes: readonly (readonly Cell[])[]): Cell[] {
+function interleave(lanes: readonly (readonly LockScenarioCell[])[]): LockScenarioCell[] {
   const turns = Math.max(0, ...lanes.map(({ length }) => length));
   return Array.from({ length: turns }, (_, turn) => lanes.flatMap((lane) => lane[turn] ?? [])).flat();
 }
@@ -174,7 +174,7 @@ const MAX_SHARE_OF_CAPACITY = 0.7;
  * The scheduling weight of a lock-scenario test: its CPU use relative to a mostly idle test.
  * @param tries how often the machine was too busy for it
  */
-export function weightOf({ scenario, lock }: Cell, tries: number, capacity: number): number {
+export function estimateCpuWeight({ scenario, lock }: LockScenarioCell, tries: number, capacity: number): number {
   const own = (scenario.weight ?? 1) * (lock.capabilities.nodes > 1 ? SEVERAL_NODES : 1);
   return tries === 0
     ? own
@@ -194,7 +194,7 @@ const GROWS_BY = 0.3;
 /** The adaptive concurrency limit never falls below this fraction of its maximum. */
 const MIN_PART = 0.4;
 
-export function createAdaptiveCapacity(most: number, nowMs: () => number = () => performance.now()): Capacity {
+export function createAdaptiveConcurrencyLimit(most: number, nowMs: () => number = () => performance.now()): Capacity {
   const least = Math.max(1, most * MIN_PART);
   let capacity = most;
   let changedMs = Number.NEGATIVE_INFINITY;
@@ -231,7 +231,7 @@ interface TimerMonitorOptions {
   repeat?: (tick: () => void, everyMs: number) => () => void;
 }
 
-export function watchTimers({
+export function watchTimerLag({
   nowMs = () => performance.now(),
   repeat = byTimer,
 }: TimerMonitorOptions = {}): TimerMonitor {

@@ -7,10 +7,10 @@ import { tryReadJsonFile } from "../../core/text-file.ts";
 import { findingSchema } from "../../results/common-schema.ts";
 import { faultTimeSpanSchema, matrixCellVerdictSchema } from "../../results/matrix-schema.ts";
 import { PLAN_FILE, serializePlan } from "../../results/store.ts";
-import type { Cell, CellOutcome } from "./cells.ts";
+import type { LockScenarioCell, MatrixCellOutcome } from "./cells.ts";
 
 /** The subfolder of a `harness matrix` run that has one folder per lock-scenario test, with its plan, history and outcome. */
-export const CELLS_FOLDER = "cells";
+export const MATRIX_CELLS_FOLDER = "cells";
 const OUTCOME_FILE = "cell.json";
 
 const outcomeSchema = z.object({
@@ -25,7 +25,8 @@ const outcomeSchema = z.object({
   durationMs: z.number(),
 });
 
-export const cellFolder = (folder: string, { id }: Pick<Cell, "id">): string => join(folder, CELLS_FOLDER, id);
+export const matrixCellFolder = (folder: string, { id }: Pick<LockScenarioCell, "id">): string =>
+  join(folder, MATRIX_CELLS_FOLDER, id);
 
 /**
  * Writes without fsync, which would take longer than most simulated tests. A test whose outcome file is incomplete simply runs
@@ -34,20 +35,20 @@ export const cellFolder = (folder: string, { id }: Pick<Cell, "id">): string => 
 const write = (file: string, text: string): void => withStorageErrors(file, () => writeFileSync(file, text));
 
 /** Creates the folder for one lock-scenario test, and writes its plan there. */
-export function storePlan(folder: string, cell: Cell, plan: LockPlan): void {
-  const own = cellFolder(folder, cell);
+export function writeMatrixCellPlan(folder: string, cell: LockScenarioCell, plan: LockPlan): void {
+  const own = matrixCellFolder(folder, cell);
   withStorageErrors(own, () => makeFolders(own));
   write(join(own, PLAN_FILE), serializePlan(plan));
 }
 
-export function storeOutcome(folder: string, cell: Cell, outcome: CellOutcome): void {
+export function writeMatrixCellOutcome(folder: string, cell: LockScenarioCell, outcome: MatrixCellOutcome): void {
   const stored = { schema: "harness.cell/1", id: cell.id, seed: cell.seed, ...outcome };
-  write(join(cellFolder(folder, cell), OUTCOME_FILE), `${JSON.stringify(stored, null, 1)}\n`);
+  write(join(matrixCellFolder(folder, cell), OUTCOME_FILE), `${JSON.stringify(stored, null, 1)}\n`);
 }
 
 /** Reads the stored outcome of one lock-scenario test. Undefined if it has not run, or ran with another seed. */
-export function storedOutcome(folder: string, cell: Cell): CellOutcome | undefined {
-  const file = join(cellFolder(folder, cell), OUTCOME_FILE);
+export function readMatrixCellOutcome(folder: string, cell: LockScenarioCell): MatrixCellOutcome | undefined {
+  const file = join(matrixCellFolder(folder, cell), OUTCOME_FILE);
   if (!existsSync(file)) return undefined;
   const parsed = outcomeSchema.safeParse(tryReadJsonFile(file));
   if (!parsed.success || parsed.data.seed !== cell.seed) return undefined;
@@ -56,7 +57,7 @@ export function storedOutcome(folder: string, cell: Cell): CellOutcome | undefin
     verdict,
     reason,
     checks,
-    findings: findings as CellOutcome["findings"],
+    findings: findings as MatrixCellOutcome["findings"],
     durationMs,
     ...(faults === undefined ? {} : { faults }),
   };

@@ -18,7 +18,7 @@ interface FittedRounds {
 }
 
 /** If the rounds are too short for their fault profile, changes whichever of `--duration` and `--rounds` the user did not set. */
-export function fitRounds(
+export function fitRoundsToFaults(
   { duration, rounds, pause, faults }: RoundOptions,
   origins: Readonly<Record<string, OptionOrigin>>,
 ): FittedRounds {

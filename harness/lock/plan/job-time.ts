@@ -3,12 +3,12 @@ import { formatDurationMs, MAX_DURATION_MS, parseDurationMs, UnitError } from ".
 import { parseJson } from "../../core/text-file.ts";
 
 /** A parsed `--job-time` value, before any file of recorded times has been read. */
-export type WrittenJobTime = Exclude<JobTime, { kind: "recorded" }> | { kind: "recorded"; file: string };
+export type JobTimeOption = Exclude<JobTime, { kind: "recorded" }> | { kind: "recorded"; file: string };
 
 const howTo = "write constant(3s), lognormal(p50=650ms, p99=4s, max=3s) or recorded(FILE).";
 
 /** `constant(3s)`, `3s`, `lognormal(p50=..., p99=..., max=...)`, `recorded(file)`. Throws `UnitError`. */
-export function parseJobTime(text: string): WrittenJobTime {
+export function parseJobTime(text: string): JobTimeOption {
   const [, kind = "", inner = ""] = /^\s*([a-z]+)\s*\((.*)\)\s*$/is.exec(text) ?? [];
   if (kind === "") {
     if (/^[\d.]/.test(text.trim())) return { kind: "constant", ms: parseDurationMs(text) };
@@ -20,7 +20,7 @@ export function parseJobTime(text: string): WrittenJobTime {
   throw new UnitError(`"${text}": there is no distribution "${kind}"; ${howTo}`);
 }
 
-export function formatJobTime(time: WrittenJobTime | JobTime): string {
+export function formatJobTime(time: JobTimeOption | JobTime): string {
   if (time.kind === "constant") return `constant(${formatDurationMs(time.ms)})`;
   if (time.kind === "recorded") {
     return "file" in time ? `recorded(${time.file})` : `recorded(${time.valuesMs.length} values)`;
@@ -30,7 +30,7 @@ export function formatJobTime(time: WrittenJobTime | JobTime): string {
 }
 
 /** Recorded job times: one duration a line (a bare number is ms), or a JSON array of numbers in ms. */
-export function parseRecordedMs(contents: string): number[] {
+export function parseRecordedJobTimesMs(contents: string): number[] {
   const text = contents.trim();
   const values = text.startsWith("[")
     ? jsonNumbers(text)
@@ -51,7 +51,7 @@ export function parseRecordedMs(contents: string): number[] {
   return values;
 }
 
-function lognormal(text: string, inner: string): WrittenJobTime {
+function lognormal(text: string, inner: string): JobTimeOption {
   const given = new Map<string, number>();
   for (const piece of inner.split(",")) {
     const [, name = "", value = ""] = /^\s*([a-z0-9]+)\s*=\s*(.+)$/i.exec(piece) ?? [];

@@ -12,17 +12,17 @@ import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/pla
 import { formatFaults } from "../../faults/plan-language/parse.ts";
 import type { JobHandlerKind } from "../../results/lock-schema.ts";
 import { readCallOption } from "../call/call.ts";
-import { HOT_KEY_DEFAULTS, type LockValues } from "../options.ts";
+import { HOT_KEY_DEFAULTS, type LockOptionValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
 import { lockName } from "./lock-name.ts";
-import { handlerOf, PLAIN_BASELINE } from "./plain-handler.ts";
+import { jobHandlerKindOf, NO_DONE_CHECK_BASELINE } from "./plain-handler.ts";
 
 /** How often a worker looks for jobs that other workers have left, by default. */
 const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
 
 /** The input for planning a lock run: its option values, and the modules and faults that they name. */
 export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "usesDoneMarker" | "queue" | "job" | "checks"> {
-  values: Omit<LockValues, "seed" | "ack" | "queue" | "job" | "lock" | "faults" | "topology" | "check">;
+  values: Omit<LockOptionValues, "seed" | "ack" | "queue" | "job" | "lock" | "faults" | "topology" | "check">;
   locks: readonly LockChoice[];
   /** True if the job queue's built-in lock is under test, so that faults must affect the queue's Redis server too. */
   lockInQueue?: boolean;
@@ -37,7 +37,7 @@ export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "usesDon
 }
 
 /** The plan fields that come directly from options. Scenarios use them too, with the options' defaults. */
-export const settingsOf = (values: LockExperiment["values"]) => ({
+export const planSettingsFromOptions = (values: LockExperiment["values"]) => ({
   schema: "harness.plan/1" as const,
   kind: "lock" as const,
   workers: values.workers,
@@ -60,7 +60,7 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
   const arms = planArms(experiment, values.control && !costOnly).filter(
     ({ name }) => experiment.onlyArms?.includes(name) ?? true,
   );
-  const rounds = balancedOrders(arms.length, values.rounds).map((order, index): PlannedRound => {
+  const rounds = latinSquareRunOrders(arms.length, values.rounds).map((order, index): PlannedRound => {
     const round = index + 1;
     const load = { round, roundMs, arrivals, keys, time: job.time, hasFixedCount: true };
     return {
@@ -75,13 +75,13 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
   const faults = rounds.flatMap((round) => round.faults);
   const queueOn = values.queueOn ?? queuePlace(experiment, faults);
   return inFieldOrder({
-    ...settingsOf(values),
+    ...planSettingsFromOptions(values),
     seed,
     topology,
     ack,
     usesDoneMarker,
     hasPlainHandler: (experiment.wantsPlainHandler && arms.some(({ look }) => look)) || undefined,
-    queue: usesDoneMarker ? withQuickRedelivery(queue, settingsOf(values)) : queue,
+    queue: usesDoneMarker ? withQuickRedelivery(queue, planSettingsFromOptions(values)) : queue,
     queueOn,
     faultsReachQueue: (queueOn === "lock" && faults.length > 0) || undefined,
     job,
@@ -170,14 +170,14 @@ type LockChoice = ModuleRef & {
 function planArms({ ack, usesDoneMarker = false, locks, control }: LockExperiment, withControl: boolean): PlannedArm[] {
   const look = ack === "inside" || usesDoneMarker;
   const literal: PlannedArm = {
-    name: PLAIN_BASELINE,
+    name: NO_DONE_CHECK_BASELINE,
     role: "control",
-    lock: { ...control, name: PLAIN_BASELINE, options: {} },
+    lock: { ...control, name: NO_DONE_CHECK_BASELINE, options: {} },
     look: false,
   };
   const none: PlannedArm = { name: "none", role: "control", lock: { ...control, name: "none", options: {} }, look };
   const controls = !withControl ? [] : look ? [literal, none] : [none];
-  refuseNamesakes(locks.filter(isBridged).map(armName));
+  refuseNamesakes(locks.filter(isBridged).map(lockDisplayName));
   return [...controls, ...locks.map((lock) => lockArm(lock, look))];
 }
 
@@ -191,7 +191,7 @@ function refuseNamesakes(names: readonly string[]): void {
 
 function lockArm({ changedDefaults = [], ttlMs, ...lock }: LockChoice, look: boolean): PlannedArm {
   return {
-    name: armName(lock),
+    name: lockDisplayName(lock),
     role: "lock",
     lock,
     changedDefaults: changedDefaults.length === 0 ? undefined : changedDefaults,
@@ -204,7 +204,7 @@ function lockArm({ changedDefaults = [], ttlMs, ...lock }: LockChoice, look: boo
  * A lock's display name with its options, such as `my-lock(retries=3)`. The interpreter's path is omitted, because it is long and
  * differs between machines.
  */
-export function armName(lock: LockChoice): string {
+export function lockDisplayName(lock: LockChoice): string {
   const { name, options } = lock;
   const hidden = [
     ...(readCallOption(options) === undefined ? [] : ["call", "renews"]),
@@ -282,7 +282,7 @@ function jobTimeUs(time: JobTime, random: RandomStream): () => number {
  * balanced Latin square, in which each takes every position, and follows every other, equally often (E. J. Williams, Australian
  * Journal of Scientific Research A 2, 1949).
  */
-export function balancedOrders(arms: number, rounds: number): number[][] {
+export function latinSquareRunOrders(arms: number, rounds: number): number[][] {
   const square = williamsSquare(arms);
   return Array.from({ length: rounds }, (_, round) => [...(square[round % square.length] ?? [])]);
 }
@@ -297,7 +297,7 @@ function williamsSquare(arms: number): number[][] {
 }
 
 /** Caveats about what a plan does not test, which the metrics would not reveal. */
-export function planNotes(plan: LockPlan): string[] {
+export function listPlanCaveats(plan: LockPlan): string[] {
   const notes: string[] = [];
   if (findHotKeys(plan)) return notes;
   if (plan.load.kind === "max") {
@@ -313,7 +313,7 @@ export function planNotes(plan: LockPlan): string[] {
 }
 
 /** The faults of a plan as text. Each round has a line, unless all rounds have the same faults. */
-export function faultsText(plan: LockPlan, descriptions: readonly FaultDescription[]): string {
+export function formatPlannedFaults(plan: LockPlan, descriptions: readonly FaultDescription[]): string {
   const texts = plan.rounds.map((round) => formatFaults(round.faults, descriptions) || "none");
   if (new Set(texts).size <= 1) return texts[0] ?? "none";
   return texts.map((text, index) => `round ${index + 1}: ${text}`).join("\n");
@@ -362,7 +362,7 @@ export function describePlan(plan: LockPlan, descriptions: readonly FaultDescrip
     ],
     [
       "handler",
-      `${HANDLER_STEPS[handlerOf(plan)]}${plan.hasPlainHandler ? "; also a plain handler, which is not judged" : ""}`,
+      `${HANDLER_STEPS[jobHandlerKindOf(plan)]}${plan.hasPlainHandler ? "; also a plain handler, which is not judged" : ""}`,
     ],
     ["rounds", `${rounds.length} of ${formatDurationMs(plan.roundMs)}, each with every lock and baseline`],
   ];
@@ -379,5 +379,5 @@ export function describePlan(plan: LockPlan, descriptions: readonly FaultDescrip
     lines.push("", `round ${round?.round}: trial ${scenario} of ${trial.arms[0]?.name}, ${facts}`);
     lines.push(`  ${formatFaults(round?.faults ?? [], descriptions, { separator: "\n  " })}`);
   }
-  return [...lines, "", ...planNotes(plan)].join("\n").trimEnd();
+  return [...lines, "", ...listPlanCaveats(plan)].join("\n").trimEnd();
 }

@@ -7,35 +7,35 @@ import type { JobHandlerKind } from "../../results/lock-schema.ts";
  * Names how the job handler under test avoids repeating a finished job: by asking the queue, by a "done" marker, or not at all
  * (`plain`).
  */
-export function handlerOf({ arms, usesDoneMarker }: LockPlan): JobHandlerKind {
+export function jobHandlerKindOf({ arms, usesDoneMarker }: LockPlan): JobHandlerKind {
   if (!arms.some(({ look }) => look)) return "plain";
   return usesDoneMarker ? "done marker" : "redelivery check";
 }
 
 /** The name of the baseline that has neither a lock nor an "already done?" check. */
-export const PLAIN_BASELINE = "none-literal";
+export const NO_DONE_CHECK_BASELINE = "none-literal";
 
 /**
  * Prefixes the lock names and queue keys of the job handler without an "already done?" check, so that it can share a Redis server
  * with the main handler.
  */
-export const PLAIN_KEY_PREFIX = "plain-handler:";
+export const NO_DONE_CHECK_KEY_PREFIX = "plain-handler:";
 
 /** The name under which a lock's or baseline's comparison run, without the "already done?" check, is recorded. */
-export const plainHandlerArmName = ({ name, role }: Pick<PlannedArm, "name" | "role">): string =>
-  role === "lock" ? `${name}, plain handler` : PLAIN_BASELINE;
+export const armNameWithoutDoneCheck = ({ name, role }: Pick<PlannedArm, "name" | "role">): string =>
+  role === "lock" ? `${name}, plain handler` : NO_DONE_CHECK_BASELINE;
 
 /**
  * Plans a comparison run of each lock without the "already done?" check. These are kept out of `plan.arms`, so that they do not
  * affect the verdict.
  */
-export function plainHandlerArms({ arms, hasPlainHandler }: LockPlan): PlannedArm[] {
+export function planArmsWithoutDoneCheck({ arms, hasPlainHandler }: LockPlan): PlannedArm[] {
   const locks = hasPlainHandler ? arms.filter(({ role }) => role === "lock") : [];
-  return locks.map((arm) => ({ ...arm, name: plainHandlerArmName(arm), role: "control", look: false }));
+  return locks.map((arm) => ({ ...arm, name: armNameWithoutDoneCheck(arm), role: "control", look: false }));
 }
 
 /** Advice on adding an "already done?" check to the job handler, specific to the plan's queue. */
-export const adviseCarefulHandler = ({ queue }: Pick<LockPlan, "queue">): string =>
+export const adviseAlreadyDoneCheck = ({ queue }: Pick<LockPlan, "queue">): string =>
   queue.name === "bullmq"
     ? 'Inside a lock, skip a job that has a "done" marker, or else work and then set the marker. If the lock is busy, throw so that BullMQ retries. --queue bullmq tests this handler unless --ack is set.'
     : "Inside the lock, check that the job is still pending, and acknowledge it before the release (--ack inside).";

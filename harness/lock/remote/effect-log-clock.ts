@@ -6,7 +6,7 @@ const EVERY_MS = 200;
 /** Only the quickest of this many round trips counts: the others were delayed somewhere. */
 const BURST = 5;
 
-export interface EffectLogClock {
+export interface RedisClockSampler {
   close(): void;
 }
 
@@ -16,10 +16,10 @@ export interface EffectLogClock {
  * @param now this host's monotonic clock in ns, with any origin
  * @param baseSeconds the Unix time that is subtracted from the server's replies
  */
-export function trackEffectLogClock(
+export function startRedisClockSampler(
   node: LockNode,
   { now, baseSeconds, onTrip }: { now(): number; baseSeconds: number; onTrip(trip: RoundTrip): void },
-): EffectLogClock {
+): RedisClockSampler {
   const client = new Redis({
     host: node.host,
     port: node.port,
@@ -62,7 +62,7 @@ export function trackEffectLogClock(
 }
 
 /** A monotonic clock that counts from now, ns. */
-export function clockFromNow(): { zeroNs: bigint; now(): number } {
+export function startMonotonicClock(): { zeroNs: bigint; now(): number } {
   const zeroNs = process.hrtime.bigint();
   return { zeroNs, now: () => Number(process.hrtime.bigint() - zeroNs) };
 }

@@ -10,20 +10,20 @@ import {
   clockErrorBoundNs,
   type RoundTrip,
 } from "../../statistics/clock-alignment.ts";
-import { exitWithoutJournal, type WorkerAssignment, type WorkerExit } from "../messages.ts";
+import { journalErrorExitStatus, type WorkerAssignment, type WorkerExit } from "../messages.ts";
 import type { RunServers } from "../run/run-servers.ts";
 import { connectProcess, type ProcessHandle, type WorkerProcessOptions } from "../run/worker-process.ts";
-import { type EffectLogClock, trackEffectLogClock } from "./effect-log-clock.ts";
+import { type RedisClockSampler, startRedisClockSampler } from "./effect-log-clock.ts";
 import { forwardSocket, resolveTunnelTarget } from "./tunnel.ts";
 import {
-  fromHostSchema,
   type Handshake,
   handshakeSchema,
   type MessageFromHost,
   type MessageToHost,
+  type ModuleFingerprint,
+  messageFromHostSchema,
   newNonce,
   readJsonLines,
-  type SentModule,
   sendLine,
   verifyNonceSignature,
 } from "./wire.ts";
@@ -38,7 +38,7 @@ interface HostsOptions {
   build: string;
   /** Numbers of the workers that run on joined hosts. */
   workers: readonly number[];
-  modulesOf(assignment: WorkerAssignment): Record<string, SentModule>;
+  modulesOf(assignment: WorkerAssignment): Record<string, ModuleFingerprint>;
   signal: AbortSignal;
   tell(line: string): void;
 }
@@ -53,7 +53,7 @@ const ALIGN_LIMIT_MS = 15_000;
  * Listens, and resolves once hosts for all the given workers have joined.
  * @throws UnavailableError when the port cannot be listened on
  */
-export async function awaitHosts(options: HostsOptions): Promise<RemoteHosts> {
+export async function awaitRemoteHosts(options: HostsOptions): Promise<RemoteHosts> {
   const hosts = new RemoteHosts(options);
   try {
     await hosts.listen();
@@ -85,7 +85,7 @@ export class RemoteHosts {
   private readonly ownTrips: RoundTrip[] = [];
   private servers: RunServers | undefined;
   private startNs = 0n;
-  private clock: EffectLogClock | undefined;
+  private clock: RedisClockSampler | undefined;
   private over = false;
   private children = 0;
   private resolveIfComplete: () => void = () => {};
@@ -178,7 +178,7 @@ export class RemoteHosts {
     const host: Host = { name: opening.name, socket, trips: [], children: new Map() };
     this.hosts.add(host);
     for (const worker of free) this.hostOf.set(worker, host);
-    readJsonLines(socket, (value) => this.receive(host, fromHostSchema.parse(value)));
+    readJsonLines(socket, (value) => this.receive(host, messageFromHostSchema.parse(value)));
     if (rest.length > 0) socket.unshift(rest);
     socket.resume();
     socket.on("close", () => this.lostHost(host));
@@ -209,7 +209,7 @@ export class RemoteHosts {
     this.servers = servers;
     this.startNs = BigInt(startedAtMonotonicNs);
     const baseSeconds = Math.floor(Date.now() / 1_000);
-    this.clock = trackEffectLogClock(servers.witnessNode, {
+    this.clock = startRedisClockSampler(servers.witnessNode, {
       now: this.now,
       baseSeconds,
       onTrip: (trip) => this.ownTrips.push(trip),
@@ -282,7 +282,7 @@ interface RemoteWorkerOptions {
   /** The remote worker's host, and the connection to it. */
   host: { name: string; socket: Socket };
   assignment: WorkerAssignment;
-  modules: Record<string, SentModule>;
+  modules: Record<string, ModuleFingerprint>;
   now(): number;
   aligned(): Promise<ClockAlignment>;
   bound(alignment: ClockAlignment, fromNs: number): number;
@@ -422,7 +422,7 @@ class RemoteWorker implements ProcessHandle {
       appendTextToFile(this.options.assignment.journalFile, text);
     } catch (error) {
       this.signal("SIGKILL");
-      this.end(exitWithoutJournal(error));
+      this.end(journalErrorExitStatus(error));
     }
   }
 }

@@ -9,17 +9,17 @@ import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { type ProcessHandle, startLocalProcess } from "../run/worker-process.ts";
-import { clockFromNow, type EffectLogClock, trackEffectLogClock } from "./effect-log-clock.ts";
+import { type RedisClockSampler, startMonotonicClock, startRedisClockSampler } from "./effect-log-clock.ts";
 import { openTunnel, type Tunnel } from "./tunnel.ts";
 import {
   challengeSchema,
   type MessageFromHost,
   type MessageToHost,
+  type ModuleFingerprint,
+  messageToHostSchema,
   readJsonLines,
-  type SentModule,
   sendLine,
   signNonce,
-  toHostSchema,
 } from "./wire.ts";
 
 interface JoinOptions {
@@ -33,7 +33,7 @@ interface JoinOptions {
   /** The folder that holds workers' journals until they are sent to the orchestrator. */
   folder: string;
   /** Finds a module on this host. */
-  find(kind: "lock" | "queue" | "job", ref: ModuleRef, sent: SentModule | undefined): ModuleRef;
+  find(kind: "lock" | "queue" | "job", ref: ModuleRef, sent: ModuleFingerprint | undefined): ModuleRef;
   /** How long to try to connect, ms. */
   waitMs: number;
   signal: AbortSignal;
@@ -81,11 +81,11 @@ class JoinedRun {
   readonly over = this.completion.promise;
   private readonly socket: Socket;
   private readonly options: JoinOptions;
-  private readonly clock = clockFromNow();
+  private readonly clock = startMonotonicClock();
   private readonly children = new Map<string, ProcessHandle>();
   private readonly starts = new Map<string, Promise<void>>();
   private readonly tunnels = new Map<string, Promise<Tunnel>>();
-  private effectLogClock: EffectLogClock | undefined;
+  private effectLogClock: RedisClockSampler | undefined;
 
   constructor(socket: Socket, options: JoinOptions) {
     this.socket = socket;
@@ -103,7 +103,7 @@ class JoinedRun {
       const rest = stop();
       const { token, build, name, slots } = options;
       sendLine(socket, { type: "join", proof: signNonce(token, nonce), build, name, slots });
-      readJsonLines(socket, (message) => this.receive(toHostSchema.parse(message)));
+      readJsonLines(socket, (message) => this.receive(messageToHostSchema.parse(message)));
       if (rest.length > 0) socket.unshift(rest);
       socket.resume();
     });
@@ -146,7 +146,7 @@ class JoinedRun {
 
   private async alignClock(baseSeconds: number): Promise<void> {
     const { port } = await this.tunnel(0, "witness");
-    this.effectLogClock = trackEffectLogClock(
+    this.effectLogClock = startRedisClockSampler(
       { host: "127.0.0.1", port, db: 0 },
       { now: this.clock.now, baseSeconds, onTrip: (trip) => this.send({ type: "clock", ...trip }) },
     );
@@ -181,7 +181,7 @@ class JoinedRun {
   /** Rewrites a worker's assignment to use this host's module paths and tunnel ports. */
   private async localAssignment(
     { mark: _, ...assignment }: WorkerAssignment,
-    modules: Record<string, SentModule>,
+    modules: Record<string, ModuleFingerprint>,
   ): Promise<WorkerAssignment> {
     const { worker, arm, plan } = assignment;
     const { lock } = arm;

@@ -33,7 +33,7 @@ const child = z.string();
 const sentModule = z.object({ file: z.string(), sha256: z.string() });
 
 /** A user's own module: its path below the working folder, and the hash of its content. */
-export type SentModule = z.infer<typeof sentModule>;
+export type ModuleFingerprint = z.infer<typeof sentModule>;
 
 /** A worker's assignment as sent to a remote host, still with the orchestrator's paths and addresses. */
 const assignmentSchema = z.looseObject({
@@ -47,7 +47,7 @@ const assignmentSchema = z.looseObject({
   witnessNode: node,
 });
 
-export const toHostSchema = z.discriminatedUnion("type", [
+export const messageToHostSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("refused"), reason: z.string() }),
   z.object({ type: z.literal("welcome") }),
   /**
@@ -77,9 +77,9 @@ export const toHostSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("over") }),
 ]);
 
-export type MessageToHost = z.infer<typeof toHostSchema>;
+export type MessageToHost = z.infer<typeof messageToHostSchema>;
 
-export const fromHostSchema = z.discriminatedUnion("type", [
+export const messageFromHostSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("clock"), sentNs: z.number(), receivedNs: z.number(), serverNs: z.number() }),
   z.object({ type: z.literal("said"), child, message: z.looseObject({ type: z.string() }) }),
   z.object({
@@ -104,9 +104,9 @@ export const fromHostSchema = z.discriminatedUnion("type", [
   }),
 ]);
 
-export type MessageFromHost = z.infer<typeof fromHostSchema>;
+export type MessageFromHost = z.infer<typeof messageFromHostSchema>;
 
-export const newToken = (): string => randomBytes(16).toString("base64url");
+export const generateJoinToken = (): string => randomBytes(16).toString("base64url");
 
 export const newNonce = (): string => randomBytes(24).toString("base64url");
 

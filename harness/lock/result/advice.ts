@@ -5,11 +5,15 @@ import type { LockUsageAdvice } from "../../results/lock-schema.ts";
 import { mean, quantile, sorted } from "../../statistics/quantiles.ts";
 import { countTestableMetrics, medianOf, roundsForComparison } from "../../statistics/significance.ts";
 import { sum } from "../../statistics/sums.ts";
-import { adviseCarefulHandler } from "../plan/plain-handler.ts";
-import type { RoundFacts } from "./round-facts.ts";
+import { adviseAlreadyDoneCheck } from "../plan/plain-handler.ts";
+import type { RoundMeasurements } from "./round-facts.ts";
 
 /** Advice that follows from the measured times and the findings, each with its reason. */
-export function adviceOf(facts: readonly RoundFacts[], findings: readonly Finding[], plan: LockPlan): LockUsageAdvice {
+export function buildLockAdvice(
+  facts: readonly RoundMeasurements[],
+  findings: readonly Finding[],
+  plan: LockPlan,
+): LockUsageAdvice {
   const controls = new Set(plan.arms.filter(({ role }) => role === "control").map(({ name }) => name));
   const ofLocks = facts.filter(({ arm }) => !controls.has(arm));
   const measured = ofLocks.some(({ holdsMs }) => holdsMs.length > 0) ? ofLocks : facts;
@@ -34,12 +38,16 @@ type Note = LockUsageAdvice["notes"][number];
  * Estimates whether jobs overlap often enough to need a lock. It reads only one lock's rounds, because all locks get the same jobs.
  * Keys differ between rounds, so the busiest key of any round counts.
  */
-function worthOf(facts: readonly RoundFacts[], jobTimesMs: readonly number[]): LockUsageAdvice["lockWorthIt"] {
+function worthOf(facts: readonly RoundMeasurements[], jobTimesMs: readonly number[]): LockUsageAdvice["lockWorthIt"] {
   const ofOneArm = facts.filter(({ arm }) => arm === facts[0]?.arm);
   const overMs = sum(ofOneArm, ({ loadNs }) => loadNs) / 1e6;
-  const total = lockWorthIt({ jobTimesMs, jobsPerKey: ofOneArm.flatMap(({ jobsPerKey }) => jobsPerKey), overMs });
+  const total = estimateNeedForLock({
+    jobTimesMs,
+    jobsPerKey: ofOneArm.flatMap(({ jobsPerKey }) => jobsPerKey),
+    overMs,
+  });
   const perKey = ofOneArm.map(
-    ({ jobsPerKey, loadNs }) => lockWorthIt({ jobTimesMs, jobsPerKey, overMs: loadNs / 1e6 }).productPerKey,
+    ({ jobsPerKey, loadNs }) => estimateNeedForLock({ jobTimesMs, jobsPerKey, overMs: loadNs / 1e6 }).productPerKey,
   );
   const known = perKey.filter((product) => product !== null);
   return { ...total, productPerKey: known.length > 0 ? Math.max(...known) : null };
@@ -92,7 +100,7 @@ function sequentialReason(arm: string, count: number, plan: LockPlan): string {
   const seen = `In ${arm}, ${count === 1 ? "a job" : `${count} jobs`} ran again after the first execution had ended.`;
   if (plan.usesDoneMarker) return `${seen} Its "done" marker was missing. Store the marker with the job's effect.`;
   if (plan.ack === "after")
-    return `${seen} The worker releases the lock before it acknowledges the job. In between, another worker can get the lock and do the job again. ${adviseCarefulHandler(plan)}`;
+    return `${seen} The worker releases the lock before it acknowledges the job. In between, another worker can get the lock and do the job again. ${adviseAlreadyDoneCheck(plan)}`;
   const rechecks = plan.arms.find(({ name }) => name === arm)?.look ?? false;
   return rechecks
     ? `${seen} The lease had ended before the worker acknowledged the job. Use a longer TTL, or renew the lock.`
@@ -100,7 +108,7 @@ function sequentialReason(arm: string, count: number, plan: LockPlan): string {
 }
 
 /** Jobs that workers dropped because the key was held. The queue does not deliver them again, even if the holder fails. */
-function droppedNotes(ofLocks: readonly RoundFacts[]): Note[] {
+function droppedNotes(ofLocks: readonly RoundMeasurements[]): Note[] {
   const dropped = sum(ofLocks, ({ jobs }) => jobs.dropped);
   if (dropped === 0) return [];
   return [
@@ -125,7 +133,7 @@ function worthNotes({ product, worthIt, threshold, meanJobMs }: LockUsageAdvice[
   ];
 }
 
-function roundsNeeded(facts: readonly RoundFacts[]): number {
+function roundsNeeded(facts: readonly RoundMeasurements[]): number {
   const arms = [...new Set(facts.map(({ arm }) => arm))].map((arm) => {
     const rounds = facts.filter((each) => each.arm === arm);
     return {
@@ -145,7 +153,7 @@ const SHORT_JOB_MS = 100;
  * Whether different jobs need a lock. The mean time in the critical code, multiplied by the jobs per second, is about the chance that another job
  * runs at the same time. It is computed for all jobs, and for the busiest key. It does not count jobs that the queue delivers twice.
  */
-export function lockWorthIt({
+export function estimateNeedForLock({
   jobTimesMs,
   jobsPerKey,
   overMs,

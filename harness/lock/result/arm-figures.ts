@@ -6,14 +6,18 @@ import { summariseLatencies } from "../../statistics/histogram.ts";
 import { quantile, sorted, tailQuantile } from "../../statistics/quantiles.ts";
 import { summarizeEnqueueLag } from "../../statistics/starts.ts";
 import { sum } from "../../statistics/sums.ts";
-import { lockRoundOf } from "../checks/round.ts";
-import { contentionFigures } from "./contention.ts";
+import { analyzeLockRound } from "../checks/round.ts";
+import { summarizeContention } from "./contention.ts";
 import { readMachineUsage } from "./machine-usage.ts";
-import { readRedisUsage, sendsTimeOfDay } from "./redis-usage.ts";
-import { plannedArrivalsNs, type RoundFacts } from "./round-facts.ts";
+import { readRedisUsage, sendsWallClockTimestamp } from "./redis-usage.ts";
+import { plannedArrivalsNs, type RoundMeasurements } from "./round-facts.ts";
 
 /** Computes the metrics of one lock or baseline: per round, in total, and as chart series. */
-export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan: LockPlan): ArmResult {
+export function computeLockOrBaselineMetrics(
+  arm: PlannedArm,
+  facts: readonly RoundMeasurements[],
+  plan: LockPlan,
+): ArmResult {
   const stepMs = seriesStepMs(sum(facts, ({ loadNs }) => loadNs) / 1e6);
   const rounds = facts.map((each) => ({ ...figuresOf(each, plan), round: each.round, loadStartNs: each.loadStartNs }));
   return {
@@ -24,7 +28,7 @@ export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan:
     ttlMs: arm.ttlMs,
     givenTtlMs: arm.role === "lock" ? findGivenTtlMs(facts, plan) : undefined,
     ...mergeRoundMetrics(rounds),
-    sendsTimeOfDay: sendsTimeOfDay(facts.map(({ index }) => index)),
+    sendsTimeOfDay: sendsWallClockTimestamp(facts.map(({ index }) => index)),
     isWrapped: (plan.load.kind === "max" && facts.some(hasWrappedLock)) || undefined,
     starts: summarizeEnqueueLag(facts.flatMap(({ starts }) => starts)),
     rounds,
@@ -34,17 +38,17 @@ export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan:
   };
 }
 
-function findGivenTtlMs(facts: readonly RoundFacts[], plan: LockPlan): ArmResult["givenTtlMs"] {
-  const rounds = facts.map(({ index }) => lockRoundOf(index.armRound, plan));
+function findGivenTtlMs(facts: readonly RoundMeasurements[], plan: LockPlan): ArmResult["givenTtlMs"] {
+  const rounds = facts.map(({ index }) => analyzeLockRound(index.armRound, plan));
   const seenMs = rounds.flatMap((round) => round.longestTtlMs() ?? []);
   if (seenMs.length > 0) return Math.max(...seenMs);
   return rounds.some(({ capabilities }) => capabilities.choosesTtl) ? null : undefined;
 }
 
-const hasWrappedLock = ({ index }: RoundFacts): boolean =>
+const hasWrappedLock = ({ index }: RoundMeasurements): boolean =>
   [...index.incarnations.values()].some(({ ready }) => ready?.detail?.isWrapped === true);
 
-function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
+function figuresOf(facts: RoundMeasurements, plan: LockPlan): ArmFigures {
   const loadMs = facts.loadNs / 1e6;
   const { contention, referencesNs } = facts;
   return {
@@ -67,7 +71,7 @@ function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
     refusedDeliveries: facts.refusedDeliveries,
     crashes: facts.crashes,
     cyclesPerSecond: plan.load.kind === "max" && loadMs > 0 ? facts.cycles / (loadMs / 1000) : null,
-    contention: contention && contentionFigures(contention),
+    contention: contention && summarizeContention(contention),
     hotKeys: facts.hotKeys,
     machine: readMachineUsage(facts.index),
   };
@@ -80,7 +84,7 @@ const MAX_CALLS = 1_200;
  * Downsamples the acquire calls for the latency chart: half of the points are the slowest calls, and half are spread evenly over the
  * rest.
  */
-function acquirePointsOf(facts: readonly RoundFacts[]): AcquireChartPoints {
+function acquirePointsOf(facts: readonly RoundMeasurements[]): AcquireChartPoints {
   const all = facts.flatMap(({ acquires, round, loadStartNs }) =>
     acquires.map((acquire) => ({ ...acquire, round, atMs: (acquire.atNs - loadStartNs) / 1e6 })),
   );
@@ -109,7 +113,7 @@ function seriesStepMs(loadMs: number): number {
 const MAX_POINTS = 600;
 
 /** Builds a round's time series of job counts and acquire latency, from the start of the load to the last event. */
-function seriesOf(facts: RoundFacts, stepMs: number): SeriesPoint[] {
+function seriesOf(facts: RoundMeasurements, stepMs: number): SeriesPoint[] {
   const { round, loadStartNs, loadNs } = facts;
   const stepOf = (atNs: number) => Math.max(0, Math.floor((atNs - loadStartNs) / 1e6 / stepMs));
   const offered = tally(plannedArrivalsNs(facts.index), stepOf);

@@ -1,13 +1,18 @@
 import { groupBy } from "../../core/collections.ts";
-import { capabilitiesOf, type Execution, isUnsuccessful, type RoundIndex } from "../../history/round-index.ts";
+import {
+  isUnsuccessfulAcquire,
+  type JobExecution,
+  type RoundIndex,
+  readLockCapabilities,
+} from "../../history/round-index.ts";
 import type { LockContentionMetrics } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { sum } from "../../statistics/sums.ts";
-import { type Hold, holdsOf, isGranted } from "../checks/holds.ts";
-import { longestOrphanNs } from "../checks/release.ts";
-import { countCommandsInHold } from "../checks/renewal.ts";
+import { isGranted, type LockHold, listLockHolds } from "../checks/holds.ts";
+import { longestOrphanedKeyNs } from "../checks/release.ts";
+import { countCommandsWhileHeld } from "../checks/renewal.ts";
 import type { LockRound } from "../checks/round.ts";
-import { lateGrantOf } from "../checks/valid-grant.ts";
+import { findGrantAfterExpiry } from "../checks/valid-grant.ts";
 
 /** Figures of a lock in a round in which several workers asked for the same keys. */
 export interface RoundContention {
@@ -23,30 +28,30 @@ export interface RoundContention {
   longestOrphanNs: number | undefined;
 }
 
-export function contentionOf(round: LockRound): RoundContention {
+export function measureContention(round: LockRound): RoundContention {
   const { index } = round;
   const tries = triesOf(index);
-  const holds = groupBy(holdsOf(index), ({ key }) => key);
+  const holds = groupBy(listLockHolds(index), ({ key }) => key);
   const byKey = groupBy(tries, ({ key }) => key);
   const isTraced = index.trace.length > 0;
   return {
     waitsNs: waitsOf(tries),
     nextGrantsNs: [...holds].flatMap(([key, holds]) => nextGrants(holds, byKey.get(key) ?? [])),
     splitVotes:
-      capabilitiesOf(index).nodes > 1
+      readLockCapabilities(index).nodes > 1
         ? [...byKey].reduce((sum, [key, own]) => sum + splitVotes(own, holds.get(key) ?? []), 0)
         : 0,
     commandsOfHolds: isTraced
-      ? round.holds.map((hold) => countCommandsInHold(round, hold)).filter((count) => count > 0)
+      ? round.holds.map((hold) => countCommandsWhileHeld(round, hold)).filter((count) => count > 0)
       : undefined,
-    unseenDeadGrants: round.holds.filter((hold) => lateGrantOf(round, hold)?.isPaused).length,
-    longestOrphanNs: isTraced ? longestOrphanNs(round) : undefined,
+    unseenDeadGrants: round.holds.filter((hold) => findGrantAfterExpiry(round, hold)?.isPaused).length,
+    longestOrphanNs: isTraced ? longestOrphanedKeyNs(round) : undefined,
   };
 }
 
 /** A call of acquire that returned. */
 interface AcquireAttempt {
-  execution: Execution;
+  execution: JobExecution;
   key: string;
   startNs: number;
   endNs: number;
@@ -61,7 +66,7 @@ function triesOf(index: RoundIndex): AcquireAttempt[] {
       const { invoke, end } = acquire;
       const key = execution.key ?? end?.key;
       if (!invoke || !end || key === undefined) continue;
-      const outcome = isGranted(acquire) ? "granted" : isUnsuccessful(acquire) ? "unsuccessful" : "other";
+      const outcome = isGranted(acquire) ? "granted" : isUnsuccessfulAcquire(acquire) ? "unsuccessful" : "other";
       tries.push({ execution, key, startNs: invoke.atNs, endNs: end.atNs, outcome });
     }
   }
@@ -87,7 +92,7 @@ function waitsOf(tries: readonly AcquireAttempt[]): number[] {
 }
 
 /** Measures one key's delays from a release to the next grant under contention. Both lists must be sorted by start time. */
-function nextGrants(holds: readonly Hold[], tries: readonly AcquireAttempt[]): number[] {
+function nextGrants(holds: readonly LockHold[], tries: readonly AcquireAttempt[]): number[] {
   const failed = tries.filter(({ outcome }) => outcome !== "granted");
   const took: number[] = [];
   let next = 0;
@@ -101,7 +106,7 @@ function nextGrants(holds: readonly Hold[], tries: readonly AcquireAttempt[]): n
 }
 
 /** How often several workers asked for a free key at the same time, and none got it, because each had the key on some of the servers. */
-function splitVotes(tries: readonly AcquireAttempt[], holds: readonly Hold[]): number {
+function splitVotes(tries: readonly AcquireAttempt[], holds: readonly LockHold[]): number {
   let votes = 0;
   let together: AcquireAttempt[] = [];
   let untilNs = Number.NEGATIVE_INFINITY;
@@ -123,7 +128,7 @@ function splitVotes(tries: readonly AcquireAttempt[], holds: readonly Hold[]): n
   return votes;
 }
 
-export function contentionFigures(round: RoundContention): LockContentionMetrics {
+export function summarizeContention(round: RoundContention): LockContentionMetrics {
   const { waitsNs, nextGrantsNs, splitVotes, commandsOfHolds: commands, unseenDeadGrants, longestOrphanNs } = round;
   return {
     waits: summariseLatencies(waitsNs),

@@ -1,9 +1,9 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { faultWindows, intersects, reachesWorker } from "../../history/fault-windows.ts";
+import { faultAffectsWorker, faultWindows, overlapsInterval } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
 import { LONG_JOB_DUPLICATE_CAUSE, UNKNOWN_CAUSE } from "../../results/lock-schema.ts";
 import { addCountsByName } from "../../statistics/sums.ts";
-import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
+import { type DuplicateJob, findDuplicateJobs } from "../checks/duplicates.ts";
 
 /** Counts the jobs of a round that ran twice by why the queue delivered them again: a long job, the name of a fault, or no known cause. */
 export function countDuplicatesByCause(index: RoundIndex, plan: LockPlan): Record<string, number> {
@@ -11,7 +11,7 @@ export function countDuplicatesByCause(index: RoundIndex, plan: LockPlan): Recor
   // A job that outlasts the visibility timeout is redelivered, except in BullMQ, whose worker keeps renewing its claim on the job.
   const longestUs = plan.queue.name === "bullmq" ? Number.POSITIVE_INFINITY : plan.visibilityMs * 1e3;
   const longJobs = new Set(arrivals.filter(({ durationUs }) => durationUs > longestUs).map(({ job }) => job));
-  const causes = duplicatesOf(index).map((duplicate) =>
+  const causes = findDuplicateJobs(index).map((duplicate) =>
     longJobs.has(duplicate.job)
       ? LONG_JOB_DUPLICATE_CAUSE
       : (findFault(duplicate, plan.visibilityMs * 1e6) ?? UNKNOWN_CAUSE),
@@ -20,7 +20,7 @@ export function countDuplicatesByCause(index: RoundIndex, plan: LockPlan): Recor
 }
 
 /** The name of the fault that kept the first execution from being acknowledged in time. */
-function findFault({ index, effects }: Duplicate, visibilityNs: number): string | undefined {
+function findFault({ index, effects }: DuplicateJob, visibilityNs: number): string | undefined {
   const [first, second] = effects
     .flatMap(({ steps }) => (steps?.deliver ? { ...steps, deliver: steps.deliver } : []))
     .sort((a, b) => (a.deliver.attempt ?? 0) - (b.deliver.attempt ?? 0));
@@ -30,7 +30,7 @@ function findFault({ index, effects }: Duplicate, visibilityNs: number): string 
   // redelivery.
   const sinceNs = Math.min(first.deliver.atNs, againNs - visibilityNs);
   const faults = faultWindows(index).filter(
-    (window) => reachesWorker(window, first.worker) && intersects(window, sinceNs, againNs),
+    (window) => faultAffectsWorker(window, first.worker) && overlapsInterval(window, sinceNs, againNs),
   );
   const hadSentAck = (first.acks[0]?.invoke?.atNs ?? Number.POSITIVE_INFINITY) < againNs;
   const cameEarly = againNs - first.deliver.atNs < visibilityNs;

@@ -23,7 +23,7 @@ export function faultRecordsOf(armRounds: readonly ArmRound[], plan: PlannedFaul
     const planned = plan.rounds.find(({ round }) => round === armRound.round)?.faults ?? [];
     const happened = windows.map((window) => ({
       ...ofWindow(window, startNs, planned),
-      ...recoveryOf(window, index),
+      ...measureRecoveryTime(window, index),
     }));
     const failed = failedInjections(index).map(ofFailure);
     const named = new Set([...happened, ...failed].map(({ id }) => id));
@@ -102,7 +102,7 @@ function wasCutShort({ milestones }: RoundIndex): boolean {
 const CONSEQUENCE_NS = 1e9;
 
 /** For a fault that ended a server: when workers got locks again. This is the end of the longest time without a grant after the fault. */
-export function recoveryOf(
+export function measureRecoveryTime(
   { effects, startNs, endNs }: Pick<FaultWindow, "effects" | "startNs" | "endNs">,
   index: RoundIndex,
 ): { grantsAgainAfterMs?: number | null } {

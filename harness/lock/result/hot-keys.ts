@@ -1,18 +1,18 @@
 import { findHotKeys } from "../../contracts/lock-plan.ts";
 import { groupBy } from "../../core/collections.ts";
-import type { Span } from "../../history/fault-windows.ts";
-import type { Execution } from "../../history/round-index.ts";
+import type { TimeSpan } from "../../history/fault-windows.ts";
+import type { JobExecution } from "../../history/round-index.ts";
 import type { HotKeyFigures } from "../../results/lock-schema.ts";
 import { jainIndex } from "../../statistics/fairness.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { mean, sorted } from "../../statistics/quantiles.ts";
 import { sum } from "../../statistics/sums.ts";
-import { type Hold, isGranted } from "../checks/holds.ts";
+import { isGranted, type LockHold } from "../checks/holds.ts";
 import type { LockRound } from "../checks/round.ts";
 import { processOrRoundEndNs } from "../checks/taken-times.ts";
 
 /** The figures of a round in which workers competed for a few keys. Undefined: the round had another load. */
-export function measureHotKeys(round: LockRound, load: Span): HotKeyFigures | undefined {
+export function measureHotKeys(round: LockRound, load: TimeSpan): HotKeyFigures | undefined {
   const { plan, holds, index, capabilities } = round;
   const hotKeys = findHotKeys(plan);
   if (!hotKeys) return undefined;
@@ -34,25 +34,25 @@ export function measureHotKeys(round: LockRound, load: Span): HotKeyFigures | un
 }
 
 /** The wait for each successful lock acquisition, from the first attempt and including all refused retries, in ns. */
-export const timeGrants = ({ holds }: LockRound): number[] =>
+export const measureLockWaitsNs = ({ holds }: LockRound): number[] =>
   holds.map(({ execution, startNs }) => startNs - firstCallNs(execution));
 
-const firstCallNs = ({ acquires, last }: Execution): number => (acquires[0]?.invoke ?? last).atNs;
+const firstCallNs = ({ acquires, last }: JobExecution): number => (acquires[0]?.invoke ?? last).atNs;
 
 /** How long an execution waited for its lock. Without a grant, the wait lasts until the worker exits. */
-function findWait(round: LockRound, execution: Execution): Span {
+function findWait(round: LockRound, execution: JobExecution): TimeSpan {
   const endNs = execution.acquires.find(isGranted)?.end.atNs ?? processOrRoundEndNs(round, execution);
   return { startNs: firstCallNs(execution), endNs };
 }
 
-const lengthWithin = (span: Span, bounds: Span): number =>
+const lengthWithin = (span: TimeSpan, bounds: TimeSpan): number =>
   Math.max(0, Math.min(span.endNs, bounds.endNs) - Math.max(span.startNs, bounds.startNs));
 
 /**
  * How long one key was free before each grant to a worker that was already waiting. The holds are in the order of their grants.
  * Example: A calls release at 10 ms. B has waited since 4 ms, and is granted the key at 13 ms. That is 3 ms.
  */
-function timeHandOvers(holds: readonly Hold[]): number[] {
+function timeHandOvers(holds: readonly LockHold[]): number[] {
   const endsNs = sorted(holds.map(({ endNs }) => endNs));
   let ended = 0;
   return holds.flatMap(({ execution, startNs }) => {

@@ -1,27 +1,35 @@
 // Counts the duplicate jobs that occur without the "already done?" check, and picks one duplicate for the report to illustrate.
 import type { ArmRound } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { faultWindows, intersects, isInterruption, reachesWorker } from "../../history/fault-windows.ts";
+import {
+  faultAffectsWorker,
+  faultWindows,
+  isInterruptingFault,
+  overlapsInterval,
+} from "../../history/fault-windows.ts";
 import { indexRound, type RoundIndex } from "../../history/round-index.ts";
 import type { DuplicateExample, LockResult } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
-import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
+import { type DuplicateJob, findDuplicateJobs } from "../checks/duplicates.ts";
 import { effectsByJob } from "../checks/effects.ts";
-import { plainHandlerArmName } from "../plan/plain-handler.ts";
+import { armNameWithoutDoneCheck } from "../plan/plain-handler.ts";
 
 const roundsNamed = (name: string, armRounds: readonly ArmRound[]): RoundIndex[] =>
   armRounds.filter(({ arm }) => arm === name).map(indexRound);
 
-export function countPlainDuplicates(plan: LockPlan, armRounds: readonly ArmRound[]): LockResult["plainHandler"] {
+export function countDuplicatesWithoutDoneCheck(
+  plan: LockPlan,
+  armRounds: readonly ArmRound[],
+): LockResult["plainHandler"] {
   if (!plan.hasPlainHandler) return undefined;
   return plan.arms
     .filter(({ look }) => look)
     .map((arm) => {
-      const rounds = roundsNamed(plainHandlerArmName(arm), armRounds);
+      const rounds = roundsNamed(armNameWithoutDoneCheck(arm), armRounds);
       return {
         arm: arm.name,
         executed: sum(rounds, (index) => effectsByJob(index).size),
-        duplicated: sum(rounds, (index) => duplicatesOf(index).length),
+        duplicated: sum(rounds, (index) => findDuplicateJobs(index).length),
       };
     });
 }
@@ -36,8 +44,8 @@ export function chooseDuplicateExample(
 ): DuplicateExample | undefined {
   const baseline = arms.findLast(({ role }) => role === "control");
   for (const arm of [...arms.filter(({ role }) => role === "lock"), ...(baseline ? [baseline] : [])]) {
-    const duplicates = roundsNamed(arm === baseline ? arm.name : plainHandlerArmName(arm), armRounds)
-      .flatMap(duplicatesOf)
+    const duplicates = roundsNamed(arm === baseline ? arm.name : armNameWithoutDoneCheck(arm), armRounds)
+      .flatMap(findDuplicateJobs)
       .filter(({ pair }) => pair.every(({ steps }) => steps?.deliver));
     const chosen = duplicates.find(({ pair: [a, b] }) => a.steps?.worker !== b.steps?.worker) ?? duplicates[0];
     if (chosen) return { arm: arm.name, ...describeDuplicate(chosen) };
@@ -45,7 +53,7 @@ export function chooseDuplicateExample(
   return undefined;
 }
 
-function describeDuplicate({ index, job, pair }: Duplicate): Omit<DuplicateExample, "arm"> {
+function describeDuplicate({ index, job, pair }: DuplicateJob): Omit<DuplicateExample, "arm"> {
   const executions = pair
     .flatMap(({ steps, startNs, atNs }) => (steps?.deliver ? { ...steps, deliver: steps.deliver, startNs, atNs } : []))
     .sort((a, b) => a.startNs - b.startNs);
@@ -54,9 +62,9 @@ function describeDuplicate({ index, job, pair }: Duplicate): Omit<DuplicateExamp
   const toMs = (atNs: number): number => Math.round((Math.min(lastNs, Math.max(firstNs, atNs)) - firstNs) / 1e6);
   const pauses = faultWindows(index).filter(
     (window) =>
-      isInterruption(window) &&
-      intersects(window, firstNs, lastNs) &&
-      executions.some(({ worker }) => reachesWorker(window, worker)),
+      isInterruptingFault(window) &&
+      overlapsInterval(window, firstNs, lastNs) &&
+      executions.some(({ worker }) => faultAffectsWorker(window, worker)),
   );
   return {
     job,

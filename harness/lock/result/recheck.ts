@@ -9,9 +9,9 @@ import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
-import { CHECK_ERROR } from "../judge.ts";
-import { assembleLockResult, judgeRun, pickOtherPhases } from "../judge-run.ts";
-import { loadChecks } from "../own-checks.ts";
+import { CHECK_ERROR_PREFIX } from "../judge.ts";
+import { assembleLockResult, judgeRun, pickSearchAndBenchmarkResults } from "../judge-run.ts";
+import { loadCustomChecks } from "../own-checks.ts";
 
 export type StoredRun = CheckedRun & StoredHistory;
 
@@ -29,7 +29,7 @@ interface Rechecked {
  * Checks a stored run again, and makes a new result. Facts that are not in the history come from the stored result.
  * @param moreChecks modules with checks, beside those that the run had
  */
-export async function recheck(
+export async function recheckStoredRun(
   folder: string,
   scenarios: readonly Scenario[],
   moreChecks: readonly string[] = [],
@@ -41,8 +41,8 @@ export async function recheck(
     );
   }
   const run = await readStoredRun(folder);
-  const checks = await loadChecks({ checks: [...new Set([...(run.plan.checks ?? []), ...moreChecks])] });
-  const outcome = judgeRun(run, { ...pickOtherPhases(stored), scenarios, checks });
+  const checks = await loadCustomChecks({ checks: [...new Set([...(run.plan.checks ?? []), ...moreChecks])] });
+  const outcome = judgeRun(run, { ...pickSearchAndBenchmarkResults(stored), scenarios, checks });
   const interrupted = stored.status === "interrupted" ? reasonOfInterruption(stored.statusReason) : undefined;
   const { file, sha256, faultsText } = stored.plan;
   const { parts } = stored;
@@ -62,11 +62,11 @@ export async function recheck(
     ...stored,
     durationMs: lacksLength(stored) ? recordedMs(run.armRounds) : stored.durationMs,
     plan: { file, sha256, faultsText },
-    warnings: stored.warnings.filter((warning) => !warning.startsWith(CHECK_ERROR)),
+    warnings: stored.warnings.filter((warning) => !warning.startsWith(CHECK_ERROR_PREFIX)),
     unknown: gap === undefined ? doubts : [gap, ...doubts],
     interrupted,
   });
-  return { run, result: { ...result, ...pickOtherPhases(stored) } };
+  return { run, result: { ...result, ...pickSearchAndBenchmarkResults(stored) } };
 }
 
 export function readPlan(folder: string): LockPlan {

@@ -27,7 +27,7 @@ const TIME_OF_DAY = /(?<![\da-f])(\d{10})(?:\d{3}){0,2}(?![\da-f])/gi;
 const ONE_DAY_MS = 86_400_000;
 
 /** Whether a command of the lock carried a time of day, which may come from the clock of a worker. Undefined: there is no trace. */
-export function sendsTimeOfDay(rounds: readonly RoundIndex[]): boolean | undefined {
+export function sendsWallClockTimestamp(rounds: readonly RoundIndex[]): boolean | undefined {
   const commands = rounds.flatMap(tracedCommands);
   if (commands.length === 0) return undefined;
   return commands.some(({ args, serverMs }) =>

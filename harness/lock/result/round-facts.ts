@@ -5,29 +5,29 @@ import { groupBy } from "../../core/collections.ts";
 import {
   endOfRoundNs,
   type FaultWindow,
+  faultAffectsWorker,
   faultWindows,
   interruptionsDuring,
-  intersects,
   loadStartNs,
   makesServerUnreachable,
-  reachesWorker,
+  overlapsInterval,
 } from "../../history/fault-windows.ts";
-import type { Execution, RecordedCall, RoundIndex } from "../../history/round-index.ts";
+import type { JobExecution, RecordedCall, RoundIndex } from "../../history/round-index.ts";
 import type { Backlog, HotKeyFigures, JobCounts } from "../../results/lock-schema.ts";
 import { rateOverRounds } from "../../statistics/intervals.ts";
 import type { EnqueueTiming } from "../../statistics/starts.ts";
-import { duplicatesOf } from "../checks/duplicates.ts";
-import { differingRows, effectsByJob } from "../checks/effects.ts";
-import { type Hold, holdsOf } from "../checks/holds.ts";
-import { jobFates, lostUpdatesOf } from "../checks/job-fates.ts";
-import { type LockRound, lockRoundOf } from "../checks/round.ts";
+import { findDuplicateJobs } from "../checks/duplicates.ts";
+import { effectsByJob, findConflictingDocuments } from "../checks/effects.ts";
+import { type LockHold, listLockHolds } from "../checks/holds.ts";
+import { classifyJobOutcomes, lostUpdatesOf } from "../checks/job-fates.ts";
+import { analyzeLockRound, type LockRound } from "../checks/round.ts";
 import { measureBacklog } from "./backlog.ts";
-import { contentionOf, type RoundContention } from "./contention.ts";
+import { measureContention, type RoundContention } from "./contention.ts";
 import { countDuplicatesByCause } from "./duplicate-causes.ts";
-import { measureHotKeys, timeGrants } from "./hot-keys.ts";
+import { measureHotKeys, measureLockWaitsNs } from "./hot-keys.ts";
 
 /** The raw measurements of one round of a lock or baseline, from which metrics are computed. Times are ns since the start of the run. */
-export interface RoundFacts {
+export interface RoundMeasurements {
   arm: string;
   round: number;
   index: RoundIndex;
@@ -72,11 +72,11 @@ export interface RoundFacts {
   hotKeys: HotKeyFigures | undefined;
 }
 
-export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
-  const round = lockRoundOf(armRound, plan);
+export function collectRoundMeasurements(armRound: ArmRound, plan: LockPlan): RoundMeasurements {
+  const round = analyzeLockRound(armRound, plan);
   const { index } = round;
   const executions = [...index.executions.values()];
-  const duplicates = duplicatesOf(index);
+  const duplicates = findDuplicateJobs(index);
   const effects = effectsByJob(index);
   const load = loadOf(index, plan);
   const during = { startNs: load.startNs, endNs: load.startNs + load.lengthNs };
@@ -105,7 +105,7 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
     acquires,
     acquiresOutsideFaults: acquires.filter((call) => !metPause(call)).map(({ tookNs }) => tookNs),
     acquiresInBursts: acquires.filter(metPause).map(({ tookNs }) => tookNs),
-    grantsNs: hotKeys ? timeGrants(round) : [...grants.values()].map(({ waitedNs }) => waitedNs),
+    grantsNs: hotKeys ? measureLockWaitsNs(round) : [...grants.values()].map(({ waitedNs }) => waitedNs),
     releasesNs: releases.flatMap(({ invoke, end }) =>
       invoke && end ? Number(end.detail?.tookNs ?? end.atNs - invoke.atNs) : [],
     ),
@@ -120,16 +120,16 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
       const begun = done.map(({ startNs }) => startNs).sort((a, b) => a - b);
       return begun.slice(1);
     }),
-    contention: isContended(armRound, plan) ? contentionOf(round) : undefined,
+    contention: isContended(armRound, plan) ? measureContention(round) : undefined,
     hotKeys,
   };
 }
 
 function countsOf(round: LockRound): JobCounts {
   const { index, plan } = round;
-  const duplicates = duplicatesOf(index);
+  const duplicates = findDuplicateJobs(index);
   const effects = effectsByJob(index);
-  const { executed, dropped, lost, waiting, queued } = jobFates(round);
+  const { executed, dropped, lost, waiting, queued } = classifyJobOutcomes(round);
   const concurrentDuplicates = duplicates.filter((duplicate) => duplicate.class === "concurrent").length;
   const { rate, interval } = rateOverRounds([{ seen: duplicates.length, n: executed.size }]);
   return {
@@ -152,7 +152,7 @@ function countsOf(round: LockRound): JobCounts {
     lostUpdates: index.witness.some(({ detail }) => detail?.document !== undefined)
       ? lostUpdatesOf(index).length
       : undefined,
-    harmedRows: plan.job.idempotent ? differingRows(index).length : undefined,
+    harmedRows: plan.job.idempotent ? findConflictingDocuments(index).length : undefined,
   };
 }
 
@@ -184,7 +184,7 @@ interface TimedAcquire extends TimedCall {
   outcome: "granted" | "refused" | "failed";
 }
 
-function acquiresOf(executions: readonly Execution[]): TimedAcquire[] {
+function acquiresOf(executions: readonly JobExecution[]): TimedAcquire[] {
   const acquires: TimedAcquire[] = [];
   for (const { worker, job, acquires: operations } of executions) {
     for (const operation of operations) {
@@ -211,7 +211,7 @@ function firstGrants(acquires: readonly TimedAcquire[]): Map<string, { atNs: num
 }
 
 /** When each job was dropped, as `--on-skip drop` says. */
-function dropTimes(executions: readonly Execution[]): Map<string | undefined, number> {
+function dropTimes(executions: readonly JobExecution[]): Map<string | undefined, number> {
   const drops = executions.flatMap(({ skips }) => skips.filter(({ outcome }) => outcome === "dropped"));
   return new Map(drops.map(({ job, atNs }) => [job, atNs]));
 }
@@ -224,7 +224,8 @@ function pauseDetector(index: RoundIndex, acquires: readonly TimedAcquire[]): (c
   return ({ atNs, tookNs, worker }) => {
     const startNs = atNs - tookNs;
     return during({ startNs: startNs - longestNs, endNs: atNs }).some(
-      (window) => reachesWorker(window, worker) && intersects(window, startNs - (burstsNs.get(window) ?? 0), atNs),
+      (window) =>
+        faultAffectsWorker(window, worker) && overlapsInterval(window, startNs - (burstsNs.get(window) ?? 0), atNs),
     );
   };
 }
@@ -236,7 +237,7 @@ function pauseDetector(index: RoundIndex, acquires: readonly TimedAcquire[]): (c
 function readReferences(
   { references }: RoundIndex,
   metPause: (call: TimedCall) => boolean,
-): RoundFacts["referencesNs"] {
+): RoundMeasurements["referencesNs"] {
   if (references.length === 0) return undefined;
   const tookNs: Record<ReferenceDetail["beside"], number[]> = { acquire: [], release: [] };
   for (const { atNs, worker, detail } of references) {
@@ -257,13 +258,13 @@ function measureBursts(index: RoundIndex, acquires: readonly TimedAcquire[]): Ma
     // End the post-pause burst just after the last acquire was called, since a blocking acquire may return much later.
     const calledNs = first.atNs - first.tookNs + 1;
     for (const window of during({ startNs: arrivedNs, endNs: arrivedNs }))
-      if (reachesWorker(window, first.worker) && intersects(window, arrivedNs, arrivedNs))
+      if (faultAffectsWorker(window, first.worker) && overlapsInterval(window, arrivedNs, arrivedNs))
         burstsNs.set(window, Math.max(burstsNs.get(window) ?? 0, calledNs - window.endNs));
   }
   return burstsNs;
 }
 
-function firstAcks(executions: readonly Execution[]): Map<string, number> {
+function firstAcks(executions: readonly JobExecution[]): Map<string, number> {
   const first = new Map<string, number>();
   for (const { job, acks } of executions) {
     const confirmed = job === undefined ? undefined : acks.find(({ end }) => end?.phase === "ok")?.end;
@@ -273,7 +274,7 @@ function firstAcks(executions: readonly Execution[]): Map<string, number> {
   return first;
 }
 
-function firstDeliveries(executions: readonly Execution[]): Map<string, number> {
+function firstDeliveries(executions: readonly JobExecution[]): Map<string, number> {
   const first = new Map<string, number>();
   for (const { job, deliver } of executions) {
     if (job === undefined || !deliver) continue;
@@ -300,13 +301,13 @@ function responses(index: RoundIndex, acks: ReadonlyMap<string, number>): number
   return took;
 }
 
-function serviceOf({ deliver, acks }: Execution): number[] {
+function serviceOf({ deliver, acks }: JobExecution): number[] {
   const confirmed = acks.find(({ end }) => end?.phase === "ok")?.end;
   return deliver && confirmed ? [confirmed.atNs - deliver.atNs] : [];
 }
 
 /** When each job was added to the queue. This is when the queue confirmed it, or when a worker got it, whichever was first. */
-function startsOf(index: RoundIndex, executions: readonly Execution[], startNs: number): EnqueueTiming[] {
+function startsOf(index: RoundIndex, executions: readonly JobExecution[], startNs: number): EnqueueTiming[] {
   const stopped = faultWindows(index).filter(makesServerUnreachable);
   const delivered = firstDeliveries(executions);
   return [...index.arrivals].map(([job, arrival]) => {
@@ -316,15 +317,15 @@ function startsOf(index: RoundIndex, executions: readonly Execution[], startNs: 
     return {
       plannedNs: planned,
       addedNs: addedNs < Number.POSITIVE_INFINITY ? addedNs : undefined,
-      inFault: stopped.some((window) => intersects(window, planned, planned)),
+      inFault: stopped.some((window) => overlapsInterval(window, planned, planned)),
     };
   });
 }
 
 function holdTimesMs(index: RoundIndex): number[] {
-  const worked = ({ execution, endedBy }: Hold) =>
+  const worked = ({ execution, endedBy }: LockHold) =>
     (endedBy === "release" || endedBy === "gave up") && execution.effects.length > 0;
-  return holdsOf(index)
+  return listLockHolds(index)
     .filter(worked)
     .map(({ startNs, endNs }) => (endNs - startNs) / 1e6);
 }

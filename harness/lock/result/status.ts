@@ -1,7 +1,7 @@
 import { findHotKeys, type LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
-import { type FaultWindow, faultWindows, intersects, isInterruption } from "../../history/fault-windows.ts";
+import { type FaultWindow, faultWindows, isInterruptingFault, overlapsInterval } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
 import { assessStatisticalPower, MIN_BASELINE_DUPLICATES } from "../../results/add-figures.ts";
 import { formatOccurrenceCount, groupByCause, type ShownFinding, toSentence } from "../../results/causes.ts";
@@ -12,7 +12,7 @@ import { sum } from "../../statistics/sums.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { hasFixedKey } from "../call/call.ts";
-import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
+import { type DuplicateJob, findDuplicateJobs } from "../checks/duplicates.ts";
 import { effectsByJob } from "../checks/effects.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { type InconclusiveReason, markInconclusive } from "../judge.ts";
@@ -144,7 +144,7 @@ export function statisticalPowerOf(control: readonly RoundIndex[]): StatisticalP
   let concurrentDuplicatesInControl = 0;
   let faultWindowsHit = 0;
   for (const index of control) {
-    const concurrent = duplicatesOf(index).filter((duplicate) => duplicate.class === "concurrent");
+    const concurrent = findDuplicateJobs(index).filter((duplicate) => duplicate.class === "concurrent");
     concurrentDuplicatesInControl += concurrent.length;
     faultWindowsHit += countHit(judgedFaults(index), concurrent);
   }
@@ -157,7 +157,7 @@ export function statisticalPowerOf(control: readonly RoundIndex[]): StatisticalP
  */
 export function duplicateRateBounds(arm: string, rounds: readonly RoundIndex[]): DuplicateRateBounds {
   const perRound = rounds.map((index) => {
-    const blamed = duplicatesOf(index).filter((duplicate) => duplicate.class !== "inherent");
+    const blamed = findDuplicateJobs(index).filter((duplicate) => duplicate.class !== "inherent");
     const faults = joinOverlapping(judgedFaults(index));
     const inFlight = (job: string) => ranDuringAny(faults, index, job);
     return {
@@ -187,7 +187,7 @@ export function duplicateRateBounds(arm: string, rounds: readonly RoundIndex[]):
  * as latency count.
  */
 function judgedFaults(index: RoundIndex): FaultWindow[][] {
-  const severe = faultsOf(index, (window) => isInterruption(window) || window.effects.takesKeys !== undefined);
+  const severe = faultsOf(index, (window) => isInterruptingFault(window) || window.effects.takesKeys !== undefined);
   return severe.length > 0 ? severe : faultsOf(index, () => true);
 }
 
@@ -208,9 +208,9 @@ function faultsOf(index: RoundIndex, accept: (window: FaultWindow) => boolean): 
   return [...groupBy(faultWindows(index).filter(accept), ({ id }) => id).values()];
 }
 
-function countHit(faults: readonly FaultWindow[][], duplicates: readonly Duplicate[]): number {
+function countHit(faults: readonly FaultWindow[][], duplicates: readonly DuplicateJob[]): number {
   return faults.filter((windows) =>
-    windows.some((window) => duplicates.some((duplicate) => intersects(window, ...lifeOf(duplicate)))),
+    windows.some((window) => duplicates.some((duplicate) => overlapsInterval(window, ...lifeOf(duplicate)))),
   ).length;
 }
 
@@ -219,7 +219,7 @@ function lifeOf({
   index,
   job,
   effects,
-}: Pick<Duplicate, "index" | "job" | "effects">): [startNs: number, endNs: number] {
+}: Pick<DuplicateJob, "index" | "job" | "effects">): [startNs: number, endNs: number] {
   const starts = effects.map(({ steps, startNs }) => steps?.deliver?.atNs ?? startNs);
   const arrivedNs = index.arrivals.get(job)?.invoke?.atNs ?? Number.POSITIVE_INFINITY;
   return [Math.min(arrivedNs, ...starts), Math.max(...effects.map(({ endNs }) => endNs))];
@@ -229,5 +229,5 @@ function ranDuringAny(faults: readonly FaultWindow[][], index: RoundIndex, job: 
   const effects = effectsByJob(index).get(job);
   if (!effects) return false;
   const life = lifeOf({ index, job, effects });
-  return faults.some((windows) => windows.some((window) => intersects(window, ...life)));
+  return faults.some((windows) => windows.some((window) => overlapsInterval(window, ...life)));
 }

@@ -14,11 +14,11 @@ import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import type { KeyTemplate } from "../trace/key-templates.ts";
 import type { EffectLogReader } from "./effect-log.ts";
 import { produceJobs, warmUpProducer } from "./load-generator.ts";
-import { type ServerCounters, usageBetween } from "./server-counters.ts";
+import { redisUsageBetween, type ServerCounters } from "./server-counters.ts";
 import type { RoundWorkers } from "./worker-process.ts";
 
 /** The orchestrator's resources for one job handler in a round: the planned jobs, queue, journal and effect log. */
-export interface RoundHandler {
+export interface JobHandlerResources {
   round: PlannedRound;
   /** The orchestrator's event journal, which is closed at the end of the round. */
   journal: Journal;
@@ -27,10 +27,10 @@ export interface RoundHandler {
 }
 
 /** The inputs for running one round of a lock or baseline. The servers must be running and empty. */
-interface ArmRoundOptions extends RoundHandler {
+interface ArmRoundOptions extends JobHandlerResources {
   arm: PlannedArm;
   /** A second job handler, without the "already done?" check, that runs in the same workers under the same faults. */
-  plainHandler?: RoundHandler | undefined;
+  plainHandler?: JobHandlerResources | undefined;
   plan: LockPlan;
   /** How long a worker may take to end, beyond the TTL and the longest job, ms. */
   finishGraceMs?: number | undefined;
@@ -38,7 +38,7 @@ interface ArmRoundOptions extends RoundHandler {
   startNs: bigint;
   workers: RoundWorkers;
   /** Records the Redis commands on the lock's servers, if tracing is on. */
-  trace: ArmRoundTrace | undefined;
+  trace: RoundCommandTrace | undefined;
   /** Reads Redis's command and CPU counters. Present only if they can be attributed to the lock. */
   readCounters?: (() => Promise<ServerCounters>) | undefined;
   /** Starts measuring CPU usage, so that the report can say whether the machine was the bottleneck. */
@@ -55,7 +55,7 @@ interface ArmRoundOptions extends RoundHandler {
 }
 
 /** Records the Redis commands of one test round, from when the workers have connected until they have exited. */
-export interface ArmRoundTrace {
+export interface RoundCommandTrace {
   start(keys: readonly KeyTemplate[], journal: Journal): Promise<void>;
   /** Records the commands that are still being read, and ends the trace. May be called again. */
   stop(): Promise<void>;
@@ -93,7 +93,7 @@ export async function runArmRound(options: ArmRoundOptions): Promise<void> {
   }
 }
 
-const handlersIn = (options: ArmRoundOptions): RoundHandler[] =>
+const handlersIn = (options: ArmRoundOptions): JobHandlerResources[] =>
   options.plainHandler ? [options, options.plainHandler] : [options];
 
 /** Runs a round's jobs and faults, and drains the queue. Returns Redis's counters from before the load, if they are read. */
@@ -171,7 +171,7 @@ async function runLoad(options: ArmRoundOptions, journal: Journal): Promise<Serv
 async function recordUsage(before: ServerCounters, options: ArmRoundOptions): Promise<void> {
   const { plan, queue, journal, readCounters, signal } = options;
   if (!readCounters || signal.aborted) return;
-  const usage = usageBetween(before, await readCounters(), plan.queueOn === "lock" ? queue : undefined);
+  const usage = redisUsageBetween(before, await readCounters(), plan.queueOn === "lock" ? queue : undefined);
   if (usage) mark(journal, "usage", undefined, usage);
 }
 
@@ -200,7 +200,7 @@ async function endRound(options: ArmRoundOptions, journal: Journal): Promise<voi
   for (const handler of handlersIn(options)) await recordEffectLog(handler, signal);
 }
 
-async function recordEffectLog({ witness, journal }: RoundHandler, signal: AbortSignal): Promise<void> {
+async function recordEffectLog({ witness, journal }: JobHandlerResources, signal: AbortSignal): Promise<void> {
   const entries = witness.entries();
   const inTime = signal.aborted ? Promise.race([entries, sleep(ABORTED_READ_MS, [])]) : entries;
   for (const { execution, job, key, outcome, fencingToken, ...detail } of await inTime) {

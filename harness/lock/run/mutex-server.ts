@@ -10,7 +10,7 @@ export interface MutexServer {
 
 /** Starts an in-memory mutex server on a free loopback port. */
 export async function startMutexServer(): Promise<MutexServer> {
-  const holders = createKeyHolders<Socket>();
+  const holders = createInMemoryLockTable<Socket>();
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
     let rest = "";
@@ -60,7 +60,7 @@ interface KeyHolders<Holder> {
   leave(holder: Holder): void;
 }
 
-export function createKeyHolders<Holder>(): KeyHolders<Holder> {
+export function createInMemoryLockTable<Holder>(): KeyHolders<Holder> {
   const held = new Map<string, { token: number; holder: Holder }>();
   let lastToken = 0;
   return {

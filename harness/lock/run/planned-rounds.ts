@@ -12,7 +12,7 @@ import { journalPath } from "../../history/journal.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import { loadWorkload } from "../call/project.ts";
 import type { WorkerAssignment } from "../messages.ts";
-import { PLAIN_KEY_PREFIX, plainHandlerArmName, plainHandlerArms } from "../plan/plain-handler.ts";
+import { armNameWithoutDoneCheck, NO_DONE_CHECK_KEY_PREFIX, planArmsWithoutDoneCheck } from "../plan/plain-handler.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import type { RunServers } from "./run-servers.ts";
 import {
@@ -59,29 +59,31 @@ function shareWorkers(plannedRounds: readonly PlannedArmRound[]): PlannedArmRoun
     if (!plan.hasPlainHandler || !arm.look || ![arm.lock, plan.job, plan.queue].every(isBuiltIn)) return armRound;
     return {
       ...armRound,
-      plainHandler: plannedRounds.find((other) => other.round === round && other.arm.name === plainHandlerArmName(arm)),
+      plainHandler: plannedRounds.find(
+        (other) => other.round === round && other.arm.name === armNameWithoutDoneCheck(arm),
+      ),
     };
   });
   return shared.filter((armRound) => !shared.some(({ plainHandler }) => plainHandler === armRound));
 }
 
 /** One job handler in a round, with its own key prefix and effect log. */
-export interface PlannedHandler extends PlannedArmRound {
+export interface PlannedJobHandler extends PlannedArmRound {
   keyPrefix: string;
   witnessNode: LockNode;
 }
 
-export function handlersOf(
+export function planJobHandlers(
   armRound: PlannedArmRound,
   { runId, servers }: WorkerSetup,
-): { main: PlannedHandler; plain: PlannedHandler | undefined } {
+): { main: PlannedJobHandler; plain: PlannedJobHandler | undefined } {
   const main = { ...armRound, keyPrefix: keyPrefixOf(runId), witnessNode: servers.witnessNode };
   if (!armRound.plainHandler) return { main, plain: undefined };
-  const arrivals = armRound.round.arrivals.map((job) => ({ ...job, key: PLAIN_KEY_PREFIX + job.key }));
+  const arrivals = armRound.round.arrivals.map((job) => ({ ...job, key: NO_DONE_CHECK_KEY_PREFIX + job.key }));
   const plain = {
     ...armRound.plainHandler,
     round: { ...armRound.round, arrivals },
-    keyPrefix: main.keyPrefix + PLAIN_KEY_PREFIX,
+    keyPrefix: main.keyPrefix + NO_DONE_CHECK_KEY_PREFIX,
     witnessNode: { ...main.witnessNode, db: main.witnessNode.db + 1 },
   };
   return { main, plain };
@@ -94,7 +96,7 @@ function listOwnRounds(plan: LockPlan): PlannedArmRound[] {
   const releasingFirst: LockPlan = { ...plan, ack: "after" };
   return plan.rounds.flatMap((round) => [
     ...round.order.map((armIndex) => ({ plan, round, arm: plan.arms[armIndex] as PlannedArm, armIndex })),
-    ...plainHandlerArms(plan).map((arm, index) => ({
+    ...planArmsWithoutDoneCheck(plan).map((arm, index) => ({
       plan: releasingFirst,
       round,
       arm,
@@ -104,12 +106,12 @@ function listOwnRounds(plan: LockPlan): PlannedArmRound[] {
 }
 
 /** Connects to the queue of a plan, to add jobs. */
-export type ConnectProducer = (node: LockNode, keyPrefix: string) => QueueProducer;
+export type ConnectQueueProducer = (node: LockNode, keyPrefix: string) => QueueProducer;
 
-export async function loadProducer({
+export async function loadQueueProducer({
   queue: { path, options = {} },
   visibilityMs,
-}: LockPlan): Promise<ConnectProducer> {
+}: LockPlan): Promise<ConnectQueueProducer> {
   const create = exportedFunction<QueueModule["createProducer"]>(await loadWorkload(path), "createProducer", path);
   return (node, keyPrefix) => create({ node, keyPrefix, visibilityMs, options });
 }
@@ -131,16 +133,16 @@ export interface WorkerSetup {
   startProcess?: StartWorkerProcess;
 }
 
-export function workersFor(
+export function startWorkersForRound(
   armRound: PlannedArmRound,
   setup: WorkerSetup,
   purpose: "round" | "first-try" | "benchmark" = "round",
 ): RoundWorkers {
   const { folder, temporaryFolder, supervisor, hosts, servers, startedAtMonotonicNs } = setup;
   const { startProcess = startWorkerProcess } = setup;
-  const { main, plain } = handlersOf(armRound, setup);
+  const { main, plain } = planJobHandlers(armRound, setup);
   const assign = (
-    { plan: { rounds: _, trials: __, ...plan }, round, arm, armIndex, keyPrefix, witnessNode }: PlannedHandler,
+    { plan: { rounds: _, trials: __, ...plan }, round, arm, armIndex, keyPrefix, witnessNode }: PlannedJobHandler,
     worker: number,
     incarnation: number,
   ): WorkerAssignment => ({

@@ -2,7 +2,7 @@ import { cpus } from "node:os";
 import { sum } from "../../statistics/sums.ts";
 
 /** Starts measuring the machine's CPU utilization. The returned function gives the busy fraction so far, or undefined if unavailable. */
-export function watchProcessors(): () => number | undefined {
+export function watchCpuUtilization(): () => number | undefined {
   const before = readTimes();
   return () => {
     const after = readTimes();

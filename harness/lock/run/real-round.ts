@@ -2,18 +2,18 @@
 import { unlessAborted } from "../../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
-import { type ArmRoundPhase, type ArmRoundTrace, type RoundHandler, runArmRound } from "./arm-round.ts";
+import { type ArmRoundPhase, type JobHandlerResources, type RoundCommandTrace, runArmRound } from "./arm-round.ts";
 import { readEffectLog } from "./effect-log.ts";
 import {
-  handlersOf,
-  loadProducer,
+  loadQueueProducer,
   type PlannedArmRound,
-  type PlannedHandler,
+  type PlannedJobHandler,
+  planJobHandlers,
   type WorkerSetup,
 } from "./planned-rounds.ts";
-import { watchProcessors } from "./processors.ts";
+import { watchCpuUtilization } from "./processors.ts";
 import type { RunServers } from "./run-servers.ts";
-import { hasOnlyOwnCommands, readServerCounters } from "./server-counters.ts";
+import { hasOnlyWorkloadCommands, readServerCounters } from "./server-counters.ts";
 import type { RoundWorkers } from "./worker-process.ts";
 
 interface RealRoundOptions extends WorkerSetup {
@@ -32,10 +32,10 @@ export async function runRealRound(armRound: PlannedArmRound, options: RealRound
   const { servers, workers, signal, finishGraceMs, onPhase } = options;
   const { plan, round, arm } = armRound;
   const startNs = BigInt(options.startedAtMonotonicNs);
-  const opened: RoundHandler[] = [];
+  const opened: JobHandlerResources[] = [];
 
-  async function openHandler(handler: PlannedHandler): Promise<RoundHandler> {
-    const connectProducer = plan.load.kind === "open" ? await loadProducer(plan) : undefined;
+  async function openHandler(handler: PlannedJobHandler): Promise<JobHandlerResources> {
+    const connectProducer = plan.load.kind === "open" ? await loadQueueProducer(plan) : undefined;
     const connections = {
       round: handler.round,
       journal: openOrchestratorJournal(handler, options),
@@ -50,7 +50,7 @@ export async function runRealRound(armRound: PlannedArmRound, options: RealRound
   try {
     await unlessAborted(signal, workers.load());
     await unlessAborted(signal, servers.empty());
-    const { main, plain } = handlersOf(armRound, options);
+    const { main, plain } = planJobHandlers(armRound, options);
     await runArmRound({
       ...(await openHandler(main)),
       plainHandler: plain && (await openHandler(plain)),
@@ -62,8 +62,8 @@ export async function runRealRound(armRound: PlannedArmRound, options: RealRound
       onPhase,
       startNs,
       trace: plan.trace ? armRoundTrace(servers, startNs) : undefined,
-      readCounters: hasOnlyOwnCommands(plan) ? () => readServerCounters(servers.topology.nodes) : undefined,
-      watchProcessors: round.faults.length === 0 ? watchProcessors : undefined,
+      readCounters: hasOnlyWorkloadCommands(plan) ? () => readServerCounters(servers.topology.nodes) : undefined,
+      watchProcessors: round.faults.length === 0 ? watchCpuUtilization : undefined,
       system: { nodes: servers.topology.nodes, topology: servers.topology, network: servers.network },
       answers: servers.answers,
     });
@@ -95,7 +95,7 @@ function openOrchestratorJournal(
 /** How long the end of a trace may wait for commands that are still being read, ms. */
 const TRACE_END_MS = 2_000;
 
-function armRoundTrace({ topology, ownersOf, proxyTraces }: RunServers, startNs: bigint): ArmRoundTrace {
+function armRoundTrace({ topology, ownersOf, proxyTraces }: RunServers, startNs: bigint): RoundCommandTrace {
   const { clientNodes, cluster } = topology;
   let recorder: Promise<TraceRecorder> | undefined;
   return {

@@ -1,7 +1,7 @@
 import { basename } from "node:path";
 import type { PlannedTrial } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
-import { journalsOf } from "../../history/journal.ts";
+import { listJournalFiles } from "../../history/journal.ts";
 import { readHistoryFiles } from "../../history/read.ts";
 import { isSameTrial, judgeTrials } from "../judge-trials.ts";
 
@@ -13,13 +13,13 @@ const MAX_ATTEMPTS = 3;
  * @param trials all trials that have run, with retries after their first attempts
  * @param folder the run folder, which still has their event journals
  */
-export async function planRepeats(
+export async function planInconclusiveTrialRetries(
   trials: readonly PlannedTrial[],
   folder: string,
   scenarios: readonly Scenario[],
 ): Promise<PlannedTrial[]> {
   const rounds = trials.flatMap(({ plan }) => plan.rounds.map(({ round }) => round));
-  const files = journalsOf(folder).filter((file) =>
+  const files = listJournalFiles(folder).filter((file) =>
     rounds.some((round) => basename(file).startsWith(`round${round}-`)),
   );
   const judged = judgeTrials(trials, (await readHistoryFiles(files, false)).armRounds, { scenarios });

@@ -7,7 +7,7 @@ import { unlessAborted } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import { type RunServers, type RunServersOptions, startRunServers } from "./run-servers.ts";
-import { createWorkerPool, hasNoUserState } from "./worker-pool.ts";
+import { canReuseWorkerProcess, createWorkerPool } from "./worker-pool.ts";
 import { type StartWorkerProcess, startWorkerProcess } from "./worker-process.ts";
 
 export interface RunResources {
@@ -26,7 +26,7 @@ interface ResourceOptions extends Omit<RunServersOptions, "keyPrefix"> {
   isSweep: boolean;
 }
 
-export async function openResources(options: ResourceOptions): Promise<RunResources> {
+export async function startServersAndWorkerPool(options: ResourceOptions): Promise<RunResources> {
   const { plan, hosts, isSweep, runId, signal } = options;
   const sharesResources = plan.load.kind === "open" && hosts === undefined && !isSweep;
   const opening = Array.from({ length: sharesResources ? countServerSets(options) : 1 }, (_, index) => {
@@ -40,7 +40,7 @@ export async function openResources(options: ResourceOptions): Promise<RunResour
     for (const one of opening) void one.then((late) => late.close()).catch(() => {});
     throw error;
   });
-  const pool = createWorkerPool(undefined, hasNoUserState);
+  const pool = createWorkerPool(undefined, canReuseWorkerProcess);
   return {
     servers: opened[0] as RunServers,
     spareServers: opened.slice(1),
@@ -75,7 +75,7 @@ const LIGHT_LOAD = { workers: 8, perMinute: 3_000 };
  * True if a plan's rounds may run concurrently. That requires a light load and some faults, because fault-free rounds measure
  * performance.
  */
-export function canShareMachine({ load, workers, rounds }: LockPlan): boolean {
+export function canRunRoundsConcurrently({ load, workers, rounds }: LockPlan): boolean {
   const isLight = load.kind === "open" && load.perMinute <= LIGHT_LOAD.perMinute && workers <= LIGHT_LOAD.workers;
   return isLight && rounds.some(({ faults }) => faults.length > 0);
 }

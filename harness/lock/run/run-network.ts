@@ -11,9 +11,9 @@ import { faultNamed } from "../../faults/registry.ts";
 import { ToxiproxyNetwork } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
 import type { NodeNetwork, Upstream } from "../../redis/node-handle.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
-import type { ClientMark } from "../messages.ts";
-import { workerOf } from "../trace/interpreter.ts";
-import type { AddressOwner } from "../trace/node-trace.ts";
+import type { ProxyClientIdentity } from "../messages.ts";
+import { parseWorkerNumber } from "../trace/interpreter.ts";
+import type { ClientAddressOwner } from "../trace/node-trace.ts";
 
 /** The proxy between the workers and the lock's nodes. */
 export interface RunNetwork {
@@ -23,9 +23,9 @@ export interface RunNetwork {
    * Returns the source address or ports that identify a worker's connections to the fault proxy. Call it after adding the Redis
    * nodes. Absent if the proxy cannot tell clients apart.
    */
-  markOf?(worker: number): ClientMark;
+  markOf?(worker: number): ProxyClientIdentity;
   /** Maps each client address that Redis sees to the workers that used it. Absent if the proxy does not report this. */
-  owners?: ReadonlyMap<string, readonly AddressOwner[]>;
+  owners?: ReadonlyMap<string, readonly ClientAddressOwner[]>;
   /** Subscribes to each Redis request and reply that passes the proxy, if the run traces commands there instead of with MONITOR. */
   onExchange?(listener: (exchange: Exchange) => void): void;
   /** Rejects when the proxy ends by itself. */
@@ -42,7 +42,7 @@ interface RunNetworkOptions {
 }
 
 /** Starts the fault proxy, or connects to a Toxiproxy server. */
-export function openNetwork(options: RunNetworkOptions): Promise<RunNetwork> {
+export function openFaultProxyNetwork(options: RunNetworkOptions): Promise<RunNetwork> {
   const { toxiproxyUrl } = options;
   return toxiproxyUrl === undefined ? ownProxy(options) : toxiproxy(toxiproxyUrl, options);
 }
@@ -68,13 +68,16 @@ async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNet
     });
   });
   died.catch(() => {});
-  const owners = new Map<string, AddressOwner[]>();
+  const owners = new Map<string, ClientAddressOwner[]>();
   proxy.on("connected", (source, address, _, sinceNs) =>
-    owners.set(address, [...(owners.get(address) ?? []), { worker: workerOf(source), sinceNs }].slice(-MAX_OWNERS)),
+    owners.set(
+      address,
+      [...(owners.get(address) ?? []), { worker: parseWorkerNumber(source), sinceNs }].slice(-MAX_OWNERS),
+    ),
   );
   const reportsCommands = plan.traceBy === "proxy";
   const addNode: AddNode = (node) => proxy.addNode({ ...node, reportsCommands });
-  const marking = hasAddresses && !needsOwnPorts(plan) ? byAddresses(addNode) : byListeners(addNode, clients);
+  const marking = hasAddresses && !needsProxyPortPerWorker(plan) ? byAddresses(addNode) : byListeners(addNode, clients);
   return {
     faults: proxy,
     owners,
@@ -87,7 +90,8 @@ async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNet
 }
 
 /** A lock in another language needs a proxy port per worker, because its Redis URL cannot specify a source address. */
-export const needsOwnPorts = ({ arms }: Pick<LockPlan, "arms">): boolean => arms.some(({ lock }) => isBridged(lock));
+export const needsProxyPortPerWorker = ({ arms }: Pick<LockPlan, "arms">): boolean =>
+  arms.some(({ lock }) => isBridged(lock));
 
 type AddNode = FaultProxy["addNode"];
 
@@ -127,7 +131,7 @@ function byListeners(addNode: AddNode, clients: readonly string[]): Pick<RunNetw
 }
 
 /** True if the fault is about connections that servers make: of a replica to its primary, of a sentinel to any server. */
-export function isAboutServerLinks(
+export function targetsServerToServerLinks(
   { name, targets, parameters }: Pick<PlannedFault, "name" | "targets" | "parameters">,
   topology: TopologyName,
 ): boolean {
@@ -139,7 +143,7 @@ export function isAboutServerLinks(
 }
 
 function refuseServerLinks({ rounds, topology }: RunNetworkOptions["plan"]): void {
-  const fault = rounds.flatMap(({ faults }) => faults).find((one) => isAboutServerLinks(one, topology));
+  const fault = rounds.flatMap(({ faults }) => faults).find((one) => targetsServerToServerLinks(one, topology));
   if (!fault) return;
   throw new UnavailableError(
     `This system has only one loopback address (127.0.0.1, as on macOS), so the proxy cannot distinguish replica and sentinel ` +

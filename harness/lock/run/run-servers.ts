@@ -21,11 +21,11 @@ import { clientOptions, connectExternal } from "../../redis/topologies/external.
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology, SentinelGroup } from "../../redis/topologies/topology.ts";
 import { unplannedEnd } from "../../redis/topologies/topology.ts";
-import type { ClientMark } from "../messages.ts";
-import type { AddressOwner } from "../trace/node-trace.ts";
+import type { ProxyClientIdentity } from "../messages.ts";
+import type { ClientAddressOwner } from "../trace/node-trace.ts";
 import type { ProxyTrace } from "../trace/proxy-trace.ts";
 import { startMutexServer } from "./mutex-server.ts";
-import { openNetwork, type RunNetwork } from "./run-network.ts";
+import { openFaultProxyNetwork, type RunNetwork } from "./run-network.ts";
 
 /** The servers and the network of a run: their addresses for workers, faults and the load generator. */
 export interface RunServers {
@@ -42,13 +42,13 @@ export interface RunServers {
   witnessNode: LockNode;
   network: FaultNetwork | undefined;
   /** The workers that have used a client address, as Redis sees it, oldest first. */
-  ownersOf(address: string): readonly AddressOwner[];
+  ownersOf(address: string): readonly ClientAddressOwner[];
   /** Each node's command trace, if the proxy records it instead of MONITOR. */
   proxyTraces: readonly ProxyTrace[] | undefined;
   /** Address of the mutex server, for the lock `mutex-server`. */
   mutexAddress: string;
   /** Returns the source address or ports that a worker must use, so that the fault proxy can attribute its connections. */
-  markOf(worker: number): { mark?: ClientMark };
+  markOf(worker: number): { mark?: ProxyClientIdentity };
   /**
    * Waits until every server answers again, at the address that workers use.
    * @throws Error that names a server that does not answer
@@ -94,7 +94,7 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
   const start = (name: string) => startRedisServer({ redis, supervisor, folder: temporaryFolder, name });
   // Clients get a host and a port. So a server on a Unix socket needs the proxy, also without faults.
   const needsProxy = plan.proxied || externalServers.some(({ path }) => path !== undefined);
-  const network = needsProxy ? await openNetwork(options) : undefined;
+  const network = needsProxy ? await openFaultProxyNetwork(options) : undefined;
   const [topology, witness, ownQueue, mutex] = await Promise.all([
     openTopology(options, network),
     start("witness"),

@@ -11,12 +11,12 @@ import {
   listTrialRounds,
   orderArmRounds,
   type PlannedArmRound,
+  startWorkersForRound,
   type WorkerSetup,
-  workersFor,
 } from "./planned-rounds.ts";
 import { runRealRound } from "./real-round.ts";
 import type { RunServers } from "./run-servers.ts";
-import { type RoundWorkers, WorkerRefusal } from "./worker-process.ts";
+import { type RoundWorkers, WorkerModuleError } from "./worker-process.ts";
 
 /** Reported whenever a round enters a phase. Several rounds can run concurrently. */
 export interface LockProgress {
@@ -147,7 +147,7 @@ class RoundScheduler {
   }
 
   startFirstWorkers(): void {
-    this.waiting = workersFor(this.plannedRounds[0] as PlannedArmRound, this.options);
+    this.waiting = startWorkersForRound(this.plannedRounds[0] as PlannedArmRound, this.options);
   }
 
   /** Starts all queued rounds. Resolves once another round could start. */
@@ -157,7 +157,7 @@ class RoundScheduler {
       const armRound = this.plannedRounds[this.next] as PlannedArmRound;
       const serverSet = await this.findFreeServers();
       if (options.signal.aborted) return;
-      const workers = this.waiting ?? workersFor(armRound, { ...options, servers: serverSet.servers });
+      const workers = this.waiting ?? startWorkersForRound(armRound, { ...options, servers: serverSet.servers });
       this.waiting = workers;
       await this.waitForQuiet(armRound);
       if (options.signal.aborted) return;
@@ -245,13 +245,13 @@ async function tryLocks(plannedRounds: readonly PlannedArmRound[], options: RunR
   await Promise.all(
     locks.map(async (armRound) => {
       const alone = { ...armRound, plan: { ...armRound.plan, workers: 1 }, plainHandler: undefined };
-      const workers = workersFor(alone, options, "first-try");
+      const workers = startWorkersForRound(alone, options, "first-try");
       try {
         await workers.load();
         await workers.connect(undefined, FIRST_CREATION_MS);
         await workers.tryLock().catch((error: unknown) => {
           // Only a setup error ends the run here. The checks report any other lock error later.
-          if (error instanceof WorkerRefusal) throw error;
+          if (error instanceof WorkerModuleError) throw error;
         });
         // Shut down a built-in lock's worker gracefully, so that its process can be reused.
         if (isBuiltIn(armRound.arm.lock)) await workers.finish(FIRST_CREATION_MS);

@@ -15,7 +15,7 @@ export interface ServerCounters {
  * True if Redis's counters reflect only the workload. Faults, tracing, replicas, sentinels and other clients would add their own
  * commands.
  */
-export const hasOnlyOwnCommands = ({ topology, trace, rounds }: LockPlan): boolean =>
+export const hasOnlyWorkloadCommands = ({ topology, trace, rounds }: LockPlan): boolean =>
   (topology === "single" || topology === "redlock") && !trace && rounds.every(({ faults }) => faults.length === 0);
 
 export async function readServerCounters(nodes: readonly RedisNodeHandle[]): Promise<ServerCounters> {
@@ -36,7 +36,7 @@ const HOUSEKEEPING = new Set("auth client command config hello info ping quit sc
  * The lock's Redis usage between two counter readings. Undefined if it cannot be separated from the queue's usage.
  * @param queue the queue, if it shares the lock's server
  */
-export function usageBetween(
+export function redisUsageBetween(
   before: ServerCounters,
   after: ServerCounters,
   queue: QueueProducer | undefined,

@@ -28,7 +28,7 @@ const hasSameLock: ReuseRule = (before, next) => before.arm.lock.path === next.a
  * A user's module may keep state, so its process is never reused. A lock in another language keeps its state in a process that ends
  * with the round. A host name is fixed at process start.
  */
-export const hasNoUserState: ReuseRule = ({ arm: { lock }, plan }, next) =>
+export const canReuseWorkerProcess: ReuseRule = ({ arm: { lock }, plan }, next) =>
   (isBuiltIn(lock) || isBridged(lock)) &&
   isBuiltIn(plan.job) &&
   isBuiltIn(plan.queue) &&

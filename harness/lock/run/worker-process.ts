@@ -15,14 +15,14 @@ import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
 import { sumFields } from "../../statistics/sums.ts";
 import type { CallCounts } from "../benchmark/count-calls.ts";
-import type { Leaks } from "../benchmark/leaks.ts";
-import type { CallSchedule, TimedCycle } from "../benchmark/time-calls.ts";
-import type { SliceSchedule, TimedJobs } from "../benchmark/time-jobs.ts";
+import type { ResourceLeakCounts } from "../benchmark/leaks.ts";
+import type { CallSchedule, TimedLockCycle } from "../benchmark/time-calls.ts";
+import type { TimedJobs, TimeSliceSchedule } from "../benchmark/time-jobs.ts";
 import { hostNameFlag, hostNameOf } from "../host-name.ts";
 import {
   externalKillError,
   type OrchestratorFunctions,
-  recordingFailure,
+  parseJournalWriteError,
   type WorkerAssignment,
   type WorkerExit,
 } from "../messages.ts";
@@ -46,10 +46,10 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   /** Resolves when the worker waits for jobs. With `--rate max`, it resolves when the work is over. */
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
   /** The worker's methods for the latency and throughput benchmarks. Absent in virtual time. */
-  timePings?(schedule: CallSchedule): Promise<TimedCycle[]>;
-  countLeaks?(): Promise<Leaks>;
-  timeCalls?(schedule: CallSchedule): Promise<TimedCycle[]>;
-  timeJobs?(schedule: SliceSchedule): Promise<TimedJobs>;
+  timePings?(schedule: CallSchedule): Promise<TimedLockCycle[]>;
+  countLeaks?(): Promise<ResourceLeakCounts>;
+  timeCalls?(schedule: CallSchedule): Promise<TimedLockCycle[]>;
+  timeJobs?(schedule: TimeSliceSchedule): Promise<TimedJobs>;
   countCalls?(): Promise<CallCounts>;
   /** Resolves when the worker has ended its jobs and is gone; rejects when it ended in another way. */
   finish(): Promise<void>;
@@ -65,7 +65,7 @@ export interface WorkerProcessOptions {
   supervisor: Supervisor;
   onTrigger(trigger: TriggerLine): void;
   /** Called when a lock method returns a value that the lock adapter interface does not allow. */
-  onBreach(breach: WorkerRefusal): void;
+  onBreach(breach: WorkerModuleError): void;
   /** A process that an earlier worker used, and left clean. Absent: a new process is started. */
   reused?: ConnectedProcess | undefined;
   /** Gets the process for reuse, if the worker has left nothing open. Absent: the process exits. */
@@ -88,7 +88,7 @@ export interface ProcessHandle {
 export interface ConnectedProcess extends ProcessHandle {
   readonly channel: Channel<LockWorker, OrchestratorFunctions>;
   /** Called when the lock gives an answer that its contract does not allow. */
-  onBreach: (breach: WorkerRefusal) => void;
+  onBreach: (breach: WorkerModuleError) => void;
 }
 
 /** How long a worker may take to answer, ms. It is long, because the machine may be busy. */
@@ -121,13 +121,13 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     if (error instanceof WorkerEnded) {
       throw (
         externalKillError(assignment.worker, error.exit) ??
-        new WorkerRefusal(`the worker that ${doing} ${path} ${error.how}`)
+        new WorkerModuleError(`the worker that ${doing} ${path} ${error.how}`)
       );
     }
-    if (error instanceof NoAnswer) throw new WorkerRefusal(late(error));
+    if (error instanceof NoAnswer) throw new WorkerModuleError(late(error));
     throw error;
   };
-  const loaded = answered(channel.call("load", assignment), BUSY_LIMIT_MS).catch(
+  const loaded = awaitWorkerReply(channel.call("load", assignment), BUSY_LIMIT_MS).catch(
     asRefusal("loads", ({ message }) => `${path}: the worker that loads it ${message}`),
   );
   loaded.catch(() => {});
@@ -142,14 +142,14 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     connect(creationLimitMs = ANSWER_LIMIT_MS) {
       const limitMs = isBridged(assignment.arm.lock) ? BRIDGE_START_LIMIT_MS : creationLimitMs;
       const connecting = loaded.then(() =>
-        answered(channel.call("connect", limitMs), BUSY_LIMIT_MS).catch(
+        awaitWorkerReply(channel.call("connect", limitMs), BUSY_LIMIT_MS).catch(
           asRefusal("runs createLock of", ({ message }) => `${path}: the worker that runs its createLock ${message}`),
         ),
       );
       starting = connecting;
       return connecting;
     },
-    tryLock: () => answered(channel.call("tryLock"), BUSY_LIMIT_MS),
+    tryLock: () => awaitWorkerReply(channel.call("tryLock"), BUSY_LIMIT_MS),
     // Ignore a failed call, because the recorded history already shows that this worker took no jobs.
     takeJobs: (triggers) => channel.call("takeJobs", triggers).catch(() => {}),
     timePings: (schedule) => channel.call("timePings", schedule),
@@ -160,10 +160,10 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     stop: () => connected.stop(),
     async resume() {
       connected.signal("SIGCONT");
-      await answered(channel.call("ping"));
+      await awaitWorkerReply(channel.call("ping"));
     },
-    setClock: (change) => answered(channel.call("setClock", change)),
-    setCpuLoad: (threads) => answered(channel.call("setCpuLoad", threads)),
+    setClock: (change) => awaitWorkerReply(channel.call("setClock", change)),
+    setCpuLoad: (threads) => awaitWorkerReply(channel.call("setCpuLoad", threads)),
     async block(durationMs) {
       channel.notify("block", durationMs);
     },
@@ -234,7 +234,7 @@ export function startLocalProcess(supervisor: Supervisor, hostName?: string): Pr
       await waitForProcessState(pid, "stopped");
     },
   };
-  readTriggers(child.stdio[3] as NodeJS.ReadableStream, {
+  readFaultTriggers(child.stdio[3] as NodeJS.ReadableStream, {
     untilStopped: () => waitForProcessState(pid, "stopped", SELF_STOP_LIMIT_MS),
     onTrigger: (line) => host.onTrigger(line),
   });
@@ -244,9 +244,10 @@ export function startLocalProcess(supervisor: Supervisor, hostName?: string): Pr
 export function connectProcess(host: ProcessHandle): ConnectedProcess {
   const port: RpcPort = {
     ...host.port,
-    onClose: (listener) => void host.exited.then((exit) => listener(recordingFailure(exit) ?? new WorkerEnded(exit))),
+    onClose: (listener) =>
+      void host.exited.then((exit) => listener(parseJournalWriteError(exit) ?? new WorkerEnded(exit))),
   };
-  const reportBreach = (reason: string) => connected.onBreach(new WorkerRefusal(reason));
+  const reportBreach = (reason: string) => connected.onBreach(new WorkerModuleError(reason));
   const connected: ConnectedProcess = Object.assign(host, {
     channel: new Channel(port, { reportBreach }),
     onBreach: () => {},
@@ -258,14 +259,14 @@ export function connectProcess(host: ProcessHandle): ConnectedProcess {
  * Awaits a call to a worker, with a timeout.
  * @throws WorkerRefusal if the adapter threw or broke its contract
  */
-async function answered<Value>(call: Promise<Value>, limitMs = ANSWER_LIMIT_MS): Promise<Value> {
+async function awaitWorkerReply<Value>(call: Promise<Value>, limitMs = ANSWER_LIMIT_MS): Promise<Value> {
   try {
     return await awaitWithTimeout(limitMs, call, () => {
       throw new NoAnswer(limitMs);
     });
   } catch (error) {
     const isOurs = error instanceof WorkerEnded || error instanceof NoAnswer || error instanceof StorageError;
-    throw isOurs ? error : new WorkerRefusal(messageOf(error));
+    throw isOurs ? error : new WorkerModuleError(messageOf(error));
   }
 }
 
@@ -290,7 +291,7 @@ class WorkerEnded extends Error {
 }
 
 /** A worker cannot do its work, because a module of the user throws or breaks its contract. */
-export class WorkerRefusal extends UsageError {
+export class WorkerModuleError extends UsageError {
   constructor(message: string) {
     super(message, { code: "WORKER_REFUSED" });
   }
@@ -306,7 +307,7 @@ interface TriggerListeners {
  * Reads the lines in which a worker reports events that faults wait for. If the worker stops itself, the line is passed on only
  * when it has stopped: a SIGCONT before that would have no effect, and the worker would stay stopped for ever.
  */
-export function readTriggers(stream: NodeJS.ReadableStream, { untilStopped, onTrigger }: TriggerListeners): void {
+export function readFaultTriggers(stream: NodeJS.ReadableStream, { untilStopped, onTrigger }: TriggerListeners): void {
   let rest = "";
   stream.setEncoding("utf8");
   stream.on("data", (chunk: string) => {
@@ -349,13 +350,13 @@ export interface RoundWorkers {
   tryLock(): Promise<void>;
   takeJobs(triggersFor: TriggersFor): Promise<void>;
   /** Times plain Redis PINGs as a baseline for the lock's latency. Uses the first worker, which must not have connected its lock. */
-  timePings(schedule: CallSchedule): Promise<TimedCycle[]>;
+  timePings(schedule: CallSchedule): Promise<TimedLockCycle[]>;
   /** Counts the timers, listeners and connections that the first worker's lock leaks. */
-  countLeaks(): Promise<Leaks>;
+  countLeaks(): Promise<ResourceLeakCounts>;
   /** Runs a phase of the latency benchmark on all workers. */
-  timeCalls(schedule: CallSchedule): Promise<TimedCycle[]>;
+  timeCalls(schedule: CallSchedule): Promise<TimedLockCycle[]>;
   /** Runs a phase of the throughput benchmark, with one result for each worker. */
-  timeJobs(schedule: SliceSchedule): Promise<TimedJobs[]>;
+  timeJobs(schedule: TimeSliceSchedule): Promise<TimedJobs[]>;
   /** How often all workers have called the lock in this benchmark. */
   countCalls(): Promise<CallCounts>;
   onTrigger(listener: (line: TriggerLine) => boolean): void;
@@ -414,7 +415,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
   function ended(process: WorkerProcess, exit: WorkerExit): void {
     const { code, signal, stderr } = exit;
     // A failed journal write aborts the run, even at the end of a round, because events are missing.
-    const unrecorded = recordingFailure(exit);
+    const unrecorded = parseJournalWriteError(exit);
     if (unrecorded) breakWith(unrecorded);
     const planned = ending || endedByFault.has(process);
     const fromOutside = planned ? undefined : externalKillError(process.assignment.worker, exit);

@@ -4,7 +4,7 @@ import { parseRate, UnitError } from "../../core/config/units.ts";
 import { SWEPT_OPTIONS, type SweptOption } from "../../results/lock-schema.ts";
 
 /** The value of `--sweep`. */
-export interface WrittenSweep {
+export interface ParsedSweepOption {
   of: SweptOption;
   /** The values to sweep, in ascending order, with rates in jobs per second. If undefined, the rate rises until the backlog grows. */
   values: readonly number[] | undefined;
@@ -31,7 +31,7 @@ const parsers: Readonly<Record<SweptOption, (text: string) => number>> = {
   },
 };
 
-export const sweep: OptionValueParser<WrittenSweep> = {
+export const sweepOptionType: OptionValueParser<ParsedSweepOption> = {
   argument: "rate|NAME=LIST",
   parse(written) {
     const [, name = "", list] = /^\s*([^=]*?)\s*(?:=(.*))?$/s.exec(written) ?? [];

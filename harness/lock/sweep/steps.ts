@@ -48,7 +48,7 @@ export const roundMsForJobs = (points: readonly SweepPoint[]): number =>
   Math.ceil(JOB_TIMES_A_ROUND * Math.max(0, ...points.map(({ service }) => service.p50Ms ?? 0)));
 
 /** Chooses a sweep's next step from the results so far. Undefined once the sweep is complete. */
-export function nextStep(sweep: PlannedSweep, points: readonly SweepPoint[]): SweepStep | undefined {
+export function nextSweepStep(sweep: PlannedSweep, points: readonly SweepPoint[]): SweepStep | undefined {
   if (points.length === 0) return sweep.first;
   const wanted = [...groupSweepPointsByLock(points)].flatMap(([arm, own]) => {
     const value = sweep.values ? sweep.values[own.length] : nextRate(own, sweep.first.value);

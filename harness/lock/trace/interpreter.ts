@@ -2,11 +2,11 @@ import { createHash } from "node:crypto";
 import type { CommandDetail, TraceDetail } from "../../contracts/history.ts";
 import { findKeys, isScript } from "../../redis/commands.ts";
 import type { MonitorLine } from "../../redis/monitor-line.ts";
-import { PLAIN_KEY_PREFIX } from "../plan/plain-handler.ts";
+import { NO_DONE_CHECK_KEY_PREFIX } from "../plan/plain-handler.ts";
 import type { LockNameReader } from "./key-templates.ts";
 
 /** One traced Redis command. A multi-key command produces one entry per key. */
-export interface TracedLine {
+export interface TracedRedisCommand {
   /** The name of the lock, if `redisKeys` declares the key. */
   key?: string | undefined;
   detail: CommandDetail;
@@ -24,7 +24,7 @@ interface InterpreterOptions {
 }
 
 /** Parses the worker number from a fault proxy client name such as `client:2`. */
-export const workerOf = (source: string | undefined): number | undefined =>
+export const parseWorkerNumber = (source: string | undefined): number | undefined =>
   source?.startsWith("client:") ? Number(source.slice("client:".length)) : undefined;
 
 /** Longer texts of scripts are cut to this many characters. */
@@ -44,7 +44,7 @@ const OF_QUEUE = /^holdfast:[^:]+:(queue$|bull:)/;
  * Creates a parser for one node's MONITOR lines, which must arrive in order. A command inside a script inherits the script's sender
  * and arguments.
  */
-export function createMonitorInterpreter(options: InterpreterOptions): (line: MonitorLine) => TracedLine[] {
+export function createMonitorInterpreter(options: InterpreterOptions): (line: MonitorLine) => TracedRedisCommand[] {
   const { node, readKey, senderOf, timeErrorNs } = options;
   let sender: ReturnType<typeof senderOf>;
   let scriptArgs: readonly string[] | undefined;
@@ -58,7 +58,7 @@ export function createMonitorInterpreter(options: InterpreterOptions): (line: Mo
     const runsScript = isScript(command);
     if (!inner) {
       // Omit the commands of the comparison handler that has no "already done?" check, because that handler is not judged.
-      sender = args.some((arg) => arg.includes(PLAIN_KEY_PREFIX)) ? "own" : senderOf(client);
+      sender = args.some((arg) => arg.includes(NO_DONE_CHECK_KEY_PREFIX)) ? "own" : senderOf(client);
       scriptArgs = runsScript ? args.slice(2).map(cut) : undefined;
     }
     if (sender === "own") return [];

@@ -9,7 +9,7 @@ import { type MonitorConnection, watchServer } from "../../redis/monitor.ts";
 import { parseMonitorLine } from "../../redis/monitor-line.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import { clientOptions } from "../../redis/topologies/external.ts";
-import { PLAIN_KEY_PREFIX } from "../plan/plain-handler.ts";
+import { NO_DONE_CHECK_KEY_PREFIX } from "../plan/plain-handler.ts";
 import { createMonitorInterpreter, MAX_ARGUMENT_LENGTH, type RecordTrace } from "./interpreter.ts";
 import { createLockNameReader, type KeyTemplate } from "./key-templates.ts";
 import type { ProxyTrace } from "./proxy-trace.ts";
@@ -37,7 +37,7 @@ interface NodeTraceOptions {
 }
 
 /** The worker, if any, for which the proxy opened a connection at the monotonic time `sinceNs`. */
-export interface AddressOwner {
+export interface ClientAddressOwner {
   worker: number | undefined;
   sinceNs: bigint;
 }
@@ -106,7 +106,7 @@ async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
   try {
     await monitor.watching;
     await listen({ handle, client, events, databases }, (kind, db, physicalKey) => {
-      if (physicalKey.includes(PLAIN_KEY_PREFIX)) return;
+      if (physicalKey.includes(NO_DONE_CHECK_KEY_PREFIX)) return;
       record(stamp(process.hrtime.bigint()), {
         key: readKey(db, physicalKey),
         detail: { kind, node, db, physicalKey },
@@ -404,7 +404,7 @@ interface TraceOptions {
   /** CLOCK_MONOTONIC at the start of the run, ns. */
   startNs: bigint;
   /** The workers that have used a client address, as Redis sees it, oldest first. */
-  ownersOf(address: string): readonly AddressOwner[];
+  ownersOf(address: string): readonly ClientAddressOwner[];
   /** If set, the trace comes from the proxy, and MONITOR is not used. */
   byProxy?: readonly ProxyTrace[] | undefined;
 }

@@ -4,7 +4,7 @@ import { type Answer, readAnswer } from "../../faults/proxy/connection/flow.ts";
 import { findKeys } from "../../redis/commands.ts";
 import { encodeRequest } from "../../redis/encode-request.ts";
 import { type CommandLine, type Connection, RedisModel } from "../../simulation/redis/model.ts";
-import { createMonitorInterpreter, type RecordTrace, workerOf } from "./interpreter.ts";
+import { createMonitorInterpreter, parseWorkerNumber, type RecordTrace } from "./interpreter.ts";
 import { createLockNameReader, type KeyTemplate } from "./key-templates.ts";
 
 /**
@@ -49,7 +49,7 @@ export class ProxyTrace {
     const interpret = createMonitorInterpreter({
       node,
       readKey: createLockNameReader(templates, node),
-      senderOf: workerOf,
+      senderOf: parseWorkerNumber,
     });
     this.round = { interpret, ...recorder };
   }

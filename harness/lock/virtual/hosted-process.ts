@@ -2,7 +2,7 @@ import { currentSimulation } from "../../simulation/time/current-simulation.ts";
 import { VirtualProcess, type VirtualTime } from "../../simulation/time/virtual-time.ts";
 
 /** A simulated process with its own globals and environment, and optionally its own host name. */
-export class HostedProcess extends VirtualProcess {
+export class IsolatedVirtualProcess extends VirtualProcess {
   override readonly hostname: string | undefined;
   /** The properties that this simulated process has added to `globalThis`. */
   readonly globals = new Map<PropertyKey, unknown>();
@@ -15,25 +15,25 @@ export class HostedProcess extends VirtualProcess {
   }
 }
 
-/** Gives each `HostedProcess` its own `process.env`. */
-export function separateEnvironments(): void {
+/** Gives each `IsolatedVirtualProcess` its own `process.env`. */
+export function isolateEnvPerProcess(): void {
   const ofThread = process.env;
   // Copy `process.env` to a plain object once, because reading the real one for each simulated process is slow.
   const inherited = { ...ofThread };
-  const createEnv = ({ hostname }: HostedProcess): NodeJS.ProcessEnv =>
+  const createEnv = ({ hostname }: IsolatedVirtualProcess): NodeJS.ProcessEnv =>
     new Proxy(Object.assign({}, inherited, hostname && { HOSTNAME: hostname }), {
       set: (env, name, value) => Reflect.set(env, name, String(value)),
     });
   Object.defineProperty(process, "env", {
     get() {
       const { current } = currentSimulation().time;
-      if (!(current instanceof HostedProcess)) return ofThread;
+      if (!(current instanceof IsolatedVirtualProcess)) return ofThread;
       current.env ??= createEnv(current);
       return current.env;
     },
     set(env: NodeJS.ProcessEnv) {
       const { current } = currentSimulation().time;
-      if (current instanceof HostedProcess) current.env = env;
+      if (current instanceof IsolatedVirtualProcess) current.env = env;
     },
   });
 }
@@ -42,9 +42,9 @@ export function separateEnvironments(): void {
  * Removes the `process` listeners that a simulated process added when it exits, so that they neither pile up nor fire in the next
  * schedule.
  */
-export function endListenersWithProcess(): void {
+export function removeListenersOnProcessExit(): void {
   process.setMaxListeners(0).on("newListener", (event: string, listener: () => void) => {
     const { current } = currentSimulation().time;
-    if (current instanceof HostedProcess) current.onEnd.add(() => process.off(event, listener));
+    if (current instanceof IsolatedVirtualProcess) current.onEnd.add(() => process.off(event, listener));
   });
 }

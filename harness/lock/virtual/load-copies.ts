@@ -16,14 +16,14 @@ import { SimulatedServer } from "../../simulation/servers/servers.ts";
 import { currentSimulation, setSimulation } from "../../simulation/time/current-simulation.ts";
 import { type VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
 import { ownGlobals } from "../../simulation/virtual/own-globals.ts";
-import { openProject } from "../call/imports.ts";
+import { createProjectImporter } from "../call/imports.ts";
 import { chooseRedisEnv, setMissingEnv } from "../call/own-address.ts";
-import { type Exports, isHoldfastFile, loadPolyfills } from "../call/project.ts";
-import { redirectInNetwork } from "../call/redirect-virtual.ts";
-import { answerRestCalls } from "../call/rest/fetch.ts";
-import type { Workloads } from "../worker/connected-worker.ts";
-import { createLockOf, jobOf } from "../worker/lock-worker.ts";
-import { endListenersWithProcess, HostedProcess, separateEnvironments } from "./hosted-process.ts";
+import { isHoldfastFile, loadPolyfills, type ModuleExports } from "../call/project.ts";
+import { redirectToSimulatedRedis } from "../call/redirect-virtual.ts";
+import { emulateRedisRestApi } from "../call/rest/fetch.ts";
+import type { WorkloadModules } from "../worker/connected-worker.ts";
+import { jobFromModule, lockFactoryFromModule } from "../worker/lock-worker.ts";
+import { IsolatedVirtualProcess, isolateEnvPerProcess, removeListenersOnProcessExit } from "./hosted-process.ts";
 import { isCachedAcrossProcesses } from "./lasting-modules.ts";
 
 // Real processes share no variables, so simulated ones get copies of their modules. Each copy takes time, so there are as few as possible:
@@ -46,7 +46,7 @@ interface Paths {
  * Loads the modules for a new simulated worker process. Call it inside that process, so that it owns the timers that the modules
  * start.
  */
-export type LoadWorkloads = () => Promise<Workloads>;
+export type LoadWorkloads = () => Promise<WorkloadModules>;
 
 /**
  * Further packages that all simulated workers share: another installation of Holdfast, and the slow-loading node-redis 3 and
@@ -71,9 +71,9 @@ const host: LoaderHost = {
 let ownHost: LoaderHost;
 
 function createOwnHost(): LoaderHost {
-  endListenersWithProcess();
-  separateEnvironments();
-  answerRestCalls(() => currentSimulation().time.current);
+  removeListenersOnProcessExit();
+  isolateEnvPerProcess();
+  emulateRedisRestApi(() => currentSimulation().time.current);
   const outside: LoaderHost["outside"] = (work) => {
     // Reset the infinite-loop watchdog, because transpiling a large application for the first time can exceed its time limit.
     reportProgress();
@@ -82,7 +82,7 @@ function createOwnHost(): LoaderHost {
   return withTransports({ ...host, outside, global: ownGlobals, isLasting: isCachedAcrossProcesses });
 }
 
-const builtIns = new Map<string, Exports>();
+const builtIns = new Map<string, ModuleExports>();
 /** Caches resolved symlinks, so that a linked file is the same module as its target. */
 const realPaths = new Map<string, string>();
 const libraryLoaders = new WeakMap<VirtualProcess, Loader>();
@@ -150,7 +150,7 @@ async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
 
   // Cache packages across processes only if loading them starts no timers, because each process needs its own copy of such timers.
   let keepsPackages = own !== undefined && own.timers >= whole.timers;
-  async function loadForProcess(): Promise<Workloads> {
+  async function loadForProcess(): Promise<WorkloadModules> {
     setMissingEnv(copy.variables);
     if (keepsPackages) {
       Object.assign(process.env, setByPackages);
@@ -190,8 +190,8 @@ async function observeLoad(path: string, copy: Copy, loadAll: LoadWorkloads): Pr
   const random = randomStream(copy.number, "modules").float;
   const network = new VirtualNetwork(time, random);
   setSimulation({ time, random, network });
-  const loader = new HostedProcess("loader", time, copy.host);
-  redirectInNetwork(network, new SimulatedServer("node:1", time, network).port).set(loader, () => {});
+  const loader = new IsolatedVirtualProcess("loader", time, copy.host);
+  redirectToSimulatedRedis(network, new SimulatedServer("node:1", time, network).port).set(loader, () => {});
   let offered: NodeJS.ProcessEnv = {};
   let isLoaded = false;
   let pending = 0;
@@ -216,14 +216,14 @@ async function observeLoad(path: string, copy: Copy, loadAll: LoadWorkloads): Pr
   );
 }
 
-async function load({ lock, call, job, queue }: Paths, loader: Loader): Promise<Workloads> {
+async function load({ lock, call, job, queue }: Paths, loader: Loader): Promise<WorkloadModules> {
   const loadCopy = (path: string) =>
     builtIns.get(path) ??
     loadModule(path, (file) => loader.load(getOrCompute(realPaths, file, () => realpathSync(file))));
   return {
-    createLock: createLockOf(await loadCopy(lock), lock, call, openProject(lock, loader)),
+    createLock: lockFactoryFromModule(await loadCopy(lock), lock, call, createProjectImporter(lock, loader)),
     createConsumer: queue === undefined ? noQueue : exportedFunction(await loadCopy(queue), "createConsumer", queue),
-    job: jobOf(await loadCopy(job), job),
+    job: jobFromModule(await loadCopy(job), job),
   };
 }
 

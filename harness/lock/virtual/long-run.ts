@@ -4,19 +4,19 @@ import { mergeFindingLists } from "../../results/causes.ts";
 import type { ArmFigures, ArmResult, Latency, LockResult } from "../../results/lock-schema.ts";
 import { mergeDuplicateStatistics } from "../../results/unite-rounds.ts";
 import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
-import { weighEvidence } from "../../verdict/evidence.ts";
+import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
 import type { InconclusiveReason } from "../judge.ts";
 import type { LockRunMeta } from "../judge-run.ts";
 import { decideRunStatus, whyUnderpowered } from "../result/status.ts";
-import { onAllCores } from "./process.ts";
-import type { JudgedPart } from "./simulation-server.ts";
+import { runTasksOnAllCores } from "./process.ts";
+import type { LongRunPartResult } from "./simulation-server.ts";
 
 // A history has about 5.5 kB for each job and lock, and 72 hours have five million jobs. So a long run consists of parts. Each part is a usual run with a seed of
 // its own. It is judged as soon as it ends, and only its figures are kept.
 
-export interface PlannedParts {
+export interface LongRunPlan {
   count: number;
   /**
    * Plans the second or a later one of the shorter runs (parts) into which a long simulation is split. The first uses the run's main
@@ -30,20 +30,24 @@ export interface PlannedParts {
  * number of processes.
  * @param onPart returns true to end the simulation
  */
-export function runLaterParts(
-  { count, planOf }: PlannedParts,
+export function simulateRestOfLongRun(
+  { count, planOf }: LongRunPlan,
   meta: LockRunMeta,
   owner: ProcessOwner,
-  onPart: (part: JudgedPart) => boolean | Promise<boolean>,
+  onPart: (part: LongRunPartResult) => boolean | Promise<boolean>,
 ): Promise<void> {
-  return onAllCores({ count: count - 1, owner }, ({ call }, index) => call("judge", planOf(index + 2), meta), onPart);
+  return runTasksOnAllCores(
+    { count: count - 1, owner },
+    ({ call }, index) => call("judge", planOf(index + 2), meta),
+    onPart,
+  );
 }
 
 /**
  * Appends one part's result to a long run. To save memory, the previous part's histograms and findings are merged into the new one,
  * leaving only its counts. The first part and any failed part stay whole, because the report shows them.
  */
-export function addPartResult(parts: LockResult[], part: LockResult): void {
+export function appendLongRunResult(parts: LockResult[], part: LockResult): void {
   const [first, last] = [parts[0]!, parts.at(-1)!];
   if (part.status === "failed") return void parts.push(part);
   const { status, statusReason, properties, power, bounds, removed, warnings } = part;
@@ -79,7 +83,10 @@ interface WholeRun {
  * The result of a long run. Figures, findings and verdict are those of all parts. Rounds, faults and charts are those of the last part
  * that failed, or else of the first part.
  */
-export function mergePartResults(parts: readonly LockResult[], { plan, planned, interrupted }: WholeRun): LockResult {
+export function mergeLongRunResults(
+  parts: readonly LockResult[],
+  { plan, planned, interrupted }: WholeRun,
+): LockResult {
   const [first] = parts as [LockResult];
   const shown = parts.findLast(({ status }) => status === "failed") ?? first;
   const whole = {
@@ -103,7 +110,7 @@ export function mergePartResults(parts: readonly LockResult[], { plan, planned, 
       if (row.state !== "not tested") return row;
       const jobs = arms.find(({ name }) => name === row.arm)?.jobs.executed ?? 0;
       if (row.message === whyUnderpowered({ plan, power, interrupted: undefined }))
-        return weighEvidence({ arm: row.arm, name: row.name }, { claim: "lock: jobs", evidence: { jobs } });
+        return decidePassedOrUntested({ arm: row.arm, name: row.name }, { claim: "lock: jobs", evidence: { jobs } });
       doubts.push({ arm: row.arm, property: row.name, message: `In part ${index + 1}: ${row.message}` });
       return row;
     }),

@@ -1,5 +1,5 @@
 import { availableParallelism, totalmem } from "node:os";
-import { type Campaign, runInOrder } from "../../search/pool.ts";
+import { runParallelWithOrderedResults, type SearchDriver } from "../../search/pool.ts";
 import {
   type ProcessOwner,
   startWatchedProcess,
@@ -30,7 +30,7 @@ interface Tasks {
  * Does numbered tasks in simulation processes, one process for each core.
  * @param onDone gets the outcomes in the order of their tasks, and returns true if no more are wanted
  */
-export async function onAllCores<Outcome>(
+export async function runTasksOnAllCores<Outcome>(
   { count, mostProcesses = count, owner, fullBytes = FULL_BYTES }: Tasks,
   task: (process: SimulationProcess, index: number) => Promise<Outcome>,
   onDone: (outcome: Outcome, index: number) => boolean | Promise<boolean>,
@@ -51,12 +51,12 @@ export async function onAllCores<Outcome>(
     return await task(processes[at]!, index);
   });
   let next = 0;
-  const campaign: Campaign<number, Outcome> = {
+  const campaign: SearchDriver<number, Outcome> = {
     next: () => (next < count ? next++ : undefined),
     consume: (index, outcome) => onDone(outcome, index),
   };
   try {
-    await runInOrder(runners, campaign, 1);
+    await runParallelWithOrderedResults(runners, campaign, 1);
   } finally {
     isOver = true;
     for (const { end } of processes) end();

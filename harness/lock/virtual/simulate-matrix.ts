@@ -1,16 +1,21 @@
 import { availableParallelism } from "node:os";
 import { messageOf } from "../../core/errors.ts";
-import { type Runner, runInOrder } from "../../search/pool.ts";
+import { runParallelWithOrderedResults, type ScheduleExecutor } from "../../search/pool.ts";
 import { notSimulated } from "../../simulation/servers/server-faults.ts";
-import { planOfCell } from "../matrix/cell-plan.ts";
-import type { Cell, CellOutcome } from "../matrix/cells.ts";
-import type { RunCellsOptions } from "../matrix/run-matrix.ts";
-import { cellFolder, storedOutcome, storeOutcome, storePlan } from "../matrix/stored-cells.ts";
+import { planMatrixCell } from "../matrix/cell-plan.ts";
+import type { LockScenarioCell, MatrixCellOutcome } from "../matrix/cells.ts";
+import type { RunMatrixCellsOptions } from "../matrix/run-matrix.ts";
+import {
+  matrixCellFolder,
+  readMatrixCellOutcome,
+  writeMatrixCellOutcome,
+  writeMatrixCellPlan,
+} from "../matrix/stored-cells.ts";
 import { startSimulationProcess } from "./process.ts";
 import type { SimulationServer } from "./simulation-server.ts";
 
 type SimulatedMatrixOptions = Pick<
-  RunCellsOptions,
+  RunMatrixCellsOptions,
   "cells" | "workloads" | "folder" | "supervisor" | "signal" | "onCell" | "outcomes"
 >;
 
@@ -23,7 +28,7 @@ const MAX_PROCESSES = 4;
 export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<void> {
   const { cells, folder, outcomes } = options;
   for (const cell of cells) {
-    const stored = storedOutcome(folder, cell);
+    const stored = readMatrixCellOutcome(folder, cell);
     if (stored) outcomes.set(cell.id, stored);
   }
   const missing = cells.filter(({ id }) => !outcomes.has(id));
@@ -36,7 +41,7 @@ export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<v
   const simulators = Array.from({ length }, () => startSimulator({ ...options, signal }));
   const runners = simulators.map(({ simulate }) => simulate);
   try {
-    await runInOrder(runners, { next: () => shares.shift(), consume: () => signal.aborted }, 1);
+    await runParallelWithOrderedResults(runners, { next: () => shares.shift(), consume: () => signal.aborted }, 1);
   } finally {
     over.abort();
     for (const { end } of simulators) end();
@@ -44,10 +49,13 @@ export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<v
 }
 
 /** Starts a subprocess that simulates lock-scenario tests sequentially. */
-function startSimulator(options: SimulatedMatrixOptions): { simulate: Runner<Cell[], void>; end(): void } {
+function startSimulator(options: SimulatedMatrixOptions): {
+  simulate: ScheduleExecutor<LockScenarioCell[], void>;
+  end(): void;
+} {
   const { cells, folder, signal, onCell, outcomes } = options;
   let simulation = startSimulationProcess(options);
-  const tell = (running: readonly string[], ended?: { cell: Cell; outcome: CellOutcome }) =>
+  const tell = (running: readonly string[], ended?: { cell: LockScenarioCell; outcome: MatrixCellOutcome }) =>
     onCell({ done: outcomes.size, of: cells.length, running, ended });
   const runCell: RunCell = (...order) =>
     simulation.call("runCell", ...order).catch((error: unknown) => {
@@ -56,13 +64,13 @@ function startSimulator(options: SimulatedMatrixOptions): { simulate: Runner<Cel
       if (!signal.aborted) simulation = startSimulationProcess(options);
       return unknown(`It could not be simulated: ${messageOf(error)}`);
     });
-  async function simulate(share: readonly Cell[]): Promise<void> {
+  async function simulate(share: readonly LockScenarioCell[]): Promise<void> {
     for (const cell of share) {
       if (signal.aborted) return;
       tell([cell.id]);
       const outcome = await simulateCell(cell, options, runCell);
       if (signal.aborted) return;
-      storeOutcome(folder, cell, outcome);
+      writeMatrixCellOutcome(folder, cell, outcome);
       outcomes.set(cell.id, outcome);
       tell([], { cell, outcome });
     }
@@ -71,14 +79,14 @@ function startSimulator(options: SimulatedMatrixOptions): { simulate: Runner<Cel
 }
 
 async function simulateCell(
-  cell: Cell,
+  cell: LockScenarioCell,
   { cells, workloads, folder: matrixFolder }: SimulatedMatrixOptions,
   runCell: RunCell,
-): Promise<CellOutcome> {
+): Promise<MatrixCellOutcome> {
   const startedMs = performance.now();
-  const folder = cellFolder(matrixFolder, cell);
-  const plan = { ...planOfCell(cell, workloads), slowsFloods: true };
-  storePlan(matrixFolder, cell, plan);
+  const folder = matrixCellFolder(matrixFolder, cell);
+  const plan = { ...planMatrixCell(cell, workloads), slowsFloods: true };
+  writeMatrixCellPlan(matrixFolder, cell, plan);
   const cannot = notSimulated(plan);
   if (cannot !== undefined) return unknown(`${cannot} cannot be simulated.`);
   const startedAt = new Date().toISOString();
@@ -94,6 +102,6 @@ async function simulateCell(
   return { ...outcome, durationMs: Math.round(performance.now() - startedMs) };
 }
 
-function unknown(reason: string): CellOutcome {
+function unknown(reason: string): MatrixCellOutcome {
   return { verdict: "unknown", reason, checks: [], findings: [], durationMs: 0 };
 }

@@ -12,18 +12,18 @@ import { simulatedFault } from "../../simulation/servers/server-faults.ts";
 import { SimulatedServer } from "../../simulation/servers/servers.ts";
 import { runWorld, startServers, type VirtualWorld } from "../../simulation/servers/world.ts";
 import { VirtualProcess, type VirtualTime } from "../../simulation/time/virtual-time.ts";
-import { redirectInNetwork } from "../call/redirect-virtual.ts";
+import { redirectToSimulatedRedis } from "../call/redirect-virtual.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { runArmRound } from "../run/arm-round.ts";
 import { startMutexServer } from "../run/mutex-server.ts";
-import { type ConnectProducer, listArmRounds, loadProducer } from "../run/planned-rounds.ts";
+import { type ConnectQueueProducer, listArmRounds, loadQueueProducer } from "../run/planned-rounds.ts";
 import { sentinelAddress } from "../run/run-servers.ts";
-import { hasOnlyOwnCommands, type ServerCounters } from "../run/server-counters.ts";
+import { hasOnlyWorkloadCommands, type ServerCounters } from "../run/server-counters.ts";
 import { createRoundWorkers } from "../run/worker-process.ts";
 import { SimulatedEffectLog } from "./effect-log.ts";
 import { SimulatedQueue, usesSimulatedQueue } from "./queue.ts";
 import { traceServers } from "./trace.ts";
-import { type StartProcess, startSimulatedWorker } from "./worker.ts";
+import { type LoadWorkerModules, startSimulatedWorker } from "./worker.ts";
 
 export interface PlanToSimulate extends Pick<RoundToSimulate, "areTimersExact" | "onWorld"> {
   plan: LockPlan;
@@ -31,7 +31,7 @@ export interface PlanToSimulate extends Pick<RoundToSimulate, "areTimersExact" |
   seed?: number;
   /** Gets each event as it is recorded. */
   onEvent?: OnEvent;
-  startProcess: StartProcess;
+  startProcess: LoadWorkerModules;
 }
 
 /** Carries out a lock plan in virtual time. The same input gives the same output, to the byte. `prepareThread` must have been called. */
@@ -44,7 +44,7 @@ export async function simulateRounds({
   const armRounds: ArmRound[] = [];
   for (const armRound of listArmRounds(plan)) {
     const events: HistoryEvent[] = [];
-    await streamRound({ seed, ...rest, ...armRound }, (event) => {
+    await streamSimulatedRoundEvents({ seed, ...rest, ...armRound }, (event) => {
       events.push(event);
       onEvent?.(event);
     });
@@ -64,7 +64,7 @@ export interface RoundToSimulate {
   startNs?: number;
   /** True: timers fire without their usual delay. */
   areTimersExact?: boolean | undefined;
-  startProcess: StartProcess;
+  startProcess: LoadWorkerModules;
   /** Called with the round's simulated clock and network, before anything runs. */
   onWorld?: ((world: VirtualWorld) => void) | undefined;
 }
@@ -73,8 +73,8 @@ export interface RoundToSimulate {
  * Simulates one round of a lock or no-lock baseline, and emits each event as soon as it is recorded, so a few are out of time order.
  * The same input gives byte-identical events.
  */
-export async function streamRound(options: RoundToSimulate, onEvent: OnEvent): Promise<void> {
-  const connectProducer = usesSimulatedQueue(options.plan) ? undefined : await loadProducer(options.plan);
+export async function streamSimulatedRoundEvents(options: RoundToSimulate, onEvent: OnEvent): Promise<void> {
+  const connectProducer = usesSimulatedQueue(options.plan) ? undefined : await loadQueueProducer(options.plan);
   // A client stored in the user's module keeps its simulation reachable forever. Clearing the listener lets the events be
   // garbage-collected.
   let listener: OnEvent | undefined = onEvent;
@@ -84,7 +84,7 @@ export async function streamRound(options: RoundToSimulate, onEvent: OnEvent): P
 
 interface RoundWithQueue extends RoundToSimulate {
   /** Connects to the queue's real implementation. Undefined if `SimulatedQueue` is used. */
-  connectProducer: ConnectProducer | undefined;
+  connectProducer: ConnectQueueProducer | undefined;
 }
 
 async function runInVirtualTime(options: RoundWithQueue, onEvent: OnEvent): Promise<void> {
@@ -145,7 +145,7 @@ async function runRound(
       incarnation,
     });
   const queue = connectProducer ? undefined : model;
-  const redirected = redirectInNetwork(network, lockNodes[0]!.port);
+  const redirected = redirectToSimulatedRedis(network, lockNodes[0]!.port);
   const world = { time, network, redirected, queue, witness, startProcess, journalOf, addressOf };
   const workers = createRoundWorkers({
     count: plan.workers,
@@ -168,7 +168,7 @@ async function runRound(
       trace: plan.trace
         ? traceServers(servers.slice(0, topology.clientNodes.length), { harness: time.current, proxy })
         : undefined,
-      readCounters: hasOnlyOwnCommands(plan) ? countCommands(servers) : undefined,
+      readCounters: hasOnlyWorkloadCommands(plan) ? countCommands(servers) : undefined,
       startNs: 0n,
       journal: journalOf(time.current, 0),
       system: { nodes: topology.nodes, topology, network: proxy },

@@ -12,25 +12,25 @@ import { sum } from "../../statistics/sums.ts";
 import { readCallOption } from "../call/call.ts";
 import { hostNameOf } from "../host-name.ts";
 import type { LockRunMeta } from "../judge-run.ts";
-import type { CellOutcome } from "../matrix/cells.ts";
-import { judgeCell } from "../matrix/judge-cell.ts";
-import type { JudgeRequest } from "../matrix/judge-process.ts";
+import type { MatrixCellOutcome } from "../matrix/cells.ts";
+import { judgeMatrixCell } from "../matrix/judge-cell.ts";
+import type { HistoryCheckRequest } from "../matrix/judge-process.ts";
 import { scenarioNamed } from "../matrix/judge-stored.ts";
-import { loadChecks } from "../own-checks.ts";
+import { loadCustomChecks } from "../own-checks.ts";
 import { listArmRounds } from "../run/planned-rounds.ts";
 import { type LoadWorkloads, loadModuleCopies } from "./load-copies.ts";
 import { usesSimulatedQueue } from "./queue.ts";
-import { streamRound } from "./simulate.ts";
-import type { StartProcess } from "./worker.ts";
+import { streamSimulatedRoundEvents } from "./simulate.ts";
+import type { LoadWorkerModules } from "./worker.ts";
 
-export interface JudgedPart {
+export interface LongRunPartResult {
   result: LockResult;
   /** The recorded events as NDJSON. Included only if this segment of a long simulation failed. */
   lines?: string;
 }
 
-type CellOrder = Omit<JudgeRequest, "judge"> &
-  Omit<NonNullable<JudgeRequest["judge"]>, "durationMs"> & {
+type CellOrder = Omit<HistoryCheckRequest, "judge"> &
+  Omit<NonNullable<HistoryCheckRequest["judge"]>, "durationMs"> & {
     /** True to store the recorded events even if the lock passed the scenario. */
     writesAnyHistory: boolean;
   };
@@ -54,12 +54,12 @@ export class SimulationServer {
   }
 
   /** Simulates and checks one segment of a long run. Its plan must have no extra failure tests (trials). */
-  async judge(plan: LockPlan, meta: LockRunMeta): Promise<JudgedPart> {
+  async judge(plan: LockPlan, meta: LockRunMeta): Promise<LongRunPartResult> {
     // Collect the previous simulation's events now, while that is cheap. V8 would wait until the heap is several times as large.
     collectGarbage();
     const armRounds = await this.recordRounds(plan);
     const { resultOfRun } = await import("../judge-run.ts");
-    const result = resultOfRun({ plan, armRounds }, meta, { scenarios: [], checks: await loadChecks(plan) });
+    const result = resultOfRun({ plan, armRounds }, meta, { scenarios: [], checks: await loadCustomChecks(plan) });
     if (result.status !== "failed") return { result };
     return { result, lines: armRounds.flatMap((round) => round.events.map(lineOf)).join("") };
   }
@@ -68,11 +68,11 @@ export class SimulationServer {
    * Simulates one lock in one scenario, checks it, and writes its history. The outcome's duration is 0, because this process has
    * only a virtual clock.
    */
-  async runCell(plan: LockPlan, order: CellOrder): Promise<CellOutcome> {
+  async runCell(plan: LockPlan, order: CellOrder): Promise<MatrixCellOutcome> {
     const { folder, header, writesAnyHistory } = order;
     const scenario = await scenarioNamed(order.scenario, order.scenarios);
     const armRounds = await this.recordRounds(plan);
-    const outcome = judgeCell({ plan, scenario, armRounds, durationMs: 0 });
+    const outcome = judgeMatrixCell({ plan, scenario, armRounds, durationMs: 0 });
     if (outcome.verdict === "held" && !writesAnyHistory) return outcome;
     const file = join(folder, HISTORY_FILE);
     writeFileSync(file, lineOf(header));
@@ -110,13 +110,13 @@ export class SimulationServer {
     const startNs =
       sum(plannedRounds.slice(0, index), (before) => Math.ceil(before.plan.roundMs) + BETWEEN_ROUNDS_MS) * 1e6;
     const startProcess = await this.starterFor(armRound.plan, armRound.arm);
-    await streamRound({ ...armRound, seed: plan.seed, startNs, startProcess }, onEvent);
+    await streamSimulatedRoundEvents({ ...armRound, seed: plan.seed, startNs, startProcess }, onEvent);
   }
 
-  private readonly copies = new Map<string, { loaded: LoadWorkloads[]; startProcess: StartProcess }>();
+  private readonly copies = new Map<string, { loaded: LoadWorkloads[]; startProcess: LoadWorkerModules }>();
 
   /** Loads module copies only for workers that have none yet, because V8 has already optimized the existing ones. */
-  private async starterFor(plan: LockPlan, { lock }: PlannedArm): Promise<StartProcess> {
+  private async starterFor(plan: LockPlan, { lock }: PlannedArm): Promise<LoadWorkerModules> {
     const { workers, job, queue } = plan;
     const paths = {
       lock: lock.path,

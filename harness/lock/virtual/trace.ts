@@ -5,8 +5,8 @@ import { keyChangeOf } from "../../history/key-changes.ts";
 import type { SimulatedProxy } from "../../simulation/servers/proxy.ts";
 import type { SimulatedServer } from "../../simulation/servers/servers.ts";
 import type { VirtualProcess } from "../../simulation/time/virtual-time.ts";
-import type { ArmRoundTrace } from "../run/arm-round.ts";
-import { createMonitorInterpreter, MAX_ARGUMENT_LENGTH, workerOf } from "../trace/interpreter.ts";
+import type { RoundCommandTrace } from "../run/arm-round.ts";
+import { createMonitorInterpreter, MAX_ARGUMENT_LENGTH, parseWorkerNumber } from "../trace/interpreter.ts";
 import { createLockNameReader, type KeyTemplate } from "../trace/key-templates.ts";
 
 /**
@@ -16,9 +16,9 @@ import { createLockNameReader, type KeyTemplate } from "../trace/key-templates.t
 export function traceServers(
   servers: readonly SimulatedServer[],
   { harness, proxy }: { harness: VirtualProcess; proxy: SimulatedProxy | undefined },
-): ArmRoundTrace {
+): RoundCommandTrace {
   const senderOf = (client: string) =>
-    client === harness.name ? "fault" : workerOf(proxy?.sources.get(client) ?? sourceAt(client.split(":")[0]));
+    client === harness.name ? "fault" : parseWorkerNumber(proxy?.sources.get(client) ?? sourceAt(client.split(":")[0]));
   return {
     async start(templates, journal) {
       const record = recorder(journal);

@@ -7,27 +7,27 @@ import { watchRedisAddresses } from "../call/own-address.ts";
 import type { RedirectedProcesses } from "../call/redirect-virtual.ts";
 import { hostNameOf } from "../host-name.ts";
 import type { WorkerExit } from "../messages.ts";
-import { type WorkerProcess, type WorkerProcessOptions, WorkerRefusal } from "../run/worker-process.ts";
+import { WorkerModuleError, type WorkerProcess, type WorkerProcessOptions } from "../run/worker-process.ts";
 import { inferKeyTemplates, type KeyTemplate } from "../trace/key-templates.ts";
 import { runSaturation } from "../worker/closed-loop.ts";
-import { type ConnectedWorker, connectWorker, type Workloads } from "../worker/connected-worker.ts";
-import { lockFactsOf, tryLock } from "../worker/lock-worker.ts";
+import { type ConnectedWorker, connectWorker, type WorkloadModules } from "../worker/connected-worker.ts";
+import { describeLockForChecks, smokeTestLock } from "../worker/lock-worker.ts";
 import type { SimulatedEffectLog } from "./effect-log.ts";
-import { HostedProcess } from "./hosted-process.ts";
+import { IsolatedVirtualProcess } from "./hosted-process.ts";
 import type { SimulatedQueue } from "./queue.ts";
 
 /** Loads the modules for a new process of a worker, and runs inside that process. Use the same function for all rounds of one lock. */
-export type StartProcess = (worker: number) => Workloads | Promise<Workloads>;
+export type LoadWorkerModules = (worker: number) => WorkloadModules | Promise<WorkloadModules>;
 
 /** What the workers of a simulation share. */
-export interface WorkerWorld {
+export interface SimulatedWorkerEnvironment {
   time: VirtualTime;
   network: VirtualNetwork;
   redirected: RedirectedProcesses;
   /** The simulated queue. If undefined, workers use the queue module that they loaded. */
   queue: SimulatedQueue | undefined;
   witness: SimulatedEffectLog;
-  startProcess: StartProcess;
+  startProcess: LoadWorkerModules;
   journalOf(process: VirtualProcess, worker: number, incarnation: number): Journal;
   /** The address by which the fault proxy knows the worker's connections. */
   addressOf(worker: number): string;
@@ -39,19 +39,19 @@ const MESSAGE_NS = 1e6;
 /** A worker of the simulation: the same code as in a worker's own process, in a process of virtual time. */
 export function startSimulatedWorker(
   { assignment, onTrigger, onBreach }: Pick<WorkerProcessOptions, "assignment" | "onTrigger" | "onBreach">,
-  world: WorkerWorld,
+  world: SimulatedWorkerEnvironment,
 ): WorkerProcess {
   const { time, network, queue, witness, startProcess } = world;
   const { worker, incarnation } = assignment;
   const orchestrator = time.current;
-  const process = new HostedProcess(
+  const process = new IsolatedVirtualProcess(
     `worker:${worker}`,
     time,
     hostNameOf(assignment.plan, worker),
     world.addressOf(worker),
   );
   process.originsToNote = 50;
-  const breach = (message: string) => time.at(time.nowNs, () => onBreach(new WorkerRefusal(message)), orchestrator);
+  const breach = (message: string) => time.at(time.nowNs, () => onBreach(new WorkerModuleError(message)), orchestrator);
   world.redirected.set(
     process,
     watchRedisAddresses(assignment.arm.lock.path, (reason) => breach(`${reason}.`)),
@@ -78,7 +78,7 @@ export function startSimulatedWorker(
       }),
     ]);
   const toRefusal = (error: unknown) => {
-    throw new WorkerRefusal(error instanceof Error ? error.message : String(error));
+    throw new WorkerModuleError(error instanceof Error ? error.message : String(error));
   };
 
   async function connect(): Promise<readonly KeyTemplate[] | null> {
@@ -97,7 +97,10 @@ export function startSimulatedWorker(
       },
     );
     const { lock } = connected;
-    const detail = getOrCompute(knownFacts, startProcess, () => ({ simulated: true as const, ...lockFactsOf(lock) }));
+    const detail = getOrCompute(knownFacts, startProcess, () => ({
+      simulated: true as const,
+      ...describeLockForChecks(lock),
+    }));
     journal.record({ op: "worker", phase: "info", outcome: "ready", detail });
     return worker === 1 ? (inferKeyTemplates(lock) ?? null) : null;
   }
@@ -120,7 +123,7 @@ export function startSimulatedWorker(
     loaded: Promise.resolve(),
     connect: () => unlessEnded(network.ask(process, connect)).catch(toRefusal),
     tryLock: () =>
-      unlessEnded(network.ask(process, () => tryLock((connected as ConnectedWorker).lock, assignment))).catch(
+      unlessEnded(network.ask(process, () => smokeTestLock((connected as ConnectedWorker).lock, assignment))).catch(
         toRefusal,
       ),
     takeJobs: (triggers) => unlessEnded(network.ask(process, () => takeJobs(triggers))).catch(() => {}),
@@ -156,7 +159,7 @@ export function startSimulatedWorker(
 }
 
 /** Caches each lock's capabilities and key collisions, which are slow to compute. One lock may run in thousands of plans. */
-const knownFacts = new WeakMap<StartProcess, ReturnType<typeof lockFactsOf> & { simulated: true }>();
+const knownFacts = new WeakMap<LoadWorkerModules, ReturnType<typeof describeLockForChecks> & { simulated: true }>();
 
 /**
  * Creates the hooks by which a simulated worker triggers faults at events such as acquiring a lock. If the fault pauses the worker,

@@ -5,12 +5,12 @@ import { messageOf } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { redactSecrets } from "../../core/secrets.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
-import type { DeliveryFields } from "../../history/journal.ts";
+import type { JobDeliveryFields } from "../../history/journal.ts";
 import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "./connected-worker.ts";
 import {
-  ContractBreach,
   callAsPromise,
+  LockContractError,
   readError,
   readReportedDuration,
   validateAcquire,
@@ -51,7 +51,7 @@ export function runSaturation(
   let begun = 0;
   const loops = Array.from({ length: inFlight }, (_, lane) =>
     (hotKeys ? competeForKeys(worker, lane, hotKeys) : runLane(worker, lane)).catch((error: unknown) => {
-      if (!(error instanceof ContractBreach)) throw error;
+      if (!(error instanceof LockContractError)) throw error;
       worker.breach(error);
     }),
   );
@@ -94,7 +94,7 @@ export function runSaturation(
 }
 
 /** Identifies one acquire-release cycle: its key, and the execution id that all its attempts share. */
-type Cycle = DeliveryFields & { key: string };
+type Cycle = JobDeliveryFields & { key: string };
 
 /** Picks a key, waits for it, holds it, releases it, and begins again at once. */
 async function competeForKeys(worker: ConnectedWorker, lane: number, hotKeys: HotKeys): Promise<void> {

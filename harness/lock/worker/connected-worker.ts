@@ -10,22 +10,23 @@ import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal } from "../../history/journal.ts";
 import { type CallCounts, withCallCounts } from "../benchmark/count-calls.ts";
 import type { WorkerAssignment } from "../messages.ts";
-import { PLAIN_KEY_PREFIX } from "../plan/plain-handler.ts";
+import { NO_DONE_CHECK_KEY_PREFIX } from "../plan/plain-handler.ts";
 import type { EffectLogClient } from "../run/effect-log.ts";
-import { ContractBreach, callAsPromise, validateLostNotice } from "./contract-answers.ts";
-import { type ExecutionTools, executeDelivery } from "./execution.ts";
-import type { ReferenceProbe } from "./reference.ts";
+import { callAsPromise, LockContractError, validateLostNotice } from "./contract-answers.ts";
+import { executeDelivery, type JobExecutionContext } from "./execution.ts";
+import type { PingLatencyProbe } from "./reference.ts";
 import { verifyLock } from "./verify-lock.ts";
 
-export interface Workloads {
+export interface WorkloadModules {
   createLock: CreateLock;
   createConsumer: QueueModule["createConsumer"];
   job: Job;
 }
 
 /** A worker that has created its lock and connected to Redis, and is ready to take jobs. */
-export interface ConnectedWorker extends Pick<ExecutionTools, "lock" | "journal" | "assignment" | "ending" | "breach"> {
-  reference: ReferenceProbe | undefined;
+export interface ConnectedWorker
+  extends Pick<JobExecutionContext, "lock" | "journal" | "assignment" | "ending" | "breach"> {
+  reference: PingLatencyProbe | undefined;
   /** The number of acquires and releases, which is counted only in a benchmark. */
   callCounts: CallCounts;
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
@@ -48,7 +49,7 @@ const CLOSE_LIMIT_MS = 5_000;
 /** A shared abort reason, because creating a DOMException is slow and a simulation stops thousands of workers. */
 const ABORT_REASON = new DOMException("This operation was aborted", "AbortError");
 
-type HandlerSetup = Pick<ExecutionTools, "assignment" | "journal">;
+type HandlerSetup = Pick<JobExecutionContext, "assignment" | "journal">;
 
 /** The dependencies that differ between a real worker process and a simulated one. */
 interface WorkerEnvironment {
@@ -62,16 +63,16 @@ interface WorkerEnvironment {
    * Opens the connection for the PINGs that lock latency is compared with. Absent in virtual time, where machine speed does not
    * matter.
    */
-  connectReference?(): ReferenceProbe;
+  connectReference?(): PingLatencyProbe;
   /** Records memory, event loop delay and open handles from now on; gives the function that ends it. */
   startSampling(journal: Journal): () => void;
   /** Aborts the run, because a lock method returned a value that the lock adapter interface does not allow. */
-  breach(breach: ContractBreach): void;
+  breach(breach: LockContractError): void;
 }
 
 export async function connectWorker(
   assignment: WorkerAssignment,
-  { createLock, createConsumer, job }: Workloads,
+  { createLock, createConsumer, job }: WorkloadModules,
   {
     clock,
     journal,
@@ -83,7 +84,7 @@ export async function connectWorker(
     breach,
   }: WorkerEnvironment,
 ): Promise<ConnectedWorker> {
-  const leftovers = watchLeftovers();
+  const leftovers = watchLeakedHandles();
   const { plan, keyPrefix } = assignment;
   const { load, commandTimeoutMs } = plan;
   const { path, options } = assignment.arm.lock;
@@ -108,7 +109,7 @@ export async function connectWorker(
   setMaxListeners(0, ending.signal);
   const lose: LostListener = (notice) => {
     const { key, token, reason } = validateLostNotice(notice, path);
-    const { journal: ofHolder } = plainHandler && key.includes(PLAIN_KEY_PREFIX) ? plainHandler : { journal };
+    const { journal: ofHolder } = plainHandler && key.includes(NO_DONE_CHECK_KEY_PREFIX) ? plainHandler : { journal };
     ofHolder.record({ op: "lost", phase: "info", key, token, error: reason });
     ofHolder.flush();
     holds.get(token)?.abort(new Error(`the lock was lost: ${reason}`));
@@ -117,7 +118,7 @@ export async function connectWorker(
     try {
       lose(notice);
     } catch (error) {
-      if (!(error instanceof ContractBreach)) throw error;
+      if (!(error instanceof LockContractError)) throw error;
       breach(error);
     }
   });
@@ -148,7 +149,11 @@ export async function connectWorker(
     async takeJobs(armed) {
       triggers.arm(armed);
       for (const { consumer, ...own } of handlers) {
-        const tools: ExecutionTools = { ...shared, ...own, reference: own.journal === journal ? reference : undefined };
+        const tools: JobExecutionContext = {
+          ...shared,
+          ...own,
+          reference: own.journal === journal ? reference : undefined,
+        };
         await consumer?.start(async (delivery) => {
           const execution = runJob(delivery, tools);
           running.add(execution);
@@ -216,14 +221,14 @@ const LEFTOVER_POLL_MS = 10;
  * Takes a snapshot of the open resources. The returned function waits up to `limitMs` for newer resources to close, and lists the
  * kinds that remain open.
  */
-export function watchLeftovers(
+export function watchLeakedHandles(
   openNow: () => readonly string[] = () => process.getActiveResourcesInfo(),
 ): (limitMs: number) => Promise<string[]> {
   const before = openNow();
   return async (limitMs) => {
     // The loop counts polls and not real time, so that a busy machine gets more time.
     for (let waitedMs = 0; ; waitedMs += LEFTOVER_POLL_MS) {
-      const left = beyond(openNow(), before);
+      const left = listNewResources(openNow(), before);
       if (left.length === 0 || waitedMs >= limitMs) return left;
       // This sleep's own timer has ended by the next poll, so it is not counted as a leak.
       await sleep(LEFTOVER_POLL_MS, undefined, { ref: true });
@@ -238,7 +243,7 @@ export function watchLeftovers(
 const WHILE_RECONNECTING: Readonly<Record<string, string>> = { Timeout: "TCPSocketWrap", TCPSocketWrap: "Timeout" };
 
 /** The resources that are open now, without those that were open before. */
-function beyond(now: readonly string[], before: readonly string[]): string[] {
+function listNewResources(now: readonly string[], before: readonly string[]): string[] {
   const unmatched = [...before];
   const match = (kind: string): boolean => {
     const at = unmatched.indexOf(kind);

@@ -9,7 +9,7 @@ import { messageOf } from "../../core/errors.ts";
 import { tryOr } from "../../core/try-or.ts";
 
 /** The lock gave an answer that its contract does not allow, so that it cannot be judged. The message names the file. */
-export class ContractBreach extends Error {
+export class LockContractError extends Error {
   override readonly name = "ContractBreach";
 }
 
@@ -21,7 +21,7 @@ const RELEASE = ["released", "not-owner", "failed", "unknown"];
 export function validateAcquire(answer: AcquireOutcome, path: string): AcquireOutcome {
   refuseUnknown("acquire", answer, ACQUIRE, path);
   if (answer.outcome === "granted" && (typeof answer.token !== "string" || answer.token === "")) {
-    throw new ContractBreach(
+    throw new LockContractError(
       `acquire() in ${path} returned ${shown(answer)}; a granted result must have a \`token\`, a string that identifies the acquisition`,
     );
   }
@@ -37,7 +37,7 @@ export function validateExtend(answer: ExtendOutcome, path: string): ExtendOutco
 export function validateRelease(answer: ReleaseOutcome, path: string): ReleaseOutcome {
   refuseUnknown("release", answer, RELEASE, path);
   if (answer.outcome === "unknown" && messageOf(answer.error) === CALLED_TWICE) {
-    throw new ContractBreach(`${path}: ${CALLED_TWICE}. So it does jobs twice`);
+    throw new LockContractError(`${path}: ${CALLED_TWICE}. So it does jobs twice`);
   }
   return answer;
 }
@@ -56,7 +56,7 @@ export function readError(answer: ExtendOutcome | ReleaseOutcome): string | unde
 /** Validates the argument with which a lock calls its `onLost` listener. @throws ContractBreach */
 export function validateLostNotice(notice: Parameters<LostListener>[0], path: string): Parameters<LostListener>[0] {
   if (typeof notice?.key === "string" && typeof notice.token === "string") return notice;
-  throw new ContractBreach(
+  throw new LockContractError(
     `${path} called the onLost listener with ${shown(notice)}; the argument must be { key, token, reason }`,
   );
 }
@@ -78,7 +78,7 @@ function refuseUnknown<Answer extends { outcome: string }>(
 ): Answer {
   if (known.includes((answer as Answer | null | undefined)?.outcome as string)) return answer;
   const wanted = known.map((word) => `"${word}"`).join(" | ");
-  throw new ContractBreach(`${name}() in ${path} returned ${shown(answer)}; it must return { outcome: ${wanted} }`);
+  throw new LockContractError(`${name}() in ${path} returned ${shown(answer)}; it must return { outcome: ${wanted} }`);
 }
 
 function shown(answer: unknown): string {

@@ -12,27 +12,27 @@ import { redactSecrets } from "../../core/secrets.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
 import type { Triggers } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
-import type { DeliveryFields, Journal, JournalEntry } from "../../history/journal.ts";
+import type { JobDeliveryFields, Journal, JournalEntry } from "../../history/journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { EffectLogClient } from "../run/effect-log.ts";
 import {
-  ContractBreach,
   callAsPromise,
+  LockContractError,
   readError,
   readReportedDuration,
   validateAcquire,
   validateExtend,
   validateRelease,
 } from "./contract-answers.ts";
-import type { ReferenceProbe } from "./reference.ts";
+import type { PingLatencyProbe } from "./reference.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
 
-export interface ExecutionTools {
+export interface JobExecutionContext {
   assignment: WorkerAssignment;
   lock: Lock;
   job: Job;
   witness: EffectLogClient;
-  reference?: ReferenceProbe | undefined;
+  reference?: PingLatencyProbe | undefined;
   journal: Journal;
   clock: WallClock;
   triggers: Triggers;
@@ -41,7 +41,7 @@ export interface ExecutionTools {
   /** Aborted when the worker ends. */
   ending: AbortSignal;
   /** Ends the run, because the lock broke its contract. */
-  breach(breach: ContractBreach): void;
+  breach(breach: LockContractError): void;
 }
 
 /** Pause between two tries to acknowledge, ms. */
@@ -56,7 +56,7 @@ const ACK_RETRY_MS = 20;
  * plain              acquire, work, release, acknowledge
  * ```
  */
-export async function executeDelivery(delivery: Delivery, tools: ExecutionTools): Promise<void> {
+export async function executeDelivery(delivery: Delivery, tools: JobExecutionContext): Promise<void> {
   const { assignment, journal } = tools;
   const { job, key, attempt } = delivery;
   const execution = `${job}/${attempt}@${assignment.worker}.${assignment.incarnation}`;
@@ -99,7 +99,7 @@ export async function executeDelivery(delivery: Delivery, tools: ExecutionTools)
   } else endHold(hold, tools);
 }
 
-type RecordStep = (entry: Omit<JournalEntry, keyof DeliveryFields>) => void;
+type RecordStep = (entry: Omit<JournalEntry, keyof JobDeliveryFields>) => void;
 
 interface HeldLock {
   token: string;
@@ -109,7 +109,11 @@ interface HeldLock {
   renewal?: { stop(): void };
 }
 
-async function acquire(delivery: Delivery, tools: ExecutionTools, record: RecordStep): Promise<HeldLock | undefined> {
+async function acquire(
+  delivery: Delivery,
+  tools: JobExecutionContext,
+  record: RecordStep,
+): Promise<HeldLock | undefined> {
   const { assignment, lock, journal, clock, triggers, ending: signal } = tools;
   // Journal the call before sending the command, so that a kill cannot hide it. The await lets concurrent jobs share one journal
   // write, which completes before the latency measurement starts.
@@ -156,7 +160,7 @@ async function acquire(delivery: Delivery, tools: ExecutionTools, record: Record
 /** Calls acquire and validates its result. The timestamp is taken first, so that validation does not count as latency. */
 async function answerOf(
   call: () => Promise<AcquireOutcome>,
-  { assignment, journal, breach }: ExecutionTools,
+  { assignment, journal, breach }: JobExecutionContext,
 ): Promise<{ outcome: AcquireOutcome; atNs: number }> {
   let atNs: number | undefined;
   try {
@@ -164,13 +168,13 @@ async function answerOf(
     atNs = journal.now();
     return { outcome: validateAcquire(answer, assignment.arm.lock.path), atNs };
   } catch (error) {
-    if (error instanceof ContractBreach) breach(error);
+    if (error instanceof LockContractError) breach(error);
     return { outcome: { outcome: "failed", error }, atNs: atNs ?? journal.now() };
   }
 }
 
 /** Starts renewing a held lock, if it needs manual renewal and `--renew-every` is set. */
-function renew(hold: HeldLock, { key }: Delivery, tools: ExecutionTools, record: RecordStep): void {
+function renew(hold: HeldLock, { key }: Delivery, tools: JobExecutionContext, record: RecordStep): void {
   const { assignment, lock, journal, clock, breach } = tools;
   const { renewEveryMs, ttlMs } = assignment.plan;
   if (renewEveryMs === undefined || capabilitiesOfLock(lock).renewal !== "manual") return;
@@ -207,7 +211,7 @@ function describeError({ error, nodeErrors = [] }: Extract<AcquireOutcome, { err
 async function skip(
   why: "refused" | "done",
   delivery: Delivery,
-  { assignment }: ExecutionTools,
+  { assignment }: JobExecutionContext,
   record: RecordStep,
 ): Promise<void> {
   record({ op: "skip", phase: "info", outcome: why });
@@ -260,7 +264,7 @@ async function setMarker(marker: DoneMarker, record: RecordStep): Promise<void> 
 async function releaseThenAcknowledge(
   hold: HeldLock,
   delivery: Delivery,
-  tools: ExecutionTools,
+  tools: JobExecutionContext,
   record: RecordStep,
 ): Promise<void> {
   await release(hold, delivery, tools, record, { done: true });
@@ -272,7 +276,7 @@ async function perform(
   hold: HeldLock,
   delivery: Delivery,
   execution: string,
-  tools: ExecutionTools,
+  tools: JobExecutionContext,
   record: RecordStep,
 ): Promise<{ error: unknown } | undefined> {
   const { job, key, attempt } = delivery;
@@ -304,7 +308,7 @@ async function perform(
 function journalled(
   witness: Witness,
   hold: HeldLock,
-  { journal, triggers }: ExecutionTools,
+  { journal, triggers }: JobExecutionContext,
   record: RecordStep,
 ): Witness {
   const owner = { token: hold.token, fencingToken: hold.fencingToken };
@@ -336,7 +340,7 @@ function journalled(
 async function acknowledgeUntil(
   deadlineNs: number,
   delivery: Delivery,
-  { journal }: ExecutionTools,
+  { journal }: JobExecutionContext,
   record: RecordStep,
 ): Promise<"confirmed" | "gone" | "unknown"> {
   record({ op: "ack", phase: "invoke" });
@@ -369,7 +373,7 @@ function isGone(error: unknown): boolean {
 async function release(
   hold: HeldLock,
   { key }: Delivery,
-  tools: ExecutionTools,
+  tools: JobExecutionContext,
   record: RecordStep,
   options: ReleaseOptions = {},
 ): Promise<void> {
@@ -382,7 +386,7 @@ async function release(
   const outcome = await callAsPromise(() => lock.release(key, hold.token, options))
     .then((answer) => validateRelease(answer, tools.assignment.arm.lock.path))
     .catch((error: unknown): ReleaseOutcome => {
-      if (error instanceof ContractBreach) tools.breach(error);
+      if (error instanceof LockContractError) tools.breach(error);
       return { outcome: "failed", error };
     });
   const phase = outcome.outcome === "released" ? "ok" : outcome.outcome === "unknown" ? "info" : "fail";
@@ -398,7 +402,7 @@ async function release(
   tools.reference?.sample("release");
 }
 
-function endHold({ token, renewal }: HeldLock, { holds }: ExecutionTools): void {
+function endHold({ token, renewal }: HeldLock, { holds }: JobExecutionContext): void {
   renewal?.stop();
   holds.delete(token);
 }
@@ -424,7 +428,7 @@ interface RenewalOptions {
   /** Path of the lock's module. */
   path: string;
   /** Called when the lock gives an answer that its contract does not allow. */
-  breach(breach: ContractBreach): void;
+  breach(breach: LockContractError): void;
   key: string;
   token: string;
   ttlMs: number;
@@ -469,7 +473,7 @@ export function startManualRenewal(options: RenewalOptions): { stop(): void } {
     const outcome = await callAsPromise(() => lock.extend?.(key, token, ttlMs) ?? noExtend())
       .then((answer) => validateExtend(answer, options.path))
       .catch((error: unknown): ExtendOutcome => {
-        if (error instanceof ContractBreach) options.breach(error);
+        if (error instanceof LockContractError) options.breach(error);
         return { outcome: "failed", error };
       });
     record({ op: "extend", token, ...described(outcome), wallMs: options.wallMs() });

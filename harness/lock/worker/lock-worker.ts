@@ -29,32 +29,42 @@ import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../f
 import type { WallClock } from "../../faults/wall-clock.ts";
 import { type Journal, nullJournal, openJournal } from "../../history/journal.ts";
 import type { CallCounts } from "../benchmark/count-calls.ts";
-import type { Leaks } from "../benchmark/leaks.ts";
+import type { ResourceLeakCounts } from "../benchmark/leaks.ts";
 import {
   type BenchmarkCaller,
   type CallSchedule,
   countWorkerLeaks,
   createPingLock,
-  type TimedCycle,
+  type TimedLockCycle,
   timeCalls,
 } from "../benchmark/time-calls.ts";
-import { type SliceSchedule, type TimedJobs, timeJobs } from "../benchmark/time-jobs.ts";
+import { type TimedJobs, type TimeSliceSchedule, timeJobs } from "../benchmark/time-jobs.ts";
 import { findNoOpLock } from "../bridge/languages.ts";
 import { recordStderrIn } from "../bridge/stderr.ts";
 import { createAdapterFromCall, readCallOption } from "../call/call.ts";
-import { needsRelay, startLoginRelay } from "../call/login-relay.ts";
+import { needsLoginRelay, startLoginRelay } from "../call/login-relay.ts";
 import { chooseRedisEnv, watchRedisAddresses } from "../call/own-address.ts";
-import { loadWorkload, type Project } from "../call/project.ts";
-import { bindToLockContext, endRedirection, redirectLock, runInLockContext } from "../call/redirect-real.ts";
-import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
+import { loadWorkload, type ProjectImporter } from "../call/project.ts";
+import {
+  bindToLockContext,
+  redirectLockConnections,
+  runInLockContext,
+  stopRedirectingConnections,
+} from "../call/redirect-real.ts";
+import {
+  exitOnJournalError,
+  type OrchestratorFunctions,
+  type ProxyClientIdentity,
+  type WorkerAssignment,
+} from "../messages.ts";
 import { connectEffectLog } from "../run/effect-log.ts";
 import { findKeyCollision, inferKeyTemplates, type KeyTemplate } from "../trace/key-templates.ts";
 import { batchWrites } from "./batch-writes.ts";
 import { runSaturation } from "./closed-loop.ts";
 import { refuseSingleNodeClient } from "./cluster-client.ts";
-import { type ConnectedWorker, connectWorker, type Workloads, watchOpenResources } from "./connected-worker.ts";
+import { type ConnectedWorker, connectWorker, type WorkloadModules, watchOpenResources } from "./connected-worker.ts";
 import { callAsPromise } from "./contract-answers.ts";
-import { connectReference } from "./reference.ts";
+import { connectPingProbe } from "./reference.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
 
 /** Lets the orchestrator call the functions of a `LockWorker` in this process. */
@@ -71,7 +81,7 @@ export class LockWorker {
   private readonly reportBreach: (reason: string) => void;
   private readonly cpuLoad = createCpuLoad();
   private readonly isClean = watchOpenResources();
-  private loaded: { assignment: WorkerAssignment; workloads: Workloads | undefined } | undefined;
+  private loaded: { assignment: WorkerAssignment; workloads: WorkloadModules | undefined } | undefined;
   /** True if the lock opened its own Redis client, which would outlive this plan and so prevents reusing the process. */
   private hasOwnClient = false;
   private connected: ConnectedWorker | undefined;
@@ -88,20 +98,20 @@ export class LockWorker {
   /** Loads the plan's modules without connecting. The user's lock may connect while it loads, so it is deferred to `connect`. */
   async load(assignment: WorkerAssignment): Promise<void> {
     for (const { password } of [...assignment.lockNodes, assignment.queueNode]) registerSecret(password);
-    endRedirection();
+    stopRedirectingConnections();
     const { lock } = assignment.arm;
     const workloads = isBuiltIn(lock) || isBridged(lock) ? await loadWorkloads(assignment) : undefined;
     this.loaded = { assignment, workloads };
   }
 
   /** Loads the user's lock, with all its Redis connections redirected to the run's server. */
-  private async loadRedirected(assignment: WorkerAssignment): Promise<Workloads> {
+  private async loadRedirected(assignment: WorkerAssignment): Promise<WorkloadModules> {
     const { arm, plan, lockNodes, queueNode, witnessNode, discoverable = [] } = assignment;
     const { host, port, sentinel, cluster } = lockNodes[0]!;
     const others = [...discoverable, ...(sentinel?.sentinels ?? []), ...(cluster?.nodes ?? [])];
     const noteAddress = watchRedisAddresses(arm.lock.path, (reason) => this.reportBreach(`${reason}.`));
-    const relay = needsRelay(lockNodes[0]!) ? await startLoginRelay(lockNodes[0]!) : undefined;
-    redirectLock({
+    const relay = needsLoginRelay(lockNodes[0]!) ? await startLoginRelay(lockNodes[0]!) : undefined;
+    redirectLockConnections({
       to: relay?.address ?? { host, port },
       relay,
       given: [...lockNodes, queueNode, witnessNode, ...others],
@@ -130,7 +140,7 @@ export class LockWorker {
     const journal = isBenchmark ? nullJournal(BigInt(startedAtMonotonicNs)) : journalOf(assignment);
     this.stopReporting = reportUnhandled(journal);
     recordStderrIn(journal);
-    if (assignment.mark) markConnections(assignment.mark);
+    if (assignment.mark) identifyConnectionsToProxy(assignment.mark);
     // Enable batching before loading the user's lock, which may connect while it loads.
     if (measuresCycles(assignment.plan)) batchWrites();
     const workloads = this.loaded.workloads ?? (await this.loadRedirected(assignment));
@@ -147,7 +157,7 @@ export class LockWorker {
       }, stopOwnGroup),
       plainHandler,
       connectEffectLog: (node) => connectEffectLog(node, { enforceFencing: assignment.plan.fencing === "on" }),
-      connectReference: () => connectReference(assignment.lockNodes[0]!, journal),
+      connectReference: () => connectPingProbe(assignment.lockNodes[0]!, journal),
       breach: ({ message }) => this.reportBreach(message),
     });
     const connected = await awaitWithIdleTimeout(limitMs, connecting);
@@ -159,7 +169,7 @@ export class LockWorker {
     }
     this.connected = connected;
     const { lock } = this.connected;
-    const ready = { op: "worker", phase: "info", outcome: "ready", detail: lockFactsOf(lock) } as const;
+    const ready = { op: "worker", phase: "info", outcome: "ready", detail: describeLockForChecks(lock) } as const;
     journal.record(ready);
     plainHandler?.journal.record(ready);
     return inferKeyTemplates(lock) ?? null;
@@ -168,7 +178,7 @@ export class LockWorker {
   /** Acquires a key and releases it. Throws where the lock cannot reach its server or log in. */
   async tryLock(): Promise<void> {
     const { lock, assignment } = this.connectedWorker();
-    await tryLock(lock, assignment);
+    await smokeTestLock(lock, assignment);
   }
 
   /** Takes jobs, or acquires and releases as fast as it can, until `finish`. */
@@ -180,7 +190,7 @@ export class LockWorker {
     await this.begun;
   }
 
-  timeCalls(schedule: CallSchedule): Promise<TimedCycle[]> {
+  timeCalls(schedule: CallSchedule): Promise<TimedLockCycle[]> {
     return timeCalls(this.connectedWorker(), schedule);
   }
 
@@ -188,16 +198,16 @@ export class LockWorker {
    * Times the plain Redis PINGs that lock latency is compared with. This process never creates the lock, so the lock cannot slow
    * them down.
    */
-  timePings(schedule: CallSchedule): Promise<TimedCycle[]> {
+  timePings(schedule: CallSchedule): Promise<TimedLockCycle[]> {
     this.reference ??= connectAsReference(this.loaded!.assignment);
     return timeCalls(this.reference, schedule);
   }
 
-  countLeaks(): Promise<Leaks> {
+  countLeaks(): Promise<ResourceLeakCounts> {
     return countWorkerLeaks(this.connectedWorker());
   }
 
-  async timeJobs(schedule: SliceSchedule): Promise<TimedJobs> {
+  async timeJobs(schedule: TimeSliceSchedule): Promise<TimedJobs> {
     const worker = this.connectedWorker();
     this.baselineLock ??= await createBaselineLock(worker.assignment, this.clock);
     return await timeJobs(worker, this.baselineLock, schedule);
@@ -250,9 +260,9 @@ export class LockWorker {
 }
 
 function connectAsReference(assignment: WorkerAssignment): BenchmarkCaller {
-  if (assignment.mark) markConnections(assignment.mark);
+  if (assignment.mark) identifyConnectionsToProxy(assignment.mark);
   const journal = nullJournal(BigInt(assignment.startedAtMonotonicNs));
-  const lock = createPingLock(connectReference(assignment.lockNodes[0]!, journal));
+  const lock = createPingLock(connectPingProbe(assignment.lockNodes[0]!, journal));
   return { assignment, journal, lock, ending: new AbortController().signal };
 }
 
@@ -267,18 +277,18 @@ const measuresCycles = ({ load }: WorkerAssignment["plan"]): boolean =>
   load.kind === "max" && load.holdMs === undefined && load.hotKeys === undefined;
 
 /** Describes a lock for the checks, which judge it by its declared capabilities. */
-export const lockFactsOf = (lock: Lock) => ({
+export const describeLockForChecks = (lock: Lock) => ({
   capabilities: capabilitiesOfLock(lock),
   sameKey: findKeyCollision(lock),
   isWrapped: lock.isWrapped,
 });
 
 function journalOf({ journalFile: file, startedAtMonotonicNs, round, arm, worker, incarnation }: WorkerAssignment) {
-  const onFailure = endWithoutJournal;
+  const onFailure = exitOnJournalError;
   try {
     return openJournal({ file, startedAtMonotonicNs, round, arm: arm.name, worker, incarnation, onFailure });
   } catch (error) {
-    return endWithoutJournal(error);
+    return exitOnJournalError(error);
   }
 }
 
@@ -315,7 +325,11 @@ const RETRY_PAUSES_MS = [200, 2_000];
  * correctness checks report it later.
  * @throws Error when the lock cannot reach its server or log in, or throws at every attempt
  */
-export async function tryLock(lock: Lock, assignment: WorkerAssignment, pausesMs = RETRY_PAUSES_MS): Promise<void> {
+export async function smokeTestLock(
+  lock: Lock,
+  assignment: WorkerAssignment,
+  pausesMs = RETRY_PAUSES_MS,
+): Promise<void> {
   const failure = await tryOnce(lock, assignment, "holdfast-first-try");
   if (failure === undefined) return;
   for (const pauseMs of pausesMs) {
@@ -370,11 +384,11 @@ async function tryOnce(
 }
 
 /** Returns a module's lock factory. A lock that declares three servers gets only three, even if the run has more. */
-export function createLockOf(
+export function lockFactoryFromModule(
   module: Record<string, unknown>,
   path: string,
   call?: string,
-  project?: Project,
+  project?: ProjectImporter,
 ): CreateLock {
   if (call !== undefined) return createAdapterFromCall(module, call, path, project).createLock;
   const create = exportedFunction<CreateLock>(module, "createLock", path);
@@ -398,7 +412,11 @@ async function createBaselineLock(assignment: WorkerAssignment, clock: WallClock
 async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<CreateLock> {
   if (!isBridged(lock))
     return bindToLockContext(
-      createLockOf(await runInLockContext(() => loadWorkload(lock.path)), lock.path, readCallOption(lock.options)),
+      lockFactoryFromModule(
+        await runInLockContext(() => loadWorkload(lock.path)),
+        lock.path,
+        readCallOption(lock.options),
+      ),
     );
   const { createBridgedLock } = await import("../bridge/bridged-lock.ts");
   // A lock in another language cannot choose its source address, so give it this worker's dedicated ports, by which the fault proxy
@@ -411,7 +429,7 @@ async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<Cr
 }
 
 /** Loads the lock, the queue and the job of an assignment. */
-async function loadWorkloads(assignment: WorkerAssignment): Promise<Workloads> {
+async function loadWorkloads(assignment: WorkerAssignment): Promise<WorkloadModules> {
   const { queue, job } = assignment.plan;
   // Load the lock first, because the job may import the lock's Redis client.
   const createLock = await loadLockOf(assignment);
@@ -419,11 +437,11 @@ async function loadWorkloads(assignment: WorkerAssignment): Promise<Workloads> {
   return {
     createLock,
     createConsumer: exportedFunction<QueueModule["createConsumer"]>(queueModule!, "createConsumer", queue.path),
-    job: jobOf(jobModule!, job.path),
+    job: jobFromModule(jobModule!, job.path),
   };
 }
 
-export function jobOf(module: Record<string, unknown>, path: string): Job {
+export function jobFromModule(module: Record<string, unknown>, path: string): Job {
   const job = (module.job ?? module) as Partial<Job>;
   if (typeof job.perform !== "function") throw new Error(`${path} must export \`job\` with a function \`perform\``);
   return job as Job;
@@ -523,13 +541,13 @@ function readUsedTimes(): { cpuMs: number; active: number; idle: number } {
   return { ...performance.eventLoopUtilization(), cpuMs: (user + system) / 1_000 };
 }
 
-let currentMark: ClientMark | undefined;
+let currentMark: ProxyClientIdentity | undefined;
 
 /**
  * Makes this process's connections identifiable to the fault proxy, replacing any earlier mark. Patches Node's socket `connect`,
  * because few Redis clients have a suitable option. Call this before any library loads.
  */
-export function markConnections(mark: ClientMark): void {
+export function identifyConnectionsToProxy(mark: ProxyClientIdentity): void {
   if (!currentMark)
     interceptConnect(Socket.prototype, (_, destination) => currentMark && applyMark(currentMark, destination));
   currentMark = mark;
@@ -539,7 +557,7 @@ export function markConnections(mark: ClientMark): void {
  * Sets the port or source address by which the fault proxy identifies this worker. Returns undefined for a connection that does not
  * go to the proxy.
  */
-function applyMark(mark: ClientMark, { port, localAddress }: ConnectDestination): ConnectOverride {
+function applyMark(mark: ProxyClientIdentity, { port, localAddress }: ConnectDestination): ConnectOverride {
   if ("ownPorts" in mark) {
     const own = mark.ownPorts[Number(port)];
     return own === undefined ? undefined : { to: { port: own } };

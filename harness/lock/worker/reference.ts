@@ -8,7 +8,7 @@ import { REFERENCE_WORD } from "../../redis/commands.ts";
  * Times plain PINGs to the lock's Redis server, so that lock latency can be compared with the speed of the machine and network at
  * that moment.
  */
-export interface ReferenceProbe {
+export interface PingLatencyProbe {
   /** Sends a PING without waiting for the reply. Call it after the lock call has returned, so that it never delays that call. */
   sample(beside: ReferenceDetail["beside"]): void;
   /** Times one round trip without recording it, in ns. Undefined: there was no reply. */
@@ -26,10 +26,10 @@ const MIN_GAP_NS = 20e6;
  * Opens a separate connection for reference PINGs. They pass through the proxy and the worker's network faults, as the lock's
  * commands do. They have no key, so they appear in no trace or command count, and faults that select commands skip them.
  */
-export function connectReference(
+export function connectPingProbe(
   { sentinel: _, ...node }: LockNode,
   journal: Pick<Journal, "now" | "record">,
-): ReferenceProbe {
+): PingLatencyProbe {
   const client = new Redis({
     ...ioredisOptions({ ...node, db: 0 }),
     // Skip all handshake commands except the login, because a fault could mistake them for the lock's commands.

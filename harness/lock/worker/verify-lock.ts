@@ -2,7 +2,7 @@ import type { Lock, LockCapabilities } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
 
 /** A sample lock name, which is passed to a lock's `redisKeys()` to see which Redis keys it maps to. */
-export const PROBE_KEY = "holdfast-key-1";
+export const SAMPLE_LOCK_NAME = "holdfast-key-1";
 
 /**
  * Checks that createLock returned a lock, before anything uses it. A lock without `close` gets one that does nothing.
@@ -41,7 +41,7 @@ export function capabilitiesOfLock({ capabilities, extend }: Lock): LockCapabili
 
 /** Checks the result of `redisKeys`, so that wrong keys are refused before the run begins. */
 function refuseStrangeKeys(lock: Lock, path: string): void {
-  const keys: unknown = called(() => lock.redisKeys(PROBE_KEY), path);
+  const keys: unknown = called(() => lock.redisKeys(SAMPLE_LOCK_NAME), path);
   const refuse = (wanted: string): never => {
     throw new Error(`redisKeys of ${path} returned ${shown(keys)}; ${wanted}`);
   };

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { UsageError } from "../../core/errors.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
-import { NO_CRASH } from "../../search/properties.ts";
+import { NO_CRASH_PROPERTY } from "../../search/properties.ts";
 import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 import { formatDuration } from "../judge/times.ts";
 import type { LoadedScenario } from "../load.ts";
@@ -285,11 +285,11 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     const isRace = trial.mode === "interleaved" || trial.mode === "together";
     const message = `${isRace ? `When ${trial.actions.join(" and ")} overlapped, ` : ""}${crashes[0]}`;
     return {
-      ...{ struck, endMs, situations: {}, shape: 0, checked: [NO_CRASH] },
+      ...{ struck, endMs, situations: {}, shape: 0, checked: [NO_CRASH_PROPERTY] },
       ...(gap
         ? { gap }
         : hasCrashed
-          ? { violation: redactSecretsIn({ property: NO_CRASH, message, atMs: endMs }) }
+          ? { violation: redactSecretsIn({ property: NO_CRASH_PROPERTY, message, atMs: endMs }) }
           : { outcome }),
       crashes: hasCrashed ? [] : crashes,
       deadlock: describeDeadlock(entries),

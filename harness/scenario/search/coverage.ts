@@ -5,7 +5,7 @@ import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.t
 import { groupBy } from "../../core/collections.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
 import type { Shard } from "../../results/shards.ts";
-import type { Tally } from "../../search/tally.ts";
+import type { SearchResultAggregator } from "../../search/tally.ts";
 import { type Answer, isServerError, isSuccess } from "../outcome.ts";
 import { isRedelivered, LONG_PAUSE, prefixWithScenarioName } from "../trial.ts";
 import { findTestedProperty } from "./finding.ts";
@@ -153,7 +153,7 @@ export class Coverage {
   }
 
   /** Records which races and faults were tested. If the user's `--schedules` limit ended the search (`isCutShort`), a pass needs each action but not each pair. */
-  addEvidence(tally: Tally, isCutShort: boolean): void {
+  addEvidence(tally: SearchResultAggregator, isCutShort: boolean): void {
     const pairs = this.listTried(
       SERIALIZABLE,
       (task) => !isCutShort || task.phase === "itself" || this.tried.has(task),

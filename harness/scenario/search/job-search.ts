@@ -3,7 +3,7 @@ import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { redactSecrets } from "../../core/secrets.ts";
 import type { HttpRouteOutcome } from "../../results/simulation-schema.ts";
 import type { Violation } from "../../search/properties.ts";
-import type { Tally } from "../../search/tally.ts";
+import type { SearchResultAggregator } from "../../search/tally.ts";
 import { formatJobLabel, isRedelivered, LONG_PAUSE, prefixWithScenarioName } from "../trial.ts";
 import { type Coverage, formatActionNames } from "./coverage.ts";
 import { describeQueueData } from "./job.ts";
@@ -39,14 +39,18 @@ const classifyRedelivery = (task: Pick<SearchTask, "trial" | "faults">): string 
 export class JobRedeliveryTester {
   private readonly jobs: { profiler: Profiler; action: string; target: string }[] = [];
   private readonly coverage: Coverage;
-  private readonly tally: Tally;
+  private readonly tally: SearchResultAggregator;
   private readonly namedFaults: readonly string[];
   private readonly redelivers: boolean;
   /** For each job, the kinds of duplicate delivery under which it failed. The inner value is the report's message if that failure is tolerated. */
   private readonly harms = new Map<string, Map<string, string | undefined>>();
   private readonly kills = new Map<string, number>();
 
-  constructor({ redelivers = false, namedFaults = [] }: JobRedeliveryOptions, coverage: Coverage, tally: Tally) {
+  constructor(
+    { redelivers = false, namedFaults = [] }: JobRedeliveryOptions,
+    coverage: Coverage,
+    tally: SearchResultAggregator,
+  ) {
     this.redelivers = redelivers;
     this.namedFaults = namedFaults;
     this.coverage = coverage;

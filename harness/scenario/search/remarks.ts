@@ -2,7 +2,7 @@
 
 import { ATOMIC } from "../../contracts/app-scenario.ts";
 import { redactSecrets, redactSecretsIn } from "../../core/secrets.ts";
-import type { Remarks } from "../../search/observed.ts";
+import type { VerdictCaveats } from "../../search/observed.ts";
 import { describeDifferences, describeSequentialOrder } from "../judge/harm.ts";
 import { diffResponseBodies, isViolation } from "../judge/judge.ts";
 import { findDuplicateTokens, findTimestampFields } from "../judge/noise.ts";
@@ -23,8 +23,11 @@ function describeScenarioAndRoutes({ name, recorded }: ScenarioOutline, routes: 
   return parts.length > 0 ? `(${parts.join(", ")})` : "";
 }
 
-export function collectWarnings({ outline, idle }: Profiler, { schedule: { trial }, run, ruling }: JudgedRun): Remarks {
-  const remarks: Remarks = { warnings: {}, limits: [], assumptions: [], masked: [] };
+export function collectWarnings(
+  { outline, idle }: Profiler,
+  { schedule: { trial }, run, ruling }: JudgedRun,
+): VerdictCaveats {
+  const remarks: VerdictCaveats = { warnings: {}, limits: [], assumptions: [], masked: [] };
   if (!ruling) return remarks;
   const { grade, nearest, masks } = ruling;
   const { answers, probe } = run.outcome!;

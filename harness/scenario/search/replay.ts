@@ -1,7 +1,7 @@
 // Replays a stored failure. The file holds no expected results, so they are recomputed by running the current code sequentially.
 
 import { loadSqlParser } from "../../postgres/parser.ts";
-import type { Observed } from "../../search/observed.ts";
+import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { DEFAULT_RUN_SETTINGS } from "../play/testbed.ts";
 import { parseTrial } from "../trial.ts";
@@ -22,7 +22,7 @@ import type { Run, ScenarioRunner } from "./runner.ts";
 export interface ReplayResult {
   run: Run;
   /** Checks another run of the same test case, such as one on real processes, against the same expected results. */
-  judgeOther(observed: Observed): Promise<Observed>;
+  judgeOther(observed: ScheduleRunResult): Promise<ScheduleRunResult>;
 }
 
 export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedule): Promise<ReplayResult> {

@@ -1,12 +1,12 @@
 import type { AppPlan } from "../../program/plan.ts";
-import type { Observed } from "../../search/observed.ts";
+import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import type { Outcome } from "../outcome.ts";
 import type { TestRunSettings } from "../play/testbed.ts";
 import type { ScenarioOutline, Schedule } from "../trial.ts";
 
 /** The result of running one test case: its requests, with any injected pauses and faults. */
-export interface Run extends Observed {
+export interface Run extends ScheduleRunResult {
   /** The responses and final data. Undefined if the run ended early, because of a crash or an unsupported feature. */
   outcome?: Outcome | undefined;
   /** How much of the search's time budget this run used. */

@@ -8,12 +8,12 @@ import { formatCountWithNoun } from "../../core/words.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";
 import { formatShard } from "../../results/shards.ts";
 import { type HttpRouteOutcome, sortRoutes } from "../../results/simulation-schema.ts";
-import type { ConfirmedViolation, Explored, SearchOptions } from "../../search/explored.ts";
-import { describeNeededTime } from "../../search/first-pass.ts";
-import { runInOrder } from "../../search/pool.ts";
+import type { ConfirmedViolation, FaultSearchResult, SearchOptions } from "../../search/explored.ts";
+import { suggestLongerSearchTime } from "../../search/first-pass.ts";
+import { runParallelWithOrderedResults } from "../../search/pool.ts";
 import type { Violation } from "../../search/properties.ts";
 import { countShardSchedules, SINGLE_SHARD } from "../../search/split.ts";
-import { Tally } from "../../search/tally.ts";
+import { SearchResultAggregator } from "../../search/tally.ts";
 import { medianOf } from "../../statistics/significance.ts";
 import { coversFinding } from "../../verdict/finding-key.ts";
 import { LONG_PAUSE, type ScenarioOutline } from "../trial.ts";
@@ -52,7 +52,7 @@ export interface ScenarioSearchOptions extends SearchOptions, JobRedeliveryOptio
 }
 
 export class ScenarioSearch {
-  private readonly tally: Tally;
+  private readonly tally: SearchResultAggregator;
   readonly findings: Findings;
   private readonly runner: ScenarioRunner;
   private readonly options: ScenarioSearchOptions;
@@ -77,7 +77,7 @@ export class ScenarioSearch {
   private isEnded = false;
   private crash: ConfirmedViolation | undefined;
 
-  constructor(runner: ScenarioRunner, options: ScenarioSearchOptions, tally = new Tally()) {
+  constructor(runner: ScenarioRunner, options: ScenarioSearchOptions, tally = new SearchResultAggregator()) {
     this.tally = tally;
     this.runner = runner;
     this.options = options;
@@ -235,7 +235,7 @@ export class ScenarioSearch {
       runSchedule(task.profiler, task).catch((error: unknown) =>
         error instanceof FlakyRunError ? undefined : Promise.reject(error),
       );
-    await runInOrder<SearchTask, Run | undefined>([play], campaign, runner.concurrency);
+    await runParallelWithOrderedResults<SearchTask, Run | undefined>([play], campaign, runner.concurrency);
   }
 
   private isRedundant(task: SearchTask): boolean {
@@ -373,7 +373,7 @@ export class ScenarioSearch {
     if (!this.isEnded && !isCutShort && pending.firstPass.size > 0)
       tally.markUntested(
         REQUIRED_TESTS_LABEL,
-        `The time limit was reached. ${describeNeededTime(pending.firstPass.size, spent)}`,
+        `The time limit was reached. ${suggestLongerSearchTime(pending.firstPass.size, spent)}`,
       );
     const routes = this.listRoutes();
     const tooFew = routes && (routes.length > 0 || !this.options.shard) && describeLowRouteCoverage(routes);
@@ -402,7 +402,7 @@ export class ScenarioSearch {
     );
   }
 
-  get result(): Explored {
+  get result(): FaultSearchResult {
     const { tally, findings, profilers, options } = this;
     const [confirmed, ...further] = [...findings.confirmed, ...(this.crash ? [this.crash] : [])];
     const routes = this.listRoutes();

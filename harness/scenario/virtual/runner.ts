@@ -1,7 +1,7 @@
 // Runs a scenario's schedules in virtual time, on a pool of simulation processes.
 import { availableParallelism } from "node:os";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
-import type { RunOrder } from "../../search/observed.ts";
+import type { ScheduleRunRequest } from "../../search/observed.ts";
 import type { EventBudget, FaultSchedule } from "../../search/strategy.ts";
 import type { SimulationProcess } from "../../simulation/explore/virtual-process.ts";
 import type { VirtualRun } from "../../simulation/virtual/runner.ts";
@@ -24,9 +24,9 @@ export interface VirtualRunnerOptions {
   start(): SimulationProcess;
   cores?: number | undefined;
   budget?: EventBudget | undefined;
-  order?: Omit<RunOrder, "schedule">;
+  order?: Omit<ScheduleRunRequest, "schedule">;
   /** Reruns a failing test case to record its timeline for the report. By default, a new process is used. */
-  show?(order: RunOrder): Promise<VirtualRun>;
+  show?(order: ScheduleRunRequest): Promise<VirtualRun>;
 }
 
 /** The simulated start times of repeated sequential runs. They differ in every date field, to reveal stored timestamps, and no run crosses midnight. */
@@ -67,7 +67,7 @@ export class VirtualRunner implements ScenarioRunner {
       trial: serializeTrial(trial),
       faults: [...faults],
     };
-    const order: RunOrder = {
+    const order: ScheduleRunRequest = {
       ...this.options.order,
       schedule: { ...stored, budget },
       hints: { ...hints, variant } satisfies SimulatedRunSettings,
@@ -81,12 +81,12 @@ export class VirtualRunner implements ScenarioRunner {
     return { ...run, outcome, spentMs: run.cpuMs, stored: { ...stored, faults: run.struck } };
   }
 
-  private readonly showInFreshProcess = (order: RunOrder): Promise<VirtualRun> => {
+  private readonly showInFreshProcess = (order: ScheduleRunRequest): Promise<VirtualRun> => {
     this.fresh ??= this.options.start();
     return this.fresh.run({ ...order, isFresh: true, keeps: "timeline", findsPlaces: true, mostCpuMs: undefined });
   };
 
-  private async runInPool(order: RunOrder): Promise<VirtualRun> {
+  private async runInPool(order: ScheduleRunRequest): Promise<VirtualRun> {
     const { pool, options } = this;
     const hasFreeCore = pool.length < (options.cores ?? availableParallelism());
     if (hasFreeCore && this.spentMs >= PARALLELIZE_AFTER_MS && pool.every(({ waiting }) => waiting > 0))

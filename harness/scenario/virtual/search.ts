@@ -1,6 +1,6 @@
 // Searches and replays a scenario in virtual time.
 
-import type { RunOrder } from "../../search/observed.ts";
+import type { ScheduleRunRequest } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { makeReplayOrder } from "../../simulation/explore/replay.ts";
 import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
@@ -38,7 +38,7 @@ export async function replayInVirtualTime<Result>(
 ): Promise<Result> {
   const process = startSimulationProcess(simulation, owner);
   let hints: SimulatedRunSettings | undefined;
-  const show = (order: RunOrder) => {
+  const show = (order: ScheduleRunRequest) => {
     hints = order.hints as SimulatedRunSettings;
     return process.run({ ...makeReplayOrder(schedule), schedule: order.schedule, hints });
   };

@@ -2,9 +2,9 @@
 import { relative } from "node:path";
 import { HarnessError } from "../../core/errors.ts";
 import { findInstalledRedis } from "../../redis/find.ts";
-import type { Explored } from "../../search/explored.ts";
-import type { Observed } from "../../search/observed.ts";
-import { NO_CRASH, RUNS_TO_END } from "../../search/properties.ts";
+import type { FaultSearchResult } from "../../search/explored.ts";
+import type { ScheduleRunResult } from "../../search/observed.ts";
+import { NO_CRASH_PROPERTY, RUNS_TO_END_PROPERTY } from "../../search/properties.ts";
 import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { TryOut } from "../real/try-out.ts";
 import type { SimulationRef } from "../scene/definition.ts";
@@ -25,18 +25,21 @@ const AT_FAULT =
   "The simulation is probably at fault, because the program works when it is started as a real process. Please report this, and test the program without virtual time meanwhile.";
 
 /** The result of a search, unless it accuses a program whose first schedule fails only in virtual time. */
-export async function askRealityBeforeAccusing(search: Promise<Explored>, question: Question): Promise<Explored> {
-  let explored: Explored;
+export async function askRealityBeforeAccusing(
+  search: Promise<FaultSearchResult>,
+  question: Question,
+): Promise<FaultSearchResult> {
+  let explored: FaultSearchResult;
   try {
     explored = await search;
   } catch (error) {
     const isRefusal = error instanceof HarnessError && error.code === "NO_EFFECT";
     if (isRefusal && (await tryForReal(question, () => ({ shows: "work" }))).works)
-      return blameSimulation(RUNS_TO_END, AT_FAULT, error.message);
+      return blameSimulation(RUNS_TO_END_PROPERTY, AT_FAULT, error.message);
     throw error;
   }
   const { violation, foundAfter, timeline } = explored.confirmed ?? {};
-  if (violation?.property !== NO_CRASH || foundAfter !== 1) return explored;
+  if (violation?.property !== NO_CRASH_PROPERTY || foundAfter !== 1) return explored;
   const { atMs: crashMs, message, place } = violation;
   const describe = (virtual: VirtualRun): TryOut => ({
     shows: "no crash",
@@ -45,9 +48,9 @@ export async function askRealityBeforeAccusing(search: Promise<Explored>, questi
   });
   const { works, gap }: Answer = crashMs > LATEST_CRASH_MS ? {} : await tryForReal(question, describe);
   const crash = place ? `${message} (${relative(question.cwd, place)})` : message;
-  if (gap !== undefined) return { timeline, ...blameSimulation(NO_CRASH, describeRefusal(gap), crash) };
+  if (gap !== undefined) return { timeline, ...blameSimulation(NO_CRASH_PROPERTY, describeRefusal(gap), crash) };
   if (works === undefined) return { ...explored, warnings: [...explored.warnings, NOT_TRIED] };
-  if (works) return { timeline, ...blameSimulation(NO_CRASH, AT_FAULT, crash) };
+  if (works) return { timeline, ...blameSimulation(NO_CRASH_PROPERTY, AT_FAULT, crash) };
   question.tell("The program also fails as a real process. (For this check, its file writes were kept in memory.)");
   return explored;
 }
@@ -58,7 +61,7 @@ const NOT_TRIED =
 const describeRefusal = (gap: string): string =>
   `The simulation may be at fault, because the program does not crash as a real process. However, the real run ended early: ${gap}`;
 
-const blameSimulation = (name: string, why: string, what: string): Explored => ({
+const blameSimulation = (name: string, why: string, what: string): FaultSearchResult => ({
   properties: [{ name, state: "not tested", message: `${why} In virtual time: ${what}` }],
   leftOut: [],
   limits: [],
@@ -67,7 +70,7 @@ const blameSimulation = (name: string, why: string, what: string): Explored => (
 });
 
 /** Both are undefined if the program could not be run. */
-type Answer = Pick<Observed, "works" | "gap">;
+type Answer = Pick<ScheduleRunResult, "works" | "gap">;
 
 /** Runs the schedule without faults under the guards of `replay --real`. */
 async function tryForReal(question: Question, describe: (virtual: VirtualRun) => TryOut): Promise<Answer> {

@@ -2,7 +2,7 @@
 import type { CommandFault, CommandFaultName, FaultVariant } from "../../contracts/command-fault.ts";
 import { groupBy } from "../../core/collections.ts";
 import type { Shard } from "../../results/shards.ts";
-import type { Observed } from "../../search/observed.ts";
+import type { ScheduleRunResult } from "../../search/observed.ts";
 import { selectForShard } from "../../search/split.ts";
 import { type FaultSchedule, faultAppliesTo, type SeenCommand } from "../../search/strategy.ts";
 
@@ -35,14 +35,14 @@ export class FollowUps {
   /** They come after the strategy's first pass. */
   private readonly later: FaultSchedule[] = [];
   private readonly found = new Map<string, Residue & { repeats: number }>();
-  private readonly plain: Observed;
+  private readonly plain: ScheduleRunResult;
   private readonly variants: readonly FaultVariant[];
   private readonly shard: Shard;
   /** How many have still to run. */
   left = 0;
 
   /** @param plain the run without faults */
-  constructor(seed: number, plain: Observed, variants: readonly FaultVariant[], shard: Shard) {
+  constructor(seed: number, plain: ScheduleRunResult, variants: readonly FaultVariant[], shard: Shard) {
     this.plain = plain;
     this.variants = variants;
     this.shard = shard;
@@ -76,7 +76,7 @@ export class FollowUps {
   }
 
   /** Takes note of any schedule of the search that has run. */
-  learn(schedule: FaultSchedule, run: Observed): void {
+  learn(schedule: FaultSchedule, run: ScheduleRunResult): void {
     if (this.drawn.has(schedule)) this.left -= 1;
     const isSound = !run.violation && !run.passedOver && run.gap === undefined;
     if (schedule.trial && schedule.faults.length === 0 && isSound) this.aimAtLoad(schedule, run.commands);

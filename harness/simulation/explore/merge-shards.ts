@@ -2,8 +2,8 @@ import { groupBy } from "../../core/collections.ts";
 import { formatShard } from "../../results/shards.ts";
 import { type SimulationResult, sortRoutes } from "../../results/simulation-schema.ts";
 import { sumSchedulesByFaults } from "../../results/simulation-suite.ts";
-import { describeTooFewSchedules, FIRST_PASS } from "../../search/first-pass.ts";
-import { NOT_REACHED } from "../../search/tally.ts";
+import { describeTooFewSchedules, FAULT_COVERAGE_PROPERTY } from "../../search/first-pass.ts";
+import { CONDITION_NEVER_TRUE_MESSAGE } from "../../search/tally.ts";
 import { sum } from "../../statistics/sums.ts";
 import { describeFindingKey } from "../../verdict/finding-key.ts";
 import type { Property } from "../../verdict/property.ts";
@@ -31,7 +31,7 @@ export function mergeSearches(parts: readonly SimulationResult[]): Merged {
     leftOut.filter((text) => !share?.leftOut.includes(text)),
   );
   const isShort = covered && covered.kindsCovered < covered.kinds;
-  if (isShort && !isFailed && !properties.some(({ name }) => name === FIRST_PASS))
+  if (isShort && !isFailed && !properties.some(({ name }) => name === FAULT_COVERAGE_PROPERTY))
     leftOut.push(describeTooFewSchedules(schedules, covered));
   const assumptions = dropRepeats(
     parts.flatMap((part) => part.assumptions ?? []),
@@ -75,14 +75,14 @@ function mergeTables(parts: readonly SimulationResult[]): Property[] {
       one.state === "not tested" ? [{ ...one, message: `Shard ${formatShard(shard!)}: ${one.message}` }] : [],
     ),
   );
-  if (!agree(parts)) untested.unshift({ name: FIRST_PASS, state: "not tested", message: OTHER_CODE });
+  if (!agree(parts)) untested.unshift({ name: FAULT_COVERAGE_PROPERTY, state: "not tested", message: OTHER_CODE });
   const testedEverywhere = all.filter(({ name }) => !untested.some((property) => property.name === name));
   const known = testedEverywhere.filter(isKnownViolation);
   if (violated.length > 0) return mergeProperties([...violated, ...known, ...untested]);
   const held = testedEverywhere.filter(({ state }) => state === "held");
   const unreached = parts
     .flatMap(({ share }) => share?.unreached ?? [])
-    .map((name): Property => ({ name, state: "not tested", message: NOT_REACHED }));
+    .map((name): Property => ({ name, state: "not tested", message: CONDITION_NEVER_TRUE_MESSAGE }));
   return mergeProperties([...untested, ...known, ...held, ...unreached]);
 }
 

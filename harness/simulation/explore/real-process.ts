@@ -1,13 +1,16 @@
 import { Channel } from "../../core/channel.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { registerObservedSecrets } from "../../core/seen-secrets.ts";
-import type { Observed } from "../../search/observed.ts";
+import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { RealRunner } from "../real/entry.ts";
 import type { RealOrder } from "../real/stage.ts";
 
 /** Runs a schedule on real processes and a real Redis. */
-export async function runOnRealStage(order: RealOrder, { supervisor, signal }: ProcessOwner): Promise<Observed> {
+export async function runOnRealStage(
+  order: RealOrder,
+  { supervisor, signal }: ProcessOwner,
+): Promise<ScheduleRunResult> {
   signal.throwIfAborted();
   const { child, port } = startNodeChild("harness/simulation/real/entry.js", {
     name: "The process of the simulation",

@@ -1,14 +1,14 @@
 import { describeFault } from "../../contracts/command-fault.ts";
-import type { Explored } from "../../search/explored.ts";
-import type { Observed, RunOrder } from "../../search/observed.ts";
+import type { FaultSearchResult } from "../../search/explored.ts";
+import type { ScheduleRunRequest, ScheduleRunResult } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
-import { Tally } from "../../search/tally.ts";
+import { SearchResultAggregator } from "../../search/tally.ts";
 import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import { startSimulationProcess } from "./virtual-process.ts";
 
-export const makeReplayOrder = (schedule: FaultSchedule): RunOrder => ({
+export const makeReplayOrder = (schedule: FaultSchedule): ScheduleRunRequest => ({
   schedule,
   isFresh: true,
   keeps: "timeline",
@@ -51,7 +51,7 @@ export async function runDebugged(
   schedule: FaultSchedule,
   owner: ProcessOwner,
   { port, breaksAtFaults, tell }: Debugging,
-  first: { run: Observed; hints?: unknown },
+  first: { run: ScheduleRunResult; hints?: unknown },
 ): Promise<VirtualRun> {
   const stopsAt = breaksAtFaults ? first.run.timeline?.faults.flatMap(({ stop }) => stop ?? []) : undefined;
   if (stopsAt?.length === 0)
@@ -73,12 +73,12 @@ export async function runDebugged(
 /** What one run says about the properties. @param untestedReason why it says nothing about the property of the counterexample, unless it fails */
 export function judgeReplay(
   schedule: FaultSchedule,
-  run: Observed,
+  run: ScheduleRunResult,
   property: string,
   untestedReason?: string,
-): Explored {
+): FaultSearchResult {
   const { violation, timeline, struck } = run;
-  const tally = new Tally();
+  const tally = new SearchResultAggregator();
   // One schedule need not reach each situation, nor bring all the evidence of a search.
   tally.add({ ...run, situations: {}, support: {} });
   const missed = schedule.faults.find(({ at }) => !struck.some((one) => JSON.stringify(one.at) === JSON.stringify(at)));

@@ -8,30 +8,30 @@ import {
   SEARCH_FAULTS,
 } from "../../contracts/command-fault.ts";
 import { deferred } from "../../core/deferred.ts";
-import type { ConfirmedViolation, Explored, SearchOptions } from "../../search/explored.ts";
+import type { ConfirmedViolation, FaultSearchResult, SearchOptions } from "../../search/explored.ts";
 import {
-  describeNeededTime,
   describeTooFewSchedules,
-  describeUntestedKinds,
-  FIRST_PASS,
+  describeUntestedCommandKinds,
+  FAULT_COVERAGE_PROPERTY,
+  suggestLongerSearchTime,
 } from "../../search/first-pass.ts";
 import { KnownFindings } from "../../search/known-findings.ts";
-import { describeShallowSearch, MAX_TIME_FOR_MINIMUM_MS } from "../../search/minimum-depth.ts";
-import type { Observed, RecordedTimeline, RunOrder } from "../../search/observed.ts";
-import { runInOrder, SCHEDULE_LOOKAHEAD } from "../../search/pool.ts";
-import { RUNS_TO_END, type Violation } from "../../search/properties.ts";
-import { memoizeBySchedule, shrink, smallerFaults } from "../../search/shrink.ts";
-import { simplerFaults } from "../../search/simpler-faults.ts";
+import { describeShallowSearch, MAX_DEFAULT_SEARCH_MS } from "../../search/minimum-depth.ts";
+import type { RecordedTimeline, ScheduleRunRequest, ScheduleRunResult } from "../../search/observed.ts";
+import { runParallelWithOrderedResults, SCHEDULE_LOOKAHEAD } from "../../search/pool.ts";
+import { RUNS_TO_END_PROPERTY, type Violation } from "../../search/properties.ts";
+import { listFaultShrinkCandidates, memoizeBySchedule, shrinkCounterexample } from "../../search/shrink.ts";
+import { listFaultSimplifications } from "../../search/simpler-faults.ts";
 import { countShardSchedules, SINGLE_SHARD } from "../../search/split.ts";
 import {
   chooseFaultDurationsMs,
   type EventBudget,
   type FaultSchedule,
+  FaultSearchStrategy,
+  listFaultVariants,
   SHORT_FAULT_MS,
-  Strategy,
-  variantsOf,
 } from "../../search/strategy.ts";
-import { Tally } from "../../search/tally.ts";
+import { SearchResultAggregator } from "../../search/tally.ts";
 import { formatCallSite } from "../../traffic/places/quote-source.ts";
 import { coversFinding, pickFindingKey } from "../../verdict/finding-key.ts";
 import type { Limit } from "../../verdict/property.ts";
@@ -50,7 +50,7 @@ export interface SimulationSearchOptions extends SearchOptions, ProcessOwner {
   searchScenarios?(
     begun: BegunSearch,
     options: SimulationSearchOptions,
-  ): Promise<{ hasUnconfirmed: boolean; conclude(): Explored }>;
+  ): Promise<{ hasUnconfirmed: boolean; conclude(): FaultSearchResult }>;
 }
 
 interface BegunSearch {
@@ -58,8 +58,8 @@ interface BegunSearch {
   first: SimulationProcess;
   start(): SimulationProcess;
   budget: EventBudget | undefined;
-  order: Omit<RunOrder, "schedule">;
-  tally: Tally;
+  order: Omit<ScheduleRunRequest, "schedule">;
+  tally: SearchResultAggregator;
 }
 
 /** Without `--time`, the first pass may take this much processor time. */
@@ -79,7 +79,7 @@ export async function searchSimulation(
   simulation: SimulationRef,
   options: SimulationSearchOptions,
   startProcess = startSimulationProcess,
-): Promise<Explored> {
+): Promise<FaultSearchResult> {
   const started: SimulationProcess[] = [];
   const start = () => started[started.push(startProcess(simulation, options)) - 1]!;
   try {
@@ -102,7 +102,7 @@ interface Found {
 class Search {
   /** True: packages that the processes shared have changed a run. The search must begin again without sharing. */
   needsFreshPackages = false;
-  private readonly tally = new Tally();
+  private readonly tally = new SearchResultAggregator();
   private readonly leftOut: string[] = [];
   private readonly warnings: string[] = [];
   private readonly limits: Limit[] = [];
@@ -115,7 +115,7 @@ class Search {
   private readonly isFresh: boolean;
   private readonly first: SimulationProcess;
   private readonly known: KnownFindings<VirtualRun>;
-  private strategy: Strategy | undefined;
+  private strategy: FaultSearchStrategy | undefined;
   private followUps: FollowUps | undefined;
   /** What the shrinker may put in the place of a fault. */
   private simpler: (faults: readonly CommandFault[]) => Iterable<CommandFault[]> = () => [];
@@ -131,7 +131,7 @@ class Search {
     this.known = new KnownFindings(options.known ?? [], (schedule) => this.runIn(this.first, schedule));
   }
 
-  async run(): Promise<Explored> {
+  async run(): Promise<FaultSearchResult> {
     const { tally } = this;
     const faultFree = { seed: this.options.seed, faults: [] };
     let plain = await this.runIn(this.first, faultFree, { keeps: "commands" });
@@ -152,7 +152,7 @@ class Search {
     if (!this.hasFound && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(faultFree, plain);
     tally.noteKnown(this.known.passedOver);
     const hasCrashed = hasGoneOn && this.findings.some(({ violation }) => violation.property === "no crash");
-    const explored: Explored = {
+    const explored: FaultSearchResult = {
       properties: tally
         .properties(confirmed?.violation, this.options.goesOn ? further.map(({ violation }) => violation) : undefined)
         .filter(({ state }) => !(!isSearched && confirmed && state === "held")),
@@ -182,7 +182,7 @@ class Search {
     return isTimeGiven ? Math.max(LEAST_FOR_A_SCHEDULE_MS, timeMs) : this.budget && LONGEST_SCHEDULE_MS;
   }
 
-  private runIn(process: SimulationProcess, schedule: FaultSchedule, order?: Omit<RunOrder, "schedule">) {
+  private runIn(process: SimulationProcess, schedule: FaultSchedule, order?: Omit<ScheduleRunRequest, "schedule">) {
     const { isFresh, budget, mostCpuMs } = this;
     const { keys } = this.known;
     const whole = { ...(budget && { budget }), ...(keys.length > 0 && { passesOver: [...keys] }), ...schedule };
@@ -198,22 +198,28 @@ class Search {
     if (ofAll === 1 || names.length === 0) this.leftOut.push("faults at commands");
     if (ofAll === 1 || plain.gap !== undefined) return undefined;
     if (names.length > 0 && plain.commands.length === 0 && !plain.schedules)
-      return void tally.markUntested(FIRST_PASS, NO_COMMANDS);
-    const variants = variantsOf(names, chooseFaultDurationsMs(plain.times!));
-    this.simpler = (faults) => simplerFaults(faults, names, Math.ceil(plain.times!.windowMs));
+      return void tally.markUntested(FAULT_COVERAGE_PROPERTY, NO_COMMANDS);
+    const variants = listFaultVariants(names, chooseFaultDurationsMs(plain.times!));
+    this.simpler = (faults) => listFaultSimplifications(faults, names, Math.ceil(plain.times!.windowMs));
     const atCommands = variants.filter(({ name }) => !plain.schedules || name !== "worker-clock");
-    const strategy = new Strategy(seed, plain.commands, atCommands, plain.options?.start === undefined, shard);
+    const strategy = new FaultSearchStrategy(
+      seed,
+      plain.commands,
+      atCommands,
+      plain.options?.start === undefined,
+      shard,
+    );
     const followUps = new FollowUps(seed, plain, variants, shard);
     const needsCommands = !plain.schedules?.some(({ faults }) => faults.some(({ name }) => names.includes(name)));
     if (names.length > 0 && strategy.covered.variants === 0 && needsCommands)
-      return void tally.markUntested(FIRST_PASS, noPlaceFor(names));
+      return void tally.markUntested(FAULT_COVERAGE_PROPERTY, noPlaceFor(names));
     this.strategy = names.length > 0 ? strategy : undefined;
     this.followUps = followUps;
     const isFirstPassOver = () => strategy.isFirstPassOver && followUps.left === 0;
     const minimum = schedules === undefined ? Math.ceil((options.minSchedules ?? 0) / shard.count) : 0;
     const findDefaultTimeMs = () => {
       if (!isFirstPassOver()) return LONGEST_FIRST_PASS_MS;
-      return tally.schedules < minimum ? MAX_TIME_FOR_MINIMUM_MS : timeMs;
+      return tally.schedules < minimum ? MAX_DEFAULT_SEARCH_MS : timeMs;
     };
     const isTimeOver = (cpuMs: number) =>
       isTimeGiven ? cpuMs >= timeMs : schedules === undefined && cpuMs >= findDefaultTimeMs();
@@ -221,7 +227,7 @@ class Search {
     const budget = schedules === undefined ? { timeMs } : { schedules };
     let [drawn, cpuMs] = [1, 0];
     let isEnded = false;
-    await runInOrder<FaultSchedule, VirtualRun>(runners, {
+    await runParallelWithOrderedResults<FaultSchedule, VirtualRun>(runners, {
       next: () =>
         drawn++ < (schedules ?? Number.POSITIVE_INFINITY)
           ? (followUps.next(strategy.isFirstPassDrawn) ?? strategy.next())
@@ -248,22 +254,24 @@ class Search {
     const ofFollowUps = `${followUps.left} schedules with a restart, a burst or a repeated fault`;
     const left = strategy.leftOfFirstPass + followUps.left;
     if (tally.schedules !== schedules) {
-      const missed = strategy.isFirstPassOver ? `${ofFollowUps} did not run` : describeUntestedKinds(strategy.covered);
-      const needed = describeNeededTime(left, { schedules: tally.schedules, cpuMs });
-      return void tally.markUntested(FIRST_PASS, `The search ran out of time, and ${missed}. ${needed}`);
+      const missed = strategy.isFirstPassOver
+        ? `${ofFollowUps} did not run`
+        : describeUntestedCommandKinds(strategy.covered);
+      const needed = suggestLongerSearchTime(left, { schedules: tally.schedules, cpuMs });
+      return void tally.markUntested(FAULT_COVERAGE_PROPERTY, `The search ran out of time, and ${missed}. ${needed}`);
     }
     if (followUps.left > 0) this.leftOut.push(ofFollowUps);
     if (!strategy.isFirstPassOver) this.leftOut.push(describeTooFewSchedules(schedules, strategy.covered));
     // One shard may have no fault in its share.
     if (names.length > 0 && !options.shard && tally.schedulesByFaults.length === 1)
       tally.markUntested(
-        FIRST_PASS,
+        FAULT_COVERAGE_PROPERTY,
         `No fault was injected. Trying each fault once needs --schedules ${schedules + left}.`,
       );
   }
 
   /** Hands a simulation that plays scenarios over to their search. Whether its runs repeat is still asked here. */
-  private async handOver(faultFree: FaultSchedule, plain: VirtualRun): Promise<Explored> {
+  private async handOver(faultFree: FaultSchedule, plain: VirtualRun): Promise<FaultSearchResult> {
     const { first, start, budget, isFresh, mostCpuMs, tally, options } = this;
     const { faults = plain.options?.faults, schedules = plain.options?.schedules } = options;
     const { hasUnconfirmed, conclude } = await options.searchScenarios!(
@@ -310,7 +318,7 @@ class Search {
     const confirmed = await this.confirm(found);
     if (confirmed) this.findings.push(confirmed);
     // Each run of a busy loop is slow, and so is a run that never ends.
-    if (!confirmed || !this.options.goesOn || [NO_BUSY_LOOP, RUNS_TO_END].includes(found.violation.property)) {
+    if (!confirmed || !this.options.goesOn || [NO_BUSY_LOOP, RUNS_TO_END_PROPERTY].includes(found.violation.property)) {
       if (confirmed && this.options.goesOn) this.leftOut.push(`the schedules after number ${this.tally.schedules}`);
       return true;
     }
@@ -403,13 +411,13 @@ class Search {
         (!hasLoopEnded || found.hasLoopEnded);
       return isSame ? { schedule: { ...schedule, faults: struck }, violation } : undefined;
     });
-    return shrink(found, smallerThan, findAgain);
+    return shrinkCounterexample(found, smallerThan, findAgain);
   }
 
   private *smallerSchedules(schedule: FaultSchedule): Generator<FaultSchedule> {
     const { startMs, ...atUsualStart } = schedule;
     if (startMs !== undefined) yield atUsualStart;
-    for (const faults of [...smallerFaults(schedule.faults), ...this.simpler(schedule.faults)])
+    for (const faults of [...listFaultShrinkCandidates(schedule.faults), ...this.simpler(schedule.faults)])
       yield { ...schedule, faults };
   }
 
@@ -453,7 +461,7 @@ class Search {
   }
 
   /** Runs a schedule in two processes with fresh packages. They must agree, and must send what the search has seen. */
-  private async checkDeterminism(schedule: FaultSchedule, searched: Observed): Promise<void> {
+  private async checkDeterminism(schedule: FaultSchedule, searched: ScheduleRunResult): Promise<void> {
     const [one, other] = await Promise.all([
       this.recorded(schedule, this.start()),
       this.recorded(schedule, this.first),
@@ -464,7 +472,11 @@ class Search {
     this.tally.markUntested(DETERMINISTIC, difference ?? KEEPS_STATE);
   }
 
-  private async recorded(schedule: FaultSchedule, process: SimulationProcess, more?: Pick<RunOrder, "findsPlaces">) {
+  private async recorded(
+    schedule: FaultSchedule,
+    process: SimulationProcess,
+    more?: Pick<ScheduleRunRequest, "findsPlaces">,
+  ) {
     const run = await this.runIn(process, schedule, {
       isFresh: true,
       keeps: "timeline",
@@ -483,7 +495,7 @@ const KEEPS_STATE =
   "The code keeps state from one schedule to the next, for example in a Node core module or a built-in object.";
 
 /** The faults of a trial are aimed at the commands of its run without faults. */
-const findOrder = ({ trial, faults }: FaultSchedule): Pick<RunOrder, "keeps"> | undefined =>
+const findOrder = ({ trial, faults }: FaultSchedule): Pick<ScheduleRunRequest, "keeps"> | undefined =>
   trial && faults.length === 0 ? { keeps: "commands" } : undefined;
 
 /** Of equally grave violations, that with fewer faults is the likelier to happen. */

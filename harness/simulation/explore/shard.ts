@@ -1,13 +1,13 @@
 import { createHash } from "node:crypto";
 import { formatShard, type Shard } from "../../results/shards.ts";
 import type { ShardProgress } from "../../results/simulation-schema.ts";
-import type { Explored } from "../../search/explored.ts";
+import type { FaultSearchResult } from "../../search/explored.ts";
 import { describeTooFewSchedules } from "../../search/first-pass.ts";
-import { NOT_REACHED } from "../../search/tally.ts";
+import { CONDITION_NEVER_TRUE_MESSAGE } from "../../search/tally.ts";
 import type { Property } from "../../verdict/property.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 
-type Claims = Pick<Explored, "properties" | "leftOut" | "schedules" | "covered">;
+type Claims = Pick<FaultSearchResult, "properties" | "leftOut" | "schedules" | "covered">;
 
 /**
  * What a shard may claim of its search. It leaves to the merge whether a situation is reached, and whether a command has had each fault.
@@ -19,7 +19,7 @@ export function asShard(
   plain: VirtualRun,
   left: Pick<ShardProgress, "kindsLeft" | "commandsLeft"> = { kindsLeft: [], commandsLeft: [] },
 ): Claims & { share: ShardProgress } {
-  const isUnreached = (one: Property) => one.state === "not tested" && one.message === NOT_REACHED;
+  const isUnreached = (one: Property) => one.state === "not tested" && one.message === CONDITION_NEVER_TRUE_MESSAGE;
   const unreached = properties.filter(isUnreached).map(({ name }) => name);
   const forOthers = [
     `all but shard ${formatShard(shard)} of the search (combine the shards with harness merge)`,

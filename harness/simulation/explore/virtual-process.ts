@@ -1,7 +1,7 @@
 import { deserialize } from "node:v8";
 import { HarnessError, invalidOptionsError } from "../../core/errors.ts";
 import { registerObservedSecrets } from "../../core/seen-secrets.ts";
-import type { RunOrder } from "../../search/observed.ts";
+import type { ScheduleRunRequest } from "../../search/observed.ts";
 import { withPostgres } from "../postgres/provide.ts";
 import { oneAtATime } from "../process/one-at-a-time.ts";
 import {
@@ -16,7 +16,7 @@ import type { VirtualRun, virtualRunner } from "../virtual/runner.ts";
 
 /** A process that runs one simulation in virtual time, as often as it is asked to. */
 export interface SimulationProcess {
-  run(order: RunOrder): Promise<VirtualRun>;
+  run(order: ScheduleRunRequest): Promise<VirtualRun>;
   /** Resolves when a debugger has attached. @throws UsageError if the port is not free */
   awaitDebugger(port: number, onWaiting: (url: string) => void): Promise<void>;
   end(): void;
@@ -42,7 +42,7 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
     if (!isEnded) child = start();
   };
   const inTurn = oneAtATime({
-    async examine(order: RunOrder): Promise<VirtualRun> {
+    async examine(order: ScheduleRunRequest): Promise<VirtualRun> {
       if (isEnded) throw new Error("The simulation process was terminated");
       child.allowSilence(EXAMINED_MS);
       try {
@@ -57,7 +57,7 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
       }
     },
   });
-  const run = async (order: RunOrder): Promise<VirtualRun> => {
+  const run = async (order: ScheduleRunRequest): Promise<VirtualRun> => {
     // The replay of a busy loop need not stall first.
     isExamining ||= order.isSuspect === true;
     if (isExamining) return await inTurn.examine(order);

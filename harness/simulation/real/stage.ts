@@ -16,7 +16,7 @@ import type { RedisInstallation } from "../../redis/find-system.ts";
 import { listKeyCopies, restoreChangedKeys } from "../../redis/key-copies.ts";
 import { arrangeReplication } from "../../redis/node-handle.ts";
 import { startNodes } from "../../redis/topologies/topology.ts";
-import type { Observed } from "../../search/observed.ts";
+import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import { loadDefinition, type SimulationRef } from "../scene/definition.ts";
@@ -47,7 +47,7 @@ export interface RealOrder {
   /** The same schedule in virtual time, with its timeline. */
   virtual: VirtualRun;
   redis: RedisInstallation;
-  /** As in `RunOrder`. */
+  /** As in `ScheduleRunRequest`. */
   hints?: unknown;
   /** The run ends as soon as it has shown this or the opposite, and Node's own loader starts the programs. */
   tryOut?: TryOut | undefined;
@@ -61,7 +61,7 @@ const CHECK_EVERY_MS = 2;
 export async function runReal(
   { simulation, schedule, virtual, redis, tryOut, hints }: RealOrder,
   supervisor: Supervisor,
-): Promise<Observed> {
+): Promise<ScheduleRunResult> {
   const gateway = net.createServer({ noDelay: true, allowHalfOpen: true }).listen(0, LOOPBACK);
   await once(gateway, "listening");
   const gatewayPort = (gateway.address() as net.AddressInfo).port;

@@ -5,7 +5,7 @@ import { COMMAND_FAULTS } from "../../contracts/command-fault.ts";
 import { defineSimulation, type Sim, type SimulationDefinition } from "../../contracts/simulation.ts";
 import { HarnessError, messageOf, UsageError } from "../../core/errors.ts";
 import { postgresSetupSchema } from "../../postgres/setup.ts";
-import { assertionAt, findUserLocation, watchedAssert } from "../../search/properties.ts";
+import { findUserLocation, instrumentAssert, readAssertionSource } from "../../search/properties.ts";
 import { type AppInVirtualTime, loadAppDriver } from "./app-driver.ts";
 import { Loader, type LoaderHost } from "./loader.ts";
 import { redisLayoutSchema } from "./redis-layout.ts";
@@ -43,10 +43,10 @@ export const LIBRARY = { defineScenario, defineSimulation };
 
 let watched: Scene | undefined;
 const wantsPlace = () => !watched!.isChecking;
-const called = (place: string) => watched!.checked.add(assertionAt(place));
+const called = (place: string) => watched!.checked.add(readAssertionSource(place));
 const ASSERT = {
-  assert: watchedAssert(assert, wantsPlace, called),
-  "assert/strict": watchedAssert(assert.strict, wantsPlace, called),
+  assert: instrumentAssert(assert, wantsPlace, called),
+  "assert/strict": instrumentAssert(assert.strict, wantsPlace, called),
 };
 
 /** The modules of the simulation's own code. Its `node:assert` and its vitest make a property of each assertion. */

@@ -7,15 +7,15 @@ import { redactAndTruncate, redactObservedSecretsIn, redactSecretsIn } from "../
 import { clearObservedSecrets, listObservedSecrets } from "../../core/seen-secrets.ts";
 import { looksLikeError } from "../../core/words.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
-import type { Observed, Remarks, RunOrder } from "../../search/observed.ts";
+import type { ScheduleRunRequest, ScheduleRunResult, VerdictCaveats } from "../../search/observed.ts";
 import {
-  assertionAt,
+  errorToViolation,
   findUserLocation,
   isAssertion,
-  NO_CRASH,
-  RUNS_TO_END,
+  NO_CRASH_PROPERTY,
+  RUNS_TO_END_PROPERTY,
+  readAssertionSource,
   type Violation,
-  violationOf,
 } from "../../search/properties.ts";
 import { findUserCodeLocation, listFrames } from "../../traffic/places/places.ts";
 import { type RecordedTimelineEntry, Timeline, withLuaScriptTitles } from "../../traffic/timeline.ts";
@@ -49,7 +49,7 @@ export interface Crash {
 /** One run of a simulation: its processes, faults and properties. `sim.ts` gives the user a handle on it. */
 export class Scene {
   readonly stage: SimulationStage;
-  readonly order: RunOrder;
+  readonly order: ScheduleRunRequest;
   readonly seed: number;
   readonly switchboard: Switchboard;
   readonly faults: AimedFaults;
@@ -60,7 +60,7 @@ export class Scene {
   readonly exits: ProcessExit[] = [];
   readonly invariants: Invariant[] = [];
   readonly situations: { name: string; isReached: () => unknown; wasReached: boolean }[] = [];
-  readonly checked = new Set([RUNS_TO_END]);
+  readonly checked = new Set([RUNS_TO_END_PROPERTY]);
   /** The evidence of this run, by the name of its property. */
   readonly support = new Map<string, PropertyEvidence>();
   readonly timeoutsMs = new Set<number>();
@@ -79,22 +79,22 @@ export class Scene {
   error: unknown;
   readonly timeline: Timeline | undefined;
   scenarios: unknown;
-  loads: Observed["loads"];
-  schedules: Observed["schedules"];
-  residue: Observed["residue"];
+  loads: ScheduleRunResult["loads"];
+  schedules: ScheduleRunResult["schedules"];
+  residue: ScheduleRunResult["residue"];
   outcome: unknown;
   /** The first crash after a fault. */
   firstCrash: Crash | undefined;
-  readonly remarks: Remarks = { warnings: {}, limits: [], assumptions: [], masked: [] };
+  readonly remarks: VerdictCaveats = { warnings: {}, limits: [], assumptions: [], masked: [] };
   /** True: the test has left the processes a backlog, so work without a pause is no busy loop. */
   mayBeBusy = false;
   private readonly crashes = new Set<string>();
   private violation: Violation | undefined;
-  private readonly passedOver: NonNullable<Observed["passedOver"]> = [];
+  private readonly passedOver: NonNullable<ScheduleRunResult["passedOver"]> = [];
   private isCutShort = false;
   private gap: string | undefined;
 
-  constructor(stage: SimulationStage, order: RunOrder) {
+  constructor(stage: SimulationStage, order: ScheduleRunRequest) {
     const steering = order.follows && new Steering(order.follows, stage);
     clearObservedSecrets();
     this.steering = steering;
@@ -152,7 +152,7 @@ export class Scene {
 
   readonly actorEvents: ActorEvents = {
     started: ({ name, starts }) => {
-      this.checked.add(NO_CRASH);
+      this.checked.add(NO_CRASH_PROPERTY);
       if (this.order.schedule.budget && !this.steering) this.checked.add(NO_BUSY_LOOP);
       if (starts > 1) this.note(name, "life", "starts again");
     },
@@ -195,7 +195,7 @@ export class Scene {
       const last = lines.findLast(({ text }) => looksLikeError(text)) ?? lines.at(-1);
       const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${redactAndTruncate(stripVTControlCharacters(last.text), 300)}` : ""}`;
       this.violate(
-        { property: NO_CRASH, message, place: findUserCodeLocation(readStack(error)), atMs: exit.atMs },
+        { property: NO_CRASH_PROPERTY, message, place: findUserCodeLocation(readStack(error)), atMs: exit.atMs },
         name,
       );
     }
@@ -206,9 +206,9 @@ export class Scene {
     if (error instanceof UsageError) this.fail(error);
     else if (error instanceof HarnessError) this.giveUp(error.message);
     if (this.isOver) return;
-    const violation = violationOf(error, RUNS_TO_END, this.stage.nowMs());
+    const violation = errorToViolation(error, RUNS_TO_END_PROPERTY, this.stage.nowMs());
     const place = isAssertion(error) && findUserLocation(readStack(error));
-    if (place) this.violate({ ...violation, property: assertionAt(place) });
+    if (place) this.violate({ ...violation, property: readAssertionSource(place) });
     else this.violate(violation, TEST, error);
   }
 
@@ -272,7 +272,7 @@ export class Scene {
       }
     } catch (error) {
       if (error instanceof HarnessError) this.threw(error);
-      else this.violate(violationOf(error, property, this.stage.nowMs()));
+      else this.violate(errorToViolation(error, property, this.stage.nowMs()));
     }
     this.isChecking = false;
   }
@@ -285,14 +285,14 @@ export class Scene {
       violation = { property, message: "The check returned false.", atMs: this.stage.nowMs() };
     } catch (error) {
       if (error instanceof HarnessError) throw error;
-      violation = violationOf(error, property, this.stage.nowMs());
+      violation = errorToViolation(error, property, this.stage.nowMs());
     }
     invariant.isBroken = true;
     this.violateUnlessKnown(violation);
   }
 
   /** @throws the error that kept the run from having a result */
-  observed(): Observed {
+  observed(): ScheduleRunResult {
     if (this.error !== undefined && !this.order.ignoresError) throw this.error;
     const { traffic, timeline, windowMs } = this;
     const { keeps } = this.order;

@@ -9,7 +9,7 @@ import { messageOf, UsageError } from "../../core/errors.ts";
 import { registerArgumentSecrets } from "../../core/secrets.ts";
 import { POSTGRES_ENVIRONMENT } from "../../postgres/address.ts";
 import { DEFAULT_REDIS_VARIABLES, REDIS_ADDRESS } from "../../redis/default-address.ts";
-import { RUNS_TO_END } from "../../search/properties.ts";
+import { RUNS_TO_END_PROPERTY } from "../../search/properties.ts";
 import { toRequestListener } from "../../search/stub-listener.ts";
 import { Actor, type ActorOptions } from "./actor.ts";
 import { resolveFile } from "./resolve.ts";
@@ -48,7 +48,7 @@ export async function perform(scene: Scene, file: string, definition: Simulation
     cancelDeadline = stage.after(ms + PATIENCE_MS, () => {
       const message =
         "The simulation has waited for 10 minutes for something that does not happen. To let time pass, use sim.sleep.";
-      scene.violate({ property: RUNS_TO_END, message, atMs: stage.nowMs() });
+      scene.violate({ property: RUNS_TO_END_PROPERTY, message, atMs: stage.nowMs() });
     });
   };
   const sleep = (ms: number) => {

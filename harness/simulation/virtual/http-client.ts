@@ -15,7 +15,7 @@ const FETCH_TIMEOUT_MS = 300_000;
 let keepsAlive = true;
 let wasUsed = false;
 
-/** Begins a run. @param closes true: see `RunOrder.closesHttp` */
+/** Begins a run. @param closes true: see `ScheduleRunRequest.closesHttp` */
 export function resetHttpClients(closes = false): void {
   keepsAlive = !closes;
   wasUsed = false;

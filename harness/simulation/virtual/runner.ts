@@ -2,7 +2,7 @@ import { UnavailableError, UsageError } from "../../core/errors.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { backendCpu } from "../../postgres/backend.ts";
 import { NEEDS_POSTGRES, type PostgresSetup } from "../../postgres/setup.ts";
-import type { Observed, RunOrder } from "../../search/observed.ts";
+import type { ScheduleRunRequest, ScheduleRunResult } from "../../search/observed.ts";
 import { withCpuMs } from "../../search/pool.ts";
 import { CallSiteTracker } from "../../traffic/places/calls.ts";
 import { debuggee, stopAt } from "../node/debugger.ts";
@@ -16,7 +16,7 @@ import type { EventSize } from "./endless-event.ts";
 import { hasKeptHttpAlive } from "./http-client.ts";
 import { type Setup, SetupNeeded, VirtualStage } from "./stage.ts";
 
-export interface VirtualRun extends Observed {
+export interface VirtualRun extends ScheduleRunResult {
   cpuMs: number;
   /** The part of it that PostgreSQL used. */
   serverCpuMs?: number;
@@ -44,15 +44,15 @@ let cluster: Cluster | undefined;
 export const virtualRunner = {
   ...debuggee,
 
-  run: (simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> =>
+  run: (simulation: SimulationRef, order: ScheduleRunRequest): Promise<VirtualRun> =>
     withCpuMs(() => runWith({ cluster }, simulation, order)).then(addServerCpu),
 
   /** The same, for a schedule with an event that may never end. Then the process ends, and its last words are the run. */
-  async examine(simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> {
+  async examine(simulation: SimulationRef, order: ScheduleRunRequest): Promise<VirtualRun> {
     const { EventWatchdog, prepareEventWatchdog } = await import("./endless-event.ts");
     await prepareEventWatchdog();
     let watch: InstanceType<typeof EventWatchdog> | undefined;
-    const runWatched = (wanted: RunOrder, reference: EventSize) =>
+    const runWatched = (wanted: ScheduleRunRequest, reference: EventSize) =>
       runWith({ cluster }, simulation, wanted, (stage, describeRun) => {
         watch = new EventWatchdog(stage, reference, () => ({ cpuMs: 0, ...describeRun() }));
       }).finally(() => watch?.stop());
@@ -67,7 +67,7 @@ export const virtualRunner = {
   /** Runs the option `postgres` on a new server if it is a function, as a schedule without faults. Gives the option for the parent to run. */
   async setUpPostgres(simulation: SimulationRef, folder: string): Promise<{ setup: PostgresSetup; startMs: number }> {
     const fresh = await Cluster.open(folder);
-    const order: RunOrder = { schedule: { seed: SETUP_SEED, faults: [] }, keeps: "commands" };
+    const order: ScheduleRunRequest = { schedule: { seed: SETUP_SEED, faults: [] }, keeps: "commands" };
     const { violation, gap, options } = await runWith({ cluster: fresh, isSetup: true }, simulation, order).finally(
       () => fresh.close(),
     );
@@ -98,14 +98,24 @@ const needsPostgres = () => new UnavailableError("This run needs PostgreSQL", { 
 /** Stands for the run without faults where that run itself is examined. */
 const WITHOUT_REFERENCE: EventSize = { steps: 500_000, cpuMs: 1_500 };
 
-function runWith(setup: Setup, simulation: SimulationRef, order: RunOrder, watch?: BeforeRunHook): Promise<Run> {
+function runWith(
+  setup: Setup,
+  simulation: SimulationRef,
+  order: ScheduleRunRequest,
+  watch?: BeforeRunHook,
+): Promise<Run> {
   return attempt(setup, simulation, order, watch).catch((error: unknown) => {
     if (!(error instanceof SetupNeeded)) throw error;
     return runWith({ ...setup, ...error.setup }, simulation, order, watch);
   });
 }
 
-async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder, watch?: BeforeRunHook): Promise<Run> {
+async function attempt(
+  setup: Setup,
+  simulation: SimulationRef,
+  order: ScheduleRunRequest,
+  watch?: BeforeRunHook,
+): Promise<Run> {
   const { injects = false } = setup;
   const injection = injects ? await import("./injector.ts") : undefined;
   const hasReplicas = setup.redis?.servers.some(({ primary }) => primary !== undefined);

@@ -4,7 +4,7 @@ import { Random } from "../../core/random-stream.ts";
 import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
 import { sourceAddress } from "../../faults/proxy/sources.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
-import type { RunOrder } from "../../search/observed.ts";
+import type { ScheduleRunRequest } from "../../search/observed.ts";
 import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 import { type Listener, type Side, VirtualNetwork } from "../net/network.ts";
 import type { Cluster } from "../postgres/cluster.ts";
@@ -114,7 +114,7 @@ export class VirtualStage implements SimulationStage {
   private leftOutAddon: string | undefined;
   readonly inherited = process.env;
 
-  constructor(order: RunOrder, file: string, { redis = ONE_SERVER, start, injects = false, cluster }: Setup) {
+  constructor(order: ScheduleRunRequest, file: string, { redis = ONE_SERVER, start, injects = false, cluster }: Setup) {
     const { time } = this;
     const { seed, startMs } = order.schedule;
     time.epochMs = startMs ?? start?.getTime() ?? time.epochMs;

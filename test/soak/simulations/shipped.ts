@@ -5,7 +5,7 @@ import { parseArgs } from "node:util";
 import { COMMAND_FAULTS } from "../../../harness/contracts/command-fault.ts";
 import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
 import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
-import { chooseFaultDurationsMs, Strategy, variantsOf } from "../../../harness/search/strategy.ts";
+import { chooseFaultDurationsMs, FaultSearchStrategy, listFaultVariants } from "../../../harness/search/strategy.ts";
 import { withPostgres } from "../../../harness/simulation/postgres/provide.ts";
 import { FOR_SHORT_RUNS } from "../../../harness/simulation/process/simulation-process.ts";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
@@ -79,7 +79,11 @@ async function hashOfSchedules(name: string, schedules: number): Promise<string>
       schedule: { seed: 1, faults: [] },
       keeps: "commands",
     });
-    const strategy = new Strategy(1, commands, variantsOf(COMMAND_FAULTS, chooseFaultDurationsMs(times)));
+    const strategy = new FaultSearchStrategy(
+      1,
+      commands,
+      listFaultVariants(COMMAND_FAULTS, chooseFaultDurationsMs(times)),
+    );
     const hashes: string[] = [];
     for (let number = 0; number < schedules; number++) {
       const schedule = strategy.next();

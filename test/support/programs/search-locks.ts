@@ -7,15 +7,22 @@ import { oneAtATime } from "../../../harness/simulation/process/one-at-a-time.ts
 const trueExit = process.exit.bind(process);
 await prepareThread();
 const { ScheduleRunner } = await import("../../../harness/lock/explore/runner.ts");
-const { withRenewal } = await import("../../../harness/lock/explore/observe.ts");
-const { search } = await import("../../../harness/lock/explore/search.ts");
+const { withRenewalMode } = await import("../../../harness/lock/explore/observe.ts");
+const { searchForLockDefects: search } = await import("../../../harness/lock/explore/search.ts");
 
 for (const subject of JSON.parse(process.argv[2]!)) {
   const runner = oneAtATime(new ScheduleRunner());
   await runner.load(subject);
   const { renewal, holder, ownTimes, warnings, doubt } = await runner.observe();
   const searched = await search({
-    ...{ lock: withRenewal(subject.lock, renewal), holder, ownTimes, seed: 1, budget: { schedules: 1 }, isBrief: true },
+    ...{
+      lock: withRenewalMode(subject.lock, renewal),
+      holder,
+      ownTimes,
+      seed: 1,
+      budget: { schedules: 1 },
+      isBrief: true,
+    },
     runners: [(schedule) => runner.run(schedule)],
     confirm: async (schedule) => (await runner.run(schedule)).outcome,
   });

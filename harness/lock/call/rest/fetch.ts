@@ -11,7 +11,7 @@ import { type RestCall, readRestCall, writeRestResponse } from "./protocol.ts";
  * run's Redis.
  * @param findProcess returns an object that identifies the current process, or undefined outside the lock's code
  */
-export function answerRestCalls(findProcess: () => object | undefined): () => void {
+export function emulateRedisRestApi(findProcess: () => object | undefined): () => void {
   const original = globalThis.fetch;
   const idleByProcess = new WeakMap<object, Map<string, Redis[]>>();
   globalThis.fetch = async (input, init) => {

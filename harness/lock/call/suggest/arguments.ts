@@ -1,8 +1,8 @@
 // Guesses the arguments of the user's lock functions, in order to suggest a `--call` expression. The guesses only set the order of
 // attempts: an expression is suggested once it has worked.
-import { type Parameter, parameterNamed, readVariableUses } from "./parameters.ts";
+import { type FunctionParameter, parameterNamed, readVariableUses } from "./parameters.ts";
 
-export interface ArgumentContext {
+export interface ArgumentGuessContext {
   /** The lock file's source text, including its type annotations. */
   source: string;
   /** The `--call` placeholders that may be passed to the function. `name` and `work` are each passed at most once. */
@@ -46,7 +46,7 @@ const MEANINGS = [
 
 type Meaning = (typeof MEANINGS)[number][0];
 
-export function guessParameterRole({ name, isCalled, members }: Parameter): Meaning | undefined {
+export function guessParameterRole({ name, isCalled, members }: FunctionParameter): Meaning | undefined {
   const words = name
     .replace(/(?<=[a-z])(?=[A-Z])/g, "_")
     .replace(/^_+/, "")
@@ -78,17 +78,17 @@ function combine(lists: readonly string[][]): string[][] {
 }
 
 /** Replaces each options object in a parameter list with its members. */
-export const flattenParameters = (parameters: readonly Parameter[]): Parameter[] =>
+export const flattenParameters = (parameters: readonly FunctionParameter[]): FunctionParameter[] =>
   parameters.flatMap((parameter) =>
     guessParameterRole(parameter) === "options" ? flattenParameters(parameter.members) : [parameter],
   );
 
 /** Guesses argument lists for a lock function, such as `redis, name, ttlMs, work`, the likeliest first. */
-export function guessArguments(given: readonly Parameter[], situation: ArgumentContext): string[] {
+export function guessArguments(given: readonly FunctionParameter[], situation: ArgumentGuessContext): string[] {
   const { source, offers, tokens, dependencies, grantFields = [] } = situation;
   const parameters = given.map((parameter) => withDeclaredMembers(parameter, source));
   const all = flattenParameters(parameters);
-  const isOptional = ({ name, hasDefault }: Parameter) =>
+  const isOptional = ({ name, hasDefault }: FunctionParameter) =>
     hasDefault || new RegExp(String.raw`\b${name}\?:`).test(source);
   const find = (meaning: Meaning | undefined) =>
     all.find((one) => guessParameterRole(one) === meaning && !grantFields.includes(one.name));
@@ -101,7 +101,7 @@ export function guessArguments(given: readonly Parameter[], situation: ArgumentC
   // `lease`.
   const handles = situation.grantFields ? tokens : [];
 
-  function guess(parameter: Parameter): string[] {
+  function guess(parameter: FunctionParameter): string[] {
     if (parameter === work) return ["work"];
     if (grantFields.includes(parameter.name)) return [`lock.${parameter.name}`, "name"];
     const meaning = guessParameterRole(parameter);
@@ -164,7 +164,7 @@ export function guessArguments(given: readonly Parameter[], situation: ArgumentC
     }
   }
 
-  function guessObject(parameter: Parameter): string[] {
+  function guessObject(parameter: FunctionParameter): string[] {
     // If the options object is optional, so is each of its members.
     const members = parameter.members.map((member) =>
       Object.assign(member, { hasDefault: member.hasDefault || parameter.hasDefault }),
@@ -185,7 +185,7 @@ export function guessArguments(given: readonly Parameter[], situation: ArgumentC
 }
 
 /** Adds the members from an options parameter's declared type, because a function may forward its options without reading them. */
-function withDeclaredMembers(parameter: Parameter, source: string): Parameter {
+function withDeclaredMembers(parameter: FunctionParameter, source: string): FunctionParameter {
   if (guessParameterRole(parameter) !== "options" || parameter.name === "") return parameter;
   const type = findTypeName(parameter.name, source);
   const body = new RegExp(String.raw`(?:interface|type) ${type}\b[^{;]*\{([^}]*)`).exec(source)?.[1] ?? "";
@@ -212,7 +212,7 @@ function guessTime(name: string, mayBeTtl: boolean, isOptional: boolean): string
  * @param isOwnClass true if its type is a class in the project. A raw client would only seem to fit, since its `set` takes other
  * options
  */
-function guessClient(parameter: Parameter, source: string, isOwnClass: boolean): string[] {
+function guessClient(parameter: FunctionParameter, source: string, isOwnClass: boolean): string[] {
   const { name, isCalled } = parameter;
   const services = [
     writeService(parameter, () => "redis"),
@@ -228,7 +228,7 @@ function guessClient(parameter: Parameter, source: string, isOwnClass: boolean):
  * Generates the source of a stub service that provides the Redis client, such as `{ getClient: () => redis }`. Undefined if the lock
  * uses no such accessor.
  */
-function writeService({ members }: Parameter, writeValue: (member: string) => string): string | undefined {
+function writeService({ members }: FunctionParameter, writeValue: (member: string) => string): string | undefined {
   const accessors = members
     .filter((member) => guessParameterRole(member) === "client" || /^get(OrThrow|OrNil|Instance)$/.test(member.name))
     .filter((member) => !/^(is|(dis)?connect$)/.test(member.name))

@@ -1,9 +1,9 @@
 // Guesses how to build an instance of a class, with the services that its constructor needs.
-import { listImports, type Project, readSource, resolveProjectFile } from "../imports.ts";
-import { type ArgumentContext, findTypeName, guessArguments, guessParameterRole } from "./arguments.ts";
+import { listImports, type ProjectImporter, readSource, resolveProjectFile } from "../imports.ts";
+import { type ArgumentGuessContext, findTypeName, guessArguments, guessParameterRole } from "./arguments.ts";
 import { isClass, readParameters, readVariableUses } from "./parameters.ts";
 
-export interface Construction {
+export interface InstanceSetupCode {
   /** The statements that build the constructor's dependencies. */
   before: string[];
   /** The constructor call, such as `new Locks(redis)`. */
@@ -19,18 +19,18 @@ const STARTERS = ["connect", "init", "initialize"];
 const MAX_DEPTH = 2;
 const MAX_CONSTRUCTIONS = 4;
 
-export const toStatements = ({ before, code, after }: Construction, variable: string): string[] => [
+export const toSetupStatements = ({ before, code, after }: InstanceSetupCode, variable: string): string[] => [
   ...before,
   `${variable} = ${code}`,
   ...after.map((use) => `${variable}.${use}`),
 ];
 
-export async function guessConstructions(
+export async function guessConstructorCalls(
   { name, value }: { name: string; value: unknown },
-  situation: ArgumentContext,
-  lock: { file: string; project: Project },
+  situation: ArgumentGuessContext,
+  lock: { file: string; project: ProjectImporter },
   depth = 0,
-): Promise<Construction[]> {
+): Promise<InstanceSetupCode[]> {
   const { prototype } = value as { prototype: object };
   const parameters = readParameters(value) ?? [];
   const injected = listInjectedFields(String(value)).filter(
@@ -46,12 +46,14 @@ export async function guessConstructions(
     const service = { name: type, value: await lock.project.importName(type).catch(() => undefined) };
     if (!isClass(service.value)) continue;
     const inner = { ...situation, offers: [], source: readSource(file) };
-    const codes = (await guessConstructions(service, inner, lock, depth + 1)).slice(0, 2).map((construction, index) => {
-      if (construction.before.length + construction.after.length === 0) return construction.code;
-      const variable = `the${type}${index || ""}`;
-      statementsByVariable.set(variable, toStatements(construction, variable));
-      return variable;
-    });
+    const codes = (await guessConstructorCalls(service, inner, lock, depth + 1))
+      .slice(0, 2)
+      .map((construction, index) => {
+        if (construction.before.length + construction.after.length === 0) return construction.code;
+        const variable = `the${type}${index || ""}`;
+        statementsByVariable.set(variable, toSetupStatements(construction, variable));
+        return variable;
+      });
     const extendsClient = "sendCommand" in Object(service.value).prototype;
     dependencies.set(parameter.name, extendsClient ? [...codes, "redis"] : codes);
   }

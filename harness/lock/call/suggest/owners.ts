@@ -1,10 +1,16 @@
 // Lists the objects that may have a lock's functions: the module, its exports, their instances, and what its factories return.
-import { type Exports, isSuppliedClient, listImports, type Project, readSource } from "../imports.ts";
-import { type ArgumentContext, flattenParameters, guessArguments, guessParameterRole } from "./arguments.ts";
-import { guessConstructions, toStatements } from "./instances.ts";
+import {
+  isInjectedRedisClient,
+  listImports,
+  type ModuleExports,
+  type ProjectImporter,
+  readSource,
+} from "../imports.ts";
+import { type ArgumentGuessContext, flattenParameters, guessArguments, guessParameterRole } from "./arguments.ts";
+import { guessConstructorCalls, toSetupStatements } from "./instances.ts";
 import { isClass, readParameters } from "./parameters.ts";
 
-export interface MethodOwner {
+export interface CandidateLockObject {
   /** The statements that create the object. */
   setup: string[];
   /** The source text that precedes a method's name in a call, such as `locks.`. Empty for a module's own exports. */
@@ -15,10 +21,10 @@ export interface MethodOwner {
   hasName?: boolean;
 }
 
-export interface LockFile {
+export interface LoadedLockModule {
   file: string;
-  module: Exports;
-  project: Project;
+  module: ModuleExports;
+  project: ProjectImporter;
   /** Runs statements of `--call`, and returns the value of a variable after them. Undefined: they fail. */
   evaluate(statements: readonly string[], variable: string): Promise<unknown>;
 }
@@ -41,9 +47,9 @@ export function listMembers(value: unknown): [string, unknown][] {
   return [...own, ...listMembers(Object.getPrototypeOf(value))];
 }
 
-export async function* listMethodOwners(lock: LockFile): AsyncGenerator<MethodOwner> {
-  const situation: ArgumentContext = { source: readSource(lock.file), offers: [], tokens: [WORKER_ID] };
-  const owners: MethodOwner[] = [];
+export async function* listCandidateLockObjects(lock: LoadedLockModule): AsyncGenerator<CandidateLockObject> {
+  const situation: ArgumentGuessContext = { source: readSource(lock.file), offers: [], tokens: [WORKER_ID] };
+  const owners: CandidateLockObject[] = [];
   for await (const owner of expand({ setup: [], prefix: "", value: lock.module }, situation, lock, 0)) {
     owners.push(owner);
     yield owner;
@@ -53,7 +59,7 @@ export async function* listMethodOwners(lock: LockFile): AsyncGenerator<MethodOw
     for (const start of listStarters(listMembers(owner.value), owner.prefix, situation))
       yield { ...owner, setup: [...owner.setup, start] };
   for (const name of listImports(lock.file).keys()) {
-    if (isSuppliedClient(name, lock.file) || name === "createClient") continue;
+    if (isInjectedRedisClient(name, lock.file) || name === "createClient") continue;
     if (!STARTER.test(name) && !/redis|valkey|client|cache/i.test(name)) continue;
     const value = await lock.project.importName(name).catch(() => undefined);
     const starters = [
@@ -68,17 +74,21 @@ export async function* listMethodOwners(lock: LockFile): AsyncGenerator<MethodOw
   }
 }
 
-const listStarters = (members: readonly [string, unknown][], prefix: string, situation: ArgumentContext): string[] =>
+const listStarters = (
+  members: readonly [string, unknown][],
+  prefix: string,
+  situation: ArgumentGuessContext,
+): string[] =>
   members
     .filter(([name, value]) => STARTER.test(name) && typeof value === "function")
     .map(([name, value]) => `${prefix}${name}(${guessArguments(readParameters(value) ?? [], situation)[0]})`);
 
 async function* expand(
-  owner: MethodOwner,
-  situation: ArgumentContext,
-  lock: LockFile,
+  owner: CandidateLockObject,
+  situation: ArgumentGuessContext,
+  lock: LoadedLockModule,
   depth: number,
-): AsyncGenerator<MethodOwner> {
+): AsyncGenerator<CandidateLockObject> {
   yield owner;
   if (depth === 2) return;
   // Prefer instances that the application builds itself to classes whose constructor arguments must be guessed.
@@ -96,11 +106,13 @@ async function* expand(
     const hasName = flattenParameters(parameters).some(
       (parameter) => guessParameterRole(parameter) === "name" && !parameter.hasDefault,
     );
-    const given: ArgumentContext = hasName ? { ...situation, offers: ["name", "ttl"], tokens: ["token"] } : situation;
+    const given: ArgumentGuessContext = hasName
+      ? { ...situation, offers: ["name", "ttl"], tokens: ["token"] }
+      : situation;
     const variable = hasName ? "mutex" : "locks";
     const ways = isClass(value)
-      ? (await guessConstructions({ name, value }, given, lock)).map((construction) =>
-          toStatements(construction, variable),
+      ? (await guessConstructorCalls({ name, value }, given, lock)).map((construction) =>
+          toSetupStatements(construction, variable),
         )
       : guessArguments(parameters, given)
           .slice(0, 3)

@@ -1,21 +1,21 @@
 // Reads the parameters of a function or a class from its text, and what its code does with each.
 import type * as Acorn from "acorn";
 import { tryOr } from "../../../core/try-or.ts";
-import { loadParser } from "../call-syntax.ts";
+import { loadJavaScriptParser } from "../call-syntax.ts";
 
-export interface Parameter {
+export interface FunctionParameter {
   /** The parameter's name. Empty for a destructuring pattern such as `{ ttl }`. */
   name: string;
   hasDefault: boolean;
   isCalled: boolean;
   /** The parameter's properties that the function reads. */
-  members: Parameter[];
+  members: FunctionParameter[];
 }
 
 const OPTIONS: Acorn.Options = { ecmaVersion: "latest", checkPrivateFields: false, allowImportExportEverywhere: true };
 
 const parse = (code: string): Acorn.Expression | undefined =>
-  tryOr(() => loadParser().parseExpressionAt(code, 0, OPTIONS), undefined);
+  tryOr(() => loadJavaScriptParser().parseExpressionAt(code, 0, OPTIONS), undefined);
 
 export const isClass = (value: unknown): boolean =>
   typeof value === "function" &&
@@ -25,7 +25,7 @@ export const isClass = (value: unknown): boolean =>
  * Parses a function's or constructor's parameters. Undefined if its source hides them, as when it is bound, promisified or
  * decorated.
  */
-export function readParameters(callable: unknown): Parameter[] | undefined {
+export function readParameters(callable: unknown): FunctionParameter[] | undefined {
   const source = Function.prototype.toString.call(callable);
   const method = parse(`({${source}})`) as Acorn.ObjectExpression | undefined;
   let node: Acorn.AnyNode | undefined = method ? (method.properties[0] as Acorn.Property).value : parse(`(${source})`);
@@ -39,7 +39,7 @@ export function readParameters(callable: unknown): Parameter[] | undefined {
   return node.params.flatMap((pattern) => readPattern(pattern, source));
 }
 
-function readPattern(pattern: Acorn.Pattern, source: string): Parameter[] {
+function readPattern(pattern: Acorn.Pattern, source: string): FunctionParameter[] {
   if (pattern.type === "Identifier") return [readVariableUses(pattern.name, source)];
   if (pattern.type === "AssignmentPattern")
     return readPattern(pattern.left, source).map((parameter) => ({ ...parameter, hasDefault: true }));
@@ -53,7 +53,7 @@ function readPattern(pattern: Acorn.Pattern, source: string): Parameter[] {
 }
 
 /** Finds whether `source` calls a variable or field with this name, and which of its properties it reads. */
-export function readVariableUses(name: string, source: string): Parameter {
+export function readVariableUses(name: string, source: string): FunctionParameter {
   const variable = String.raw`(?<![\w$])${name.replaceAll("$", "\\$")}\b`;
   const findAll = (pattern: string) => [...source.matchAll(new RegExp(pattern, "g"))];
   const read = findAll(String.raw`${variable}(\?)?\.(\w+)(\()?( *(?:\?\?|\|\|))?`).map(
@@ -78,4 +78,9 @@ export function readVariableUses(name: string, source: string): Parameter {
 }
 
 /** A parameter of which only the name is known. */
-export const parameterNamed = (name: string): Parameter => ({ name, hasDefault: false, isCalled: false, members: [] });
+export const parameterNamed = (name: string): FunctionParameter => ({
+  name,
+  hasDefault: false,
+  isCalled: false,
+  members: [],
+});

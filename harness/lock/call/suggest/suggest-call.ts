@@ -1,13 +1,13 @@
 // Finds a value for `--call` by trying guesses until one acquires and releases a key.
-import { GRANT_FLAGS } from "../call.ts";
+import { ACQUIRE_SUCCESS_FIELDS } from "../call.ts";
 import { readSource } from "../imports.ts";
-import { type Exports, projectOf } from "../project.ts";
-import { type ArgumentContext, flattenParameters, guessArguments, guessParameterRole } from "./arguments.ts";
-import { listMembers, listMethodOwners, type MethodOwner } from "./owners.ts";
-import { isClass, type Parameter, parameterNamed, readParameters } from "./parameters.ts";
+import { type ModuleExports, projectImporterFor } from "../project.ts";
+import { type ArgumentGuessContext, flattenParameters, guessArguments, guessParameterRole } from "./arguments.ts";
+import { type CandidateLockObject, listCandidateLockObjects, listMembers } from "./owners.ts";
+import { type FunctionParameter, isClass, parameterNamed, readParameters } from "./parameters.ts";
 
 /** The result of running a candidate `--call` once, without contention or faults. */
-export interface CallTrial {
+export interface CallAttemptResult {
   /** Why the call held no key with the right name and TTL during the work. Undefined on success. */
   problem?: string | undefined;
   isReleased?: boolean;
@@ -15,9 +15,9 @@ export interface CallTrial {
   inspected?: unknown;
 }
 
-export type TryCall = (call: string) => Promise<CallTrial>;
+export type TryCallExpression = (call: string) => Promise<CallAttemptResult>;
 
-export interface Suggestion {
+export interface SuggestedCallExpression {
   call: string;
   /** Calls of the module's other lock functions that have worked, too. */
   others?: string[];
@@ -44,7 +44,7 @@ interface Method {
   path: string;
   /** Identifies the function, even if several objects expose it. */
   id: string;
-  parameters: Parameter[] | undefined;
+  parameters: FunctionParameter[] | undefined;
 }
 
 /** Once one `--call` guess has worked, the search stops after this many further failures. */
@@ -53,15 +53,19 @@ const MAX_LATER_FAILURES = 40;
 const takesName = (call: string): boolean => /\bname\b/.test(call);
 
 /** Finds a working `--call` for a module. Undefined if no export looks like a lock. */
-export async function suggestCall(module: Exports, file: string, tryCall: TryCall): Promise<Suggestion | undefined> {
+export async function suggestCall(
+  module: ModuleExports,
+  file: string,
+  tryCall: TryCallExpression,
+): Promise<SuggestedCallExpression | undefined> {
   const evaluate = async (statements: readonly string[], variable: string) =>
     (await tryCall([...statements, `$inspect(${variable}, work)`].join("; "))).inspected;
-  let likeliest: Suggestion | undefined;
-  let unreleased: Suggestion | undefined;
+  let likeliest: SuggestedCallExpression | undefined;
+  let unreleased: SuggestedCallExpression | undefined;
   const working = new Map<string, string>();
   let failuresLeft = MAX_LATER_FAILURES;
   const isSettled = ({ id }: Method): boolean => working.has(id) || failuresLeft <= 0;
-  for await (const owner of listMethodOwners({ file, module, project: projectOf(file), evaluate })) {
+  for await (const owner of listCandidateLockObjects({ file, module, project: projectImporterFor(file), evaluate })) {
     for await (const [method, ...statements] of guessStatements(owner, readSource(file), tryCall, isSettled)) {
       if (isSettled(method)) continue;
       const call = [...owner.setup, ...statements].join("; ");
@@ -82,9 +86,9 @@ export async function suggestCall(module: Exports, file: string, tryCall: TryCal
 
 /** Yields a function that may acquire the lock, with the statements that use it. */
 async function* guessStatements(
-  owner: MethodOwner,
+  owner: CandidateLockObject,
   source: string,
-  tryCall: TryCall,
+  tryCall: TryCallExpression,
   isSettled: (method: Method) => boolean,
 ): AsyncGenerator<[Method, ...string[]]> {
   const methods = listMembers(owner.value)
@@ -103,7 +107,7 @@ async function* guessStatements(
   const callsOf = (
     { path, parameters }: Method,
     usual: string[],
-    { offers, ...more }: Omit<ArgumentContext, "source">,
+    { offers, ...more }: Omit<ArgumentGuessContext, "source">,
   ) =>
     (parameters ? [parameters] : usual.map((names) => names.split(" ").map(parameterNamed)))
       .flatMap((list) =>
@@ -170,13 +174,13 @@ function listTokens(result: unknown): string[] {
 /** Generates a `.then(...)` suffix that makes a refused acquire's result falsy. `result` is a sample from a successful acquire. */
 function toGrant(result: unknown): string {
   const isYes = (value: unknown) =>
-    typeof value === "string" && value !== "OK" && GRANT_FLAGS.includes(value.toLowerCase());
+    typeof value === "string" && value !== "OK" && ACQUIRE_SUCCESS_FIELDS.includes(value.toLowerCase());
   if (result === undefined) return ".then(() => true)";
   if (isYes(result)) return `.then((result) => result === "${result}")`;
   // For a result such as `{ ok: true, data: false }`, read success from the payload, because `ok` only says that Redis answered.
   const payload = ["data", "value"].find((field) => Object(result).ok === true && Object(result)[field]);
   if (payload) return `.then((result) => result.${payload} && result)`;
-  if (typeof result !== "object" || GRANT_FLAGS.some((flag) => Object(result)[flag] === true)) return "";
+  if (typeof result !== "object" || ACQUIRE_SUCCESS_FIELDS.some((flag) => Object(result)[flag] === true)) return "";
   const [field, value] = Object.entries(result ?? {}).find(([, one]) => one === true || isYes(one)) ?? [];
   return field === undefined
     ? ""

@@ -1,13 +1,13 @@
 import { dirname, relative, resolve } from "node:path";
-import { DEFAULT_EXPORT_ALIAS, parseCallSteps } from "../call-syntax.ts";
-import { type Exports, isSuppliedClient, listImports } from "../imports.ts";
+import { DEFAULT_EXPORT_ALIAS, parseCallStatements } from "../call-syntax.ts";
+import { isInjectedRedisClient, listImports, type ModuleExports } from "../imports.ts";
 import { CALL_PLACEHOLDERS } from "../parse-call.ts";
 
 export const WRAPPER_CALL = "withLock = setUp(redis, config, stub); withLock(name, ttlMs, work)";
 
 /** Generates a wrapper module from a `--call` expression, for the user to complete and save next to the lock. */
-export function writeWrapper(call: string, module: Exports, file: string): string[] {
-  const steps = parseCallSteps(call);
+export function generateWrapperModule(call: string, module: ModuleExports, file: string): string[] {
+  const steps = parseCallStatements(call);
   const namesOf = ({ references }: (typeof steps)[number]) => references.map(({ path }) => path[0]!);
   const names = new Set(steps.flatMap(namesOf));
   const near = (path: string) => relative(dirname(file), path).replace(/^(?!\.\.)/, "./");
@@ -15,7 +15,7 @@ export function writeWrapper(call: string, module: Exports, file: string): strin
     if (name === "default") return [`import ${DEFAULT_EXPORT_ALIAS} from "${near(file)}";`];
     if (name in module) return [`import { ${name} } from "${near(file)}";`];
     if (name === Object(module.default).name) return [`import ${name} from "${near(file)}";`];
-    const binding = name === "config" || isSuppliedClient(name, file) ? undefined : listImports(file).get(name);
+    const binding = name === "config" || isInjectedRedisClient(name, file) ? undefined : listImports(file).get(name);
     if (!binding) return [];
     const { specifier, from, exported } = binding;
     const source = specifier.startsWith(".") ? near(resolve(dirname(from), specifier)) : specifier;
@@ -37,7 +37,7 @@ export function writeWrapper(call: string, module: Exports, file: string): strin
   if (names.has("ttlSeconds")) job.unshift("const ttlSeconds = Math.ceil(ttlMs / 1000);");
   return [
     ...imports,
-    `export async function setUp(${isSuppliedClient("redis", file) ? "redis" : "_redis"}, config, stub) {`,
+    `export async function setUp(${isInjectedRedisClient("redis", file) ? "redis" : "_redis"}, config, stub) {`,
     ...lines.map((line) => `  ${line}`),
     "  return async (name, ttlMs, work) => {",
     ...job.map((line) => `    ${line}`),

@@ -3,14 +3,14 @@ import { createServer } from "node:net";
 import { Redis } from "@upstash/redis";
 import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { startStubRedis } from "../../../../harness/commands/module-probe/stub-redis.ts";
-import { endRedirection, redirectLock } from "../../../../harness/lock/call/redirect-real.ts";
-import { REST_LOGIN } from "../../../../harness/lock/call/rest/address.ts";
+import { redirectLockConnections, stopRedirectingConnections } from "../../../../harness/lock/call/redirect-real.ts";
+import { PLACEHOLDER_REST_CREDENTIALS } from "../../../../harness/lock/call/rest/address.ts";
 import { readRestCall } from "../../../../harness/lock/call/rest/protocol.ts";
 
-afterEach(endRedirection);
+afterEach(stopRedirectingConnections);
 
 function clientOf(port, options = {}) {
-  redirectLock({
+  redirectLockConnections({
     to: { host: "127.0.0.1", port },
     given: [],
     variables: {},
@@ -18,7 +18,7 @@ function clientOf(port, options = {}) {
     sharesProcess: false,
     onUse() {},
   });
-  return new Redis({ ...REST_LOGIN, ...options });
+  return new Redis({ ...PLACEHOLDER_REST_CREDENTIALS, ...options });
 }
 
 async function listen(onData) {
@@ -57,7 +57,7 @@ test.each([{}, { responseEncoding: "base64", enableAutoPipelining: false }])(
 
 test("the emulated Redis REST API accepts a command in the URL path, and discards a transaction with a syntax error", async () => {
   const redis = clientOf(await startStubRedis());
-  const post = (path, body) => fetch(new Request(REST_LOGIN.url + path, { method: "POST", body }));
+  const post = (path, body) => fetch(new Request(PLACEHOLDER_REST_CREDENTIALS.url + path, { method: "POST", body }));
   expect(await (await post("/set/a%2Fb?EX=100&NX&_token=x", "value")).json()).toEqual({ result: "OK" });
   expect((await post("/multi-exec", '[["del", "a/b"], ["get"]]')).status).toBe(400);
   expect([await redis.get("a/b"), (await redis.ttl("a/b")) > 0]).toEqual(["value", true]);

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { startStubRedis } from "../../../../harness/commands/module-probe/stub-redis.ts";
 import { describeSuppliedClient } from "../../../../harness/commands/module-probe/supplied-client.ts";
 import { createLockCallTester } from "../../../../harness/commands/module-probe/try-call.ts";
-import { loadWorkload, projectOf } from "../../../../harness/lock/call/project.ts";
+import { loadWorkload, projectImporterFor } from "../../../../harness/lock/call/project.ts";
 import { suggestCall } from "../../../../harness/lock/call/suggest/suggest-call.ts";
 import { isCachedAcrossProcesses } from "../../../../harness/lock/virtual/lasting-modules.ts";
 import { CORE, writeProject } from "../../../fixtures/locks/application/project.ts";
@@ -132,7 +132,9 @@ test.each([
   async (specifier, isKept) => {
     const source = `import redis from "${specifier}";`;
     const file = join(writeProject({ "lock.ts": source, "connection.ts": CONNECTION }), "lock.ts");
-    expect(await projectOf(file).importName("redis")).toEqual(isKept ? { init: expect.any(Function) } : undefined);
+    expect(await projectImporterFor(file).importName("redis")).toEqual(
+      isKept ? { init: expect.any(Function) } : undefined,
+    );
   },
 );
 

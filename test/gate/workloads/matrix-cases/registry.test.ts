@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { LockCapabilities } from "../../../../harness/contracts/lock-adapter.ts";
 import { parseLockPlan } from "../../../../harness/contracts/lock-plan.ts";
-import { planOfCell } from "../../../../harness/lock/matrix/cell-plan.ts";
+import { planMatrixCell } from "../../../../harness/lock/matrix/cell-plan.ts";
 import { brokenLocks } from "../../../../workloads/locks/registry.ts";
 import { scenarioRegistry, trialScenarios } from "../../../../workloads/matrix-cases/registry.ts";
 import { cellOf, lockOf, workloads } from "../../../unit/harness/lock/matrix/matrix-under-test.ts";
@@ -26,7 +26,7 @@ describe.each(scenarioRegistry.map((scenario) => [scenario.name, scenario] as co
   test("applies to some lock, and gives a plan that can be run for each of them", () => {
     expect(applicable.length).toBeGreaterThan(0);
     for (const lock of applicable) {
-      const plan = planOfCell(cellOf(lock, scenario), workloads);
+      const plan = planMatrixCell(cellOf(lock, scenario), workloads);
       expect(parseLockPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
       const last = plan.rounds[0]?.arrivals.at(-1);
       expect((last?.atUs ?? 0) / 1_000).toBeLessThan(plan.roundMs);
@@ -34,7 +34,7 @@ describe.each(scenarioRegistry.map((scenario) => [scenario.name, scenario] as co
   });
 
   test("is not reached by a history in which nothing happened", () => {
-    const plan = planOfCell(cellOf(applicable[0]!, scenario), workloads);
+    const plan = planMatrixCell(cellOf(applicable[0]!, scenario), workloads);
     const empty = { arm: "any", round: 1, events: [] };
     expect(scenario.reach.length).toBeGreaterThan(0);
     expect(scenario.reach.some(({ reached }) => reached(empty, plan))).toBe(false);
@@ -61,7 +61,7 @@ test("a job outlives its TTL only where the lock can be renewed, or may renew it
 });
 
 test("a default run renews locks, and its TTLs are no whole seconds, so that a lock that rounds them is found", () => {
-  const plans = trialScenarios.map((scenario) => planOfCell(cellOf(lockOf("any"), scenario), workloads));
+  const plans = trialScenarios.map((scenario) => planMatrixCell(cellOf(lockOf("any"), scenario), workloads));
   const telling = plans.filter(({ ttlMs, renewEveryMs }) => ttlMs % 1_000 !== 0 && renewEveryMs !== undefined);
   expect(telling.map(({ ttlMs }) => ttlMs)).toEqual([2_900, 1_900]);
 });

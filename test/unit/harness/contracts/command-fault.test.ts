@@ -4,7 +4,7 @@ import { randomStream } from "../../../../harness/core/random-stream.ts";
 import { expandFaults, readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../../../harness/faults/registry.ts";
 import { definePostgresRestart } from "../../../../harness/postgres/faults.ts";
-import { variantsOf } from "../../../../harness/search/strategy.ts";
+import { listFaultVariants } from "../../../../harness/search/strategy.ts";
 
 const context = {
   faults: [...faultRegistry, definePostgresRestart()],
@@ -21,7 +21,7 @@ test.each(COMMAND_FAULTS.filter(isOnlyInSearch))("the fault language lacks %s, a
   expect(() => readFaultPlan({ name: "test", text: name }, context)).toThrow("there is no fault");
 });
 
-test.each(variantsOf(inLanguage, [1_650]))("the fault language reads the printed form of %j", (variant) => {
+test.each(listFaultVariants(inLanguage, [1_650]))("the fault language reads the printed form of %j", (variant) => {
   const plan = readFaultPlan({ name: "test", text: writeFault(variant) }, context);
   const [{ name, parameters, forMs }] = expandFaults(plan, context, () => randomStream(1, "target"));
   const { takesKeys } = context.faults.find((fault) => fault.name === name).effects(parameters);

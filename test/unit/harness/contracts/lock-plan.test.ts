@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { parseLockPlan } from "../../../../harness/contracts/lock-plan.ts";
-import { planOfCell } from "../../../../harness/lock/matrix/cell-plan.ts";
+import { planMatrixCell } from "../../../../harness/lock/matrix/cell-plan.ts";
 import { cellOf, lockOf, scenarioOf, workloads } from "../lock/matrix/matrix-under-test.ts";
 
-const plan = planOfCell(cellOf(lockOf("a"), scenarioOf("s")), workloads);
+const plan = planMatrixCell(cellOf(lockOf("a"), scenarioOf("s")), workloads);
 const round = plan.rounds[0]!;
 const inRound = (change: object) => ({ rounds: [{ ...round, ...change }] });
 const kill = { id: "f1", name: "worker-kill", targets: ["worker:1"], parameters: {}, trigger: { kind: "at", atMs: 0 } };

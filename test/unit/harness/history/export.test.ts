@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from "vitest";
 import type { HistoryEvent, HistoryHeader } from "../../../../harness/contracts/history.ts";
 import { OPERATIONS, PHASES } from "../../../../harness/contracts/history-schema.ts";
 import { decodeHistory, encodeHistory } from "../../../../harness/history/export/binary.ts";
-import { csv, jepsen, json } from "../../../../harness/history/export/registry.ts";
+import { csvExportFormat, jepsenExportFormat, jsonExportFormat } from "../../../../harness/history/export/registry.ts";
 import { readStoredHistory } from "../../../../harness/history/read.ts";
 import { syntheticHistory, syntheticPlan } from "../../../bench/synthetic-history.ts";
 
@@ -33,19 +33,19 @@ const events: HistoryEvent[] = [
 ];
 
 test("CSV export quotes special characters and prevents formula injection", () => {
-  const rows = String(csv.write({ header, events })).split("\r\n");
+  const rows = String(csvExportFormat.write({ header, events })).split("\r\n");
   expect(rows[0]).toMatch(/^atNs,round,arm,worker,/);
   expect(rows[2]).toContain('"k ""1""",,"t,1"');
-  expect(csv.write({ header, events })).toContain(`"'=1+1\nnext","{""a"":[1,""ü""]}"`);
+  expect(csvExportFormat.write({ header, events })).toContain(`"'=1+1\nnext","{""a"":[1,""ü""]}"`);
 });
 
 test("JSON export writes the history as one document", () => {
-  expect(JSON.parse(String(json.write({ header, events })))).toEqual({ header, events });
+  expect(JSON.parse(String(jsonExportFormat.write({ header, events })))).toEqual({ header, events });
 });
 
 test("Jepsen export contains the lock operations, with one process per execution", () => {
   const other = { ...events[0]!, execution: "j2/1@2.1", worker: 2 };
-  const lines = String(jepsen.write({ header, events: [...events, other] })).split("\n");
+  const lines = String(jepsenExportFormat.write({ header, events: [...events, other] })).split("\n");
   expect(lines[1]).toBe(
     '{:index 1, :time 9, :process 0, :type :ok, :f :acquire, :value ["k \\"1\\"" "t,1"], :outcome "granted", :worker 1, :round 1, :arm "set-nx"}',
   );

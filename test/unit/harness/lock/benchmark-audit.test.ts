@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { startAudit } from "../../../../harness/lock/benchmark/audit.ts";
-import { judgeAudits } from "../../../../harness/lock/benchmark/failures.ts";
+import { startKeyspaceAudit } from "../../../../harness/lock/benchmark/audit.ts";
+import { reportKeyspaceMismatches } from "../../../../harness/lock/benchmark/failures.ts";
 
 /** Starts the audit of a lock whose single calls make these writes and leave these keys. */
 async function audited(single: { writes: number; keys: number }, onRead = () => {}) {
@@ -11,7 +11,7 @@ async function audited(single: { writes: number; keys: number }, onRead = () => 
     counts.writes += times * writes;
     counts.keys += times * keys;
   };
-  const finish = await startAudit({
+  const finish = await startKeyspaceAudit({
     // The first calls also register the workers.
     sendSingleCalls: async () => cycles(4, counts.acquires === 0 ? { writes: 9, keys: 3 } : single),
     countCalls: async () => ({ ...counts }),
@@ -45,7 +45,7 @@ test.each([1, 1_000])(
     cycles(open, { writes: 0, keys: 0 });
     const audit = await finish();
     expect(audit).toEqual({ grants: 10_000 + open, writesPerGrant: 2, missingWrites: 2 * open, leftoverKeys: 0 });
-    expect(judgeAudits([], [{ arm: "mine", jobsPerSecond: 1, audit }])).toMatchObject([
+    expect(reportKeyspaceMismatches([], [{ arm: "mine", jobsPerSecond: 1, audit }])).toMatchObject([
       { arm: "mine", name: "locking under load", state: "not tested" },
     ]);
   },
@@ -54,7 +54,7 @@ test.each([1, 1_000])(
 test("a benchmark in which keys remain after their release reports release under load as not tested", async () => {
   const { cycles, finish } = await audited(SET_NX);
   cycles(30, { writes: 1, keys: 1 });
-  expect(judgeAudits([], [{ arm: "mine", jobsPerSecond: 1, audit: await finish() }])).toMatchObject([
+  expect(reportKeyspaceMismatches([], [{ arm: "mine", jobsPerSecond: 1, audit: await finish() }])).toMatchObject([
     { name: "release under load", message: expect.stringContaining("30 keys remained") },
   ]);
 });

@@ -1,19 +1,19 @@
 import { describe, expect, test } from "vitest";
-import { findLastingFailure } from "../../../../harness/lock/benchmark/failures.ts";
+import { findUnrecoveredFailure } from "../../../../harness/lock/benchmark/failures.ts";
 import {
   chooseCallsPerSecond,
-  permanentJitter,
-  summariseCycles,
-  summariseFromSchedule,
+  selectPermanentJitterFaults,
+  summariseLatencyFromDueTime,
+  summariseLockLatencies,
 } from "../../../../harness/lock/benchmark/latency.ts";
 import {
-  chooseSliceMs,
-  needsMoreSlices,
-  ratesBySlice,
-  requireSeparateSlices,
+  assertJobsFitTimeSlices,
+  chooseTimeSliceMs,
+  needsMoreThroughputSamples,
+  throughputByTimeSlice,
 } from "../../../../harness/lock/benchmark/throughput.ts";
 import { timeCalls } from "../../../../harness/lock/benchmark/time-calls.ts";
-import { sliceAt, sliceUsesLock } from "../../../../harness/lock/benchmark/time-jobs.ts";
+import { sliceUsesLock, timeSliceIndexAt } from "../../../../harness/lock/benchmark/time-jobs.ts";
 import { hasEnoughSamples } from "../../../../harness/statistics/quantiles.ts";
 
 test.each([
@@ -29,8 +29,8 @@ describe("throughput", () => {
   /** One slot that runs jobs back to back. A job takes 1 ms without the lock. */
   function runJobs(schedule, lockedMs) {
     const spans = [];
-    for (let atNs = 0; sliceAt(schedule, atNs) < 2 * schedule.pairs; atNs = spans.at(-1)[1])
-      spans.push([atNs, atNs + (sliceUsesLock(sliceAt(schedule, atNs)) ? lockedMs : 1) * 1e6]);
+    for (let atNs = 0; timeSliceIndexAt(schedule, atNs) < 2 * schedule.pairs; atNs = spans.at(-1)[1])
+      spans.push([atNs, atNs + (sliceUsesLock(timeSliceIndexAt(schedule, atNs)) ? lockedMs : 1) * 1e6]);
     return spans;
   }
 
@@ -43,7 +43,7 @@ describe("throughput", () => {
     "with a noise of %d points after %d ms, the throughput benchmark keeps measuring: %s",
     (noise, measuredMs, expected) => {
       const withLock = Array.from({ length: 20 }, (_, pair) => 70 + (pair % 2 ? noise : -noise));
-      expect(needsMoreSlices({ withLock, withoutLock: Array(20).fill(100) }, measuredMs)).toBe(expected);
+      expect(needsMoreThroughputSamples({ withLock, withoutLock: Array(20).fill(100) }, measuredMs)).toBe(expected);
     },
   );
 
@@ -51,8 +51,8 @@ describe("throughput", () => {
     "the throughput benchmark's time slices with and without the lock do not count each other's jobs if a locked job takes %d ms",
     (lockedMs) => {
       const warmUp = { startNs: 0, sliceNs: 60e6, pairs: 16 };
-      const schedule = { startNs: 0, sliceNs: chooseSliceMs(runJobs(warmUp, lockedMs), warmUp) * 1e6, pairs: 8 };
-      expect(ratesBySlice(runJobs(schedule, lockedMs), schedule)).toEqual({
+      const schedule = { startNs: 0, sliceNs: chooseTimeSliceMs(runJobs(warmUp, lockedMs), warmUp) * 1e6, pairs: 8 };
+      expect(throughputByTimeSlice(runJobs(schedule, lockedMs), schedule)).toEqual({
         withLock: Array(8).fill(expect.closeTo(1_000 / lockedMs)),
         withoutLock: Array(8).fill(expect.closeTo(1_000)),
       });
@@ -61,9 +61,9 @@ describe("throughput", () => {
 
   test("the throughput benchmark fails if jobs with the lock outlast the time slices meant for jobs without it", () => {
     const schedule = { startNs: 0, sliceNs: 1e9, pairs: 4 };
-    expect(() => requireSeparateSlices(runJobs(schedule, 100), schedule)).not.toThrow();
-    expect(() => requireSeparateSlices(runJobs(schedule, 10_000), schedule)).toThrow("took 10 s");
-    expect(() => requireSeparateSlices([], schedule)).toThrow("stopped finishing");
+    expect(() => assertJobsFitTimeSlices(runJobs(schedule, 100), schedule)).not.toThrow();
+    expect(() => assertJobsFitTimeSlices(runJobs(schedule, 10_000), schedule)).toThrow("took 10 s");
+    expect(() => assertJobsFitTimeSlices([], schedule)).toThrow("stopped finishing");
   });
 });
 
@@ -86,23 +86,26 @@ describe("latency", () => {
   }
 
   test("the latency of acquires that were due during a stall includes their wait to be sent", async () => {
-    const { count, p50Ms } = summariseFromSchedule(await callThroughStall(1e9), 10).acquire;
+    const { count, p50Ms } = summariseLatencyFromDueTime(await callThroughStall(1e9), 10).acquire;
     expect([count, p50Ms]).toEqual([10, expect.closeTo(150, 0)]);
   });
 
   test("a lock that is too slow for the planned rate reports the rate that it reached", async () => {
-    expect(summariseCycles(await callThroughStall(0), 100)).toMatchObject({ perSecond: 10, acquire: { count: 1 } });
+    expect(summariseLockLatencies(await callThroughStall(0), 100)).toMatchObject({
+      perSecond: 10,
+      acquire: { count: 1 },
+    });
   });
 
   test("the latency benchmark uses the durations that a lock in another process reports itself", async () => {
     const cycles = await callThroughStall(1e9, { outcome: "granted", token: "t", tookNs: 3e6 });
-    expect(summariseCycles(cycles, 100).acquire.maxMs).toBeCloseTo(3, 1);
+    expect(summariseLockLatencies(cycles, 100).acquire.maxMs).toBeCloseTo(3, 1);
   });
 
   test("the latency benchmark injects only jitter that spans the whole round, and removes its time limit", () => {
     const jitter = { name: "latency", trigger: { kind: "at", atMs: 0 } };
     expect(
-      permanentJitter(
+      selectPermanentJitterFaults(
         [
           { ...jitter, forMs: 5_000 },
           { ...jitter, forMs: 500 },
@@ -125,7 +128,11 @@ describe("latency", () => {
     [{ outcome: "refused" }, 10, "acquire refused a free key"],
     [{ outcome: "failed", error: new Error("no slot") }, 10, "acquire failed: no slot"],
   ])("ten benchmark acquires that return %j count as %d failures", async (answer, count, first) => {
-    expect(summariseCycles(await callThroughStall(1e9, answer), 100).failures).toEqual({ count, cycles: 10, first });
+    expect(summariseLockLatencies(await callThroughStall(1e9, answer), 100).failures).toEqual({
+      count,
+      cycles: 10,
+      first,
+    });
   });
 
   test.each([
@@ -137,13 +144,13 @@ describe("latency", () => {
       const [works, hangs] = [{ worker: 1 }, { worker: 1, failure: "acquire did not return" }];
       let waited = 0;
       const control = async () => [++waited > seconds ? works : hangs, { worker: 2 }];
-      expect(await findLastingFailure([works, hangs, { worker: 2 }], control, () => waited * 1e9)).toBe(expected);
+      expect(await findUnrecoveredFailure([works, hangs, { worker: 2 }], control, () => waited * 1e9)).toBe(expected);
     },
   );
 
   test("the latency benchmark does not count a refused acquire as a fast sample", async () => {
     const cycles = await callThroughStall(0, { outcome: "refused" });
-    expect(summariseCycles(cycles, 100)).toMatchObject({ notGranted: 1, acquire: { count: 0 } });
-    expect(summariseFromSchedule(cycles, 10)).toMatchObject({ errors: 1, unfinished: 9, acquire: { count: 0 } });
+    expect(summariseLockLatencies(cycles, 100)).toMatchObject({ notGranted: 1, acquire: { count: 0 } });
+    expect(summariseLatencyFromDueTime(cycles, 10)).toMatchObject({ errors: 1, unfinished: 9, acquire: { count: 0 } });
   });
 });

@@ -3,7 +3,7 @@ import type { PlannedFault } from "../../../../harness/contracts/fault.ts";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
 import type { LockPlan } from "../../../../harness/contracts/lock-plan.ts";
 import { judgeRun } from "../../../../harness/lock/judge-run.ts";
-import { planTrials } from "../../../../harness/lock/matrix/cell-plan.ts";
+import { planFailureTrials } from "../../../../harness/lock/matrix/cell-plan.ts";
 import {
   arrival,
   command,
@@ -21,7 +21,7 @@ const late = scenarioOf("late", {
   reach: [{ name: "somebody worked", reached: ({ events }) => events.some(({ op }) => op === "effect") }],
 });
 
-const trials = planTrials({ scenarios: [late], locks: [lockOf("set-nx")], seed: 1, rounds: 3 }, workloads);
+const trials = planFailureTrials({ scenarios: [late], locks: [lockOf("set-nx")], seed: 1, rounds: 3 }, workloads);
 const plan = { ...planOf(), trials };
 
 /** One after the other, on one key. */
@@ -66,7 +66,7 @@ function judge(steps: readonly HistoryEvent[], { round = 4, given = plan as Lock
 test("each extra failure test is planned as a separate round for each lock that its scenario applies to", () => {
   const needy = scenarioOf("needy", { notApplicable: ({ name }) => (name === "a" ? "it is a" : undefined) });
   const locks = [lockOf("a"), lockOf("b")];
-  const planned = planTrials({ scenarios: [late, needy], locks, seed: 1, rounds: 3 }, workloads);
+  const planned = planFailureTrials({ scenarios: [late, needy], locks, seed: 1, rounds: 3 }, workloads);
   expect(planned.map((trial) => [trial.scenario, trial.plan.arms[0]?.name, trial.plan.rounds[0]?.round])).toEqual([
     ["late", "a", 4],
     ["late", "b", 5],

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { optionSourceFromFlags, resolveOptions } from "../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
-import { countParts, lockOptions, rejectConflictingOptions } from "../../../../harness/lock/options.ts";
+import { countLongRunParts, lockOptions, rejectConflictingOptions } from "../../../../harness/lock/options.ts";
 
 const check = (flags: Readonly<Record<string, readonly string[]>>) => {
   const { values, origins } = resolveOptions(lockOptions, [optionSourceFromFlags(flags)]);
@@ -69,7 +69,7 @@ test("compatible lock options are accepted", () => {
 
 test("a long simulation is split into parts, unless --rounds is set", () => {
   const partsOf = (duration: string) =>
-    countParts(
+    countLongRunParts(
       resolveOptions(lockOptions, [optionSourceFromFlags({ virtual: ["true"], duration: [duration] })]).values,
       false,
     );

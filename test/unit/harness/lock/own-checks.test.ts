@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { judgeLock } from "../../../../harness/lock/judge.ts";
-import { findChecks, loadChecks } from "../../../../harness/lock/own-checks.ts";
+import { loadCustomChecks, resolveCustomCheckFiles } from "../../../../harness/lock/own-checks.ts";
 import { execution, runOf } from "./checks/hand-written.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "holdfast-checks-"));
@@ -13,7 +13,7 @@ let files = 0;
 async function checksOf(source: string) {
   const file = `check-${++files}.mjs`;
   writeFileSync(join(folder, file), source);
-  return await loadChecks({ checks: await findChecks([file], folder) });
+  return await loadCustomChecks({ checks: await resolveCustomCheckFiles([file], folder) });
 }
 
 async function rowOf(fields: string, token = "short") {

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { summariseCpu } from "../../../../harness/lock/benchmark/cpu-time.ts";
-import { needsMoreSamples, summariseCycles } from "../../../../harness/lock/benchmark/latency.ts";
+import { needsMoreSamples, summariseLockLatencies } from "../../../../harness/lock/benchmark/latency.ts";
 import {
-  countDueInStalls,
+  countRequestsDueInStalls,
   countStalledCycles,
-  selectUndisturbedCycles,
+  dropSamplesNearStalls,
 } from "../../../../harness/lock/benchmark/stalls.ts";
 
 const cycleAt = (atMs, tookMs = 1, cpuMs = 0.5) => ({
@@ -32,7 +32,7 @@ test.each([
 ])(
   "the latency benchmark drops a sample only if a machine stall may have inflated it (the call %s)",
   (_, cycle, stalls, isKept) => {
-    expect(selectUndisturbedCycles([...usual, cycle], stalls).includes(cycle)).toBe(isKept);
+    expect(dropSamplesNearStalls([...usual, cycle], stalls).includes(cycle)).toBe(isKept);
   },
 );
 
@@ -69,7 +69,7 @@ test.each([
 ])(
   "if %d of 1,200 latency samples are free of machine stalls, the others are dropped: %s",
   (kept, isFiltered, count) => {
-    expect(summariseCycles(usual, 4_000, usual.slice(0, kept))).toMatchObject({
+    expect(summariseLockLatencies(usual, 4_000, usual.slice(0, kept))).toMatchObject({
       acquire: { count },
       stalls: { isFiltered, unfiltered: { count: 1_200 } },
     });
@@ -79,7 +79,7 @@ test.each([
 test("without CPU times, the latency benchmark blames a stall on the machine if no lock call started during it", () => {
   const slow = cycleAt(1_000, 6, null);
   const others = usual.filter(({ calledNs }) => calledNs !== 1_002e6);
-  expect(selectUndisturbedCycles([...others, slow], [stallAt(1_001)])).not.toContain(slow);
+  expect(dropSamplesNearStalls([...others, slow], [stallAt(1_001)])).not.toContain(slow);
 });
 
 test.each([
@@ -97,7 +97,7 @@ test.each([
 );
 
 test("machine stalls account for only as many unfinished lock requests as were scheduled during them", () => {
-  expect(countDueInStalls([stallAt(0, 40), stallAt(500, 60)], 300)).toBe(30);
+  expect(countRequestsDueInStalls([stallAt(0, 40), stallAt(500, 60)], 300)).toBe(30);
 });
 
 test("a lock's CPU time is the median per acquire-release cycle, so that a burst of JIT compilation does not count", () => {

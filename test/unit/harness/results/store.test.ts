@@ -13,7 +13,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { UsageError } from "../../../../harness/core/errors.ts";
 import { assembleLockResult } from "../../../../harness/lock/judge-run.ts";
-import { readStoredRun, recheck } from "../../../../harness/lock/result/recheck.ts";
+import { readStoredRun, recheckStoredRun } from "../../../../harness/lock/result/recheck.ts";
 import { parseResult } from "../../../../harness/results/result-schema.ts";
 import {
   createRunFolder,
@@ -136,14 +136,14 @@ describe("checking a stored run again", () => {
     expect(run.armRounds).toEqual(runOf(events).armRounds);
     expect(run.torn).toHaveLength(2);
 
-    const { result } = await recheck(folder.path, []);
+    const { result } = await recheckStoredRun(folder.path, []);
     expect(result.findings[0]).toMatchObject({ check: "exclusion", class: "broken promise" });
     expect(result.status).toBe("interrupted");
     expect(result.statusReason).toContain(
       "Not yet run. Until then: set-nx: Two workers held the same lock at the same time",
     );
     folder.writeResult(result);
-    const again = await recheck(folder.path, []);
+    const again = await recheckStoredRun(folder.path, []);
     expect(again.result).toEqual(result);
   });
 
@@ -169,7 +169,7 @@ describe("checking a stored run again", () => {
       const all = plan.arms.flatMap(({ name }) => armRounds.map((each) => ({ ...each, arm: name })));
       folder.writeResult(assembleLockResult({ plan, armRounds: all }, {}, meta));
       writeFileSync(join(folder.path, "history.ndjson"), text);
-      return (await recheck(folder.path, [])).result;
+      return (await recheckStoredRun(folder.path, [])).result;
     };
 
     test("rechecking a stored run with a complete history gives no warning", async () => {

@@ -1,4 +1,4 @@
-import { RUNS_TO_END } from "../../../../harness/search/properties.ts";
+import { RUNS_TO_END_PROPERTY } from "../../../../harness/search/properties.ts";
 
 /** The commands of one process. Each name is a kind and a branch. */
 export const commandsNamed = (...names) =>
@@ -11,7 +11,7 @@ export const commandsNamed = (...names) =>
 /** A run in which all is well, but for what `over` says. */
 export const observed = (over = {}) => ({
   struck: [],
-  checked: [RUNS_TO_END, "paid once"],
+  checked: [RUNS_TO_END_PROPERTY, "paid once"],
   situations: {},
   crashes: [],
   commands: [],

@@ -1,6 +1,10 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { runInOrder, SCHEDULE_LOOKAHEAD, withCpuMs } from "../../../../harness/search/pool.ts";
-import { memoizeBySchedule, shrink, smallerFaults } from "../../../../harness/search/shrink.ts";
+import { runParallelWithOrderedResults, SCHEDULE_LOOKAHEAD, withCpuMs } from "../../../../harness/search/pool.ts";
+import {
+  listFaultShrinkCandidates,
+  memoizeBySchedule,
+  shrinkCounterexample,
+} from "../../../../harness/search/shrink.ts";
 
 const after = async (turns) => {
   for (let turn = 0; turn < turns; turn++) await null;
@@ -17,7 +21,7 @@ async function campaignOn(turnsOfRunners) {
     await after(turns);
     return schedule % 97;
   });
-  await runInOrder(runners, {
+  await runParallelWithOrderedResults(runners, {
     next: () => sum + ++drawn,
     consume(schedule, outcome) {
       sum += outcome;
@@ -35,19 +39,23 @@ test("an adaptive search runs the same schedules on one runner as on three of di
 test("the search pool gives two long tasks to two different runners", async () => {
   const [tasks, used] = [[1, 2], []];
   const runners = ["a", "b"].map((name) => async () => used.push(name));
-  await runInOrder(runners, { next: () => tasks.pop(), consume: () => false }, 1);
+  await runParallelWithOrderedResults(runners, { next: () => tasks.pop(), consume: () => false }, 1);
   expect(used).toEqual(["a", "b"]);
 });
 
 test("a runner that fails to start ends the search with its error", async () => {
   const campaign = { next: () => 1, consume: () => false };
-  await expect(runInOrder([Promise.reject(new Error("no start"))], campaign)).rejects.toThrow("no start");
+  await expect(runParallelWithOrderedResults([Promise.reject(new Error("no start"))], campaign)).rejects.toThrow(
+    "no start",
+  );
 });
 
 test("shrinking drops the faults that are not needed, and shortens the others to a round length", async () => {
   const schedule = [{ id: "a" }, { id: "b", ms: 90_000 }, { id: "c", ms: 5 }];
   const fails = (faults) => faults.some(({ id, ms }) => id === "b" && ms > 1_300);
-  const small = await shrink({ schedule }, smallerFaults, async (one) => (fails(one) ? { schedule: one } : undefined));
+  const small = await shrinkCounterexample({ schedule }, listFaultShrinkCandidates, async (one) =>
+    fails(one) ? { schedule: one } : undefined,
+  );
   expect(small.schedule).toEqual([{ id: "b", ms: 2_000 }]);
 });
 
@@ -55,7 +63,7 @@ test("a schedule that throws ends the search with its error, unless the search e
   const runUntil = (last) => {
     let drawn = 0;
     const runner = async (schedule) => (schedule === 3 ? Promise.reject(new Error("third")) : schedule);
-    return runInOrder([runner], { next: () => ++drawn, consume: (schedule) => schedule === last });
+    return runParallelWithOrderedResults([runner], { next: () => ++drawn, consume: (schedule) => schedule === last });
   };
   await expect(runUntil(2)).resolves.toBeUndefined();
   await expect(runUntil(3)).rejects.toThrow("third");
@@ -65,12 +73,15 @@ test("a second runner that fails to start ends the search too, although the firs
   let consumed = 0;
   const campaign = { next: () => 1, consume: () => ++consumed === 200 };
   const failing = after(20).then(() => Promise.reject(new Error("no start")));
-  await expect(runInOrder([async () => 1, failing], campaign)).rejects.toThrow("no start");
+  await expect(runParallelWithOrderedResults([async () => 1, failing], campaign)).rejects.toThrow("no start");
 });
 
 test("queued schedules do not run after the search ends", async () => {
   let [drawn, ran] = [0, 0];
-  await runInOrder([() => after(10).then(() => ++ran)], { next: () => ++drawn, consume: () => true });
+  await runParallelWithOrderedResults([() => after(10).then(() => ++ran)], {
+    next: () => ++drawn,
+    consume: () => true,
+  });
   await after(1_000);
   expect(drawn).toBe(SCHEDULE_LOOKAHEAD);
   expect(ran).toBeLessThan(6);
@@ -84,13 +95,17 @@ test("withCpuMs adds the CPU time that a schedule used to its outcome", async ()
 
 test("shrinking makes another pass, because one simplification can enable another", async () => {
   const fails = (faults) => ["abc", "ac", "c"].includes(faults.join(""));
-  const small = await shrink({ schedule: [..."abc"] }, smallerFaults, async (one) => fails(one) && { schedule: one });
+  const small = await shrinkCounterexample(
+    { schedule: [..."abc"] },
+    listFaultShrinkCandidates,
+    async (one) => fails(one) && { schedule: one },
+  );
   expect(small.schedule).toEqual(["c"]);
 });
 
 test("shrinking a clock jump keeps its direction", () => {
-  expect([...smallerFaults([{ ms: -1_000 }])]).toEqual([[], [{ ms: -100 }], [{ ms: -500 }]]);
-  expect([...smallerFaults([{ ms: 10 }])]).toEqual([[]]);
+  expect([...listFaultShrinkCandidates([{ ms: -1_000 }])]).toEqual([[], [{ ms: -100 }], [{ ms: -500 }]]);
+  expect([...listFaultShrinkCandidates([{ ms: 10 }])]).toEqual([[]]);
 });
 
 test("memoizeBySchedule runs equal schedules only once", async () => {

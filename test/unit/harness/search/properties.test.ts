@@ -4,11 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import {
-  assertionAt,
+  errorToViolation,
   findUserLocation,
+  instrumentAssert,
   isAssertion,
-  violationOf,
-  watchedAssert,
+  readAssertionSource,
 } from "../../../../harness/search/properties.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "holdfast-properties-"));
@@ -48,12 +48,12 @@ test.each([
 ])("an assertion is named by its code, without its message: %j", (code, name) => {
   const file = join(folder, `${++files}.ts`);
   writeFileSync(file, `${"before();\n".repeat(11)}${code}\nafter();\n`);
-  expect(assertionAt(`${file}:12`)).toBe(name);
+  expect(readAssertionSource(`${file}:12`)).toBe(name);
 });
 
 test("an assertion whose source line is missing is named by its file and line", () => {
   writeFileSync(join(folder, "empty.ts"), "");
-  expect(assertionAt(join(folder, "empty.ts:3"))).toBe(join(folder, "empty.ts:3"));
+  expect(readAssertionSource(join(folder, "empty.ts:3"))).toBe(join(folder, "empty.ts:3"));
 });
 
 const failed = (message) => new assert.AssertionError({ message });
@@ -73,13 +73,13 @@ test.each([
   [new Error("no fetch", { cause: new Error("refused") }), "Error: no fetch (refused)"],
   [{ code: 7 }, "It threw { code: 7 }"],
 ])("any value that a simulation throws becomes a violation with a readable message (%#)", (error, message) => {
-  expect(violationOf(error, "paid once", 5)).toMatchObject({ property: "paid once", message, atMs: 5 });
+  expect(errorToViolation(error, "paid once", 5)).toMatchObject({ property: "paid once", message, atMs: 5 });
 });
 
 test("the node:assert wrapper reports each call's source line, except during another property's check, and still throws", () => {
   const places = [];
   let wantsPlace = true;
-  const watched = watchedAssert(
+  const watched = instrumentAssert(
     assert,
     () => wantsPlace,
     (place) => places.push(place),

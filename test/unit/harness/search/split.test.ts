@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { countShardSchedules } from "../../../../harness/search/split.ts";
-import { Strategy } from "../../../../harness/search/strategy.ts";
+import { FaultSearchStrategy } from "../../../../harness/search/strategy.ts";
 import { commandsNamed } from "./fake-runs.ts";
 
 const commands = commandsNamed("get", "set", "del", "incr", "get", "set");
@@ -18,7 +18,7 @@ function runUntil(strategy, isOver) {
 }
 
 function runFirstPass(shard) {
-  const strategy = new Strategy(1, commands, variants, false, shard);
+  const strategy = new FaultSearchStrategy(1, commands, variants, false, shard);
   return runUntil(strategy, () => strategy.isFirstPassOver);
 }
 
@@ -34,7 +34,7 @@ test.each([2, 4, 5, 20])(
 
 test("once all shards finish, every command has been tested with every fault", () => {
   const ran = shardsOf(4).flatMap((shard) => {
-    const strategy = new Strategy(1, commands, variants, false, shard);
+    const strategy = new FaultSearchStrategy(1, commands, variants, false, shard);
     return runUntil(strategy, () => strategy.left.commandsLeft.length === 0);
   });
   for (const { at } of commands)

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { randomStream } from "../../../../harness/core/random-stream.ts";
-import { drawOvertaking } from "../../../../harness/search/overtaking.ts";
-import { chooseFaultDurationsMs, Strategy, variantsOf } from "../../../../harness/search/strategy.ts";
+import { drawReorderingDelays } from "../../../../harness/search/overtaking.ts";
+import { chooseFaultDurationsMs, FaultSearchStrategy, listFaultVariants } from "../../../../harness/search/strategy.ts";
 import { commandsNamed } from "./fake-runs.ts";
 
 const times = (over) => ({ ttlsMs: [], timeoutsMs: [], windowMs: 60_000, ...over });
@@ -38,7 +38,7 @@ test.each([
 });
 
 test("the list of fault variants has every fault once before any repeats, and gives durations only to lasting faults", () => {
-  expect(variantsOf(["worker-kill", "worker-clock", "partition", "reset"], [30, 900])).toEqual([
+  expect(listFaultVariants(["worker-kill", "worker-clock", "partition", "reset"], [30, 900])).toEqual([
     ...[{ name: "worker-kill" }, { name: "worker-clock", ms: 900 }, { name: "partition", ms: 30 }, { name: "reset" }],
     ...[
       { name: "worker-kill", isBefore: true },
@@ -47,17 +47,20 @@ test("the list of fault variants has every fault once before any repeats, and gi
     ],
   ]);
   for (const name of ["worker-stop", "delay-request", "delay-reply", "redis-kill"])
-    expect(variantsOf([name], [30])).toEqual([{ name, ms: 30 }]);
+    expect(listFaultVariants([name], [30])).toEqual([{ name, ms: 30 }]);
 });
 
 test("the search first tries each fault at each kind of command, and then at the remaining commands in every second schedule", () => {
-  const schedules = drawn(new Strategy(7, commandsNamed("SET", "SET", "DEL"), variants), 8).map(told);
+  const schedules = drawn(new FaultSearchStrategy(7, commandsNamed("SET", "SET", "DEL"), variants), 8).map(told);
   expect(schedules.slice(0, 4)).toEqual(["reset SET1", "reset DEL1", "worker-stop SET1", "worker-stop DEL1"]);
   expect([schedules[5], schedules[7]]).toEqual(["reset SET2", "worker-stop SET2"]);
 });
 
 test("a command counts as covered once its last fault has run, not once it is scheduled", () => {
-  const strategy = new Strategy(7, commandsNamed("SET", "SET", "DEL"), [...variants, { name: "worker-stop", ms: 30 }]);
+  const strategy = new FaultSearchStrategy(7, commandsNamed("SET", "SET", "DEL"), [
+    ...variants,
+    { name: "worker-stop", ms: 30 },
+  ]);
   const schedules = Array.from({ length: 12 }, () => strategy.next());
   const counts = schedules.map((schedule) => {
     const before = strategy.covered.commandsCovered;
@@ -73,7 +76,7 @@ test("a command counts as covered once its last fault has run, not once it is sc
 
 test("the search injects further faults into code that runs only after a fault, up to five per schedule", () => {
   const reveals = ({ faults }) => (faults.length > 0 ? commandsNamed(`UNDO-${faults.length}-`) : []);
-  const schedules = drawn(new Strategy(7, commandsNamed("SET"), variants), 100, reveals);
+  const schedules = drawn(new FaultSearchStrategy(7, commandsNamed("SET"), variants), 100, reveals);
   const places = schedules.map(({ faults }) => faults.map(({ at }) => at.command).join(" "));
   const deepest = ["SET", "UNDO-1-", "UNDO-2-", "UNDO-3-", "UNDO-4-"];
   expect(new Set(places)).toEqual(new Set([0, 1, 2, 3, 4, 5].map((depth) => deepest.slice(0, depth).join(" "))));
@@ -82,7 +85,7 @@ test("the search injects further faults into code that runs only after a fault, 
 });
 
 test("a code branch is targeted through the schedule and seed that reach it with the fewest faults", () => {
-  const strategy = new Strategy(7, commandsNamed("SET"), variants);
+  const strategy = new FaultSearchStrategy(7, commandsNamed("SET"), variants);
   const [{ at }] = commandsNamed("SET");
   for (const [seed, depth] of [
     [1, 2],
@@ -96,7 +99,7 @@ test("a code branch is targeted through the schedule and seed that reach it with
 });
 
 test("the search tries each standard fault at a code branch first, and then random durations from 10 ms up", () => {
-  const strategy = new Strategy(7, commandsNamed("SET"), variants);
+  const strategy = new FaultSearchStrategy(7, commandsNamed("SET"), variants);
   strategy.learn({ seed: 8, faults: [] }, commandsNamed("UNDO"));
   const faults = drawn(strategy, 400).flatMap(({ seed, faults }) => (seed === 8 ? faults : []));
   expect(faults.slice(0, 2).map(({ at, ...variant }) => variant)).toEqual(expect.arrayContaining(variants));
@@ -107,7 +110,7 @@ test("the search tries each standard fault at a code branch first, and then rand
 });
 
 test("the search combines faults even if they reach no new code branch, and some schedules only change the seed", () => {
-  const schedules = drawn(new Strategy(7, commandsNamed(..."ABCDEFGHIJ"), variants), 1_000);
+  const schedules = drawn(new FaultSearchStrategy(7, commandsNamed(..."ABCDEFGHIJ"), variants), 1_000);
   const withFaults = (count) => schedules.filter(({ faults }) => faults.length === count);
   for (const count of [0, 2, 3, 4]) expect(withFaults(count).length).toBeGreaterThan(20);
   expect(new Set(withFaults(0).map(({ seed }) => seed)).size).toBe(withFaults(0).length);
@@ -115,13 +118,13 @@ test("the search combines faults even if they reach no new code branch, and some
 });
 
 test("the search never generates the same schedule twice", () => {
-  const schedules = drawn(new Strategy(7, commandsNamed("SET", "DEL"), variants), 300);
+  const schedules = drawn(new FaultSearchStrategy(7, commandsNamed("SET", "DEL"), variants), 300);
   expect(new Set(schedules.map((schedule) => JSON.stringify(schedule))).size).toBe(300);
 });
 
 test("the search repeats a fault at each retry of a command, although retries reach no new code branch", () => {
   const retryAfter = ({ faults }) => commandsNamed(...Array(faults.length + 1).fill("INCR")).slice(-1);
-  const schedules = drawn(new Strategy(7, commandsNamed("INCR"), variants), 30, retryAfter).map(told);
+  const schedules = drawn(new FaultSearchStrategy(7, commandsNamed("INCR"), variants), 30, retryAfter).map(told);
   expect(schedules).toContain("reset INCR1, reset INCR2, reset INCR3");
 });
 
@@ -135,26 +138,29 @@ test("the search delays a command until a conflicting one from another process h
     ...{ traits, atMs: 100 * index },
   }));
   const random = randomStream(1, "test");
-  const drawnFaults = Array.from({ length: 50 }, () => drawOvertaking(commands, 2, random)).flat();
+  const drawnFaults = Array.from({ length: 50 }, () => drawReorderingDelays(commands, 2, random)).flat();
   expect(new Set(drawnFaults.map(({ at, name, ms }) => `${at.process} ${name} ${ms}`))).toEqual(
     new Set(["a delay-request 210"]),
   );
 });
 
 test("a search without faults to inject, or without commands to target, varies only the seed", () => {
-  for (const strategy of [new Strategy(7, [], variants), new Strategy(7, commandsNamed("SET"), [])])
+  for (const strategy of [
+    new FaultSearchStrategy(7, [], variants),
+    new FaultSearchStrategy(7, commandsNamed("SET"), []),
+  ])
     expect(new Set(drawn(strategy, 20).map(told))).toEqual(new Set([""]));
 });
 
 test("the same seed gives the same schedules, and another seed others", () => {
-  const of = (seed) => drawn(new Strategy(seed, commandsNamed("SET", "DEL"), variants), 30).map(told);
+  const of = (seed) => drawn(new FaultSearchStrategy(seed, commandsNamed("SET", "DEL"), variants), 30).map(told);
   expect(of(1)).toEqual(of(1));
   expect(of(1)).not.toEqual(of(2));
 });
 
 test("the number of tracked code branches is bounded", () => {
   const many = Array.from({ length: 2_001 }, (_, index) => commandsNamed(`C${index}`)[0]);
-  expect(new Strategy(7, many, variants).covered.branches).toBe(2_000);
+  expect(new FaultSearchStrategy(7, many, variants).covered.branches).toBe(2_000);
 });
 
 test("a fault targets only commands that it applies to, starting with the first of each kind", () => {
@@ -162,7 +168,10 @@ test("a fault targets only commands that it applies to, starting with the first 
     ...command,
     traits: index === 2 ? ["hash"] : [],
   }));
-  const strategy = new Strategy(7, commands, [{ name: "redis-script-flush" }, { name: "redis-oom", ms: 30 }]);
+  const strategy = new FaultSearchStrategy(7, commands, [
+    { name: "redis-script-flush" },
+    { name: "redis-oom", ms: 30 },
+  ]);
   expect(strategy.isFirstPassOver).toBe(false);
   expect(drawn(strategy, 1).map(told)).toEqual(["redis-script-flush EVAL2"]);
   expect([strategy.isFirstPassOver, strategy.covered.faults]).toEqual([true, ["redis-script-flush"]]);

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { NO_CRASH, RUNS_TO_END } from "../../../../harness/search/properties.ts";
-import { Tally } from "../../../../harness/search/tally.ts";
+import { NO_CRASH_PROPERTY, RUNS_TO_END_PROPERTY } from "../../../../harness/search/properties.ts";
+import { SearchResultAggregator } from "../../../../harness/search/tally.ts";
 import { observed } from "./fake-runs.ts";
 
 function tallied(...runs) {
-  const tally = new Tally();
+  const tally = new SearchResultAggregator();
   for (const run of runs) tally.add(observed(run));
   return tally;
 }
@@ -14,20 +14,27 @@ const violation = { property: "paid once", message: "Twice.\n \n+ 2\n- 1", atMs:
 const violated = { name: "paid once", state: "violated", message: "Twice.", evidence: ["+ 2", "- 1"] };
 
 test("a property counts each run that checked it, and built-in properties are listed last", () => {
-  const tally = tallied({ checked: [NO_CRASH, RUNS_TO_END, "paid once"] }, {}, { checked: [RUNS_TO_END] });
-  expect(tally.properties()).toEqual([held("paid once", 2), held(NO_CRASH, 1), held(RUNS_TO_END, 3)]);
+  const tally = tallied(
+    { checked: [NO_CRASH_PROPERTY, RUNS_TO_END_PROPERTY, "paid once"] },
+    {},
+    { checked: [RUNS_TO_END_PROPERTY] },
+  );
+  expect(tally.properties()).toEqual([held("paid once", 2), held(NO_CRASH_PROPERTY, 1), held(RUNS_TO_END_PROPERTY, 3)]);
 });
 
 test("a run that stops at a violation counts neither as a pass nor as completed", () => {
   const tally = tallied(
-    { checked: ["other", "paid once", RUNS_TO_END] },
-    { checked: ["other", "paid once", RUNS_TO_END], violation },
+    { checked: ["other", "paid once", RUNS_TO_END_PROPERTY] },
+    { checked: ["other", "paid once", RUNS_TO_END_PROPERTY], violation },
   );
-  expect(tally.properties()).toEqual([held("other", 2), held("paid once", 1), held(RUNS_TO_END, 1)]);
+  expect(tally.properties()).toEqual([held("other", 2), held("paid once", 1), held(RUNS_TO_END_PROPERTY, 1)]);
 });
 
 test("if a violation stops the search, no property passes, and the user's other properties are listed as not tested", () => {
-  const tally = tallied({ checked: ["other", "paid once", RUNS_TO_END], situations: { retry: true } }, { violation });
+  const tally = tallied(
+    { checked: ["other", "paid once", RUNS_TO_END_PROPERTY], situations: { retry: true } },
+    { violation },
+  );
   expect(tally.properties(violation)).toEqual([violated]);
   expect(tally.nameUnfinished(violation)).toEqual([expect.stringContaining('the other properties ("other", "retry")')]);
 });
@@ -40,7 +47,7 @@ test("schedules are counted by the number of injected faults", () => {
 test("a run that needs an unsimulated feature passes no property, and the first reason is kept", () => {
   expect(tallied({}, { gap: "No UDP." }, { gap: "No TLS." }, {}).properties()).toEqual([
     held("paid once", 2),
-    { name: RUNS_TO_END, state: "not tested", message: "No UDP." },
+    { name: RUNS_TO_END_PROPERTY, state: "not tested", message: "No UDP." },
   ]);
 });
 
@@ -58,7 +65,7 @@ test("a violated property stays violated even if it was marked as not tested", (
 });
 
 test("a simulation that ran to its end and asserted nothing gets a warning", () => {
-  expect(tallied({ checked: [RUNS_TO_END, NO_CRASH] }).warnings()).toEqual([
+  expect(tallied({ checked: [RUNS_TO_END_PROPERTY, NO_CRASH_PROPERTY] }).warnings()).toEqual([
     expect.stringContaining("neither sim.always"),
   ]);
   expect(tallied({}).warnings()).toEqual([]);

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { lockWorthIt, ttlAdvice } from "../../../../harness/lock/result/advice.ts";
+import { estimateNeedForLock, ttlAdvice } from "../../../../harness/lock/result/advice.ts";
 import { mean, quantile, sorted, tailQuantile } from "../../../../harness/statistics/quantiles.ts";
 import { countTestableMetrics, roundsForComparison } from "../../../../harness/statistics/significance.ts";
 import { summarizeEnqueueLag } from "../../../../harness/statistics/starts.ts";
@@ -43,7 +43,7 @@ test("a job is late after more than 1 ms, and dropped after more than 1 s or if 
 
 describe("is a lock worth it", () => {
   test("lock advice multiplies job time by job rate, in total and for the busiest key", () => {
-    const advice = lockWorthIt({ jobTimesMs: [40, 60], jobsPerKey: [1, 3], overMs: 40_000 });
+    const advice = estimateNeedForLock({ jobTimesMs: [40, 60], jobsPerKey: [1, 3], overMs: 40_000 });
     expect(advice.product).toBeCloseTo(0.05 * 0.1, 12);
     expect(advice.productPerKey).toBeCloseTo(0.05 * (2 / 40), 12);
     expect(advice).toMatchObject({ meanJobMs: 50, threshold: 0.01, worthIt: false });
@@ -51,18 +51,18 @@ describe("is a lock worth it", () => {
 
   test("a lock is recommended for long or frequent jobs, including at the thresholds", () => {
     const worthIt = (jobTimeMs: number, jobs: number) =>
-      lockWorthIt({ jobTimesMs: [jobTimeMs], jobsPerKey: [jobs], overMs: 1_000_000 }).worthIt;
+      estimateNeedForLock({ jobTimesMs: [jobTimeMs], jobsPerKey: [jobs], overMs: 1_000_000 }).worthIt;
     expect(worthIt(99, 100)).toBe(false);
     expect(worthIt(100, 1)).toBe(true);
     expect(worthIt(10, 1000)).toBe(true);
   });
 
-  test("lockWorthIt reports no contention if each key has a single job", () => {
-    expect(lockWorthIt({ jobTimesMs: [50], jobsPerKey: [1, 1, 1], overMs: 1000 }).productPerKey).toBe(0);
+  test("estimateNeedForLock reports no contention if each key has a single job", () => {
+    expect(estimateNeedForLock({ jobTimesMs: [50], jobsPerKey: [1, 1, 1], overMs: 1000 }).productPerKey).toBe(0);
   });
 
-  test("lockWorthIt makes no recommendation without measured jobs", () => {
-    expect(lockWorthIt({ jobTimesMs: [], jobsPerKey: [], overMs: 1000 })).toMatchObject({
+  test("estimateNeedForLock makes no recommendation without measured jobs", () => {
+    expect(estimateNeedForLock({ jobTimesMs: [], jobsPerKey: [], overMs: 1000 })).toMatchObject({
       product: null,
       worthIt: null,
     });

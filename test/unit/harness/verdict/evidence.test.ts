@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { addEvidence, weighEvidence } from "../../../../harness/verdict/evidence.ts";
+import { decidePassedOrUntested, mergeCoverageEvidence } from "../../../../harness/verdict/evidence.ts";
 import { REQUIRED_EVIDENCE } from "../../../../harness/verdict/needs.ts";
 
 const named = { name: "it" };
@@ -10,27 +10,30 @@ test.each(Object.keys(REQUIRED_EVIDENCE))(
   (claim) => {
     const units = Object.keys(REQUIRED_EVIDENCE[claim]);
     const all = Object.fromEntries(units.map((unit) => [unit, 1]));
-    expect(weighEvidence(named, { claim, evidence: all })).toEqual({ ...named, state: "held", tested: all });
+    expect(decidePassedOrUntested(named, { claim, evidence: all })).toEqual({ ...named, state: "held", tested: all });
     for (const unit of units)
-      expect(weighEvidence(named, { claim, evidence: { ...all, [unit]: 0 } })).toMatchObject({
+      expect(decidePassedOrUntested(named, { claim, evidence: { ...all, [unit]: 0 } })).toMatchObject({
         state: "not tested",
         message: REQUIRED_EVIDENCE[claim][unit],
         missing: [unit],
       });
-    expect(weighEvidence(named, { claim, evidence: { schedules: 9999, rounds: 9 } }).state).toBe("not tested");
+    expect(decidePassedOrUntested(named, { claim, evidence: { schedules: 9999, rounds: 9 } }).state).toBe("not tested");
   },
 );
 
 test("a property with a list of required test cases passes only if each was exercised in some run", () => {
   const claim = "app: guarantee";
-  const first = addEvidence({ jobs: { a: true }, schedules: 1 }, { jobs: { a: false, b: false }, schedules: 2 });
-  expect(weighEvidence(named, { claim, evidence: first }).message).toContain("Missing: 1 of 2 jobs (b).");
-  const evidence = addEvidence(first, { jobs: { b: true } });
-  expect(weighEvidence(named, { claim, evidence }).tested).toEqual({ jobs: 2, schedules: 3 });
-  expect(weighEvidence(named, { claim, evidence: { jobs: {} } }).state).toBe("not tested");
+  const first = mergeCoverageEvidence(
+    { jobs: { a: true }, schedules: 1 },
+    { jobs: { a: false, b: false }, schedules: 2 },
+  );
+  expect(decidePassedOrUntested(named, { claim, evidence: first }).message).toContain("Missing: 1 of 2 jobs (b).");
+  const evidence = mergeCoverageEvidence(first, { jobs: { b: true } });
+  expect(decidePassedOrUntested(named, { claim, evidence }).tested).toEqual({ jobs: 2, schedules: 3 });
+  expect(decidePassedOrUntested(named, { claim, evidence: { jobs: {} } }).state).toBe("not tested");
 });
 
-test("only weighEvidence and the reader of old results can mark a property as passed", () => {
+test("only decidePassedOrUntested and the reader of old results can mark a property as passed", () => {
   const makers = readdirSync("harness", { recursive: true }).filter(
     (file) => file.endsWith(".ts") && readFileSync(`harness/${file}`, "utf8").includes('state: "held",'),
   );

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { z } from "zod";
-import { verdictShape } from "../../../../harness/verdict/property.ts";
+import { verdictSchemaFields } from "../../../../harness/verdict/property.ts";
 import { mergeProperties, verdictOf } from "../../../../harness/verdict/verdict.ts";
 
 const held = (name, tested = { rounds: 1 }) => ({ name, state: "held", tested });
@@ -42,7 +42,7 @@ test("merging property results with the same state keeps the first message, and 
 });
 
 test("the schema accepts a full property table, and rejects a property without its required fields", () => {
-  const schema = z.object(verdictShape);
+  const schema = z.object(verdictSchemaFields);
   const stored = {
     properties: [{ ...held("a"), arm: "one" }, { ...violated("b", "x: 1"), evidence: ["2 > 1"] }, notTested("c")],
     leftOut: ["fencing"],

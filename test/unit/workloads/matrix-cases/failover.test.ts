@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
-import { planOfCell } from "../../../../harness/lock/matrix/cell-plan.ts";
+import { planMatrixCell } from "../../../../harness/lock/matrix/cell-plan.ts";
 import { minorityPrimary } from "../../../../workloads/matrix-cases/servers.ts";
 import { cellOf, lockOf, workloads } from "../../harness/lock/matrix/matrix-under-test.ts";
 
-const plan = planOfCell(cellOf(lockOf("a"), minorityPrimary), workloads);
+const plan = planMatrixCell(cellOf(lockOf("a"), minorityPrimary), workloads);
 const event = (atMs: number, op: HistoryEvent["op"], over: Partial<HistoryEvent>): HistoryEvent => ({
   atNs: atMs * 1e6,
   op,

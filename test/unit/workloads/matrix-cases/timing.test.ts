@@ -1,16 +1,16 @@
 import { expect, test } from "vitest";
-import { planOfCell } from "../../../../harness/lock/matrix/cell-plan.ts";
-import { plainCapabilities } from "../../../../harness/lock/matrix/cells.ts";
+import { planMatrixCell } from "../../../../harness/lock/matrix/cell-plan.ts";
+import { minimalLockCapabilities } from "../../../../harness/lock/matrix/cells.ts";
 import { overrunRelease } from "../../../../workloads/matrix-cases/leases.ts";
 import { releaseRacesRenewal } from "../../../../workloads/matrix-cases/renewals.ts";
 import { killHolder } from "../../../../workloads/matrix-cases/workers.ts";
 import { cellOf, lockOf, workloads } from "../../harness/lock/matrix/matrix-under-test.ts";
 
-const withCapabilities = (over: Partial<typeof plainCapabilities>) =>
-  lockOf("a", { capabilities: { ...plainCapabilities, ...over } });
+const withCapabilities = (over: Partial<typeof minimalLockCapabilities>) =>
+  lockOf("a", { capabilities: { ...minimalLockCapabilities, ...over } });
 
 test("worker 2 stands still before the first job where what its lock asks passes no proxy", () => {
-  const { rounds } = planOfCell(cellOf(withCapabilities({ usesRedis: false }), killHolder), workloads);
+  const { rounds } = planMatrixCell(cellOf(withCapabilities({ usesRedis: false }), killHolder), workloads);
   const { faults, arrivals } = rounds[0]!;
   const stop = faults.find(({ name }) => name === "worker-stop");
   expect(stop).toMatchObject({ targets: ["worker:2"], trigger: { kind: "at" } });
@@ -18,7 +18,7 @@ test("worker 2 stands still before the first job where what its lock asks passes
   const firstMs = Math.min(...arrivals.map(({ atUs }) => atUs / 1_000));
   expect(firstMs).toBeGreaterThan(atMs);
   expect(firstMs).toBeLessThan(atMs + (stop?.forMs ?? 0));
-  const onRedis = planOfCell(cellOf(lockOf("a"), killHolder), workloads);
+  const onRedis = planMatrixCell(cellOf(lockOf("a"), killHolder), workloads);
   expect(onRedis.rounds[0]?.faults.map(({ name }) => name)).toEqual(["latency", "worker-kill"]);
 });
 
@@ -29,7 +29,7 @@ test("nobody holds beside a late holder whose lock never ends by itself", () => 
 
 test("a lock on several nodes has fewer holds, of which nine in ten must have come about", () => {
   const planFor = (nodes: number) =>
-    planOfCell(cellOf(withCapabilities({ nodes, renewal: "auto" }), releaseRacesRenewal), workloads);
+    planMatrixCell(cellOf(withCapabilities({ nodes, renewal: "auto" }), releaseRacesRenewal), workloads);
   const [one, five] = [planFor(1), planFor(5)];
   const held = (count: number) => ({
     arm: "a",

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from "node:util";
 import { expect, test } from "vitest";
-import { at } from "../../../../../harness/lock/explore/faults.ts";
+import { faultStartAt } from "../../../../../harness/lock/explore/faults.ts";
 import type { Schedule } from "../../../../../harness/lock/explore/schedule.ts";
 import { reproducesReliably, shrinkForReplay, shrinkSchedule } from "../../../../../harness/lock/explore/shrink.ts";
 
@@ -11,8 +11,8 @@ const shrunk = async (schedule: Schedule, shows: (schedule: Schedule) => boolean
   (await shrinkSchedule({ schedule }, showsIf(shows))).schedule;
 
 test("shrinking a failing schedule removes a worker that only gets killed, and renumbers the others", async () => {
-  const stop = (worker: number) => ({ name: "worker-stop", worker, forMs: 700, when: at(100) });
-  const faults = [{ name: "worker-kill", worker: 1, when: at(0) }, stop(2)];
+  const stop = (worker: number) => ({ name: "worker-stop", worker, forMs: 700, when: faultStartAt(100) });
+  const faults = [{ name: "worker-kill", worker: 1, when: faultStartAt(0) }, stop(2)];
   const onlyWorkerStops = ({ workers, faults }: Schedule) =>
     faults.length === workers && isDeepStrictEqual(faults.at(-1), stop(workers));
   expect(await shrunk({ workers: 2, jobs: [job(0)], faults, seed: 0 }, onlyWorkerStops)).toMatchObject({
@@ -25,7 +25,7 @@ test("shrinking a failing schedule moves a fault to the start if its trigger eve
   const pause = (when) => [{ name: "redis-pause", forMs: 700, when }];
   const faults = pause({ event: "grant", nth: 2, afterMs: 10 });
   const small = await shrunk({ workers: 1, jobs: [job(0)], faults, seed: 0 }, (one) => one.faults.length > 0);
-  expect(small.faults).toEqual(pause(at(0)));
+  expect(small.faults).toEqual(pause(faultStartAt(0)));
 });
 
 test("shrinking a failing schedule shortens a concurrent job that need not outlive its lease", async () => {
@@ -58,8 +58,8 @@ test("shrinking a failing schedule isolates the one needed job at any position",
 
 test("shrinking a failing schedule keeps a timed fault's time, and a worker's number when it removes later workers", async () => {
   const faults = [
-    { name: "worker-kill", worker: 1, when: at(100) },
-    { name: "redis-script-flush", when: at(200) },
+    { name: "worker-kill", worker: 1, when: faultStartAt(100) },
+    { name: "redis-script-flush", when: faultStartAt(200) },
   ];
   expect(await shrunk({ ...plain, workers: 3, faults }, (one) => one.faults.length === 2)).toEqual({
     ...plain,
@@ -68,7 +68,7 @@ test("shrinking a failing schedule keeps a timed fault's time, and a worker's nu
 });
 
 test("shrinking a failing schedule tries other seeds to remove a fourth fault, but not a third", async () => {
-  const flushes = (count) => Array(count).fill({ name: "redis-script-flush", when: at(0) });
+  const flushes = (count) => Array(count).fill({ name: "redis-script-flush", when: faultStartAt(0) });
   const shows = ({ faults, seed }) => faults.length + Math.min(seed, 2) >= 4;
   const small = await shrunk({ ...plain, faults: flushes(4) }, shows);
   expect(small).toMatchObject({ faults: { length: 3 }, seed: 1 });

@@ -8,8 +8,8 @@ import { prepareThread } from "../../../../../harness/simulation/node/replace-gl
 // Every test file runs in a process of its own, so that this harms no other.
 await prepareThread();
 const { simulateRounds } = await import("../../../../../harness/lock/virtual/simulate.ts");
-const { armResultOf } = await import("../../../../../harness/lock/result/arm-figures.ts");
-const { roundFactsOf } = await import("../../../../../harness/lock/result/round-facts.ts");
+const { computeLockOrBaselineMetrics } = await import("../../../../../harness/lock/result/arm-figures.ts");
+const { collectRoundMeasurements } = await import("../../../../../harness/lock/result/round-facts.ts");
 const { commandsPerJob, hasGrowingBacklog } = await import("../../../../../harness/results/add-figures.ts");
 const { loadWorkload } = await import("../../../../fixtures/workloads/load-workload.ts");
 const { planOf } = await import("../../../../unit/harness/lock/checks/hand-written.ts");
@@ -60,7 +60,7 @@ async function measure({ workers = 1, jobMs = 100, lockMs = 0, sharedKey = "", s
     plan,
     startProcess: () => ({ createLock: slowedBy(lockMs, slow), createConsumer, job }),
   });
-  return armResultOf(arm, [roundFactsOf(round!, plan)], plan);
+  return computeLockOrBaselineMetrics(arm, [collectRoundMeasurements(round!, plan)], plan);
 }
 
 const workers = fc.integer({ min: 1, max: 3 });

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { Job } from "../../../../../harness/contracts/job.ts";
 import { defineLock, ioredisOptions, type LockModule } from "../../../../../harness/contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm } from "../../../../../harness/contracts/lock-plan.ts";
-import type { Workloads } from "../../../../../harness/lock/worker/connected-worker.ts";
+import type { WorkloadModules } from "../../../../../harness/lock/worker/connected-worker.ts";
 import { prepareThread } from "../../../../../harness/simulation/node/replace-globals.ts";
 
 // Every test file runs in a process of its own, so that this harms no other.
@@ -18,7 +18,7 @@ async function simulate(options: Parameters<typeof simulateRounds>[0]) {
   return { armRounds, findings: [...findings, ...limits], notJudged };
 }
 
-async function workloads(lock: string): Promise<Workloads> {
+async function workloads(lock: string): Promise<WorkloadModules> {
   const { loadWorkload } = await import("../../../../fixtures/workloads/load-workload.ts");
   const { createLock } = await loadWorkload<LockModule>(`locks/${lock}`);
   const job = await loadWorkload<Job>("jobs#email");
@@ -147,7 +147,7 @@ test("a simulated lock run records byte-identical events for the same seed, and 
 /**
  * A lock that runs a function. It takes no notice of the TTL that it is asked for, and gives its key 800 ms, or another time when it renews it.
  */
-async function ownTtl(renews: boolean, renewedMs = 800): Promise<Workloads> {
+async function ownTtl(renews: boolean, renewedMs = 800): Promise<WorkloadModules> {
   const { Redis } = await import("ioredis");
   const { createLock } = defineLock({
     using({ nodes: [node] }) {

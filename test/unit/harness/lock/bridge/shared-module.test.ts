@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { warnOfSharedModules } from "../../../../../harness/lock/bridge/shared-module.ts";
+import { listThreadSafetyWarnings } from "../../../../../harness/lock/bridge/shared-module.ts";
 
 test.each([
   ["lock.py", 16, { arm: "mine" }, true],
@@ -10,7 +10,7 @@ test.each([
 ])(
   "the lock %s with concurrency %d and the finding %o gets a thread-safety warning: %s",
   (path, concurrency, finding, isTold) => {
-    const warnings = warnOfSharedModules({ arms: [{ name: "mine", lock: { path } }], concurrency }, [finding]);
+    const warnings = listThreadSafetyWarnings({ arms: [{ name: "mine", lock: { path } }], concurrency }, [finding]);
     expect(warnings).toEqual(isTold ? [expect.stringMatching(/share the module.*--concurrency 1/)] : []);
   },
 );

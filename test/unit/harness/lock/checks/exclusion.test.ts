@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { replayKeys } from "../../../../../harness/history/keys.ts";
+import { reconstructKeyStates } from "../../../../../harness/history/keys.ts";
 import type { TraceEvent } from "../../../../../harness/history/trace-events.ts";
 import { blind, checkNamed, command, event, execution, fault, keyspace, ready, runOf, worker } from "./hand-written.ts";
 
@@ -683,8 +683,8 @@ const enter = (worker: number, atMs: number, calledMs: number) =>
 
 test("a member of a sorted set has expired when its score is older than the TTL of the key", () => {
   const endAt = (atMs: number, clockMs: number) =>
-    replayKeys([...enter(1, 0, 0), ...enter(2, 900, 900), ...enter(3, atMs, clockMs)] as TraceEvent[]).entries[0]?.end
-      ?.how;
+    reconstructKeyStates([...enter(1, 0, 0), ...enter(2, 900, 900), ...enter(3, atMs, clockMs)] as TraceEvent[])
+      .entries[0]?.end?.how;
   expect([endAt(1_100, 1_100), endAt(950, 60_000)]).toEqual(["expired", "deleted"]);
 });
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { renewal } from "../../../../../harness/lock/checks/renewal.ts";
-import { lockRoundOf } from "../../../../../harness/lock/checks/round.ts";
+import { renewalChecker } from "../../../../../harness/lock/checks/renewal.ts";
+import { analyzeLockRound } from "../../../../../harness/lock/checks/round.ts";
 import { command, event, execution, fault, ready, runOf } from "./hand-written.ts";
 
 const hit = (id, name, atMs, forMs) => [
@@ -26,7 +26,7 @@ test.each([
     event([1_005, "trace", "info", { key: "k1", detail: { kind: "expired", node: 1, db: 0, physicalKey: "k1" } }]),
     ...later,
   ]);
-  expect(renewal.cases(lockRoundOf(armRounds[0], plan)).map(({ tag }) => tag)).toEqual(
+  expect(renewalChecker.cases(analyzeLockRound(armRounds[0], plan)).map(({ tag }) => tag)).toEqual(
     classes.map((name) => `renewal: ${name}`),
   );
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { lockRoundOf } from "../../../../../harness/lock/checks/round.ts";
+import { analyzeLockRound } from "../../../../../harness/lock/checks/round.ts";
 import { execution, planOf, sent } from "./hand-written.ts";
 
 function endsOf(...commands) {
@@ -7,7 +7,7 @@ function endsOf(...commands) {
     ...["k1", "k2"].flatMap((key) => execution({ worker: 1, key, job: key, acquire: [0, 10] })),
     ...commands.map((command) => ({ ...sent(1, 5, command), key: undefined })),
   ].sort((a, b) => a.atNs - b.atNs);
-  const { entries } = lockRoundOf({ arm: "any", round: 1, events }, planOf());
+  const { entries } = analyzeLockRound({ arm: "any", round: 1, events }, planOf());
   return entries.map(({ end, endNs }) => `${end?.how} at ${endNs / 1e6}`);
 }
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { jobFates } from "../../../../../harness/lock/checks/job-fates.ts";
-import { lockRoundOf } from "../../../../../harness/lock/checks/round.ts";
+import { classifyJobOutcomes } from "../../../../../harness/lock/checks/job-fates.ts";
+import { analyzeLockRound } from "../../../../../harness/lock/checks/round.ts";
 import {
   arrival,
   attempt,
@@ -61,7 +61,8 @@ test("a job is not lost if any worker ran it or --on-skip dropped it, but is if 
 
 test("a job whose enqueue was never confirmed does not count as submitted, unless it ran anyway", () => {
   const unconfirmed = arrival("j1", 0).filter(({ phase }) => phase === "invoke");
-  const index = (events: HistoryEvent[]) => jobFates(lockRoundOf(runOf(events).armRounds[0]!, planOf()));
+  const index = (events: HistoryEvent[]) =>
+    classifyJobOutcomes(analyzeLockRound(runOf(events).armRounds[0]!, planOf()));
   expect(index([...unconfirmed, milestone(9000, "drained")])).toMatchObject({ offered: new Set(), lost: new Set() });
   expect(index([...unconfirmed, witnessed(5000, "j1/1@1.1")]).offered).toEqual(new Set(["j1"]));
 });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Check } from "../../../../../harness/contracts/check.ts";
-import { checkers, checkRegistry } from "../../../../../harness/lock/checks/registry.ts";
+import { checkRegistry, lockCheckers } from "../../../../../harness/lock/checks/registry.ts";
 import { judgeLock } from "../../../../../harness/lock/judge.ts";
 import { execution, runOf } from "./hand-written.ts";
 
@@ -20,7 +20,7 @@ test("a check that throws marks only its own property as not tested", () => {
 });
 
 test("every kind of finding belongs to a listed check, has a description, and names only existing kinds as its causes", () => {
-  const classes = checkers.flatMap((checker) => Object.entries(checker.classes));
+  const classes = lockCheckers.flatMap((checker) => Object.entries(checker.classes));
   const names = checkRegistry.map(({ name }) => name);
   for (const [tag, { title, why, followsFrom = [] }] of classes) {
     expect(names).toContain(tag.split(": ")[0]);

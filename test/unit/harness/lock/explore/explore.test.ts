@@ -1,7 +1,7 @@
 import { availableParallelism } from "node:os";
 import { expect, test } from "vitest";
 import { UnavailableError } from "../../../../../harness/core/errors.ts";
-import { explore } from "../../../../../harness/lock/explore/explore.ts";
+import { exploreLock } from "../../../../../harness/lock/explore/explore.ts";
 import { NotSimulatedError } from "../../../../../harness/simulation/redis/gaps.ts";
 import { verdictOf } from "../../../../../harness/verdict/verdict.ts";
 import { finding, held, holder, lock, notTested, outcomeWith } from "./fake-outcomes.ts";
@@ -34,7 +34,7 @@ async function explored(behave = () => {}, { observed, ...options } = {}) {
     return { call: async (name, ...args) => functions[name](...args), end: () => (process.isRunning = false) };
   };
   const all = { seed: 1, budget: { schedules: 60 }, signal: new AbortController().signal, ...options };
-  const result = await explore({ lock }, all, start).finally(() =>
+  const result = await exploreLock({ lock }, all, start).finally(() =>
     expect(processes.filter(({ isRunning }) => isRunning)).toEqual([]),
   );
   return { ...result, processes, verdict: verdictOf(result.properties) };

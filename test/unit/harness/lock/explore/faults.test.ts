@@ -7,7 +7,7 @@ import { faultNamed } from "../../../../../harness/faults/registry.ts";
 import { contentionSchedule, targetedSchedules } from "../../../../../harness/lock/explore/aimed-schedules.ts";
 import { serializeFault } from "../../../../../harness/lock/explore/faults.ts";
 import { planOfSchedule } from "../../../../../harness/lock/explore/play.ts";
-import { drawFault, faultNamesOf } from "../../../../../harness/lock/explore/random-schedules.ts";
+import { drawFault, listApplicableFaults } from "../../../../../harness/lock/explore/random-schedules.ts";
 
 test("a fault's description names only commands that the lock has sent", () => {
   const random = randomStream(1, "faults");
@@ -39,7 +39,7 @@ test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
 );
 
 test("--skip-faults takes exactly the faults that the search draws, by their names in the fault language", () => {
-  const drawn = [1, 5].flatMap((nodes) => faultNamesOf({ capabilities: { nodes } }));
+  const drawn = [1, 5].flatMap((nodes) => listApplicableFaults({ capabilities: { nodes } }));
   expect(new Set(drawn)).toEqual(new Set(LOCK_SEARCH_FAULTS));
   expect(LOCK_SEARCH_FAULTS.map((name) => faultNamed(name)?.name)).toEqual(LOCK_SEARCH_FAULTS);
 });

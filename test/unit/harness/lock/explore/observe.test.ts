@@ -1,15 +1,15 @@
 import { expect, test } from "vitest";
-import { lockRoundOf } from "../../../../../harness/lock/checks/round.ts";
+import { analyzeLockRound } from "../../../../../harness/lock/checks/round.ts";
 import {
   findFirstHolder,
   observeLock,
-  outcomeOf,
+  summarizeScheduleRun,
   whyInconclusive,
 } from "../../../../../harness/lock/explore/observe.ts";
 import { attempt, command, event, execution, fault, milestone, planOf, ready, runOf } from "../checks/hand-written.ts";
 import { finding, lock } from "./fake-outcomes.ts";
 
-const doubtIn = (...events) => whyInconclusive(lockRoundOf({ arm: "my-lock", round: 1, events }, planOf()));
+const doubtIn = (...events) => whyInconclusive(analyzeLockRound({ arm: "my-lock", round: 1, events }, planOf()));
 const released = event([3, "release", "ok", { outcome: "released" }]);
 
 test("a lock whose every release ends with an error cannot pass", () => {
@@ -25,7 +25,7 @@ test("missing or pending releases do not make the search inconclusive", () => {
 });
 
 const roundOf = (...events) =>
-  lockRoundOf(runOf([milestone(100, "load-start"), ...events.flat()]).armRounds[0], planOf());
+  analyzeLockRound(runOf([milestone(100, "load-start"), ...events.flat()]).armRounds[0], planOf());
 const first = execution({ worker: 2, acquire: [110, 112], release: [300, 302] });
 const second = execution({ worker: 1, job: "j2", acquire: [400, 402], extend: [[420, 421]], lost: 430 });
 const sent = (atMs, text, more = {}) => command(atMs, text, { worker: 2, ...more });
@@ -50,7 +50,8 @@ test("findFirstHolder returns the first worker to acquire the lock, with the com
   expect(findFirstHolder(roundOf(attempt(1, [105, 106])))).toBeUndefined();
 });
 
-const outcomeIn = (round, more = {}) => outcomeOf({ round, leftovers: [], findings: [], warnings: [], ...more });
+const outcomeIn = (round, more = {}) =>
+  summarizeScheduleRun({ round, leftovers: [], findings: [], warnings: [], ...more });
 
 test("a schedule's outcome lists its command names and, if the lock was granted, the order of completed calls", () => {
   const script = event([

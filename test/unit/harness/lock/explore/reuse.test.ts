@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { ReusePlanner } from "../../../../../harness/lock/explore/reuse.ts";
+import { LeftoverStateTestPlanner } from "../../../../../harness/lock/explore/reuse.ts";
 import { jobAt } from "../../../../../harness/lock/explore/schedule.ts";
 
 const schedule = { workers: 2, jobs: [jobAt(0, 300), jobAt(2_000, 300)], faults: [], seed: 0 };
 const left = (name, outlastsLease = false) => ({ name, atMs: 300, quietAtMs: 3_000, outlastsLease });
 
 function plannerAfterBaseline(renewal = "none") {
-  const planner = new ReusePlanner({ renewal }, { leaseMs: 60_000, longestWaitMs: 600_000 });
+  const planner = new LeftoverStateTestPlanner({ renewal }, { leaseMs: 60_000, longestWaitMs: 600_000 });
   expect(planner.follow(schedule, [left("counter")])).toEqual([]);
   return planner;
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Finding } from "../../../../../harness/contracts/check.ts";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { type FindingGroup, isSameMistake } from "../../../../../harness/lock/explore/same-mistake.ts";
+import { type FindingGroup, isSymptomOfSameBug } from "../../../../../harness/lock/explore/same-mistake.ts";
 import type { Schedule } from "../../../../../harness/lock/explore/schedule.ts";
 import { command, keyspace } from "../../lock/checks/hand-written.ts";
 
@@ -25,87 +25,91 @@ const TWO_HOLDERS = "exclusion: broken promise";
 
 test("granting a lock after a Redis error and ceasing to renew after one are reported as separate bugs", () => {
   const known = seen(["validity: no key", TWO_HOLDERS], ["error-reply"]);
-  expect(isSameMistake(seen(["validity: another's key", TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
-  expect(isSameMistake(seen([TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
-  expect(isSameMistake(seen(["validity: another's key"], ["redis-pause"], { commandTimeoutMs: 50 }), known)).toBe(true);
-  expect(isSameMistake(seen([TWO_HOLDERS], ["error-reply"]), known)).toBe(false);
-  expect(isSameMistake(seen(["validity: no majority", TWO_HOLDERS], ["partition"]), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen(["validity: another's key", TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen(["validity: another's key"], ["redis-pause"], { commandTimeoutMs: 50 }), known)).toBe(
+    true,
+  );
+  expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["error-reply"]), known)).toBe(false);
+  expect(isSymptomOfSameBug(seen(["validity: no majority", TWO_HOLDERS], ["partition"]), known)).toBe(true);
 });
 
 test("a known bug of one token per worker is not blamed for failures in schedules without concurrent jobs", () => {
   const known = seen(["exclusion: same holder"], [], { concurrency: 3 });
-  expect(isSameMistake(seen(["exclusion: released early"], ["worker-stop"], { concurrency: 3 }), known)).toBe(true);
-  expect(isSameMistake(seen(["exclusion: released early"], []), known)).toBe(false);
-  expect(isSameMistake(seen(["ownership: deleted"], [], { concurrency: 3 }), known)).toBe(true);
-  expect(isSameMistake(seen(["ownership: deleted"], ["delay-request"]), known)).toBe(false);
+  expect(isSymptomOfSameBug(seen(["exclusion: released early"], ["worker-stop"], { concurrency: 3 }), known)).toBe(
+    true,
+  );
+  expect(isSymptomOfSameBug(seen(["exclusion: released early"], []), known)).toBe(false);
+  expect(isSymptomOfSameBug(seen(["ownership: deleted"], [], { concurrency: 3 }), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen(["ownership: deleted"], ["delay-request"]), known)).toBe(false);
   const long = { concurrency: 3, jobs: [{ key: "k1", atMs: 0, forMs: 3_000 }] };
-  expect(isSameMistake(seen(["exclusion: released early"], [], long), known)).toBe(true);
-  expect(isSameMistake(seen([TWO_HOLDERS], ["partition"], long), known)).toBe(false);
+  expect(isSymptomOfSameBug(seen(["exclusion: released early"], [], long), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["partition"], long), known)).toBe(false);
 });
 
 test("a known early-release bug is blamed for a deleted key and a job's unhandled error, but not for an expired key or a Redis error", () => {
   const known = seen(["exclusion: released early"], []);
-  expect(isSameMistake(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "DEL k1")]), known)).toBe(true);
-  expect(isSameMistake(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "SET k1 a NX")]), known)).toBe(false);
-  expect(isSameMistake(seen(["hygiene: unplanned exit"], [], { jobsThrow: true }), known)).toBe(true);
-  expect(isSameMistake(seen(["hygiene: unplanned exit"], ["error-reply"]), known)).toBe(false);
+  expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "DEL k1")]), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "SET k1 a NX")]), known)).toBe(false);
+  expect(isSymptomOfSameBug(seen(["hygiene: unplanned exit"], [], { jobsThrow: true }), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen(["hygiene: unplanned exit"], ["error-reply"]), known)).toBe(false);
 });
 
 test("a known bug that stops renewals is blamed for an expired key only in schedules with the condition that triggers it", () => {
   const expired = (settings: Partial<Schedule>) =>
     seen([TWO_HOLDERS], ["worker-kill"], settings, [keyspace(5, "expired")]);
   const known = seen(["renewal: ran out", TWO_HOLDERS], [], { concurrency: 3 });
-  expect(isSameMistake(expired({ concurrency: 3 }), known)).toBe(true);
-  expect(isSameMistake(expired({}), known)).toBe(false);
-  expect(isSameMistake(expired({}), seen(["renewal: ran out", TWO_HOLDERS], []))).toBe(true);
-  expect(isSameMistake(seen([TWO_HOLDERS], [], { concurrency: 3 }, [command(5, "DEL k1")]), known)).toBe(false);
+  expect(isSymptomOfSameBug(expired({ concurrency: 3 }), known)).toBe(true);
+  expect(isSymptomOfSameBug(expired({}), known)).toBe(false);
+  expect(isSymptomOfSameBug(expired({}), seen(["renewal: ran out", TWO_HOLDERS], []))).toBe(true);
+  expect(isSymptomOfSameBug(seen([TWO_HOLDERS], [], { concurrency: 3 }, [command(5, "DEL k1")]), known)).toBe(false);
 });
 
 test("a renewal timer that outlives a failed release explains both the leftover key and the leaked timer", () => {
   const known = seen(["orphan lock: renewed after a failed release"], ["error-reply"]);
   for (const tag of ["liveness: left by a release", "lost work: never executed", "hygiene: leftovers"])
-    expect(isSameMistake(seen([tag], ["redis-pause"]), known)).toBe(true);
-  expect(isSameMistake(seen(["hygiene: leftovers"], []), known)).toBe(false);
+    expect(isSymptomOfSameBug(seen([tag], ["redis-pause"]), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen(["hygiene: leftovers"], []), known)).toBe(false);
 });
 
 test("lock calls that hang on unreachable servers are reported as one bug, and a call that hangs on a dead holder as another", () => {
   const release = seen(["hang: release"], ["partition"]);
-  expect(isSameMistake(release, seen(["hang: acquire"], ["redis-pause"]))).toBe(true);
-  expect(isSameMistake(release, seen(["hang: acquire"], ["worker-kill"]))).toBe(false);
+  expect(isSymptomOfSameBug(release, seen(["hang: acquire"], ["redis-pause"]))).toBe(true);
+  expect(isSymptomOfSameBug(release, seen(["hang: acquire"], ["worker-kill"]))).toBe(false);
 });
 
 test("a failure without faults is not attributed to a bug that needs a fault", () => {
   const known = seen(["orphan lock: no TTL"], ["worker-kill"]);
-  expect(isSameMistake(seen(["liveness: left by a release"], ["error-reply"]), known)).toBe(true);
-  expect(isSameMistake(seen(["liveness: left by a release"], []), known)).toBe(false);
+  expect(isSymptomOfSameBug(seen(["liveness: left by a release"], ["error-reply"]), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen(["liveness: left by a release"], []), known)).toBe(false);
 });
 
 test("a clock bug explains failures after a clock jump, except fencing errors, hangs and crashes", () => {
   const known = seen(["exclusion: worker's clock"], ["worker-clock"]);
-  expect(isSameMistake(seen([TWO_HOLDERS], ["reset", "worker-clock"]), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen([TWO_HOLDERS], ["reset", "worker-clock"]), known)).toBe(true);
   for (const tag of ["fencing: worker's clock", "hang: acquire", "hygiene: unplanned exit"])
-    expect(isSameMistake(seen([tag], ["worker-clock"]), known)).toBe(false);
+    expect(isSymptomOfSameBug(seen([tag], ["worker-clock"]), known)).toBe(false);
 });
 
 test("an ownership violation without a clock fault is not attributed to a clock bug", () => {
   const known = seen(["exclusion: worker's clock", "ownership: deleted"], ["worker-clock"]);
   const thefts = ["worker-clock", "delay-request"].map((name) => seen(["ownership: deleted"], [name]));
-  expect(thefts.map((theft) => isSameMistake(theft, known))).toEqual([true, false]);
+  expect(thefts.map((theft) => isSymptomOfSameBug(theft, known))).toEqual([true, false]);
 });
 
 test("a known early-release bug is blamed for an UNLINK too, but not for a crash after a Redis error", () => {
   const known = seen(["exclusion: released early"], []);
   const events = [keyspace(1, "expired"), { atNs: 2 }, command(5, "UNLINK k1")];
-  expect(isSameMistake(seen([TWO_HOLDERS], [], {}, events), known)).toBe(true);
-  expect(isSameMistake(seen(["ownership: deleted"], [], {}, events), known)).toBe(false);
+  expect(isSymptomOfSameBug(seen([TWO_HOLDERS], [], {}, events), known)).toBe(true);
+  expect(isSymptomOfSameBug(seen(["ownership: deleted"], [], {}, events), known)).toBe(false);
   for (const name of ["redis-oom", "reset", "redis-restart", "redis-kill"])
-    expect(isSameMistake(seen(["hygiene: unplanned exit"], [name]), known)).toBe(false);
-  expect(isSameMistake(seen(["hygiene: unplanned exit"], [], { commandTimeoutMs: 50 }), known)).toBe(false);
+    expect(isSymptomOfSameBug(seen(["hygiene: unplanned exit"], [name]), known)).toBe(false);
+  expect(isSymptomOfSameBug(seen(["hygiene: unplanned exit"], [], { commandTimeoutMs: 50 }), known)).toBe(false);
 });
 
 test("a violation from a bug that needs no fault is not blamed on another schedule's warning", () => {
   const beside = seen(["liveness: left by a refusal", "lost work: never executed"], ["reset"]);
   beside.findings[0].kind = "warning";
   const tags = ["renewal: ran out", "lost work: never executed"];
-  expect([[], ["reset"]].map((faults) => isSameMistake(beside, seen(tags, faults)))).toEqual([true, false]);
+  expect([[], ["reset"]].map((faults) => isSymptomOfSameBug(beside, seen(tags, faults)))).toEqual([true, false]);
 });

@@ -3,13 +3,17 @@ import { randomStream } from "../../../../../harness/core/random-stream.ts";
 import { schedulesForWarning } from "../../../../../harness/lock/explore/aimed-at-warnings.ts";
 import { contentionSchedule, targetedSchedules } from "../../../../../harness/lock/explore/aimed-schedules.ts";
 import { serializeFault } from "../../../../../harness/lock/explore/faults.ts";
-import { drawSchedule, followUpSchedules, varySchedule } from "../../../../../harness/lock/explore/random-schedules.ts";
+import {
+  drawSchedule,
+  followUpSchedules,
+  mutateSchedule,
+} from "../../../../../harness/lock/explore/random-schedules.ts";
 import {
   describeScheduleSteps,
   parseKnownDefect,
   parseSchedule,
-  scenarioOf,
-  writtenSchedule,
+  scheduleToScenario,
+  serializeSchedule,
 } from "../../../../../harness/lock/explore/schedule.ts";
 
 const sending = (...commands) => commands.map(([name, atMs]) => ({ name, atMs }));
@@ -47,7 +51,7 @@ describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
     const random = drawn(name, 25);
     const varied = random
       .slice(0, 10)
-      .map((one, index) => listed(varySchedule(one, randomStream(1, "vary", index), lock), one));
+      .map((one, index) => listed(mutateSchedule(one, randomStream(1, "vary", index), lock), one));
     const lines = [
       "Aimed\n",
       listed(usual),
@@ -64,7 +68,7 @@ describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
     const { renewal, nodes, fencing } = locks[name][0];
     const schedules = drawn(name, 200).flatMap((one, index) => [
       one,
-      varySchedule(one, randomStream(index, "vary"), known(name)),
+      mutateSchedule(one, randomStream(index, "vary"), known(name)),
     ]);
     const isUnfair = ({ jobs, faults, workers, renewEveryMs, jobsThrow }) =>
       (renewal !== "auto" && !renewEveryMs && jobs.some(({ forMs }) => forMs > 1_100)) ||
@@ -127,8 +131,8 @@ test.each([
   [{ name: "worker-kill", worker: 1, when: { atMs: 4_000 } }, 5_000],
 ])("a schedule is lengthened to fit the fault %j, even in a generated regression test", (fault, roundMs) => {
   const schedule = { ...calm, faults: [fault] };
-  expect(scenarioOf(schedule).plan().roundMs).toBe(roundMs);
-  expect(scenarioOf(parseSchedule(writtenSchedule(schedule))).plan().roundMs).toBe(roundMs);
+  expect(scheduleToScenario(schedule).plan().roundMs).toBe(roundMs);
+  expect(scheduleToScenario(parseSchedule(serializeSchedule(schedule))).plan().roundMs).toBe(roundMs);
 });
 
 test("a schedule that tests a warning scales its delay and length with the TTL that the lock chose", () => {
@@ -194,9 +198,9 @@ test("a schedule's description lists each unusual setting", () => {
 
 test("a schedule keeps its plan and description through a JSON round trip", () => {
   for (const schedule of [...drawn("plain", 30), { ...calm, workers: 1, concurrency: 2, ttlMs: 1_900 }]) {
-    const read = parseSchedule(JSON.parse(JSON.stringify(writtenSchedule(schedule))));
-    expect([scenarioOf(read).plan(), describeScheduleSteps(read)]).toEqual([
-      scenarioOf(schedule).plan(),
+    const read = parseSchedule(JSON.parse(JSON.stringify(serializeSchedule(schedule))));
+    expect([scheduleToScenario(read).plan(), describeScheduleSteps(read)]).toEqual([
+      scheduleToScenario(schedule).plan(),
       describeScheduleSteps(schedule),
     ]);
   }
@@ -219,7 +223,7 @@ test("a regression test's defect of an unknown kind is rejected, unless the user
 });
 
 test("a schedule's plan never redelivers a running job, and has a replica only for a failover", () => {
-  const plan = scenarioOf(calm).plan();
+  const plan = scheduleToScenario(calm).plan();
   expect(plan).toEqual({
     workers: 2,
     concurrency: 1,
@@ -234,7 +238,7 @@ test("a schedule's plan never redelivers a running job, and has a replica only f
     { name: "redis-script-flush", when },
     { name: "redis-failover", lagMs: 10, when },
   ];
-  expect(scenarioOf({ ...calm, jobs: [job(0, 900)], jobsThrow: true, faults }).plan()).toMatchObject({
+  expect(scheduleToScenario({ ...calm, jobs: [job(0, 900)], jobsThrow: true, faults }).plan()).toMatchObject({
     topology: "replicated",
     visibilityMs: 950,
     job: "fails-once",

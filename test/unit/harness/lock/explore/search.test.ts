@@ -4,7 +4,7 @@ import type { Finding } from "../../../../../harness/contracts/check.ts";
 import { HarnessError } from "../../../../../harness/core/errors.ts";
 import { serializeFault } from "../../../../../harness/lock/explore/faults.ts";
 import { describeScheduleSteps, parseSchedule, type Schedule } from "../../../../../harness/lock/explore/schedule.ts";
-import { search, searchForKnownDefect } from "../../../../../harness/lock/explore/search.ts";
+import { searchForKnownDefect, searchForLockDefects } from "../../../../../harness/lock/explore/search.ts";
 import { finding, holder, lock, outcomeWith } from "./fake-outcomes.ts";
 
 /** A search whose schedules take a millisecond each. A finding with `isWarning` is a warning at 300 ms. */
@@ -39,7 +39,7 @@ function fakeSearch(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
 /** `defects` has a defect again if it got a better schedule. */
 async function searched(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
   const { seen, options } = fakeSearch(findingsOf, more);
-  return { ...(await search(options)), ...seen };
+  return { ...(await searchForLockDefects(options)), ...seen };
 }
 
 const has = (name: string) => (schedule: Schedule) =>
@@ -72,7 +72,7 @@ test("the search result counts the targeted schedules that could not run", async
   let refused = 0;
   const refuseTwo = async (schedule) =>
     schedule.faults.length > 0 && ++refused <= 2 ? { outcome: undefined, cpuMs: 1 } : await run(schedule);
-  const { leftOut } = await search({ ...options, runners: [refuseTwo] });
+  const { leftOut } = await searchForLockDefects({ ...options, runners: [refuseTwo] });
   expect(leftOut).toEqual(["2 aimed schedules whose faults are mutually exclusive"]);
 });
 
@@ -286,10 +286,10 @@ test("a seed and a number of schedules give the same findings, however many runn
   const findingsOf = (schedule: Schedule) =>
     has("worker-kill")(schedule) && has("reset")(schedule) ? [finding("exclusion", "broken promise")] : [];
   const { options, run } = fakeSearch(findingsOf, { holder, budget: { schedules: 300 } });
-  const alone = await search(options);
+  const alone = await searchForLockDefects(options);
   expect([alone.tried.schedules, alone.defects.length]).toEqual([300, 1]);
   const slow = (schedule: Schedule) => sleep(1).then(() => run(schedule));
-  expect(await search({ ...options, runners: [run, slow, sleep(5, run)] })).toEqual(alone);
+  expect(await searchForLockDefects({ ...options, runners: [run, slow, sleep(5, run)] })).toEqual(alone);
 });
 
 test("every kind of fault also occurs alone in some random schedule", async () => {
@@ -353,7 +353,7 @@ test("a check that throws in one schedule makes the whole search inconclusive", 
 
 test("random faults are aimed at the commands that the lock was seen to send", async () => {
   const { options, run, seen } = fakeSearch(() => []);
-  await search({
+  await searchForLockDefects({
     ...options,
     runners: [(one) => run(one).then(() => ({ outcome: outcomeWith({ commands: ["ZADD"] }), cpuMs: 1 }))],
   });
@@ -406,7 +406,7 @@ test.each([
 ])("if each schedule of a failed lock takes %i ms, the search ends early: %s", async (cpuMs, hasEndedEarly) => {
   const { options, run } = fakeSearch(() => [finding("exclusion", "broken promise")], { holder });
   const runners = [async (schedule) => ({ ...(await run(schedule)), cpuMs })];
-  const result = await search({ ...options, runners, budget: { schedules: 200 } });
+  const result = await searchForLockDefects({ ...options, runners, budget: { schedules: 200 } });
   expect(result).toMatchObject({ hasEndedEarly, defects: [{ tag: "exclusion: broken promise" }] });
   expect(result.tried.schedules < 10).toBe(hasEndedEarly);
   expect(result.defects[0].shrunkInMs).toBeLessThanOrEqual(8_000 + 7 * cpuMs);
@@ -419,7 +419,7 @@ test.each([true, false])(
       holder,
     });
     const stuck = new HarnessError("It never awaits.", { code: "NEVER_YIELDS", exitCode: 2 });
-    const searching = search({
+    const searching = searchForLockDefects({
       ...options,
       runners: [(one) => (seen.played.length < 3 ? run(one) : Promise.reject(stuck))],
     });

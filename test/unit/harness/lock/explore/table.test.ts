@@ -1,5 +1,9 @@
 import { expect, test } from "vitest";
-import { markIfInconclusive, SearchTable, unfinishedTable } from "../../../../../harness/lock/explore/table.ts";
+import {
+  markIfInconclusive,
+  PropertyResultAggregator,
+  propertiesOfAbortedSearch,
+} from "../../../../../harness/lock/explore/table.ts";
 import { finding, held, notTested, outcomeWith } from "./fake-outcomes.ts";
 
 const schedule = { workers: 2, jobs: [], faults: [], jobsThrow: true, seed: 0 };
@@ -8,7 +12,7 @@ const stuck = { ...finding("liveness", "no grant"), message: "Stuck." };
 const defect = (...findings) => ({ findings, consequences: [] });
 
 function tableOf(outcomes, counts) {
-  const table = new SearchTable();
+  const table = new PropertyResultAggregator();
   for (const outcome of outcomes) table.add(schedule, outcomeWith(outcome), counts);
   return table;
 }
@@ -74,7 +78,7 @@ test("an inconclusive search marks only passed properties as not tested", () => 
 });
 
 test("an aborted search keeps its violations, and marks all other properties as not tested", () => {
-  const [first, ...others] = unfinishedTable("my-lock", [defect(twoHolders)], "No GEOADD.");
+  const [first, ...others] = propertiesOfAbortedSearch("my-lock", [defect(twoHolders)], "No GEOADD.");
   expect(first).toMatchObject({ name: "mutual exclusion", state: "violated" });
   expect(others).toContainEqual(notTested("fencing", "No GEOADD."));
   expect(others.every(({ state }) => state === "not tested")).toBe(true);

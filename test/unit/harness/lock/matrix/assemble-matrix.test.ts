@@ -7,7 +7,7 @@ import {
   type MatrixMeta,
   type SelfTestExpectation,
 } from "../../../../../harness/lock/matrix/assemble-matrix.ts";
-import { type CellOutcome, cellsOf } from "../../../../../harness/lock/matrix/cells.ts";
+import { listMatrixCells, type MatrixCellOutcome } from "../../../../../harness/lock/matrix/cells.ts";
 import { matrixResultSchema } from "../../../../../harness/results/matrix-schema.ts";
 import { lockRegistry } from "../../../../../workloads/locks/registry.ts";
 import { scenarioRegistry } from "../../../../../workloads/matrix-cases/registry.ts";
@@ -32,7 +32,7 @@ const meta: MatrixMeta = {
   failOn: [],
   replayOf: (lock, scenario) => `${lock.name} ${scenario.name}`,
 };
-const outcome = (verdict: CellOutcome["verdict"], checks: string[] = []): CellOutcome => ({
+const outcome = (verdict: MatrixCellOutcome["verdict"], checks: string[] = []): MatrixCellOutcome => ({
   verdict,
   checks,
   reason: verdict,
@@ -40,8 +40,8 @@ const outcome = (verdict: CellOutcome["verdict"], checks: string[] = []): CellOu
   findings: checks.map((check) => ({ check, class: "c", arm: "a", count: 1, message: "m", evidence: [] })),
 });
 
-function assemble(outcomes: Record<string, CellOutcome>, over: Partial<MatrixMeta> = {}, repeat = 1) {
-  const cells = cellsOf({ locks, scenarios, repeat, seed: 1 });
+function assemble(outcomes: Record<string, MatrixCellOutcome>, over: Partial<MatrixMeta> = {}, repeat = 1) {
+  const cells = listMatrixCells({ locks, scenarios, repeat, seed: 1 });
   const result = assembleMatrixResult({
     locks,
     scenarios,

@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { parseLockPlan } from "../../../../../harness/contracts/lock-plan.ts";
-import { planOfCell, planTrials } from "../../../../../harness/lock/matrix/cell-plan.ts";
+import { planFailureTrials, planMatrixCell } from "../../../../../harness/lock/matrix/cell-plan.ts";
 import { trialScenarios } from "../../../../../workloads/matrix-cases/registry.ts";
 import { cellOf, lockOf, scenarioOf, workloads } from "./matrix-under-test.ts";
 
 const fenced = { renewal: "none", fencing: "atomic", nodes: 1, client: "x" } as const;
 
 describe("a matrix cell's plan", () => {
-  const plan = planOfCell(cellOf(lockOf("a"), scenarioOf("s")), workloads);
+  const plan = planMatrixCell(cellOf(lockOf("a"), scenarioOf("s")), workloads);
 
   test("the plan of a lock-scenario test has one lock and one round, and survives a JSON round trip", () => {
     expect(plan.arms.map(({ name, role }) => [name, role])).toEqual([["a", "lock"]]);
@@ -20,7 +20,7 @@ describe("a matrix cell's plan", () => {
 
   test("the plan of a lock-scenario test makes its random choices from that test's seed", () => {
     const targets = (seed: number) =>
-      planOfCell(cellOf(lockOf("a"), scenarioOf("s"), { seed }), workloads).rounds[0]?.faults[0]?.targets[0];
+      planMatrixCell(cellOf(lockOf("a"), scenarioOf("s"), { seed }), workloads).rounds[0]?.faults[0]?.targets[0];
     expect(targets(7)).toBe(plan.rounds[0]?.faults[0]?.targets[0]);
     expect(new Set([1, 2, 3, 4, 5, 6, 7, 8].map(targets))).toEqual(new Set(["worker:1", "worker:2"]));
   });
@@ -28,19 +28,19 @@ describe("a matrix cell's plan", () => {
   test("the plan of a lock-scenario test keeps the queue away from the faults, and has the servers that the lock needs", () => {
     expect(plan).toMatchObject({ topology: "single", queueOn: "own", proxied: true });
     const quorum = lockOf("q", { capabilities: { ...fenced, fencing: "none", nodes: 5 } });
-    expect(planOfCell(cellOf(quorum, scenarioOf("s")), workloads)).toMatchObject({ topology: "redlock" });
+    expect(planMatrixCell(cellOf(quorum, scenarioOf("s")), workloads)).toMatchObject({ topology: "redlock" });
   });
 
   test("the plan of a lock-scenario test gives locks with fencing tokens a job that uses them", () => {
     expect(plan.job.name).toBe("webhook");
-    expect(planOfCell(cellOf(lockOf("f", { capabilities: fenced }), scenarioOf("s")), workloads).job.name).toBe(
+    expect(planMatrixCell(cellOf(lockOf("f", { capabilities: fenced }), scenarioOf("s")), workloads).job.name).toBe(
       "invoice",
     );
   });
 
   test("a lock-scenario test acknowledges jobs in an order that its queue supports, and checks for redelivery only if it does so inside the lock", () => {
     expect(plan).toMatchObject({ ack: "inside", arms: [{ look: true }] });
-    const inside = planOfCell(cellOf(lockOf("b", { queue: "bullmq" }), scenarioOf("s")), workloads);
+    const inside = planMatrixCell(cellOf(lockOf("b", { queue: "bullmq" }), scenarioOf("s")), workloads);
     expect(inside).toMatchObject({ queue: { name: "bullmq" }, ack: "after", arms: [{ look: false }] });
   });
 
@@ -55,7 +55,7 @@ describe("a matrix cell's plan", () => {
         roundMs: 1_000,
       }),
     });
-    expect(planOfCell(cellOf(lockOf("a"), cycles), workloads).load).toEqual({
+    expect(planMatrixCell(cellOf(lockOf("a"), cycles), workloads).load).toEqual({
       kind: "max",
       inFlight: 4,
       holdMs: 20,
@@ -69,5 +69,5 @@ test("a lock that allows only one completed job per key gets no failure test in 
   const locks = [{ ...lock, capabilities: { ...lock.capabilities, oncePerKey: true } }];
   const scenarios = trialScenarios.filter(({ name }) => name === "contention" || name === "short-lease");
   expect(scenarios.map((scenario) => scenario.notApplicable?.(locks[0]!))).toEqual([undefined, undefined]);
-  expect(planTrials({ scenarios, locks, seed: 1, rounds: 1 }, workloads)).toEqual([]);
+  expect(planFailureTrials({ scenarios, locks, seed: 1, rounds: 1 }, workloads)).toEqual([]);
 });

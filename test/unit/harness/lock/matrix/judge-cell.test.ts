@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { Scenario } from "../../../../../harness/contracts/scenario.ts";
 import { MAX_START_DELAY_MS, whyMachineTooBusy } from "../../../../../harness/lock/checks/as-planned.ts";
-import { judgeCell } from "../../../../../harness/lock/matrix/judge-cell.ts";
+import { judgeMatrixCell } from "../../../../../harness/lock/matrix/judge-cell.ts";
 import { armOf, type ExecutionScript, event, execution, type Line, planOf } from "../checks/hand-written.ts";
 import { scenarioOf } from "./matrix-under-test.ts";
 
@@ -46,7 +46,7 @@ function judge(
   const lines = [...milestones, ...jobs.slice(0, executions.length || 1).flatMap(arrival), ...more];
   const events: HistoryEvent[] = [...lines.map((line) => event(line)), ...executions.flatMap(execution)];
   events.sort((a, b) => a.atNs - b.atNs);
-  return judgeCell({ plan, scenario, armRounds: [{ arm: "set-nx", round: 1, events }], fenced, durationMs: 1 });
+  return judgeMatrixCell({ plan, scenario, armRounds: [{ arm: "set-nx", round: 1, events }], fenced, durationMs: 1 });
 }
 
 const reach = (reached: boolean): Scenario["reach"] => [{ name: "the sky fell", reached: () => reached }];

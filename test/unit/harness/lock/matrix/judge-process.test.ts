@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { childProcessPort } from "../../../../../harness/core/channel.ts";
 import { STORAGE_ERROR_CODE, StorageError } from "../../../../../harness/core/storage-error.ts";
 import type { Supervisor } from "../../../../../harness/core/supervisor/parent.ts";
-import { createJudge, type JudgeRequest } from "../../../../../harness/lock/matrix/judge-process.ts";
+import { createHistoryChecker, type HistoryCheckRequest } from "../../../../../harness/lock/matrix/judge-process.ts";
 
 class FakeChild extends EventEmitter {
   connected = true;
@@ -32,7 +32,7 @@ class FakeChild extends EventEmitter {
 
 function judgeUnderTest() {
   const children: FakeChild[] = [];
-  const judge = createJudge({} as Supervisor, () => {
+  const judge = createHistoryChecker({} as Supervisor, () => {
     children.push(new FakeChild());
     const child = children.at(-1) as unknown as ChildProcess;
     return { child, port: childProcessPort(child, "The process that judges cells") };
@@ -40,7 +40,7 @@ function judgeUnderTest() {
   return { judge, children };
 }
 
-const order: JudgeRequest = {
+const order: HistoryCheckRequest = {
   folder: "/cell",
   header: { schema: "harness.history/1", runId: "r", startedAt: "", startedAtMonotonicNs: "0" },
 };

@@ -2,9 +2,9 @@ import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } fro
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { planOfCell } from "../../../../../harness/lock/matrix/cell-plan.ts";
-import { judgeRecordedCell, recheckCells } from "../../../../../harness/lock/matrix/judge-stored.ts";
-import { storeOutcome } from "../../../../../harness/lock/matrix/stored-cells.ts";
+import { planMatrixCell } from "../../../../../harness/lock/matrix/cell-plan.ts";
+import { judgeRecordedMatrixCell, recheckMatrixCells } from "../../../../../harness/lock/matrix/judge-stored.ts";
+import { writeMatrixCellOutcome } from "../../../../../harness/lock/matrix/stored-cells.ts";
 import { serializePlan } from "../../../../../harness/results/store.ts";
 import { cellOf, lockOf, scenarioOf, workloads } from "./matrix-under-test.ts";
 
@@ -24,7 +24,10 @@ beforeEach(() => {
     scenarios(folder),
     `export const scenarioRegistry = [{ name: "s", reach: [{ name: "a word was said", reached: ({ events }) => events.some(({ outcome }) => outcome === "drained") }] }];`,
   );
-  writeFileSync(join(folder, "plan.json"), serializePlan(planOfCell(cellOf(lockOf("a"), scenarioOf("s")), workloads)));
+  writeFileSync(
+    join(folder, "plan.json"),
+    serializePlan(planMatrixCell(cellOf(lockOf("a"), scenarioOf("s")), workloads)),
+  );
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
@@ -60,7 +63,7 @@ const judge = (scenario = "s") => ({
 describe("judging a recorded matrix cell", () => {
   test("checking a finished lock-scenario test merges its event journals into one history, and applies the named scenario", async () => {
     journal("ready", "load-start", "granted", "healed", "drained");
-    const judgement = await judgeRecordedCell({ folder, header, judge: judge() });
+    const judgement = await judgeRecordedMatrixCell({ folder, header, judge: judge() });
     expect(judgement).toMatchObject({ outcome: { verdict: "held", durationMs: 12 }, sound: true });
     expect(existsSync(join(folder, "history.ndjson"))).toBe(true);
     expect(existsSync(join(folder, "journals"))).toBe(false);
@@ -68,24 +71,24 @@ describe("judging a recorded matrix cell", () => {
 
   test("checking a finished lock-scenario test gives unknown if the scenario did not occur, and marks unresponsive servers as not reusable", async () => {
     journal("load-start", "healed");
-    expect((await judgeRecordedCell({ folder, header, judge: judge() }))?.outcome).toMatchObject({
+    expect((await judgeRecordedMatrixCell({ folder, header, judge: judge() }))?.outcome).toMatchObject({
       verdict: "unknown",
       reason: "A situation that this test requires did not occur: a word was said.",
     });
     mkdirSync(join(folder, "journals"));
     journal("load-start", "no-answer", "healed", "drained");
-    expect((await judgeRecordedCell({ folder, header, judge: judge() }))?.sound).toBe(false);
+    expect((await judgeRecordedMatrixCell({ folder, header, judge: judge() }))?.sound).toBe(false);
   });
 
   test("an aborted lock-scenario test's history is written, but not checked", async () => {
     journal("load-start");
-    expect(await judgeRecordedCell({ folder, header })).toBeUndefined();
+    expect(await judgeRecordedMatrixCell({ folder, header })).toBeUndefined();
     expect(existsSync(join(folder, "history.ndjson"))).toBe(true);
   });
 
   test("checking a finished lock-scenario test throws for an unknown scenario", async () => {
     journal("load-start");
-    await expect(judgeRecordedCell({ folder, header, judge: judge("t") })).rejects.toThrow("no scenario named t");
+    await expect(judgeRecordedMatrixCell({ folder, header, judge: judge("t") })).rejects.toThrow("no scenario named t");
   });
 });
 
@@ -94,7 +97,7 @@ test("a truncated stored history gives an unknown verdict without findings", asy
   const own = join(folder, "cells", cell.id);
   mkdirSync(own, { recursive: true });
   cpSync(join(folder, "plan.json"), join(own, "plan.json"));
-  storeOutcome(folder, cell, {
+  writeMatrixCellOutcome(folder, cell, {
     verdict: "broke",
     reason: "It broke.",
     checks: ["lost work"],
@@ -103,7 +106,7 @@ test("a truncated stored history gives an unknown verdict without findings", asy
   });
   const lines = [JSON.stringify({ ...header, events: 3 }), ...linesOf(["load-start", "healed"])];
   writeFileSync(join(own, "history.ndjson"), `${lines.join("\n")}\n`);
-  expect((await recheckCells(folder, [cell], workloads)).get(cell.id)).toMatchObject({
+  expect((await recheckMatrixCells(folder, [cell], workloads)).get(cell.id)).toMatchObject({
     verdict: "unknown",
     reason: "The history is incomplete: it has only 2 of the run's 3 events.",
     checks: [],

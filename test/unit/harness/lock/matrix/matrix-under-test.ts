@@ -1,9 +1,9 @@
 import type { Scenario } from "../../../../../harness/contracts/scenario.ts";
 import {
-  type Cell,
+  type LockScenarioCell,
   type MatrixLock,
   type MatrixWorkloads,
-  plainCapabilities,
+  minimalLockCapabilities,
 } from "../../../../../harness/lock/matrix/cells.ts";
 
 export function lockOf(name: string, over: Partial<MatrixLock> = {}): MatrixLock {
@@ -12,7 +12,7 @@ export function lockOf(name: string, over: Partial<MatrixLock> = {}): MatrixLock
     text: name,
     summary: name,
     family: "own",
-    capabilities: plainCapabilities,
+    capabilities: minimalLockCapabilities,
     module: { name, path: `/${name}.js`, options: {} },
     ...over,
   };
@@ -45,6 +45,6 @@ export const workloads: MatrixWorkloads = {
   job: (name) => ({ name, path: `/${name}.js`, needsFencing: name === "invoice" }),
 };
 
-export function cellOf(lock: MatrixLock, scenario: Scenario, over: Partial<Cell> = {}): Cell {
+export function cellOf(lock: MatrixLock, scenario: Scenario, over: Partial<LockScenarioCell> = {}): LockScenarioCell {
   return { id: `${lock.name}~${scenario.name}~1`, lock, scenario, repeat: 1, seed: 7, ...over };
 }

@@ -1,15 +1,15 @@
 import { describe, expect, test } from "vitest";
-import type { Cell } from "../../../../../harness/lock/matrix/cells.ts";
+import type { LockScenarioCell } from "../../../../../harness/lock/matrix/cells.ts";
 import {
-  createAdaptiveCapacity,
+  createAdaptiveConcurrencyLimit,
   createSemaphore,
-  orderOfCells,
+  estimateCpuWeight,
+  orderMatrixCells,
   type QueuedTask,
-  type Rerun,
   runWeightedTasks,
+  type TaskRetryDecision,
   takeNextTask,
-  watchTimers,
-  weightOf,
+  watchTimerLag,
 } from "../../../../../harness/lock/matrix/schedule.ts";
 import { cellOf, lockOf, scenarioOf } from "./matrix-under-test.ts";
 
@@ -47,19 +47,23 @@ interface Played {
   endS: number;
   /** Cells that ran at this moment. */
   runningAt(s: number): number;
-  beganAt(cell: Cell): number[];
+  beganAt(cell: LockScenarioCell): number[];
 }
 
 /** The scheduler on a clock of its own. `late` cells are to run once more. */
-async function play(cells: readonly Cell[], tookS: (cell: Cell) => number, late = new Set<Cell>()): Promise<Played> {
+async function play(
+  cells: readonly LockScenarioCell[],
+  tookS: (cell: LockScenarioCell) => number,
+  late = new Set<LockScenarioCell>(),
+): Promise<Played> {
   let nowS = 0;
   let over = false;
-  const tries = new Map<Cell, number>();
-  const spans: { cell: Cell; fromS: number; toS: number }[] = [];
+  const tries = new Map<LockScenarioCell, number>();
+  const spans: { cell: LockScenarioCell; fromS: number; toS: number }[] = [];
   const ends: { atS: number; end(): void }[] = [];
-  const all = runWeightedTasks(orderOfCells(cells), {
+  const all = runWeightedTasks(orderMatrixCells(cells), {
     capacity: () => CAPACITY,
-    weightOf: (cell) => weightOf(cell, tries.get(cell) ?? 0, CAPACITY),
+    weightOf: (cell) => estimateCpuWeight(cell, tries.get(cell) ?? 0, CAPACITY),
     signal: new AbortController().signal,
     run(cell) {
       const toS = nowS + tookS(cell);
@@ -97,9 +101,9 @@ const cells = locks.flatMap((lock) =>
     cellOf(lock, scenarioOf(name, { weight, plan: () => ({ ...scenarioOf(name).plan(lock), roundMs }) })),
   ),
 );
-const tookS = ({ scenario }: Cell) => MEASURED.find(([name]) => name === scenario.name)![3];
+const tookS = ({ scenario }: LockScenarioCell) => MEASURED.find(([name]) => name === scenario.name)![3];
 /** No schedule can be shorter. */
-const minS = cells.reduce((sum, cell) => sum + weightOf(cell, 0, CAPACITY) * tookS(cell), 0) / CAPACITY;
+const minS = cells.reduce((sum, cell) => sum + estimateCpuWeight(cell, 0, CAPACITY) * tookS(cell), 0) / CAPACITY;
 
 test("the matrix scheduler runs all tests in little more than the ideal time, without a long tail", async () => {
   const { endS, runningAt } = await play(cells, tookS);
@@ -137,12 +141,12 @@ function workshop(
   signal = new AbortController().signal,
   waitsFor?: () => Promise<void> | undefined,
 ) {
-  const running = new Map<string, { resolve(then?: Rerun): void; reject(error: Error): void }>();
+  const running = new Map<string, { resolve(then?: TaskRetryDecision): void; reject(error: Error): void }>();
   const all = runWeightedTasks(items, {
     capacity: () => capacity,
     weightOf: ({ weight }) => weight,
     run: ({ name }) =>
-      new Promise<Rerun>((resolve, reject) => {
+      new Promise<TaskRetryDecision>((resolve, reject) => {
         running.set(name, { resolve, reject });
       }).finally(() => running.delete(name)),
     ...(waitsFor ? { waitsFor } : {}),
@@ -286,7 +290,7 @@ const scenario = (name: string, roundMs: number, weight?: number) =>
 test("the matrix scheduler alternates between locks, and starts with each lock's longest scenario", () => {
   const scenarios = [scenario("short", 1_000), scenario("long", 9_000), scenario("heavy", 2_000, 4)];
   const cells = [lockOf("a"), lockOf("b")].flatMap((lock) => scenarios.map((each) => cellOf(lock, each)));
-  expect(orderOfCells(cells).map(({ id }) => id)).toEqual([
+  expect(orderMatrixCells(cells).map(({ id }) => id)).toEqual([
     ...["a~long~1", "b~long~1", "a~heavy~1", "b~heavy~1", "a~short~1", "b~short~1"],
   ]);
 });
@@ -296,7 +300,7 @@ test("the matrix scheduler starts with the deliberately broken locks, because th
     ...["a", "b", "c", "d", "e", "f"].map((name) => lockOf(name)),
     ...["x", "y"].map((name) => lockOf(name, { family: "broken" })),
   ];
-  const ordered = orderOfCells(locks.map((lock) => cellOf(lock, scenario("s", 1_000))));
+  const ordered = orderMatrixCells(locks.map((lock) => cellOf(lock, scenario("s", 1_000))));
   expect(ordered.slice(0, 2).map(({ lock }) => lock.name)).toEqual(["x", "y"]);
 });
 
@@ -304,7 +308,7 @@ test("lock-scenario tests that need the same servers are spread out, and each ru
   const scenarios = Array.from({ length: 13 }, (_, index) => scenario(`s${index}`, 2_000 - index));
   const locks = ["a", "b", "c", "d", "e", "f", "g"].map((name) => lockOf(name));
   const cells = locks.flatMap((lock) => scenarios.map((each) => cellOf(lock, each)));
-  const ordered = orderOfCells(cells);
+  const ordered = orderMatrixCells(cells);
   expect(new Set(ordered)).toEqual(new Set(cells));
   expect(ordered).toHaveLength(cells.length);
   // Six lanes: each turn has a cell of every lane, after the first turn each of another scenario.
@@ -321,21 +325,21 @@ const several = cellOf(
 );
 
 test("a quorum lock's test takes a larger share of the concurrency limit than a single-server lock's", () => {
-  expect(weightOf(single, 0, 8)).toBe(2);
-  expect(weightOf(several, 0, 8)).toBeGreaterThan(2);
+  expect(estimateCpuWeight(single, 0, 8)).toBe(2);
+  expect(estimateCpuWeight(several, 0, 8)).toBeGreaterThan(2);
 });
 
 test("a test that a busy machine delayed takes a larger share of the concurrency limit at each retry, but never all of it", () => {
-  const weights = [0, 1, 2, 3, 9].map((tries) => weightOf(single, tries, 8));
+  const weights = [0, 1, 2, 3, 9].map((tries) => estimateCpuWeight(single, tries, 8));
   expect(weights).toEqual([...weights].sort((a, b) => a - b));
   expect(weights[1]).toBeGreaterThan(2);
   expect(weights.at(-1)).toBeLessThan(8);
-  expect(weightOf(single, 3, 2)).toBe(2);
+  expect(estimateCpuWeight(single, 3, 2)).toBe(2);
 });
 
 test("the concurrency limit shrinks once per batch of delayed tests, and grows while tests run on time", () => {
   let now = 0;
-  const room = createAdaptiveCapacity(8, () => now);
+  const room = createAdaptiveConcurrencyLimit(8, () => now);
   expect(room.capacity()).toBe(8);
   now = 10;
   room.wasLate(0);
@@ -357,7 +361,7 @@ test("the machine counts as busy for a while after a late timer", () => {
   let tick: () => void = () => {};
   let everyMs = 0;
   let ended = false;
-  const pressure = watchTimers({
+  const pressure = watchTimerLag({
     nowMs: () => now,
     repeat(each, every) {
       tick = each;

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { createKeyHolders } from "../../../../../harness/lock/run/mutex-server.ts";
+import { createInMemoryLockTable } from "../../../../../harness/lock/run/mutex-server.ts";
 
 test("the mutex server allows one holder per key, issues increasing tokens, and releases only with the holder's token", () => {
-  const holders = createKeyHolders<string>();
+  const holders = createInMemoryLockTable<string>();
   expect(holders.acquire("a", "w1")).toBe(1);
   expect(holders.acquire("a", "w2")).toBeUndefined();
   expect(holders.acquire("a", "w1")).toBeUndefined();
@@ -14,7 +14,7 @@ test("the mutex server allows one holder per key, issues increasing tokens, and 
 });
 
 test("a client that leaves the mutex server frees only its own keys", () => {
-  const holders = createKeyHolders<string>();
+  const holders = createInMemoryLockTable<string>();
   holders.acquire("a", "w1");
   holders.acquire("b", "w1");
   const others = holders.acquire("c", "w2")!;

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatJobTime, parseJobTime, parseRecordedMs } from "../../../../../harness/lock/plan/job-time.ts";
+import { formatJobTime, parseJobTime, parseRecordedJobTimesMs } from "../../../../../harness/lock/plan/job-time.ts";
 
 describe("job times", () => {
   test("--job-time distributions are parsed from constant, lognormal and recorded forms", () => {
@@ -34,9 +34,9 @@ describe("job times", () => {
   });
 
   test("recorded job durations are parsed from lines with or without units, or from JSON", () => {
-    expect(parseRecordedMs("# from production\n12\n1.5s\n\n250us\n")).toEqual([12, 1_500, 0.25]);
-    expect(parseRecordedMs("[12, 1500]")).toEqual([12, 1_500]);
-    expect(() => parseRecordedMs("\n# nothing\n")).toThrow("it contains no job times");
-    expect(() => parseRecordedMs('["12"]')).toThrow("an array of numbers");
+    expect(parseRecordedJobTimesMs("# from production\n12\n1.5s\n\n250us\n")).toEqual([12, 1_500, 0.25]);
+    expect(parseRecordedJobTimesMs("[12, 1500]")).toEqual([12, 1_500]);
+    expect(() => parseRecordedJobTimesMs("\n# nothing\n")).toThrow("it contains no job times");
+    expect(() => parseRecordedJobTimesMs('["12"]')).toThrow("an array of numbers");
   });
 });

@@ -7,10 +7,10 @@ import { lockOptions } from "../../../../../harness/lock/options.ts";
 import { lockName } from "../../../../../harness/lock/plan/lock-name.ts";
 import {
   describePlan,
-  faultsText,
+  formatPlannedFaults,
   type LockExperiment,
+  listPlanCaveats,
   makeLockPlan,
-  planNotes,
 } from "../../../../../harness/lock/plan/make-lock-plan.ts";
 import { serializePlan } from "../../../../../harness/results/store.ts";
 import { descriptions } from "../../faults/plan-language/descriptions.ts";
@@ -90,7 +90,7 @@ describe("the plan of a lock experiment", () => {
       [0, 1],
       [1, 0],
     ]);
-    expect(planNotes(plan)).toEqual([]);
+    expect(listPlanCaveats(plan)).toEqual([]);
   });
 
   test("a lock's display name includes its options", () => {
@@ -213,7 +213,7 @@ describe("the plan of a lock experiment", () => {
     const [round] = plan.rounds;
     const printed = formatFaults(round?.faults ?? [], descriptions);
     expect(text.replaceAll("\n  ", ", ")).toContain(printed);
-    expect(faultsText(plan, descriptions).split("\n")).toHaveLength(3);
-    expect(faultsText(makeLockPlan(experiment({ faultText: "none" })), descriptions)).toBe("none");
+    expect(formatPlannedFaults(plan, descriptions).split("\n")).toHaveLength(3);
+    expect(formatPlannedFaults(makeLockPlan(experiment({ faultText: "none" })), descriptions)).toBe("none");
   });
 });

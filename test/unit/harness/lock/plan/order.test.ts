@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { balancedOrders } from "../../../../../harness/lock/plan/make-lock-plan.ts";
+import { latinSquareRunOrders } from "../../../../../harness/lock/plan/make-lock-plan.ts";
 
 test("two compared locks alternate their order across rounds, as ABBA", () => {
-  expect(balancedOrders(2, 4)).toEqual([
+  expect(latinSquareRunOrders(2, 4)).toEqual([
     [0, 1],
     [1, 0],
     [0, 1],
@@ -11,14 +11,14 @@ test("two compared locks alternate their order across rounds, as ABBA", () => {
 });
 
 test("a single lock has the same order in every round", () => {
-  expect(balancedOrders(1, 2)).toEqual([[0], [0]]);
+  expect(latinSquareRunOrders(1, 2)).toEqual([[0], [0]]);
 });
 
 test.each([2, 3, 4, 5, 6, 7])(
   "with %d locks and baselines, each takes every position, and follows every other, equally often",
   (arms) => {
     const rounds = arms % 2 === 0 ? arms : 2 * arms;
-    const orders = balancedOrders(arms, rounds);
+    const orders = latinSquareRunOrders(arms, rounds);
     const places = new Map<string, number>();
     const followers = new Map<string, number>();
     for (const order of orders) {

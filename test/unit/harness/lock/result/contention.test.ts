@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { lockRoundOf } from "../../../../../harness/lock/checks/round.ts";
-import { contentionOf } from "../../../../../harness/lock/result/contention.ts";
+import { analyzeLockRound } from "../../../../../harness/lock/checks/round.ts";
+import { measureContention } from "../../../../../harness/lock/result/contention.ts";
 import { attempt, command, execution, fault, polled, ready, runOf, worker } from "../checks/hand-written.ts";
 
 /** TTL 1 s. */
 function contention(...events: (HistoryEvent | HistoryEvent[])[]) {
   const { plan, armRounds } = runOf(events.flat());
-  return contentionOf(lockRoundOf(armRounds[0]!, plan));
+  return measureContention(analyzeLockRound(armRounds[0]!, plan));
 }
 
 const holder = (number: number, acquire: [number, number], release: [number, number], job = `j${number}`) =>

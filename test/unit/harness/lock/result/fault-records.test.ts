@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import { indexRound } from "../../../../../harness/history/round-index.ts";
-import { recoveryOf } from "../../../../../harness/lock/result/fault-records.ts";
+import { measureRecoveryTime } from "../../../../../harness/lock/result/fault-records.ts";
 
 const grantsAt = (...timesMs: number[]) =>
   indexRound({
@@ -17,10 +17,10 @@ const kill = { effects: { server: "gone" }, startNs: 1_000e6, endNs: 1_500e6 } a
 test("a lock's recovery from a server fault is dated at the end of the longest gap between successful acquires", () => {
   // One that was on its way still arrives; the pause at 9 s has another reason.
   const index = grantsAt(900, 1_005, 3_200, 3_300, 9_000);
-  expect(recoveryOf(kill, index)).toEqual({ grantsAgainAfterMs: 2_200 });
+  expect(measureRecoveryTime(kill, index)).toEqual({ grantsAgainAfterMs: 2_200 });
 });
 
 test("a fault's recovery time is null if no acquire succeeds afterwards, and absent if the fault stops no server", () => {
-  expect(recoveryOf(kill, grantsAt(900, 990))).toEqual({ grantsAgainAfterMs: null });
-  expect(recoveryOf({ ...kill, effects: { link: "interrupted" } }, grantsAt(900, 1_100))).toEqual({});
+  expect(measureRecoveryTime(kill, grantsAt(900, 990))).toEqual({ grantsAgainAfterMs: null });
+  expect(measureRecoveryTime({ ...kill, effects: { link: "interrupted" } }, grantsAt(900, 1_100))).toEqual({});
 });

@@ -1,11 +1,11 @@
 import { describe, expect, it } from "vitest";
-import { isAboutServerLinks } from "../../../../../harness/lock/run/run-network.ts";
+import { targetsServerToServerLinks } from "../../../../../harness/lock/run/run-network.ts";
 
 const aimed = (name: string, targets: readonly string[]) =>
-  isAboutServerLinks({ name, targets, parameters: {} }, "sentinel");
+  targetsServerToServerLinks({ name, targets, parameters: {} }, "sentinel");
 
-describe("isAboutServerLinks", () => {
-  it("isAboutServerLinks is true for faults on replica and sentinel connections", () => {
+describe("targetsServerToServerLinks", () => {
+  it("targetsServerToServerLinks is true for faults on replica and sentinel connections", () => {
     expect(aimed("latency", ["node:2-node:1"])).toBe(true);
     expect(aimed("latency", ["client:1-node:1", "sentinel:1-node:1"])).toBe(true);
     expect(aimed("partition", ["node:2-node:1", "sentinel:1-node:1"])).toBe(true);
@@ -13,7 +13,7 @@ describe("isAboutServerLinks", () => {
     expect(aimed("redis-failover", ["node:1"])).toBe(true);
   });
 
-  it("isAboutServerLinks is false for faults on client connections or whole nodes", () => {
+  it("targetsServerToServerLinks is false for faults on client connections or whole nodes", () => {
     expect(aimed("latency", [])).toBe(false);
     expect(aimed("latency", ["node:1", "client:1", "worker:2", "client:1-node:3"])).toBe(false);
     expect(aimed("partition", ["client:1-node:1", "client:1-node:2", "client:2-node:1", "client:2-node:2"])).toBe(

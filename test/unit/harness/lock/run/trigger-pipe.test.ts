@@ -1,6 +1,6 @@
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { readTriggers } from "../../../../../harness/lock/run/worker-process.ts";
+import { readFaultTriggers } from "../../../../../harness/lock/run/worker-process.ts";
 
 const line = (faultId: string, stopsHere: boolean) =>
   `${JSON.stringify({ faultId, event: "grant", atNs: 1, stopsHere })}\n`;
@@ -14,7 +14,7 @@ test("when a worker pauses itself for a fault, the orchestrator is notified only
     new Promise<void>((resolve) => {
       stopped = resolve;
     });
-  readTriggers(stream, { untilStopped, onTrigger: ({ faultId }) => void seen.push(faultId) });
+  readFaultTriggers(stream, { untilStopped, onTrigger: ({ faultId }) => void seen.push(faultId) });
   stream.write(line("stops", true) + line("goes on", false));
   await turn();
   expect(seen).toEqual(["goes on"]);
@@ -27,7 +27,7 @@ test("a worker's event triggers its fault even if the worker has exited, or the 
   const stream = new PassThrough();
   const seen: string[] = [];
   const untilStopped = () => Promise.reject(new Error("process 7 is gone"));
-  readTriggers(stream, { untilStopped, onTrigger: ({ faultId }) => void seen.push(faultId) });
+  readFaultTriggers(stream, { untilStopped, onTrigger: ({ faultId }) => void seen.push(faultId) });
   const text = line("gone", true);
   stream.write(text.slice(0, 12));
   await turn();

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { createMonitorInterpreter, type TracedLine } from "../../../../../harness/lock/trace/interpreter.ts";
+import { createMonitorInterpreter, type TracedRedisCommand } from "../../../../../harness/lock/trace/interpreter.ts";
 import { createLockNameReader, type KeyTemplate } from "../../../../../harness/lock/trace/key-templates.ts";
 
 const template = (role: KeyTemplate["role"], before: string): KeyTemplate => ({
@@ -12,7 +12,7 @@ const template = (role: KeyTemplate["role"], before: string): KeyTemplate => ({
 const templates = [template("lock", "p:lock:"), template("counter", "p:fence:")];
 
 /** Interprets lines of `client command arguments...`, words one space apart. */
-function traced(...lines: string[]): TracedLine[] {
+function traced(...lines: string[]): TracedRedisCommand[] {
   const interpret = createMonitorInterpreter({
     node: 1,
     readKey: createLockNameReader(templates, 1),
@@ -23,7 +23,7 @@ function traced(...lines: string[]): TracedLine[] {
     return interpret({ serverMs: 1000 + index, db: 0, client, words });
   });
 }
-const brief = (lines: TracedLine[]) =>
+const brief = (lines: TracedRedisCommand[]) =>
   lines.map(({ key, detail: { client, command, scriptArgs } }) => [key, client, command, scriptArgs?.join(" ")]);
 
 describe("the command trace", () => {

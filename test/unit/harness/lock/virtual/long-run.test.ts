@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { mergePartResults } from "../../../../../harness/lock/virtual/long-run.ts";
+import { mergeLongRunResults } from "../../../../../harness/lock/virtual/long-run.ts";
 import type { LockResult } from "../../../../../harness/results/lock-schema.ts";
 import type { Property } from "../../../../../harness/verdict/property.ts";
 import { lockResult, overlapFinding } from "../../../../fixtures/results/lock-result.ts";
@@ -8,7 +8,7 @@ import { planOf } from "../checks/hand-written.ts";
 const stop = { id: "f1", name: "worker-stop", targets: [], parameters: {}, trigger: { kind: "at", atMs: 0 } } as const;
 const plan = { ...planOf(), rounds: [{ round: 1, order: [0], arrivals: [], faults: [stop] }] };
 const unite = (parts: readonly LockResult[], interrupted?: string) =>
-  mergePartResults(parts, { plan, planned: 5, interrupted });
+  mergeLongRunResults(parts, { plan, planned: 5, interrupted });
 const jobs = { arm: "set-nx", name: "jobs" };
 const partOf = (seed: number, row: Partial<Property> = { state: "held", tested: { jobs: 9 } }): LockResult => ({
   ...lockResult({ seed }),

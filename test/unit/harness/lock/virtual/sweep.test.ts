@@ -8,7 +8,7 @@ import { prepareThread } from "../../../../../harness/simulation/node/replace-gl
 await prepareThread();
 const { simulateRounds } = await import("../../../../../harness/lock/virtual/simulate.ts");
 const { assembleLockResult } = await import("../../../../../harness/lock/judge-run.ts");
-const { nextStep, shortestRoundMs } = await import("../../../../../harness/lock/sweep/steps.ts");
+const { nextSweepStep, shortestRoundMs } = await import("../../../../../harness/lock/sweep/steps.ts");
 const { assembleSweep } = await import("../../../../../harness/results/sweep.ts");
 const { compareResults } = await import("../../../../../reports/compare/compare.ts");
 const { documentOf } = await import("../../../../../reports/documents/registry.ts");
@@ -60,7 +60,7 @@ async function sweepLockThatTakes(ms: number): Promise<LockResult> {
   });
   let sweep = assembleSweep("rate", []);
   let result: LockResult | undefined;
-  for (let step = nextStep(planned, []); step; step = nextStep(planned, sweep.points)) {
+  for (let step = nextSweepStep(planned, []); step; step = nextSweepStep(planned, sweep.points)) {
     const plan = planned.planOf(step);
     result = assembleLockResult({ plan, armRounds: await simulateRounds({ plan, startProcess }) }, {}, meta);
     sweep = assembleSweep("rate", [...sweep.points, { ...result.arms[0]!, value: step.value, roundMs: step.roundMs }]);

@@ -1,6 +1,6 @@
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, expect } from "vitest";
-import { endRedirection, redirectLock } from "../../../../../harness/lock/call/redirect-real.ts";
+import { redirectLockConnections, stopRedirectingConnections } from "../../../../../harness/lock/call/redirect-real.ts";
 import { batchWrites } from "../../../../../harness/lock/worker/batch-writes.ts";
 import { startTestRedis, type TestRedis } from "../../../../fixtures/workloads/redis-server.ts";
 import { test } from "../../../../needs-redis.ts";
@@ -65,7 +65,7 @@ test("the writes of a user's Redis client are still batched when its connection 
 }) => {
   const uses = [];
   const to = { host: "127.0.0.1", port: redis.port };
-  redirectLock({
+  redirectLockConnections({
     to,
     given: [],
     variables: {},
@@ -73,7 +73,7 @@ test("the writes of a user's Redis client are still batched when its connection 
     sharesProcess: false,
     onUse: (host) => uses.push(host),
   });
-  onTestFinished(endRedirection);
+  onTestFinished(stopRedirectingConnections);
   const own = new Redis({ host: "cache.invalid" });
   onTestFinished(() => own.disconnect());
   await own.set("e", "1");

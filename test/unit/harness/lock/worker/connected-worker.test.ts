@@ -7,7 +7,7 @@ import type { AcquireOutcome, Lock } from "../../../../../harness/contracts/lock
 import { openJournal } from "../../../../../harness/history/journal.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
 import { runSaturation } from "../../../../../harness/lock/worker/closed-loop.ts";
-import { type ConnectedWorker, watchLeftovers } from "../../../../../harness/lock/worker/connected-worker.ts";
+import { type ConnectedWorker, watchLeakedHandles } from "../../../../../harness/lock/worker/connected-worker.ts";
 
 let folder: string;
 beforeEach(() => {
@@ -82,7 +82,7 @@ test("an unsuccessful acquire is recorded, and not released", async () => {
 
 test("only timers and sockets opened after the start count as leaks, once each", async () => {
   const open = ["PipeWrap", "Timeout"];
-  const leftovers = watchLeftovers(() => [...open]);
+  const leftovers = watchLeakedHandles(() => [...open]);
   expect(await leftovers(0)).toEqual([]);
   open.push("Timeout", "TCPSocketWrap", "FSReqCallback");
   expect(await leftovers(0)).toEqual(["Timeout", "TCPSocketWrap"]);
@@ -90,7 +90,7 @@ test("only timers and sockets opened after the start count as leaks, once each",
 
 test("an existing client that switches from connecting to waiting for a retry is not a leak", async () => {
   let open = ["TCPSocketWrap"];
-  const leftovers = watchLeftovers(() => open);
+  const leftovers = watchLeakedHandles(() => open);
   open = ["Timeout"];
   expect(await leftovers(0)).toEqual([]);
   open = ["Timeout", "TCPSocketWrap"];
@@ -99,7 +99,7 @@ test("an existing client that switches from connecting to waiting for a retry is
 
 test("a socket that closes within the time limit is not a leak", async () => {
   const open = ["PipeWrap"];
-  const leftovers = watchLeftovers(() => [...open]);
+  const leftovers = watchLeakedHandles(() => [...open]);
   open.push("TCPSocketWrap");
   setTimeout(() => open.pop(), 20);
   expect(await leftovers(10_000)).toEqual([]);
@@ -107,7 +107,7 @@ test("a socket that closes within the time limit is not a leak", async () => {
 
 test("the wait for leaked handles to close counts each poll as 10 ms, however late it runs", async () => {
   let looks = 0;
-  const leftovers = watchLeftovers(() => {
+  const leftovers = watchLeakedHandles(() => {
     looks += 1;
     return looks === 1 ? [] : ["Timeout"];
   });
@@ -116,7 +116,7 @@ test("the wait for leaked handles to close counts each poll as 10 ms, however la
 });
 
 test("a real timer counts as a leak until it is cleared", async () => {
-  const leftovers = watchLeftovers();
+  const leftovers = watchLeakedHandles();
   // Several, since a timer of the test runner may end meanwhile.
   const timers = Array.from({ length: 10 }, () => setInterval(() => {}, 10_000));
   expect(await leftovers(30)).toContain("Timeout");

@@ -10,8 +10,8 @@ import { createTriggers } from "../../../../../harness/faults/triggers.ts";
 import type { Journal, JournalEntry } from "../../../../../harness/history/journal.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
 import {
-  type ExecutionTools,
   executeDelivery,
+  type JobExecutionContext,
   startManualRenewal,
 } from "../../../../../harness/lock/worker/execution.ts";
 
@@ -81,7 +81,7 @@ async function steps(
     },
   };
   const holds = new Map<string, AbortController>();
-  const tools: ExecutionTools = {
+  const tools: JobExecutionContext = {
     lock,
     journal,
     holds,

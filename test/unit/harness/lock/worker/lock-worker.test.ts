@@ -4,13 +4,13 @@ import { afterEach, expect, test, vi } from "vitest";
 import type { AcquireOutcome, Lock } from "../../../../../harness/contracts/lock-adapter.ts";
 import { canComeFrom } from "../../../../../harness/faults/proxy/sources.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
-import { markConnections, tryLock } from "../../../../../harness/lock/worker/lock-worker.ts";
+import { identifyConnectionsToProxy, smokeTestLock } from "../../../../../harness/lock/worker/lock-worker.ts";
 import { armOf, planOf } from "../checks/hand-written.ts";
 
 const servers: Server[] = [];
 
 afterEach(async () => {
-  markConnections({ ownPorts: {} });
+  identifyConnectionsToProxy({ ownPorts: {} });
   for (const server of servers.splice(0)) server.close();
 });
 
@@ -41,7 +41,7 @@ test.runIf(await canComeFrom(["127.0.1.2"]))(
   "a worker binds a source address to every connection to the proxy's ports, however it is opened",
   async () => {
     const port = await mirror();
-    markConnections({ localAddress: "127.0.1.2", ports: [port] });
+    identifyConnectionsToProxy({ localAddress: "127.0.1.2", ports: [port] });
     expect(await askFrom(createConnection({ port, host: "127.0.0.1" }))).toBe("+127.0.1.2");
     expect(await askFrom(createConnection(port, "127.0.0.1"))).toBe("+127.0.1.2");
     expect(await askFrom(new Socket().connect(port, "127.0.0.1"))).toBe("+127.0.1.2");
@@ -53,7 +53,7 @@ test.runIf(await canComeFrom(["127.0.1.2"]))(
 
 test("a worker does not bind a source address for other ports", async () => {
   const [bound, free] = [await mirror(), await mirror()];
-  markConnections({ localAddress: "127.0.1.2", ports: [bound] });
+  identifyConnectionsToProxy({ localAddress: "127.0.1.2", ports: [bound] });
   expect(await askFrom(createConnection({ port: free, host: "127.0.0.1" }))).toBe("+127.0.0.1");
 });
 
@@ -66,7 +66,7 @@ test("a worker redirects its connections to its dedicated proxy port if source a
     socket.destroy();
     return reached;
   };
-  markConnections({ ownPorts: { [shared]: own } });
+  identifyConnectionsToProxy({ ownPorts: { [shared]: own } });
   expect(await remotePort(shared)).toBe(own);
   expect(await remotePort(free)).toBe(free);
   const client = new Redis({ port: shared, host: "127.0.0.1", enableReadyCheck: false, disableClientInfo: true });
@@ -75,10 +75,10 @@ test("a worker redirects its connections to its dedicated proxy port if source a
   client.disconnect();
 });
 
-test("a later markConnections call replaces how a worker identifies its connections to the fault proxy", async () => {
+test("a later identifyConnectionsToProxy call replaces how a worker identifies its connections to the fault proxy", async () => {
   const [shared, first, second] = [await mirror(), await mirror(), await mirror()];
-  markConnections({ ownPorts: { [shared]: first } });
-  markConnections({ ownPorts: { [first]: second } });
+  identifyConnectionsToProxy({ ownPorts: { [shared]: first } });
+  identifyConnectionsToProxy({ ownPorts: { [first]: second } });
   const socket = createConnection({ port: shared, host: "127.0.0.1" });
   await new Promise((resolve) => socket.once("connect", resolve));
   expect(socket.remotePort).toBe(shared);
@@ -92,7 +92,7 @@ const assignment = {
 } as unknown as WorkerAssignment;
 
 const triedWith = (acquire: () => Promise<AcquireOutcome>, release = async () => ({ outcome: "released" })) =>
-  tryLock({ acquire, release } as unknown as Lock, assignment, [0, 1]);
+  smokeTestLock({ acquire, release } as unknown as Lock, assignment, [0, 1]);
 
 test("a lock that cannot log in is refused after its first acquire, with what to do", async () => {
   const acquire = vi.fn(async () => {

@@ -1,6 +1,6 @@
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, expect, onTestFinished, vi } from "vitest";
-import { connectReference } from "../../../../../harness/lock/worker/reference.ts";
+import { connectPingProbe } from "../../../../../harness/lock/worker/reference.ts";
 import { startTestRedis, type TestRedis } from "../../../../fixtures/workloads/redis-server.ts";
 import { test } from "../../../../needs-redis.ts";
 
@@ -16,7 +16,7 @@ test("the probe that measures baseline Redis latency sends one PING at a time, w
   await admin.config("RESETSTAT");
   let nowNs = 0;
   const recorded = [];
-  const probe = connectReference(
+  const probe = connectPingProbe(
     { host: "127.0.0.1", port: redis.port, db: 3 },
     { now: () => nowNs, record: ({ detail }) => recorded.push(detail) },
   );

@@ -1,12 +1,13 @@
 import { describe, expect, test } from "vitest";
-import { checkers, sortBySeverity } from "../../../../../../harness/lock/checks/registry.ts";
+import { lockCheckers, sortBySeverity } from "../../../../../../harness/lock/checks/registry.ts";
 import { attempt, during, event, execution, hold, script, sent, witnessed, worker } from "../hand-written.ts";
 import { about, has, judge, row, rule } from "./rule.ts";
 
 const excusing = { plan: { excusesLimits: true } };
 
 describe("finding classes", () => {
-  const flagged = (flag) => checkers.flatMap(({ classes }) => Object.keys(classes).filter((tag) => classes[tag][flag]));
+  const flagged = (flag) =>
+    lockCheckers.flatMap(({ classes }) => Object.keys(classes).filter((tag) => classes[tag][flag]));
   const OUTLIVED = ["exclusion: expired hold", "late effects: after a long stop", "late effects: after the promise"];
   rule(
     "each kind of finding has exactly the expected flags for when it is tolerated",

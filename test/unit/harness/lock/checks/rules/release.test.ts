@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { longestOrphanNs } from "../../../../../../harness/lock/checks/release.ts";
-import { lockRoundOf } from "../../../../../../harness/lock/checks/round.ts";
+import { longestOrphanedKeyNs } from "../../../../../../harness/lock/checks/release.ts";
+import { analyzeLockRound } from "../../../../../../harness/lock/checks/round.ts";
 import { answered, attempt, blind, during, event, hold, script, sent, worker } from "../hand-written.ts";
 import { about, has, row, rule, runWith } from "./rule.ts";
 
@@ -175,7 +175,7 @@ describe("a key that nobody holds", () => {
   );
   test("the longest time that a key stayed in Redis without a holder is reported as a metric", () => {
     const { armRounds, plan } = runWith([abandoned(1_500), hold(2, 3_000, 3_100)]);
-    expect(longestOrphanNs(lockRoundOf(armRounds[0]!, plan))).toBe(1_400e6);
+    expect(longestOrphanedKeyNs(analyzeLockRound(armRounds[0]!, plan))).toBe(1_400e6);
   });
   test("the messages and timelines reported for orphaned lock keys match the snapshot", () =>
     expect(

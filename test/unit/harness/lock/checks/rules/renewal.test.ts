@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { countCommandsInHold } from "../../../../../../harness/lock/checks/renewal.ts";
-import { lockRoundOf } from "../../../../../../harness/lock/checks/round.ts";
+import { countCommandsWhileHeld } from "../../../../../../harness/lock/checks/renewal.ts";
+import { analyzeLockRound } from "../../../../../../harness/lock/checks/round.ts";
 import { answered, attempt, blind, during, hold, keyspace, sample, script, sent } from "../hand-written.ts";
 import { about, has, row, rule, runWith } from "./rule.ts";
 
@@ -353,8 +353,8 @@ describe("a lock's background activity", () => {
       renew(511),
     ];
     const { armRounds, plan } = runWith(events, { lock: { nodes: 3 } });
-    const round = lockRoundOf(armRounds[0]!, plan);
-    expect(countCommandsInHold(round, round.holds[0]!)).toBe(4);
+    const round = analyzeLockRound(armRounds[0]!, plan);
+    expect(countCommandsWhileHeld(round, round.holds[0]!)).toBe(4);
   });
   const LOST = "warning: lost after release";
   rule(

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { lockRoundOf } from "../../../../../../harness/lock/checks/round.ts";
+import { analyzeLockRound } from "../../../../../../harness/lock/checks/round.ts";
 import { attempt, command, fault, hold, script, sent, worker } from "../hand-written.ts";
 import { about, rule, runWith } from "./rule.ts";
 
 function roundOf(events, setting?) {
   const { armRounds, plan } = runWith(events, setting);
-  return lockRoundOf(armRounds[0]!, plan);
+  return analyzeLockRound(armRounds[0]!, plan);
 }
 const real = { real: true };
 
