@@ -3,6 +3,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
+import { isBuiltIn } from "../../core/folders.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
@@ -58,14 +59,16 @@ export async function startServersAndWorkerPool(options: ResourceOptions): Promi
 }
 
 /**
- * Chooses how many independent sets of Redis servers to start. Three let a lock and both no-lock baselines run concurrently, and a
- * fourth runs the extra failure tests. A lock in another language gets more, because it has many such tests, which mostly wait.
+ * Chooses how many independent sets of Redis servers to start, each of which runs one round at a time. Three are enough for a single
+ * built-in lock, whose two job handlers share their rounds. A lock in another language has many extra failure tests, which mostly wait.
  */
 function countServerSets({ plan, externalServers, toxiproxyUrl }: ResourceOptions): number {
   if (externalServers.length > 0 || toxiproxyUrl !== undefined) return 1;
   if (plan.topology !== "single") return 2;
   if (!plan.trials) return 3;
-  return plan.arms.some(({ lock }) => isBridged(lock)) ? 8 : 4;
+  const locks = plan.arms.flatMap(({ role, lock }) => (role === "lock" ? lock : []));
+  if (locks.some(isBridged)) return 8;
+  return locks.length === 1 && locks.every(isBuiltIn) ? 3 : 4;
 }
 
 /** The highest load at which rounds run concurrently. More could overload two cores, and the lock would seem to fall behind. */
