@@ -32,6 +32,9 @@ const BACKLOG = 2_000;
 /**
  * Measures jobs per second with a queue that is never empty and jobs that take no time. The same workers alternate between short
  * slices with and without the lock, so anything that slows the machine slows both.
+ *
+ * A second set of workers for the slices without the lock would compete for the same cores. That lowers both rates, and a lock that
+ * leaks timers would still slow it down. `compare` detects such a lock by its CPU time and its leaks instead.
  */
 export async function measureThroughput(
   phase: BenchmarkPhase,
