@@ -150,3 +150,29 @@ test("one accepted cause passes a lock that fails open with any seed, and hides 
     expect((await explore("--seed", "1", "--time", "1ms")).exitCode, bug).toBe(1);
   }
 });
+
+test("an accepted lock that fails open must start locking again within five minutes", {
+  timeout: 900_000,
+}, async () => {
+  const { harness } = project("test/fixtures/known");
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const explore = (breakerMs) => {
+    vi.stubEnv("BREAKER_MS", String(breakerMs));
+    return harness(
+      "explore",
+      "--lock",
+      "./fails-open.mjs",
+      "--call",
+      "withLock(name, ttlMs, work)",
+      "--seed",
+      "1",
+      "--time",
+      "1ms",
+    );
+  };
+  await explore(0);
+  await harness("accept");
+  const late = await explore(3_000_000);
+  expect([late.exitCode, late.stdout]).toEqual([1, expect.stringMatching(/working\s+again\s+for/)]);
+  expect((await explore(30_000)).exitCode).toBe(0);
+});

@@ -3,12 +3,19 @@
 
 import type { FaultEffects } from "../../contracts/fault.ts";
 import { groupBy } from "../../core/collections.ts";
+import { formatNanoseconds } from "../../core/words.ts";
 import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
 import { GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
 import { deduplicateIncidents, type ViolationIncident } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { type ClassifiedAnomaly, findCausalLink } from "./findings.ts";
 import type { LockHold } from "./holds.ts";
+
+/** How long after a Redis failure a lock may still fail open because of it, for example until its circuit breaker closes. */
+export const MAX_RECOVERY_MS = 5 * 60_000;
+
+const makesRedisUnavailable = ({ server, link, holdsReplies }: FaultEffects): boolean =>
+  Boolean(server || link || holdsReplies);
 
 /**
  * Groups faults that a lock cannot tell apart. For example, a client timeout makes a delay look like an error, so both are
@@ -18,7 +25,7 @@ const FAULT_KINDS: Readonly<Record<string, (effects: FaultEffects) => unknown>> 
   clock: ({ clock }) => clock,
   "lost-keys": ({ takesKeys }) => takesKeys,
   "lost-scripts": ({ forgetsScripts, server }) => forgetsScripts || server === "gone",
-  "redis-unavailable": ({ server, link, holdsReplies }) => server || link || holdsReplies,
+  "redis-unavailable": makesRedisUnavailable,
   "worker-exit": ({ worker }) => worker === "killed" || worker === "told to end",
   "worker-pause": ({ worker }) => worker === "stopped" || worker === "blocked",
 };
@@ -46,12 +53,20 @@ export function attachViolationCauses(rows: readonly Property[], cases: readonly
 }
 
 function toIncident(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): ViolationIncident {
-  return {
-    kind: found.tag,
-    causes: [findCause(found, cases)],
-    faults: listFaultKinds(found),
-    message: found.message(),
-  };
+  const incident = { kind: found.tag, causes: [findCause(found, cases)] };
+  const healthyNs = KEYLESS_GRANT_TAGS.includes(found.tag) ? measureTimeSinceOutageNs(found) : 0;
+  if (healthyNs <= MAX_RECOVERY_MS * 1e6)
+    return { ...incident, faults: listFaultKinds(found), message: found.message() };
+  const message = `${found.message()} Redis had been working again for ${formatNanoseconds(healthyNs)}.`;
+  return { ...incident, faults: ["redis-recovered"], message };
+}
+
+/** The time from the end of the last Redis failure to the start of a violation's acquire. Zero if there was no such failure. */
+function measureTimeSinceOutageNs({ round, atNs, executions }: ClassifiedAnomaly): number {
+  const endsNs = faultWindows(round.index).flatMap(({ effects, startNs, endNs }) =>
+    startNs <= atNs && makesRedisUnavailable(effects) ? endNs : [],
+  );
+  return endsNs.length === 0 ? 0 : (executions[0]?.acquires[0]?.invoke?.atNs ?? atNs) - Math.max(...endsNs);
 }
 
 /** Returns the root cause's tag, following only proven causal links. */
