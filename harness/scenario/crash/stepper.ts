@@ -102,9 +102,10 @@ export function createCommandStepper(deployment: Deployment): () => Promise<JobS
       : [];
     const statements = [...committed.flatMap(({ entries }) => entries[0]?.text ?? []), ...texts];
     const writeKinds = listWriteKinds([...committed, ...sent]);
+    const unrelated = listUnrelatedCommands(sent, (kind) => traffic.isBackgroundKind(kind));
     return {
       effects: step.effects,
-      command: describeCommands(texts),
+      command: describeCommands(texts.filter((text) => !unrelated.includes(text))),
       statement: redactAndTruncate([...new Set(statements)].join("; "), MAX_STATEMENT_LENGTH),
       writeKinds,
       // A heartbeat can share its step with one of the job's reads.
@@ -122,6 +123,16 @@ const mayHaveWritten = ({ words, rowCount, plainKind }: ProxiedCommand): boolean
 export const listWriteKinds = (commands: readonly ProxiedCommand[]): string[] => [
   ...new Set(commands.filter(mayHaveWritten).map(({ kind }) => kind)),
 ];
+
+/** Lists the heartbeats and polls that share a step with one of the job's writes, so that the step is not named after them. */
+export function listUnrelatedCommands(
+  sent: readonly ProxiedCommand[],
+  isBackgroundKind: (kind: string) => boolean,
+): string[] {
+  if (listWriteKinds(sent).every(isBackgroundKind)) return [];
+  const unrelated = sent.filter(({ kind, isInTransaction }) => !isInTransaction && isBackgroundKind(kind));
+  return unrelated.flatMap(({ entries }) => entries.map(({ text }) => text));
+}
 
 /** Summarises commands by name and key or table. */
 function nameCommands(texts: readonly string[]): string[] {

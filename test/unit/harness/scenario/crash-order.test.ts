@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { watchArrivals } from "../../../../harness/scenario/crash/stepper.ts";
+import { listUnrelatedCommands, watchArrivals } from "../../../../harness/scenario/crash/stepper.ts";
 import { TrafficProxy } from "../../../../harness/scenario/real/traffic.ts";
 
 test.each([
@@ -43,4 +43,12 @@ test("thousands of heartbeats can queue up behind a paused command", () => {
   link.receive(Buffer.from("*2\r\n$4\r\nINCR\r\n$4\r\nbeat\r\n".repeat(5_000)));
   traffic.gate.open();
   expect(received).toBe(5_000);
+});
+
+test.each([
+  [["EVAL sweep", "SET pass"], ["EVAL sweep"]],
+  [["EVAL sweep", "GET pass"], []],
+])("a crash step is named after a background script only if the job wrote nothing: %j", (texts, unrelated) => {
+  const sent = texts.map((text) => ({ kind: text, plainKind: text, words: text.split(" "), entries: [{ text }] }));
+  expect(listUnrelatedCommands(sent, (kind) => kind === "EVAL sweep")).toEqual(unrelated);
 });
