@@ -34,7 +34,9 @@ export function lockRunHeadline(result: LockResult): string {
   if (result.status === "interrupted") return interruptedHeadline;
   if (result.status === "failed") return failure(result);
   if (result.status === "unknown") {
-    const { power, doubts = [], properties = [] } = result;
+    const { power, doubts = [], properties = [], latency = [], fullLoad = [] } = result;
+    const mismatch = [...latency, ...fullLoad].find(({ audit }) => audit);
+    if (mismatch) return `No verdict: under load, Redis's counters did not match the calls of ${mismatch.arm}.`;
     const untested = listPropertyNamesInState("not tested", properties);
     return power !== null && !power.enough && doubts.length === 0
       ? "No verdict: this run could not have detected a broken lock."

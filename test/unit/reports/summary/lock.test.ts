@@ -9,6 +9,12 @@ import {
 import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/lock-result.ts";
 
 describe("a lock report's headline", () => {
+  it("the headline names a lock whose grants under load did not reach Redis", () => {
+    const audit = { grants: 100, writesPerGrant: 2, missingWrites: 20, leftoverKeys: 0 };
+    const result = { ...lockResult(), status: "unknown", fullLoad: [{ arm: "mine", jobsPerSecond: 1, audit }] };
+    expect(lockRunHeadline(result)).toBe("No verdict: under load, Redis's counters did not match the calls of mine.");
+  });
+
   it("the headline of a passing lock run says that there were no duplicates", () => {
     expect(lockRunHeadline(lockResult())).toMatch(
       /^No duplicates with set-nx plus the "already done\?" check\. All checks passed\.$/,
