@@ -1,13 +1,15 @@
 // The storage of one device. It is in memory, and survives the device's restarts.
-import { IDBFactory } from "fake-indexeddb";
 import { CookieJar } from "tough-cookie";
 import type { FileSpace } from "../../simulation/virtual/files.ts";
+import { loadIndexedDb } from "./indexed-db.ts";
 
 /** The internals of fake-indexeddb, which has no public way to end a page's connections. */
 interface RawDatabase {
   connections: unknown[];
   transactions: { _state: string; _rollbackLog: (() => void)[] }[];
 }
+
+const createFactory = (): object => new (loadIndexedDb().IDBFactory)();
 
 export class Disk {
   readonly localStorage = new Map<string, string>();
@@ -17,7 +19,7 @@ export class Disk {
   private jar: CookieJar | undefined;
 
   get indexedDB(): object {
-    this.factory ??= new IDBFactory() as object;
+    this.factory ??= createFactory();
     return this.factory;
   }
 
@@ -45,7 +47,7 @@ export class Disk {
       database.connections = [];
     }
     // A factory queues its `open` requests, and an unfinished one would block all later ones.
-    if (this.factory) this.factory = Object.assign(new IDBFactory() as object, { _databases: this.rawDatabases });
+    if (this.factory) this.factory = Object.assign(createFactory(), { _databases: this.rawDatabases });
   }
 
   private get rawDatabases(): Map<string, RawDatabase> {

@@ -1,8 +1,8 @@
 // The browser globals that sync code uses. There is no DOM: a definition can bring one through `globals`.
 import { setMaxListeners } from "node:events";
-import * as fakeIndexedDb from "fake-indexeddb";
 import { createWebStorage, type Disk } from "./disk.ts";
 import type { GlobalScope } from "./global-scope.ts";
+import { INDEXED_DB_CLASS_NAMES, loadIndexedDb } from "./indexed-db.ts";
 
 export const PAGE_URL = "http://localhost/";
 const FRAME_MS = 16;
@@ -107,10 +107,8 @@ function createDocument({ disk, scope, project }: Page): object {
   });
 }
 
-const INDEXED_DB_CLASSES = Object.entries(fakeIndexedDb).filter(([name]) => name.startsWith("IDB"));
-
 export const PAGE_GLOBALS: Readonly<Record<string, (page: Page) => unknown>> = {
-  ...Object.fromEntries(INDEXED_DB_CLASSES.map(([name, value]) => [name, () => value])),
+  ...Object.fromEntries(INDEXED_DB_CLASS_NAMES.map((name) => [name, () => loadIndexedDb()[name]])),
   indexedDB: ({ disk }) => disk.indexedDB,
   localStorage: ({ disk }) => createWebStorage(disk.localStorage),
   sessionStorage: () => createWebStorage(new Map()),

@@ -15,7 +15,7 @@ import { type DefinitionSource, listTopLevelNames, type Role } from "./definitio
 
 /** All devices share these packages, like those of SLOW_TO_LOAD. They take long to evaluate, and keep their state in the objects that they create. */
 const SHARED_PACKAGES =
-  /[/\\]node_modules[/\\](yjs|@automerge[/\\]automerge|loro-crdt|sql\.js|better-sqlite3|happy-dom|jsdom|linkedom|hono|body-parser|lodash-es)[/\\](?!.*node_modules)/;
+  /[/\\]node_modules[/\\](yjs|@automerge[/\\]automerge|loro-crdt|sql\.js|better-sqlite3|pg-mem|happy-dom|jsdom|linkedom|hono|body-parser|lodash-es)[/\\](?!.*node_modules)/;
 /** Files that a bundler turns into a URL or a style sheet. */
 const ASSET = /\.(css|s[ac]ss|less|svg|png|jpe?g|gif|webp|avif|ico|woff2?|mp3|wav)(\?.*)?$|\?url$/;
 

@@ -90,15 +90,18 @@ const toWebRequest = ({ url, method, headers, body }: HttpRequest): Request =>
 class MemorySocket extends Duplex {
   peer!: MemorySocket;
   readonly remoteAddress = "127.0.0.1";
+  private idleTimer: NodeJS.Timeout | undefined;
 
   override _read(): void {}
 
   override _write(chunk: Buffer, _encoding: string, done: () => void): void {
+    this.idleTimer?.refresh();
     process.nextTick(() => this.peer.push(chunk));
     done();
   }
 
   override _final(done: () => void): void {
+    this.setTimeout(0);
     process.nextTick(() => this.peer.push(null));
     done();
   }
@@ -107,7 +110,11 @@ class MemorySocket extends Duplex {
     this._final(() => done(error));
   }
 
-  setTimeout(): this {
+  /** A server may end a long poll through `response.setTimeout()`. */
+  setTimeout(ms: number, onTimeout?: () => void): this {
+    clearTimeout(this.idleTimer);
+    this.idleTimer = ms > 0 ? setTimeout(() => this.emit("timeout"), ms) : undefined;
+    if (onTimeout) this.once("timeout", onTimeout);
     return this;
   }
 

@@ -3,9 +3,13 @@ import { messageOf } from "../../core/errors.ts";
 import { listFrames } from "../../core/load-module.ts";
 import type { World } from "./world.ts";
 
+/** The frames of an error's stack, without those of the IndexedDB that Holdfast provides. */
+const listUserFrames = (error: unknown): { file: string; line: string }[] =>
+  listFrames(String(Object(error).stack)).filter(({ file }) => !file.includes("/node_modules/fake-indexeddb/"));
+
 /** The file and line of an exception in the user's code, or else in a library. The file is relative, and so the same on every machine. */
 export function locateError(error: unknown): string | undefined {
-  const frames = listFrames(String(Object(error).stack));
+  const frames = listUserFrames(error);
   const frame = frames.find(({ file }) => !file.includes("node_modules")) ?? frames[0];
   return frame && `${relative(process.cwd(), frame.file)}:${frame.line}`;
 }
@@ -27,7 +31,7 @@ export function failByException(
     return;
   }
   const threw = `threw ${error instanceof Error ? error.name : typeof error}: ${messageOf(error)}`;
-  const [top] = listFrames(String(Object(error).stack));
+  const [top] = listUserFrames(error);
   // Keys and numbers in a message differ from schedule to schedule. The line that threw does not.
   const about = top ? `${relative(process.cwd(), top.file)}:${top.line}` : threw.replaceAll(/\d+/g, "#").slice(0, 100);
   const place = locateError(error);

@@ -1,6 +1,8 @@
 import { readFileSync } from "node:fs";
 import Module, { createRequire, isBuiltin } from "node:module";
 import { dirname, resolve as resolvePath } from "node:path";
+// The global `process` may be that of a simulated device, which is slow to create.
+import threadProcess from "node:process";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
 import type { Jiti, TransformOptions } from "jiti";
@@ -156,11 +158,24 @@ function syntaxErrorOf(json: string): string {
   return `${message.trim().split("\n")[0]} (line ${line})`;
 }
 
+/** Wraps a namespace that Node has loaded. Without the `__esModule` mark, translated code would copy all its exports at each `import * as`. */
+function markAsEsModule(namespace: Record<PropertyKey, unknown>): object {
+  const marked = Object.create(null, {
+    __esModule: { value: true },
+    default: { value: namespace },
+    [Symbol.toStringTag]: { value: "Module" },
+  });
+  for (const name of Object.keys(namespace))
+    Object.defineProperty(marked, name, { enumerable: true, get: () => namespace[name] });
+  return Object.freeze(marked);
+}
+
 /** What `import` gives for the exports of a CommonJS module. Only TypeScript takes its default from `exports.default`, as `tsc` does. */
 function namespaceOf(exports: unknown, importer: string): unknown {
   if (Object(exports) !== exports) return { __esModule: true, default: exports };
   const object = exports as Record<PropertyKey, unknown>;
-  if (object[Symbol.toStringTag] === "Module" && !("default" in object)) return object;
+  if (object[Symbol.toStringTag] === "Module" && !("default" in object))
+    return object.__esModule ? object : getOrCompute(namespaces, object, () => markAsEsModule(object));
   if (
     object.__esModule &&
     "default" in object &&
@@ -350,7 +365,7 @@ export class Loader {
     if (Object.hasOwn(this.host.provided, bare)) return this.host.provided[bare];
     // Next.js replaces this package on a server. The installed one only throws.
     if (name === "server-only") return {};
-    if (bare !== "module") return isBuiltin(name) ? process.getBuiltinModule(name) : undefined;
+    if (bare !== "module") return isBuiltin(name) ? threadProcess.getBuiltinModule(name) : undefined;
     const ownRequire = (path: string | URL) => {
       // This throws Node's error for a wrong path.
       createRequire(path);

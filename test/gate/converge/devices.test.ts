@@ -105,6 +105,17 @@ test("an HTTPS server with ws gets cookies, redirects, binary data and online ev
   expect(run).toMatchObject(PASSED);
 });
 
+test("a long poll ends at the timeout of its response", async () => {
+  const text = defineTags(
+    `environment: "node", maxOfflineMs: 0,
+    server: (_, all = {}) => (request, response) => {
+      request.on("data", (tags) => Object.assign(all, JSON.parse(tags)));
+      response.setTimeout(30_000, () => response.end(JSON.stringify(all)));
+    }`,
+  );
+  expect(await searchFiles({ "replicas.mjs": text }, { schedules: 8 })).toMatchObject(PASSED);
+});
+
 test("a user's edits have different timestamps, and reach the server later", async () => {
   const text = defineTags(
     `environment: "node", maxClockSkewMs: 0,
