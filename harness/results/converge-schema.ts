@@ -47,6 +47,8 @@ export const convergeStepSchema = z.object({
   refused: z.string().optional(),
   /** If this step is a server's reply, the index of the step whose write it acknowledges. */
   acknowledges: z.int().optional(),
+  /** True if the step's message explains the failure, so that an abridged timeline keeps it even if it changes no view. */
+  isEvidence: z.boolean().optional(),
 });
 
 const convergeFailureSchema = z.object({
@@ -84,6 +86,10 @@ const convergeFailureSchema = z.object({
   actual: z.string(),
   /** For an application: the first few fields in which the wrong view (`after`) differs from the expected one (`before`). */
   differences: z.array(viewChangeSchema).optional(),
+  /** A written value that one client shows and another lacks, their region numbers, and the last hop that the value reached. */
+  undelivered: z
+    .object({ value: z.string(), writer: z.int(), reader: z.int(), stuckAt: z.enum(["writer", "server", "reader"]) })
+    .optional(),
   /** The initial value of a new replica, as text. */
   valueAtStart: z.string().optional(),
   /** Each replica's value at the time of the failure, as text. */

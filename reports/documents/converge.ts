@@ -309,6 +309,8 @@ const maxSteps = 30;
  * or a change.
  */
 const MAX_APPLICATION_STEPS = 16;
+/** If an application's steps take more lines than this, messages are printed without their content, the least telling first. */
+const MAX_APPLICATION_LINES = 27;
 const MAX_DIFFERENCES_SHOWN = 4;
 const ROUTINE_STEP_KINDS: ReadonlySet<string> = new Set(["send", "deliver", "exchange", "timer"]);
 
@@ -318,7 +320,8 @@ const ROUTINE_STEP_KINDS: ReadonlySet<string> = new Set(["send", "deliver", "exc
  */
 function chooseSteps(failure: ConvergeFailure, all: readonly DisplayedScheduleStep[]): DisplayedScheduleStep[] {
   const routine = all.filter(
-    ({ step, index }) => ROUTINE_STEP_KINDS.has(step.kind) && !step.refused && index !== failure.failedAt,
+    ({ step, index }) =>
+      ROUTINE_STEP_KINDS.has(step.kind) && !step.refused && !step.isEvidence && index !== failure.failedAt,
   );
   if (!failure.needs || all.length - routine.length > maxSteps) return all.slice(-maxSteps);
   const changesView = ({ index }: DisplayedScheduleStep): number => Number(changesOfStep(failure, index).length > 0);
@@ -336,7 +339,7 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Termi
   const chosen = chooseSteps(failure, all);
   const left = all.length - chosen.length;
   const indent = " ".repeat(8 + ids.length * laneWidth + 1);
-  const lines = chosen.map(({ step, index }) => {
+  const formatStep = ({ step, index }: DisplayedScheduleStep, hasContent = true): string => {
     const sign = index === failure.failedAt ? paint.tone("bad", "✗") : "●";
     const lanes = ids.map((_, lane) => padEnd(lane === step.region ? sign : paint.quiet("│"), laneWidth));
     const refused = step.refused === undefined ? "" : `refused: ${escapeAndTruncate(step.refused, 60)}`;
@@ -346,7 +349,7 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Termi
     const changes = describeChanges(failure, index).map((line) => paint.quiet(indent + line));
     const lead = `    ${String(index + 1).padStart(3)} ${lanes.join("")} `;
     const content =
-      step.content === undefined
+      step.content === undefined || !hasContent
         ? []
         : [
             paint.quiet(
@@ -354,7 +357,14 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Termi
             ),
           ];
     return [wrapParagraph(text, width, indent, lead), ...content, ...changes].join("\n");
-  });
+  };
+  const lines = chosen.map((each) => formatStep(each));
+  const weigh = ({ step, index }: DisplayedScheduleStep): number =>
+    index === failure.failedAt || step.refused ? 2 : Number(step.isEvidence === true);
+  for (const each of failure.needs ? chosen.toSorted((a, b) => weigh(a) - weigh(b)) : []) {
+    if (lines.join("\n").split("\n").length <= MAX_APPLICATION_LINES) break;
+    lines[chosen.indexOf(each)] = formatStep(each, false);
+  }
   if (
     failure.failedAt >= failure.steps.length &&
     failure.steps.some(({ kind, received }) => kind === "exchange" && received)

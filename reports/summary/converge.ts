@@ -1,5 +1,5 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
-import { NOT_REPEATABLE, REFUSED } from "../../harness/converge/oracles/registry.ts";
+import { NOT_REPEATABLE, REFUSED, TEMPORARY_REVERT } from "../../harness/converge/oracles/registry.ts";
 import { elideCommonPrefix } from "../../harness/results/common-start.ts";
 import { failsWithoutFaults, listDistinctCauses } from "../../harness/results/converge-causes.ts";
 import type {
@@ -97,15 +97,18 @@ export function pickFeaturedCounterexample(result: ConvergeResult): CrdtCountere
   return crdt && failure && { crdt, failure };
 }
 
-const faultlessFirst = (a: ConvergeFailure, b: ConvergeFailure): number =>
-  Number(failsWithoutFaults(b)) - Number(failsWithoutFaults(a));
+/** 0 for a failure that needs no fault, 2 for a temporary revert, which loses no data, and 1 for all others. */
+const rankSeverity = (failure: ConvergeFailure): number =>
+  failure.about === TEMPORARY_REVERT ? 2 : Number(!failsWithoutFaults(failure));
+
+const worstFirst = (a: ConvergeFailure, b: ConvergeFailure): number => rankSeverity(a) - rankSeverity(b);
 
 function findWorst(crdt: ConvergeCrdt): ConvergeFailure | undefined {
   const [oracle] = oracleCounts(crdt)[0] ?? [];
   const countNeeds = ({ needs = [] }: ConvergeFailure) => needs.length;
   return crdt.failures
     .filter((one) => one.oracle === oracle)
-    .toSorted((a, b) => faultlessFirst(a, b) || countNeeds(a) - countNeeds(b) || a.eventsAfter - b.eventsAfter)[0];
+    .toSorted((a, b) => worstFirst(a, b) || countNeeds(a) - countNeeds(b) || a.eventsAfter - b.eventsAfter)[0];
 }
 
 /** Introduces the replicas of a counterexample, and says what happened. */
@@ -171,11 +174,18 @@ const JUDGES_AGREED_VIEW: readonly string[] = ["CALM-RUN", "CONCURRENT-LOSS", "R
  * before the final sync.
  */
 export function describeFinalStateFailure(
-  { oracle, steps, region, comparedWith }: Pick<ConvergeFailure, "oracle" | "steps" | "region" | "comparedWith">,
+  {
+    oracle,
+    about,
+    steps,
+    region,
+    comparedWith,
+  }: Pick<ConvergeFailure, "oracle" | "about" | "steps" | "region" | "comparedWith">,
   regionIds: readonly string[],
 ): string {
   const merges = steps.filter(({ kind }) => kind === "exchange");
   if (JUDGES_AGREED_VIEW.includes(oracle)) return "After the final exchange, all replicas agree on a wrong view";
+  if (about === TEMPORARY_REVERT) return "The view is reverted, and later restored";
   if (merges.length === 0) return "After the last step";
   // Use generic wording for results from 0.1, which recorded neither the individual merges nor which replica was wrong.
   if (merges.every(({ received }) => received === undefined)) return "After all replicas had exchanged everything";
@@ -274,10 +284,13 @@ export const formatReplicaValue = (value: string | undefined): string =>
  */
 function oracleCounts({ failed, failures }: ConvergeCrdt): [string, number][] {
   const isLast = (oracle: string) => Number(oracle !== NOT_REPEATABLE);
-  const needsFault = (oracle: string) =>
-    Number(!failures.some((one) => one.oracle === oracle && failsWithoutFaults(one)));
+  const rankOracle = (oracle: string): number =>
+    failures
+      .filter((one) => one.oracle === oracle)
+      .map(rankSeverity)
+      .sort()[0] ?? 1;
   const counts = Object.entries(failed).sort(
-    ([a, some], [b, more]) => isLast(a) - isLast(b) || needsFault(a) - needsFault(b) || more - some,
+    ([a, some], [b, more]) => isLast(a) - isLast(b) || rankOracle(a) - rankOracle(b) || more - some,
   );
   return counts.length > 0 ? counts : failures.map(({ oracle }): [string, number] => [oracle, 1]);
 }
@@ -304,9 +317,9 @@ export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): {
   first: CrdtCounterexample[];
   others: CrdtCounterexample[];
 } {
-  const all = crdts.flatMap((crdt) => crdt.failures.toSorted(faultlessFirst).map((failure) => ({ crdt, failure })));
+  const all = crdts.flatMap((crdt) => crdt.failures.toSorted(worstFirst).map((failure) => ({ crdt, failure })));
   const first = new Set(
-    crdts.flatMap((crdt) => listDistinctCauses([findWorst(crdt) ?? [], crdt.failures.toSorted(faultlessFirst)].flat())),
+    crdts.flatMap((crdt) => listDistinctCauses([findWorst(crdt) ?? [], crdt.failures.toSorted(worstFirst)].flat())),
   );
   const isFirst = ({ failure }: CrdtCounterexample) => first.has(failure);
   return { first: all.filter(isFirst), others: all.filter((example) => !isFirst(example)) };

@@ -1,10 +1,11 @@
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
-import { NOT_REPEATABLE } from "./registry.ts";
+import { NOT_REPEATABLE, TEMPORARY_REVERT } from "./registry.ts";
 
 export interface LikelyCause {
   /** What the steps prove, in one sentence. */
   cause: string;
-  fix: string;
+  /** Absent if the steps do not show what to change. */
+  fix?: string | undefined;
 }
 
 /**
@@ -12,7 +13,7 @@ export interface LikelyCause {
  * part of the cause. Most merge mistakes have no diagnosis: several causes give the same steps.
  */
 export function diagnose(failure: ConvergeFailure, regionIds: readonly string[] = []): LikelyCause | undefined {
-  if (failure.needs) return diagnoseApplication(failure, regionIds[0] === "server");
+  if (failure.needs) return diagnoseApplication(failure, regionIds);
   const needed = failure.shrinkingCutShort ? [] : failure.steps;
   for (const rule of failure.oracle === "CRASH" ? CRASH_RULES : RULES) {
     const diagnosis = rule(failure, needed);
@@ -187,39 +188,28 @@ const undeclaredGuard: Rule = ({ actual }, needed) =>
 
 const CRASH_RULES: readonly Rule[] = [loadAfterClockStep, undeclaredGuard];
 
-/** By the faults in the counterexample of an application. An overlap or an overtaking can be a side effect of needed steps, so neither is called needed. */
+/**
+ * By the faults in the counterexample of an application. Shrinking shows that a fault is needed, but rarely how the code mishandles it, so most have no fix.
+ * An overlap or an overtaking can be a side effect of needed steps, so neither is called needed.
+ */
 const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
-  overlap: {
-    cause: "In this counterexample, two calls overlap.",
-    fix: "Do not await anything between reading and writing the state. Alternatively, serialize each replica's calls.",
-  },
-  restart: {
-    cause: "The failure requires a restart.",
-    fix: "Save hidden state too: clocks, counters, tombstones, and changes that are not sent yet.",
-  },
-  "server restart": {
-    cause: "The failure requires a server restart.",
-    fix: "Reply only after the change is saved, and save hidden state too: counters, and the ids of applied changes.",
-  },
-  restore: {
-    cause: "The failure requires a server that is restored from a backup.",
-    fix: "Give a restored server a new epoch, and make clients reset their cursor when the epoch changes.",
-  },
+  overlap: { cause: "In this counterexample, two calls overlap." },
+  restart: { cause: "This counterexample requires a restart." },
+  "server restart": { cause: "This counterexample requires a server restart." },
+  restore: { cause: "This counterexample requires a server that is restored from a backup." },
+  loss: { cause: "This counterexample requires a lost message." },
+  offline: { cause: "This counterexample requires a device that is offline." },
   "repeated request": {
-    cause: "The failure requires a request that arrives twice.",
-    fix: "Give each change an id, and make the server ignore changes that it has already applied.",
+    cause: "This counterexample requires a request that arrives twice.",
+    fix: "Make the server's handler idempotent.",
   },
   duplicate: {
-    cause: "The failure requires a message that arrives twice.",
+    cause: "This counterexample requires a message that arrives twice.",
     fix: "Ignore messages that were already applied. If your transport never repeats a message, declare `network: { survivesDuplicates: false }`.",
   },
-  loss: {
-    cause: "The failure requires a lost message.",
-    fix: "Keep each change until it is acknowledged, and make resending it safe.",
-  },
   clock: {
-    cause: "The failure requires clock skew, or a clock that jumps back.",
-    fix: "If a change is rejected for its timestamp, keep it and send it again later. Do not order changes by the wall clock alone. If your clock skew is bounded, declare `maxClockSkewMs`.",
+    cause: "This counterexample requires clock skew, or a clock that jumps back.",
+    fix: "If your clock skew is bounded, declare `maxClockSkewMs`.",
   },
   reordering: {
     cause: "In this counterexample, a message overtakes an earlier one.",
@@ -230,22 +220,61 @@ const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
 export const LOST_UPDATE_FIX =
   "Merge concurrent writes instead of overwriting one of them. For example, use a CRDT counter for amounts, or merge each field separately. Two concurrent removals of the same item also look like a lost update, and need no fix.";
 
-/** What to look at in a member that should have brought a change to a replica. */
-function adviseOnMember(member: string): string {
-  if (member === "sync")
-    return "Make sync() send and fetch every change, even one whose time or sequence number equals the cursor.";
-  if (member === "merge" || member === "receive")
-    return `${member}() must mutate the replica: its return value is ignored.`;
-  return `Keep all shared data in the document that ${member}() returns.`;
+/** Joins what shrinking has shown with what the messages show. */
+function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly string[]): LikelyCause | undefined {
+  return joinCauses([diagnoseByNeeds(failure, regionIds[0] === "server"), diagnoseByMessages(failure, regionIds)]);
 }
 
-function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): LikelyCause | undefined {
+function joinCauses(causes: readonly (LikelyCause | undefined)[]): LikelyCause | undefined {
+  const join = (part: keyof LikelyCause): string => causes.flatMap((each) => each?.[part] ?? []).join(" ");
+  return join("cause") ? { cause: join("cause"), fix: join("fix") || undefined } : undefined;
+}
+
+function diagnoseByMessages(
+  { oracle, about, steps, undelivered }: ConvergeFailure,
+  regionIds: readonly string[],
+): LikelyCause | undefined {
+  if (about === TEMPORARY_REVERT)
+    return {
+      cause: "No data is lost in this counterexample.",
+      fix: "If users may see such a revert, declare `syncChangesView: true`.",
+    };
+  if (oracle === "DIVERGED" && steps.some(({ kind, refused }) => kind === "exchange" && refused))
+    return { cause: "A message is refused even in the final exchange." };
+  if (undelivered === undefined) return undefined;
+  const [value, writer, reader] = [
+    `"${undelivered.value}"`,
+    regionIds[undelivered.writer],
+    regionIds[undelivered.reader],
+  ];
+  switch (undelivered.stuckAt) {
+    case "writer":
+      return {
+        cause: `The upload of ${value} is lost, and ${writer} does not send it again.`,
+        fix: "Retry an upload until the server has acknowledged it.",
+      };
+    case "server":
+      return { cause: `The server receives ${value}, but no message that reaches ${reader} contains it.` };
+    case "reader":
+      return { cause: `${reader} receives ${value}, but never shows it.` };
+  }
+}
+
+/** What to look at in a member that Holdfast has called with a change, if the replica did not change. */
+function adviseOnMember(member: string): string[] {
+  if (member === "sync") return [];
+  if (member === "merge" || member === "receive")
+    return [`Check that ${member}() mutates the replica: its return value is ignored.`];
+  return [`Keep all shared data in the document that ${member}() returns.`];
+}
+
+function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCause | undefined {
   const { needs = [], syncsBy = [], oracle, steps, eventsAfter, shrinkingCutShort } = failure;
   const absence = steps.find(({ kind }) => kind === "absence");
   if (absence && needs.includes("absence") && !shrinkingCutShort) {
     return {
       cause: `The failure requires a long absence: ${absence.text}, which is about the shortest absence that fails.`,
-      fix: "Keep tombstones and log entries until every replica has seen them, or make a replica that returns too late reload everything and keep its unsent changes. If you support only shorter absences, declare the longest as `maxOfflineMs`.",
+      fix: "If you purge tombstones or log entries, make a replica that returns too late reload everything and keep its unsent changes. If you support only shorter absences, declare the longest as `maxOfflineMs`.",
     };
   }
   if (oracle === "CONCURRENT-LOSS" && failure.about !== undefined) {
@@ -264,39 +293,27 @@ function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Like
       fix: "Keep a rejected message and apply it later, or fetch it again in sync(). If your transport redelivers a message whose handler threw, declare `network: { retriesRejected: true }`. If your clock skew is bounded, declare `maxClockSkewMs`.",
     };
   }
-  if (oracle === "CALM-RUN" && needs.includes("clock") && !needs.some((name) => name !== "clock" && BY_FAULT[name])) {
+  const faults = needs.flatMap((name) => BY_FAULT[name] ?? []);
+  const hasEarlierWrite = steps.filter(({ kind }) => kind === "operation").length > 1;
+  if (oracle === "CALM-RUN" && needs.includes("clock") && faults.length === 1 && hasEarlierWrite) {
     return {
       cause: "A newer write lost to an older write that it should have replaced, because the writers' clocks differ.",
       fix: "Give a write a later timestamp than any that its replica has seen, as a hybrid logical clock does.",
     };
   }
-  // The steps do not say which of several faults is handled wrongly.
-  const faults = needs.flatMap((name) => BY_FAULT[name] ?? []);
-  if (oracle === "DIVERGED" && steps.some(({ kind, refused }) => kind === "exchange" && refused)) {
-    faults.unshift({
-      cause: "A message is refused even in the final exchange.",
-      fix: "Check that a refused change is resolved or dropped, and does not block the rest of the sync.",
-    });
-  }
-  if (faults.length > 0)
-    return { cause: faults.map(({ cause }) => cause).join(" "), fix: faults.map(({ fix }) => fix).join(" ") };
+  if (faults.length > 0) return joinCauses(faults);
   if (oracle === "DIVERGED" && eventsAfter <= 1) {
+    const hadNoEffect = steps.every(({ received, changes = [] }) => !received || changes.length === 0);
     return {
       cause: "The failure occurs without any conflict or fault.",
-      fix: [...syncsBy.map(adviseOnMember), "Remove replica-local data from the view."].join(" "),
+      fix: hadNoEffect && !hasServer ? syncsBy.flatMap(adviseOnMember).join(" ") || undefined : undefined,
     };
   }
-  if (oracle === "CALM-RUN") {
-    return {
-      cause: "The failure depends only on when the syncs run, not on a conflict or a fault.",
-      fix: "Check how a sync handles a batch of changes, and a change that is made during the sync.",
-    };
-  }
-  if (oracle !== "SYNC-CHANGED") return undefined;
+  if (oracle === "CALM-RUN")
+    return { cause: "The failure depends only on when the syncs run, not on a conflict or a fault." };
+  if (oracle !== "SYNC-CHANGED" || failure.about === TEMPORARY_REVERT) return undefined;
   return {
     cause: `Only this replica made changes.${steps.some(({ kind }) => kind === "wait") ? " The failure requires time to pass." : ""}`,
-    fix: hasServer
-      ? "Keep local changes until the sync has confirmed them. If the server is meant to reject or remove data, declare `syncChangesView: true`."
-      : "Compare what the writer shows with what it sends, and with what comes back. Receiving its own change or an older state must not change the writer's view.",
+    fix: hasServer ? "If the server is meant to reject or remove data, declare `syncChangesView: true`." : undefined,
   };
 }

@@ -146,3 +146,6 @@ export const ORACLES: readonly Oracle[] = [
   ...END_ORACLES,
   ...APP_ORACLES,
 ];
+
+/** The `about` of a SYNC-CHANGED failure in which a later sync restored the writer's view. */
+export const TEMPORARY_REVERT = "a temporary revert";

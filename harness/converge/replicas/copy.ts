@@ -58,6 +58,12 @@ export const listGeneratedStrings = (view: unknown): string[] =>
     (leaf) => (typeof leaf === "string" && leaf.toLowerCase().match(/v\d+(-\d+)?/g)) || [],
   );
 
+/** A value of `pick.fresh()` in a message. It must be a whole word, because random ids and paths such as `/api/v1` contain similar text. */
+export const WRITTEN_VALUE = /(?<![\w/+-])v\d+(-\d+)?\b/g;
+
+export const listWrittenValues = (data: unknown): string[] =>
+  listKeysAndPrimitives(data).flatMap((leaf) => (typeof leaf === "string" && leaf.match(WRITTEN_VALUE)) || []);
+
 /** Returns the number of items in the largest array, map or object that is nested anywhere in `value`. */
 export function maxCollectionSize(value: unknown): number {
   if (typeof value !== "object" || value === null) return 0;

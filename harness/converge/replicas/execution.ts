@@ -476,6 +476,7 @@ export class ScheduleExecution {
       received: { number: message, from: from.index, to: to.index },
       content: devices.network.describe(message),
     });
+    devices.stepLog?.noteMessage(devices.network.listValues(message));
     this.used.add("loss");
     this.history.noteLoss();
     world.mail.takeOut(place);

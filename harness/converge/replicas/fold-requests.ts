@@ -1,6 +1,5 @@
 // Shortens a counterexample's requests. Real sync code signs in, lists folders and polls, and those requests would bury the few that matter.
 import type { ConvergeStep } from "../../results/converge-schema.ts";
-import { listGeneratedStrings } from "./copy.ts";
 import { type ApiRequest, describeRequest } from "./network.ts";
 
 /** A step of a counterexample. `request` is set if the step delivers a request or its response. */
@@ -8,6 +7,8 @@ export interface RequestLine {
   step: ConvergeStep;
   hadEffect: boolean;
   request?: ApiRequest | undefined;
+  /** The values of `pick.fresh()` in the step's message. Undefined if it has no message, or a binary one. */
+  values?: readonly string[] | undefined;
 }
 
 /** Fewer idle steps in a row are shown one by one. */
@@ -27,17 +28,30 @@ export function joinRoundTrips<Line extends RequestLine>(lines: readonly Line[])
     if (!isRoundTrip(lines[at - 1], line)) return [line];
     const [sent, received] = [lines[at - 1]!.step.content, line.step.content];
     const content = [sent && `sent ${sent}`, received && `got ${received}`].filter(Boolean).join(", ") || undefined;
-    return [{ ...line, step: { ...line.step, text: line.step.text.replace(" receives ", ": "), content } }];
+    const values = [lines[at - 1]!.values ?? [], line.values ?? []].flat();
+    return [
+      {
+        ...line,
+        values,
+        step: {
+          ...(lines[at - 1]!.step.isEvidence && { isEvidence: true }),
+          ...line.step,
+          text: line.step.text.replace(" receives ", ": "),
+          content,
+        },
+      },
+    ];
   });
 }
 
 /** A request is idle if it succeeds, changes no view, and carries nothing that an action wrote. */
-export const isIdleRequest = ({ step, request, hadEffect }: RequestLine): boolean =>
+const isIdleRequest = ({ step, request, hadEffect, values = [] }: RequestLine): boolean =>
   request !== undefined &&
   !request.wasRejected &&
   !hadEffect &&
   !step.overlaps &&
-  listGeneratedStrings(step.content).length === 0;
+  !step.isEvidence &&
+  values.length === 0;
 
 /** Replaces each run of idle requests by one step. */
 export function foldIdleRequests(lines: readonly RequestLine[]): ConvergeStep[] {

@@ -32,6 +32,7 @@ const MAX_MESSAGES_PER_LINK_AND_ROUND = 8;
 const EMPTY_POLLS_UNTIL_IDLE = 8;
 /** Wall clocks advance by this much after a full sync, so that the next action gets a later timestamp than the actions before it. */
 const CLOCK_STEP_AFTER_SYNC_MS = 10;
+const FULL_SYNC_TEXT = "all replicas sync without faults, until nothing changes";
 
 export async function checkFinalState(execution: ScheduleExecution): Promise<void> {
   const { world, devices } = execution;
@@ -42,7 +43,7 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
   if (application.transfer || application.definition.sync) world.coverage.count("final syncs");
   for (const { clock } of world.regions) clock.ms = world.latestMs;
   if (stepLog) stepLog.isFinal = true;
-  stepLog?.beginExchange("the final exchange begins: all replicas sync without faults, until nothing changes");
+  stepLog?.beginExchange(`the final exchange begins: ${FULL_SYNC_TEXT}`);
   await execution.healLinks();
   const exchange = new FullSync(execution);
   const healedAtMs = devices.all[0]!.process.wallMs();
@@ -54,6 +55,7 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
       if (!(await devices.complete(device, open))) devices.failByHang(device, open);
       await exchange.runUntilIdle();
     }
+  abortIfStillReverted(execution);
   if (!viewsAgree(devices.replicas)) {
     await ruleOutOtherCause(execution);
     await confirmDriftGuards(execution);
@@ -88,11 +90,28 @@ async function runUserFinalCheck({ devices, world, history }: ScheduleExecution)
   else if (world.hasChanged) world.coverage.count("checks at rest");
 }
 
+/** After a sync has reverted the only writer's view, syncs fully to learn whether the loss is permanent. If not, the schedule continues. */
+export async function syncAfterRevert(execution: ScheduleExecution, nextStep: RecordedStep): Promise<void> {
+  const { stepLog } = execution.devices;
+  execution.beginStep(nextStep);
+  stepLog?.beginExchange(FULL_SYNC_TEXT);
+  await syncUntilIdle(execution);
+  abortIfStillReverted(execution);
+  if (stepLog) stepLog.isExchanging = false;
+}
+
+function abortIfStillReverted(execution: ScheduleExecution): void {
+  if (!execution.singleWriter.hasOpenRevert) return;
+  execution.isIdle = true;
+  execution.singleWriter.failIfStillReverted();
+  throw ABORT_SCHEDULE_ERROR;
+}
+
 /** Executes a step in which all replicas sync without faults until nothing changes. */
 export async function performFullSync(execution: ScheduleExecution, step: RecordedStep): Promise<true> {
   const { stepLog, time, replicas } = execution.devices;
   execution.beginStep(step);
-  stepLog?.beginExchange("all replicas sync without faults, until nothing changes");
+  stepLog?.beginExchange(FULL_SYNC_TEXT);
   const hasAgreed = await syncUntilIdle(execution);
   if (stepLog) stepLog.isExchanging = false;
   if (hasAgreed) execution.history.recordFullSync(replicas[0]!.view, time.listTimers().length > 0);

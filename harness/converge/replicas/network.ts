@@ -4,6 +4,7 @@ import { show } from "../values.ts";
 import { canArrive } from "../world/messages.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
+import { listWrittenValues, WRITTEN_VALUE } from "./copy.ts";
 import type { Connection, Frame, HttpRequest, HttpResponse } from "./sandbox.ts";
 import type { MessageId } from "./steps.ts";
 
@@ -50,13 +51,23 @@ function formatBody(body: unknown): string {
 
 const MAX_BODY_LENGTH = 160;
 
+/** Returns undefined for binary data. */
+function decodeText(data: string | Uint8Array): string | undefined {
+  const text = Buffer.from(data).toString();
+  return /[^\P{Cc}\s]|\uFFFD/u.test(text) ? undefined : text;
+}
+
+/** Cuts each UUID to its first group of digits, which is enough to recognize it in a counterexample. */
+const shortenUuids = (text: string): string => text.replaceAll(/\b([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}\b/gi, "$1…");
+
 /** Formats an HTTP body or a frame. A long one is cut to the row with the last value that an action wrote. */
 function formatBytes(data: string | Uint8Array): string {
-  const text = Buffer.from(data).toString();
-  if (/[^\P{Cc}\s]|\uFFFD/u.test(text)) return `${data.length} bytes`;
+  const decoded = decodeText(data);
+  if (decoded === undefined) return `${data.length} bytes`;
+  const text = shortenUuids(decoded);
   if (text.length <= MAX_BODY_LENGTH) return text && show(tryParseJson(text) ?? text);
   const compact = text.replaceAll(/"(\w+)":/g, " $1: ").replaceAll(/\s+/g, " ");
-  const written = [...compact.matchAll(/(?<![\w/])v\d+\b/g)].at(-1)?.index ?? 0;
+  const written = [...compact.matchAll(WRITTEN_VALUE)].at(-1)?.index ?? 0;
   const earliest = Math.max(0, written - 0.8 * MAX_BODY_LENGTH);
   const rowStart = compact.indexOf("{", earliest);
   const start = earliest > 0 && rowStart >= 0 && rowStart < written ? rowStart : earliest;
@@ -67,7 +78,7 @@ function formatBytes(data: string | Uint8Array): string {
 /** Formats a request as `POST /sync`. Credentials in its query are hidden. */
 export function describeRequestLine({ method, url }: HttpRequest): string {
   const { pathname, search } = new URL(url);
-  return `${method} ${pathname}${search.replaceAll(/(?<=(token|api_?key|secret|password|auth|signature)=)[^&]*/gi, "***")}`;
+  return `${method} ${shortenUuids(pathname)}${search.replaceAll(/(?<=(token|api_?key|secret|password|auth|signature)=)[^&]*/gi, "***")}`;
 }
 
 export const describeRequest = ({ http, path }: ApiRequest): string =>
@@ -217,6 +228,17 @@ export class Network {
     return kind === "answer"
       ? `${method}() returned${body === undefined ? "" : ` ${formatBody(body)}`}`
       : formatBody(body);
+  }
+
+  /** Lists the values of `pick.fresh()` in a message. Returns undefined if its body is binary. */
+  listValues(message: number): string[] | undefined {
+    const { kind, body, request } = this.open(message);
+    // A response that arrives after a timeout or a restart tells its client nothing.
+    if (kind === "answer" && !request!.settle) return [];
+    if (kind !== "frame" && !request?.http) return listWrittenValues(body);
+    const { url, data = "", body: bytes = data } = Object(body);
+    const text = decodeText(bytes);
+    return text === undefined ? undefined : listWrittenValues([url, text]);
   }
 
   private causesAt(region: number): number[] {

@@ -6,7 +6,7 @@ import { performAbsence } from "./absence.ts";
 import { definitionError } from "./definition.ts";
 import { ABORT_SCHEDULE_ERROR } from "./devices.ts";
 import { ScheduleExecution } from "./execution.ts";
-import { checkFinalState, performFullSync } from "./full-sync.ts";
+import { checkFinalState, performFullSync, syncAfterRevert } from "./full-sync.ts";
 import { StepGenerator } from "./step-generator.ts";
 import type { StepLog } from "./step-log.ts";
 
@@ -41,7 +41,8 @@ export function runAppSchedule(
       hooks.before?.(event);
     };
     for (let event = 0; event < events; event++) {
-      if (Number.isFinite(endMs) && performance.now() >= endMs) {
+      const isSearchStopped = stepGenerator && !hooks.stepLog && world.heartbeat[HEARTBEAT.stop] === 1;
+      if (isSearchStopped || (Number.isFinite(endMs) && performance.now() >= endMs)) {
         execution.wasCutShort = true;
         return;
       }
@@ -54,6 +55,7 @@ export function runAppSchedule(
       // Whether the step did anything, and so must be saved for replay. It starts as true, so that a step that throws is saved too.
       let did = true;
       try {
+        if (step && execution.singleWriter.mustSettleRevertBefore(step)) await syncAfterRevert(execution, step);
         did = step !== undefined && (await performStep(execution, step));
       } finally {
         execution.performedSteps += Number(did);

@@ -1,6 +1,8 @@
 // The SYNC-CHANGED check: while only one replica has written, there are no conflicts, so a sync must not revert that replica's writes. A sequential baseline
 // misses such a bug if it needs no fault, or is visible only between two syncs.
+import { TEMPORARY_REVERT } from "../oracles/registry.ts";
 import { same, show, showBeside } from "../values.ts";
+import type { RecordedStep } from "../world/recorded-steps.ts";
 import type { World } from "../world/world.ts";
 import { listGeneratedStrings, listKeysAndPrimitives } from "./copy.ts";
 import type { Device } from "./device.ts";
@@ -8,6 +10,13 @@ import { type ActionRecord, hasChangedLocalView } from "./history.ts";
 
 /** The shortest TTL that an application is assumed to use. Data that disappears sooner than this after being written is a bug, and not an expiry. */
 const MIN_DATA_TTL_MS = 100;
+
+/** A moment at which the only writer showed `actual` instead of `expected`. */
+interface Revert {
+  device: Device;
+  expected: unknown;
+  actual: unknown;
+}
 
 export class SingleWriterCheck {
   private readonly world: World;
@@ -23,6 +32,9 @@ export class SingleWriterCheck {
   private readonly localActions = new Set<string>();
   private last: ActionRecord | undefined;
   private firstWallMs = 0;
+  /** On devices, a revert does not end the schedule until a full sync has failed to repair it. A temporary one would otherwise hide a permanent loss. */
+  private openRevert: Revert | undefined;
+  private firstTemporaryRevert: Revert | undefined;
   /** The view right after an action that raced with a sync, and the unique values that the action wrote, to check that the sync does not erase them. */
   private intermediate: { view: unknown; fresh: readonly string[] } | undefined;
   /**
@@ -41,6 +53,27 @@ export class SingleWriterCheck {
 
   get isEnabled(): boolean {
     return this.state !== "off";
+  }
+
+  get hasOpenRevert(): boolean {
+    return this.openRevert !== undefined;
+  }
+
+  /** Faults may still hit a reverted writer, but these steps would change what it should show. */
+  mustSettleRevertBefore({ event }: RecordedStep): boolean {
+    return this.hasOpenRevert && (event === "action" || event === "absence" || event === "restore");
+  }
+
+  /** Call it after a full sync. */
+  failIfStillReverted(): void {
+    if (this.openRevert) this.fail({ ...this.openRevert, actual: this.openRevert.device.view });
+  }
+
+  /** Call it after all other checks, whose failures are more serious. */
+  failIfTemporarilyReverted(): void {
+    if (!this.firstTemporaryRevert || this.world.failure) return;
+    this.fail(this.firstTemporaryRevert, "in between, ");
+    this.world.failure!.about = TEMPORARY_REVERT;
   }
 
   beginAction(act: ActionRecord): void {
@@ -63,8 +96,10 @@ export class SingleWriterCheck {
     this.state = "off";
   }
 
-  noteRestart({ index }: Device): void {
-    if (this.isEnabled && index === this.writer?.index) this.state = "restarted";
+  noteRestart(device: Device): void {
+    if (device.index !== this.writer?.index) return;
+    if (this.isEnabled) this.state = "restarted";
+    if (this.openRevert) this.openRevert.device = device;
   }
 
   /** Records a clock jump, after which any data with a TTL may have expired. */
@@ -77,6 +112,21 @@ export class SingleWriterCheck {
   }
 
   judgeView(device: Device): void {
+    if (!this.openRevert) this.lookForRevert(device);
+    if (this.openRevert?.device !== device || !this.isRestored(this.openRevert)) return;
+    this.firstTemporaryRevert ??= this.openRevert;
+    this.openRevert = undefined;
+    this.replaced = undefined;
+    this.expected = device.view;
+  }
+
+  /** Whether the writer shows its writes again. The server may have added fields meanwhile, so it is enough that the lost values are back. */
+  private isRestored({ device: { view }, expected, actual }: Revert): boolean {
+    const [now, wanted, reverted] = [view, expected, actual].map((each) => listGeneratedStrings(each).sort());
+    return same(view, expected) || (same(now, wanted) && !same(now, reverted));
+  }
+
+  private lookForRevert(device: Device): void {
     if (!this.isEnabled || device.index !== this.writer?.index || device.isBusy) return;
     if (this.mayHaveExpired(device)) this.disable();
     else this.judgeOverlap(device);
@@ -92,9 +142,10 @@ export class SingleWriterCheck {
 
   checkFinalState(devices: readonly Device[]): void {
     const device = devices[this.writer?.index ?? -1];
-    if (!this.isEnabled || device === undefined || this.mayHaveExpired(device)) return;
-    if (!same(device.view, this.expected)) this.judgeChange(device);
-    if (this.world.failure || !this.world.hasChanged) return;
+    const isJudged = this.isEnabled && device !== undefined && !this.mayHaveExpired(device);
+    if (isJudged && !same(device.view, this.expected)) this.judgeChange(device);
+    this.failIfStillReverted();
+    if (!isJudged || this.world.failure || !this.world.hasChanged) return;
     this.world.coverage.count("synced changes of an only writer");
     if (this.replaced) this.world.coverage.count("changes taken for the work of a sync");
   }
@@ -121,14 +172,14 @@ export class SingleWriterCheck {
     this.intermediate = undefined;
     const read = this.forbidsAnyChange ? listKeysAndPrimitives : listGeneratedStrings;
     const [before, after] = [read(intermediate), read(device.view)];
-    if (fresh.some((value) => before.includes(value) && !after.includes(value))) this.fail(device, intermediate);
+    if (fresh.some((value) => before.includes(value) && !after.includes(value))) this.noteRevert(device, intermediate);
   }
 
   private judgeChange(device: Device): void {
     const { view } = device;
     const { expected, replaced } = this;
-    if (replaced && same(view, replaced.view)) this.fail(device, view, expected, "in between, ");
-    else if (this.forbidsAnyChange || this.revertsWrite(view)) this.fail(device, expected);
+    if (replaced && same(view, replaced.view)) this.noteRevert(device, view, expected, "in between, ");
+    else if (this.forbidsAnyChange || this.revertsWrite(view)) this.noteRevert(device, expected);
     else {
       this.replaced ??= { view: expected };
       this.earlier.push(expected);
@@ -151,7 +202,13 @@ export class SingleWriterCheck {
     return !haveSame(listGeneratedStrings) || haveSame(listKeysAndPrimitives);
   }
 
-  private fail({ index, id, view }: Device, expected: unknown, actual = view, when = ""): void {
+  private noteRevert(device: Device, expected: unknown, actual = device.view, when = ""): void {
+    const revert = { device, expected, actual };
+    if (this.world.adapter.application!.definition.environment) this.openRevert ??= revert;
+    else this.fail(revert, when);
+  }
+
+  private fail({ device: { index, id }, expected, actual }: Revert, when = ""): void {
     this.world.fail(
       "SYNC-CHANGED",
       index,

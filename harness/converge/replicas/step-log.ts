@@ -1,35 +1,25 @@
 // Builds the readable steps of a counterexample. One schedule step can produce several lines, such as a sync and its messages.
-import type { ConvergeStep } from "../../results/converge-schema.ts";
+import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { show } from "../values.ts";
 import type { Failure } from "../world/world.ts";
-import { listGeneratedStrings } from "./copy.ts";
-import { foldIdleRequests, isIdleRequest, joinRoundTrips, type RequestLine } from "./fold-requests.ts";
+import { foldIdleRequests, joinRoundTrips } from "./fold-requests.ts";
 import type { ApiRequest } from "./network.ts";
+import { selectLines, type TimelineLine } from "./select-lines.ts";
+import { findUndeliveredValue } from "./trace-value.ts";
 import { listDifferences } from "./view-differences.ts";
 
-interface StepLogLine extends RequestLine {
+interface StepLogLine extends TimelineLine {
   /** Produces the text lazily, because an action's arguments are known only after it has run. */
   write(): string;
-  /** True if the line was logged while all replicas were syncing without faults. The report omits such lines unless they explain the failure. */
-  isInExchange: boolean;
 }
-
-/** A failure report shows at most this many steps of the final exchange, counted separately for steps that changed a view and steps that did not. */
-const MAX_NO_OP_STEPS_SHOWN = 12;
-const MAX_IDLE_REQUESTS_SHOWN = 2;
-const MAX_VIEW_CHANGES_SHOWN = 20;
-/** A refused message changes no view, but can be the cause of the failure. */
-const MAX_REFUSALS_SHOWN = 3;
-
-const FAILURES_WITHOUT_DIVERGENCE: ReadonlySet<unknown> = new Set(["CONCURRENT-LOSS", "REST-CHECK"]);
-const FAILURES_WITHOUT_JOINER: ReadonlySet<unknown> = new Set([...FAILURES_WITHOUT_DIVERGENCE, "CALM-RUN"]);
 
 export class StepLog {
   isFinal = false;
   isExchanging = false;
   valueAtStart: string | undefined;
   private readonly lines: StepLogLine[] = [];
-  private readonly views = new Map<number, unknown>();
+  /** The views that each replica has shown, in order. */
+  private readonly views = new Map<number, unknown[]>();
 
   addStep(kind: string, region: number, text: string | (() => string), more: Partial<ConvergeStep> = {}): ConvergeStep {
     const step = { kind: this.isFinal && kind === "deliver" ? "exchange" : kind, region, text: "", ...more };
@@ -55,9 +45,12 @@ export class StepLog {
     line.write = () => `${write()}, during the step before`;
   }
 
-  /** Marks the latest step as the first delivery of a request, or as the delivery of its response. */
-  noteRequest(request: ApiRequest): void {
-    this.lines.at(-1)!.request = request;
+  /**
+   * Records what the latest step's message carries.
+   * @param request set if the step is the first delivery of this request, or the delivery of its response
+   */
+  noteMessage(values: readonly string[] | undefined, request?: ApiRequest): void {
+    Object.assign(this.lines.at(-1)!, { values, request });
   }
 
   noteSent(number: number, from: number, to: number): void {
@@ -67,10 +60,11 @@ export class StepLog {
 
   noteView(region: number, id: string, view: unknown): void {
     const value = show(view);
-    const changes = this.views.has(region) ? listDifferences([this.views.get(region)], view) : [];
+    const earlier = this.views.get(region) ?? [];
+    const changes = earlier.length > 0 ? listDifferences(earlier.slice(-1), view) : [];
     const hasChanged = changes.length > 0;
     this.valueAtStart ??= value;
-    this.views.set(region, view);
+    if (hasChanged || earlier.length === 0) this.views.set(region, [...earlier, view]);
     if (hasChanged && this.lines.at(-1)?.step.region !== region)
       this.addStep("timer", region, `a timer of ${id} fires`);
     const line = this.lines.at(-1);
@@ -82,52 +76,17 @@ export class StepLog {
 
   /** Returns the counterexample's steps and the index of the failing one. `isIdle` is true if the failure came after the last step, in the final checks. */
   conclude(failure: Failure | undefined, isIdle: boolean): { steps: ConvergeStep[]; failedAt: number } {
-    const logged = new Set<string>();
-    let effective = 0;
-    let refused = 0;
-    let idle = 0;
     for (const line of this.lines) line.step.text = line.write();
-    // The replica that joins at the end matters only if it is the one that fails.
-    const joinsAt = this.lines.findIndex(({ step }) => step.kind === "join");
-    const omitsJoiner = joinsAt >= 0 && isIdle && FAILURES_WITHOUT_JOINER.has(failure?.oracle);
-    const lines = joinRoundTrips(omitsJoiner ? this.lines.slice(0, joinsAt) : this.lines);
-    const uploads = this.findFirstUploads();
-    // Find the start of the sync during which the test failed. Earlier syncs are abridged to the steps that changed a view.
-    const failingFrom = this.isExchanging
-      ? lines.findLastIndex(({ step }) => step.kind === "settle")
-      : Number.POSITIVE_INFINITY;
-    const kept = lines.filter((line, at) => {
-      const { step, isInExchange, hadEffect } = line;
-      if (step.kind === "lose") return true;
-      if (!isInExchange || step.kind === "settle" || step.kind === "join" || (!isIdle && line === lines.at(-1)))
-        return true;
-      if (step.refused !== undefined && refused++ < MAX_REFUSALS_SHOWN) return true;
-      if (at < failingFrom) return hadEffect;
-      if (uploads.delete(line.request) && !hadEffect) return effective++ < MAX_VIEW_CHANGES_SHOWN;
-      if (hadEffect) return effective++ < MAX_VIEW_CHANGES_SHOWN;
-      // If all replicas converged on the same wrong data, omit the messages that changed nothing, because they do not help to explain the failure.
-      if (FAILURES_WITHOUT_DIVERGENCE.has(failure?.oracle)) return false;
-      // Show a message that changed no view only if one of the two disagreeing replicas sent or received it.
-      const { from, to } = step.received ?? {};
-      const content = `${from} ${to} ${step.content}`;
-      const isInvolved =
-        step.received && [failure?.region, failure?.comparedWith].some((region) => region === from || region === to);
-      if (!isInvolved || logged.has(content)) return false;
-      if (isIdleRequest(line) && idle++ >= MAX_IDLE_REQUESTS_SHOWN) return false;
-      return logged.add(content).size <= MAX_NO_OP_STEPS_SHOWN;
-    });
-    const steps = foldIdleRequests(kept);
+    const steps = foldIdleRequests(joinRoundTrips(selectLines(this.lines, failure, isIdle)));
     this.hideOmittedMessages(steps);
     return { steps, failedAt: isIdle ? steps.length : Math.max(0, steps.length - 1) };
   }
 
-  /** The requests that first bring each written value to the server. They change no view, because a server has none, but often cause the failure. */
-  private findFirstUploads(): Set<ApiRequest | undefined> {
-    const byValue = new Map<string, ApiRequest>();
-    for (const { request, step } of this.lines.toReversed())
-      if (request && step.region === 0)
-        for (const value of listGeneratedStrings(step.content)) byValue.set(value, request);
-    return new Set(byValue.values());
+  /** For two clients that differ, finds where a written value got stuck. Call it after `conclude`. */
+  traceValue({ region, comparedWith }: Failure): Pick<ConvergeFailure, "undelivered"> {
+    const readers = comparedWith === undefined ? [] : [region, comparedWith];
+    const [undelivered] = readers.flatMap((reader) => findUndeliveredValue(this.lines, this.views, reader) ?? []);
+    return undelivered ? { undelivered } : {};
   }
 
   /** A diagram would draw a message whose arrival is omitted as still in flight. */

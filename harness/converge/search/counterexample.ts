@@ -17,6 +17,7 @@ import {
 import { runTask, type Task, wait } from "../task.ts";
 import { show, UnstorableValue } from "../values.ts";
 import { EVENTS } from "../world/events.ts";
+import { HEARTBEAT } from "../world/heartbeat.ts";
 import { type RecordedStep, type Recording, recordStep, StaleStep } from "../world/recorded-steps.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
 import { type RunHooks, Runner } from "../world/runner.ts";
@@ -71,12 +72,15 @@ export function* shrinkAndDescribe(
       fields: runner.world.adapter.fields,
       hasServer: runner.world.hasServer,
       actions: application?.actions,
+      // Devices are slow, and their final exchange varies only in which one syncs first.
+      finishOrders: application?.definition.environment && recording.regions,
       stillFails: (candidate) => runTask(stillFails(candidate)),
       isOver,
     }),
   );
   const described = yield* describeRecording(sizedRunner(shrunk), shrunk);
-  for (let run = 0; run < REPEATS && described.oracle === oracle; run++) {
+  const isStopped = (): boolean => runner.world.heartbeat[HEARTBEAT.stop] === 1;
+  for (let run = 0; run < REPEATS && described.oracle === oracle && !isStopped(); run++) {
     const again = yield* describeRecording(sizedRunner(shrunk), shrunk);
     if (again.oracle !== oracle) return again;
   }
@@ -129,6 +133,7 @@ function* describe(runner: Runner, run: Run, described: Described): Task<Counter
       needs: [...runner.scene.used].sort(),
       lacks: failure?.lacks,
       syncsBy: listDefinedSyncOptions(runner.scene.devices.application),
+      ...(failure && runner.world.hasServer && runner.scene.devices.stepLog!.traceValue(failure)),
       ...(failure?.expectedViews && {
         differences: listDifferences(failure.expectedViews, runner.scene.devices.all[failure.region]!.view),
       }),

@@ -24,6 +24,8 @@ interface ShrinkOptions {
   hasServer?: boolean;
   /** The names of the actions, if it is an application. */
   actions?: readonly string[] | undefined;
+  /** How many orders of the final exchange are worth trying, if that is fewer than for a CRDT. */
+  finishOrders?: number | undefined;
   /** Whether a recording still fails in the same way. Must always give the same answer. */
   stillFails(recording: Recording): Awaitable<boolean>;
   isOver?: IsOver | undefined;
@@ -68,7 +70,7 @@ class Attempts {
   readonly fields: readonly Field[];
   readonly hasServer: boolean;
   readonly actions: readonly string[];
-  private readonly options: ShrinkOptions;
+  readonly options: ShrinkOptions;
   private readonly answers = new Map<string, boolean>();
 
   constructor(options: ShrinkOptions) {
@@ -394,11 +396,12 @@ function* simplifyRegions(recording: Recording, attempts: Attempts): Task<Record
     }),
   };
   let current = recording;
-  if (order.some((id, at) => id !== REGION_IDS[at])) current = yield* attempts.first(current, withFinishes(turned));
+  if (order.some((id, at) => id !== REGION_IDS[at]))
+    current = yield* attempts.first(current, withFinishes(turned, attempts));
   const isBroadcast = current.steps.some((step) => step.event === "send" && step.to === undefined);
   const highest = Math.max(1, ...current.steps.flatMap(regionsOf));
   for (let regions = current.regions - 1; regions > highest && !isBroadcast; regions--) {
-    const fewer = yield* attempts.first(current, withFinishes({ ...current, regions }));
+    const fewer = yield* attempts.first(current, withFinishes({ ...current, regions }, attempts));
     if (fewer === current) break;
     current = fewer;
   }
@@ -410,9 +413,9 @@ const regionsOf = (step: RecordedStep): number[] => [
   ...("to" in step && step.to !== undefined ? [REGION_IDS.indexOf(step.to)] : []),
 ];
 
-function* withFinishes(recording: Recording): Iterable<Recording> {
+function* withFinishes(recording: Recording, { options }: Attempts): Iterable<Recording> {
   yield recording;
-  for (let finish = 0; finish < FINISHES; finish++) yield { ...recording, finish };
+  for (let finish = 0; finish < (options.finishOrders ?? FINISHES); finish++) yield { ...recording, finish };
 }
 
 function* simplifyEnd(recording: Recording, attempts: Attempts): Task<Recording> {

@@ -16,7 +16,7 @@ export interface ReportedFailure {
 }
 
 interface ReportOptions {
-  /** The deadline for shrinking, as a time of `absoluteNowMs`. Absent: there is no time limit, and the result is deterministic. */
+  /** The deadline for shrinking, as a time of `absoluteNowMs`. Without it, only applications have a time limit. */
   untilMs?: number | undefined;
   /**
    * If the signal came earlier, the first failures of the causes get one second together. If it comes during shrinking, shrinking ends at
@@ -54,6 +54,8 @@ export async function reportFailures(
       const { failure, rank } = next;
       const lateMs = endMs === undefined ? Number.NEGATIVE_INFINITY : absoluteNowMs() - endMs;
       if (rank > 0 && lateMs >= DESCRIBING_MS) continue;
+      // For an application, even describing a further failure can take seconds.
+      if (rank > 0 && failure.lacks && (signal?.aborted || (await thread.call("hasSpentShrinkBudget")))) continue;
       const isSure = rank === 0 && !signal?.aborted;
       const mayShrink = isSure || (lateMs < 0 && !(wasAborted && rank > 0));
       const described = mayShrink
@@ -143,6 +145,7 @@ async function onNewThread(
     if (oracle !== "") return unrepeatableFailure(failure, `it failed with ${oracle} in a new thread`);
     return unrepeatableFailure(failure, isBroken ? PASSED_WITH_TIME : PASSED_ON_NEW_THREAD);
   } catch (error) {
+    if (error instanceof BrokenThread && error.wasStopped) return described;
     const isSameStep = error instanceof BrokenThread && error.event >= recording.steps.length - 1;
     return isBroken && isSameStep ? described : brokeAgain(failure, error);
   }
@@ -195,8 +198,8 @@ const MIN_MS = 2_000;
 const MAX_MS = 10_000;
 
 /**
- * The extra time for shrinking after a run with a time limit: a quarter of the limit, between 2 s and 10 s. Other runs shrink without a time
- * limit, so that the same seed gives the same bytes.
+ * The extra time for shrinking after a run with a time limit: a quarter of the limit, between 2 s and 10 s. Other runs shrink a CRDT without a
+ * time limit, so that the same seed gives the same bytes.
  */
 export function shrinkTimeMs(timeMs: number): number {
   return Math.min(MAX_MS, Math.max(MIN_MS, timeMs * SHARE));

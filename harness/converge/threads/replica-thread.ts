@@ -32,7 +32,10 @@ export const longerDeadlineMs = (stepDeadlineMs: number): number => Math.max(2 *
 
 /** The deadline for loading a module, which may take longer than a step. `createAdapter` has the same limit. */
 const LOAD_DEADLINE_MS = 20_000;
-/** After `stop`, a thread has this long to return from its call. Then it is terminated. */
+/**
+ * After `stop`, a thread is terminated once it has used this much processor time, or has made no progress for this long. On a busy machine, waiting
+ * is quicker than loading the application in a new thread to describe its failures.
+ */
 const STOP_GRACE_MS = 1_500;
 
 /**
@@ -95,9 +98,15 @@ export async function startWorkerThread(
       heartbeat[HEARTBEAT.stop] = 1;
       const stopped = running;
       if (stopped === 0) return;
-      setTimeout(() => {
-        if (running === stopped) kill("was stopped and did not return", true);
-      }, STOP_GRACE_MS).unref();
+      const endMs = threadTimeMs(heartbeat) + STOP_GRACE_MS;
+      const checkLater = (progress = heartbeat[HEARTBEAT.progress]): void => {
+        setTimeout(() => {
+          if (running !== stopped) return;
+          if (heartbeat[HEARTBEAT.progress] !== progress && threadTimeMs(heartbeat) < endMs) checkLater();
+          else kill("was stopped and did not return", true);
+        }, STOP_GRACE_MS).unref();
+      };
+      checkLater();
     },
     async close() {
       endChild(heartbeat);

@@ -81,6 +81,8 @@ export class ReplicaWorker {
   private chunks: ChunkRunner | undefined;
   private journal: Journal | undefined;
   private search: Search | undefined;
+  /** When this thread stops shrinking an application's failures, as a time of `nowWithoutCpuWaitMs`. */
+  private shrinkBudgetEndsMs: number | undefined;
 
   /** @param clockReads how often the code of this thread has asked for the time of the machine so far */
   constructor(heartbeat: Int32Array, clockReads: () => number = () => 0, ownsThread = false) {
@@ -159,7 +161,14 @@ export class ReplicaWorker {
 
   /** If the schedule does not fail by its oracle any more, the result has another `oracle`. */
   shrink(failure: FoundFailure, untilMs: number | undefined, minRuns: number): Awaitable<Counterexample> {
+    const { index, generator } = this.plan!;
+    if (this.adapter!.application && index === undefined && hasOpening(generator))
+      this.shrinkBudgetEndsMs ??= nowWithoutCpuWaitMs() + APPLICATION_SHRINK_BUDGET_MS;
     return this.opened.shrinkAndDescribe(failure, this.shrinkLimit(untilMs, minRuns));
+  }
+
+  hasSpentShrinkBudget(): boolean {
+    return this.shrinkBudgetEndsMs !== undefined && nowWithoutCpuWaitMs() >= this.shrinkBudgetEndsMs;
   }
 
   /** Describes a failure without shrinking. */
@@ -230,7 +239,7 @@ export class ReplicaWorker {
   private shrinkLimit(untilMs: number | undefined, minRuns: number): IsOver {
     let extraEndsMs: number | undefined;
     return (runs) => {
-      if (!this.isOver(untilMs)) return false;
+      if (!this.isOver(untilMs) && !this.hasSpentShrinkBudget()) return false;
       if (runs >= minRuns || this.heartbeat[HEARTBEAT.stop] === 1) return true;
       extraEndsMs ??= nowWithoutCpuWaitMs() + MIN_RUNS_WITHIN_MS;
       return nowWithoutCpuWaitMs() >= extraEndsMs;
@@ -267,6 +276,8 @@ function untestedBy({ survivesOldBackups, network = {} }: PreparedAdapter): stri
   ];
 }
 
+/** An application may run only a few schedules per second, so its shrinking has a limit even with `--schedules`. `--index` has none. */
+const APPLICATION_SHRINK_BUDGET_MS = 15_000;
 /** The extra time for the first `minRuns` attempts. An attempt of a slow type, with thousands of steps, can take 0.1 s. */
 const MIN_RUNS_WITHIN_MS = 10_000;
 

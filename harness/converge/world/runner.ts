@@ -122,6 +122,7 @@ export class Runner {
     const scene = await runAppSchedule(world, source, hooks, endMs);
     this.scene = scene;
     if (scene.hasSequentialBaseline && scene.isIdle && !world.failure) await compareWithSequentialRun(scene);
+    if (scene.isIdle) scene.singleWriter.failIfTemporarilyReverted();
     if (world.failure && hasOpening(world.options.generator)) world.failure.performedSteps = scene.performedSteps;
     if (world.failure) world.failure.lacks = listUnusedActionsAndFaults(scene);
     else if (scene.wasCutShort) return undefined;

@@ -1,8 +1,9 @@
-import { cpSync, mkdirSync, symlinkSync } from "node:fs";
+import { cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { mergeRuns } from "../../../harness/converge/merge-shards.ts";
+import { defineTags, searchFiles } from "../../fixtures/converge/search-files.ts";
 import { search } from "../../fixtures/converge/search-fixture.ts";
 import { bin, folderForTest } from "../../support/run-harness.ts";
 
@@ -32,3 +33,27 @@ test("two shards of devices find what one run finds", async () => {
   expect(failures).not.toEqual([]);
   expect(mergeRuns(parts, { names: ["list"], schedules: 20 }).crdts[0]).toMatchObject({ events, failed, failures });
 });
+
+/** Fails at the eighth tag, which takes hundreds of attempts to shrink. Each start of a replica blocks its thread for 100 ms. */
+const SLOW_APPLICATION = defineTags(
+  'environment: "node", check: (tags) => Object.keys(tags).length < 8',
+  "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);",
+);
+
+test("shrinking a slow application ends early, even without --time", async () => {
+  const { crdt } = await searchFiles({ "replicas.mjs": SLOW_APPLICATION }, { schedules: 8, ops: 90 });
+  expect(crdt.failed["VIEW-CHECK"]).toBeGreaterThan(1);
+  expect(crdt.failures).toMatchObject([{ shrinkingCutShort: true }]);
+}, 180_000);
+
+test("after SIGTERM, a slow application's run describes one failure of each kind, and ends", async () => {
+  const cwd = folderForTest();
+  writeFileSync(join(cwd, "replicas.mjs"), SLOW_APPLICATION);
+  const args = "converge --crdt ./replicas.mjs --seed 1 --threads 1 --time 10m --json".split(" ");
+  const child = execa(process.execPath, [bin, ...args], { cwd, reject: false });
+  for await (const line of child.iterable({ from: "stderr" }))
+    if (!child.killed && /[1-9]\d* violations/.test(line)) child.kill("SIGTERM");
+  const { status, crdts } = JSON.parse((await child).stdout);
+  expect([status, crdts[0].failures.length]).toEqual(["failed", 1]);
+  expect(crdts[0].failures[0].steps.length).toBeGreaterThanOrEqual(8);
+}, 180_000);

@@ -33,27 +33,24 @@ test.each([
 
 test("each fault of a counterexample is named", () => {
   expect(diagnose(failureOf(["add()", "clock", "overlap"])).cause).toBe(
-    "The failure requires clock skew, or a clock that jumps back. In this counterexample, two calls overlap.",
+    "This counterexample requires clock skew, or a clock that jumps back. In this counterexample, two calls overlap.",
   );
 });
 
 test("only an application with a server gets advice about one", () => {
   expect(diagnose(failureOf(["add()"]), ["server", "cai"]).fix).toContain("syncChangesView");
-  expect(diagnose(failureOf(["add()"]), ["fra", "cai"]).fix).not.toMatch(/server|syncChangesView/);
+  expect(diagnose(failureOf(["add()"]), ["fra", "cai"]).fix).toBeUndefined();
 });
 
 test.each([
-  [["sync"], ["sync()"]],
+  [["sync"], []],
   [["merge"], ["merge()"]],
-  [
-    ["receive", "sync"],
-    ["receive()", "sync()"],
-  ],
+  [["receive", "sync"], ["receive()"]],
   [["yjs"], ["yjs()"]],
   [undefined, []],
 ])("the advice for an application that syncs by %j names only %j", (syncsBy, named) => {
   const { fix } = diagnose({ ...failureOf(["add()"], "DIVERGED"), syncsBy });
-  expect(fix.match(/\w+\(\)/g) ?? []).toEqual(named);
+  expect(fix?.match(/\w+\(\)/g) ?? []).toEqual(named);
 });
 
 test("a cause without a fault comes first, even if it is rarer and longer", () => {

@@ -120,6 +120,15 @@ describe("failures are told", () => {
     expect(one?.counterexample.recording).toBeUndefined();
   });
 
+  test("a counterexample is kept if a signal stops the thread that confirms it", async () => {
+    const shrunk = { ...told("A", 3), recording: { steps: [] } };
+    const stopped = new BrokenThread("was stopped", { index: 1, event: 0, schedule: [] }, true);
+    const failure = { oracle: "A", index: 1, eventsBefore: 9, shrink: async () => shrunk };
+    expect(await reportFailures(await pool(() => Promise.reject(stopped)), [failure])).toEqual([
+      { index: 1, counterexample: shrunk },
+    ]);
+  });
+
   describe("one that hung or ended its thread", () => {
     const recording = { steps: [] } as unknown as NonNullable<Counterexample["recording"]>;
     const reason = "did not return within 300 ms";

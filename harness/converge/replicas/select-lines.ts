@@ -1,0 +1,87 @@
+// Chooses the lines of a counterexample's timeline. Actions and faults all stay, but a full sync can have hundreds of messages.
+import { TEMPORARY_REVERT } from "../oracles/registry.ts";
+import type { Failure } from "../world/world.ts";
+import type { RequestLine } from "./fold-requests.ts";
+
+export interface TimelineLine extends RequestLine {
+  /** True if the line was logged while all replicas were syncing without faults. The report omits such lines unless they explain the failure. */
+  isInExchange: boolean;
+}
+
+/** The limits for the full sync in which the failure shows. */
+const MAX_CHANGES_SHOWN = 20;
+const MAX_FUTILE_MESSAGES_PER_REPLICA = 4;
+/** A refused message changes no view, but can be the cause of the failure. */
+const MAX_REFUSALS_SHOWN = 3;
+
+const FAILURES_WITHOUT_DIVERGENCE: ReadonlySet<unknown> = new Set(["CONCURRENT-LOSS", "REST-CHECK"]);
+const FAILURES_WITHOUT_JOINER: ReadonlySet<unknown> = new Set([
+  ...FAILURES_WITHOUT_DIVERGENCE,
+  "CALM-RUN",
+  "SYNC-CHANGED",
+]);
+
+/** Also sets `isEvidence` on the messages that a report must not omit. `isIdle` is true if the failure came after the last step. */
+export function selectLines(
+  all: readonly TimelineLine[],
+  failure: Failure | undefined,
+  isIdle: boolean,
+): TimelineLine[] {
+  // The replica that joins at the end matters only if it is the one that fails.
+  const joinsAt = all.findIndex(({ step }) => step.kind === "join");
+  const lines = joinsAt >= 0 && isIdle && FAILURES_WITHOUT_JOINER.has(failure?.oracle) ? all.slice(0, joinsAt) : all;
+  const failingFrom = lines.at(-1)?.isInExchange
+    ? lines.findLastIndex(({ step }) => step.kind === "settle")
+    : lines.length;
+  const failingSync = lines.slice(failingFrom);
+  const uploads = findFirstUploads(lines).filter((line) => !line.isInExchange || failingSync.includes(line));
+  const changes = failingSync.filter((line) => line.hadEffect || uploads.includes(line));
+  // The messages after the last change should have repaired the wrong view.
+  const futile = findFutileMessages(failingSync.slice(failingSync.indexOf(changes.at(-1)!) + 1), failure);
+  for (const { step } of [...uploads.slice(-1), ...futile.flatMap((each) => each.slice(0, 2))]) step.isEvidence = true;
+  const kept = new Set([
+    ...lines.filter(({ isInExchange, step }) => !isInExchange || ["lose", "settle", "join"].includes(step.kind)),
+    ...lines.slice(0, failingFrom).filter(({ hadEffect }) => hadEffect),
+    ...withoutRepeats(lines.filter(({ step }) => step.refused !== undefined)).slice(0, MAX_REFUSALS_SHOWN),
+    ...changes.slice(0, MAX_CHANGES_SHOWN),
+    ...futile.flat(),
+    ...(isIdle ? [] : lines.slice(-1)),
+  ]);
+  const requests = new Set([...kept].map(({ request }) => request));
+  return lines.filter((line) => kept.has(line) || (line.request?.http && requests.has(line.request)));
+}
+
+/** The messages that first bring each written value to the server. They change no view, because a server has none, but often cause the failure. */
+function findFirstUploads(lines: readonly TimelineLine[]): TimelineLine[] {
+  const uploaded = new Set<string>();
+  return lines.filter(({ step, values = [] }) => {
+    if (step.region !== 0 || step.kind === "lose") return false;
+    const before = uploaded.size;
+    for (const value of values) uploaded.add(value);
+    return uploaded.size > before;
+  });
+}
+
+/** For the wrong replica and the one that it differs from, lists the first distinct messages that it sent or received. */
+function findFutileMessages(lines: readonly TimelineLine[], failure: Failure | undefined): TimelineLine[][] {
+  if (!failure || FAILURES_WITHOUT_DIVERGENCE.has(failure.oracle) || failure.about === TEMPORARY_REVERT) return [];
+  // A response shows only what the server knew when its request arrived, so that must be among the lines too.
+  const requests = new Set(lines.filter(({ step }) => step.region === 0).map(({ request }) => request));
+  const messages = withoutRepeats(
+    lines.filter(({ step, request }) => step.received && (!request || requests.has(request))),
+  );
+  return [failure.region, failure.comparedWith].map((region) =>
+    messages
+      .filter(({ step: { received } }) => received!.from === region || received!.to === region)
+      .slice(0, MAX_FUTILE_MESSAGES_PER_REPLICA),
+  );
+}
+
+/** Drops each line that differs from an earlier one only in its numbers, such as times and cursors. */
+function withoutRepeats(lines: readonly TimelineLine[]): TimelineLine[] {
+  const seen = new Set<string>();
+  return lines.filter(({ step, values }) => {
+    const key = `${values} ${step.refused} ${`${step.text} ${step.content}`.replaceAll(/\d+/g, "")}`;
+    return !seen.has(key) && seen.add(key);
+  });
+}

@@ -1,0 +1,77 @@
+import { expect, test } from "vitest";
+import { diagnose } from "../../../harness/converge/oracles/diagnosis.ts";
+import { defineTags, searchFiles } from "../../fixtures/converge/search-files.ts";
+
+const POST = 'const post = async (body) => (await fetch("/", { method: "POST", body: JSON.stringify(body) })).json();';
+const SERVER = "server: (_, all = {}) => async (request) => Response.json(Object.assign(all, await request.json()))";
+
+/** A client that replaces its tags by each response, even if it has more to send. */
+const searchReplacingClient = (upload: string) =>
+  searchFiles(
+    {
+      "replicas.mjs": defineTags(
+        `environment: "node", ${SERVER}, create: () => ({ tags: {}, outbox: [] }), view: (app) => app.tags,
+        actions: { tag(app, pick) { const edit = { [pick.fresh()]: 1 }; Object.assign(app.tags, edit); app.outbox.push(edit); } },
+        async sync(app) { app.tags = await post({}); while (app.outbox.length > 0) { ${upload} } }`,
+        POST,
+      ),
+    },
+    { schedules: 4 },
+  );
+
+test("a revert that the next response repairs is reported as temporary", async () => {
+  const { causes } = await searchReplacingClient("app.tags = await post(app.outbox[0]); app.outbox.shift();");
+  expect(causes).toMatchObject([{ oracle: "SYNC-CHANGED", about: "a temporary revert", needs: ["tag()"] }]);
+});
+
+test("a temporary revert in every schedule does not hide a permanent loss", async () => {
+  const { causes } = await searchReplacingClient("app.tags = await post(app.outbox.shift());");
+  expect(causes).toContainEqual(expect.objectContaining({ about: undefined, needs: ["loss", "tag()"] }));
+});
+
+test.each([
+  [
+    "writer",
+    "const edits = { ...app }; for (const tag in app) if (sent.has(tag)) delete edits[tag]; else sent.add(tag); Object.assign(app, await post(edits));",
+    SERVER,
+  ],
+  ["server", "Object.assign(app, await post(app));", "server: () => () => Response.json({ at: undefined })"],
+  ["reader", "await post(app);", SERVER],
+])(
+  "a finding says that a value is stuck at the %s, and shows the reader's futile request once",
+  async (stuckAt, sync, server) => {
+    const text = defineTags(
+      `environment: "node", ${server}, async sync(app) { ${sync} }`,
+      `${POST} const sent = new Set();`,
+    );
+    const { causes, crdt } = await searchFiles({ "replicas.mjs": text }, { index: 0, regions: 3 });
+    const [{ undelivered, steps }] = causes;
+    expect(undelivered).toMatchObject({ value: "v1", stuckAt });
+    expect(steps.filter(({ region, received }) => received && region === undelivered.reader)).toMatchObject([
+      { isEvidence: true },
+    ]);
+    expect(diagnose(causes[0], crdt.regionIds).fix !== undefined).toBe(stuckAt === "writer");
+  },
+);
+
+test("a finding claims nothing about a value in encoded messages", async () => {
+  const text = defineTags(
+    `environment: "node", ${SERVER}, sync: (app) => post({ data: btoa(JSON.stringify(app)) })`,
+    POST,
+  );
+  const { causes } = await searchFiles({ "replicas.mjs": text }, { index: 0, regions: 3 });
+  expect([causes[0].oracle, causes[0].undelivered]).toEqual(["DIVERGED", undefined]);
+});
+
+test("a failed IndexedDB write is located at the application's call", async () => {
+  const text = defineTags(
+    `environment: "browser", restarts: false,
+    actions: { tag: () => finish(db.transaction("tags", "readwrite").objectStore("tags").add(1, "key")) }`,
+    `const finish = (request) => new Promise((resolve, reject) => Object.assign(request, { onsuccess: () => resolve(request.result), onerror: () => reject(request.error) }));
+    const db = await finish(Object.assign(indexedDB.open("app"), { onupgradeneeded: ({ target }) => target.result.createObjectStore("tags") }));`,
+  );
+  const { causes } = await searchFiles({ "replicas.mjs": text });
+  expect(causes).toMatchObject([
+    { actual: expect.stringContaining("ConstraintError"), about: expect.stringMatching(/^\S*replicas.mjs:5$/) },
+  ]);
+});
