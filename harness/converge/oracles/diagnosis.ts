@@ -198,6 +198,10 @@ const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   "server restart": { cause: "This counterexample requires a server restart." },
   restore: { cause: "This counterexample requires a server that is restored from a backup." },
   loss: { cause: "This counterexample requires a lost message." },
+  "gateway error": {
+    cause: "It fails with a 503 response, but not with a network error.",
+    fix: "Check `response.ok`, and treat a 503 like a network error.",
+  },
   offline: { cause: "This counterexample requires a device that is offline." },
   "repeated request": {
     cause: "This counterexample requires a request that arrives twice.",

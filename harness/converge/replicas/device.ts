@@ -47,6 +47,8 @@ export class Device {
   hasReceived = false;
   /** True once a device has been offline, or has had a failed request or a closed socket. A correct application may throw from then on. */
   hadConnectionFault = false;
+  /** True once a device has got a 503 response. Parsing that response may throw any kind of error. */
+  hadGatewayError = false;
   /** What a device's `navigator.onLine` shows. */
   isConnected = true;
   private readonly host: DeviceObserver;

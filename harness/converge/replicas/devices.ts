@@ -17,7 +17,7 @@ import { definitionError } from "./definition.ts";
 import { type ApplicationCall, Device, type DeviceObserver } from "./device.ts";
 import { Latency } from "./latency.ts";
 import { type ApiRequest, type MessagePayload, Network } from "./network.ts";
-import { type Frame, type HttpResponse, isNetworkError, NetworkError } from "./sandbox.ts";
+import { type Frame, GATEWAY_ERROR, type HttpResponse, isNetworkError, NetworkError } from "./sandbox.ts";
 import type { StepLog } from "./step-log.ts";
 import { ReplicaProcess, ReplicaVirtualTime } from "./time.ts";
 import { WebTraffic } from "./web-traffic.ts";
@@ -333,7 +333,7 @@ export class DeviceCluster implements DeviceObserver {
   /** Whether a device may be reporting a failed request or a missing connection. A browser, unlike Node, also survives such an error outside any call. */
   private isReactionToFault(device: Device, error: unknown, call: ApplicationCall | undefined): boolean {
     const { environment } = this.application.definition;
-    if (!environment || device.index === 0 || isProgrammingError(error)) return false;
+    if (!environment || device.index === 0 || (isProgrammingError(error) && !device.hadGatewayError)) return false;
     // An application that has started a sync by itself may refuse a second one.
     if (!device.hadConnectionFault) return call?.role === "sync" && device.requests.length > 0;
     return call?.role === "action" || call?.role === "sync" || (environment === "browser" && call?.role !== "member");
@@ -406,13 +406,17 @@ export class DeviceCluster implements DeviceObserver {
     return call;
   }
 
-  failRequest(device: Device, request: ApiRequest): void {
+  failRequest(device: Device, request: ApiRequest, isGatewayError = false): void {
+    device.hadGatewayError ||= isGatewayError;
     device.lostRequests++;
     device.hadConnectionFault = true;
     device.start({
       name: "api",
       role: "receive",
-      run: () => request.settle?.(true, new NetworkError("the connection was lost")),
+      run: () =>
+        isGatewayError
+          ? request.settle?.(false, GATEWAY_ERROR)
+          : request.settle?.(true, new NetworkError("the connection was lost")),
     });
   }
 
@@ -535,7 +539,8 @@ export class DeviceCluster implements DeviceObserver {
       const body = copyMessage(content);
       request.settle = (isError, result) => {
         request.settle = undefined;
-        if (!(result instanceof NetworkError) && !request.isAborted) device.answeredRequests++;
+        if (!(result instanceof NetworkError) && result !== GATEWAY_ERROR && !request.isAborted)
+          device.answeredRequests++;
         device.requests.splice(device.requests.indexOf(request), 1);
         (isError ? reject : resolve)(result);
       };

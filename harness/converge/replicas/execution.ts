@@ -437,7 +437,7 @@ export class ScheduleExecution {
     const message = devices.network.find(step);
     if (message === undefined) return false;
     const place = placeInFlight(world, message);
-    if (step.event === "drop") return this.lose(message);
+    if (step.event === "drop") return this.lose(message, step.hasGatewayError);
     if (place < 0) return step.event === "repeat" && !devices.network.hasExpired(message) && this.repeat(message);
     if (!devices.network.canArrive(message)) return false;
     if (overtakes(world, place)) {
@@ -464,7 +464,7 @@ export class ScheduleExecution {
   }
 
   /** Drops a message. Returns false if it is not in flight, or the application's transport never loses such a message. */
-  lose(message: number): boolean | Promise<boolean> {
+  lose(message: number, hasGatewayError = false): boolean | Promise<boolean> {
     const { devices, world } = this;
     const place = placeInFlight(world, message);
     if (place < 0) return false;
@@ -472,16 +472,19 @@ export class ScheduleExecution {
     if (!(kind === "message" ? devices.application.losesMessages : world.survivesLoss)) return false;
     const [from, to] = [devices.all[world.mail.from[message]!]!, devices.receiverOf(message)];
     const affected = kind === "request" ? from : to;
-    devices.stepLog?.addStep("lose", affected.index, devices.network.describeStep(message, from.id, to.id, "lost"), {
+    const gets503 = hasGatewayError && request?.http !== undefined;
+    const text = devices.stepLog && devices.network.describeStep(message, from.id, to.id, "lost");
+    devices.stepLog?.addStep("lose", affected.index, `${text}${gets503 ? ", and a gateway responds with 503" : ""}`, {
       received: { number: message, from: from.index, to: to.index },
       content: devices.network.describe(message),
     });
     devices.stepLog?.noteMessage(devices.network.listValues(message));
     this.used.add("loss");
+    if (gets503) this.used.add("gateway error");
     this.history.noteLoss();
     world.mail.takeOut(place);
     if (connection) devices.web.breakConnection(connection);
-    if (request?.settle) devices.failRequest(affected, request);
+    if (request?.settle) devices.failRequest(affected, request, gets503);
     return this.settle();
   }
 

@@ -3,7 +3,7 @@
 import type { Random } from "../../core/random-stream.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
-import { ABSENCE_CHOICES_MS } from "./absence-length.ts";
+import { ABSENCE_CHOICES_MS, HOUR_MS } from "./absence-length.ts";
 import { type Application, canRestartReplicas } from "./application.ts";
 import type { Device } from "./device.ts";
 import type { ScheduleExecution } from "./execution.ts";
@@ -11,12 +11,12 @@ import type { ArgumentPicker } from "./pick.ts";
 import { CLOCK_LAG_CHOICES_MS } from "./planned-steps.ts";
 import { type ActionStep, DELIVER_ALL_MESSAGES, makeFullSyncStep, makeWaitStep, type RecordedChoice } from "./steps.ts";
 
-/** What happens while a message of a sync is in flight: it is lost, the user edits, another replica edits and syncs, or the replica restarts. */
-type Interruption = "loss" | "edit" | "rival" | "restart";
+/** What happens while a message of a sync is in flight: it is lost, a gateway responds with 503, the user edits, another replica edits and syncs, or the replica restarts. */
+type Interruption = "loss" | "gateway error" | "edit" | "rival" | "restart";
 
 type Experiment =
   | { kind: Interruption; message: number }
-  | { kind: "lagging clock" | "absence" | "offline edits" | "tie"; action: string };
+  | { kind: "lagging clock" | "absence" | "offline edits" | "tie" | "outage" | "edit after restart"; action: string };
 
 /** The experiments repeat with other actions and data, until either limit is reached. Each runs at least once. */
 const MAX_OPENING_SCHEDULES = 75;
@@ -24,6 +24,8 @@ const MAX_REPETITIONS = 6;
 /** For an application that syncs from its own timers, this many may fire before the sync begins. */
 const MAX_TIMERS_BEFORE_SYNC = 4;
 const MAX_WAIT_FOR_SYNC_MS = 60_000;
+/** The waits of a device that keeps running while offline. There are several, because each fires a limited number of timers. */
+const OUTAGE_WAITS_MS = [300_000, 300_000, 300_000];
 
 const canGoOffline = ({ definition }: Application): boolean => !!definition.environment && !!definition.server;
 
@@ -33,6 +35,8 @@ function listExperiments(application: Application): Experiment[] {
     Array.from({ length: profile?.messagesPerSync ?? 0 }, (_, message) => ({ kind, message }));
   const withEachAction = (kind: "lagging clock" | "absence", limitMs: number | undefined): Experiment[] =>
     limitMs !== 0 && (profile?.readsClock || profile?.hasTimers) ? actions.map((action) => ({ kind, action })) : [];
+  const withFirstAction = (kind: "outage" | "edit after restart", applies: boolean): Experiment[] =>
+    applies ? [{ kind, action: actions[0]! }] : [];
   return [
     ...atEachMessage("loss"),
     ...withEachAction("lagging clock", definition.maxClockSkewMs),
@@ -44,6 +48,10 @@ function listExperiments(application: Application): Experiment[] {
     ...(definition.environment && profile?.readsClock
       ? actions.map((action): Experiment => ({ kind: "tie", action }))
       : []),
+    // Requests and responses alternate.
+    ...(canGoOffline(application) ? atEachMessage("gateway error").filter((_, message) => message % 2 === 0) : []),
+    ...withFirstAction("outage", canGoOffline(application) && (definition.maxOfflineMs ?? HOUR_MS) >= HOUR_MS),
+    ...withFirstAction("edit after restart", !!definition.environment && canRestartReplicas(application)),
   ];
 }
 
@@ -83,6 +91,8 @@ export class OpeningPlanner {
     else if (experiment.kind === "absence") yield* this.stayOffline(experiment.action, repetition);
     else if (experiment.kind === "offline edits") yield* this.editTwiceOffline(experiment.action, repetition);
     else if (experiment.kind === "tie") yield* this.editInSameMillisecond(experiment.action, repetition);
+    else if (experiment.kind === "outage") yield* this.outlastRetries(experiment.action);
+    else if (experiment.kind === "edit after restart") yield* this.editAfterRestart(experiment.action);
     else yield* this.overwriteWithLaggingClock(experiment.action, repetition);
   }
 
@@ -128,7 +138,13 @@ export class OpeningPlanner {
       yield* this.sync(other, DELIVER_ALL_MESSAGES);
     } else {
       if (kind === "restart") yield { event: "restart", region: REGION_IDS[subject.index]! };
-      if (inFlight !== undefined) yield { event: "drop", id: ++this.lastId, ...network.name(inFlight) };
+      if (inFlight !== undefined)
+        yield {
+          event: "drop",
+          id: ++this.lastId,
+          ...network.name(inFlight),
+          ...(kind === "gateway error" && { hasGatewayError: true }),
+        };
     }
   }
 
@@ -170,6 +186,24 @@ export class OpeningPlanner {
     const { actions } = this.execution.devices.application;
     yield* this.actOffline([action, actions[(actions.indexOf(action) + repetition) % actions.length]!]);
     yield* this.sync(this.subject, DELIVER_ALL_MESSAGES);
+  }
+
+  /** Keeps a running device offline until a limited number of retries or reconnects is used up. */
+  private *outlastRetries(action: string): Generator<RecordedStep, void> {
+    const steps = this.actOffline([action]);
+    const heal = steps.pop()!;
+    yield* steps;
+    const inFlight = this.findMessageOf(this.subject);
+    if (inFlight !== undefined)
+      yield { event: "drop", id: ++this.lastId, ...this.execution.devices.network.name(inFlight) };
+    for (const ms of OUTAGE_WAITS_MS) yield makeWaitStep(++this.lastId, ms);
+    yield heal;
+  }
+
+  /** Exposes a counter that starts again after a restart, and so reuses the id of an earlier change. */
+  private *editAfterRestart(action: string): Generator<RecordedStep, void> {
+    yield { event: "restart", region: REGION_IDS[this.subject.index]! };
+    yield this.act(this.subject, action);
   }
 
   private actOffline(names: readonly string[]): RecordedStep[] {

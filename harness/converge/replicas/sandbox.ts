@@ -71,3 +71,10 @@ export const isNetworkError = (error: unknown): boolean =>
 
 /** The frame that both ends get when their connection breaks. RFC 6455 reserves the code for this. */
 export const ABNORMAL_CLOSE = { type: "close", code: 1006, reason: "" } as const satisfies Frame;
+
+/** The response of a load balancer that cannot reach the server. */
+export const GATEWAY_ERROR: HttpResponse = {
+  status: 503,
+  headers: [["content-type", "text/plain"]],
+  body: Buffer.from("Service Unavailable"),
+};

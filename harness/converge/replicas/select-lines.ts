@@ -38,13 +38,13 @@ export function selectLines(
   const changes = failingSync.filter((line) => line.hadEffect || uploads.includes(line));
   // The messages after the last change should have repaired the wrong view.
   const futile = findFutileMessages(failingSync.slice(failingSync.indexOf(changes.at(-1)!) + 1), failure);
-  for (const { step } of [...uploads.slice(-1), ...futile.flatMap((each) => each.slice(0, 2))]) step.isEvidence = true;
+  for (const { step } of [...uploads.slice(-1), ...futile]) step.isEvidence = true;
   const kept = new Set([
     ...lines.filter(({ isInExchange, step }) => !isInExchange || ["lose", "settle", "join"].includes(step.kind)),
     ...lines.slice(0, failingFrom).filter(({ hadEffect }) => hadEffect),
     ...withoutRepeats(lines.filter(({ step }) => step.refused !== undefined)).slice(0, MAX_REFUSALS_SHOWN),
     ...changes.slice(0, MAX_CHANGES_SHOWN),
-    ...futile.flat(),
+    ...futile,
     ...(isIdle ? [] : lines.slice(-1)),
   ]);
   const requests = new Set([...kept].map(({ request }) => request));
@@ -63,14 +63,14 @@ function findFirstUploads(lines: readonly TimelineLine[]): TimelineLine[] {
 }
 
 /** For the wrong replica and the one that it differs from, lists the first distinct messages that it sent or received. */
-function findFutileMessages(lines: readonly TimelineLine[], failure: Failure | undefined): TimelineLine[][] {
+function findFutileMessages(lines: readonly TimelineLine[], failure: Failure | undefined): TimelineLine[] {
   if (!failure || FAILURES_WITHOUT_DIVERGENCE.has(failure.oracle) || failure.about === TEMPORARY_REVERT) return [];
   // A response shows only what the server knew when its request arrived, so that must be among the lines too.
   const requests = new Set(lines.filter(({ step }) => step.region === 0).map(({ request }) => request));
   const messages = withoutRepeats(
     lines.filter(({ step, request }) => step.received && (!request || requests.has(request))),
   );
-  return [failure.region, failure.comparedWith].map((region) =>
+  return [failure.region, failure.comparedWith].flatMap((region) =>
     messages
       .filter(({ step: { received } }) => received!.from === region || received!.to === region)
       .slice(0, MAX_FUTILE_MESSAGES_PER_REPLICA),

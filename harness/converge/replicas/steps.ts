@@ -58,7 +58,14 @@ export const appStepSchemas = [
     maxTimers,
   }),
   z.strictObject({ event: z.literal("repeat"), id, ...messageIdFields, maxTimers }),
-  z.strictObject({ event: z.literal("drop"), id, ...messageIdFields, maxTimers }),
+  // With `hasGatewayError`, an HTTP client gets a 503 response instead of a network error.
+  z.strictObject({
+    event: z.literal("drop"),
+    id,
+    ...messageIdFields,
+    maxTimers,
+    hasGatewayError: z.boolean().optional(),
+  }),
   // A full sync: partitions heal, and all replicas sync until nothing changes. Clock skew remains.
   z.strictObject({ event: z.literal("rest"), id, region }),
   // Lets time pass on all replicas. `region` (a replica id) is unused here, but code that reads stored steps requires either that or a message.
@@ -108,7 +115,11 @@ function listSimplerStepVariants(
   if (step.event === "wait") return WAIT_DURATIONS_MS.filter((ms) => ms < step.ms).map((ms) => ({ ...step, ms }));
   if (step.event === "sync")
     return step.deliveries < DELIVER_ALL_MESSAGES ? [{ ...step, deliveries: DELIVER_ALL_MESSAGES }] : [];
-  if (step.event === "repeat" || step.event === "drop") return [{ ...step, event: "arrive" }];
+  if (step.event === "repeat") return [{ ...step, event: "arrive" }];
+  if (step.event === "drop") {
+    const { hasGatewayError, ...loss } = step;
+    return [{ ...loss, event: "arrive" }, ...(hasGatewayError ? [loss] : [])];
+  }
   const { beside: second, ...alone } = step;
   const forms: AppStep[] = second ? [alone] : [];
   if (step.event === "arrive") return forms;

@@ -50,6 +50,12 @@ export class WebTraffic {
       },
       sendFrame: (connection, body) => {
         if (!connections.has(connection)) return;
+        if (body.type === "open" && !device.isConnected && cluster.world.survivesLoss) {
+          // An offline device cannot connect. Without the delay, an immediate retry would loop forever.
+          connections.delete(connection);
+          setTimeout(() => device.process.sandbox!.receiveFrame(connection, ABNORMAL_CLOSE));
+          return;
+        }
         this.hasAcceptedUpload ||= body.type === "accept";
         const to = device.index === 0 ? connection.client : 0;
         cluster.post(device.index, to, { kind: "frame", body, connection, place: this.locateCaller() });

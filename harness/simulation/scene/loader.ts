@@ -83,28 +83,33 @@ export async function prepareLoader(): Promise<void> {
   areLed = true;
 }
 
-function compileModule(file: string, code: string, isAsync: boolean): Evaluate {
+/** @param innerParameters names that keep their values if the code declares them again with `var`, as they do in CommonJS */
+function compileModule(file: string, code: string, isAsync: boolean, innerParameters = ""): Evaluate {
   // In the inner function, a module may declare `require` or `__dirname` itself.
-  const head = `const $mport = jitiImport; return (${isAsync ? "async " : ""}function () {`;
+  const head = `const $mport = jitiImport; return (${isAsync ? "async " : ""}function (${innerParameters}) {`;
   // The source map of a minified file needs its columns. So `$mport` is as long as `import`.
   const position = { filename: file, columnOffset: -head.length };
-  return compileFunction(`${head}${code}\n}).call(this)`, PARAMETERS.split(" "), position) as Evaluate;
+  return compileFunction(
+    `${head}${code}\n}).call(this, ${innerParameters})`,
+    PARAMETERS.split(" "),
+    position,
+  ) as Evaluate;
 }
 
 /** Turns a file into CommonJS, and compiles it. @param mayAwait true: the module may use `await` at its top level */
 export function translate(file: string, mayAwait: boolean): Compiled & { code: string; isAsync: boolean } {
   const source = readFileSync(file, "utf8").replace(/^\uFEFF?(#!.*)?/, "");
-  const wrap = (code: string, isAsync = false, isEsm = false) => ({
+  const wrap = (code: string, isAsync = false, isEsm = false, innerParameters = "") => ({
     code,
     isAsync,
     isEsm,
-    evaluate: compileModule(file, code, isAsync),
+    evaluate: compileModule(file, code, isAsync, innerParameters),
   });
   if (file.endsWith(".json")) return wrap(`module.exports = JSON.parse(${JSON.stringify(source)})`);
   const ts = TYPESCRIPT.test(file);
   if (!ts && !file.endsWith(".mjs")) {
     try {
-      return wrap(source.replace(DYNAMIC_IMPORT, "$$mport("));
+      return wrap(source.replace(DYNAMIC_IMPORT, "$$mport("), false, false, "exports, module");
     } catch {
       // It is an ES module, or the translation will say what is wrong with it.
     }

@@ -34,7 +34,7 @@ test("each device has its own modules, globals, variables, files and start time"
     {
       "node_modules/counter/package.json": '{ "main": "node.js", "browser": "browser.js" }',
       "node_modules/counter/node.js": 'throw new Error("not the browser build")',
-      "node_modules/counter/browser.js": "exports.starts = [];",
+      "node_modules/counter/browser.js": "var module; module.exports.starts = [];",
       "one.js": "var App = App || { one: 1 }; let count = 0;",
       "two.js": "var App = App || {}; function increment() { return ++count + App.one; }",
       "replicas.mjs": defineTags(

@@ -75,3 +75,41 @@ test("a failed IndexedDB write is located at the application's call", async () =
     { actual: expect.stringContaining("ConstraintError"), about: expect.stringMatching(/^\S*replicas.mjs:5$/) },
   ]);
 });
+
+test("a client that takes a 503 response for an acknowledgement fails", async () => {
+  const text = defineTags(
+    `environment: "node", ${SERVER},
+    async sync(app) {
+      const tags = Object.keys(app);
+      if (tags.some((tag) => !sent.has(tag))) await fetch("/", { method: "POST", body: JSON.stringify(app) });
+      for (const tag of tags) sent.add(tag);
+      Object.assign(app, await post({}));
+    }`,
+    `${POST} const sent = new Set();`,
+  );
+  const { causes } = await searchFiles({ "replicas.mjs": text }, { schedules: 24, ops: 12 });
+  expect(causes).toMatchObject([{ oracle: "DIVERGED", needs: ["gateway error", "loss", "tag()"] }]);
+});
+
+test.each([
+  [10, "failed"],
+  [Infinity, "passed"],
+])("a client with %d attempts to reconnect has %s", async (attempts, status) => {
+  const text = defineTags(
+    `environment: "browser", sync: undefined, create: () => connect(),
+    server: (_, all = {}, sockets = []) => ({ websocket(socket) {
+      sockets.push(socket);
+      socket.onmessage = ({ data }) => { for (const each of sockets) each.send(JSON.stringify(Object.assign(all, JSON.parse(data)))); };
+    } }),
+    actions: { tag(_, pick) { app[pick.fresh()] = 1; push(); } }`,
+    `const app = {}; let push, failures = 0;
+    function connect() {
+      const socket = new WebSocket("/");
+      push = socket.onopen = () => socket.readyState === 1 && socket.send(JSON.stringify(app));
+      socket.onmessage = ({ data }) => { failures = 0; Object.assign(app, JSON.parse(data)); };
+      socket.onclose = () => failures++ < ${attempts} && setTimeout(connect, 30_000);
+      return app;
+    }`,
+  );
+  expect((await searchFiles({ "replicas.mjs": text }, { schedules: 20, ops: 18 })).status).toBe(status);
+});
