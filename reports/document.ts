@@ -21,6 +21,8 @@ export interface ReportDocument {
   overview?: ReportTable | undefined;
   /** True if `evidence` already shows each new violation, so that the property table omits those details. */
   hasOwnEvidence?: boolean;
+  /** How much ran in all, by unit. The property table says so if its checks applied to less: `350 of 351 schedules`. */
+  totals?: Readonly<Record<string, number>>;
   /** Charts that replace the `figures` table in the HTML report. */
   charts?: (() => Markup) | undefined;
   /** The headline figures, shown above the property table. */

@@ -176,23 +176,39 @@ const isBridgedText = ({ place, options }: Omit<WorkloadText, "isFile">): boolea
 /** Whether a lock is written in a language other than JavaScript, and so runs in a separate process. */
 export const isNonJavaScriptLock = ({ ref, options }: FoundWorkload): boolean => isBridged({ ...ref, options });
 
+interface RenewsOrigins {
+  readonly lock?: OptionOrigin;
+  readonly renews?: OptionOrigin;
+}
+
+/** True if `--renews` is in effect. A `renews` from the configuration file applies only to the lock from that file. */
+const expectsRenewal = (renews: boolean, origins: RenewsOrigins): boolean =>
+  renews && (origins.renews?.kind !== "file" || origins.lock?.kind === "file");
+
 /**
- * Applies `--renews` to each lock that uses `--call` or is not written in JavaScript.
- * @throws UsageError if there is no such lock
+ * Rejects `--renews` if it applies to no lock. Call it after the locks have loaded, so that a module that lacks `--call` gets a
+ * suggested call instead.
+ * @throws UsageError
  */
-export function applyRenewsOptionToLocks(
-  texts: readonly string[],
-  renews: boolean,
-  origins: { readonly lock?: OptionOrigin; readonly renews?: OptionOrigin },
-): readonly string[] {
-  if (!renews || (origins.renews?.kind === "file" && origins.lock?.kind !== "file")) return texts;
-  const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
+export function refuseUnusedRenews(texts: readonly string[], renews: boolean, origins: RenewsOrigins): void {
+  if (!expectsRenewal(renews, origins)) return;
+  const locks = texts.map((text) => readText("lock", text));
   if (!locks.some((lock) => readCallOption(lock.options) || isBridgedText(lock)))
     throw new UsageError(
       '--renews is for a lock with --call. An adapter declares renewal itself: capabilities: { renewal: "auto" }.',
       { code: "BAD_VALUE" },
     );
-  return locks.map(({ text, place, options }) => {
+}
+
+/** Applies `--renews` to each lock that uses `--call` or is not written in JavaScript. */
+export function applyRenewsOptionToLocks(
+  texts: readonly string[],
+  renews: boolean,
+  origins: RenewsOrigins,
+): readonly string[] {
+  if (!expectsRenewal(renews, origins)) return texts;
+  return texts.map((text) => {
+    const { place, options } = readText("lock", text);
     if (readCallOption(options)) return `${place}(renews=true, call=${options.call})`;
     const pairs = Object.entries({ ...options, renews: true }).map((pair) => pair.join("="));
     return isBridgedText({ place, options }) ? `${place}(${pairs.join(", ")})` : text;

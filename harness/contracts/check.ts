@@ -54,8 +54,10 @@ export type Limit = (typeof LIMITS)[number];
 export interface Diagnosis {
   /** One or more sentences. */
   cause: string;
-  /** `proven`: the events of the evidence prove it. */
+  /** `proven`: the events of the evidence prove it. `likely`: a guess, which the built-in lock checks never make. */
   certainty: "proven" | "likely";
+  /** True if `cause` only says what was observed, and the mistake in the code is unknown. */
+  isObservation?: boolean | undefined;
   fix?: string | undefined;
 }
 

@@ -157,7 +157,13 @@ export type ExtendOutcome =
   | { outcome: "failed"; error: unknown }
   | { outcome: "unknown"; error: unknown };
 
+interface JobRetry {
+  /** Set by `defineLock` if a lock such as `withLock` ran a failed job again: the time from the failure to the retry. */
+  retriedAfterNs?: number | undefined;
+}
+
 export type ReleaseOutcome = OwnTime &
+  JobRetry &
   (
     | { outcome: "released" }
     | { outcome: "not-owner" }
@@ -306,8 +312,8 @@ interface RunningRoutine {
   end(error?: unknown): void;
   /** Settles when `run` has settled, which is after the release. */
   over: Promise<unknown>;
-  hasFailed: boolean;
-  isRepeated: boolean;
+  /** When the lock called `work` a second time, by `performance.now()`. */
+  repeatedAtMs?: number;
 }
 
 /** Makes a normal lock module. `acquire` lets the lock run a function, and this function ends when `release` is called. */
@@ -349,13 +355,12 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
         const work = (signal?: AbortSignal) =>
           new Promise<void>((done, fail) => {
             if (hold) {
-              // A job that failed may be tried again.
-              hold.isRepeated ||= !hold.hasFailed;
+              hold.repeatedAtMs ??= performance.now();
               done();
               return;
             }
             const end = (error?: unknown) => (error === undefined ? done() : fail(error));
-            hold = { over, end, hasFailed: false, isRepeated: false };
+            hold = { over, end };
             holds.set(token, hold);
             signal?.addEventListener("abort", () => {
               if (holds.has(token)) lostListener?.({ key, token, reason: String(signal.reason) });
@@ -374,11 +379,15 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
       const hold = holds.get(token);
       holds.delete(token);
       if (!hold) return { outcome: "not-owner" };
-      hold.hasFailed = options?.error !== undefined;
+      // The lock may call `work` again only after the job has failed.
+      const failedAtMs =
+        options?.error !== undefined && hold.repeatedAtMs === undefined ? performance.now() : undefined;
       hold.end(options?.error);
       try {
         await hold.over;
-        return hold.isRepeated ? { outcome: "unknown", error: new Error(CALLED_TWICE) } : { outcome: "released" };
+        if (hold.repeatedAtMs === undefined) return { outcome: "released" };
+        if (failedAtMs === undefined) return { outcome: "unknown", error: new Error(CALLED_TWICE) };
+        return { outcome: "released", retriedAfterNs: Math.round((hold.repeatedAtMs - failedAtMs) * 1e6) };
       } catch (error) {
         // If `run` rejects with the error of the job, the lock was released.
         return error === options?.error ? { outcome: "released" } : { outcome: "unknown", error };

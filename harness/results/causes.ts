@@ -1,4 +1,4 @@
-import type { Finding, FindingClass } from "../contracts/check.ts";
+import type { Diagnosis, Finding, FindingClass } from "../contracts/check.ts";
 
 /** A finding of a run, or of a stored result. */
 export type ShownFinding = Omit<Finding, "evidence" | "inherent"> & {
@@ -29,6 +29,10 @@ export interface FailureCause {
 
 /** The name of a kind of finding in reports and documentation: `exclusion: expired hold`. */
 export const findingTag = ({ check, class: kind }: Pick<Finding, "check" | "class">): string => `${check}: ${kind}`;
+
+/** True if the diagnosis identifies the mistake. Any other diagnosis gives way to a cause that another finding or a rerun shows. */
+export const isProvenCause = (diagnosis: Diagnosis | undefined): boolean =>
+  diagnosis?.certainty === "proven" && !diagnosis.isObservation;
 
 /** The tags of findings that are symptoms of two workers holding the same lock. */
 export const OVERLAP_SYMPTOM_TAGS: readonly string[] = ["duplicates: concurrent", "lost work: lost update"];

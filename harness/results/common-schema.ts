@@ -19,7 +19,12 @@ export const findingSchema = z.object({
   limit: z.enum(LIMITS).optional(),
   causedBy: z.string().optional(),
   diagnosis: z
-    .object({ cause: z.string(), certainty: z.enum(["proven", "likely"]), fix: z.string().optional() })
+    .object({
+      cause: z.string(),
+      certainty: z.enum(["proven", "likely"]),
+      isObservation: z.boolean().optional(),
+      fix: z.string().optional(),
+    })
     .optional(),
   title: z.string().optional(),
   blockedMs: z.number().optional(),

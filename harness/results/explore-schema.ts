@@ -38,7 +38,7 @@ const defectSchema = z.object({
 /** A warning about a suspicious Redis command from the lock. It does not fail the run. */
 const suspicionSchema = defectSchema
   .pick({ tag: true, steps: true, replay: true })
-  .extend({ message: z.string(), blockedMs: z.number().optional() });
+  .extend({ message: z.string(), blockedMs: z.number().optional(), fix: z.string().optional() });
 
 /** How much of one fault the lock tolerates if nothing else goes wrong. */
 const marginSchema = z.object({

@@ -26,6 +26,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
     warnings: suspicions.map(warningOf),
     evidence: first ? [{ causes: [first] }] : [],
     furtherCauses: further,
+    totals: { schedules: result.tried.schedules },
     sections: [
       {
         id: "defects",
@@ -64,10 +65,11 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
   };
 }
 
-function warningOf({ tag, message, blockedMs }: NonNullable<ExploreResult["suspicions"]>[number]): string {
+function warningOf({ tag, message, blockedMs, fix }: NonNullable<ExploreResult["suspicions"]>[number]): string {
   const [check = "", kind = ""] = tag.split(": ");
   const title = textOfFinding({ check, class: kind })?.title;
-  return `${title === undefined ? message : `${appendKeyBlockedDuration(title, { blockedMs })}.`} This alone does not fail the run.`;
+  const seen = title === undefined ? message : `${appendKeyBlockedDuration(title, { blockedMs })}.`;
+  return `${seen} This alone does not fail the run.${fix === undefined ? "" : ` To avoid it: ${fix}`}`;
 }
 
 function causesWithoutDefect({ defects, findings }: ExploreResult): DisplayedFailureCause[] {

@@ -39,7 +39,7 @@ export const titleOfFinding = (finding: ShownFinding): string =>
 
 /** Lists a cause's root finding and then its consequences, one per line. Empty if there are no consequences. */
 export function listConsequences(
-  { root, findings }: FailureCause,
+  { root, told, title, findings }: FailureCause,
   ofOtherSchedules: readonly ShownFinding[] = [],
 ): string[] {
   const countLinks = (finding: ShownFinding, left = findings.length): number => {
@@ -51,9 +51,13 @@ export function listConsequences(
     .sort((a, b) => countLinks(a) - countLinks(b));
   if (later.length + ofOtherSchedules.length === 0) return [];
   const line = (lead: string) => (one: ShownFinding) =>
-    `${lead}: ${titleOfFinding(one)} (violates "${one.property ?? one.check}").`;
+    `${lead}: ${one === root && told === root ? title : titleOfFinding(one)} (violates "${one.property ?? one.check}").`;
   return [
-    ...new Set([line("First")(root), ...later.map(line("Then")), ...ofOtherSchedules.map(line("In another schedule"))]),
+    ...new Set([
+      line("Root cause")(root),
+      ...later.map(line("Consequence")),
+      ...ofOtherSchedules.map(line("Consequence in another schedule")),
+    ]),
   ];
 }
 

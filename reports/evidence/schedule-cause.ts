@@ -37,7 +37,8 @@ export function rootCauseOfSchedule(findings: readonly Finding[]): FailureCause 
   const mistake = wording(root)?.title;
   if (mistake === undefined || root.check === "exclusion") return cause;
   if (told === root) return { ...cause, title: mistake };
-  if (told.check !== "exclusion") return cause;
+  const isLinkUnproven = told.diagnosis?.isObservation && !root.diagnosis?.isObservation;
+  if (told.check !== "exclusion" || isLinkUnproven) return cause;
   // Say "Too many workers" for a semaphore, which allows several holders. Only a semaphore's mutual exclusion finding has a custom
   // title.
   const holders =

@@ -6,7 +6,7 @@ import type { Limit, Property } from "../../harness/verdict/property.ts";
 import { isKnownViolation } from "../../harness/verdict/verdict.ts";
 import type { DisplayedFailureCause, ReportDocument, TextTone } from "../document.ts";
 import { groupFindingsByCause } from "../evidence/describe.ts";
-import { escapeAndTruncate, joinWithAnd, plural } from "../format.ts";
+import { escapeAndTruncate, formatNumber, joinWithAnd, plural } from "../format.ts";
 
 /** The table of properties, as every report shows it. */
 export interface PropertyTable {
@@ -80,7 +80,7 @@ function addRestOfRun(groups: readonly PropertyGroup[]): PropertyGroup[] {
 /** Builds the property table. Undefined for results without properties, such as comparisons. */
 export function propertyTableOf(
   result: Pick<Result, "status" | "properties" | "leftOut" | "limits" | "assumptions" | "findings" | "known">,
-  { causes, hasOwnEvidence }: Pick<ReportDocument, "causes" | "hasOwnEvidence"> = {},
+  { causes, hasOwnEvidence, totals }: Pick<ReportDocument, "causes" | "hasOwnEvidence" | "totals"> = {},
 ): PropertyTable | undefined {
   const { properties = [], leftOut = [], limits = [], assumptions = [] } = result;
   if (properties.length === 0) return undefined;
@@ -104,7 +104,11 @@ export function propertyTableOf(
   const groups: PropertyGroup[] = [...arms].map(([arm, own]) => ({
     arm: arms.size > 1 && arm !== "" ? escapeAndTruncate(arm, 200) : undefined,
     rows: own.map(rowOf),
-    tested: testedText(own, unitsOf(own).size > MAX_UNITS ? own.find(({ state }) => state === "held") : undefined),
+    tested: testedText(
+      own,
+      unitsOf(own).size > MAX_UNITS ? own.find(({ state }) => state === "held") : undefined,
+      totals,
+    ),
   }));
   return {
     groups: result.status === "interrupted" ? addRestOfRun(groups) : groups,
@@ -157,17 +161,16 @@ function unitsOf(properties: readonly Property[]): Map<string, number> {
  * Formats the properties' test counts, such as `179 hand-overs, 1,311 schedules`.
  * @param sample if set, only this property's units are listed
  */
-function testedText(properties: readonly Property[], sample?: Property): string {
+function testedText(properties: readonly Property[], sample?: Property, totals: ReportDocument["totals"] = {}): string {
   const named = unitsOf(sample ? [sample] : properties);
   return [...unitsOf(properties)]
     .filter(([unit]) => named.get(unit))
-    .map(([unit, count]) =>
-      plural(
-        count,
-        escapeAndTruncate(propertyDisplayName(unit).replace(/s\b/, ""), 60),
-        escapeAndTruncate(propertyDisplayName(unit), 60),
-      ),
-    )
+    .map(([unit, count]) => {
+      const total = Math.max(count, totals[unit] ?? 0);
+      const name = propertyDisplayName(unit);
+      const all = plural(total, escapeAndTruncate(name.replace(/s\b/, ""), 60), escapeAndTruncate(name, 60));
+      return count < total ? `tested in ${formatNumber(count)} of ${all}` : all;
+    })
     .join(", ");
 }
 

@@ -205,7 +205,8 @@ function renderCause(
     "  ",
     `${sign} `,
   );
-  const again = replay === undefined ? [] : [`  Rerun: ${paint.link(escapeAndTruncate(replay, 1000))}`];
+  const again =
+    replay === undefined ? [] : [`  Reproduce this finding: ${paint.link(escapeAndTruncate(replay, 1000))}`];
   // In brief mode, omit a counterexample's steps and fix. The HTML report includes them.
   if (brief && example !== undefined)
     return [title, wrapParagraph(escapeAndTruncate(why, 1500), width, "  "), ...again].join("\n");

@@ -30,7 +30,7 @@ test.each([
     /without any fault.*GETSET \S+ \d+ → nil.*FAILED.*kept waiting.*The key stayed for.*Fix: Take the key in one step/,
   ],
   ["timesOut", /A self-renewing lock expired/],
-  ["catching", /Redis went down for 75 s.*treats a Redis error as a success/],
+  ["catching", /Redis went down for 75 s.*granted during the fault redis-kill/],
   [
     "counting",
     /does not support PFADD.*trials on real processes instead.*FAILED.*After an error or a timeout, skip the job/,

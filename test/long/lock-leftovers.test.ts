@@ -52,7 +52,30 @@ test.each([
   },
 );
 
+test.each([20, 2_000])(
+  "a waiter that drops the key of its last try fails, with random pauses of about %d ms",
+  async (pauseMs) => {
+    const { failures } = await search(`withTries(redis, name, ttlMs, work, ${pauseMs})`);
+    expect(failures[0]?.cause).toContain("threw after Redis had written its key");
+  },
+);
+
+test.each(["ttlMs", "30000"])(
+  "a process that stays busy after a failed release fails, with the TTL %s",
+  async (ttl) => {
+    const { failures } = await search(`remembering(redis, name, ${ttl}, work, false)`);
+    expect(failures[0]?.cause).toContain("restarted the worker");
+  },
+);
+
+test("a retry after the release fails without a fault", async () => {
+  const { failures } = await search("retryingLater(redis, name, ttlMs, work, false)");
+  expect(failures).toMatchObject([{ cause: expect.stringContaining("during the retry") }]);
+});
+
 test.each([
+  "remembering(redis, name, 30000, work, true)",
+  "retryingLater(redis, name, ttlMs, work, true)",
   "untilDeadline(redis, name, work, 15000, true)",
   "retrying(redis, name, ttlMs, work, 500)",
   "retrying(redis, name, ttlMs, work, 50000)",

@@ -60,6 +60,17 @@ test("a call that does not fit is refused with one that does", async () => {
   expect([exitCode, commandIn(all)]).toEqual([64, expect.stringContaining("'withLock(redis, name, ttlMs, work)'")]);
 });
 
+test.each(["explore", "lock", "matrix"])(
+  "%s suggests a call for --renews, but refuses it for an adapter",
+  async (command) => {
+    const cwd = writeProject({ "lock.mjs": `${CORE} export const withLock = hold;` });
+    const suggested = await run(`npx harness ${command} --lock ./lock.mjs --renews`, cwd);
+    expect(commandIn(suggested.all)).toMatch(/--renews .*--call/);
+    const { exitCode, all } = await run(`npx harness ${command} --lock set-nx --renews`, cwd);
+    expect([exitCode, all]).toEqual([64, expect.stringContaining("--renews is for a lock with --call")]);
+  },
+);
+
 test("a printed wrapper passes once its argument is corrected", async () => {
   const cwd = writeProject({
     "lock.mjs": `${CORE} export function withLock(redis, key, region, fn) {
@@ -88,7 +99,9 @@ test("a lock that is switched off without its own variable is not blamed for tha
 
 test("the suggested command keeps its options, and finds an unchecked DEL over REST, which real processes confirm", async () => {
   const cwd = writeProject({
-    "lock.mjs": `import { Redis } from "@upstash/redis";
+    // The re-export must not hide which client the lock uses.
+    "store.mjs": 'import { Redis } from "@upstash/redis";\nexport { Redis };',
+    "lock.mjs": `import { Redis } from "./store.mjs";
       const store = Redis.fromEnv();
       export async function withLock(key, ttl, fn) {
         if (await store.set(key, crypto.randomUUID(), { nx: true, px: ttl })) await fn().finally(() => store.del(key));

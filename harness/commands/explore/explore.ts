@@ -49,6 +49,7 @@ import {
   commandWithoutLock,
   findMatrixLocks,
   matrixWorkloads,
+  refuseUnusedRenews,
 } from "../workloads.ts";
 import { explainDefect, withRelativeSourceLocations } from "./defect-source.ts";
 import { statusOfSearch, storedFinding } from "./status.ts";
@@ -81,12 +82,14 @@ export async function makeExploreRequest(
   given: { schedule?: unknown; defect?: unknown } = {},
 ): Promise<ExploreRequest> {
   const { values, origins } = options;
+  const texts = applyCallOptionToLocks([values.lock], values.call, origins);
   const [lock] = await findMatrixLocks(
-    applyRenewsOptionToLocks(applyCallOptionToLocks([values.lock], values.call, origins), values.renews, origins),
+    applyRenewsOptionToLocks(texts, values.renews, origins),
     baseFolderOfOption(origins.lock, context),
     true,
     commandWithoutLock("explore", exploreOptionTable, options),
   );
+  refuseUnusedRenews(texts, values.renews, origins);
   if (lock!.queue) {
     throw invalidOptionsError(
       `${lock!.name} is a queue's built-in lock, which harness explore does not support yet. Test it with \`harness matrix --lock ${lock!.name}\`.`,
@@ -232,6 +235,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
       tag,
       message: findings[0]!.message,
       blockedMs: findings[0]!.blockedMs,
+      fix: findings[0]!.diagnosis?.fix,
       steps: describeScheduleSteps(schedule),
       replay: storePlan(`suspicion-${index + 1}.json`, planOfSchedule(schedule, subject), run, io.cwd),
     })),
@@ -256,7 +260,7 @@ function withMargin(finding: Finding, margins: LockExploration["margins"]): Limi
 
 /** Whether the injected fault may be incidental to the defect, in which case the fix suggested for that fault would not help. */
 const isUncertain = ({ needsExactTiming, schedule, findings }: Defect): boolean =>
-  schedule.faults.length > 0 && (needsExactTiming || findings[0]!.diagnosis?.certainty === "likely");
+  schedule.faults.length > 0 && (needsExactTiming || findings[0]!.diagnosis?.isObservation === true);
 
 /**
  * Sorts defects: diagnosed ones first, and those inherent to all TTL locks last. Within a group, fault-free ones come first and

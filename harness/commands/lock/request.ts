@@ -60,6 +60,7 @@ import {
   matrixWorkloads,
   noLockBaselineModule,
   queueOfLock,
+  refuseUnusedRenews,
   supportedAckModes,
 } from "../workloads.ts";
 import { chooseFixedKeyDefaults, rejectFixedKeyConflicts, testsLockWithFixedKey } from "./fixed-key.ts";
@@ -295,6 +296,7 @@ async function loadWorkloads(
       ...(await loadLock(lock, values.virtual, command)),
     })),
   );
+  refuseUnusedRenews(texts, values.renews, options.origins);
   for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
   await loadQueue(queue);
   return { locks, job: { ...job, idempotent }, queue, ack };

@@ -41,6 +41,7 @@ import {
   commandWithoutLock,
   findMatrixLocks,
   matrixWorkloads,
+  refuseUnusedRenews,
 } from "../workloads.ts";
 
 const { redisBin, virtual } = lockOptions;
@@ -114,6 +115,7 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
     values.virtual,
     commandWithoutLock("matrix", matrixOptionTable, options),
   );
+  if (!stored?.locks && !tested) refuseUnusedRenews(texts, values.renews, origins);
   refuseTwice(
     "lock",
     locks.map(({ name }) => name),

@@ -20,6 +20,8 @@ export function watchUnsetVariables(): void {
       const found: unknown = Reflect.get(env, name);
       const value = found === undefined && VALUES.find(([pattern]) => pattern.test(String(name)))?.[1];
       if (value) assignments.add(`${String(name)}=${value}`);
+      // A module that finds no REST URL usually gives up before it reads the token, which it also needs.
+      if (value === PLACEHOLDER_REST_CREDENTIALS.url) void process.env[String(name).replace(/URL$/, "TOKEN")];
       return found;
     },
     set: (env, name, value) => Reflect.set(env, name, value),

@@ -70,21 +70,33 @@ export const readImports = (source: string): { local: string; specifier: string 
     readClause(clause).map(([local]) => ({ local, specifier })),
   );
 
-const importsByFile = new Map<string, Map<string, ImportBinding>>();
+interface ScannedImports {
+  byName: ReadonlyMap<string, ImportBinding>;
+  /** Every import, including those that another import or export of the same name hides in `byName`. */
+  all: readonly ImportBinding[];
+}
+
+const importsByFile = new Map<string, ScannedImports>();
 
 /**
  * Lists a file's imports, plus the imports and exports of the project files that it imports. If names clash, the shallowest import
  * wins.
  */
-export function listImports(file: string): ReadonlyMap<string, ImportBinding> {
+export const listImports = (file: string): ReadonlyMap<string, ImportBinding> => scanImports(file).byName;
+
+function scanImports(file: string): ScannedImports {
   return getOrCompute(importsByFile, file, () => {
     const bindings = new Map<string, ImportBinding>();
+    const all: ImportBinding[] = [];
     const depths = new Map([[toRealPath(file), 1]]);
     for (const [from, depth] of depths) {
       const imports = [...readSource(from).matchAll(IMPORT)];
       for (const [, clause = "", specifier = ""] of imports)
-        for (const [local, exported] of readClause(clause))
-          getOrCompute(bindings, local, () => ({ specifier, from, exported, isDirect: depth === 1 }));
+        for (const [local, exported] of readClause(clause)) {
+          const binding = { specifier, from, exported, isDirect: depth === 1 };
+          all.push(binding);
+          getOrCompute(bindings, local, () => binding);
+        }
       for (const [, , specifier = ""] of depth < DEPTH ? imports : []) {
         const own = resolveProjectFile({ specifier, from });
         if (own === undefined || depths.has(own)) continue;
@@ -93,7 +105,7 @@ export function listImports(file: string): ReadonlyMap<string, ImportBinding> {
           getOrCompute(bindings, exported, () => ({ specifier, from, exported }));
       }
     }
-    return bindings;
+    return { byName: bindings, all };
   });
 }
 
@@ -126,7 +138,7 @@ export const findClientLibrary = (file: string): Omit<ImportBinding, "exported">
   getOrCompute(librariesByFile, file, () => withRealFileSystem(() => chooseLibrary(toRealPath(file))));
 
 function chooseLibrary(from: string): Omit<ImportBinding, "exported"> {
-  const imported = [...listImports(from).values()].map((one) => ({ ...one, specifier: packageNameOf(one.specifier) }));
+  const imported = scanImports(from).all.map((one) => ({ ...one, specifier: packageNameOf(one.specifier) }));
   const names = [...(OF_NODE_REDIS.test(readSource(from)) ? ["redis"] : []), ...listDependencies(dirname(from))];
   const installed = (specifiers: string[]): Omit<ImportBinding, "exported">[] =>
     specifiers.map((specifier) => ({ specifier, from }));

@@ -73,7 +73,16 @@ export function formatCommand({ key, detail: { command, args, physicalKey, clien
 export const formatMilliseconds = (ms: number): string => formatNanoseconds(ms * 1e6);
 
 export const provenCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "proven", fix });
-export const likelyCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "likely", fix });
+
+/** A diagnosis for a history that several mistakes could produce. `seen` states only facts, and the advice must fit each mistake. */
+export const observation = (seen: string, advice?: string): Diagnosis => ({
+  ...provenCause(seen, advice),
+  isObservation: true,
+});
+
+/** The advice for a lock that runs a job without having tried to write a key. */
+export const TAKE_A_KEY_ADVICE =
+  "Take a key before each job (SET key token NX PX ttl), and run the job only if Redis answers OK. Do not fall back to a lock in memory, or to no lock.";
 
 /** Counts the lock grants whose Redis key appears in the command trace, or returns the reason why keys cannot be traced. */
 export function countTracedAcquisitions(round: LockRound): { grants: number } | string {

@@ -1,6 +1,7 @@
 import type { Diagnosis, Finding, FindingClass } from "../../contracts/check.ts";
 import { groupBy, maxBy } from "../../core/collections.ts";
-import type { Anomaly } from "./checker.ts";
+import { isProvenCause } from "../../results/causes.ts";
+import { type Anomaly, observation, provenCause } from "./checker.ts";
 import { buildFindingTimeline, stderrOf } from "./evidence.ts";
 import { lockCallTimeLimitNs } from "./hang.ts";
 import type { LockRound } from "./round.ts";
@@ -90,7 +91,7 @@ export function findCausalLink(found: ClassifiedAnomaly, cases: readonly Classif
   if (proof) return { reason: proof, isProven: true };
   const isOfSameLock = (other: ClassifiedAnomaly) =>
     other.executions[0]?.key === executions[0]?.key && isEarlier(other);
-  const hasOwnCause = found.diagnosis?.()?.certainty === "proven" || text.fix !== undefined;
+  const hasOwnCause = isProvenCause(found.diagnosis?.()) || text.fix !== undefined;
   const reason = sharing[0] ?? (hasOwnCause ? undefined : candidates.find(isOfSameLock));
   return reason && { reason, isProven: false };
 }
@@ -101,14 +102,13 @@ export function findCausalLink(found: ClassifiedAnomaly, cases: readonly Classif
  */
 function diagnosisOf(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): Diagnosis | undefined {
   const { why, fix } = found.text;
-  const own = found.diagnosis
-    ? found.diagnosis()
-    : fix === undefined
-      ? undefined
-      : ({ cause: why, certainty: "proven", fix } as const);
+  const own = found.diagnosis ? found.diagnosis() : fix === undefined ? undefined : provenCause(why, fix);
   const link = findCausalLink(found, cases);
-  if (!link || (own?.certainty === "proven" && !link.isProven)) return own;
+  if (!link || (isProvenCause(own) && !link.isProven)) return own;
   const deeper = diagnosisOf(link.reason, cases);
-  const certainty = link.isProven ? (deeper?.certainty ?? "proven") : "likely";
-  return deeper ? { ...deeper, certainty } : (own ?? { cause: `${link.reason.text.title}.`, certainty });
+  if (!deeper && own) return own;
+  const inherited = deeper ?? provenCause(`${link.reason.text.title}.`);
+  return link.isProven || inherited.isObservation
+    ? inherited
+    : observation(`${inherited.cause} The history does not show whether that caused this failure.`, inherited.fix);
 }

@@ -70,6 +70,8 @@ export function detectHang(
     const free = { startNs: key?.endNs ?? 0, endNs: (key?.endNs ?? 0) + budgetNs };
     if (key?.end?.how !== "expired" || key.endNs < pending.startNs || countRequests(round, execution, free) > 0)
       return undefined;
+    // The waiter's silence proves nothing if the call or the round ended soon after the key's expiry.
+    if (pending.endNs - key.endNs < round.ttlMs * 1e6) return undefined;
     return provenCause(
       "The previous holder's key expired without a release, and the waiter did not try again.",
       "Retry after the key's TTL, even if no release notification arrives.",

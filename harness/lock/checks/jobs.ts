@@ -9,7 +9,7 @@ import {
   type Anomaly,
   explainNoJobArrived,
   type LockPropertyChecker,
-  likelyCause,
+  observation,
   provenCause,
   workerName,
 } from "./checker.ts";
@@ -179,8 +179,8 @@ export function findLostJobs(round: LockRound): Anomaly[] {
       limit: isTooLong ? "outlived lease" : undefined,
       diagnosis: () =>
         threw && isMarkedDone
-          ? likelyCause(
-              "The lock marked the job as done although it had thrown an error.",
+          ? observation(
+              "The job threw an error, and the lock then refused its redelivery as already done.",
               "Mark the job as done only after the work has succeeded.",
             )
           : undefined,

@@ -7,7 +7,7 @@ import {
   explainNoJobArrived,
   formatMilliseconds,
   type LockPropertyChecker,
-  likelyCause,
+  observation,
   provenCause,
   workerName,
 } from "./checker.ts";
@@ -115,8 +115,11 @@ function exits(round: LockRound): Anomaly[] {
       ended,
       anomalyAt(round, ended, "unplanned exit", `${workerName(ended)} ended ${how}, unplanned${words}`),
     );
-    const { why, fix } = noCrashChecker.classes["hygiene: unhandled error"]!;
-    return code === 1 && words.includes("Error") ? { ...found, diagnosis: () => likelyCause(why, fix) } : found;
+    const diagnosis = observation(
+      "The worker printed an error and exited with code 1.",
+      noCrashChecker.classes["hygiene: unhandled error"]!.fix,
+    );
+    return code === 1 && words.includes("Error") ? { ...found, diagnosis: () => diagnosis } : found;
   });
 }
 

@@ -12,7 +12,7 @@ import {
   explainUntracedKeys,
   formatCommand,
   type LockPropertyChecker,
-  likelyCause,
+  observation,
   provenCause,
   workerName,
 } from "./checker.ts";
@@ -200,6 +200,9 @@ function separateRead(round: LockRound, { hold, entry, change }: HeldKeyChange):
   return [before, last].find((event) => event && kindOf(event) === "read");
 }
 
+const OWN_TOKEN_ADVICE =
+  "Store a separate token for each acquisition, and compare the key with that token, never with a value read back from Redis.";
+
 function diagnose(
   round: LockRound,
   { entry, change, verb }: HeldKeyChange,
@@ -218,20 +221,33 @@ function diagnose(
       `The lock creates its key without a TTL, and sends ${command} as a separate command.`,
       "Write the key and its TTL with one command: SET key token NX PX ttl.",
     );
+  const refused = verb === "extended" && !change.isChecked && findRefusedWrite(round, entry, change);
+  if (refused)
+    return provenCause(
+      `The script runs ${command} even though its ${refused.detail.command} found the key taken.`,
+      "Write the key and its TTL with one command: SET key token NX PX ttl. In Lua, a reply of 0 counts as true.",
+    );
   if (!change.isChecked && read && client !== "lua") {
     const isBefore = round.timeOf(read) < entry.startNs;
     const cause = `The lock reads the key with ${read.detail.command}, and sends ${command} as a separate command.`;
     const fix = `Compare the token and ${act} the key in one step: a Lua script, or a command with IFEQ.`;
     return isBefore
       ? provenCause(`${cause} Another holder took the key between the two commands.`, fix)
-      : likelyCause(cause, fix);
+      : observation(
+          `${cause} The key already belonged to the other holder when it was read.`,
+          `${fix} ${verb === "replaced" ? "Take a free key with SET NX." : OWN_TOKEN_ADVICE}`,
+        );
   }
   if (!change.isChecked) {
     const fix =
       verb === "replaced"
         ? "Take the key with SET NX, and renew it in a Lua script that compares the token first."
         : `Compare the token and ${act} the key in one Lua script.`;
-    return provenCause(`${command} does not check who owns the key.`, fix);
+    const isValueShared = entry.type === "string" && ownKey !== entry && ownKey?.value === entry.value;
+    const shared = isValueShared
+      ? " Both holders also wrote the same value, so each acquire needs a new random token."
+      : "";
+    return provenCause(`${command} does not check who owns the key.${shared}`, fix);
   }
   const token = [entry.value, entry.member].find(
     (text) => text !== "" && listNonKeyArguments(change.event.detail).includes(text),
@@ -242,11 +258,35 @@ function diagnose(
       `Both holders had the same token, ${token}, so the ownership check passed for the wrong holder.`,
       "Generate a new random token for each acquire, such as a random UUID.",
     );
-  if (change.worker !== entry.written.worker) return undefined;
-  return likelyCause(
-    "The lock keeps one token for each key or process, so a later acquire overwrote the earlier acquire's token.",
-    "Store a separate token for each acquisition.",
-  );
+  const seen = "The ownership check passed because the lock sent the other holder's token";
+  const readBack = round
+    .commandsOn(lockNameOf(entry), { startNs: entry.startNs, endNs: change.atNs })
+    .find(
+      (event) =>
+        isDirectClientCommand(event) &&
+        event.detail.worker === change.worker &&
+        keyChangeOf(event.detail).kind === "read",
+    );
+  if (readBack)
+    return observation(`${seen}, after it had read the key with ${readBack.detail.command}.`, OWN_TOKEN_ADVICE);
+  return change.worker === entry.written.worker ? observation(`${seen}.`, OWN_TOKEN_ADVICE) : undefined;
+}
+
+/** The conditional write, such as SETNX, that directly preceded this command in its script, and found the holder's key. */
+function findRefusedWrite(
+  round: LockRound,
+  entry: KeyLifetime,
+  { event, atNs }: AppliedKeyChange,
+): CommandEvent | undefined {
+  const commands = round
+    .commandsOn(lockNameOf(entry), { startNs: entry.startNs, endNs: atNs })
+    .filter(({ detail }) => detail.node === entry.node);
+  const previous = commands[commands.indexOf(event) - 1];
+  if (event.detail.client !== "lua" || previous?.detail.client !== "lua" || previous === entry.written.event)
+    return undefined;
+  const does = keyChangeOf(previous.detail);
+  const isConditional = does.kind === "write" && does.type === "string" && does.onlyIf === "absent";
+  return isConditional && previous.detail.physicalKey === entry.physicalKey ? previous : undefined;
 }
 
 /** True if an acquire sent the command, after it had written the key without a TTL. */

@@ -2,6 +2,8 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds, withArticle } from "../../core/words.ts";
 import {
+  type FaultWindow,
+  faultAffectsWorker,
   faultCompletedAtNs,
   faultWindows,
   listDataLossOrClockFaults,
@@ -34,7 +36,7 @@ import {
 } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
 import { countLockHandovers, describeStarvedKeys, requiresLockHandover } from "./hand-overs.ts";
-import { detectHang } from "./hang.ts";
+import { detectHang, lockCallTimeLimitNs } from "./hang.ts";
 import type { LockHold } from "./holds.ts";
 import { findStuckWorkers } from "./idle-workers.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
@@ -249,8 +251,8 @@ function findFreeSince(
 }
 
 /**
- * True if failing to acquire a free lock is not a defect: a fault hit the call, or a wrapper such as `withLock` sent no command for
- * the key, perhaps because it takes another lock first.
+ * True if failing to acquire a free lock is not a defect: a fault hit the call, the client was reconnecting, or a wrapper such as
+ * `withLock` sent no command for the key, perhaps because it takes another lock first.
  */
 function isExcused(round: LockRound, attempt: FailedAcquire): boolean {
   const { index, capabilities, errorNs } = round;
@@ -260,9 +262,35 @@ function isExcused(round: LockRound, attempt: FailedAcquire): boolean {
     capabilities.nodes > 1
       ? workerOutageNs(index, span, execution.worker) > 0
       : round.faultsDuring(span, execution.worker).some(({ effects }) => !effects.clock);
-  if (isHit) return true;
+  if (isHit || wasReconnecting(round, attempt)) return true;
   if (capabilities.tellsLoss || !round.isFollowed || attempt.end.outcome !== "refused") return false;
+  // A refusal is not excused after the process's own release has thrown, because the process may still think that it is the holder.
+  const previous = round.holdsNamed(execution.key ?? "").findLast(({ startNs }) => startNs < span.startNs)?.execution;
+  const isSameProcess = previous?.worker === execution.worker && previous.incarnation === execution.incarnation;
+  if (isSameProcess && previous.releases[0]?.end?.error !== undefined) return false;
   return round.commandsOn(execution.key ?? "", { ...span, endNs: span.endNs + errorNs }).length === 0;
+}
+
+/**
+ * True if an acquire threw without reaching Redis after an outage, and the lock then recovered without a restart. A client with no
+ * offline queue does that during its reconnect backoff. It gets the same time limit as a client that queues the command.
+ */
+function wasReconnecting(round: LockRound, attempt: FailedAcquire): boolean {
+  const { execution, invoke, end } = attempt;
+  if (end.error === undefined) return false;
+  const sent = round.commandsOn(execution.key ?? "", spanOf(attempt));
+  if (sent.some(({ detail }) => detail.worker === execution.worker)) return false;
+  const hasRecoveredFrom = (outage: FaultWindow): boolean =>
+    round.holds.some(
+      ({ startNs, execution: { worker, incarnation } }) =>
+        startNs > end.atNs &&
+        startNs <= outage.endNs + lockCallTimeLimitNs(round) &&
+        incarnation <= execution.incarnation &&
+        faultAffectsWorker(outage, worker),
+    );
+  return round
+    .faultsDuring({ startNs: 0, endNs: invoke.atNs }, execution.worker)
+    .some((fault) => (fault.effects.link !== undefined || fault.effects.server === "gone") && hasRecoveredFrom(fault));
 }
 
 const refusedWhileFree = ({ execution, invoke, end }: FailedAcquire): Anomaly => ({

@@ -10,11 +10,11 @@ import {
   formatCommand,
   formatMilliseconds,
   type LockPropertyChecker,
-  likelyCause,
-  provenCause,
+  observation,
   workerName,
 } from "./checker.ts";
 import type { LockHold } from "./holds.ts";
+import { diagnoseIneffectiveRelease, findJobError } from "./ineffective-release.ts";
 import { detectKeyLeftByAcquire } from "./left-by-acquire.ts";
 import { LONG_LEASE_FACTOR, type LockRound, lockNameOf } from "./round.ts";
 import { type AcquireSpan, acquiresDuring } from "./trace.ts";
@@ -224,45 +224,18 @@ function leftByRelease(round: LockRound, entry: KeyLifetime): Anomaly | undefine
     faultWindows(round.index).some((fault) => fault.startNs <= entry.endNs && fault.endNs >= hold.startNs);
   if (!isLong || end.error !== undefined || isDisturbed() || isKeyKeptByRelease(round, entry)) return undefined;
   const blocked = findBlockedAcquire(round, hold.key, { ...left, startNs: Math.max(left.startNs, end.atNs) });
-  const sent = round
-    .commandsOn(hold.key, { startNs: invoke.atNs, endNs: entry.endNs })
-    .find(
-      (event) =>
-        isDirectClientCommand(event) &&
-        event.detail.worker === hold.execution.worker &&
-        round.timeOf(event) <= end.atNs + round.errorNs,
-    );
-  // Find out whether the job ended with an error. That includes a job skipped as a stale delivery, whose lock is also released with
-  // an error.
-  const threw = hold.execution.skips.find(({ error, outcome }) => error !== undefined || outcome === "stale");
-  const diagnosis = () => {
-    if (sent)
-      return likelyCause(
-        `${formatCommand(sent)} did not delete the key that ${formatCommand(entry.written.event)} had written.`,
-        "Release the lock with the key and token that acquire used.",
-      );
-    if (threw)
-      return provenCause(
-        "After the job had thrown an error, the lock sent no command for the key.",
-        "Release in a `finally`.",
-      );
-    return provenCause(
-      "The release sent no command for the key.",
-      "Release the lock after each job, with the key and database that acquire used. If the key is meant to stay until it expires, this finding is expected.",
-    );
-  };
   return {
     tag: "liveness: left by a release",
     atNs: end.atNs,
     executions: [hold, blocked].flatMap((one) => one?.execution ?? []),
     isHarmless: !blocked,
     blockedNs: entry.endNs - end.atNs,
-    diagnosis,
+    diagnosis: () => diagnoseIneffectiveRelease(round, hold, entry),
     message: () =>
       `The key for ${hold.key} remained on node ${entry.node} for ${formatNanoseconds(entry.endNs - end.atNs)} after ${workerName(hold.execution)} had released it.`,
     notes: () => [
       [entry.written.event, "the key is written"],
-      [threw, "the job throws"],
+      [findJobError(hold), "the job throws"],
       [end, "the release returns, and the key stays"],
       ...annotateBlockedAcquire(blocked),
     ],
@@ -291,8 +264,8 @@ function writtenAgain(round: LockRound, entry: KeyLifetime): Anomaly | undefined
     executions: [hold.execution],
     blockedNs: entry.endNs - startNs,
     diagnosis: () =>
-      likelyCause(
-        "A renewal was in flight during the release, and recreated the deleted key.",
+      observation(
+        `${written.event.detail.command} recreated the key with the old token after the release, although the worker was not acquiring the lock.`,
         "Wait for any in-flight renewal before you release the lock, and never create the key in a renewal.",
       ),
     message: () =>

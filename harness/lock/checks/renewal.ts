@@ -11,7 +11,7 @@ import {
   formatCommand,
   formatMilliseconds,
   type LockPropertyChecker,
-  likelyCause,
+  observation,
   provenCause,
   workerName,
 } from "./checker.ts";
@@ -49,7 +49,7 @@ export const renewalChecker: LockPropertyChecker = {
     },
     "renewal: not resumed": {
       title: "The lock did not resume renewing after a fault, and its key expired during the job",
-      why: "An error may have ended the renewal loop, or the lock may wait too long before it retries.",
+      why: "The fault ended in time to save the key, but no further renewal reached Redis.",
       fix: "Catch errors inside the renewal loop, and retry before the key expires.",
       suspicion: true,
     },
@@ -213,11 +213,11 @@ function lostKey(round: LockRound, hold: LockHold): Anomaly | undefined {
   const message = () =>
     `${expired}, and ${who}'s job kept running for ${formatNanoseconds(afterNs)} without being notified.`;
   const diagnosis = () =>
-    likelyCause(
-      "The lock notices its expiry too late.",
+    observation(
+      "The lock did not abort the job when its lease ended.",
       "Use a timer to abort the job before the lease expires. Measure the lease with a monotonic clock, from when the last successful renewal was sent.",
     );
-  // Suggest a cause only for a single-server lock whose renewals reset the TTL. Otherwise a miscounted majority or an ineffective
+  // Give this advice only for a single-server lock whose renewals reset the TTL. Otherwise a miscounted majority or an ineffective
   // renewal could equally explain the expiry.
   return anomalyOf(
     hold,
@@ -267,7 +267,7 @@ function notResumed(round: LockRound, hold: LockHold): Anomaly | undefined {
   const { why, fix } = renewalChecker.classes[tag]!;
   return anomalyOf(
     hold,
-    { tag, atNs: key.endNs, message, diagnosis: () => likelyCause(why, fix) },
+    { tag, atNs: key.endNs, message, diagnosis: () => observation(why, fix) },
     [key.end.event, "the key has expired"],
     [hold.endEvent, "the job ends"],
   );
@@ -289,8 +289,8 @@ function ignoredLoss(round: LockRound, hold: LockHold): Anomaly | undefined {
   const message = () =>
     `Redis lost the key for ${hold.key}, and ${workerName(hold.execution)}'s job kept running for ${formatNanoseconds(hold.endNs - key.endNs)} without being notified.`;
   const diagnosis = () =>
-    likelyCause(
-      "The lock treats every reply to a renewal as a success.",
+    observation(
+      `${formatCommand(renewed)} reached Redis after the key was gone, and the lock still did not abort the job.`,
       "Abort the job if a renewal did not extend the key.",
     );
   return anomalyOf(

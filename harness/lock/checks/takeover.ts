@@ -5,7 +5,15 @@ import { findLastLeaseChange, type KeyLifetime } from "../../history/keys.ts";
 import { type CommandEvent, isCommandEvent, listNonKeyArguments } from "../../history/trace-events.ts";
 import { readExpiry } from "../../redis/commands.ts";
 import { hostNameOf } from "../host-name.ts";
-import { type AnnotatedEvent, type Anomaly, formatCommand, likelyCause, provenCause, workerName } from "./checker.ts";
+import {
+  type AnnotatedEvent,
+  type Anomaly,
+  formatCommand,
+  observation,
+  provenCause,
+  TAKE_A_KEY_ADVICE,
+  workerName,
+} from "./checker.ts";
 import type { LockHold } from "./holds.ts";
 import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
@@ -45,7 +53,7 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
       sameHolder(round, overlap) ?? {
         ...plain,
         reason: "their leases had not expired",
-        ...(expiredPart(round, overlap) ?? separateKeys(round, overlap)),
+        ...(expiredPart(round, overlap) ?? separateKeys(round, overlap) ?? withoutCommands(round)),
       }
     );
   const { hold, key } = gone;
@@ -70,12 +78,12 @@ export function explainSecondHolder(round: LockRound, overlap: OverlappingHolder
     round.decidingKeyOf(other)?.end?.how === "expired";
   const diagnosis = () =>
     !by.isChecked && round.holdsNamed(hold.key).some(hasUnreleasedKey)
-      ? likelyCause(
-          `${by.event.detail.command} does not check who owns the key, and was meant to release an earlier job's lock.`,
+      ? observation(
+          `${by.event.detail.command} does not check who owns the key. An earlier job of this worker had also held the lock, until its key expired.`,
           "Compare the token and delete the key in one Lua script.",
         )
-      : likelyCause(
-          "The lock releases the key without waiting for the job to finish.",
+      : observation(
+          "The lock released the key before the job had finished.",
           "If the lock runs a function, it must wait for it: in a `try` block, write `return await work()`, not `return work()`.",
         );
   const reason = `${who} had deleted its own key with ${formatCommand(by.event)} while its job was running`;
@@ -150,8 +158,8 @@ function separateKeys(
     diagnosis: () =>
       hasHostName(first) && hasHostName(second)
         ? provenCause("The key contains the host name, so two hosts use different keys for the same lock.", fix)
-        : likelyCause(
-            "The key contains a worker-specific value, so two workers use different keys for the same lock.",
+        : observation(
+            "The two workers used different keys for the same lock name, and neither touched the other's key.",
             fix,
           ),
     notes: [
@@ -159,6 +167,12 @@ function separateKeys(
       [second.written.event, `${workerName(later.execution)} writes another key`],
     ],
   };
+}
+
+/** Describes an overlap in a round whose command trace is empty, as it is for a lock that does nothing or locks only in memory. */
+function withoutCommands({ plan, trace, capabilities }: LockRound): Pick<Anomaly, "diagnosis"> | undefined {
+  if (!(plan.trace || plan.proxied) || !capabilities.usesRedis || trace.some(isCommandEvent)) return undefined;
+  return { diagnosis: () => observation("Holdfast recorded no Redis command from the lock.", TAKE_A_KEY_ADVICE) };
 }
 
 /** Explains an overlap by a shared owner token: an acquire reused the Redis entry of another job in its process. */
@@ -249,9 +263,9 @@ function trustedClock(
   return {
     ...explained(`${workerName(gone.hold.execution)} did not renew its key after its wall clock had jumped`, step),
     diagnosis: () =>
-      likelyCause(
-        "The lock schedules its renewals with the wall clock.",
-        "Use a monotonic clock: performance.now(), or setInterval.",
+      observation(
+        "The key expired without a renewal, and the only fault at the time was a change of the worker's wall clock.",
+        "Schedule renewals with a monotonic clock: performance.now(), or setInterval.",
       ),
   };
 }

@@ -19,8 +19,9 @@ import {
   formatCommand,
   formatMilliseconds,
   type LockPropertyChecker,
-  likelyCause,
+  observation,
   provenCause,
+  TAKE_A_KEY_ADVICE,
   workerName,
 } from "./checker.ts";
 import type { LockHold } from "./holds.ts";
@@ -43,6 +44,11 @@ export const validGrantChecker: LockPropertyChecker = {
     "validity: another's key": {
       title: "The lock was granted while another worker's key was in Redis",
       why: "The acquire call reported success without writing its own key.",
+    },
+    "validity: unlocked retry": {
+      title: "The lock retried a failed job after it had released its key",
+      why: "Any other worker can acquire the lock during the retry.",
+      fix: "Await the retry before the release, or acquire the lock again for it. A `catch` for Redis errors must not also catch the job's errors.",
     },
     "validity: dead grant": {
       title: "The lock was granted after its lease had already ended",
@@ -75,7 +81,7 @@ export const validGrantChecker: LockPropertyChecker = {
   cases(round) {
     if (!round.isFollowed && !round.trace.some(({ detail }) => detail.kind === "watching")) return [];
     return round.holds.flatMap((hold) =>
-      [missingKey, usedUpLease, lateGrant, shortLease].flatMap((find) => find(round, hold) ?? []),
+      [missingKey, unlockedRetry, usedUpLease, lateGrant, shortLease].flatMap((find) => find(round, hold) ?? []),
     );
   },
 };
@@ -126,10 +132,20 @@ function missingKey(round: LockRound, hold: LockHold): Anomaly | undefined {
     .find(({ detail }) => detail.worker === execution.worker && keyChangeOf(detail).kind === "write");
   const [fault] = round.faultsDuring(asking, execution.worker);
   const ignoresReply = () => {
-    const fix = `Grant the lock only if Redis answers OK.${fault ? " After an error or a timeout, skip the job or rethrow." : ""}`;
+    const lacksTtl = rival && findLastKeyChange(rival).ttlMs === null;
+    const fix = [
+      "Grant the lock only if Redis answers OK.",
+      ...(fault && !fault.effects.clock ? ["After an error or a timeout, skip the job or rethrow."] : []),
+      ...(lacksTtl ? ["Let Redis expire a dead holder's key: SET key token NX PX ttl."] : []),
+    ].join(" ");
     if (sent && nodes === 1)
       return provenCause(`${formatCommand(sent)} wrote nothing, and the lock was granted anyway.`, fix);
-    return fault && likelyCause("The lock treats a Redis error as a success.", fix);
+    if (fault)
+      return observation(
+        `The lock was granted during the fault ${fault.name}, although Redis had not written its key.`,
+        fix,
+      );
+    return sent ? undefined : observation("The lock was granted without writing to Redis.", TAKE_A_KEY_ADVICE);
   };
   return anomalyOf(
     hold,
@@ -142,6 +158,42 @@ function missingKey(round: LockRound, hold: LockHold): Anomaly | undefined {
     [rival?.written.event, `the key of worker ${rival?.written.worker}`],
     [fault?.injected, "a fault begins"],
     [acquire.end, "and it is granted"],
+  );
+}
+
+/** Detects a lock such as `withLock` that deleted its key after a job had failed, and then ran the job again without a new key. */
+function unlockedRetry(round: LockRound, hold: LockHold): Anomaly | undefined {
+  const { execution } = hold;
+  const { invoke, end } = execution.releases[0] ?? {};
+  const afterNs = end?.detail?.retriedAfterNs;
+  if (!invoke || !end || typeof afterNs !== "number") return undefined;
+  const { how, by } = round.decidingKeyOf(hold)?.end ?? {};
+  if (how !== "deleted" || by?.worker !== execution.worker) return undefined;
+  const unlockedNs = invoke.atNs + afterNs - by.atNs;
+  const call = { startNs: invoke.atNs, endNs: end.atNs + hold.errorNs + round.errorNs };
+  // A fault could distort the worker's measurement of the retry's time, or hide a new key.
+  if (
+    unlockedNs <= hold.errorNs + round.errorNs ||
+    round.faultsDuring(call).length > 0 ||
+    round.isUnknown(hold.key, call)
+  )
+    return undefined;
+  const mayBeForRetry = (entry: KeyLifetime): boolean =>
+    entry.startNs >= by.atNs &&
+    entry.startNs <= call.endNs &&
+    (round.holderOf(entry)?.execution.worker ?? execution.worker) === execution.worker;
+  if (round.entriesNamed(hold.key).some(mayBeForRetry)) return undefined;
+  return anomalyOf(
+    hold,
+    {
+      tag: "validity: unlocked retry",
+      atNs: invoke.atNs + afterNs,
+      message: () =>
+        `${workerName(execution)} ran its failed job again ${formatNanoseconds(unlockedNs)} after ${formatCommand(by.event)} had deleted its key.`,
+    },
+    [invoke, "the job has thrown an error"],
+    [by.event, "this deletes the key before the retry"],
+    [end, "the call returns after the retry"],
   );
 }
 

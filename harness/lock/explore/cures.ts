@@ -5,7 +5,7 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { faultWindows, loadStartNs, overlapsInterval } from "../../history/fault-windows.ts";
-import { findingTag } from "../../results/causes.ts";
+import { findingTag, isProvenCause } from "../../results/causes.ts";
 import { provenCause } from "../checks/checker.ts";
 import { faultEventsIn } from "../checks/evidence.ts";
 import { listCommandsHitByFault } from "../checks/fault-hits.ts";
@@ -76,7 +76,7 @@ async function removeLeftovers(finding: Finding, { schedule, played, play }: Exp
     const isLockKey = round.entries.some(
       (entry) => entry.written.event.detail === first.written.detail && round.holderOf(entry),
     );
-    if (finding.diagnosis?.certainty === "proven" && (first.kind === "key" || isLockKey)) continue;
+    if (isProvenCause(finding.diagnosis) && (first.kind === "key" || isLockKey)) continue;
     const again = await play(schedule, { removed });
     if (again && isCured(finding, again) && again.round.holds.some(({ startNs }) => startNs > first.sinceNs))
       return blameLeftover(finding, first, round);
@@ -100,7 +100,9 @@ function blameLeftover(
     kind === "key"
       ? "give it a TTL of at most one lease, which only its owner extends"
       : "give each one a deadline that its owner extends, and let other workers remove the overdue ones";
-  const fix = `Remove the ${kind} on every path out of the call. A crash or a Redis error can prevent that, so also ${expiry}.`;
+  // Other workers share a counter, so deleting it would lose their counts.
+  const cleanup = /INCR|DECR/.test(String(command)) ? `Undo the ${command}` : `Remove the ${kind}`;
+  const fix = `${cleanup} on every path out of the call. A crash or a Redis error can prevent that, so also ${expiry}.`;
   const origin = [
     { ...written, note: `this ${kind} is left behind` },
     ...faultEventsIn(round, { startNs: written.atNs, endNs: sinceNs }, [Number(worker)]),
@@ -141,16 +143,23 @@ async function restartWorker(finding: Finding, { schedule, played, play }: Exper
   if (!again || !hasRecovered || !isCured(finding, again)) return undefined;
 
   const hit = faultCalls.find((call) => call !== undefined);
+  const threw = listLockCycles(round).findLast(
+    ({ execution, ending, endNs }) =>
+      execution.worker === worker &&
+      execution.incarnation === incarnation &&
+      ending === "threw" &&
+      endNs <= failing.startNs,
+  );
   const origin = hit
     ? `After the fault at its ${hit.command}${describePlace(hit.place)}`
-    : `After an earlier call ${earlier.ending}`;
+    : `After an earlier call ${(threw ?? earlier).ending}`;
   const isRenewal = finding.property === "renewal";
   const cause = `${origin}, worker ${worker}'s process no longer ${isRenewal ? "renews" : "acquires"} the lock. When Holdfast restarted the worker, the same schedule passed.`;
   const fix = isRenewal
     ? "Keep the renewal loop alive after an error or a release, or start a new one for each acquisition."
     : "Reset what the lock keeps in memory, such as a flag, a promise or a closed connection, on every path out of the call (`finally`).";
   // Keep an existing proven diagnosis, such as a NOSCRIPT error, because it is more specific than "restarting the worker helped".
-  return !isRenewal && finding.diagnosis?.certainty === "proven"
+  return !isRenewal && isProvenCause(finding.diagnosis)
     ? undefined
     : { ...finding, diagnosis: provenCause(cause, fix) };
 }

@@ -6,18 +6,25 @@ import { jobAt, type Schedule, TTL_MS } from "./schedule.ts";
 
 /** How long after an acquire's deadline the next worker requests the lock. */
 const AFTERWARDS_MS = 300;
+/** How long before a waiter's try the holder's job ends, so that the release reaches Redis first. */
+const RELEASE_LEAD_MS = 10;
 
 export function* acquireTimeoutSchedules(
   { wait, tryIntervalMs = 0, replyTimeoutMs }: LockTimings,
   holder: FirstLockHolder,
 ): Generator<Schedule> {
-  if (wait?.hasGivenUp) yield* withReleaseAtDeadline(COMPETING_ACQUIRE_AT_MS + wait.forMs, tryIntervalMs);
+  if (wait?.hasGivenUp) yield* withReleaseAtDeadline(wait, tryIntervalMs);
   if (replyTimeoutMs !== undefined) yield* withReplyAfterTimeout(replyTimeoutMs, holder);
 }
 
-/** Schedules that release the key just before, at, and just after a waiting acquire's deadline. */
-function* withReleaseAtDeadline(deadlineMs: number, tryIntervalMs: number): Generator<Schedule> {
-  const offsetsMs = new Set([-tryIntervalMs / 2, -tryIntervalMs, -4, -2, 0, 2].map(Math.round));
+/** Schedules that release the key just before, at, and just after a waiting acquire's deadline, and just before its last try. */
+function* withReleaseAtDeadline(
+  { forMs, lastTryAfterMs }: NonNullable<LockTimings["wait"]>,
+  tryIntervalMs: number,
+): Generator<Schedule> {
+  const deadlineMs = COMPETING_ACQUIRE_AT_MS + forMs;
+  const beforeLastTryMs = lastTryAfterMs - forMs - Math.min(tryIntervalMs / 2, RELEASE_LEAD_MS);
+  const offsetsMs = new Set([-tryIntervalMs / 2, -tryIntervalMs, -4, -2, 0, 2, beforeLastTryMs].map(Math.round));
   for (const offsetMs of offsetsMs)
     yield waiterSchedule(deadlineMs + offsetMs, deadlineMs + Math.ceil(tryIntervalMs) + AFTERWARDS_MS);
 }

@@ -32,6 +32,9 @@ export interface LingeringLockState {
   outlastsLease: boolean;
 }
 
+/** The name of the state that a failed release may leave in its process. */
+export const RELEASE_THREW = "release threw";
+
 const SAME_CALL_NS = MAX_GAP_WITHIN_CALL_MS * 1e6;
 
 export const listLockCycles = memoizePerObject((round: LockRound): AcquireReleaseCycle[] =>
@@ -97,7 +100,7 @@ export function listLingeringLockState(
     );
   }
   for (const { execution, ending, endNs } of listLockCycles(round))
-    if (ending === "threw") add(execution.releases.length > 0 ? "release threw" : "acquire threw", endNs);
+    if (ending === "threw") add(execution.releases.length > 0 ? RELEASE_THREW : "acquire threw", endNs);
   for (const { atNs, detail } of faults.flatMap(listCommandsHitByFault)) {
     const isRenewal = round.holds.some(
       (hold) => hold.execution.worker === detail?.worker && hold.startNs < atNs && atNs < hold.endNs,

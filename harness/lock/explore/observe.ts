@@ -63,7 +63,7 @@ export interface ObservedLockBehavior {
   /** The TTL that the lock gave its key, if it chooses the TTL itself. Otherwise 0. */
   ownLeaseMs: number;
   ownTimes: LockTimings;
-  /** What the search cannot test, as sentences. */
+  /** What the search cannot test, and settings that look wrong, as sentences. */
   warnings: string[];
   /** Why the lock cannot pass even if no defect is found. */
   doubt: string | undefined;
@@ -77,9 +77,17 @@ export async function observeLock(lock: ScenarioLock, play: SchedulePlayer): Pro
     holder: findFirstHolder(round),
     ownLeaseMs: round.chosenTtlMs ?? 0,
     ownTimes: await observeLockTimings(round, play),
-    warnings,
+    warnings: [...warnings, ...warnOfShortLease(round, renewal)],
     doubt: whyInconclusive(round),
   };
+}
+
+/** Warns of a fixed TTL below one second. A job that outlasts its TTL does not fail the search, so no check reports this mistake. */
+function warnOfShortLease({ chosenTtlMs, capabilities }: LockRound, renewal: LockCapabilities["renewal"]): string[] {
+  if (!chosenTtlMs || chosenTtlMs >= 1_000 || capabilities.keepsTtl || renewal !== "none") return [];
+  return [
+    `The lock's TTL is only ${chosenTtlMs} ms, so it does not protect a longer job. Check the unit: PX takes milliseconds, and EX takes seconds.`,
+  ];
 }
 
 export const withRenewalMode = (lock: ScenarioLock, renewal: ObservedLockBehavior["renewal"]): ScenarioLock => ({

@@ -14,8 +14,8 @@ export interface LockTimings {
   leaseMs: number;
   /** The longest wait for this lock that is still fast to simulate. It is shorter for a lock that retries often. */
   longestWaitMs: number;
-  /** How long a worker waited for a taken key, and whether it then gave up. Absent: the lock refuses at once. */
-  wait?: { forMs: number; hasGivenUp: boolean } | undefined;
+  /** How long a worker waited for a taken key, when it last tried, and whether it then gave up. Absent: the lock never waits. */
+  wait?: { forMs: number; lastTryAfterMs: number; hasGivenUp: boolean } | undefined;
   /** The mean time between a waiter's commands. */
   tryIntervalMs?: number | undefined;
   /** After this time without a reply, an acquire gives up. Absent: it keeps waiting. */
@@ -92,10 +92,15 @@ async function observeWaits(contended: LockRound, play: SchedulePlayer): Promise
 }
 
 async function measureWait(holdMs: number, play: SchedulePlayer): Promise<LockTimings["wait"]> {
-  const { index } = (await play(waiterSchedule(holdMs)))!.round;
-  const acquire = [...index.executions.values()].find(({ job }) => job === "j2")?.acquires[0];
-  if (!acquire?.invoke || !acquire.end) return undefined;
+  const { round } = (await play(waiterSchedule(holdMs)))!;
+  const waiter = [...round.index.executions.values()].find(({ job }) => job === "j2");
+  const acquire = waiter?.acquires[0];
+  if (!waiter || !acquire?.invoke || !acquire.end) return undefined;
+  const lastTry = round
+    .commandsOn(waiter.key ?? "", { startNs: acquire.invoke.atNs, endNs: acquire.end.atNs })
+    .findLast(({ detail }) => detail.worker === waiter.worker);
   return {
+    lastTryAfterMs: Math.floor(((lastTry ?? acquire.end).atNs - acquire.invoke.atNs) / 1e6),
     forMs: Math.ceil((acquire.end.atNs - acquire.invoke.atNs) / 1e6),
     hasGivenUp: isUnsuccessfulAcquire(acquire),
   };
@@ -123,7 +128,8 @@ export function waiterSchedule(holdMs: number, lateAtMs?: number): Schedule {
   const roundMs = (lateAtMs === undefined ? holdMs : lateAtMs + holdMs) + TTL_MS;
   const late = lateAtMs === undefined ? [] : [jobAt(lateAtMs, 100)];
   const jobs = [jobAt(0, holdMs), jobAt(COMPETING_ACQUIRE_AT_MS, 100), ...late];
-  return { workers: jobs.length, ttlMs: roundMs, roundMs, visibilityMs: roundMs, jobs, faults: [], seed: 0 };
+  // The number of workers is constant, so that a waiter with random backoff draws the same delays in each of these schedules.
+  return { workers: 3, ttlMs: roundMs, roundMs, visibilityMs: roundMs, jobs, faults: [], seed: 0 };
 }
 
 /**

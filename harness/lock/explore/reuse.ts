@@ -1,6 +1,6 @@
 // Leftover state is harmless only if the lock still works afterwards, so these schedules use the lock again.
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
-import type { LingeringLockState } from "./leftovers.ts";
+import { type LingeringLockState, RELEASE_THREW } from "./leftovers.ts";
 import type { LockTimings } from "./own-times.ts";
 import { jobAt, LONG_JOB_SCHEDULE, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
@@ -25,7 +25,7 @@ export class LeftoverStateTestPlanner {
   }
 
   /**
-   * Returns a schedule that uses the lock again, if this one left a new kind of state behind. The first call defines what is normal,
+   * Returns schedules that use the lock again, if this one left a new kind of state behind. The first call defines what is normal,
    * so its schedule must have no faults.
    */
   follow(schedule: Schedule, aftereffects: readonly LingeringLockState[]): Schedule[] {
@@ -33,7 +33,9 @@ export class LeftoverStateTestPlanner {
     const { known } = this;
     const news = aftereffects.filter(({ name }) => !known.has(name));
     for (const { name } of news) known.add(name);
-    return news.length > 0 && ++this.differences <= MAX_FOLLOWED ? [this.withReuse(schedule, news)] : [];
+    if (news.length === 0 || ++this.differences > MAX_FOLLOWED) return [];
+    const alone = news.some(({ name }) => name === RELEASE_THREW) && schedule.faults.length === 1;
+    return [this.withReuse(schedule, news), ...(alone ? [this.withReuseAlone(schedule, news)] : [])];
   }
 
   /** Says, for the report's list of untested cases, if the lock left more kinds of state behind than the search could follow up. */
@@ -41,6 +43,22 @@ export class LeftoverStateTestPlanner {
     return this.differences > MAX_FOLLOWED
       ? [`using the lock again after more than ${MAX_FOLLOWED} kinds of leftover`]
       : [];
+  }
+
+  /**
+   * One worker is hit by the fault, and uses the lock again once its key has expired. If its process still believes that it holds
+   * the lock, other workers would hide that by taking its jobs.
+   */
+  private withReuseAlone(schedule: Schedule, news: readonly LingeringLockState[]): Schedule {
+    const { leaseMs = TTL_MS, longestWaitMs = TTL_MS } = this.ownTimes ?? {};
+    const waitMs = leaseMs <= longestWaitMs ? leaseMs : 0;
+    const faults = schedule.faults.map((fault) =>
+      "worker" in fault && fault.worker ? { ...fault, worker: 1 } : fault,
+    );
+    return this.withReuse(
+      { ...schedule, workers: 1, jobs: schedule.jobs.slice(0, 1), faults },
+      news.map((state) => ({ ...state, quietAtMs: state.quietAtMs + waitMs })),
+    );
   }
 
   /** After the faults, each worker acquires, holds and releases the lock. The queue gives a job to the worker that has been idle longest. */

@@ -1,5 +1,5 @@
 import type { Finding } from "../../contracts/check.ts";
-import { findingTag, KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
+import { findingTag, isProvenCause, KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { outlivesLease, type Schedule } from "./schedule.ts";
 
@@ -32,7 +32,7 @@ export const mayBeSymptomOfOtherBug = (seen: FindingGroup): boolean =>
 /** True if both findings have a proven cause, and the same fix. */
 export function hasSameFix(seen: FindingGroup, known: FindingGroup): boolean {
   const [one, other] = [seen, known].map((each) => rootOf(each).diagnosis);
-  return one?.certainty === "proven" && other?.certainty === "proven" && one.fix !== undefined && one.fix === other.fix;
+  return isProvenCause(one) && isProvenCause(other) && one?.fix !== undefined && one.fix === other?.fix;
 }
 
 function isConsequence(seen: FindingGroup, known: FindingGroup): boolean {

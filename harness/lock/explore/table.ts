@@ -1,6 +1,6 @@
 import type { Finding } from "../../contracts/check.ts";
 import { getOrCompute } from "../../core/remembered.ts";
-import { findingTag, GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS } from "../../results/causes.ts";
+import { findingTag, GRANT_WITHOUT_KEY, isProvenCause, KEYLESS_GRANT_TAGS } from "../../results/causes.ts";
 import { deduplicateIncidents, type ViolationIncident } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
@@ -46,8 +46,7 @@ export class PropertyResultAggregator {
    */
   private withIncidents(row: Property, defects: readonly Defect[]): Property {
     const incidents = this.incidents.get(row.name)?.map(({ seen, ...incident }): ViolationIncident => {
-      if (!seen || seen.findings[0]!.diagnosis?.certainty === "proven" || seen.tag === GRANT_WITHOUT_KEY)
-        return incident;
+      if (!seen || isProvenCause(seen.findings[0]!.diagnosis) || seen.tag === GRANT_WITHOUT_KEY) return incident;
       const mistakes = defects.filter(({ inherent }) => !inherent);
       const { tag } =
         mistakes.find((one) => one.tag === seen.tag) ?? mistakes.find((one) => isSymptomOfSameBug(seen, one)) ?? seen;

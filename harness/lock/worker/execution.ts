@@ -397,7 +397,7 @@ async function release(
     outcome: outcome.outcome,
     token: hold.token,
     error,
-    detail: readReportedDuration(outcome),
+    detail: outcome.retriedAfterNs ? { retriedAfterNs: outcome.retriedAfterNs } : readReportedDuration(outcome),
   });
   tools.reference?.sample("release");
 }

@@ -68,7 +68,7 @@ describe("replicas", () => {
     const failure = result.crdts.flatMap(({ failures }) => failures)[0]!;
     expect(verdict).toBe("no");
     expect(message).toContain(failure.oracle);
-    expect(message).toContain(`Rerun: ${failure.replay}`);
+    expect(message).toContain(`Reproduce this finding: ${failure.replay}`);
     expect(message).toContain("Expected: ");
   });
 

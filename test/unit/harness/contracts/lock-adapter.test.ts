@@ -48,7 +48,10 @@ test("a lock may call the function of a job again only if the job failed", async
     outcome: "unknown",
     error: { message: expect.stringMatching(/a second time/) },
   });
-  expect(await releaseOf(new Error("the job failed"))).toEqual({ outcome: "released" });
+  expect(await releaseOf(new Error("the job failed"))).toEqual({
+    outcome: "released",
+    retriedAfterNs: expect.any(Number),
+  });
 });
 
 test("one that comes back without having called its function has refused; the error of a job is none of the lock", async () => {

@@ -144,7 +144,7 @@ test.each(["terminal", "markdown", "html", "junit"])(
     };
     const { stdout = "", files = {} } = builtInReporters.find((one) => one.name === name).onResult(result, context);
     expect([stdout, ...Object.values(files)].join()).toMatch(
-      /First: A worker deleted the lock.*Then: Two workers held the same lock.*In another schedule: The same job ran twice/s,
+      /Root cause: A worker deleted the lock.*Consequence: Two workers held the same lock.*Consequence in another schedule: The same job ran twice/s,
     );
   },
 );

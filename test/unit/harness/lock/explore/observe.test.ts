@@ -118,3 +118,11 @@ test.each([
     expect(played.filter(({ visibilityMs }) => !visibilityMs)).toHaveLength(isManual ? 1 : 2);
   },
 );
+
+test.each([
+  [999, [expect.stringContaining("only 999 ms")]],
+  [1_000, []],
+])("a lock's own TTL of %d ms gets a warning only if it is below a second", async (chosenTtlMs, warnings) => {
+  const round = Object.assign(roundOf(ready(0, 2, { renewal: "none" }), first), { chosenTtlMs });
+  expect(await observeLock(lock, async () => ({ round }))).toMatchObject({ warnings });
+});

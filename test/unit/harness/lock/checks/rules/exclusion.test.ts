@@ -452,8 +452,8 @@ describe("the cause of two concurrent lock holders", () => {
     [[clock(1, 500), during("partition", "worker:1", 600, 700)], BROKEN],
     [[clock(1, 500), during("partition", "worker:3", 600, 700)], CLOCK],
   );
-  test("a clock jump is reported as the likely, but not proven, cause of the missed renewals after it", () =>
-    expect(cause(stepped(clock(1, 500)), auto)).toBe("likely: The lock schedules its renewals with the wall clock."));
+  test("a clock jump before missed renewals is reported as an observation", () =>
+    expect(cause(stepped(clock(1, 500)), auto)).toMatch(/^observed: .* wall clock/));
   test("the messages and timelines reported for two simultaneous lock holders match the snapshot", () => {
     expect(
       [
@@ -584,3 +584,11 @@ rule(
   [{ wallMs: 0 }, EXPIRED],
   [{ validUntilMs: 5_000 }, EXPIRED],
 );
+
+test("two holders of a lock that sends no command get advice to take a key", () =>
+  expect(
+    story(
+      [1, 2].map((number) => hold(number, 100 * number, 500, { nodes: [] })),
+      { plan: { trace: true } },
+    ),
+  ).toContain("Take a key before each job"));

@@ -87,7 +87,7 @@ describe("a job that is not done", () => {
   rule(
     "a job that never completed is blamed on a done marker that was set after the job threw",
     (events) => cause([drained, hold(1, 100, 200), events]),
-    [[threw, done("done")], has("likely: The lock marked the job as done")],
+    [[threw, done("done")], has("observed: The job threw an error")],
     [[threw, done("open")], ""],
     [[skip({ outcome: "failed" }), done("done")], ""],
     [[skip({ outcome: "left", error: "boom" }), done("done")], ""],
@@ -202,7 +202,7 @@ describe("a worker process", () => {
   rule(
     "a worker process probably died of an unhandled error if it printed one and exited with code 1",
     (detail) => cause([ends("crashed", detail)]),
-    [{ code: 1, stderr: "TypeError: x" }, has("likely: A promise was rejected")],
+    [{ code: 1, stderr: "TypeError: x" }, has("observed: The worker printed an error")],
     [{ code: 2, stderr: "TypeError: x" }, ""],
     [{ code: 1, stderr: "bye" }, ""],
   );

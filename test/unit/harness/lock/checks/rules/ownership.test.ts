@@ -140,7 +140,7 @@ describe("the cause of an ownership violation", () => {
     "an ownership violation is diagnosed as a non-atomic check if the sender read the key just before the new holder's acquire or its own write",
     (more) => cause([victim(), more, del()]),
     [get(1_999), `proven: ${TWO_STEPS} Another holder took the key between the two commands.`],
-    [get(2_000), `likely: ${TWO_STEPS}`],
+    [get(2_000), has(`observed: ${TWO_STEPS} The key already belonged`)],
     [[get(1_999), get(2_100)], has("Another holder took the key")],
     [get(1_999, {}, 3), BLIND],
     [get(1_999, { node: 2 }), BLIND],
@@ -157,9 +157,22 @@ describe("the cause of an ownership violation", () => {
     ([number, value, argument]) => cause([first(number, value), victim(), checked(number, argument, "DEL k1")]),
     [[1, "t2", "t2"], has("proven: Both holders had the same token, t2,")],
     [[1, "t1", "t2"], ""],
-    [[2, "t1", "t2"], has("likely: The lock keeps one token")],
+    [[2, "t1", "t2"], has("observed: The ownership check passed")],
     [[2, "t1", "t1"], ""],
   );
+  test("an unchecked DEL also needs a new token if both holders wrote the same value", () =>
+    expect(["t1", "t2"].map((value) => cause([first(1, value), victim(), del()]))).toEqual([
+      BLIND,
+      has("the same value"),
+    ]));
+  test("a script that sets the TTL after a refused SETNX is named as such", () =>
+    expect(cause([victim(), script(1, 2_500, "t1", "SETNX k1 t1", "PEXPIRE k1 1000")])).toContain(
+      "its SETNX found the key taken",
+    ));
+  test("a token that the lock read back from Redis is named as such", () =>
+    expect(cause([first(1, "t1"), victim(), get(2_499), checked(1, "t2", "DEL k1")])).toContain(
+      "the other holder's token, after it had read the key with GET",
+    ));
   const clock = [
     victim(2_900, { value: "1700000003000" }),
     checked(1, "1700000009000", "DEL k1"),
@@ -176,7 +189,7 @@ describe("the cause of an ownership violation", () => {
     [sent(1, 2_500, "SET k1 1700000009000 PX 1000"), "proven: SET does not check who owns the key."],
     [[get(1_999), del()], has("Another holder took the key")],
     [[get(2_400, {}, 3), del()], BLIND],
-    [[releasing, get(2_400), del()], `likely: ${TWO_STEPS}`],
+    [[releasing, get(2_400), del()], has(`observed: ${TWO_STEPS} The key already belonged`)],
     [[get(2_400), del()], CLOCKS],
     [[get(2_400), sent(1, 2_500, "GETSET k1 1700000009000")], CLOCKS],
     [checked(1, "1700000009000", "DEL k1"), CLOCKS],

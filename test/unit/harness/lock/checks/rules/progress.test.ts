@@ -323,6 +323,7 @@ describe("a call that hangs", () => {
     [during("worker-clock", "worker:2", 2_000, 2_100), ""],
     [dead, has("did not try again")],
     [[dead, sent(2, 3_000, "GET k1")], ""],
+    [[dead, sent(2, 500, "PEXPIRE k1 9400")], expect.not.stringContaining("did not try again")],
     [hold(1, 100, 200), ""],
     [hold(1, 10_000, undefined, { lost: 10_100 }), ""],
   );
@@ -524,4 +525,22 @@ rule(
   (events) => row("progress", events),
   [hold(1, 100, 500, { extend: [[200, 210]] }), 3],
   [[], has("not tested: No job arrived")],
+);
+
+rule(
+  "acquires that throw after an outage are tolerated if the same process recovers within a call's time limit",
+  ([grantMs, incarnation = 1, outage = during("redis-kill", "node:1", 100, 2_000)]) => {
+    const tries = [2_100, 3_500, 5_000].flatMap((atMs, nth) =>
+      attempt(1, [atMs, atMs], { outcome: "failed", attempt: nth + 2 }),
+    );
+    return about(/no grant/).said([
+      outage,
+      answered(tries, "acquire", { error: "offline" }),
+      hold(1, grantMs, grantMs + 10, { incarnation }),
+    ]);
+  },
+  [[8_000], ""],
+  [[8_001], "no grant"],
+  [[8_000, 2], "no grant"],
+  [[8_000, 1, []], "no grant"],
 );

@@ -238,7 +238,9 @@ describe("a key that a release leaves", () => {
   rule(
     "a key that a release leaves in Redis is diagnosed from the commands that the release sent",
     (more) => cause([keeps(200), more]),
-    [wrong(1, 200), has("likely: DELEX k1 IFEQ other did not delete")],
+    [wrong(1, 200), has("observed: DELEX k1 IFEQ other did not delete")],
+    [sent(1, 200, "GET k1"), has("and sent nothing to delete it")],
+    [[sent(1, 200, "GET k1"), wrong(1, 200)], has("DELEX k1 IFEQ other did not delete")],
     [wrong(1, 201), NONE],
     [wrong(1, 199), NONE],
     [wrong(2, 200), NONE],
@@ -248,6 +250,8 @@ describe("a key that a release leaves", () => {
       has("proven: After the job had thrown"),
     ],
     [skip(undefined), NONE],
+    [[skip("boom"), hold(2, 2_000, 2_900, { keeps: true })], NONE],
+    [[skip("boom"), hold(2, 2_000, 2_900)], has("After the job had thrown")],
   );
   test("the messages and timelines reported for keys that a release leaves in Redis match the snapshot", () =>
     expect(

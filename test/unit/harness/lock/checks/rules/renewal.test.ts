@@ -77,8 +77,8 @@ describe("a lock that does not resume renewing", () => {
     [2_970, ""],
     [9_000, ""],
   );
-  test("a lock that does not resume renewing after a fault is reported with a likely cause, not a proven one", () =>
-    expect(cause([until(4_000), outage(2_400)], silent)).toMatch(/^likely: /));
+  test("a lock that does not resume renewing after a fault is reported without a guess at the cause", () =>
+    expect(cause([until(4_000), outage(2_400)], silent)).toMatch(/^observed: /));
   rule(
     "a lock that does not resume renewing gets no warning if it retries, its job ends in time, or its worker is paused",
     (events) => said([events, outage(2_400)], silent),
@@ -92,7 +92,7 @@ describe("a self-renewing lock's key that expires", () => {
   const RAN_OUT = "ran out";
   const [NO_RENEWAL, UNTOLD] = [
     has("proven: The lock sent no renewal"),
-    has("likely: The lock notices its expiry too late"),
+    has("observed: The lock did not abort the job"),
   ];
   rule(
     "a self-renewing lock's expired key is reported if the job continues for 25 ms, or 125 ms on real servers",

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { analyzeLockRound } from "../../../../../../harness/lock/checks/round.ts";
 import { attempt, command, fault, hold, script, sent, worker } from "../hand-written.ts";
-import { about, rule, runWith } from "./rule.ts";
+import { about, rule, runWith, strengthOf } from "./rule.ts";
 
 function roundOf(events, setting?) {
   const { armRounds, plan } = runWith(events, setting);
@@ -189,7 +189,7 @@ describe("a finding's cause", () => {
   const { found } = about(/broken promise/);
   const link = (events, setting?) => {
     const { causedBy, diagnosis } = found(events, setting)[0]!;
-    return [causedBy, diagnosis?.certainty];
+    return [causedBy, strengthOf(diagnosis)];
   };
   const overlap = [
     hold(1, 2_100, 2_900),
@@ -203,15 +203,15 @@ describe("a finding's cause", () => {
   ];
   const DELETED = "ownership: deleted";
   rule(
-    "a finding's cause is proven if it happened earlier to the same job, and likely if later or only to the same lock",
+    "a finding's cause is proven if it happened earlier to the same job, and only observed if later or merely to the same lock",
     ([events, setting]) => link([overlap, events], setting),
     [[sent(4, 2_300, "DEL k1")], [DELETED, "proven"]],
-    [[sent(4, 2_301, "DEL k1")], [DELETED, "likely"]],
+    [[sent(4, 2_301, "DEL k1")], [DELETED, "observed"]],
     [
       [sent(4, 2_350, "DEL k1"), real],
       [DELETED, "proven"],
     ],
-    [[theft(100)], [DELETED, "likely"]],
+    [[theft(100)], [DELETED, "observed"]],
     [[theft(100, "k2")], [undefined, undefined]],
     [[theft(5_000)], [undefined, undefined]],
   );

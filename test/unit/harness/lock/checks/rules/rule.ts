@@ -47,7 +47,7 @@ export function about(topic: RegExp, usual: Setting = {}) {
     /** The cause of the first finding, as `proven: sentence`. "": it has none. */
     cause(history: History, setting?: Setting) {
       const { diagnosis } = found(history, setting)[0]!;
-      return diagnosis ? `${diagnosis.certainty}: ${diagnosis.cause}` : "";
+      return diagnosis ? `${strengthOf(diagnosis)}: ${diagnosis.cause}` : "";
     },
     /** What a reader is told of each finding: the message, the cause, the fix and the evidence. */
     story: (history: History, setting?: Setting) =>
@@ -55,7 +55,7 @@ export function about(topic: RegExp, usual: Setting = {}) {
         .flatMap((one) => [
           `${label(one)}: ${one.message}`,
           ...(one.diagnosis
-            ? [`${one.diagnosis.certainty}: ${one.diagnosis.cause} ${one.diagnosis.fix ?? ""}`.trim()]
+            ? [`${strengthOf(one.diagnosis)}: ${one.diagnosis.cause} ${one.diagnosis.fix ?? ""}`.trim()]
             : []),
           ...one.evidence.map(({ atNs, op, note, detail }) => `  ${atNs / 1e6} ${op}: ${note ?? detail?.command}`),
         ])
@@ -80,3 +80,6 @@ export function rule(name: string, play: (input) => unknown, ...sides: [input: u
     for (const [at, [input, result]] of sides.entries()) expect.soft(play(input), `side ${at + 1}`).toEqual(result);
   });
 }
+
+export const strengthOf = (diagnosis: Finding["diagnosis"]) =>
+  diagnosis?.isObservation ? "observed" : diagnosis?.certainty;

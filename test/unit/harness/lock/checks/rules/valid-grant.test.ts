@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { blind, during, hold, sent, watching, worker } from "../hand-written.ts";
+import { answered, blind, during, hold, sent, watching, worker } from "../hand-written.ts";
 import { about, has, rule } from "./rule.ts";
 
 const { said, cause, story } = about(/^valid grant$/);
@@ -77,10 +77,14 @@ describe("a grant without its key", () => {
     "an acquire that succeeds without writing its key is diagnosed as ignoring a Redis reply or error",
     (more) => cause([rival, keyless(), more]),
     [set(2), has("proven: SET k1 t2 NX PX 1000 wrote nothing")],
-    [set(3), ""],
-    [sent(2, 2_005, "GET k1"), ""],
-    [fault, has("likely: The lock treats a Redis error")],
+    [set(3), has("without writing to Redis")],
+    [sent(2, 2_005, "GET k1"), has("without writing to Redis")],
+    [fault, has("observed: The lock was granted during the fault partition")],
   );
+  test("the advice for a grant over a key without a TTL includes an expiry", () =>
+    expect(story([hold(1, 1_500, 2_500, { nodes: [] }), sent(1, 1_500, "SETNX k1 t1"), keyless(), set(2)])).toContain(
+      "Let Redis expire",
+    ));
   test("the messages and timelines reported for acquires that succeed without a key match the snapshot", () =>
     expect(
       [story([rival, keyless(), set(2)]), story([seen, keyless(), fault]), story(keyless({ nodes: [1] }), three)].join(
@@ -241,3 +245,17 @@ describe("a key that the lock does not declare", () => {
     [{ nodes: [] }, "no key"],
   );
 });
+
+rule(
+  "a job's retry is a violation if it follows the deletion of the key, and the worker took no new key",
+  ([afterMs, more = []]) =>
+    said([
+      answered(hold(1, 100, 210, { release: [200, 500] }), "release", { detail: { retriedAfterNs: afterMs * 1e6 } }),
+      more,
+    ]),
+  [[10], ""],
+  [[11], "unlocked retry"],
+  [[200, sent(1, 390, "SET k1 again NX PX 1000")], ""],
+  [[200, hold(2, 390, 450)], "unlocked retry"],
+  [[200, during("worker-clock", "worker:1", 150, 450)], ""],
+);

@@ -1,0 +1,53 @@
+// Explains why a release returned without deleting its key.
+import type { Diagnosis } from "../../contracts/check.ts";
+import type { HistoryEvent } from "../../contracts/history.ts";
+import type { KeyLifetime } from "../../history/keys.ts";
+import { type CommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
+import { formatCommand, observation, provenCause } from "./checker.ts";
+import type { LockHold } from "./holds.ts";
+import type { LockRound } from "./round.ts";
+
+/** The event with which a holder's job failed. That includes a skipped stale delivery, whose lock is also released with an error. */
+export const findJobError = ({ execution }: LockHold): HistoryEvent | undefined =>
+  execution.skips.find(({ error, outcome }) => error !== undefined || outcome === "stale");
+
+/** The commands that a holder's worker sent for the lock's keys during the release call. */
+function listReleaseCommands(round: LockRound, { key, execution }: LockHold): CommandEvent[] {
+  const { invoke, end } = execution.releases[0] ?? {};
+  if (!invoke || !end) return [];
+  return round
+    .commandsOn(key, { startNs: invoke.atNs, endNs: end.atNs + round.errorNs })
+    .filter((event) => isDirectClientCommand(event) && event.detail.worker === execution.worker);
+}
+
+export function diagnoseIneffectiveRelease(round: LockRound, hold: LockHold, entry: KeyLifetime): Diagnosis {
+  const sent = listReleaseCommands(round, hold);
+  const last = sent.at(-1);
+  if (last && sent.every(({ detail }) => detail.command === "GET" && detail.physicalKey === entry.physicalKey))
+    return observation(
+      `The release read the key with ${formatCommand(last)} while it still had this holder's value, and sent nothing to delete it.`,
+      "Compare the token and delete the key in one Lua script, with the key and token that acquire used. A comparison in your own code can fail if the client parses the value, for example as JSON.",
+    );
+  if (last)
+    return observation(
+      `${formatCommand(last)} did not delete the key that ${formatCommand(entry.written.event)} had written.`,
+      "Release the lock with the key and token that acquire used.",
+    );
+  // The job's error is not the cause if the lock also skips the release after a successful job.
+  const isSkippedAfterSuccess = round.holds.some(
+    (other) =>
+      !findJobError(other) &&
+      other.execution.releases[0]?.end?.phase === "ok" &&
+      listReleaseCommands(round, other).length === 0 &&
+      round.decidingKeyOf(other)?.end?.how === "expired",
+  );
+  if (findJobError(hold) && !isSkippedAfterSuccess)
+    return provenCause(
+      "After the job had thrown an error, the lock sent no command for the key.",
+      "Release in a `finally`.",
+    );
+  return provenCause(
+    "The release sent no command for the key.",
+    "Release the lock after each job, with the key, token and database that acquire used, and check that the release function does not return early. If the key is meant to stay until it expires, this finding is expected.",
+  );
+}
