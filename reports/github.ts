@@ -2,7 +2,7 @@ import type { CompareResult } from "../harness/results/compare-schema.ts";
 import type { MatrixResult } from "../harness/results/matrix-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
-import { documentOf } from "./documents/registry.ts";
+import { buildReportDocument } from "./documents/registry.ts";
 import { readLineNumber } from "./evidence/source.ts";
 import { escapeAndTruncate } from "./format.ts";
 import { formatMetricWithChange } from "./summary/compare.ts";
@@ -18,14 +18,14 @@ export const githubReporter: BuiltInReporter = {
   onResult: (result) => {
     const warnings = result.warnings.map((message): Annotation => ({ level: "warning", title: "Holdfast", message }));
     const all = [...verdictAnnotations(result), ...annotateSources(result), ...annotationsOf(result), ...warnings];
-    return { stdout: renderAnnotations(all) };
+    return { stdout: renderGithubAnnotations(all) };
   },
 };
 
 /** Annotates each source line where a fault was injected or a property was violated. */
 function annotateSources(result: Result): Annotation[] {
   if (result.kind === "simulation" && result.simulations) return result.simulations.flatMap(annotateSources);
-  return (documentOf(result).sources ?? []).flatMap((source): Annotation[] => {
+  return (buildReportDocument(result).sources ?? []).flatMap((source): Annotation[] => {
     const { pathInRepository: file, notes } = source;
     if (file === undefined || notes.length === 0) return [];
     const message = [...notes, `Run it again: ${result.replay}`].join(" ");
@@ -36,7 +36,7 @@ function annotateSources(result: Result): Annotation[] {
 }
 
 function annotationsOf(result: Result): Annotation[] {
-  const table = propertyTableOf(result, documentOf(result));
+  const table = propertyTableOf(result, buildReportDocument(result));
   if (table === undefined) return annotationsByKind(result);
   const rows = table.groups.flatMap(({ arm, rows }) =>
     rows.flatMap(({ name, state, detail, causes, evidence }): Annotation[] => {
@@ -135,7 +135,7 @@ interface Annotation {
 const most = 10;
 
 /** Workflow commands of GitHub Actions. GitHub shows ten of each level for a step. The last one says how many more there are. */
-export function renderAnnotations(annotations: readonly Annotation[]): string {
+export function renderGithubAnnotations(annotations: readonly Annotation[]): string {
   return (["error", "warning", "notice"] as const)
     .flatMap((level) => {
       const all = annotations.filter((annotation) => annotation.level === level);

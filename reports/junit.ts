@@ -5,7 +5,7 @@ import type { MatrixCell, MatrixResult } from "../harness/results/matrix-schema.
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { formatBenchmarkRatio, groupBenchmarks } from "./documents/bench.ts";
-import { documentOf } from "./documents/registry.ts";
+import { buildReportDocument } from "./documents/registry.ts";
 import { groupFindingsByCause } from "./evidence/describe.ts";
 import { escapeAndTruncate, escapeXml, formatValueWithUnit } from "./format.ts";
 import { formatChangeWithInterval, metricsToShow } from "./summary/compare.ts";
@@ -13,7 +13,7 @@ import { crdtVerdict } from "./summary/converge.ts";
 import { describeFaultsPerSchedule } from "./summary/coverage.ts";
 import { type MatrixCellStatusImpact, matrixCellStatusImpacts } from "./summary/matrix.ts";
 import { type PropertyRow, propertyTableOf } from "./summary/properties.ts";
-import { renderCauses } from "./terminal/reporter.ts";
+import { renderFailureCauses } from "./terminal/reporter.ts";
 import { createTerminalStyles } from "./terminal/text.ts";
 
 export const junitReporter: BuiltInReporter = {
@@ -24,7 +24,7 @@ export const junitReporter: BuiltInReporter = {
 };
 
 function suitesOf(result: Result): TestSuite[] {
-  const table = propertyTableOf(result, documentOf(result));
+  const table = propertyTableOf(result, buildReportDocument(result));
   if (table === undefined) return suitesByKind(result);
   const [{ arm: only } = {}] = result.properties ?? [];
   const suites = table.groups.map(({ arm = only, rows }) => ({
@@ -48,7 +48,7 @@ function propertyCase({ name, state, detail, causes, evidence, limits }: Propert
   }
   if (state === "known violation")
     return { name, outcome: { kind: "skipped", type: state, message: `Known violation: ${detail}` } };
-  const text = [...evidence, renderCauses(causes, createTerminalStyles(false), 120)].join("\n").trim();
+  const text = [...evidence, renderFailureCauses(causes, createTerminalStyles(false), 120)].join("\n").trim();
   return { name, outcome: { kind: state === "violated" ? "failure" : "error", type: state, message: detail, text } };
 }
 
@@ -91,7 +91,9 @@ function cellCase(
   const base = { name: scenario, seconds: durationMs / 1000 };
   const type = [verdict, checks.join(", ")].filter((one) => one !== "").join(": ");
   const text =
-    evidence.length > 0 ? { text: renderCauses(groupFindingsByCause(evidence), createTerminalStyles(false), 120) } : {};
+    evidence.length > 0
+      ? { text: renderFailureCauses(groupFindingsByCause(evidence), createTerminalStyles(false), 120) }
+      : {};
   if (weight !== "counts not") {
     return { ...base, outcome: { kind: weight === "fails" ? "failure" : "error", type, message: reason, ...text } };
   }

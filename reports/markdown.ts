@@ -10,7 +10,7 @@ import {
   type ReportTable,
   type TableCell,
 } from "./document.ts";
-import { documentOf } from "./documents/registry.ts";
+import { buildReportDocument } from "./documents/registry.ts";
 import { listConsequences } from "./evidence/describe.ts";
 import { escapeAndTruncate, escapeMarkdown, formatNumber } from "./format.ts";
 import {
@@ -28,7 +28,7 @@ export const markdownReporter: BuiltInReporter = {
   summary: "A summary for pull requests, appended to GITHUB_STEP_SUMMARY if that variable is set",
   writes: "report.md",
   onResult: (result, { environment: { GITHUB_STEP_SUMMARY: summary } }) => {
-    const text = renderDocument(result, documentOf(result));
+    const text = renderDocument(result, buildReportDocument(result));
     return { files: { "report.md": text }, ...(summary ? { append: { [summary]: `${text}\n` } } : {}) };
   },
 };

@@ -1,7 +1,7 @@
 import type { Command } from "../../harness/cli/command.ts";
 import { commandIndex } from "../../harness/cli/commands/index.ts";
 import { commonOptions } from "../../harness/commands/config/common-options.ts";
-import { flagText, listVariableNames, type OptionMetadata } from "../../harness/core/config/option.ts";
+import { flagText, listOptionEnvVariableNames, type OptionMetadata } from "../../harness/core/config/option.ts";
 import { code, definitions, page, sentence, table } from "./markdown.ts";
 import { modesSection } from "./modes.ts";
 
@@ -58,7 +58,7 @@ function optionTable(options: readonly (readonly [string, OptionMetadata])[]): s
     ["flag", "variable", "description"],
     options.map(([key, option]) => [
       code(option.boolean ? flagText(key, option) : `${flagText(key, option)} ${option.argument ?? "VALUE"}`),
-      listVariableNames(key, option)
+      listOptionEnvVariableNames(key, option)
         .map((name) => code(name))
         .join(", "),
       describeOption(option),

@@ -1,10 +1,10 @@
 import { presentCounterexample } from "../../reports/documents/converge.ts";
-import { documentOf } from "../../reports/documents/registry.ts";
+import { buildReportDocument } from "../../reports/documents/registry.ts";
 import { groupFindingsByCause } from "../../reports/evidence/describe.ts";
 import { formatRunFolderPath } from "../../reports/format.ts";
 import { listPropertyNamesInState, propertyTableOf } from "../../reports/summary/properties.ts";
-import { renderProperties } from "../../reports/terminal/properties.ts";
-import { renderBlock, renderCauses } from "../../reports/terminal/reporter.ts";
+import { renderPropertyResults } from "../../reports/terminal/properties.ts";
+import { renderFailureCauses, renderReportBlock } from "../../reports/terminal/reporter.ts";
 import { createTerminalStyles } from "../../reports/terminal/text.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import type { ShownFinding } from "../results/causes.ts";
@@ -12,7 +12,7 @@ import type { ConvergeResult } from "../results/converge-schema.ts";
 import type { ExploreResult } from "../results/explore-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
-import { withPropertyTable } from "../results/older-table.ts";
+import { addMissingPropertyResults } from "../results/older-table.ts";
 import { type Result, resultSchema } from "../results/result-schema.ts";
 import type { SimulationResult } from "../results/simulation-schema.ts";
 import { isKnownViolation, isNewViolation, verdictOf } from "../verdict/verdict.ts";
@@ -39,7 +39,7 @@ const maxCounterexamples = 3;
 export function judgeHold(result: HoldResult, name?: string): AssertionOutcome {
   if (result.kind === "matrix") return judgeMatrix(result, name);
   const member = result.kind === "simulation" && result.simulations?.find(({ simulation }) => simulation === name);
-  const judged = withPropertyTable(member || result);
+  const judged = addMissingPropertyResults(member || result);
   return judged.properties?.length ? judgeProperties(judged, name) : unknown(result, judged.statusReason);
 }
 
@@ -52,8 +52,8 @@ function judgeProperties(result: Result, name: string | undefined): AssertionOut
   const isAsked = ({ arm }: { arm?: string | undefined }) => name === undefined || (arm ?? name) === name;
   const properties = all.filter(isAsked);
   const asked = { ...result, properties, limits: limits.filter(isAsked) };
-  const table = propertyTableOf(asked, documentOf(result))!;
-  const shown = renderProperties(table, paint, width);
+  const table = propertyTableOf(asked, buildReportDocument(result))!;
+  const shown = renderPropertyResults(table, paint, width);
   const verdict = verdictOf(properties);
   if (verdict === "failed") {
     const broken = new Set(properties.filter(isNewViolation).map(({ arm = subject }) => arm));
@@ -61,8 +61,10 @@ function judgeProperties(result: Result, name: string | undefined): AssertionOut
     const onceEach = causes.filter(({ root }, index) => causes.findIndex((one) => one.root === root) === index);
     const words = `${list([...broken])} did not hold: ${listPropertyNamesInState("violated", properties.filter(isNewViolation))} violated.`;
     const lanes =
-      result.kind === "simulation" ? documentOf(result).evidence.map((block) => renderBlock(block, paint, width)) : [];
-    return no(result, words, [shown, ...lanes, renderCauses(onceEach, paint, width)].filter(Boolean));
+      result.kind === "simulation"
+        ? buildReportDocument(result).evidence.map((block) => renderReportBlock(block, paint, width))
+        : [];
+    return no(result, words, [shown, ...lanes, renderFailureCauses(onceEach, paint, width)].filter(Boolean));
   }
   if (result.status === "interrupted") return unknown(result, result.statusReason);
   if (verdict === "unknown")
@@ -107,7 +109,7 @@ export function judgeConvergence(result: ConvergeResult, name?: string): Asserti
     (crdt) => `${crdt.name}: ${list(Object.entries(crdt.failed).map(([oracle, count]) => `${oracle} in ${count}`))}`,
   );
   return no(result, `${list(namesOf(broken))} did not converge (${what.join("; ")} schedules)`, [
-    renderCauses(failures, paint, width),
+    renderFailureCauses(failures, paint, width),
   ]);
 }
 
@@ -121,7 +123,7 @@ function judgeMatrix(result: MatrixResult, name: string | undefined): AssertionO
   if (bad.length > 0) {
     const shown = bad.slice(0, maxCells).map(({ lock, scenario, verdict, reason, evidence, replay }) => {
       const findings = evidence.slice(0, 1) as readonly ShownFinding[];
-      const proof = findings.length > 0 ? `\n${renderCauses(groupFindingsByCause(findings), paint, width)}` : "";
+      const proof = findings.length > 0 ? `\n${renderFailureCauses(groupFindingsByCause(findings), paint, width)}` : "";
       return `✗ ${lock} in ${scenario}  ${verdict}\n  ${reason}${proof}\n  Rerun: ${replay}`;
     });
     const left = bad.length - shown.length;

@@ -2,8 +2,8 @@ import type { commonOptions } from "../commands/config/common-options.ts";
 import { type ConfigFileSection, readConfigFile } from "../commands/config/config-file.ts";
 import { optionSourceFromApiCall } from "../commands/config/from-code.ts";
 import type { CommandIo } from "../commands/io.ts";
-import type { RequestContext } from "../commands/request.ts";
-import { createProgress, usesColour } from "../commands/terminal.ts";
+import type { CommandRequestContext } from "../commands/request.ts";
+import { createProgressDisplay, usesColour } from "../commands/terminal.ts";
 import { type OptionSource, type OptionTable, type ResolvedOptions, resolveOptions } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
 import { redactSecrets } from "../core/secrets.ts";
@@ -59,7 +59,7 @@ export async function resolveCall<Table extends OptionTable>(
   argv: readonly [command: string, ...string[]],
   table: Table,
   given: RunOptions,
-): Promise<{ options: ResolvedOptions<Table>; context: RequestContext; io: CommandIo }> {
+): Promise<{ options: ResolvedOptions<Table>; context: CommandRequestContext; io: CommandIo }> {
   const { cwd } = givenOptions(given, caller);
   const code = optionSourceFromApiCall(table, given, caller);
   const file = given.config === undefined ? undefined : await readConfigFile({ named: given.config, cwd });
@@ -77,7 +77,7 @@ const width = 100;
  */
 function codeIo({ signal, onProgress }: RunOptions, { cwd, argv }: Pick<CommandIo, "cwd" | "argv">): CommandIo {
   const environment = process.env;
-  const progress = createProgress({
+  const progress = createProgressDisplay({
     write: (text) => onProgress?.(redactSecrets(text.trimEnd())),
     inPlace: false,
     quiet: onProgress === undefined,

@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { describeFailingStep } from "../../reports/summary/converge.ts";
 import type { appOptions } from "../app/options.ts";
 import type { virtualOptions } from "../app/virtual/options.ts";
-import { prepareApp } from "../commands/app/prepare.ts";
+import { prepareAppRun } from "../commands/app/prepare.ts";
 import { appOptionTable } from "../commands/app/request.ts";
 import type { SERVICE_OPTIONS } from "../commands/app/virtual/read-options.ts";
 import { compareOptionTable, makeCompareRequest, makeInterleavedCompareRequest } from "../commands/compare/request.ts";
@@ -201,7 +201,7 @@ export async function runApp(given: AppRunOptions): Promise<AppResult | Simulati
     );
   }
   const { options, context, io } = await resolveCall("runApp", ["app", "--", ...command], appOptionTable, rest);
-  const { request, record } = await prepareApp(options, command, context);
+  const { request, record } = await prepareAppRun(options, command, context);
   return await runFromCode(() => record(io), request, io);
 }
 

@@ -6,7 +6,7 @@ import {
   oneOf,
   option,
   rateParser,
-  redisUrl,
+  redisUrlParser,
   seedParser,
   stringParser,
 } from "../core/config/option.ts";
@@ -278,7 +278,7 @@ export const appOptions = {
   }),
   redis: option({
     group: REDIS_HELP_GROUP,
-    type: redisUrl,
+    type: redisUrlParser,
     whenAbsent: "a private server",
     summary: "Use this Redis server. The run removes nothing from it, and does not stop it",
   }),

@@ -1,11 +1,11 @@
 import { Parser } from "yargs/helpers";
 import type { ConfigFile } from "../commands/config/config-file.ts";
 import type { CommandIo } from "../commands/io.ts";
-import { canRedrawProgressLine, createProgress, usesColour } from "../commands/terminal.ts";
+import { canRedrawProgressLine, createProgressDisplay, usesColour } from "../commands/terminal.ts";
 import { didYouMean, nearestName } from "../core/config/nearest.ts";
 import {
   flagName,
-  listVariableNames,
+  listOptionEnvVariableNames,
   type OptionOrigin,
   type OptionTable,
   optionSourceFromEnv,
@@ -60,7 +60,7 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
       stdout: usesColour({ environment, wanted, isTty: process.stdout.isTTY === true }),
       stderr: usesColour({ environment, wanted, isTty: process.stderr.isTTY === true }),
     };
-    const progress = createProgress({
+    const progress = createProgressDisplay({
       write: streams.stderr,
       inPlace: canRedrawProgressLine({ environment, isTty: process.stderr.isTTY === true }),
       quiet: input.quiet,
@@ -168,7 +168,8 @@ async function unknownVariables(
   command: Command,
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<string[]> {
-  const listRead = ({ options }: Command) => Object.entries(options).flatMap((entry) => listVariableNames(...entry));
+  const listRead = ({ options }: Command) =>
+    Object.entries(options).flatMap((entry) => listOptionEnvVariableNames(...entry));
   const own = new Set([...listRead(command), "HARNESS_POSTGRES_BIN"]);
   const strange = Object.keys(environment).filter(
     (name) => name.startsWith("HARNESS_") && !own.has(name) && environment[name]?.trim() !== "",

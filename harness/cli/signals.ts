@@ -1,4 +1,4 @@
-import { isOrphan } from "../core/process-state.ts";
+import { isOrphanProcess } from "../core/process-state.ts";
 import { tryOr } from "../core/try-or.ts";
 
 /** The exit code for each signal that can interrupt a command. */
@@ -58,7 +58,7 @@ export function endWithNpm({
   environment = process.env as Readonly<Record<string, string | undefined>>,
   leadsGroup = leadsItsGroup(),
   parent = () => process.ppid,
-  isOrphaned = isOrphan,
+  isOrphaned = isOrphanProcess,
   end = () => void process.kill(process.pid, "SIGTERM"),
 } = {}): void {
   if (environment.npm_lifecycle_event === undefined || leadsGroup) return;

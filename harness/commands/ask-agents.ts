@@ -1,5 +1,5 @@
 import { type AgentCampaignOptions, type AnsweredShard, runOnAgents } from "../agents/campaign.ts";
-import type { NodeAddress } from "../core/redis-url.ts";
+import type { RedisNodeAddress } from "../core/redis-url.ts";
 import { makeRunSubfolder } from "../results/store.ts";
 import type { CommandIo } from "./io.ts";
 import type { Run } from "./run.ts";
@@ -7,13 +7,13 @@ import { holdfastBuildId } from "./version.ts";
 
 /** The Redis queue that distributes shards to remote agents, and the number of shards. */
 export interface RemoteAgentOptions {
-  address: NodeAddress;
+  address: RedisNodeAddress;
   shards: number;
   queue: string;
 }
 
 /** Distributes a started run's shards to remote agents. Each shard's result is stored on arrival, in case the run is killed. */
-export function distributeShardsToAgents<Answer>(
+export function distributeShardsToRemoteAgents<Answer>(
   run: Pick<Run<"converge" | "simulation">, "folder" | "showAndSave">,
   io: CommandIo,
   options: Omit<AgentCampaignOptions<Answer>, "campaign" | "signal" | "tell" | "onAnswer" | "onProgress">,

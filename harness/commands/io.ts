@@ -1,4 +1,4 @@
-import type { Progress } from "./terminal.ts";
+import type { ProgressDisplay } from "./terminal.ts";
 
 /** A CLI command's access to its process: output streams, environment and abort signal. */
 export interface CommandIo {
@@ -6,7 +6,7 @@ export interface CommandIo {
   stdout(text: string): void;
   /** Writes diagnostics for the user. */
   stderr(text: string): void;
-  progress: Progress;
+  progress: ProgressDisplay;
   environment: Readonly<Record<string, string | undefined>>;
   cwd: string;
   /** The command line without node and script. */

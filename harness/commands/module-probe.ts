@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { constants } from "node:os";
 import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { HarnessError } from "../core/errors.ts";
-import { builtFile } from "../core/folders.ts";
+import { resolveDistFile } from "../core/folders.ts";
 import { killProcessGroup, listUserProcesses, signalProcess } from "../core/supervisor/process-identity.ts";
 import type { LockDescription } from "./module-probe/describe-lock.ts";
 import type { LockProbeResult } from "./module-probe/make-lock.ts";
@@ -15,7 +15,7 @@ const BLOCKED_MS = 600_000;
 /** The maximum number of child processes that test-load users' modules concurrently. */
 const LANES = 2;
 /** A message from the process that test-loads a module: loading has started, ended or timed out, or the details of the loaded lock. */
-export type ProbeMessage = "begins" | "came back" | "still waits" | LockFacts;
+export type ModuleProbeMessage = "begins" | "came back" | "still waits" | LockFacts;
 
 type LockFacts = LockProbeResult &
   Pick<ModuleProbe, "description" | "advice"> & {
@@ -114,7 +114,7 @@ function startProbe(
   return new Promise((resolve, reject) => {
     const mark = randomUUID();
     const args = [
-      builtFile("harness/commands/module-probe/entry.js"),
+      resolveDistFile("harness/commands/module-probe/entry.js"),
       path,
       mark,
       String(waitMs),
@@ -148,7 +148,7 @@ function startProbe(
       how();
     }
     for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, interrupt);
-    child.on("message", (message: ProbeMessage) => {
+    child.on("message", (message: ModuleProbeMessage) => {
       if (message === "begins") {
         begins = true;
         timer = setTimeout(() => {

@@ -9,8 +9,8 @@ import { agentsUnavailable } from "../agents/campaign.ts";
 import type { ModuleRef } from "../contracts/module-ref.ts";
 import type { CrdtRef } from "../converge/plan.ts";
 import { messageOf, UnavailableError } from "../core/errors.ts";
-import { builtFile } from "../core/folders.ts";
-import { type NodeAddress, printableAddress } from "../core/redis-url.ts";
+import { resolveDistFile } from "../core/folders.ts";
+import { printableAddress, type RedisNodeAddress } from "../core/redis-url.ts";
 import type { WorkerAssignment } from "../lock/messages.ts";
 import type { ModuleFingerprint } from "../lock/remote/wire.ts";
 import { adminClient } from "../redis/admin-client.ts";
@@ -22,7 +22,7 @@ export function listModulesForRemoteHost(
   { arm, plan }: WorkerAssignment,
   cwd: string,
 ): Record<string, ModuleFingerprint> {
-  const own = [arm.lock, plan.queue, plan.job].filter(({ path }) => !path.startsWith(builtFile("workloads")));
+  const own = [arm.lock, plan.queue, plan.job].filter(({ path }) => !path.startsWith(resolveDistFile("workloads")));
   return Object.fromEntries(own.map(({ path }) => [path, { file: relative(cwd, path), sha256: sha256OfFile(path) }]));
 }
 
@@ -63,7 +63,7 @@ export function moduleHashes(crdts: readonly CrdtRef[]): Record<string, string> 
  * @throws UsageError if the file is missing
  * @throws UnavailableError if the file has other content
  */
-export function findCrdtOnAgent(ref: CrdtRef, sha256: string | undefined, cwd: string): CrdtRef {
+export function findCrdtOnRemoteAgent(ref: CrdtRef, sha256: string | undefined, cwd: string): CrdtRef {
   const argument = ref.argument ?? ref.name;
   const { path } = findWorkload("crdt", argument, cwd).ref;
   if (sha256 !== undefined && sha256OfFile(path) !== sha256) {
@@ -88,7 +88,7 @@ interface AgentsQueue {
  * Loads BullMQ, and checks that the Redis of the queue answers.
  * @throws UnavailableError when the package is not installed or the server does not answer
  */
-export async function openAgentsQueue(address: NodeAddress): Promise<AgentsQueue> {
+export async function openRemoteAgentQueue(address: RedisNodeAddress): Promise<AgentsQueue> {
   const options = clientOptions(address);
   const bullmq = loadBullmq();
   await tryServer(options, printableAddress(address));

@@ -1,5 +1,5 @@
 // Generates regression test files for vitest, jest and node:test. Callers supply the test bodies.
-import { isInstalled } from "../core/installed.ts";
+import { isPackageInstalled } from "../core/installed.ts";
 
 export type TestRunner = "vitest" | "jest" | "node:test";
 
@@ -22,7 +22,7 @@ export interface TestFile {
 /** Finds vitest or jest if either is installed for one of these folders. Default: node:test. */
 export function findTestRunner(...folders: string[]): TestRunner {
   const runners = ["vitest", "jest"] as const;
-  return runners.find((runner) => folders.some((folder) => isInstalled(runner, folder))) ?? "node:test";
+  return runners.find((runner) => folders.some((folder) => isPackageInstalled(runner, folder))) ?? "node:test";
 }
 
 /** Names a generated test in the run folder, so that test runners do not discover it until the user copies it. */

@@ -11,7 +11,7 @@ import { loadReporters } from "./reporters.ts";
 import type { RunRequest } from "./run.ts";
 
 /** A command's working directory, arguments and configuration file. */
-export interface RequestContext {
+export interface CommandRequestContext {
   cwd: string;
   /** The command line without node and script. */
   argv: readonly string[];
@@ -19,7 +19,7 @@ export interface RequestContext {
 }
 
 /** The validated options that all commands share. */
-export interface ResolvedRequest extends RunRequest {
+export interface ResolvedCommandOptions extends RunRequest {
   /** The final value of every option, which is stored in the result. */
   config: Readonly<Record<string, string | readonly string[]>>;
   /** The command line that reproduces the run. */
@@ -32,13 +32,13 @@ export interface ResolvedRequest extends RunRequest {
  * @param decided values that were drawn or derived, such as the seed
  * @throws UsageError for a results folder that cannot be written to, and for a reporter that does not exist
  */
-export async function resolveRequest<Table extends OptionTable>(
+export async function resolveCommandOptions<Table extends OptionTable>(
   command: string,
   table: Table,
   options: ResolvedOptions<Table>,
-  context: RequestContext,
+  context: CommandRequestContext,
   decided: Readonly<Record<string, string | number>> = {},
-): Promise<ResolvedRequest> {
+): Promise<ResolvedCommandOptions> {
   const config: Record<string, string | readonly string[]> = {};
   for (const [key, { repeatable }] of Object.entries(table)) {
     const texts = options.texts[key];
@@ -57,7 +57,7 @@ export async function resolveRequest<Table extends OptionTable>(
 /** Resolves the output options: the results folder, the reporters and `--json`. */
 export async function resolveOutputOptions(
   { values, origins }: Pick<ResolvedOptions<OptionTable>, "values" | "origins">,
-  context: RequestContext,
+  context: CommandRequestContext,
 ): Promise<RunRequest> {
   const { out, reporter, json } = values as OptionValues<typeof commonOptions>;
   const outFolder = resolveOptionPath(out, origins.out, context);

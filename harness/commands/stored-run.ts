@@ -72,7 +72,7 @@ export interface LabelledStoredResult {
  * Finds a stored result to compare. `named` is a run folder, a result file, an HTML report or a run's name. `latest`, or an `--out`
  * folder, resolves to the newest run that is not a comparison.
  */
-export function findResult(named: string, { cwd, out }: { cwd: string; out: string }): LabelledStoredResult {
+export function findStoredResult(named: string, { cwd, out }: { cwd: string; out: string }): LabelledStoredResult {
   const [, file = named, number] = /^(.*\.html?)#(?:report-)?(\d+)$/i.exec(named) ?? [];
   const path = resolveResultPath(file, { cwd, out });
   const text = statSync(path).isFile() ? readTextFile(path) : "";

@@ -18,7 +18,7 @@ export interface ProgressState {
 }
 
 /** Shows progress on stderr. A terminal has one line that changes. Other outputs get a new line every few seconds. */
-export interface Progress {
+export interface ProgressDisplay {
   update(state: ProgressState): void;
   /** Prints a message above the progress line, even with `--quiet`. */
   note(text: string): void;
@@ -42,7 +42,7 @@ const plainEveryMs = 5_000;
 const plainPhaseMs = 1_000;
 const drawEveryMs = 100;
 
-export function createProgress({ write, inPlace, quiet, width, now }: ProgressOptions): Progress {
+export function createProgressDisplay({ write, inPlace, quiet, width, now }: ProgressOptions): ProgressDisplay {
   let shown = false;
   let lastAtMs = Number.NEGATIVE_INFINITY;
   let lastPhase = "";

@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { builtFile, packageRoot } from "../core/folders.ts";
+import { packageRoot, resolveDistFile } from "../core/folders.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 
 /** The version of Holdfast. `commit` and `dirty` are null if the build did not know them. */
@@ -35,7 +35,7 @@ export function readHoldfastVersionInfo(): HoldfastVersionInfo {
 }
 
 function builtFrom(): Omit<HoldfastVersionInfo, "version"> {
-  const file = builtFile("commit.json");
+  const file = resolveDistFile("commit.json");
   return existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : { commit: null, dirty: null };
 }
 

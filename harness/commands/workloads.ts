@@ -28,11 +28,11 @@ import {
 import { formatRerunCommand, replayCommand } from "../core/config/rerun-command.ts";
 import { parseDurationMs, UnitError } from "../core/config/units.ts";
 import { invalidOptionsError, messageOf, UnavailableError, UsageError } from "../core/errors.ts";
-import { builtFile } from "../core/folders.ts";
-import { exportedFunction } from "../core/load-module.ts";
+import { resolveDistFile } from "../core/folders.ts";
+import { requireExportedFunction } from "../core/load-module.ts";
 import { BRIDGE_GUIDE_PATH } from "../lock/bridge/languages.ts";
 import { readCallOption, WRAPPER_FILE_SUFFIX } from "../lock/call/call.ts";
-import { parseCall } from "../lock/call/parse-call.ts";
+import { parseCallOption } from "../lock/call/parse-call.ts";
 import { loadWorkload } from "../lock/call/project.ts";
 import { type MatrixLock, type MatrixWorkloads, minimalLockCapabilities } from "../lock/matrix/cells.ts";
 import { lockDisplayName } from "../lock/plan/make-lock-plan.ts";
@@ -44,7 +44,7 @@ const registries = { lock: lockRegistry, job: jobRegistry, queue: queueRegistry,
 export type WorkloadKind = keyof typeof registries;
 
 /** A resolved lock, queue, job or CRDT: its module, its options and, if it is built in, its registry entry. */
-export interface FoundWorkload {
+export interface ResolvedWorkloadModule {
   ref: ModuleRef & Pick<CrdtRef, "packages">;
   options: WorkloadOptions;
   entry?: RegistryEntry;
@@ -55,7 +55,7 @@ export interface FoundWorkload {
  * @param folder the folder for relative paths
  * @throws UsageError for an unknown name, and for a file that does not exist
  */
-export function findWorkload(kind: WorkloadKind, text: string, folder: string): FoundWorkload {
+export function findWorkload(kind: WorkloadKind, text: string, folder: string): ResolvedWorkloadModule {
   const { place, isFile, options } = readText(kind, text);
   // Look in the registry first, because the names of broken CRDTs have a slash and look like paths.
   const entry = registries[kind].find(({ name }) => name === place);
@@ -108,7 +108,7 @@ export function crdtOfCounterexample(
 /**
  * Reads versions of a built-in library: `yjs@13.5.0,yjs@13.6.33`. They form one data type, with one version per region.
  */
-function versionsOf(text: string): FoundWorkload | undefined {
+function versionsOf(text: string): ResolvedWorkloadModule | undefined {
   const parts = text.split(",").map((part) => /^([a-z][\w-]*)@(.+)$/.exec(part.trim()));
   const entry = crdtRegistry.find(({ name, needsPackage }) => needsPackage !== undefined && name === parts[0]?.[1]);
   if (entry === undefined || parts.some((part) => part?.[1] !== entry.name)) return undefined;
@@ -151,7 +151,7 @@ export function applyCallOptionToLocks(
     throw new UsageError(`--call ${shellLiteral(call)}: ${problem}.`, { code: "BAD_VALUE" });
   };
   try {
-    parseCall(call);
+    parseCallOption(call);
   } catch (error) {
     refuse(messageOf(error));
   }
@@ -174,7 +174,8 @@ const isBridgedText = ({ place, options }: Omit<WorkloadText, "isFile">): boolea
   isBridged({ path: place, options });
 
 /** Whether a lock is written in a language other than JavaScript, and so runs in a separate process. */
-export const isNonJavaScriptLock = ({ ref, options }: FoundWorkload): boolean => isBridged({ ...ref, options });
+export const isNonJavaScriptLock = ({ ref, options }: ResolvedWorkloadModule): boolean =>
+  isBridged({ ...ref, options });
 
 interface RenewsOrigins {
   readonly lock?: OptionOrigin;
@@ -219,14 +220,14 @@ export function applyRenewsOptionToLocks(
  * Validates a lock module and reads its capabilities. A user's module is loaded in a child process, because it may
  * connect to a server.
  * @param isVirtual true if the lock will only be simulated, so that loading must not write files either
- * @param command see `commandWithoutLock`
+ * @param command see `formatCommandWithoutLockOption`
  * @throws UsageError, or UnavailableError if a package must be installed
  */
-export async function loadLock(
-  found: FoundWorkload,
+export async function loadLockAdapter(
+  found: ResolvedWorkloadModule,
   isVirtual = false,
   command = formatRerunCommand(isVirtual ? "explore" : "lock", {}),
-): Promise<Omit<LoadedLock, "text" | "found">> {
+): Promise<Omit<LoadedLockAdapter, "text" | "found">> {
   refuseOtherLanguage(found, isVirtual);
   await rejectUnloadableModule("lock", found, isVirtual);
   const made = await probeOf("lock", found, isVirtual);
@@ -243,7 +244,7 @@ export async function loadLock(
 }
 
 /** The user's command line without `--call` and lock files. Suggested commands append their own, and so keep the other options. */
-export function commandWithoutLock<Table extends OptionTable>(
+export function formatCommandWithoutLockOption<Table extends OptionTable>(
   name: string,
   table: Table,
   options: ResolvedOptions<Table>,
@@ -265,7 +266,7 @@ export function commandWithoutLock<Table extends OptionTable>(
  * @throws UsageError
  */
 async function refuseWithAdvice(
-  { ref, options }: FoundWorkload,
+  { ref, options }: ResolvedWorkloadModule,
   refusal: string | undefined,
   commandToAdvise: string,
 ): Promise<void> {
@@ -283,7 +284,7 @@ const OTHER_SOURCE = /\.(go|rs|java|kt|scala|cs|exs?|erl|c|cc|cpp|swift|lua|pl|s
  * Rejects a non-JavaScript lock if there is no adapter (bridge) for its language, or if it would have to run in virtual time.
  * @throws UsageError
  */
-function refuseOtherLanguage(found: FoundWorkload, isVirtual: boolean): void {
+function refuseOtherLanguage(found: ResolvedWorkloadModule, isVirtual: boolean): void {
   const { path } = found.ref;
   if (isNonJavaScriptLock(found) && isVirtual)
     throw invalidOptionsError(
@@ -300,25 +301,25 @@ function refuseOtherLanguage(found: FoundWorkload, isVirtual: boolean): void {
  * Loads the module of a queue, to check it.
  * @throws UsageError, or UnavailableError if a package must be installed
  */
-export async function loadQueue(found: FoundWorkload): Promise<void> {
+export async function loadQueueAdapter(found: ResolvedWorkloadModule): Promise<void> {
   const module = await load("queue", found);
   refuseUnknownOptions("queue", found, (found.entry as QueueRegistryEntry | undefined)?.options);
-  refuseUnless(() => exportedFunction(module, "createConsumer", found.ref.path), "queue");
-  refuseUnless(() => exportedFunction(module, "createProducer", found.ref.path), "queue");
+  refuseUnless(() => requireExportedFunction(module, "createConsumer", found.ref.path), "queue");
+  refuseUnless(() => requireExportedFunction(module, "createProducer", found.ref.path), "queue");
   refuseMissing("queue", found, (module as { packages?: NeededPackage[] }).packages ?? []);
 }
 
 /** The queue's name, if the lock is built into a queue. */
-export function queueOfLock({ entry }: FoundWorkload): string | undefined {
+export function queueRequiredByLock({ entry }: ResolvedWorkloadModule): string | undefined {
   return (entry as LockRegistryEntry | undefined)?.queue;
 }
 
 /** The `--ack` modes that a queue supports. A user's queue is assumed to support both. */
-export function supportedAckModes({ entry }: FoundWorkload): QueueRegistryEntry["ack"] {
+export function supportedAckModes({ entry }: ResolvedWorkloadModule): QueueRegistryEntry["ack"] {
   return (entry as QueueRegistryEntry | undefined)?.ack ?? ["inside", "after"];
 }
 
-export async function loadJob(found: FoundWorkload): Promise<Job> {
+export async function loadJobModule(found: ResolvedWorkloadModule): Promise<Job> {
   const module = await load("job", found);
   refuseUnknownOptions("job", found, []);
   const job = (module.job ?? module) as Partial<Job>;
@@ -335,7 +336,7 @@ export async function loadJob(found: FoundWorkload): Promise<Job> {
  */
 function refuseUnknownOptions(
   kind: WorkloadKind,
-  { ref, options }: FoundWorkload,
+  { ref, options }: ResolvedWorkloadModule,
   known: readonly string[] | undefined,
 ): void {
   const unknown = Object.keys(options).find((name) => known?.includes(name) === false);
@@ -353,7 +354,7 @@ function exportsOf(module: Record<string, unknown>): string {
 /** Refuses a module of the user that never finishes loading, or ends the process. @throws UsageError */
 export async function rejectUnloadableModule(
   kind: WorkloadKind,
-  found: FoundWorkload,
+  found: ResolvedWorkloadModule,
   isVirtual = false,
 ): Promise<void> {
   const { cannotLoad } = await probeOf(kind, found, isVirtual);
@@ -363,14 +364,14 @@ export async function rejectUnloadableModule(
 /** Test-loads a workload module in a child process. Skips built-in modules, except for locks with options to validate. */
 async function probeOf(
   kind: WorkloadKind,
-  { ref, options, entry }: FoundWorkload,
+  { ref, options, entry }: ResolvedWorkloadModule,
   isVirtual: boolean,
 ): Promise<ModuleProbe> {
   if (entry !== undefined && (kind !== "lock" || Object.keys(options).length === 0)) return {};
   return probeModule(ref.path, kind === "lock" ? { lockOptions: options, isVirtual } : {});
 }
 
-async function load(kind: WorkloadKind, found: FoundWorkload): Promise<Record<string, unknown>> {
+async function load(kind: WorkloadKind, found: ResolvedWorkloadModule): Promise<Record<string, unknown>> {
   const { ref, entry } = found;
   await rejectUnloadableModule(kind, found);
   try {
@@ -387,7 +388,7 @@ async function load(kind: WorkloadKind, found: FoundWorkload): Promise<Record<st
 }
 
 /** Rejects a workload whose npm packages are missing, instead of failing later when the workload is instantiated. */
-function refuseMissing(kind: WorkloadKind, { ref }: FoundWorkload, packages: readonly NeededPackage[]): void {
+function refuseMissing(kind: WorkloadKind, { ref }: ResolvedWorkloadModule, packages: readonly NeededPackage[]): void {
   for (const needed of packages) {
     try {
       locatePackage(needed);
@@ -418,7 +419,7 @@ function refuseUnless(check: () => unknown, kind: WorkloadKind): void {
 
 const builtIn = ({ name, module }: RegistryEntry): ModuleRef => ({
   name,
-  path: builtFile(`workloads/${module.replace(/(?=#|$)/, ".js")}`),
+  path: resolveDistFile(`workloads/${module.replace(/(?=#|$)/, ".js")}`),
 });
 
 type WorkloadOptions = Readonly<Record<string, string | number | boolean>>;
@@ -471,7 +472,7 @@ export async function matrixWorkloads(): Promise<MatrixWorkloads> {
     await Promise.all(
       jobRegistry.map(async ({ name }) => {
         const found = findWorkload("job", name, ".");
-        const { needsFencing = false } = await loadJob(found);
+        const { needsFencing = false } = await loadJobModule(found);
         return [name, { ...found.ref, needsFencing }] as const;
       }),
     ),
@@ -486,7 +487,7 @@ export async function matrixWorkloads(): Promise<MatrixWorkloads> {
       if (!job) throw new Error(`there is no job named ${name}`);
       return job;
     },
-    scenarios: builtFile("workloads/matrix-cases/registry.js"),
+    scenarios: resolveDistFile("workloads/matrix-cases/registry.js"),
   };
 }
 
@@ -516,7 +517,7 @@ async function findMatrixLock(
 ): Promise<MatrixLock> {
   const found = findWorkload("lock", text, folder);
   try {
-    return matrixLockOf({ text, found, ...(await loadLock(found, isVirtual, command)) });
+    return matrixLockOf({ text, found, ...(await loadLockAdapter(found, isVirtual, command)) });
   } catch (error) {
     if (named || !(error instanceof UnavailableError)) throw error;
     const needed = found.entry?.needsPackage ?? "a package that is not installed";
@@ -525,14 +526,14 @@ async function findMatrixLock(
 }
 
 /** A lock as the user wrote it, with the capabilities that its module declares. */
-export interface LoadedLock
+export interface LoadedLockAdapter
   extends Pick<LockModule, "capabilities" | "changedDefaults">,
     Pick<MatrixLock, "suppliedClient"> {
   text: string;
-  found: FoundWorkload;
+  found: ResolvedWorkloadModule;
 }
 
-export function matrixLockOf({ text, found, capabilities, suppliedClient }: LoadedLock): MatrixLock {
+export function matrixLockOf({ text, found, capabilities, suppliedClient }: LoadedLockAdapter): MatrixLock {
   const entry = found.entry as LockRegistryEntry | undefined;
   const module = { ...found.ref, options: found.options };
   return {

@@ -1,4 +1,4 @@
-import { builtFile } from "../core/folders.ts";
+import { resolveDistFile } from "../core/folders.ts";
 import { installVersions } from "./adapter/load-adapter.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun, RunContext } from "./crdt-run.ts";
 import { coverageOf } from "./crdt-run.ts";
@@ -149,7 +149,7 @@ function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): Crd
   };
 }
 
-const isOwnModule = ({ path }: CrdtRef): boolean => !path.startsWith(builtFile("workloads"));
+const isOwnModule = ({ path }: CrdtRef): boolean => !path.startsWith(resolveDistFile("workloads"));
 
 function warningsOf(ref: CrdtRef, { broken, interrupted, readsClock }: CampaignReport): string[] {
   const { name } = ref;

@@ -40,7 +40,7 @@ interface SentError {
  * channel.notify("progress", 0.5);
  * ```
  */
-export class Channel<Theirs extends RpcMethods<Theirs>, Ours extends RpcMethods<Ours> = Record<never, never>> {
+export class RpcChannel<Theirs extends RpcMethods<Theirs>, Ours extends RpcMethods<Ours> = Record<never, never>> {
   private readonly port: RpcPort;
   private readonly ours: Ours;
   private readonly waiting = new Map<number, { resolve(value: never): void; reject(error: Error): void }>();
@@ -104,7 +104,7 @@ export class Channel<Theirs extends RpcMethods<Theirs>, Ours extends RpcMethods<
 }
 
 /** The port to a child process with an IPC channel. `name` names the process in errors. */
-export function childProcessPort(child: ChildProcess, name: string): RpcPort {
+export function childProcessRpcPort(child: ChildProcess, name: string): RpcPort {
   return {
     send: (message) => child.send(message as object, () => {}),
     onMessage: (listener) => child.on("message", listener),
@@ -115,7 +115,7 @@ export function childProcessPort(child: ChildProcess, name: string): RpcPort {
   };
 }
 
-export function parentProcessPort(): RpcPort {
+export function parentProcessRpcPort(): RpcPort {
   return {
     send: (message) => process.send?.(message, undefined, undefined, () => {}),
     onMessage: (listener) => process.on("message", listener),
@@ -124,7 +124,7 @@ export function parentProcessPort(): RpcPort {
 }
 
 /** The port to a worker thread, or from a worker thread to its parent. */
-export function threadPort(thread: Worker | MessagePort): RpcPort {
+export function workerThreadRpcPort(thread: Worker | MessagePort): RpcPort {
   // Worker and MessagePort both have `on`, but signal their end with different events: "exit" and "close".
   const events = thread as Pick<Worker, "on">;
   return {

@@ -13,7 +13,7 @@ export function packageRoot(from: string = dirname(fileURLToPath(import.meta.url
 }
 
 /** The path of a built file, such as `harness/core/supervisor/entry.js`. Child processes use built files. */
-export function builtFile(path: string): string {
+export function resolveDistFile(path: string): string {
   return join(packageRoot(), "dist", path);
 }
 
@@ -61,4 +61,4 @@ function isOurs(folder: string): boolean {
 }
 
 /** Whether a lock, queue or job ships with Holdfast. */
-export const isBuiltIn = ({ path }: { path: string }): boolean => path.startsWith(builtFile("workloads"));
+export const isBuiltInWorkload = ({ path }: { path: string }): boolean => path.startsWith(resolveDistFile("workloads"));

@@ -4,14 +4,14 @@ import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import type { Jiti } from "jiti";
 import { messageOf } from "./errors.ts";
-import { builtFile, persistentCacheFolder } from "./folders.ts";
+import { persistentCacheFolder, resolveDistFile } from "./folders.ts";
 import { detectUtf16Encoding } from "./text-file.ts";
 import { tryOr } from "./try-or.ts";
 
 const NOT_LOADED = " could not be loaded: ";
 
 /** The reason in an error of `loadModule`, without the path. For messages that already name the file. */
-export function reasonNotLoaded(error: unknown, path: string): string {
+export function explainModuleLoadError(error: unknown, path: string): string {
   // Strip the real path from the message too, because the simulation's module loader resolves symbolic links.
   const realPath = tryOr(() => realpathSync(path), path);
   return messageOf(error).replace(`${realPath}${NOT_LOADED}`, "").replace(`${path}${NOT_LOADED}`, "");
@@ -35,7 +35,7 @@ export async function loadModule(
     if (isUtf16(file)) throw new Error(`${path}${NOT_LOADED}it is saved as UTF-16. Save it as UTF-8`, { cause: error });
     const place = messageOf(error).includes(`${path}:`) ? undefined : findErrorLocation(error, path);
     const where = place === undefined ? "" : ` (${place})`;
-    throw new Error(`${path}${NOT_LOADED}${reasonNotLoaded(error, path)}${where}`, { cause: error });
+    throw new Error(`${path}${NOT_LOADED}${explainModuleLoadError(error, path)}${where}`, { cause: error });
   }
   if (member !== undefined) return exportsOf((loaded.default as Record<string, unknown>)[member]);
   const inner = loaded.default;
@@ -63,7 +63,7 @@ export function typeScriptLoader(): Promise<Jiti> {
 
 async function createLoader(fsCache: string | false): Promise<Jiti> {
   const { createJiti } = await import("jiti");
-  return createJiti(import.meta.url, { alias: { holdfast: builtFile("harness/api/library.js") }, fsCache });
+  return createJiti(import.meta.url, { alias: { holdfast: resolveDistFile("harness/api/library.js") }, fsCache });
 }
 
 /** Recognises standard (TC39) decorators. Legacy decorators have no such context. */
@@ -115,7 +115,12 @@ function exportsOf(loaded: unknown): Record<string, unknown> {
  * The function exported under `name`.
  * @throws Error that says what the file exports instead
  */
-export function exportedFunction<Fn>(module: Record<string, unknown>, name: string, path: string, advice?: string): Fn {
+export function requireExportedFunction<Fn>(
+  module: Record<string, unknown>,
+  name: string,
+  path: string,
+  advice?: string,
+): Fn {
   const value = module[name];
   if (typeof value === "function") return value as Fn;
   const names = Object.keys(module).filter((key) => key !== "default");
@@ -136,16 +141,16 @@ export function findErrorLocation(error: unknown, path: string): string | undefi
   const stack = error.stack ?? "";
   const inModule = placeIn(stack, path);
   if (inModule === undefined) return error.name === "SyntaxError" ? placeIn(runSyntaxCheck(path), path) : undefined;
-  const { file = path, line } = listFrames(stack).find((frame) => !frame.file.includes("node_modules")) ?? {};
+  const { file = path, line } = listUserStackFrames(stack).find((frame) => !frame.file.includes("node_modules")) ?? {};
   return file === path ? inModule : `${file}:${line}`;
 }
 
 /** The frames of a stack outside Node and Holdfast, the innermost first. */
-export function listFrames(stack: string): { file: string; line: string }[] {
+export function listUserStackFrames(stack: string): { file: string; line: string }[] {
   const frames = [...stack.matchAll(/^\s+at (?:.*?\(|async )?((?:file:\/\/)?\/.*):(\d+):\d+\)?$/gm)];
   return frames
     .map(([, file = "", line = ""]) => ({ file: file.startsWith("file:") ? fileURLToPath(file) : file, line }))
-    .filter(({ file }) => !file.startsWith(builtFile("")));
+    .filter(({ file }) => !file.startsWith(resolveDistFile("")));
 }
 
 function runSyntaxCheck(path: string): string {

@@ -1,7 +1,7 @@
 import { type ChildProcess, type IOType, type SpawnOptions, spawn } from "node:child_process";
 import type { Options } from "execa";
-import { childProcessPort, type RpcPort } from "./channel.ts";
-import { builtFile } from "./folders.ts";
+import { childProcessRpcPort, type RpcPort } from "./channel.ts";
+import { resolveDistFile } from "./folders.ts";
 import { type Supervisor, spawnSupervised } from "./supervisor/parent.ts";
 
 export interface NodeChildOptions extends Pick<SpawnOptions, "cwd" | "env" | "detached" | "windowsHide"> {
@@ -24,18 +24,18 @@ export interface NodeChildOptions extends Pick<SpawnOptions, "cwd" | "env" | "de
 
 export interface NodeChild {
   child: ChildProcess;
-  /** The parent's end of the IPC connection, for use in a `Channel`. The child gets its end from `parentProcessPort`. */
+  /** The parent's end of the IPC connection, for use in a `RpcChannel`. The child gets its end from `parentProcessRpcPort`. */
   port: RpcPort;
 }
 
 /** Runs one of Holdfast's compiled files in a Node child process, and returns the child with its IPC port. */
 export function startNodeChild(entry: string, options: NodeChildOptions): NodeChild {
   const { name, supervisor, launcher = [], nodeFlags = [], args = [], outputs, signal, ...rest } = options;
-  const [file, ...words] = [...launcher, process.execPath, ...nodeFlags, builtFile(entry), ...args];
+  const [file, ...words] = [...launcher, process.execPath, ...nodeFlags, resolveDistFile(entry), ...args];
   const how: SpawnOptions = { ...rest, serialization: "advanced", stdio: ["ignore", "ignore", ...outputs, "ipc"] };
   // Without a supervisor, as in a user's test suite, use plain spawn: loading execa would slow down every test file.
   const child = supervisor ? spawnSupervised(supervisor, file!, words, how as Options) : spawn(file!, words, how);
-  const port = childProcessPort(child, name);
+  const port = childProcessRpcPort(child, name);
   return { child, port: signal ? closedOnAbort(port, signal) : port };
 }
 

@@ -1,7 +1,7 @@
 import { UnavailableError } from "./errors.ts";
 
 /** @throws UnavailableError on Windows, which has no signals to pause a process */
-export function requireSignals(): void {
+export function requirePosixSignals(): void {
   if (process.platform !== "win32") return;
   throw new UnavailableError(
     "This run pauses and kills processes with POSIX signals, which Windows does not support. Run it in WSL: `wsl --install`, then install Node and Holdfast there.",

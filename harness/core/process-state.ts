@@ -63,7 +63,7 @@ export async function waitForProcessState(pid: number, state: "running" | "stopp
  * Whether this process's original parent has exited. On Linux, a parent in a different session indicates adoption
  * (except after `setsid`). Testing for parent pid 1 would be wrong there, because npm can be pid 1 in a container.
  */
-export function isOrphan(): boolean {
+export function isOrphanProcess(): boolean {
   if (process.platform !== "linux") return process.ppid === 1;
   const [session, parentSession] = [process.pid, process.ppid].map((pid) => fieldsFromProc(pid)?.[3]);
   return parentSession !== undefined && parentSession !== session;

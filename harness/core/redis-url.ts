@@ -4,7 +4,7 @@ import { UsageError } from "./errors.ts";
 import { registerSecret } from "./secrets.ts";
 
 /** The address and the login of a Redis server. With `path`, it is a unix socket, and `host` and `port` are not used. */
-export type NodeAddress = Omit<LockNode, "localAddress"> & { path?: string };
+export type RedisNodeAddress = Omit<LockNode, "localAddress"> & { path?: string };
 
 const SCHEMES = "redis://host:port/db, rediss://host:port/db (TLS) or unix:///path/to/socket?db=0";
 const DEFAULT_PORT = 6379;
@@ -15,7 +15,7 @@ const DEFAULT_PORT = 6379;
  * @param flag the option of the command line, for messages
  * @throws UsageError without the password in it
  */
-export function parseRedisUrl(text: string, flag = "--redis"): NodeAddress {
+export function parseRedisUrl(text: string, flag = "--redis"): RedisNodeAddress {
   const refuse = (why: string) =>
     new UsageError(`${flag} ${redactRedisUrl(text)}: ${why}. The expected format is ${SCHEMES}.`, {
       code: "BAD_REDIS_URL",
@@ -52,7 +52,7 @@ export function redactRedisUrl(text: string): string {
 }
 
 /** The text of an address: `redis://user:***@host:6379/3`. */
-export function printableAddress({ host, port, path, tls, username, password, db }: NodeAddress): string {
+export function printableAddress({ host, port, path, tls, username, password, db }: RedisNodeAddress): string {
   const login = password === undefined ? "" : `${username ?? ""}:***@`;
   if (path !== undefined) return `unix://${login}${path}${db === 0 ? "" : `?db=${db}`}`;
   return `${tls ? "rediss" : "redis"}://${login}${host.includes(":") ? `[${host}]` : host}:${port}${db === 0 ? "" : `/${db}`}`;
@@ -60,7 +60,7 @@ export function printableAddress({ host, port, path, tls, username, password, db
 
 type Refuse = (why: string) => UsageError;
 
-function parseTcp(rest: string, hasTlsScheme: boolean, refuse: Refuse): NodeAddress {
+function parseTcp(rest: string, hasTlsScheme: boolean, refuse: Refuse): RedisNodeAddress {
   let url: URL;
   try {
     url = new URL(`redis://${rest}`);
@@ -82,7 +82,7 @@ function parseTcp(rest: string, hasTlsScheme: boolean, refuse: Refuse): NodeAddr
   };
 }
 
-function parseSocket(rest: string, refuse: Refuse): NodeAddress {
+function parseSocket(rest: string, refuse: Refuse): RedisNodeAddress {
   const [, credentials, path = "", query = ""] = /^(?:([^/]*)@)?([^?]*)(?:\?(.*))?$/s.exec(rest) ?? [];
   if (!path.startsWith("/")) throw refuse("a socket path must start with /");
   const [username = "", ...password] = (credentials ?? "").split(":");
@@ -95,7 +95,7 @@ function parseSocket(rest: string, refuse: Refuse): NodeAddress {
   };
 }
 
-function login(username: string, password: string, refuse: Refuse): Pick<NodeAddress, "username" | "password"> {
+function login(username: string, password: string, refuse: Refuse): Pick<RedisNodeAddress, "username" | "password"> {
   if (username === "" && password === "") return {};
   if (password === "") throw refuse("it has a username but no password; to give only a password, write :password@");
   const decoded = { password: decode(password, refuse) };

@@ -1,8 +1,8 @@
-// `Wire` abstracts a byte stream, so that stubs and tunnels work on both simulated connections and real sockets.
+// `ByteConnection` abstracts a byte stream, so that stubs and tunnels work on both simulated connections and real sockets.
 import type { Socket } from "node:net";
 
 /** One end of a connection. The other end calls these functions. */
-export interface Wire {
+export interface ByteConnection {
   receive(bytes: Buffer): void;
   /** Backpressure hook: calls back once all received bytes have been consumed. Absent if bytes are consumed immediately. */
   whenRead?: ((callback: () => void) => void) | undefined;
@@ -13,9 +13,9 @@ export interface Wire {
 }
 
 /** Accepts a client's connection, and returns the server's end. */
-export type ConnectionAcceptor = (client: Wire) => Wire;
+export type ConnectionAcceptor = (client: ByteConnection) => ByteConnection;
 
-export const wrapSocketAsWire = (socket: Socket): Wire => ({
+export const wrapSocketAsByteConnection = (socket: Socket): ByteConnection => ({
   receive: (bytes) => void socket.write(bytes),
   whenRead: (callback) => whenDrained(socket, callback),
   finished: () => void socket.end(),
@@ -36,7 +36,7 @@ export function whenDrained(socket: Socket | undefined, callback: () => void): v
 const READ_AHEAD_BYTES = 256 * 1024;
 
 /** Forwards a socket's bytes to a wire, with backpressure. */
-export function forwardWithBackpressure(socket: Socket, to: Wire): void {
+export function forwardWithBackpressure(socket: Socket, to: ByteConnection): void {
   let unreadBytes = 0;
   socket.on("data", (bytes: Buffer) => {
     to.receive(bytes);
@@ -48,7 +48,7 @@ export function forwardWithBackpressure(socket: Socket, to: Wire): void {
   });
 }
 
-export function pipe(socket: Socket, to: Wire): void {
+export function pipe(socket: Socket, to: ByteConnection): void {
   forwardWithBackpressure(socket, to);
   socket.on("end", () => to.finished());
   socket.on("error", () => to.lost());

@@ -1,7 +1,7 @@
 import { type FaultEffects, parseTargets } from "../contracts/fault.ts";
 import type { FaultDetail, HistoryEvent } from "../contracts/history.ts";
 import { memoizePerObject } from "../core/collections.ts";
-import { loopDelayMs, type RoundIndex, readLockCapabilities, WORKER_SAMPLE_INTERVAL_NS } from "./round-index.ts";
+import { eventLoopDelayMs, type RoundIndex, readLockCapabilities, WORKER_SAMPLE_INTERVAL_NS } from "./round-index.ts";
 
 /** One fault as it really happened: from its injection to its healing, on the monotonic clock. */
 export interface FaultWindow extends Pick<FaultDetail, "id" | "name" | "target" | "params" | "plannedAtMs"> {
@@ -170,7 +170,7 @@ export function pausesWorker({ effects: { worker } }: Pick<FaultWindow, "effects
 
 /** How long the machine let a process wait for a processor, ms. The time for which a fault stopped or blocked the process does not count. */
 export function sampledCpuWaitMs(index: RoundIndex, sample: HistoryEvent): number {
-  const delayMs = loopDelayMs(sample) ?? 0;
+  const delayMs = eventLoopDelayMs(sample) ?? 0;
   const sampled: TimeSpan = { startNs: sample.atNs - WORKER_SAMPLE_INTERVAL_NS - delayMs * 1e6, endNs: sample.atNs };
   const pausedNs = workerPauses(index, sample.worker).map((window) => totalOverlapNs(sampled, [window]));
   return Math.max(0, delayMs - Math.max(0, ...pausedNs) / 1e6);
@@ -184,7 +184,7 @@ export function estimateCpuWaitNs(index: RoundIndex, { startNs, endNs }: TimeSpa
   const delays = new Map<number, number>();
   for (const sample of index.samples) {
     const { worker, atNs } = sample;
-    const delayMs = loopDelayMs(sample);
+    const delayMs = eventLoopDelayMs(sample);
     if (delayMs === undefined || atNs < startNs || atNs > endNs + WORKER_SAMPLE_INTERVAL_NS) continue;
     // Skip paused workers, whose event loop delay comes from the injected pause rather than machine load.
     if (workerPauses(index, worker).some((pause) => overlapsInterval(pause, atNs - WORKER_SAMPLE_INTERVAL_NS, atNs)))

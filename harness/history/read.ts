@@ -44,7 +44,7 @@ export async function readHistoryFiles(files: readonly string[], merged: boolean
   let events = 0;
   for (const each of files) {
     const notes: HistoryFileMetadata = { torn };
-    for await (const batch of readEvents(each, notes, { lenient: !merged })) {
+    for await (const batch of readHistoryEvents(each, notes, { lenient: !merged })) {
       events += batch.length;
       rounds.add(batch);
     }
@@ -133,7 +133,7 @@ export interface HistoryFileMetadata {
  * @param notes filled in while reading
  * @param options.lenient for journals: a line anywhere that is no JSON is left out and noted too
  */
-export async function* readEvents(
+export async function* readHistoryEvents(
   file: string,
   notes: HistoryFileMetadata = { torn: [] },
   { lenient = false }: { lenient?: boolean } = {},
@@ -152,7 +152,7 @@ export async function* readEvents(
     if (tail !== undefined && tail.trim() !== "") {
       const last = tryParseJson(tail);
       if (isHeader(last)) notes.header = parseHeader(file, last);
-      else if (findEventError(last) === undefined) yield [last as HistoryEvent];
+      else if (findEventValidationError(last) === undefined) yield [last as HistoryEvent];
       else notes.torn.push({ file, line, text: tail });
     }
   }
@@ -197,7 +197,7 @@ function parseHeader(file: string, value: unknown): HistoryHeader {
 }
 
 function validate(file: string, line: number, event: unknown): void {
-  const problem = findEventError(event);
+  const problem = findEventValidationError(event);
   if (problem !== undefined) throw broken(file, line, problem);
 }
 
@@ -211,7 +211,7 @@ function broken(file: string, line: number, problem: string): UsageError {
  * Validates a history event, and returns the error message, if any. This is ten times as fast as the Zod schema. A test checks that
  * both agree.
  */
-export function findEventError(value: unknown): string | undefined {
+export function findEventValidationError(value: unknown): string | undefined {
   if (typeof value !== "object" || value === null || Array.isArray(value)) return "it is not an object";
   const event = value as Record<keyof HistoryEvent, unknown>;
   if (!Number.isSafeInteger(event.atNs)) return wrong("atNs", "an integer", event.atNs);

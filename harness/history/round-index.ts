@@ -69,7 +69,7 @@ export interface RoundIndex {
 }
 
 /** Groups a round's events by job execution, worker process and kind. The result is cached, because all checks need it. */
-export const indexRound = memoizePerObject((armRound: ArmRound): RoundIndex => buildIndex(armRound));
+export const indexRoundEvents = memoizePerObject((armRound: ArmRound): RoundIndex => buildIndex(armRound));
 
 type Building<Shape> = { -readonly [Name in keyof Shape]: Shape[Name] };
 type ExecutionDraft = Building<JobExecution>;
@@ -289,7 +289,7 @@ export const readLockCapabilities = memoizePerObject(({ incarnations }: RoundInd
 
 type IncarnationId = Pick<WorkerIncarnation, "worker" | "incarnation">;
 
-export function findIncarnation(
+export function findWorkerIncarnation(
   index: RoundIndex,
   { worker, incarnation }: IncarnationId,
 ): WorkerIncarnation | undefined {
@@ -301,7 +301,7 @@ export function findIncarnation(
  * it in the lock's favour, so that clock error never causes a finding.
  */
 export function clockErrorNs(index: RoundIndex, id: IncarnationId): number {
-  return findIncarnation(index, id)?.clockErrorNs ?? 0;
+  return findWorkerIncarnation(index, id)?.clockErrorNs ?? 0;
 }
 
 /** The expected gap between a worker's event loop delay samples: one second, plus slack for a busy machine. */
@@ -311,7 +311,7 @@ export const WORKER_SAMPLE_INTERVAL_NS = 1.2e9;
  * A worker's maximum event loop delay since the previous sample, or undefined if unmeasured. A recorded 0 counts as unmeasured,
  * because an overloaded machine can starve the monitor itself.
  */
-export function loopDelayMs({ detail }: HistoryEvent): number | undefined {
+export function eventLoopDelayMs({ detail }: HistoryEvent): number | undefined {
   const delayMs = detail?.loopDelayMaxMs;
   return typeof delayMs === "number" && delayMs > 0 ? delayMs : undefined;
 }

@@ -2,12 +2,12 @@ import type { ArmRound, Check, CheckedRun, Finding } from "../contracts/check.ts
 import { findHotKeys, type LockPlan, type PlannedArm } from "../contracts/lock-plan.ts";
 import type { Scenario } from "../contracts/scenario.ts";
 import { formatNanoseconds } from "../core/words.ts";
-import { indexRound, type RoundIndex } from "../history/round-index.ts";
+import { indexRoundEvents, type RoundIndex } from "../history/round-index.ts";
 import { hasExactTraceTimes, MAX_TRACE_DELAY_NS, measureTraceDelays } from "../history/trace-times.ts";
 import { findingTag, mergeFindingLists } from "../results/causes.ts";
 import type { ArmResult, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
-import { mergeProperties } from "../verdict/verdict.ts";
+import { mergePropertyResults } from "../verdict/verdict.ts";
 import { judgeBenchmarkCrashes } from "./benchmark/crashes.ts";
 import { reportKeyspaceMismatches, reportUnrecoveredLocks } from "./benchmark/failures.ts";
 import { listThreadSafetyWarnings } from "./bridge/shared-module.ts";
@@ -15,7 +15,7 @@ import { withSourceLinesFrom } from "./checks/places.ts";
 import { checkRegistry, sortBySeverity } from "./checks/registry.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
 import { judgeLock, type LockCheckResults, listNotGuaranteed } from "./judge.ts";
-import { judgeTrials, listUntestedFailureCases, roundsOfPlan } from "./judge-trials.ts";
+import { judgeFailureTrials, listUntestedFailureCases, roundsOfPlan } from "./judge-trials.ts";
 import { jobHandlerKindOf } from "./plan/plain-handler.ts";
 import { buildLockAdvice } from "./result/advice.ts";
 import { computeLockOrBaselineMetrics } from "./result/arm-figures.ts";
@@ -93,7 +93,7 @@ export function judgeRun(
   { scenarios, explored = [], latency = [], fullLoad = [], benchmarkCrashes = [], checks = [] }: RunOptions,
 ): JudgedRun {
   const comparison = judgeLock({ plan, armRounds: roundsOfPlan(armRounds, plan) }, { checks });
-  const trials = judgeTrials(plan.trials ?? [], armRounds, { scenarios, checks });
+  const trials = judgeFailureTrials(plan.trials ?? [], armRounds, { scenarios, checks });
   const all = [comparison, ...trials];
   const crashes = judgeBenchmarkCrashes(benchmarkCrashes);
   // Only the first example of each finding is kept, so put the replays of minimized counterexamples first. They have no unnecessary
@@ -108,7 +108,9 @@ export function judgeRun(
     ...searched.filter(isNew),
   ]);
   const audits = { properties: reportKeyspaceMismatches(latency, fullLoad) };
-  const properties = mergeProperties([...all, crashes, audits, ...explored].flatMap((one) => one.properties ?? []));
+  const properties = mergePropertyResults(
+    [...all, crashes, audits, ...explored].flatMap((one) => one.properties ?? []),
+  );
   const isExplained = (one: Finding) =>
     findings.some((other) => other.arm === one.arm && findingTag(other) === findingTag(one));
   return {
@@ -244,7 +246,7 @@ function unansweredServers(armRounds: readonly ArmRound[]): string[] {
 export function traceWarnings({ plan, armRounds }: CheckedRun): string[] {
   const locks = plan.arms
     .filter((arm) => !isControl(arm))
-    .map(({ name }) => ({ name, rounds: armRounds.filter(({ arm }) => arm === name).map(indexRound) }));
+    .map(({ name }) => ({ name, rounds: armRounds.filter(({ arm }) => arm === name).map(indexRoundEvents) }));
   return [
     ...locks.flatMap(traceGaps),
     ...locks.flatMap(untimedCommands),

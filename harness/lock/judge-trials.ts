@@ -24,7 +24,7 @@ const SCENARIO_OF_DEFECT = { reach: [], summary: "" };
  * Checks each extra failure test (trial) that ran. A retried test is inconclusive only if all attempts were, and then only the last
  * reports it.
  */
-export function judgeTrials(
+export function judgeFailureTrials(
   trials: readonly PlannedTrial[],
   armRounds: readonly ArmRound[],
   { scenarios, checks = [] }: { scenarios: readonly Scenario[]; checks?: readonly Check[] },
@@ -39,13 +39,13 @@ export function judgeTrials(
     return scenario && round ? [{ ...judgeTrial(trial, round, { scenario, checks, isSearched }), trial }] : [];
   });
   return judged.map((one) => {
-    const attempts = judged.filter(({ trial }) => isSameTrial(trial, one.trial));
+    const attempts = judged.filter(({ trial }) => isSameFailureTrial(trial, one.trial));
     const isUntested = one === attempts.at(-1) && attempts.every(({ doubts }) => doubts.length > 0);
     return isUntested ? one : { ...one, doubts: [] };
   });
 }
 
-export const isSameTrial = (one: PlannedTrial, other: PlannedTrial): boolean =>
+export const isSameFailureTrial = (one: PlannedTrial, other: PlannedTrial): boolean =>
   one.scenario === other.scenario && one.plan.arms[0]?.name === other.plan.arms[0]?.name;
 
 /** Checks one extra failure test: either a built-in scenario, or a replay on real processes of a defect found in simulation. */

@@ -3,7 +3,7 @@ import {
   durationParser,
   flag,
   flagName,
-  httpUrl,
+  httpUrlParser,
   integerParser,
   isSetByUser,
   listOption,
@@ -14,7 +14,7 @@ import {
   option,
   type Preset,
   rateParser,
-  redisUrl,
+  redisUrlParser,
   secretTokenParser,
   seedParser,
   stringParser,
@@ -305,7 +305,7 @@ export const lockOptions = {
 
   toxiproxy: option({
     group: trouble,
-    type: httpUrl,
+    type: httpUrlParser,
     examples: ["http://127.0.0.1:8474"],
     whenAbsent: "the built-in fault proxy",
     summary: "Use this Toxiproxy server for network faults",
@@ -338,7 +338,7 @@ export const lockOptions = {
   }),
   redis: listOption({
     group: servers,
-    type: redisUrl,
+    type: redisUrlParser,
     examples: ["redis://127.0.0.1:6379/3"],
     summary: "Use these Redis servers instead of starting new ones",
   }),

@@ -8,7 +8,7 @@ import {
   assertAddressesRedirectable,
   findDatabaseScheme,
   findUserServerAddresses,
-  redirectAddresses,
+  redirectAddressesToTestServers,
 } from "../core/own-servers/own-servers.ts";
 import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
 import { warnOfUnisolatedPrograms } from "../core/own-servers/unguarded.ts";
@@ -67,7 +67,7 @@ export async function runSetupCommand(command: string, options: CommandOptions):
     if (isInPrivateNetwork()) await gateway.listen((client) => gateway.server.accept(client), POSTGRES_PORT);
     const env = {
       ...gateway.environment,
-      ...redirectAddresses(addresses, { postgres: gateway.address, redis: redis.address }),
+      ...redirectAddressesToTestServers(addresses, { postgres: gateway.address, redis: redis.address }),
       ...gateway.variables,
       ...guard.variables,
       PATH: [join(findProject(file), "node_modules", ".bin"), process.env.PATH].join(delimiter),

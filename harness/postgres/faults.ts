@@ -1,5 +1,5 @@
 import { endsOf, type PlannedFault } from "../contracts/fault.ts";
-import type { Wire } from "../core/wire.ts";
+import type { ByteConnection } from "../core/wire.ts";
 import type { FaultDefinition, ProcessFaultDefinition } from "../faults/fault.ts";
 import type { FaultPlan } from "../faults/plan-language/fault-plan.ts";
 import type { Batch } from "./batches.ts";
@@ -30,7 +30,7 @@ export const definePostgresRestart = (takeDown: () => () => void): ProcessFaultD
 });
 
 /** A connection to a server that is not back yet. */
-export const refuseLogin = (client: Wire): Wire => ({
+export const refuseLogin = (client: ByteConnection): ByteConnection => ({
   receive(bytes) {
     if (asksForEncryption(bytes)) return client.receive(Buffer.from("S"));
     client.receive(encodeError("FATAL", ERRORS.startingUp));

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, realpathSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
-import { requireSignals } from "../core/platform.ts";
+import { requirePosixSignals } from "../core/platform.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import { type FindSystem, type FoundHow, onPath, thisMachine } from "../redis/find-system.ts";
 import { findPrivateCopy, hasApt, makePrivateCopy, type Recipe } from "../redis/private-copy.ts";
@@ -42,7 +42,7 @@ export interface FindPostgresOptions {
  * @throws UnavailableError when none are found. The message says what to do
  */
 export async function findPostgres(options: FindPostgresOptions = {}): Promise<PostgresInstallation> {
-  requireSignals();
+  requirePosixSignals();
   const { onProgress, supervisor, system = thisMachine(supervisor), cache = cacheFolder(system.env) } = options;
   const tried: string[] = [];
   const installed = await findInstalledPostgres({ ...options, system, cache }, tried);

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import type { TestServerAddress } from "../core/own-servers/addresses.ts";
 import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
 import { type TlsTermination, terminateTls } from "../core/tls/terminate.ts";
-import { type ConnectionAcceptor, pipe, type Wire, wrapSocketAsWire } from "../core/wire.ts";
+import { type ByteConnection, type ConnectionAcceptor, pipe, wrapSocketAsByteConnection } from "../core/wire.ts";
 import { makeEnvironment } from "./address.ts";
 import { type PlainOptions, PlainServer } from "./plain-server.ts";
 import { asksForEncryption, OPENING_BYTES, SSL } from "./protocol.ts";
@@ -14,7 +14,7 @@ import { asksForEncryption, OPENING_BYTES, SSL } from "./protocol.ts";
 const LOOPBACK = "127.0.0.1";
 
 /** @param clientPort the port at the client's end, by which its process can be found */
-type AcceptFrom = (client: Wire, clientPort: number) => Wire;
+type AcceptFrom = (client: ByteConnection, clientPort: number) => ByteConnection;
 
 export interface GatewayOptions extends Omit<PlainOptions, "password"> {
   /** The URL scheme for DATABASE_URL, such as `postgresql+asyncpg`. */
@@ -101,7 +101,10 @@ function negotiate(socket: net.Socket, tls: TlsTermination, accept: ConnectionAc
 }
 
 function serve(socket: net.Socket, accept: ConnectionAcceptor): ReturnType<ConnectionAcceptor> {
-  const wire = accept({ ...wrapSocketAsWire(socket), lost: () => void (socket.destroyed || socket.resetAndDestroy()) });
+  const wire = accept({
+    ...wrapSocketAsByteConnection(socket),
+    lost: () => void (socket.destroyed || socket.resetAndDestroy()),
+  });
   pipe(socket, wire);
   return wire;
 }

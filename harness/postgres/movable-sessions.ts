@@ -1,5 +1,5 @@
 // Moves open client connections to new PostgreSQL sessions, unnoticed by their clients. That changes a service's database without restarting it.
-import type { ConnectionAcceptor, Wire } from "../core/wire.ts";
+import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
 import { CLIENT, encode, Framer, isFatal, isReady, OPENING, readTexts, readType } from "./protocol.ts";
 
 const CHANGES_SESSION =
@@ -18,21 +18,21 @@ export class MovableSessions {
   }
 }
 
-class Session implements Wire {
-  private readonly client: Wire;
+class Session implements ByteConnection {
+  private readonly client: ByteConnection;
   private readonly accept: ConnectionAcceptor;
   private readonly open: Set<Session>;
   private readonly framer = new Framer("client");
   private readonly login: Buffer[] = [];
   /** The requests that rebuild the session's settings and prepared statements, in order and without duplicates. */
   private readonly state = new Set<string>();
-  private server: Wire;
+  private server: ByteConnection;
   /** The number of ReadyForQuery messages that the client is waiting for. */
   private pendingReplies = 0;
   private isIdle = false;
   private mustReconnect = false;
 
-  constructor(client: Wire, accept: ConnectionAcceptor, open: Set<Session>) {
+  constructor(client: ByteConnection, accept: ConnectionAcceptor, open: Set<Session>) {
     this.client = client;
     this.accept = accept;
     this.open = open.add(this);
@@ -67,7 +67,7 @@ class Session implements Wire {
   }
 
   /** @param replayed the number of replayed requests, whose replies the client must not see */
-  private connect(replayed: number): Wire {
+  private connect(replayed: number): ByteConnection {
     const framer = new Framer("server");
     let hiddenReplies = replayed;
     const end = (how: "finished" | "lost") => {

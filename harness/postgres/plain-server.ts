@@ -1,6 +1,6 @@
 import type { Socket } from "node:net";
 import { UnavailableError } from "../core/errors.ts";
-import { forwardWithBackpressure, type Wire, whenDrained } from "../core/wire.ts";
+import { type ByteConnection, forwardWithBackpressure, whenDrained } from "../core/wire.ts";
 import { OWN_DATABASE, socketIn } from "./address.ts";
 import { Backend } from "./backend.ts";
 import { type Batch, Batcher, ReplyCutter } from "./batches.ts";
@@ -33,7 +33,7 @@ export interface PlainOptions {
 }
 
 interface Connection {
-  client: Wire;
+  client: ByteConnection;
   replies: ReplyCutter;
   /** The process of its client. */
   name: string;
@@ -69,12 +69,12 @@ export class PlainServer {
     return new PlainServer(folder, await Backend.open(folder, OWN_DATABASE), options);
   }
 
-  accept(client: Wire, name = ""): Wire {
+  accept(client: ByteConnection, name = ""): ByteConnection {
     return this.acceptWith(this.logins, client, name);
   }
 
   /** @param logins decides where this connection leads */
-  acceptWith(logins: LoginResolver, client: Wire, name = ""): Wire {
+  acceptWith(logins: LoginResolver, client: ByteConnection, name = ""): ByteConnection {
     const batcher = new Batcher();
     const replies = new ReplyCutter(() => {}, { keepsReplies: false });
     const connection: Connection = { client, name, logins, replies, open: 0 };

@@ -1,7 +1,7 @@
 // Reports the statements of a connection with their results, and passes all bytes on as they come.
 import { isUtf8 } from "node:buffer";
 import { tryOr } from "../core/try-or.ts";
-import type { ConnectionAcceptor, Wire } from "../core/wire.ts";
+import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
 import { Batcher, type Execution, ReplyCutter } from "./batches.ts";
 import { isReady, type Row, readBoundValues, readTexts, readType, readValues, SERVER } from "./protocol.ts";
 import { withReceiver } from "./tunnel.ts";
@@ -26,10 +26,10 @@ const MAX_WAITING_BYTES = 32 * 1024;
 
 /** @param onAnswer is called before the client gets the end of the reply */
 export function watchStatements(
-  client: Wire,
+  client: ByteConnection,
   accept: ConnectionAcceptor,
   onAnswer: (batch: AnsweredBatch) => void,
-): Wire {
+): ByteConnection {
   const executions: AnsweredBatch["statements"] = [];
   let reply: Omit<AnsweredBatch, "statements"> = { rows: [], tags: [], hasFailed: false, isInTransaction: false };
 

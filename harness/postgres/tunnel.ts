@@ -1,7 +1,7 @@
 // The fault proxy understands only RESP. So for `sim.inject`, each batch passes it as one command, and its reply as one reply.
 // What is large passes in pieces. The last piece stands for the whole, so a fault still meets the end of a statement or of its reply.
 
-import type { ConnectionAcceptor, Wire } from "../core/wire.ts";
+import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
 import { requestArguments } from "../faults/proxy/resp/command.ts";
 import { ReplyFramer, RequestFramer } from "../faults/proxy/resp/framers.ts";
 import { encodeRequest } from "../redis/encode-request.ts";
@@ -18,7 +18,7 @@ const NO_BYTES: Buffer = Buffer.alloc(0);
  * The client's side. A command has the verb and the table of its statement, by which faults select it, and last the process and the bytes.
  * @param process the name of the client's process
  */
-export function enterTunnel(client: Wire, process: string, dialProxy: ConnectionAcceptor): Wire {
+export function enterTunnel(client: ByteConnection, process: string, dialProxy: ConnectionAcceptor): ByteConnection {
   const batcher = new Batcher();
   const replies = new ReplyFramer(({ bytes }) => {
     const carried = bytes.subarray(bytes.indexOf("\n", bytes.indexOf("$")) + 1, -2);
@@ -41,7 +41,10 @@ export function enterTunnel(client: Wire, process: string, dialProxy: Connection
 }
 
 /** The server's side. It holds back no byte: what ends no reply travels as a push, which the proxy takes for no reply. */
-export function leaveTunnel(proxy: Wire, accept: (client: Wire, process: string) => Wire): Wire {
+export function leaveTunnel(
+  proxy: ByteConnection,
+  accept: (client: ByteConnection, process: string) => ByteConnection,
+): ByteConnection {
   const framer = new Framer("client", HEAD_BYTES);
   const replies = new ReplyCutter(() => {}, { keepsReplies: false });
   let chunk = NO_BYTES;
@@ -57,7 +60,7 @@ export function leaveTunnel(proxy: Wire, accept: (client: Wire, process: string)
     replies.push(bytes);
     if (sentBytes < bytes.length) sendUpTo(bytes.length, ">");
   });
-  let server: Wire | undefined;
+  let server: ByteConnection | undefined;
   const requests = new RequestFramer((frame) => {
     const [process = "", carried = ""] = String(requestArguments(frame.bytes).at(-1)).split(" ");
     const bytes = Buffer.from(carried, "base64");
@@ -74,7 +77,7 @@ export function leaveTunnel(proxy: Wire, accept: (client: Wire, process: string)
   };
 }
 
-export const withReceiver = (wire: Wire, receive: Wire["receive"]): Wire => ({
+export const withReceiver = (wire: ByteConnection, receive: ByteConnection["receive"]): ByteConnection => ({
   receive,
   whenRead: wire.whenRead?.bind(wire),
   finished: () => wire.finished(),

@@ -2,14 +2,14 @@ import type { Readable } from "node:stream";
 import { StringDecoder } from "node:string_decoder";
 import { setTimeout as sleep } from "node:timers/promises";
 import { stripVTControlCharacters } from "node:util";
-import { requireSignals } from "../core/platform.ts";
+import { requirePosixSignals } from "../core/platform.ts";
 import { waitForProcessState } from "../core/process-state.ts";
 import { type Supervisor, spawnUserProgram } from "../core/supervisor/parent.ts";
 import {
   descendantsOf,
   identifyProcess,
   isAlive,
-  isRunning,
+  isProcessRunning,
   type ProcessIdentity,
   signalProcess,
 } from "../core/supervisor/process-identity.ts";
@@ -51,7 +51,7 @@ const POLL_INTERVAL_MS = 20;
 
 /** Starts a program in a new process group. */
 export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramOptions): Program {
-  requireSignals();
+  requirePosixSignals();
   const [file = "", ...args] = command;
   const child = spawnUserProgram(supervisor, file, args, {
     cwd,
@@ -97,11 +97,11 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
       // A stopped process does not react to SIGTERM until it goes on.
       signalAll("SIGCONT");
       // A signal to a child that could not be started would go to the group of this process.
-      if (isRunning(child)) child.kill("SIGTERM");
-      while (isRunning(child) && performance.now() < deadline) await sleep(POLL_INTERVAL_MS);
+      if (isProcessRunning(child)) child.kill("SIGTERM");
+      while (isProcessRunning(child) && performance.now() < deadline) await sleep(POLL_INTERVAL_MS);
       // A shell does not pass the signal on, so each process gets it. A main process that has outlasted its grace must not end
       // by a second SIGTERM, which would look like an end in time.
-      if (!isRunning(child)) signalAll("SIGTERM");
+      if (!isProcessRunning(child)) signalAll("SIGTERM");
       while (living().length > 0 && performance.now() < deadline) await sleep(POLL_INTERVAL_MS);
       const isGone = living().length === 0;
       signalAll("SIGKILL");

@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
-import { requireSignals } from "../core/platform.ts";
+import { requirePosixSignals } from "../core/platform.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import { findContainer } from "./container.ts";
 import {
@@ -40,7 +40,7 @@ export interface FindRedisOptions {
  * @throws UnavailableError when no Redis is found, or the named binary is too old. The message says what to do
  */
 export async function findRedis(options: FindRedisOptions = {}): Promise<RedisInstallation> {
-  requireSignals();
+  requirePosixSignals();
   const { onProgress, supervisor, system = thisMachine(supervisor) } = options;
   if (options.runtime === "docker") return await findEngine(options, system);
   const tried: string[] = [];

@@ -1,8 +1,8 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Redis } from "ioredis";
-import { builtFile } from "../core/folders.ts";
-import type { NodeAddress } from "../core/redis-url.ts";
+import { resolveDistFile } from "../core/folders.ts";
+import type { RedisNodeAddress } from "../core/redis-url.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 
 /** A run that has keys on a server. The keys do not show whether the run is over. */
@@ -84,7 +84,7 @@ export function escapePattern(text: string): string {
 }
 
 export interface LeftoverKeys {
-  addresses: readonly NodeAddress[];
+  addresses: readonly RedisNodeAddress[];
   keyPrefix: string;
   /** A folder of the run, for the addresses. They may contain passwords, which must not stand on a command line. */
   folder: string;
@@ -98,7 +98,7 @@ export interface LeftoverKeys {
 export function removeKeysAfterDeath({ addresses, keyPrefix, folder, supervisor }: LeftoverKeys): () => void {
   const file = join(folder, "external-servers.json");
   writeFileSync(file, JSON.stringify({ addresses, keyPrefix }), { mode: 0o600 });
-  const command = [process.execPath, builtFile("harness/redis/leftover-keys/entry.js"), file];
+  const command = [process.execPath, resolveDistFile("harness/redis/leftover-keys/entry.js"), file];
   supervisor.ownCommand(command);
   return () => {
     supervisor.disownCommand(command);

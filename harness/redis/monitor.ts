@@ -1,7 +1,7 @@
 import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { deferred } from "../core/deferred.ts";
-import type { NodeAddress } from "../core/redis-url.ts";
+import type { RedisNodeAddress } from "../core/redis-url.ts";
 import { encodeRequest } from "./encode-request.ts";
 
 /** A connection that receives the lines of MONITOR, and connects again whenever it is lost. */
@@ -14,7 +14,7 @@ export interface MonitorConnection {
 }
 
 interface MonitorOptions {
-  address: NodeAddress;
+  address: RedisNodeAddress;
   /** A line, and when its last part was received, monotonic ns. */
   onLine(line: string, atNs: bigint): void;
   /** MONITOR runs again. Nothing was received since the given time. */
@@ -90,7 +90,7 @@ export function watchServer({ address, onLine, onGap }: MonitorOptions): Monitor
   };
 }
 
-function connectTo({ host, port, path, tls, tlsServerName = host, tlsSkipsVerification }: NodeAddress): Socket {
+function connectTo({ host, port, path, tls, tlsServerName = host, tlsSkipsVerification }: RedisNodeAddress): Socket {
   if (path !== undefined) return connectTcp({ path });
   return tls
     ? connectTls({ host, port, servername: tlsServerName, ...(tlsSkipsVerification && { rejectUnauthorized: false }) })
@@ -98,7 +98,7 @@ function connectTo({ host, port, path, tls, tlsServerName = host, tlsSkipsVerifi
 }
 
 /** Each of these commands has one reply. After the last reply come the lines of MONITOR. */
-function greeting({ username, password }: NodeAddress): string[][] {
+function greeting({ username, password }: RedisNodeAddress): string[][] {
   const login = password === undefined ? [] : [["AUTH", ...(username === undefined ? [] : [username]), password]];
   return [...login, ["MONITOR"]];
 }

@@ -1,7 +1,7 @@
 import { isIP } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
-import type { NodeAddress } from "../core/redis-url.ts";
+import type { RedisNodeAddress } from "../core/redis-url.ts";
 import { field, roleOf } from "./admin-client.ts";
 import type { RedisServer } from "./server.ts";
 
@@ -13,9 +13,9 @@ export interface RedisNodeHandle {
   readonly owned: boolean;
   readonly version: string;
   /** The address of the server itself, for traces and the load generator. */
-  readonly direct: NodeAddress;
+  readonly direct: RedisNodeAddress;
   /** The address for clients, replicas and sentinels: that of the proxy, if there is one. */
-  readonly address: NodeAddress;
+  readonly address: RedisNodeAddress;
   /** A client that is connected to the server itself, not through the proxy. */
   readonly admin: Redis;
   /** Present if the run has started the server. */
@@ -45,7 +45,7 @@ export async function ownedNode(server: RedisServer, network: NodeNetwork | unde
 }
 
 export async function externalNode(
-  node: { name: string; version: string; direct: NodeAddress; admin: Redis },
+  node: { name: string; version: string; direct: RedisNodeAddress; admin: Redis },
   network: NodeNetwork | undefined,
 ): Promise<RedisNodeHandle> {
   const { name, direct } = node;

@@ -4,7 +4,7 @@ import type { Options, ResultPromise } from "execa";
 import { processState, waitForProcessState } from "../core/process-state.ts";
 import { runOrThrow } from "../core/run-command.ts";
 import { type Supervisor, spawnSupervised } from "../core/supervisor/parent.ts";
-import { isRunning } from "../core/supervisor/process-identity.ts";
+import { isProcessRunning } from "../core/supervisor/process-identity.ts";
 import { containerArguments, userOf } from "./container.ts";
 import { atLeast, type RedisContainer, type RedisInstallation } from "./find-system.ts";
 
@@ -50,12 +50,12 @@ function startLocal(start: ServerStart): ServerProcess {
   return {
     pid: child.pid,
     get alive() {
-      return isRunning(child);
+      return isProcessRunning(child);
     },
     exited,
     async signal(signal) {
       // A process keeps its id until `exit` was seen, so the signal cannot reach another process.
-      if (!isRunning(child)) throw new Error(`the server (process ${child.pid}) is not running`);
+      if (!isProcessRunning(child)) throw new Error(`the server (process ${child.pid}) is not running`);
       child.kill(signal);
       if (signal === "SIGKILL") await exited;
       else await waitForProcessState(child.pid as number, signal === "SIGSTOP" ? "stopped" : "running");
@@ -81,11 +81,11 @@ function startContainer(start: ServerStart, container: RedisContainer): ServerPr
   return {
     pid: undefined,
     get alive() {
-      return isRunning(child);
+      return isProcessRunning(child);
     },
     exited,
     async signal(signal) {
-      if (!isRunning(child)) throw new Error(`the server (container ${name}) is not running`);
+      if (!isProcessRunning(child)) throw new Error(`the server (container ${name}) is not running`);
       await engine("kill", "--signal", signal.slice("SIG".length), name);
       if (signal === "SIGKILL") return void (await exited);
       // If the engine runs in a virtual machine, the same pid may belong to an unrelated process here.

@@ -9,7 +9,9 @@ import type { LockResult } from "./lock-schema.ts";
 type Result = LockResult | ExploreResult | AppResult | ConvergeResult;
 
 /** Adds a missing property table, with one row for each check that ran. The stored verdict is unchanged. */
-export function withPropertyTable<Stored extends { kind: string; properties?: unknown }>(result: Stored): Stored {
+export function addMissingPropertyResults<Stored extends { kind: string; properties?: unknown }>(
+  result: Stored,
+): Stored {
   return isWithoutTable(result) ? { ...result, ...makeTable(result) } : result;
 }
 

@@ -8,7 +8,7 @@ import { addMissingGeneratorVersion, convergeResultSchema } from "./converge-sch
 import { exploreResultSchema } from "./explore-schema.ts";
 import { lockResultSchema } from "./lock-schema.ts";
 import { matrixResultSchema } from "./matrix-schema.ts";
-import { withPropertyTable } from "./older-table.ts";
+import { addMissingPropertyResults } from "./older-table.ts";
 import { simulationResultSchema } from "./simulation-schema.ts";
 import { describeJsonFileKind } from "./stored-document.ts";
 
@@ -52,7 +52,9 @@ export function parseResult(text: string, source: string): Result {
   }
   const parsed = resultSchema.safeParse(value);
   if (parsed.success)
-    return withPropertyTable(parsed.data.kind === "converge" ? addMissingGeneratorVersion(parsed.data) : parsed.data);
+    return addMissingPropertyResults(
+      parsed.data.kind === "converge" ? addMissingGeneratorVersion(parsed.data) : parsed.data,
+    );
   throw broken(source, `${describeSchemaIssues(parsed.error)}. Perhaps a newer version of Holdfast wrote it`);
 }
 

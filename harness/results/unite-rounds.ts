@@ -1,7 +1,7 @@
 import { upperBound95 } from "../statistics/intervals.ts";
 import { medianOf } from "../statistics/significance.ts";
 import { addCountsByName, sum, sumFields } from "../statistics/sums.ts";
-import { mergeProperties } from "../verdict/verdict.ts";
+import { mergePropertyResults } from "../verdict/verdict.ts";
 import { assessStatisticalPower, mergeRoundMetrics } from "./add-figures.ts";
 import type { Benchmark, BenchResult } from "./bench-schema.ts";
 import { mergeFindingLists } from "./causes.ts";
@@ -19,7 +19,7 @@ import { assembleSweep } from "./sweep.ts";
 export function mergeRunsAsRounds(runs: readonly [RunResult, ...RunResult[]]): RunResult {
   const [first] = runs;
   const durationMs = runs.reduce((total, run) => total + run.durationMs, 0);
-  const properties = first.properties && mergeProperties(runs.flatMap((run) => run.properties ?? []));
+  const properties = first.properties && mergePropertyResults(runs.flatMap((run) => run.properties ?? []));
   return { ...unite(runs), properties, durationMs, ...statusOf(runs), seed: first.seed };
 }
 

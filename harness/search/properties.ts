@@ -3,7 +3,7 @@ import { inspect, stripVTControlCharacters } from "node:util";
 import { getOrCompute } from "../core/remembered.ts";
 import { redactAndTruncate } from "../core/secrets.ts";
 import { callerOf } from "../traffic/places/caller.ts";
-import { findPackage, findUserCodeLocation, parseFrames } from "../traffic/places/places.ts";
+import { findPackageOfFile, findUserCodeLocation, parseStackFrames } from "../traffic/places/places.ts";
 
 /** The names of the built-in properties that are checked in every simulation. */
 export const RUNS_TO_END_PROPERTY = "the simulation runs to its end";
@@ -35,8 +35,8 @@ export interface Violation {
 const assertions = new Map<string, string>();
 
 /** The innermost user `file:line` in a stack trace. Source maps are not applied, because the location identifies a property. */
-export function findUserLocation(stack: string | undefined): string | undefined {
-  const frame = parseFrames(stack).find(({ file }) => !findPackage(file));
+export function findUserSourceLocation(stack: string | undefined): string | undefined {
+  const frame = parseStackFrames(stack).find(({ file }) => !findPackageOfFile(file));
   return frame && `${frame.file}:${frame.line}`;
 }
 
@@ -73,13 +73,13 @@ export function readAssertionSource(place: string): string {
   });
 }
 
-export const isAssertion = (error: unknown): boolean =>
+export const isAssertionError = (error: unknown): boolean =>
   error instanceof Error && (error.name === "AssertionError" || "matcherResult" in error);
 
 export function errorToViolation(error: unknown, property: string, atMs: number): Violation {
   if (!(error instanceof Error))
     return { property, message: `It threw ${redactAndTruncate(inspect(error), 300)}`, atMs };
-  const text = isAssertion(error) ? error.message : `${error.name}: ${error.message}${causeOf(error)}`;
+  const text = isAssertionError(error) ? error.message : `${error.name}: ${error.message}${causeOf(error)}`;
   // Drop the source that Node quotes for `assert.ok`. Compilation shifts columns, so the quote is wrong.
   const message = stripVTControlCharacters(text).replace(/^(The expression evaluated to a falsy value).*/s, "$1");
   return {
@@ -103,7 +103,7 @@ export function instrumentAssert<Assert extends object>(
 ): Assert {
   const members = new Map<PropertyKey, unknown>();
   const apply = (target: Assert, self: unknown, args: unknown[]) => {
-    const place = wantsPlace() && findUserLocation(callerOf(apply).stack);
+    const place = wantsPlace() && findUserSourceLocation(callerOf(apply).stack);
     if (place) called(place);
     return Reflect.apply(target as () => unknown, self, args);
   };

@@ -1,5 +1,5 @@
 import type { RequestListener } from "node:http";
-import { isAssertion } from "./properties.ts";
+import { isAssertionError } from "./properties.ts";
 
 function bodyOf(stream: NodeJS.ReadableStream): Promise<Buffer> {
   const chunks: Buffer[] = [];
@@ -38,7 +38,7 @@ export function toRequestListener(
       outgoing.end();
     } catch (error) {
       // A stub may throw to simulate a broken connection. Only failed assertions and programming errors fail the test.
-      if (isAssertion(error) || error instanceof TypeError || error instanceof ReferenceError) failed(error);
+      if (isAssertionError(error) || error instanceof TypeError || error instanceof ReferenceError) failed(error);
       outgoing.destroy();
     }
   };

@@ -144,7 +144,7 @@ export interface EstimateWithInterval {
 }
 
 /** The interval of the ratio of two independent, positive estimates. Their relative errors add in quadrature. */
-export function intervalOfRatio(
+export function confidenceIntervalOfRatio(
   numerator: EstimateWithInterval,
   denominator: EstimateWithInterval,
 ): [low: number, high: number] {

@@ -1,5 +1,5 @@
 // The process that has the proxies and servers of one test process. It ends with that process, and cleans up.
-import { Channel, parentProcessPort } from "../core/channel.ts";
+import { parentProcessRpcPort, RpcChannel } from "../core/channel.ts";
 import { Host, type HostEvents } from "./host.ts";
 
 const host = new Host({
@@ -7,7 +7,7 @@ const host = new Host({
   owns: (owned) => channel.notify("owns", owned),
   idle: () => channel.notify("idle"),
 });
-const channel = new Channel<HostEvents, Host>(parentProcessPort(), host);
+const channel = new RpcChannel<HostEvents, Host>(parentProcessRpcPort(), host);
 
 for (const event of ["disconnect", "SIGTERM", "SIGINT", "SIGHUP"]) process.on(event, () => process.exit(0));
 process.on("exit", () => host.cleanUp());

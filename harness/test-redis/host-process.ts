@@ -1,5 +1,5 @@
 import { tmpdir } from "node:os";
-import { Channel } from "../core/channel.ts";
+import { RpcChannel } from "../core/channel.ts";
 import { startNodeChild } from "../core/node-child.ts";
 import { envWithoutTls } from "../core/platform.ts";
 import type { Host, HostEvents } from "./host.ts";
@@ -9,7 +9,7 @@ import { type Owned, removeOwned } from "./owner.ts";
  * The process that has the proxies and servers of this one. In the test's own process, fake timers would stop the proxy, a synchronous call
  * would block it, and nobody would clean up after `kill -9`.
  */
-export type HostProcess = Pick<Channel<Host, HostEvents>, "call">;
+export type HostProcess = Pick<RpcChannel<Host, HostEvents>, "call">;
 
 let current: HostProcess | undefined;
 const warnedOf = new Set<string>();
@@ -34,7 +34,7 @@ function startHostProcess(): HostProcess {
   const forget = () => {
     if (current === host) current = undefined;
   };
-  const channel = new Channel<Host, HostEvents>(port, {
+  const channel = new RpcChannel<Host, HostEvents>(port, {
     warning(topic, text) {
       if (!warnedOf.has(topic)) process.emitWarning(text, "HoldfastWarning");
       warnedOf.add(topic);

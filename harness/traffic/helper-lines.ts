@@ -5,7 +5,7 @@ import type { RecordedTimelineEntry } from "./timeline.ts";
  * Attributes commands sent through a wrapper, such as `query(sql)`, to the wrapper's caller. A source line counts as a wrapper if it
  * sends different commands for different callers.
  */
-export function skipHelperFrames(entries: readonly RecordedTimelineEntry[]): RecordedTimelineEntry[] {
+export function skipHelperStackFrames(entries: readonly RecordedTimelineEntry[]): RecordedTimelineEntry[] {
   const commands = entries.filter(({ kind, caller }) => kind === "command" && caller !== undefined);
   const varies = (values: readonly (string | undefined)[]) => new Set(values).size > 1;
   const helpers = new Set<string | undefined>();

@@ -1,7 +1,7 @@
 import { type CommandFault, fateOfCommand } from "../contracts/command-fault.ts";
-import { isTelemetry } from "../core/host-names.ts";
+import { isTelemetryHost } from "../core/host-names.ts";
 import { redactAndTruncate, redactSecretPatterns } from "../core/secrets.ts";
-import type { ConnectionAcceptor, Wire } from "../core/wire.ts";
+import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
 import { replaceIdsWithWildcards } from "../core/words.ts";
 import { ReplyFramer } from "../faults/proxy/resp/framers.ts";
 import { type Batch, Batcher } from "../postgres/batches.ts";
@@ -102,7 +102,7 @@ export const isHttp = (bytes: Buffer): boolean => HTTP_REQUEST.test(bytes.toStri
 export const isResp = (bytes: Buffer): boolean => bytes[0] === 0x2a;
 
 /** A proxied client-server connection. It splits the client's byte stream into requests, so that a fault can be injected at each one. */
-export class Link<From extends ClientProcess = ClientProcess> implements Wire {
+export class Link<From extends ClientProcess = ClientProcess> implements ByteConnection {
   /** The client process. Undefined if the simulation's own code opened the connection. */
   readonly actor: From | undefined;
   /** The index of the Redis server that the connection leads to. 0 for other connections. */
@@ -113,7 +113,7 @@ export class Link<From extends ClientProcess = ClientProcess> implements Wire {
   readonly isToReceiver: boolean;
   /** If set, the client's next bytes are dropped, and this is called once instead. */
   onFirstBytes: (() => void) | undefined;
-  readonly whenRead: Wire["whenRead"];
+  readonly whenRead: ByteConnection["whenRead"];
   readonly up = new Gate();
   readonly down = new Gate();
   /** A one-time callback for when the server's next reply has been forwarded to the client. */
@@ -123,8 +123,8 @@ export class Link<From extends ClientProcess = ClientProcess> implements Wire {
   /** The request that is currently being checked for faults or delivered to the server. */
   request: ProxiedRequest | undefined;
   private readonly incoming = new Gate();
-  private readonly client: Wire;
-  private readonly server: Wire;
+  private readonly client: ByteConnection;
+  private readonly server: ByteConnection;
   private readonly watcher: ProxiedConnectionHooks<From>;
   /** The host of an HTTP server. Undefined if the server is Redis. */
   private readonly host: string | undefined;
@@ -143,7 +143,7 @@ export class Link<From extends ClientProcess = ClientProcess> implements Wire {
   private heldCommit: HeldCommit | undefined;
 
   constructor(
-    client: Wire,
+    client: ByteConnection,
     accept: ConnectionAcceptor,
     to: ConnectionEndpoints<From>,
     watcher: ProxiedConnectionHooks<From>,
@@ -255,7 +255,7 @@ export class Link<From extends ClientProcess = ClientProcess> implements Wire {
       else if (record && (words || kind)) {
         const text = kind && (words ? abbreviateRedisCommand(words, kind) : this.shownRequest(bytes));
         // Ignore telemetry payloads when comparing runs: they contain free memory and uptime, which are nondeterministic.
-        const whole = kind && isTelemetry(kind) ? kind : bytes.toString("latin1");
+        const whole = kind && isTelemetryHost(kind) ? kind : bytes.toString("latin1");
         this.unanswered.push(text ? record(this, "command", text, whole) : words);
         this.isSubscribed ||= /^[PS]?SUBSCRIBE /.test(kind ?? "");
       }

@@ -4,7 +4,7 @@ import { z } from "zod";
  * One way in which a lock violated a property: its symptom, causes and preceding faults. The findings that a user has accepted are
  * matched against these.
  */
-export const incidentSchema = z.object({
+export const violationIncidentSchema = z.object({
   /** The tag of the symptom, such as `duplicates: concurrent`. */
   kind: z.string(),
   /** The findings that caused the violation, with the root cause last. Empty if its cause was not analyzed. */
@@ -14,10 +14,10 @@ export const incidentSchema = z.object({
   message: z.string(),
 });
 
-export type ViolationIncident = z.infer<typeof incidentSchema>;
+export type ViolationIncident = z.infer<typeof violationIncidentSchema>;
 
 /** Deduplicates violations by symptom and cause. One is also dropped if the same violation occurred with only a subset of its faults. */
-export function deduplicateIncidents<Some extends ViolationIncident>(incidents: readonly Some[]): Some[] {
+export function deduplicateViolationIncidents<Some extends ViolationIncident>(incidents: readonly Some[]): Some[] {
   let kept: Some[] = [];
   for (const incident of incidents) {
     if (kept.some((other) => repeats(incident, other))) continue;

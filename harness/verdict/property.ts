@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { knownFindingSchema } from "./finding-key.ts";
-import { incidentSchema } from "./incident.ts";
+import { violationIncidentSchema } from "./incident.ts";
 
 const named = {
   /** The property's name, such as `mutual exclusion`. */
@@ -25,7 +25,7 @@ export const propertySchema = z.discriminatedUnion("state", [
     /** The kinds of finding that prove the violation, such as `ownership: deleted`. */
     findings: z.array(z.string()).optional(),
     /** For a lock: the causes and preceding faults of each violation. Absent in results before version 0.8. */
-    incidents: z.array(incidentSchema).optional(),
+    incidents: z.array(violationIncidentSchema).optional(),
     /** Lines of evidence from outside the event history, such as the output of a user's check. */
     evidence: z.array(z.string()).optional(),
     /** True if the user has accepted all of the violation's findings, so that it does not fail the run. */

@@ -1,5 +1,5 @@
 import { groupBy } from "../core/collections.ts";
-import { deduplicateIncidents, type ViolationIncident } from "./incident.ts";
+import { deduplicateViolationIncidents, type ViolationIncident } from "./incident.ts";
 import type { Property } from "./property.ts";
 
 export type Verdict = "passed" | "failed" | "unknown";
@@ -19,7 +19,7 @@ export function verdictOf(properties: readonly Row[]): Verdict {
  * Merges property results from several rounds, trials or schedules. Any violation wins. Otherwise a property passes if any attempt
  * tested it, and the counts are summed.
  */
-export function mergeProperties(properties: readonly Property[]): Property[] {
+export function mergePropertyResults(properties: readonly Property[]): Property[] {
   const attempts = groupBy(properties, ({ arm = "", name }) => `${arm}\n${name}`);
   return [...attempts.values()].map((same) => same.reduce(mergeTwo));
 }
@@ -29,7 +29,11 @@ function mergeTwo(first: Property, second: Property): Property {
     if (first.isKnown && !second.isKnown) return second;
     const findings = [...new Set([...(first.findings ?? []), ...(second.findings ?? [])])];
     if (first.incidents || second.incidents)
-      return { ...first, findings, incidents: deduplicateIncidents([first, second].flatMap(listIncidents)) };
+      return {
+        ...first,
+        findings,
+        incidents: deduplicateViolationIncidents([first, second].flatMap(listViolationIncidents)),
+      };
     return findings.length === 0 ? first : { ...first, findings };
   }
   if (first.state === "held" && second.state === "held") {
@@ -44,7 +48,7 @@ function mergeTwo(first: Property, second: Property): Property {
  * Lists the ways in which a property was violated. A finding whose cause was not analyzed, such as a crash in a benchmark, is listed
  * without causes.
  */
-export const listIncidents = ({
+export const listViolationIncidents = ({
   incidents,
   findings = [],
   message,

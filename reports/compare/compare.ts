@@ -12,9 +12,9 @@ import { escapeAndTruncate, joinWithAnd, plural } from "../format.ts";
 import { listComparedLockMetrics } from "./cards.ts";
 import { compareCorrectness, indexLockSearchFailures, listFailuresNotRetested } from "./correctness.ts";
 import {
+  type BaseAndHeadMetric,
   type CompareOptions,
   judgeMetrics,
-  type MetricPair,
   type OptionEqualityCheck,
   userThresholdOfMetric,
 } from "./judge.ts";
@@ -28,13 +28,13 @@ import {
   listPropertiesNotPassedInHead,
   listRoutesNoLongerTested,
   listSubjectsMissingInHead,
-  matchMetrics,
+  matchBaseAndHeadMetrics,
   pairBaseAndHeadLocks,
 } from "./losses.ts";
 import { warnOfUnequalSearchCoverage } from "./searches.ts";
 import { excludeSeedDependentMetrics, faultsDifferOnlyBySeed, listNotComparableAcrossSeeds } from "./seeds.ts";
 import { compareSpeedOfStoredRuns, hasSameThroughputMethod } from "./stored-speed.ts";
-import { decideComparisonVerdict, isAdjustedForMachine } from "./verdict.ts";
+import { decideComparisonVerdict, isAdjustedForMachineSpeed } from "./verdict.ts";
 
 /** The run metadata that `harness compare` supplies for a comparison's result, such as its id and start time. */
 export type CompareMeta = Pick<
@@ -64,7 +64,7 @@ export function compareResults(
     base.seed === head.seed &&
     base.config.queueOn === head.config.queueOn &&
     !isPlannedAnew(base, head);
-  const matches = matchMetrics(base, head);
+  const matches = matchBaseAndHeadMetrics(base, head);
   const pairs = matches.filter(isMeasuredInBothRuns).map((pair) => ungateFuzzerSpeed(pair, options));
   const { metrics: byValue, rounds } = judgeMetrics(pairs, { ...options, simulated });
   const metrics = [
@@ -117,20 +117,20 @@ export function compareResults(
       ...notRunWarning(listFailuresNotRetested(base, head)),
       ...(base.kind === "explore" && head.kind === "explore"
         ? warnOfUnequalSearchCoverage(base, head)
-        : machineWarnings(simulated || metrics.some(isAdjustedForMachine) ? [] : differences)),
+        : machineWarnings(simulated || metrics.some(isAdjustedForMachineSpeed) ? [] : differences)),
     ],
   };
 }
 
 /** Schedules per second mostly measure the fuzzer and the machine, so they affect the verdict only if the user asks for that. */
-function ungateFuzzerSpeed(pair: MetricPair, { thresholds, gateUnpaired }: CompareOptions): MetricPair {
+function ungateFuzzerSpeed(pair: BaseAndHeadMetric, { thresholds, gateUnpaired }: CompareOptions): BaseAndHeadMetric {
   if (pair.base.metric !== "schedules" || thresholds?.schedules !== undefined || gateUnpaired) return pair;
   return { ...pair, base: { ...pair.base, gated: false, isInformational: true } };
 }
 
 /** One sentence on what a comparison of stored results could not test, and why. */
 function describeUntested(base: RunResult, head: RunResult, metrics: readonly ComparedMetric[]): string[] {
-  const referenced = metrics.filter(isAdjustedForMachine);
+  const referenced = metrics.filter(isAdjustedForMachineSpeed);
   const count = (name: string) => referenced.filter(({ metric }) => metric === name).length;
   const missingTails = ["p90", "p99"].filter((tail) => count(`acquire.${tail}`) < count("acquire.p50"));
   const hasOtherMethod = base.kind === "lock" && head.kind === "lock" && !hasSameThroughputMethod(base, head);

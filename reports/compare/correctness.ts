@@ -11,7 +11,7 @@ import { causeOfDefect } from "../documents/explore.ts";
 import { textOfFinding } from "../evidence/describe.ts";
 import { formatNumber } from "../format.ts";
 import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
-import { compareCauses, compareFindings, NOT_TESTED } from "./findings.ts";
+import { compareFailureCauses, compareFindings, NOT_TESTED } from "./findings.ts";
 import { compareFaultTolerances } from "./searches.ts";
 import { locksToCompare } from "./series.ts";
 
@@ -31,7 +31,7 @@ export function compareCorrectness(base: RunResult, head: RunResult): Correctnes
   // Compare by root cause, because an accepted defect's symptoms vary between runs, and a new bug can have the same symptoms.
   if (head.known?.some(({ cause }) => cause) && hasCauses(base))
     return [
-      ...compareCauses(base, head),
+      ...compareFailureCauses(base, head),
       ...compareByKind(base, head).filter(({ change }) => change === "worsened" || change === "improved"),
     ];
   return compareByKind(base, head);

@@ -49,7 +49,7 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
 }
 
 /** Matches the findings of two runs of a lock by cause and kind of fault, as if the base's findings had been accepted. */
-export function compareCauses(base: RunResult, head: RunResult): CorrectnessChange[] {
+export function compareFailureCauses(base: RunResult, head: RunResult): CorrectnessChange[] {
   const [before, after] = [readFindingsAndCoverage(base)!, readFindingsAndCoverage(head)!];
   const sole = before.subjects.length === 1 && after.subjects.length === 1;
   const explains = (old: IdentifiedFinding, found: IdentifiedFinding): boolean =>

@@ -16,7 +16,7 @@ import {
 import { formatNumber } from "../format.ts";
 import type { MetricSeries } from "./series.ts";
 
-export interface MetricPair {
+export interface BaseAndHeadMetric {
   base: MetricSeries;
   head: MetricSeries;
 }
@@ -31,7 +31,7 @@ interface ComparedMetrics {
 type LogRange = readonly [lowest: number, highest: number];
 
 interface MeasuredPair {
-  pair: MetricPair;
+  pair: BaseAndHeadMetric;
   /** How the metric is judged: by a rank test, or as an exact count. If undefined, only a drastic regression can fail it. */
   by: "test" | "count" | undefined;
   base: number[];
@@ -50,7 +50,7 @@ interface MeasuredPair {
  * signed-rank test, other rounds by the exact rank-sum test. The p-values are adjusted by Holm over the metrics that
  * are tested.
  */
-export function judgeMetrics(pairs: readonly MetricPair[], options: CompareOptions): ComparedMetrics {
+export function judgeMetrics(pairs: readonly BaseAndHeadMetric[], options: CompareOptions): ComparedMetrics {
   const measured = pairs.map((pair) => measure(pair, options)).filter((one) => one !== undefined);
   const tested = measured.filter(({ by }) => by === "test");
   const adjusted = holmAdjustPValues(tested.map(({ p }) => p));
@@ -92,7 +92,7 @@ function roundsNeeded(gated: number, { paired, simulated }: CompareOptions): num
   return rounds;
 }
 
-function measure(pair: MetricPair, options: CompareOptions): MeasuredPair | undefined {
+function measure(pair: BaseAndHeadMetric, options: CompareOptions): MeasuredPair | undefined {
   const { simulated = false, warmupRounds = 0 } = options;
   const paired = options.paired || simulated;
   const rounds = (series: MetricSeries) => [...series.rounds].sort(([a], [b]) => a - b).slice(warmupRounds);
@@ -239,14 +239,14 @@ function judgeByTest(one: MeasuredPair, pAdjusted: number, options: CompareOptio
   const { estimate, lo, hi } = one.shift;
   const { verdict } = judgeByEnds(one, [estimate, estimate]);
   if (pAdjusted < level && (verdict === "regressed" || verdict === "improved")) {
-    if (mayFailOnSpeed(options)) return { verdict, note: null };
+    if (canFailOnSlowdown(options)) return { verdict, note: null };
     return { verdict: "inconclusive", note: `looks ${verdict}, but the two runs were measured at different times` };
   }
   const whole = judgeByEnds(one, [lo, hi]);
   return whole.verdict === "unchanged" ? whole : { verdict: "inconclusive", note: TOO_NOISY_NOTE };
 }
 
-export const mayFailOnSpeed = ({ paired, simulated, gateUnpaired }: CompareOptions): boolean =>
+export const canFailOnSlowdown = ({ paired, simulated, gateUnpaired }: CompareOptions): boolean =>
   paired || simulated === true || gateUnpaired === true;
 
 /** A metric that exceeds its allowed ratio by this factor fails without the significance test. */
@@ -261,13 +261,13 @@ const FAR_WORSE: Judged = { verdict: "regressed", note: "far beyond the threshol
 function isFarWorse(one: MeasuredPair, options: CompareOptions): boolean {
   const { pair, by, shift, range, threshold } = one;
   const canFail = by === "test" || pair.base.requests !== undefined || pair.base.isExtreme;
-  if (!canFail || pair.base.hasTooFewSamples || !mayFailOnSpeed(options)) return false;
+  if (!canFail || pair.base.hasTooFewSamples || !canFailOnSlowdown(options)) return false;
   const isFar = (ends: LogRange) => harmOf(one, ends)[0] > Math.log(FAR_FACTOR * (1 + threshold));
   const inVirtualTime: LogRange = by === "test" ? [shift.estimate, shift.estimate] : range;
   return isFar([shift.lo, shift.hi]) || (options.simulated === true && isFar(inVirtualTime));
 }
 
-function whyNotJudged(pair: MetricPair): string {
+function whyNotJudged(pair: BaseAndHeadMetric): string {
   const requests = fewerRequests(pair);
   if (pair.base.isCount) return "not tested: the count varies between rounds";
   if (pair.base.isExtreme) return "fails the comparison only if it is far beyond the threshold";
@@ -275,7 +275,7 @@ function whyNotJudged(pair: MetricPair): string {
   return `not tested: ${formatNumber(requests.perRound)} samples per round, ${formatNumber(requests.needed)} needed`;
 }
 
-function fewerRequests({ base, head }: MetricPair): MetricSeries["requests"] {
+function fewerRequests({ base, head }: BaseAndHeadMetric): MetricSeries["requests"] {
   return [base.requests, head.requests].toSorted((a, b) => (a?.perRound ?? 0) - (b?.perRound ?? 0))[0];
 }
 

@@ -14,12 +14,12 @@ import {
 } from "../../harness/results/lock-metrics.ts";
 import {
   COUNT_REGRESSION_THRESHOLD,
+  confidenceIntervalOfRatio,
   type EstimateWithInterval,
-  intervalOfRatio,
   rateRatio95,
 } from "../../harness/statistics/intervals.ts";
 import { formatMs, formatNumber } from "../format.ts";
-import { findSaturation } from "../summary/bottleneck.ts";
+import { findSaturatedResource } from "../summary/bottleneck.ts";
 import { wasMachineTooNoisy } from "../summary/lock-benchmarks.ts";
 import { summariseThroughput } from "../summary/throughput.ts";
 import { type RegressionThresholds, userThresholdOfMetric } from "./judge.ts";
@@ -237,7 +237,7 @@ function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: BaseAndH
       base: base.cycleMs,
       head: head.cycleMs,
       divisors: { base: base.referenceMs, head: head.referenceMs },
-      interval: intervalOfRatio(head, base),
+      interval: confidenceIntervalOfRatio(head, base),
       noise: compareSpeeds(base.referenceMs, head.referenceMs),
     },
   ];
@@ -299,11 +299,11 @@ function compareRate(metric: RateMetric, sides: BaseAndHeadMeasurements): Change
   const [before, after] = sides.map(estimateShare);
   return comparePlainRate(metric, sides).map((plain): Change => {
     if (metric.phase !== "saturation" || !before || !after) return plain;
-    const [low, high] = intervalOfRatio(after, before);
+    const [low, high] = confidenceIntervalOfRatio(after, before);
     // Unless the machine was saturated, require the absolute throughput to change too. A lock that mostly waits does
     // not scale with CPU speed.
     const { machine } = sides[0].fullLoad ?? {};
-    const speed = machine && findSaturation(machine) ? 1 : after.withoutLock / before.withoutLock;
+    const speed = machine && findSaturatedResource(machine) ? 1 : after.withoutLock / before.withoutLock;
     return {
       ...plain,
       divisors: { base: before.withoutLock, head: after.withoutLock },

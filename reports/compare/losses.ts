@@ -16,7 +16,7 @@ import { isNewViolation } from "../../harness/verdict/verdict.ts";
 import { plural } from "../format.ts";
 import { formatSweptValue } from "../summary/sweep.ts";
 import { NOT_TESTED } from "./findings.ts";
-import { type CompareOptions, type MetricPair, mayFailOnSpeed, regressionThresholdOf } from "./judge.ts";
+import { type BaseAndHeadMetric, type CompareOptions, canFailOnSlowdown, regressionThresholdOf } from "./judge.ts";
 import { extractMetricSeries, locksToCompare, type MetricSeries } from "./series.ts";
 
 /** A result's locks, data types or benchmark groups, including those without measurements. */
@@ -76,7 +76,7 @@ interface Match {
 }
 
 /** Pairs each base metric with its head counterpart, skipping groups that the head did not run. */
-export function matchMetrics(base: RunResult, head: RunResult): Match[] {
+export function matchBaseAndHeadMetrics(base: RunResult, head: RunResult): Match[] {
   const after = extractMetricSeries(head, "head");
   return extractMetricSeries(base).flatMap((one) => {
     const group = findCounterpartInHeadRun(one.group, base, head);
@@ -85,7 +85,7 @@ export function matchMetrics(base: RunResult, head: RunResult): Match[] {
   });
 }
 
-export const isMeasuredInBothRuns = (match: Match): match is MetricPair => match.head !== undefined;
+export const isMeasuredInBothRuns = (match: Match): match is BaseAndHeadMetric => match.head !== undefined;
 
 /** Metrics that any completed call, job or schedule produces. Others may be missing because a version or lock does not record them. */
 const ALWAYS_MEASURED = /^((acquire|response)\.p50|achieved|cycles|fairness|schedules|benchmark)$/;
@@ -128,7 +128,7 @@ export function listLoadsNoLongerSustained(
     result.sweep?.points.filter(({ role }) => role === "lock") ?? locksToCompare(result);
   const readValue = (load: ArmResult | SweepPoint) => ("value" in load ? load.value : 0);
   const factor = options.simulated ? 1 + regressionThresholdOf("knee", options.thresholds) : DRIFT_FACTOR;
-  const fails = mayFailOnSpeed(options);
+  const fails = canFailOnSlowdown(options);
   return loadsOf(base).flatMap((load): CorrectnessChange[] => {
     const value = readValue(load);
     const others = loadsOf(head).filter(({ name }) => name === findCounterpartInHeadRun(load.name, base, head));

@@ -108,7 +108,7 @@ const MAX_NAMED = 4;
 
 const isOpen = ({ verdict, isImprecise }: ComparedMetric): boolean => verdict === "inconclusive" && !isImprecise;
 
-export const isAdjustedForMachine = ({ judgedBy, rule }: ComparedMetric): boolean =>
+export const isAdjustedForMachineSpeed = ({ judgedBy, rule }: ComparedMetric): boolean =>
   judgedBy === "reference" || rule === "timing";
 
 const isCounted = ({ metric, rule }: ComparedMetric): boolean => metric === "commands" || rule === "exact";
@@ -172,7 +172,7 @@ function whyInconclusive(
   { paired }: CompareOptions,
 ): string {
   const rounds = Math.min(base, head);
-  if (rounds < needed && !gated.some(isAdjustedForMachine)) {
+  if (rounds < needed && !gated.some(isAdjustedForMachineSpeed)) {
     const had = paired ? `${plural(rounds, "pair")} after the warm-up` : plural(rounds, "round");
     const next = paired ? ` Use --pairs ${needed + 1}.` : "";
     return `Not enough rounds: ${had}. Detecting a change in ${plural(gated.length, "metric")} requires ${needed}.${next}`;

@@ -26,7 +26,7 @@ import { faultDetails, splitWorstAndOtherCauses } from "./lock.ts";
 import { showFindings } from "./simulation.ts";
 
 /** The report of `harness app`. */
-export function appDocument(result: AppResult): ReportDocument {
+export function buildAppReport(result: AppResult): ReportDocument {
   const { status, program, workers, roles, trials, seed, durationMs, locks, faults, faultsReason } = result;
   const causes = causesWithTrials(result);
   const { worst, others } = splitWorstAndOtherCauses(status, causes);

@@ -12,7 +12,7 @@ import {
 import { benchmarkDotPlot } from "../html/charts/bars.ts";
 
 /** The report of `harness bench`: figures, ratios within the run, goals. */
-export function benchDocument(result: BenchResult): ReportDocument {
+export function buildBenchReport(result: BenchResult): ReportDocument {
   const { benchmarks, durationMs, environment } = result;
   return {
     kind: "benchmarks",

@@ -8,7 +8,7 @@ import { duplicateRateBarChart, horizontalBarChart, throughputBars } from "../ht
 import { CARD_WIDTH, latencyHistogram } from "../html/charts/histogram.ts";
 import { html, type Markup } from "../html/markup.ts";
 import { type DuplicateJobCounts, describeDuplicates } from "../summary/lock-figures.ts";
-import { formatMultiple, type LockCall, latencyInRoundTrips } from "../summary/reference.ts";
+import { formatMultiplier, type LockCall, latencyInRoundTrips } from "../summary/reference.ts";
 import { formatJobsPerSecond, summariseThroughput } from "../summary/throughput.ts";
 
 /** The labels and colours of the base and head runs in every chart. */
@@ -45,7 +45,7 @@ const acquireTitle = ({ base, head }: ComparedLock): string =>
 function histogram(lock: ComparedLock, index: number): Markup {
   const [before, after] = BASE_AND_HEAD_CHART_STYLES.map(({ side }) => latencyInRoundTrips(lock[side], "acquire"));
   const note =
-    before && after ? `p50 in PING round trips: ${formatMultiple(before)} → ${formatMultiple(after)}` : undefined;
+    before && after ? `p50 in PING round trips: ${formatMultiplier(before)} → ${formatMultiplier(after)}` : undefined;
   return latencyHistogram(
     { id: `histogram-${index}`, title: acquireTitle(lock), note, width: CARD_WIDTH },
     BASE_AND_HEAD_CHART_STYLES.map(({ side, label, series }) => ({
@@ -91,7 +91,7 @@ function throughput(lock: ComparedLock): Markup {
 function describeCall(card: LockHeadlineMetrics, call: LockCall): string {
   const latency = call === "acquire" ? card.acquireOutsideFaults : card.release;
   const multiple = latencyInRoundTrips(card, call);
-  return `${formatMs(latency?.p50Ms)}${multiple === undefined ? "" : ` (${formatMultiple(multiple)})`}`;
+  return `${formatMs(latency?.p50Ms)}${multiple === undefined ? "" : ` (${formatMultiplier(multiple)})`}`;
 }
 
 /** The headline charts' figures as a table, for Markdown. */

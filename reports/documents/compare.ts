@@ -1,6 +1,6 @@
 import { scaleLinear } from "d3-scale";
 import type { ComparedMetric, ComparedRunSummary, CompareResult } from "../../harness/results/compare-schema.ts";
-import { isAdjustedForMachine } from "../compare/verdict.ts";
+import { isAdjustedForMachineSpeed } from "../compare/verdict.ts";
 import type { ReportBlock, ReportDocument, ReportSection, ReportTable, TableCell } from "../document.ts";
 import { groupFindingsByCause } from "../evidence/describe.ts";
 import { escapeAndTruncate, formatChange, formatInstant, formatNumber, formatPercent, plural } from "../format.ts";
@@ -28,7 +28,7 @@ import { comparisonChangeTable, summariseComparison } from "./compare-summary.ts
 import { sweepChartSection } from "./sweep.ts";
 
 /** The report of `harness compare`: the headline figures of base and head, the changes (worst first), and then the details. */
-export function compareDocument(result: CompareResult): ReportDocument {
+export function buildCompareReport(result: CompareResult): ReportDocument {
   const { findings, base, head, calibration = [] } = result;
   return {
     kind: "comparison",
@@ -133,7 +133,7 @@ function metrics(result: CompareResult): ReportBlock[] {
   const method = [
     paired
       ? "Paired: each head round is compared with a base round that ran the same jobs (exact signed-rank test, Hodges-Lehmann interval)."
-      : all.some(isAdjustedForMachine)
+      : all.some(isAdjustedForMachineSpeed)
         ? "Not paired: the base's timings are adjusted to the head's machine, using the PING round trips that both runs recorded."
         : "Not paired (exact rank-sum test). A slowdown may be caused by the machine, so it fails the comparison only if it is very large, or with --gate-unpaired.",
     ...(simulated
@@ -141,7 +141,7 @@ function metrics(result: CompareResult): ReportBlock[] {
           "Virtual time: if there are too few pairs of rounds for a significance test, the verdict uses the confidence interval. Below six pairs, it uses the minimum and maximum.",
         ]
       : []),
-    ...(judged > 0 && !simulated && !all.some(isAdjustedForMachine)
+    ...(judged > 0 && !simulated && !all.some(isAdjustedForMachineSpeed)
       ? [
           `p-values are Holm-adjusted over ${plural(judged, "metric")}. Detecting a change requires ${rounds.needed} ${paired ? "pairs" : "rounds per side"}.`,
         ]

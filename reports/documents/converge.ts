@@ -51,7 +51,7 @@ import { padEnd, terminalWidthOf, wrapParagraph } from "../terminal/text.ts";
 import { summariseConvergence } from "./converge-summary.ts";
 
 /** The report of `harness converge`: what ran, the counterexamples, and what the schedules contained. */
-export function convergeDocument(result: ConvergeResult): ReportDocument {
+export function buildConvergeReport(result: ConvergeResult): ReportDocument {
   const { crdts } = result;
   const worst = pickFeaturedCounterexample(result);
   const mutants = crdts.filter(({ mutant }) => mutant !== undefined);

@@ -7,7 +7,7 @@ import { rootCauseOfSchedule } from "../evidence/schedule-cause.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, interruptedHeadline, plural } from "../format.ts";
 
 /** The report of `harness explore`: each defect with its steps, and the faults that the lock tolerates. */
-export function exploreDocument(result: ExploreResult): ReportDocument {
+export function buildExploreReport(result: ExploreResult): ReportDocument {
   const { lock, ttlMs, durationMs, defects, suspicions = [], margins } = result;
   const isRenewed = !margins.some(({ fault }) => fault === "long job");
   const worst = worstDefect(result);

@@ -5,7 +5,7 @@ import type { ReportTable, TableCell, TextTone } from "../document.ts";
 import { formatMs, formatNumber, formatPercentile, MISSING_VALUE_DASH } from "../format.ts";
 import { lockOrBaselineTitle } from "../summary/lock.ts";
 import { describeDuplicates } from "../summary/lock-figures.ts";
-import { formatMultiple, type LockCall, latencyInRoundTrips } from "../summary/reference.ts";
+import { formatMultiplier, type LockCall, latencyInRoundTrips } from "../summary/reference.ts";
 
 interface Measure {
   label: string;
@@ -31,7 +31,7 @@ function multiples(arm: ArmResult): TableCell {
   if (!hasMultiples(arm)) return emptyTableCell();
   const describe = (call: LockCall) => {
     const multiple = latencyInRoundTrips(arm, call);
-    return multiple === undefined ? MISSING_VALUE_DASH : formatMultiple(multiple);
+    return multiple === undefined ? MISSING_VALUE_DASH : formatMultiplier(multiple);
   };
   return plainTableCell(`${describe("acquire")} / ${describe("release")}`);
 }

@@ -29,7 +29,7 @@ import { describeLockRunSetup, describeRounds, summariseForTerminal } from "./lo
 import { jobOutcomeTable, roundsTable } from "./lock-tables.ts";
 
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
-export function lockDocument(result: LockResult): ReportDocument {
+export function buildLockReport(result: LockResult): ReportDocument {
   const { status, plan, findings, suspicions = [] } = result;
   const causes = groupFindingsByCause(findings).map((cause) => ({
     ...cause,

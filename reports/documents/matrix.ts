@@ -6,7 +6,7 @@ import { clipFaultsToEvidence } from "../evidence/lanes.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, joinWithAnd } from "../format.ts";
 import {
   copyableCommand,
-  disclosure,
+  renderCollapsibleSection,
   renderFailureCauseCards,
   renderOnExpand,
   scrollableRegion,
@@ -30,7 +30,7 @@ const signs = Object.values(MATRIX_VERDICT_LABELS)
   .join(", ");
 
 /** Builds the report of `harness matrix`: a grid of verdicts by lock and scenario, followed by the failures. */
-export function matrixDocument(result: MatrixResult): ReportDocument {
+export function buildMatrixReport(result: MatrixResult): ReportDocument {
   const { locks, scenarios, selfTest = [] } = result;
   const honest = locks.filter(({ brokenOnPurpose }) => !brokenOnPurpose);
   const broken = locks.filter(({ brokenOnPurpose }) => brokenOnPurpose);
@@ -193,7 +193,10 @@ function lockList(result: MatrixResult, lock: string): Markup {
       html`<li>${mark(result, cell)} ${sanitizeName(cell.scenario)} <span class="quiet">${describeFailedChecks(cell)}</span></li>`,
   );
   const said = bad === 0 ? "no finding" : `${bad} of ${cells.filter(hasPassOrFailVerdict).length} broke`;
-  return disclosure(html`<strong>${sanitizeName(lock, 40)}</strong> ${said}`, html`<ul class="cells">${items}</ul>`);
+  return renderCollapsibleSection(
+    html`<strong>${sanitizeName(lock, 40)}</strong> ${said}`,
+    html`<ul class="cells">${items}</ul>`,
+  );
 }
 
 function opens(cell: MatrixCell): boolean {

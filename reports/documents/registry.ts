@@ -1,33 +1,35 @@
 import type { Result } from "../../harness/results/result-schema.ts";
 import type { ReportDocument } from "../document.ts";
-import { appDocument } from "./app.ts";
-import { benchDocument } from "./bench.ts";
-import { compareDocument } from "./compare.ts";
-import { convergeDocument } from "./converge.ts";
-import { exploreDocument } from "./explore.ts";
-import { lockDocument } from "./lock.ts";
-import { matrixDocument } from "./matrix.ts";
-import { simulationDocument } from "./simulation.ts";
-import { suiteDocument } from "./simulation-suite.ts";
-import { sweepDocument } from "./sweep.ts";
+import { buildAppReport } from "./app.ts";
+import { buildBenchReport } from "./bench.ts";
+import { buildCompareReport } from "./compare.ts";
+import { buildConvergeReport } from "./converge.ts";
+import { buildExploreReport } from "./explore.ts";
+import { buildLockReport } from "./lock.ts";
+import { buildMatrixReport } from "./matrix.ts";
+import { buildSimulationReport } from "./simulation.ts";
+import { buildSimulationSuiteReport } from "./simulation-suite.ts";
+import { buildSweepReport } from "./sweep.ts";
 
-export function documentOf(result: Result): ReportDocument {
+export function buildReportDocument(result: Result): ReportDocument {
   switch (result.kind) {
     case "app":
-      return appDocument(result);
+      return buildAppReport(result);
     case "bench":
-      return benchDocument(result);
+      return buildBenchReport(result);
     case "compare":
-      return compareDocument(result);
+      return buildCompareReport(result);
     case "converge":
-      return convergeDocument(result);
+      return buildConvergeReport(result);
     case "explore":
-      return exploreDocument(result);
+      return buildExploreReport(result);
     case "lock":
-      return result.sweep ? sweepDocument(result, result.sweep) : lockDocument(result);
+      return result.sweep ? buildSweepReport(result, result.sweep) : buildLockReport(result);
     case "simulation":
-      return result.simulations ? suiteDocument(result, result.simulations) : simulationDocument(result);
+      return result.simulations
+        ? buildSimulationSuiteReport(result, result.simulations)
+        : buildSimulationReport(result);
     case "matrix":
-      return matrixDocument(result);
+      return buildMatrixReport(result);
   }
 }

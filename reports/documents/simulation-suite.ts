@@ -2,7 +2,7 @@ import type { SimulationResult, SuiteSimulationResult } from "../../harness/resu
 import type { ReportBlock, ReportDocument, TableCell, TextTone } from "../document.ts";
 import { escapeAndTruncate, formatNumber } from "../format.ts";
 import { coverageSection, describeCoverage } from "../summary/coverage.ts";
-import { simulationDocument } from "./simulation.ts";
+import { buildSimulationReport } from "./simulation.ts";
 
 const TONES: Record<SuiteSimulationResult["status"], TextTone> = {
   passed: "good",
@@ -12,7 +12,10 @@ const TONES: Record<SuiteSimulationResult["status"], TextTone> = {
 };
 
 /** The report on several simulations: the verdict of each, and each counterexample. */
-export function suiteDocument(result: SimulationResult, members: readonly SuiteSimulationResult[]): ReportDocument {
+export function buildSimulationSuiteReport(
+  result: SimulationResult,
+  members: readonly SuiteSimulationResult[],
+): ReportDocument {
   const rows = members.map(({ simulation, status, schedules }): TableCell[] => [
     escapeAndTruncate(simulation, 200),
     { text: status, tone: TONES[status] },
@@ -23,7 +26,7 @@ export function suiteDocument(result: SimulationResult, members: readonly SuiteS
     return sentences.length === 0 ? [] : [`${member.simulation}: ${sentences.join(" ")}`];
   });
   return {
-    ...simulationDocument(result),
+    ...buildSimulationReport(result),
     figures: { head: ["simulation", "verdict", "schedules"], align: "llr", rows },
     evidence: members.flatMap(showCounterexample),
     sources: members.flatMap(({ counterexample }) => counterexample?.sources ?? []),
@@ -35,5 +38,5 @@ function showCounterexample(member: SuiteSimulationResult): ReportBlock[] {
   const { simulation, statusReason, counterexample, folder } = member;
   if (!counterexample) return [];
   const test = counterexample.test && ` The run's folder has a regression test, ${folder}/${counterexample.test}.`;
-  return [`${simulation}: ${statusReason}${test ?? ""}`, ...simulationDocument(member).evidence];
+  return [`${simulation}: ${statusReason}${test ?? ""}`, ...buildSimulationReport(member).evidence];
 }

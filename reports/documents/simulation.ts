@@ -8,14 +8,14 @@ import type {
   TimelineEntry,
 } from "../../harness/results/simulation-schema.ts";
 import type { ReportBlock, ReportDocument, ReportTable, TextTone, VerdictWording } from "../document.ts";
-import { formatFrame, sourceLocationCell } from "../evidence/source.ts";
+import { formatStackFrame, sourceLocationCell } from "../evidence/source.ts";
 import { escapeAndTruncate, formatNumber, formatRunDuration, interruptedHeadline } from "../format.ts";
 import { renderSourceExcerpts } from "../html/source.ts";
 import { describeParallelism } from "../summary/converge.ts";
 import { coverageSection, describeCoverage, describeShallowSearch } from "../summary/coverage.ts";
 
 /** The report on a simulation: its counterexample, or what the search covered. */
-export function simulationDocument(result: SimulationResult): ReportDocument {
+export function buildSimulationReport(result: SimulationResult): ReportDocument {
   const { simulation, mode, seed, durationMs, counterexample, further = [] } = result;
   const where = result.isWarm
     ? "on real processes"
@@ -163,7 +163,7 @@ function showStacks(timeline: readonly TimelineEntry[]): ReportBlock[] {
   return [...crashes.values()].flatMap(({ kind, process, text, stack = [] }): ReportBlock[] => {
     if (stack.length === 0) return [];
     const title = kind === "violation" ? "The stack of the error:" : `${process} ${text}`;
-    return [{ list: [title, ...stack.map(formatFrame)] }];
+    return [{ list: [title, ...stack.map(formatStackFrame)] }];
   });
 }
 
@@ -240,7 +240,7 @@ export const timelineText = (entries: readonly TimelineEntry[]): string =>
     .map((entry) => {
       const { process, place, stack = [] } = entry;
       const line = `${timeOf(entry).padStart(12)}  ${process.padEnd(12)}  ${textOf(entry)}`;
-      const frames = stack.map((frame) => `${" ".repeat(32)}${formatFrame(frame)}\n`);
+      const frames = stack.map((frame) => `${" ".repeat(32)}${formatStackFrame(frame)}\n`);
       return `${line}${place ? `  (${escapeAndTruncate(place, 400)})` : ""}\n${frames.join("")}`;
     })
     .join("");

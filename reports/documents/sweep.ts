@@ -17,12 +17,12 @@ import {
   listSweepSeries,
 } from "../summary/sweep.ts";
 import { describeBenchmarkConditions, describeRetries, isClosedLoop } from "./closed-loop.ts";
-import { lockDocument } from "./lock.ts";
+import { buildLockReport } from "./lock.ts";
 
 /** The report of `harness lock --sweep`. Its findings are shown as those of any run. */
-export function sweepDocument(result: LockResult, sweep: ParameterSweep): ReportDocument {
+export function buildSweepReport(result: LockResult, sweep: ParameterSweep): ReportDocument {
   const { seed, durationMs, plan, status } = result;
-  const usual = lockDocument(result);
+  const usual = buildLockReport(result);
   const stored =
     sweep.stored === undefined
       ? ""

@@ -9,7 +9,7 @@ export function sourceLocationCell(place = ""): TableCell {
   return { text: escapeAndTruncate(name ?? place.replace(/^.*[/\\]/m, ""), 60), tone: "quiet" };
 }
 
-export const formatFrame = ({ name, place }: StackFrame): string =>
+export const formatStackFrame = ({ name, place }: StackFrame): string =>
   escapeAndTruncate(name ? `at ${name} (${place})` : `at ${place}`, 400);
 
 export const readLineNumber = ({ place }: SourceExcerpt): number => Number(/\d+$/.exec(place));

@@ -151,7 +151,7 @@ export function copyableCommand(text: string): Markup {
  */
 export const renderOnExpand = (content: HtmlFragment): Markup => html`<noscript>${content}</noscript>`;
 
-export function disclosure(summary: HtmlFragment, content: HtmlFragment, open = false): Markup {
+export function renderCollapsibleSection(summary: HtmlFragment, content: HtmlFragment, open = false): Markup {
   return html`<details${open && html` open`}><summary>${summary}</summary>${content}</details>`;
 }
 
@@ -197,7 +197,7 @@ ${renderDefinitionList([
     : ([
         ["Redis", `${sanitizeName(redis.version)}: ${sanitizeName(redis.source)} (${sanitizeName(redis.how, 300)})`],
       ] as const)),
-])}${disclosure("Configuration", configuration(config))}`;
+])}${renderCollapsibleSection("Configuration", configuration(config))}`;
 }
 
 function configuration(config: Readonly<Record<string, unknown>>): Markup {
@@ -226,5 +226,5 @@ function renderRow({ name, state, detail, causes, evidence, limits }: PropertyRo
     evidence.length > 0 && html`<pre class="scroll pad" tabindex="0">${evidence.map((line) => html`${line}\n`)}</pre>`;
   const content = html`<p>${renderInlineCode(said)}</p>${lines}${causes.map((cause) => causeInRow(cause, detail))}${limits.map((limit) => html`<p class="small">Not guaranteed: ${limit}</p>`)}`;
   // Expand untested properties by default, so that the reason is visible.
-  return html`<li>${disclosure(summary, content, state === "not tested")}</li>`;
+  return html`<li>${renderCollapsibleSection(summary, content, state === "not tested")}</li>`;
 }

@@ -12,7 +12,7 @@ import {
   type ReportTable,
   type TableCell,
 } from "../document.ts";
-import { documentOf } from "../documents/registry.ts";
+import { buildReportDocument } from "../documents/registry.ts";
 import { formatDuration, formatInstant, joinWithAnd, plural, withNoBreakSpaces } from "../format.ts";
 import { propertyTableOf } from "../summary/properties.ts";
 import { verdictWordingOf } from "../summary/verdict.ts";
@@ -20,8 +20,8 @@ import { svgDefinitionsForPage } from "./charts/figure.ts";
 import { timelineLegend } from "./charts/timeline.ts";
 import {
   copyableCommand,
-  disclosure,
   propertyRows,
+  renderCollapsibleSection,
   renderFailureCauseCards,
   renderFailureEvidence,
   renderInlineCode,
@@ -114,7 +114,10 @@ function renderBlock(block: ReportBlock, id: string, title: string, verdictText?
       ? renderFailureCauseCards(block.causes, id)
       : html`${block.causes.map((cause) => renderFailureEvidence(cause, false, verdictText))}`;
   const { details, blocks } = block;
-  return disclosure(details, html`${blocks.map((one, index) => renderBlock(one, `${id}-${index}`, details))}`);
+  return renderCollapsibleSection(
+    details,
+    html`${blocks.map((one, index) => renderBlock(one, `${id}-${index}`, details))}`,
+  );
 }
 
 function renderTable(title: string, { head, align, rows }: ReportTable): Markup {
@@ -242,7 +245,7 @@ export const htmlReporter: BuiltInReporter = {
   onResult: (result) => ({ files: { "report.html": pageOf(result) } }),
 };
 
-const pageOf = (result: Result): string => renderDocument(result, documentOf(result));
+const pageOf = (result: Result): string => renderDocument(result, buildReportDocument(result));
 
 /** Several reports in one file: a common verdict, and below it each report, folded. */
 export function renderBundleHtml(results: readonly Result[]): string {
@@ -311,7 +314,7 @@ function row(result: Result, index: number, openFailed: boolean): Markup {
     verdict as string
   ];
   const summary = html`<span class="word ${tone ?? ""}">${verdict}</span> <strong>${subjectOf(result)}</strong><br><span class="small">${withNoBreakSpaces(verdictWordingOf(result).headline)}</span>`;
-  return html`<div class="bundled" id="report-${index + 1}">${disclosure(summary, within(pageOf(result), `r${index + 1}-`), openFailed && status === "failed")}</div>`;
+  return html`<div class="bundled" id="report-${index + 1}">${renderCollapsibleSection(summary, within(pageOf(result), `r${index + 1}-`), openFailed && status === "failed")}</div>`;
 }
 
 /**

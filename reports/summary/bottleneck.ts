@@ -26,7 +26,7 @@ export function findBottleneck(
   holdMs?: number,
 ): Bottleneck | undefined {
   if (machine === undefined) return undefined;
-  const saturation = findSaturation(machine);
+  const saturation = findSaturatedResource(machine);
   if (saturation?.what === "machine") return saturation;
   const heldMs = hotKeys?.meanHoldMs ?? 0;
   if (holdMs !== undefined && heldMs > 1.1 * holdMs + LATE_TIMER_MS)
@@ -38,7 +38,7 @@ export function findBottleneck(
 }
 
 /** Reports saturated CPUs or a saturated worker event loop as the bottleneck. Undefined if neither was saturated. */
-export function findSaturation({ busyShare = 0, workerBusyShare }: MachineUsage): Bottleneck | undefined {
+export function findSaturatedResource({ busyShare = 0, workerBusyShare }: MachineUsage): Bottleneck | undefined {
   if (busyShare >= SATURATED) return { what: "machine", why: `its processors were ${percent(busyShare)} busy` };
   if (workerBusyShare < SATURATED) return undefined;
   const why = `a worker's event loop, which also runs the lock's client, was ${percent(workerBusyShare)} busy`;

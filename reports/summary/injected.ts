@@ -62,7 +62,7 @@ const pauseNames = new Map([
   ["worker-stop", "worker pause"],
 ]);
 
-export const isPause = ({ name }: FaultRecord): boolean => pauseNames.has(name);
+export const isPauseFault = ({ name }: FaultRecord): boolean => pauseNames.has(name);
 
 function describeFault(fault: FaultRecord): DescribedFault {
   const { name, params } = fault;

@@ -3,7 +3,7 @@ import { toSentence } from "../../harness/results/causes.ts";
 import type { MeasurementPhase } from "../../harness/results/lock-metrics.ts";
 import type { LatencyBenchmark, LockResult, PeakThroughput } from "../../harness/results/lock-schema.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, formatPercent, plural } from "../format.ts";
-import { findSaturation } from "./bottleneck.ts";
+import { findSaturatedResource } from "./bottleneck.ts";
 import { describeInjectedFaults } from "./injected.ts";
 
 /** Describes the conditions of one measurement phase, such as the latency benchmark, as the heading above its metrics. */
@@ -69,7 +69,7 @@ function explainLatency({ arm, acquire, perSecond, notGranted = 0 }: LatencyBenc
 
 function explainThroughput({ arm, slices, sliceMs, machine }: PeakThroughput): string[] {
   if (!slices || sliceMs === undefined || !machine) return [];
-  const saturation = findSaturation(machine);
+  const saturation = findSaturatedResource(machine);
   const limit = saturation
     ? `The ${saturation.what === "machine" ? "machine" : "workers"} limited the throughput: ${saturation.why}.`
     : "Jobs spent their time waiting, so a higher --concurrency may raise throughput.";

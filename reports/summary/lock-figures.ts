@@ -8,9 +8,9 @@ import {
   UNKNOWN_CAUSE,
 } from "../../harness/results/lock-schema.ts";
 import { escapeAndTruncate, formatNumber, formatPercent, joinWithAnd, plural } from "../format.ts";
-import { findSaturation } from "./bottleneck.ts";
+import { findSaturatedResource } from "./bottleneck.ts";
 import { testedJobHandler } from "./handler.ts";
-import { isPause, lengthOfFaultMs } from "./injected.ts";
+import { isPauseFault, lengthOfFaultMs } from "./injected.ts";
 import { isBaselineWithoutDoneCheck, lockOrBaselineTitle, locksWithoutBaselines, mainBaseline } from "./lock.ts";
 import { explainBenchmarks, explainMissingPeakThroughput } from "./lock-benchmarks.ts";
 
@@ -58,7 +58,7 @@ export const describeDuplicates = (jobs: DuplicateJobCounts): string =>
  */
 function hasOnlyBursts(result: LockResult): boolean {
   const slowestMs = locksWithoutBaselines(result).flatMap(({ acquireInBursts }) => acquireInBursts?.maxMs ?? []);
-  const pausesMs = result.faults.filter(isPause).flatMap((fault) => lengthOfFaultMs(fault) ?? []);
+  const pausesMs = result.faults.filter(isPauseFault).flatMap((fault) => lengthOfFaultMs(fault) ?? []);
   if (result.config.queueOn !== "lock" || slowestMs.length === 0 || pausesMs.length === 0) return false;
   return Math.max(...slowestMs) < Math.min(...pausesMs) / 2;
 }
@@ -124,7 +124,7 @@ const FULL_SLOTS = 0.8;
 function adviseOnBacklog(result: LockResult): string {
   const { config, advice, arms } = result;
   const [workers, concurrency] = [Number(config.workers), Number(config.concurrency)];
-  const saturation = arms.map(({ machine }) => machine && findSaturation(machine)).find(Boolean);
+  const saturation = arms.map(({ machine }) => machine && findSaturatedResource(machine)).find(Boolean);
   if (saturation) return `The machine could not keep up: ${saturation.why}. Use a lower --rate.`;
   // Little's law: the average number of running jobs is their rate times their duration.
   const running = advice.lockWorthIt.product ?? 0;

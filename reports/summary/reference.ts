@@ -22,5 +22,5 @@ export function latencyInRoundTrips(figures: Timed, call: LockCall): number | un
 }
 
 /** Formats a factor, such as "1.2 ×" or "260 ×". */
-export const formatMultiple = (multiple: number): string =>
+export const formatMultiplier = (multiple: number): string =>
   `${multiple < 10 ? multiple.toFixed(1) : formatNumber(multiple)} ×`;

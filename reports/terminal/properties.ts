@@ -14,7 +14,12 @@ const maxEvidenceLines = 12;
  * Prints the passed properties on a shared line, and each other property on its own line with the reason.
  * @param alreadySaid text shown elsewhere, whose reasons are not repeated
  */
-export function renderProperties(table: PropertyTable, paint: TerminalStyles, width: number, alreadySaid = ""): string {
+export function renderPropertyResults(
+  table: PropertyTable,
+  paint: TerminalStyles,
+  width: number,
+  alreadySaid = "",
+): string {
   const signed = ({ state, name }: PropertyRow) =>
     `${paint.tone(PROPERTY_STATE_SYMBOLS[state].tone, PROPERTY_STATE_SYMBOLS[state].sign)} ${name}`;
   const renderGroup = ({ arm, rows, tested }: PropertyGroup) => {

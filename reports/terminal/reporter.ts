@@ -13,12 +13,12 @@ import {
   type TerminalSummary,
   type VerdictWording,
 } from "../document.ts";
-import { documentOf } from "../documents/registry.ts";
+import { buildReportDocument } from "../documents/registry.ts";
 import { describeEvidence, listConsequences, listStderr } from "../evidence/describe.ts";
 import { escapeAndTruncate, formatMs, formatNumber, formatRunFolderPath } from "../format.ts";
 import { propertyTableOf } from "../summary/properties.ts";
 import { verdictWordingOf } from "../summary/verdict.ts";
-import { renderProperties } from "./properties.ts";
+import { renderPropertyResults } from "./properties.ts";
 import { createTerminalStyles, padEnd, padStart, renderTable, terminalWidthOf, wrapParagraph } from "./text.ts";
 
 export const terminalReporter: BuiltInReporter = {
@@ -30,7 +30,7 @@ export const terminalReporter: BuiltInReporter = {
     const width = Math.max(40, Math.min(context.width, 120));
     const folder = context.hasPage === false ? undefined : formatRunFolderPath(context);
     const screen = { paint, width, folder };
-    const document = documentOf(result);
+    const document = buildReportDocument(result);
     const { terminalSummary } = document;
     const isBrief = terminalSummary?.isForEveryVerdict ? result.status !== "interrupted" : result.status === "passed";
     const summary = isBrief ? terminalSummary : undefined;
@@ -61,11 +61,11 @@ function renderSummary(
     ...[...result.warnings, ...warnings].map((text) => `Warning: ${escapeAndTruncate(text, 600)}`),
   ];
   return [
-    [paint.quiet(wrapParagraph(setting, width)), ...figures.map((block) => renderBlock(block, paint, width))],
+    [paint.quiet(wrapParagraph(setting, width)), ...figures.map((block) => renderReportBlock(block, paint, width))],
     finding ? formatEvidenceLines(finding, paint, width, true) : [],
     [
       renderVerdict(result, verdict, paint, width),
-      renderBlock({ list: remarks }, paint, width),
+      renderReportBlock({ list: remarks }, paint, width),
       renderEnding(result, verdict, folder, paint, width),
     ],
   ].map((lines) => lines.filter((line) => line !== "").join("\n"));
@@ -91,17 +91,17 @@ function renderDocument(result: Result, document: ReportDocument, { paint, width
     [figures ? renderTable(figures, paint, width) : "", ...figureNotes.map((note) => wrapParagraph(note, width))].join(
       "\n",
     ),
-    ...evidence.map((block) => renderBlock(block, paint, width, verdictText)),
+    ...evidence.map((block) => renderReportBlock(block, paint, width, verdictText)),
     (furtherCauses ?? []).map((cause) => renderFurtherCause(cause, paint, width)).join("\n"),
     overview ? renderTable(overview, paint, width) : "",
-    properties ? renderProperties(properties, paint, width, [verdictText, ...listed].join(" ")) : "",
+    properties ? renderPropertyResults(properties, paint, width, [verdictText, ...listed].join(" ")) : "",
     renderVerdict(result, verdict, paint, width),
     renderEnding(result, verdict, folder, paint, width),
   ];
 }
 
 function renderSection({ title, lead, blocks }: ReportSection, paint: TerminalStyles, width: number): string {
-  const shown = blocks.map((block) => renderBlock(block, paint, width)).filter((block) => block !== "");
+  const shown = blocks.map((block) => renderReportBlock(block, paint, width)).filter((block) => block !== "");
   if (shown.length === 0) return "";
   const heading = [
     paint.strong(escapeAndTruncate(title)),
@@ -114,16 +114,21 @@ function renderSection({ title, lead, blocks }: ReportSection, paint: TerminalSt
  * Renders one block of a report for the terminal.
  * @param verdictText the text of the verdict, if the block is shown beside it
  */
-export function renderBlock(block: ReportBlock, paint: TerminalStyles, width: number, verdictText?: string): string {
+export function renderReportBlock(
+  block: ReportBlock,
+  paint: TerminalStyles,
+  width: number,
+  verdictText?: string,
+): string {
   if (typeof block === "string") return wrapParagraph(escapeAndTruncate(block, 1500), width);
   if ("list" in block)
     return block.list.map((text) => wrapParagraph(escapeAndTruncate(text, 1500), width, "  ", "")).join("\n");
   if ("table" in block) return renderTable(block.table, paint, width);
   // The terminal prints history events only for the failure beside the verdict. The HTML report has them for every failure.
   if ("causes" in block)
-    return renderCauses(block.causes, paint, width, { verdictText, brief: verdictText === undefined });
+    return renderFailureCauses(block.causes, paint, width, { verdictText, brief: verdictText === undefined });
   if ("code" in block) return `  ${paint.link(escapeAndTruncate(block.code, 2000))}`;
-  return "picture" in block && block.instead ? renderBlock(block.instead, paint, width, verdictText) : "";
+  return "picture" in block && block.instead ? renderReportBlock(block.instead, paint, width, verdictText) : "";
 }
 
 /** Prints the status, the headline and the reason. */
@@ -171,7 +176,7 @@ interface CauseDisplayOptions {
 }
 
 /** What went wrong, a block for each cause with the excerpt of the history that proves it. */
-export function renderCauses(
+export function renderFailureCauses(
   causes: readonly DisplayedFailureCause[],
   paint: TerminalStyles,
   width: number,

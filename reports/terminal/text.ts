@@ -24,14 +24,14 @@ export function padStart(text: string, width: number): string {
 }
 
 /** Breaks at spaces; a word longer than a line is broken where the line ends. */
-export function wrap(text: string, width: number): string[] {
+export function wrapText(text: string, width: number): string[] {
   const lines = wrapAnsi(withNoBreakSpaces(text), Math.max(10, width), { hard: true }).split("\n");
   return lines.map((line) => line.replaceAll("\u00a0", " "));
 }
 
 /** Wraps a text. The first line begins with `lead`, and the other lines with `indent`. */
 export function wrapParagraph(text: string, width: number, indent = "", lead = indent): string {
-  const lines = wrap(text, width - terminalWidthOf(indent));
+  const lines = wrapText(text, width - terminalWidthOf(indent));
   return lines.map((line, index) => (index === 0 ? lead : indent) + line).join("\n");
 }
 
@@ -139,7 +139,7 @@ function renderRow(
   const cells = part.map((index) => {
     const cell = row[index] ?? "";
     const lines =
-      align[index] === "t" ? wrap(cellText(cell), widths[index]!) : [cellText(cell).replaceAll("\u00a0", " ")];
+      align[index] === "t" ? wrapText(cellText(cell), widths[index]!) : [cellText(cell).replaceAll("\u00a0", " ")];
     return typeof cell === "string" ? lines : lines.map((line) => paint.tone(cell.tone ?? "plain", line));
   });
   const lines = Array.from({ length: Math.max(...cells.map(({ length }) => length)) }, (_, line) =>

@@ -1,6 +1,6 @@
 import { fork } from "node:child_process";
 import { join, resolve } from "node:path";
-import { Channel, childProcessPort } from "../../harness/core/channel.ts";
+import { childProcessRpcPort, RpcChannel } from "../../harness/core/channel.ts";
 import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
 import type { Benchmark, Figure } from "./figure.ts";
 import { againstBareSchedule, harness, WARM } from "./simulation.ts";
@@ -27,7 +27,7 @@ async function smallScheduleMs(): Promise<number> {
     serialization: "advanced",
     execArgv: FOR_SHORT_RUNS,
   });
-  const channel = new Channel(childProcessPort(child, "The simulation"), { pulse() {} });
+  const channel = new RpcChannel(childProcessRpcPort(child, "The simulation"), { pulse() {} });
   const simulation = { file: join(PROGRAMS, "small.sim.mjs"), member: "default" };
   let ms = 0;
   try {

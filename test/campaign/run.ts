@@ -4,7 +4,7 @@
 // for CI: ten minutes a type make three hours.
 import { parseArgs } from "node:util";
 import { execa } from "execa";
-import { builtFile } from "../../harness/core/folders.ts";
+import { resolveDistFile } from "../../harness/core/folders.ts";
 import type { ConvergeCrdt, ConvergeFailure, ConvergeResult } from "../../harness/results/converge-schema.ts";
 import { crdtRegistry } from "../../workloads/crdts/registry.ts";
 
@@ -55,7 +55,17 @@ async function campaign(name: string): Promise<ConvergeCrdt> {
   const limits = ["--time", `${values.minutes}m`, "--threads", values.threads, "--seed", values.seed];
   const { stdout, stderr, exitCode } = await execa(
     process.execPath,
-    [builtFile("harness/cli/bin.js"), "converge", "--crdt", name, ...limits, "--json", "--quiet", "--out", values.out],
+    [
+      resolveDistFile("harness/cli/bin.js"),
+      "converge",
+      "--crdt",
+      name,
+      ...limits,
+      "--json",
+      "--quiet",
+      "--out",
+      values.out,
+    ],
     { reject: false },
   );
   if (exitCode !== 0 && exitCode !== 1) throw new Error(`The campaign of ${name} ended with ${exitCode}: ${stderr}`);

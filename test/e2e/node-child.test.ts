@@ -1,6 +1,6 @@
 import { getEventListeners, once } from "node:events";
 import { expect, test } from "vitest";
-import { Channel } from "../../harness/core/channel.ts";
+import { RpcChannel } from "../../harness/core/channel.ts";
 import { startNodeChild } from "../../harness/core/node-child.ts";
 import type { ProxyCore } from "../../harness/faults/proxy/proxy-core.ts";
 
@@ -11,7 +11,7 @@ function start(signal: AbortSignal) {
     outputs: ["inherit"],
     signal,
   });
-  const channel = new Channel<ProxyCore>(port, {});
+  const channel = new RpcChannel<ProxyCore>(port, {});
   const end = () => Promise.all([once(child, "exit"), child.kill("SIGKILL")]);
   return { ask: () => channel.call("stats", undefined), end };
 }

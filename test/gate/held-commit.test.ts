@@ -2,7 +2,7 @@ import net from "node:net";
 import pg from "pg";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { pipe, wrapSocketAsWire } from "../../harness/core/wire.ts";
+import { pipe, wrapSocketAsByteConnection } from "../../harness/core/wire.ts";
 import { socketIn } from "../../harness/postgres/address.ts";
 import { postgresSetupSchema } from "../../harness/postgres/setup.ts";
 import { startAndSetUp } from "../../harness/postgres/start-plain.ts";
@@ -45,7 +45,7 @@ async function send(statement, isHeld) {
   const dial = (client) => {
     const socket = net.connect(socketIn(server.folder));
     pipe(socket, client);
-    return wrapSocketAsWire(socket);
+    return wrapSocketAsByteConnection(socket);
   };
   const ends = { host: "postgres", isToPostgres: true };
   const port = await ports.listen((socket) => relay(socket, (client) => new Link(client, dial, ends, watcher)));

@@ -7,7 +7,7 @@ import type { TraceDetail } from "../../harness/contracts/history.ts";
 import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { serverFaults } from "../../harness/faults/registry.ts";
 import type { Journal, JournalEntry } from "../../harness/history/journal.ts";
-import { startTrace, type TraceRecorder } from "../../harness/lock/trace/node-trace.ts";
+import { startRedisCommandTrace, type TraceRecorder } from "../../harness/lock/trace/node-trace.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { startTopology } from "../../harness/redis/topologies/registry.ts";
 import type { RunningTopology } from "../../harness/redis/topologies/topology.ts";
@@ -52,7 +52,7 @@ async function trace(isOwnerKnown = () => true): Promise<Traced> {
     flush() {},
     close() {},
   };
-  const recorder = await startTrace({
+  const recorder = await startRedisCommandTrace({
     nodes: single.clientNodes,
     templates: [{ node: 1, db: 0, role: "lock", before: "lock:", after: "" }],
     journal,

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { judgeTrials } from "../../harness/lock/judge-trials.ts";
+import { judgeFailureTrials } from "../../harness/lock/judge-trials.ts";
 import { readStoredRun } from "../../harness/lock/result/recheck.ts";
 import { holdWindowsOf, windowsOf } from "../../workloads/matrix-cases/reach.ts";
 import { knownScenarios } from "../../workloads/matrix-cases/registry.ts";
@@ -37,7 +37,7 @@ test("an extra failure test waits for another worker to take the lock over, resp
       plan: { ...trial.plan, arms, rounds: [{ ...trial.plan.rounds[0], round: at + 1 }] },
     }));
     const rounds = attempts.map((events, at) => ({ ...reached, round: at + 1, events }));
-    const judged = judgeTrials(trials, rounds, { scenarios: knownScenarios });
+    const judged = judgeFailureTrials(trials, rounds, { scenarios: knownScenarios });
     return judged.map(({ doubts }) => doubts.some(({ message }) => message.includes("released its expired lock")));
   }
   expect(isUntested("lock.py", withoutRival, withoutRival)).toEqual([false, true]);

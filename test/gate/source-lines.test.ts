@@ -2,7 +2,7 @@ import { once } from "node:events";
 import net from "node:net";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
-import { builtFile } from "../../harness/core/folders.ts";
+import { resolveDistFile } from "../../harness/core/folders.ts";
 import { encode, encodeStartup } from "../../harness/postgres/protocol.ts";
 import { SourceLineFinder } from "../../harness/scenario/real/places.ts";
 import { SETTINGS_VARIABLE } from "../../harness/scenario/real/preload/settings.ts";
@@ -23,7 +23,7 @@ async function listen() {
 test("a connection that was opened while source lines were captured still works afterwards", async () => {
   const [control, database] = [await listen(), await listen()];
   const env = { [SETTINGS_VARIABLE]: JSON.stringify({ placesPort: control.address().port }) };
-  const preload = builtFile("harness/scenario/real/preload/entry.js");
+  const preload = resolveDistFile("harness/scenario/real/preload/entry.js");
   const child = execa(process.execPath, ["--require", preload, "-e", CLIENT], { env, ipc: true, reject: false });
   onTestFinished(() => void child.kill());
   const send = async (message) => (await Promise.all([child.getOneMessage(), child.sendMessage(message)]))[0];

@@ -11,7 +11,7 @@ import { parseRate } from "../../harness/core/config/units.ts";
 import { loadModule } from "../../harness/core/load-module.ts";
 import { parseRedisUrl } from "../../harness/core/redis-url.ts";
 import { parseJson, readTextFile } from "../../harness/core/text-file.ts";
-import { readEvents } from "../../harness/history/read.ts";
+import { readHistoryEvents } from "../../harness/history/read.ts";
 import { readResult } from "../../harness/results/store.ts";
 import { folderForTest } from "../support/run-harness.ts";
 
@@ -82,7 +82,7 @@ test.each([
 ])("a history with %s has the same events", async (_how, save) => {
   const eventsOf = async (file) => {
     const events = [];
-    for await (const batch of readEvents(file)) events.push(...batch);
+    for await (const batch of readHistoryEvents(file)) events.push(...batch);
     return events;
   };
   const clean = "test/fixtures/histories/late-trace.ndjson";

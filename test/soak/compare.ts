@@ -4,7 +4,7 @@
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { isSameOptionValue } from "../../harness/commands/compare/request.ts";
-import { findResult } from "../../harness/commands/stored-run.ts";
+import { findStoredResult } from "../../harness/commands/stored-run.ts";
 import { groupBy } from "../../harness/core/collections.ts";
 import type { CompareResult } from "../../harness/results/compare-schema.ts";
 import { compareResults, explainWhyNotComparable } from "../../reports/compare/compare.ts";
@@ -72,7 +72,7 @@ const planRuns = (firstSeed: number): PlannedRun[] =>
 
 const nameOf = ({ machine, change, seed }: PlannedRun): string => `${machine} ${change} ${seed}`;
 
-const load = (run: StoredRun) => ({ ...run, result: findResult(run.report, { cwd: ".", out: "." }).result });
+const load = (run: StoredRun) => ({ ...run, result: findStoredResult(run.report, { cwd: ".", out: "." }).result });
 
 type LoadedRun = ReturnType<typeof load>;
 

@@ -3,8 +3,8 @@
 
 import net from "node:net";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
-import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
-import { pipe, wrapSocketAsWire } from "../../core/wire.ts";
+import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
+import { pipe, wrapSocketAsByteConnection } from "../../core/wire.ts";
 import type { FaultDefinition } from "../../faults/fault.ts";
 import type { FaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { ConnectionOwners } from "../../faults/proxy/owners.ts";
@@ -39,7 +39,7 @@ export async function proxyPostgres(
   const { server, address } = gateway;
   let outages = 0;
   const listeners = new Set<StatementListener>();
-  function acceptWatched(client: Wire, source: string): Wire {
+  function acceptWatched(client: ByteConnection, source: string): ByteConnection {
     const read = createStatementReader();
     const accept: ConnectionAcceptor = (watched) => server.accept(watched, source);
     return watchStatements(client, accept, (batch) => {
@@ -91,5 +91,5 @@ const dial =
   (client) => {
     const socket = net.connect({ ...address, noDelay: true });
     pipe(socket, client);
-    return wrapSocketAsWire(socket);
+    return wrapSocketAsByteConnection(socket);
   };

@@ -2,7 +2,7 @@ import type { Redis } from "ioredis";
 import type { PlannedFault, TopologyName } from "../../contracts/fault.ts";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { isPortFree } from "../../core/ports.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
+import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { createFailureChannel } from "../../core/waiting.ts";
 import type { Exchange } from "../../faults/proxy/connection/connection.ts";
@@ -27,7 +27,7 @@ import { makeRedisClockEnv } from "./ticks.ts";
 export interface AppServerOptions {
   /** The Redis installation to start. Undefined if the run uses `externalServer`. */
   redis: RedisInstallation | undefined;
-  externalServer: NodeAddress | undefined;
+  externalServer: RedisNodeAddress | undefined;
   topology: TopologyName;
   /** The faults from `--faults`, and their total duration. Undefined if the default faults are used. */
   given: { faults: readonly PlannedFault[]; lastsMs: number } | undefined;
@@ -170,7 +170,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     variablesOf(worker) {
       // In a cluster, hand out a node that is still alive, because the process may start after a failover.
       const left = topology.cluster && nodes.find(({ server }) => server?.alive);
-      const addresses = (left ? [left.address] : addressesOf[worker]) as [NodeAddress];
+      const addresses = (left ? [left.address] : addressesOf[worker]) as [RedisNodeAddress];
       const { host, port } = sentinelGroup?.sentinels[0] ?? addresses[0];
       const { password } = addresses[0];
       // List all cluster nodes, because a client that knows only one cannot reconnect if that node fails.
@@ -268,9 +268,9 @@ async function openTopology(
   });
 }
 
-const upstreamOf = ({ host, port, path }: NodeAddress) => (path === undefined ? { host, port } : { path });
+const upstreamOf = ({ host, port, path }: RedisNodeAddress) => (path === undefined ? { host, port } : { path });
 
-function urlOf({ host, port, username, password, db }: NodeAddress): string {
+function urlOf({ host, port, username, password, db }: RedisNodeAddress): string {
   const login = password === undefined ? "" : `${username ?? ""}:${encodeURIComponent(password)}@`;
   return `redis://${login}${host}:${port}${db === 0 ? "" : `/${db}`}`;
 }

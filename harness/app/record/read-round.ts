@@ -1,6 +1,6 @@
 import type { ArmRound } from "../../contracts/check.ts";
 import { type FaultWindow, faultAffectsWorker, faultWindows, overlapsInterval } from "../../history/fault-windows.ts";
-import { indexRound } from "../../history/round-index.ts";
+import { indexRoundEvents } from "../../history/round-index.ts";
 import { type AppPlan, hasSelfReportedEffects, roleOf } from "../../program/plan.ts";
 import {
   type AppEvent,
@@ -64,7 +64,7 @@ export function parseRounds(plan: AppPlan, armRounds: readonly ArmRound[]): Pars
     const events = plan.roles
       ? stored.events.map((event) => ({ ...event, role: roleOf(plan, event.worker).name }))
       : stored.events;
-    const faults = faultWindows(indexRound({ ...stored, events }));
+    const faults = faultWindows(indexRoundEvents({ ...stored, events }));
     return { round: stored.round, events: readEvents(events, faults), faults };
   });
 }

@@ -2,12 +2,12 @@ import { availableParallelism } from "node:os";
 import { defaultAgentName, runAgent } from "../../agents/agent.ts";
 import { agentOptions } from "../../agents/options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
-import { findCrdtOnAgent, openAgentsQueue } from "../../commands/other-machines.ts";
+import { findCrdtOnRemoteAgent, openRemoteAgentQueue } from "../../commands/other-machines.ts";
 import { isSimulationShardTask, parseSimulationShardTask } from "../../commands/simulation/agent.ts";
 import { holdfastBuildId } from "../../commands/version.ts";
 import { readConvergeOrder } from "../../converge/agent-shards.ts";
 import { type ConvergeOptions, runConverge } from "../../converge/run-converge.ts";
-import { durationParser, integerParser, nameParser, option, redisUrl } from "../../core/config/option.ts";
+import { durationParser, integerParser, nameParser, option, redisUrlParser } from "../../core/config/option.ts";
 import { killUserPrograms, startSupervisor } from "../../core/supervisor/parent.ts";
 import { startTaggingChildProcesses } from "../../core/supervisor/process-identity.ts";
 import { defineCommand } from "../command.ts";
@@ -20,7 +20,7 @@ export const command = defineCommand({
   options: {
     redis: option({
       group,
-      type: redisUrl,
+      type: redisUrlParser,
       default: "redis://127.0.0.1:6379",
       summary: "The Redis server that has the work queue. Pass the same URL to --agents in harness converge or explore",
     }),
@@ -59,7 +59,7 @@ export const command = defineCommand({
     { command: "agent --until-idle 5m --threads 2", does: "exits when there is nothing left to do" },
   ],
   async run({ options: { values } }, io) {
-    const { bullmq, connection } = await openAgentsQueue(values.redis);
+    const { bullmq, connection } = await openRemoteAgentQueue(values.redis);
     // A user's adapter can start processes. They end with their shard, or with the agent if it is killed.
     const supervisor = await startSupervisor({ runId: `agent-${process.pid}-${Date.now().toString(36)}` });
     const threads = values.threads ?? availableParallelism();
@@ -76,7 +76,11 @@ export const command = defineCommand({
       read: (data) =>
         isSimulationShardTask(data)
           ? parseSimulationShardTask(data, { cores: threads, supervisor, io })
-          : readConvergeOrder(data, { threads, run, find: (ref, sha256) => findCrdtOnAgent(ref, sha256, io.cwd) }),
+          : readConvergeOrder(data, {
+              threads,
+              run,
+              find: (ref, sha256) => findCrdtOnRemoteAgent(ref, sha256, io.cwd),
+            }),
       signal: io.signal,
       queue: `${values.agentQueue}-${holdfastBuildId()}`,
       name: values.name ?? defaultAgentName(),

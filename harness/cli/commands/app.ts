@@ -1,6 +1,6 @@
 import { addModeNotesToOptionHelp } from "../../commands/app/describe-modes.ts";
 import { APP_RUN_MODES, describeFlagsSelectingMode } from "../../commands/app/modes.ts";
-import { prepareApp } from "../../commands/app/prepare.ts";
+import { prepareAppRun } from "../../commands/app/prepare.ts";
 import { appOptionTable } from "../../commands/app/request.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
@@ -63,7 +63,11 @@ export const command = defineCommand({
     },
   ],
   async run({ options, file, positionals }, io) {
-    const { request, planText, record } = await prepareApp(options, positionals, { cwd: io.cwd, argv: io.argv, file });
+    const { request, planText, record } = await prepareAppRun(options, positionals, {
+      cwd: io.cwd,
+      argv: io.argv,
+      file,
+    });
     if (options.values.dryRun) {
       printPlan(planText(), request.json, io);
       return 0;

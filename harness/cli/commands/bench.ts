@@ -1,10 +1,14 @@
 import { BenchServers, benchmarkRegistry, chooseBenchmarks } from "../../commands/bench/benchmarks.ts";
-import { type BenchPlan, type MicroBenchmark, runBenchmarks } from "../../commands/bench/run-benchmarks.ts";
+import { type BenchPlan, type MicroBenchmark, runMicroBenchmarks } from "../../commands/bench/run-benchmarks.ts";
 import { benchOptions } from "../../commands/config/command-options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
 import { resolveOptionPath } from "../../commands/config/config-file.ts";
 import type { CommandIo } from "../../commands/io.ts";
-import { type RequestContext, type ResolvedRequest, resolveRequest } from "../../commands/request.ts";
+import {
+  type CommandRequestContext,
+  type ResolvedCommandOptions,
+  resolveCommandOptions,
+} from "../../commands/request.ts";
 import { recordRun, reportRun } from "../../commands/run.ts";
 import { type ResolvedOptions, shellQuote } from "../../core/config/option.ts";
 import type { Benchmark, BenchResult } from "../../results/bench-schema.ts";
@@ -45,7 +49,7 @@ export const command = defineCommand({
 });
 
 /** The checked options of `harness bench`. */
-interface BenchRequest extends ResolvedRequest {
+interface BenchRequest extends ResolvedCommandOptions {
   /** The names that the user gave. Empty: all benchmarks except those of npm packages. */
   names: readonly string[];
   measurement: BenchPlan;
@@ -56,11 +60,11 @@ interface BenchRequest extends ResolvedRequest {
 async function makeBenchRequest(
   options: BenchFlags,
   names: readonly string[],
-  context: RequestContext,
+  context: CommandRequestContext,
 ): Promise<BenchRequest> {
   const { values, origins } = options;
   const words = ["bench", ...names.map(shellQuote)].join(" ");
-  const request = await resolveRequest(words, benchTable, options, context);
+  const request = await resolveCommandOptions(words, benchTable, options, context);
   return {
     ...request,
     config: names.length === 0 ? request.config : { ...request.config, names },
@@ -96,7 +100,7 @@ async function runBench(request: BenchRequest, io: CommandIo): Promise<number> {
       run.begin((reason) => resultOf(figures(), reason));
     };
     try {
-      const { benchmarks, warnings } = await runBenchmarks(chosen, {
+      const { benchmarks, warnings } = await runMicroBenchmarks(chosen, {
         ...request.measurement,
         signal: io.signal,
         onProgress({ name, round }, figures) {

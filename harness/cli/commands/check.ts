@@ -6,7 +6,7 @@ import { storedRunOptions } from "../../commands/config/common-options.ts";
 import { baseFolderOfOption } from "../../commands/config/config-file.ts";
 import type { CommandIo } from "../../commands/io.ts";
 import {
-  findScenarios,
+  findMatrixScenarios,
   listPlannedMatrixCells,
   listSelfTestExpectations,
   makeMatrixRerunFormatter,
@@ -125,7 +125,7 @@ async function recheckAny(
 /** Checks all cells of a stored matrix again, and makes a new result. Facts that are not in the histories come from the stored result. */
 async function recheckMatrix(folder: string, stored: MatrixResult): Promise<MatrixResult> {
   const plan = readMatrixPlan(folder);
-  const scenarios = findScenarios(plan.scenarios);
+  const scenarios = findMatrixScenarios(plan.scenarios);
   const locks = await findMatrixLocks(plan.locks, ".");
   const cells = listPlannedMatrixCells(plan, { locks, scenarios });
   const expectations = listSelfTestExpectations(plan);

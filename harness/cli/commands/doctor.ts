@@ -3,11 +3,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createColors } from "picocolors";
 import { wrapAtSpaces } from "../../commands/terminal.ts";
 import { readHoldfastVersionInfo } from "../../commands/version.ts";
-import { flag, listOption, redisUrl, shellQuote, stringParser } from "../../core/config/option.ts";
+import { flag, listOption, redisUrlParser, shellQuote, stringParser } from "../../core/config/option.ts";
 import { invalidOptionsError, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { findNamespaceLauncher } from "../../core/own-servers/private-network.ts";
 import { assertCanListen } from "../../core/ports.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
+import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { type FindPostgresOptions, findInstalledPostgres, HOW_TO_INSTALL } from "../../postgres/find.ts";
 import { findRedis } from "../../redis/find.ts";
@@ -26,7 +26,7 @@ export const command = defineCommand({
   options: {
     redis: listOption({
       group: servers,
-      type: redisUrl,
+      type: redisUrlParser,
       examples: ["redis://127.0.0.1:6379/3"],
       summary: "Also check these servers: whether a run can use them, and whether earlier runs left keys there",
     }),
@@ -70,7 +70,7 @@ export const command = defineCommand({
   },
 });
 
-function refuseUnknownRuns(runs: readonly string[], redis: readonly NodeAddress[]): void {
+function refuseUnknownRuns(runs: readonly string[], redis: readonly RedisNodeAddress[]): void {
   const unknown = runs.find((run) => !isRunName(run));
   if (unknown !== undefined) {
     throw new UsageError(
@@ -106,7 +106,7 @@ const MAX_SHOWN = 5;
  * @param options.removeKeysOf the runs whose keys are removed
  */
 async function examineExternal(
-  server: NodeAddress,
+  server: RedisNodeAddress,
   { removeKeysOf }: { removeKeysOf: readonly string[] },
 ): Promise<DoctorFinding> {
   try {

@@ -1,4 +1,4 @@
-import { makeReplay, replayOptionTable } from "../../commands/replay/request.ts";
+import { prepareReplayRun, replayOptionTable } from "../../commands/replay/request.ts";
 import { reportRun } from "../../commands/run.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
@@ -21,7 +21,7 @@ export const command = defineCommand({
     },
   ],
   async run({ options, positionals: [named], file }, io) {
-    const replay = await makeReplay(options, named, { cwd: io.cwd, argv: io.argv, file });
+    const replay = await prepareReplayRun(options, named, { cwd: io.cwd, argv: io.argv, file });
     if (options.values.dryRun) {
       // A plan of a lock is text already.
       const text = replay.planText();

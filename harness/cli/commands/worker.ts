@@ -6,7 +6,7 @@ import { durationParser, hostPortParser, integerParser, nameParser, option } fro
 import { UsageError } from "../../core/errors.ts";
 import { makeSupervisedTempFolder, startSupervisor } from "../../core/supervisor/parent.ts";
 import { joinTokenOption } from "../../lock/options.ts";
-import { joinRun } from "../../lock/remote/join.ts";
+import { joinRunAsRemoteHost } from "../../lock/remote/join.ts";
 import { defineCommand } from "../command.ts";
 
 const group = "Worker";
@@ -50,7 +50,7 @@ export const command = defineCommand({
     }
     const supervisor = await startSupervisor({ runId: `worker-${process.pid}-${Date.now().toString(36)}` });
     try {
-      await joinRun({
+      await joinRunAsRemoteHost({
         ...join,
         slots,
         supervisor,

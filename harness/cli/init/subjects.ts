@@ -13,7 +13,7 @@ import { findNewestRun } from "../../commands/stored-run.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import { BRIDGED_LANGUAGES, type BridgedLanguage } from "../../contracts/module-ref.ts";
 import { flagName, shellCommand } from "../../core/config/option.ts";
-import { isBuiltIn } from "../../core/folders.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
 import { realRunOnlyOptions } from "../../lock/options.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";
@@ -108,7 +108,7 @@ function describeRun(
 /** Only a completed search shows that a user's lock works in virtual time. */
 const wasSimulated = ({ arms }: LockPlan, { explored = [] }: LockResult): boolean =>
   arms.every(
-    ({ name, role, lock }) => role === "control" || isBuiltIn(lock) || explored.some(({ arm }) => arm === name),
+    ({ name, role, lock }) => role === "control" || isBuiltInWorkload(lock) || explored.some(({ arm }) => arm === name),
   );
 
 /** The comparison sets the seed and the length of each round. Faults would only add noise. */

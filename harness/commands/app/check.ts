@@ -4,7 +4,7 @@ import { virtualOptions } from "../../app/virtual/options.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { registerArgumentSecrets } from "../../core/secrets.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
-import type { RequestContext } from "../request.ts";
+import type { CommandRequestContext } from "../request.ts";
 import { rejectConflictingOptions, rejectUnusableEffectsPlaceholder } from "./contradictions.ts";
 import { type AppRunMode, chooseAppRunMode, modeRejectsOption, REUSED_PROCESSES_MODE } from "./modes.ts";
 import { listUnmetModeRequirements, listUnsupportedOptions, rejectUnsupportedRun } from "./obstacles.ts";
@@ -20,7 +20,7 @@ import type { AppOptions, ValidatedAppCommand } from "./request.ts";
 export async function validateAppOptions(
   resolved: AppOptions,
   command: readonly string[],
-  context: RequestContext,
+  context: CommandRequestContext,
 ): Promise<ValidatedAppCommand> {
   registerArgumentSecrets(command);
   const { texts, origins } = resolved;

@@ -4,7 +4,7 @@ import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { serializePlan } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import { type NetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
-import type { RequestContext } from "../request.ts";
+import type { CommandRequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import { validateAppOptions } from "./check.ts";
@@ -13,12 +13,12 @@ import type { AppRunMode } from "./modes.ts";
 import { REDELIVER_FAULT } from "./redelivery-plan.ts";
 import { type AppOptions, makeAppRequest, type ValidatedAppCommand } from "./request.ts";
 
-export interface PreparedApp extends PreparedRun {
+export interface PreparedAppRun extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<AppResult | SimulationResult>>;
 }
 
 /** The functions that prepare each kind of `harness app` run. Search code is imported only when a run needs it. */
-const RUNNERS: Record<AppRunMode["runner"], (app: ValidatedAppCommand) => Promise<PreparedApp>> = {
+const RUNNERS: Record<AppRunMode["runner"], (app: ValidatedAppCommand) => Promise<PreparedAppRun>> = {
   async trials(app) {
     if (app.plan.redelivery === "alone") return await RUNNERS.warmSearch(app);
     const request = await makeAppRequest(app);
@@ -49,16 +49,16 @@ const RUNNERS: Record<AppRunMode["runner"], (app: ValidatedAppCommand) => Promis
 };
 
 /** Validates the options of `harness app`, and returns a run that is ready to start. @throws UsageError */
-export async function prepareApp(
+export async function prepareAppRun(
   options: AppOptions,
   command: readonly string[],
-  context: RequestContext,
-): Promise<PreparedApp> {
+  context: CommandRequestContext,
+): Promise<PreparedAppRun> {
   const app = await validateAppOptions(options, command, context);
   return await RUNNERS[app.mode.runner](app);
 }
 
-const prepareSearch = (app: ValidatedAppCommand, request: SimulationRequest): PreparedApp => ({
+const prepareSearch = (app: ValidatedAppCommand, request: SimulationRequest): PreparedAppRun => ({
   request,
   planText: () => formatPlan(app),
   record: (io) =>

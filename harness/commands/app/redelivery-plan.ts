@@ -11,11 +11,14 @@ export const REDELIVER_FAULT = "redeliver";
 /** Listing these faults with `redeliver` makes duplicates after a worker pause or crash fail the run. By default they are tolerated. */
 const STRICT_REDELIVERY_FAULTS = ["worker-stop", "worker-kill"];
 
-export function wantsRedelivery(values: AppOptionValues): boolean {
-  return wantsFault(values, REDELIVER_FAULT);
+export function isRedeliveryTestRequested(values: AppOptionValues): boolean {
+  return isFaultRequested(values, REDELIVER_FAULT);
 }
 
-export const wantsFault = ({ faults, onlyFaults, skipFaults }: AppOptionValues, fault: DefaultFaultName): boolean =>
+export const isFaultRequested = (
+  { faults, onlyFaults, skipFaults }: AppOptionValues,
+  fault: DefaultFaultName,
+): boolean =>
   faults.length === 0 && !skipFaults.includes(fault) && (onlyFaults.length === 0 || onlyFaults.includes(fault));
 
 /** Explains why the options rule out injecting a fault at each step of a single job. Undefined if it is possible. */
@@ -39,7 +42,7 @@ export function explainWhyNoPerStepFaults(values: AppOptionValues, fault: Defaul
  * @throws UsageError if `--only-faults` requests redelivery, but other options make it impossible
  */
 export function planRedelivery(values: AppOptionValues, mode: AppRunMode): AppPlan["redelivery"] {
-  if (mode.runner !== "trials" || !wantsRedelivery(values)) return undefined;
+  if (mode.runner !== "trials" || !isRedeliveryTestRequested(values)) return undefined;
   const { onlyFaults, effect, effectFile, effectSql, effectHttp, check, never, recoverWithin } = values;
   const isNamed = onlyFaults.includes(REDELIVER_FAULT);
   const obstacle = explainWhyNoPerStepFaults(values, REDELIVER_FAULT);
@@ -61,6 +64,6 @@ export const SKIP_PER_STEP_KILLS_ASSUMPTION = "no-restorable-state";
 export function shouldKillAtEachJobStep(values: AppOptionValues): boolean {
   const { effect, effectFile, effectCommand, effectSql, effectHttp } = values;
   const hasEffects = (effect ?? effectFile ?? effectCommand ?? effectSql ?? effectHttp) !== undefined;
-  const isWanted = wantsFault(values, "worker-kill") && !values.assume.includes(SKIP_PER_STEP_KILLS_ASSUMPTION);
+  const isWanted = isFaultRequested(values, "worker-kill") && !values.assume.includes(SKIP_PER_STEP_KILLS_ASSUMPTION);
   return hasEffects && isWanted && !explainWhyNoPerStepFaults(values, "worker-kill");
 }

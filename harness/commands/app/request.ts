@@ -9,10 +9,10 @@ import { resolvePostgresTarget } from "../../postgres/faults.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
-import { readFaults } from "../lock/request.ts";
-import { type RequestContext, resolveRequest } from "../request.ts";
+import { readFaultOptions } from "../lock/request.ts";
+import { type CommandRequestContext, resolveCommandOptions } from "../request.ts";
 import type { AppRunMode } from "./modes.ts";
-import { explainWhyNoPerStepFaults, REDELIVER_FAULT, wantsFault } from "./redelivery-plan.ts";
+import { explainWhyNoPerStepFaults, isFaultRequested, REDELIVER_FAULT } from "./redelivery-plan.ts";
 import type { AppRequest } from "./run.ts";
 import type { StoredAppArguments } from "./stored-options.ts";
 
@@ -26,7 +26,7 @@ export interface ValidatedAppCommand {
   options: AppOptions;
   /** The program and its arguments. */
   command: readonly string[];
-  context: RequestContext;
+  context: CommandRequestContext;
   plan: AppPlan & { given: StoredAppArguments };
 }
 
@@ -56,12 +56,12 @@ export async function makeAppRequest({ options, command, context, plan }: Valida
   const faultTexts = values.faults.map((text) => resolvePostgresTarget(text, planContext.postgresNode));
   const faults =
     values.faults.length > 0 &&
-    (await readFaults(faultTexts, baseFolderOfOption(origins.faults, context), planContext, context.cwd));
-  const request = await resolveRequest("app", appOptionTable, options, context, { seed });
+    (await readFaultOptions(faultTexts, baseFolderOfOption(origins.faults, context), planContext, context.cwd));
+  const request = await resolveCommandOptions("app", appOptionTable, options, context, { seed });
   const program = formatProgramArguments(command);
   const hasQueue = (values.start ?? values.bullmq) !== undefined && !values.http;
   const describeSkipped = (fault: DefaultFaultName, name: string = fault) => {
-    const obstacle = hasQueue && wantsFault(values, fault) && explainWhyNoPerStepFaults(values, fault);
+    const obstacle = hasQueue && isFaultRequested(values, fault) && explainWhyNoPerStepFaults(values, fault);
     return obstacle ? [`${name} (${obstacle})`] : [];
   };
   const { skipFaults: _, onlyFaults: __, bail: ___, ...ofAllFaults } = appOptionTable;

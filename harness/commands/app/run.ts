@@ -15,7 +15,7 @@ import { matchesKnownFinding, selectAcceptedFindings } from "../../results/known
 import type { FaultRecord } from "../../results/lock-schema.ts";
 import { formatProgramName, readFindingsAndCoverage } from "../../results/tested.ts";
 import type { CommandIo } from "../io.ts";
-import type { ResolvedRequest } from "../request.ts";
+import type { ResolvedCommandOptions } from "../request.ts";
 import { HISTORY_NOT_CHECKED_MESSAGE, type RecordedRun, type Run, recordRun } from "../run.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import { discardRunButKeepOutput } from "./output.ts";
@@ -23,7 +23,7 @@ import { type AppTestEnvironment, openAppTestEnvironment } from "./surroundings.
 
 /** The checked options of `harness app`. */
 export interface AppRequest
-  extends ResolvedRequest,
+  extends ResolvedCommandOptions,
     Pick<
       ExperimentOptions,
       "plan" | "given" | "skipped" | "only" | "bail" | "topology" | "primaryName" | "externalServer" | "listen"

@@ -1,9 +1,9 @@
 // Request building shared by both searches of `harness app`: in virtual time and on reused processes.
 import { relative } from "node:path";
 import { chooseFaults } from "../../app/virtual/faults.ts";
-import { resolveRequest } from "../request.ts";
+import { resolveCommandOptions } from "../request.ts";
 import { findSimulation } from "../simulation/find.ts";
-import { readShard, type SimulationRequest } from "../simulation/request.ts";
+import { readShardOption, type SimulationRequest } from "../simulation/request.ts";
 import { appOptionTable, formatProgramArguments, type ValidatedAppCommand } from "./request.ts";
 import { extractServiceOptions, parseServiceOptions } from "./virtual/read-options.ts";
 
@@ -14,7 +14,7 @@ const DEFAULT_TIME_MS = 10_000;
  * @param ofRunner extra fields to store in a counterexample, so that the same runner replays it
  * @throws UsageError
  */
-export async function makeSearchRequest(
+export async function makeAppFaultSearchRequest(
   { mode, options, command, context, plan }: ValidatedAppCommand,
   ofRunner: object = {},
 ): Promise<SimulationRequest> {
@@ -26,7 +26,7 @@ export async function makeSearchRequest(
   const app = extractServiceOptions({ ...plan.given.options, ...effectFile }, command);
   const { postgres: _, ...service } = app;
   parseServiceOptions(service, context.cwd, mode);
-  const request = await resolveRequest("app", appOptionTable, options, context, { seed });
+  const request = await resolveCommandOptions("app", appOptionTable, options, context, { seed });
   const stored = { ...app, ...(values.network === "private" && { network: values.network }), ...ofRunner };
   return {
     ...request,
@@ -44,7 +44,7 @@ export async function makeSearchRequest(
       ...(hasActions && hasNoFaults && { schedules: values.schedules, defaultFaults: [] }),
       goesOn: !values.bail,
       cores: values.cores,
-      shard: readShard(values),
+      shard: readShardOption(values),
     },
   };
 }

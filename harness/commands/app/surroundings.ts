@@ -14,12 +14,12 @@ import {
   findDatabaseScheme,
   findUserServerAddresses,
   type Project,
-  redirectAddresses,
+  redirectAddressesToTestServers,
   type UserServerAddress,
 } from "../../core/own-servers/own-servers.ts";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { warnOfUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
+import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { registerSecret } from "../../core/secrets.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { MAIN_DATABASE, makeEnvironment, POSTGRES_PORT, SUPERUSER } from "../../postgres/address.ts";
@@ -39,7 +39,7 @@ export interface AppTestEnvironmentOptions {
   postgres?: string | undefined;
   topology: string;
   listen: number | undefined;
-  externalServer: NodeAddress | undefined;
+  externalServer: RedisNodeAddress | undefined;
   /** True: Node processes may connect only to this machine. */
   refusesOutside?: boolean;
   /** Whether the run needs a fake wall clock that can be fast-forwarded. */
@@ -123,7 +123,7 @@ export async function openAppTestEnvironment(
       ? await openMovedClock(plan, owner, (line) => shown.progress.note(line))
       : undefined;
     const database = postgres === undefined ? undefined : await startDatabase(postgres, hooks, owner, shown, clock);
-    const redirected = redirectAddresses(addresses, { postgres: database?.address, redis });
+    const redirected = redirectAddressesToTestServers(addresses, { postgres: database?.address, redis });
     // With several Redis servers, the run sets REDIS_URLS itself, to list them all.
     if (/^(cluster|redlock)$/.test(wanted.topology)) delete redirected.REDIS_URLS;
     return {

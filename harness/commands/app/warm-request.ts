@@ -1,19 +1,19 @@
 import { resolveOptionPath } from "../config/config-file.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
-import { REDELIVER_FAULT, wantsRedelivery } from "./redelivery-plan.ts";
+import { isRedeliveryTestRequested, REDELIVER_FAULT } from "./redelivery-plan.ts";
 import type { ValidatedAppCommand } from "./request.ts";
-import { makeSearchRequest } from "./search-request.ts";
+import { makeAppFaultSearchRequest } from "./search-request.ts";
 
 /** Makes the request for a search on reused processes. Starts nothing. @throws UsageError */
 export async function makeReusedProcessRequest(app: ValidatedAppCommand): Promise<SimulationRequest> {
   const { values, origins } = app.options;
   return {
-    ...(await makeSearchRequest(app, { warm: true, listen: values.listen })),
+    ...(await makeAppFaultSearchRequest(app, { warm: true, listen: values.listen })),
     warm: {
       redisBin: resolveOptionPath(values.redisBin, origins.redisBin, app.context),
       showOutput: values.showOutput,
       namedFaults: values.onlyFaults,
-      redelivers: wantsRedelivery(values),
+      redelivers: isRedeliveryTestRequested(values),
     },
   };
 }

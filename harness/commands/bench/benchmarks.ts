@@ -10,15 +10,15 @@ import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import { loadAdapter } from "../../converge/adapter/load-adapter.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
-import { exportedFunction, loadModule } from "../../core/load-module.ts";
+import { resolveDistFile } from "../../core/folders.ts";
+import { loadModule, requireExportedFunction } from "../../core/load-module.ts";
 import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../../redis/server.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import type { Run } from "../run.ts";
-import { findWorkload, loadLock } from "../workloads.ts";
-import { type MicroBenchmark, type PreparedBenchmark, timeBatch } from "./run-benchmarks.ts";
+import { findWorkload, loadLockAdapter } from "../workloads.ts";
+import { type MicroBenchmark, type PreparedBenchmark, timeBenchmarkBatch } from "./run-benchmarks.ts";
 
 /** All benchmarks of `harness bench`, in the order in which they run. */
 export function benchmarkRegistry(servers: BenchServers): readonly MicroBenchmark[] {
@@ -130,7 +130,7 @@ const clockBenchmarks: readonly MicroBenchmark[] = [
     summary: "Issues a timestamp for a local event",
     prepare() {
       const clock = new HybridLogicalClock({ node: "fra", clock: steadyClock() });
-      return { run: () => timeBatch(OPERATIONS, () => clock.now()) };
+      return { run: () => timeBenchmarkBatch(OPERATIONS, () => clock.now()) };
     },
   },
   {
@@ -144,7 +144,7 @@ const clockBenchmarks: readonly MicroBenchmark[] = [
       return {
         run() {
           const stamps = Array.from({ length: OPERATIONS }, () => remote.now());
-          return timeBatch(OPERATIONS, (index) => clock.receive(stamps[index] as (typeof stamps)[number]));
+          return timeBenchmarkBatch(OPERATIONS, (index) => clock.receive(stamps[index] as (typeof stamps)[number]));
         },
       };
     },
@@ -267,9 +267,13 @@ function cycle(name: string, onlyByName: boolean, servers: BenchServers): MicroB
 
 async function prepareCycle(name: string, servers: BenchServers): Promise<PreparedBenchmark> {
   const found = findWorkload("lock", name, ".");
-  const { capabilities } = await loadLock(found);
+  const { capabilities } = await loadLockAdapter(found);
   const nodes = await servers.nodes(capabilities?.nodes ?? 1);
-  const createLock = exportedFunction<CreateLock>(await loadModule(found.ref.path), "createLock", found.ref.path);
+  const createLock = requireExportedFunction<CreateLock>(
+    await loadModule(found.ref.path),
+    "createLock",
+    found.ref.path,
+  );
   const lock = await createLock({
     nodes: nodes.map(({ host, port }): LockNode => ({ host, port, db: 0 })),
     keyPrefix: `bench:${name}:`,
@@ -325,7 +329,7 @@ function applies(entry: CrdtEntry): MicroBenchmark {
       return {
         run() {
           const replica = adapter.create(context(adapter, 0));
-          return timeBatch(operations.length, (index) => {
+          return timeBenchmarkBatch(operations.length, (index) => {
             replica.apply(operations[index] as Operation);
             replica.value();
           });
@@ -347,7 +351,7 @@ function receives(entry: CrdtEntry): MicroBenchmark {
       return {
         run() {
           const replicas = Array.from({ length: 16 }, () => adapter.load(saved, context(adapter, 0), undefined));
-          return timeBatch(replicas.length, (index) => {
+          return timeBenchmarkBatch(replicas.length, (index) => {
             const replica = replicas[index] as Replica;
             for (const message of messages) replica.receive(message);
             replica.value();
@@ -360,7 +364,7 @@ function receives(entry: CrdtEntry): MicroBenchmark {
 
 /** Loads a built-in CRDT adapter. The cast is safe because all built-in adapters are synchronous. */
 const loadEntry = ({ name, module }: CrdtEntry): Promise<CrdtAdapter> =>
-  loadAdapter({ name, path: builtFile(`workloads/${module}.js`) }) as Promise<CrdtAdapter>;
+  loadAdapter({ name, path: resolveDistFile(`workloads/${module}.js`) }) as Promise<CrdtAdapter>;
 
 function filled(adapter: CrdtAdapter, index: number): Replica {
   const replica = adapter.create(context(adapter, index));

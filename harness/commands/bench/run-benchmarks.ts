@@ -28,7 +28,7 @@ interface Measured {
  * first round is a discarded warm-up. The result is the median of the per-round medians. An abort takes effect after the current
  * benchmark.
  */
-export async function runBenchmarks(
+export async function runMicroBenchmarks(
   benchmarks: readonly MicroBenchmark[],
   { rounds, timeMs, signal, onProgress }: BenchRunOptions,
 ): Promise<{ benchmarks: Benchmark[]; warnings: string[] }> {
@@ -153,7 +153,7 @@ interface Batch {
 }
 
 /** Measures the time of `operations` calls. */
-export function timeBatch(operations: number, once: (index: number) => void): Batch {
+export function timeBenchmarkBatch(operations: number, once: (index: number) => void): Batch {
   const startMs = performance.now();
   for (let index = 0; index < operations; index += 1) once(index);
   return { tookMs: performance.now() - startMs, operations };

@@ -8,13 +8,13 @@ import { convergeOptions } from "../../converge/options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flagName, isSetByUser, type OptionTable, type ResolvedOptions, shellQuote } from "../../core/config/option.ts";
 import { invalidOptionsError, UsageError } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { lockOptions } from "../../lock/options.ts";
 import type { RunResult } from "../../results/result-schema.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
-import { type RequestContext, resolveRequest } from "../request.ts";
+import { type CommandRequestContext, resolveCommandOptions } from "../request.ts";
 import { parseWorkloadText } from "../workloads.ts";
 import type { ComparedCommandName, CompareRequest, ComparisonSide, InterleavedCompareRequest } from "./run.ts";
 
@@ -26,13 +26,13 @@ type CompareFlags = ResolvedOptions<typeof compareOptionTable>;
 export async function makeCompareRequest(
   options: CompareFlags,
   sides: readonly string[],
-  context: RequestContext,
+  context: CommandRequestContext,
   decided: { seed?: number } = {},
 ): Promise<CompareRequest> {
   const { values } = options;
   refuseImpossible(options);
   return {
-    ...(await resolveRequest(
+    ...(await resolveCommandOptions(
       ["compare", ...sides.map(shellQuote)].join(" "),
       compareOptionTable,
       options,
@@ -55,7 +55,7 @@ export async function makeCompareRequest(
 export async function makeInterleavedCompareRequest(
   options: CompareFlags,
   sides: readonly string[],
-  context: RequestContext,
+  context: CommandRequestContext,
 ): Promise<InterleavedCompareRequest> {
   const { values } = options;
   const { calibrate, common, round, seed = randomInt(2 ** 32) } = values;
@@ -167,7 +167,7 @@ export function parseBaseOrHeadArgument(text: string, common: string | undefined
   return {
     label,
     kind,
-    bin: build ?? builtFile("harness/cli/bin.js"),
+    bin: build ?? resolveDistFile("harness/cli/bin.js"),
     foreign: build !== undefined,
     args,
     cwd: own.project ?? shared.project,

@@ -24,13 +24,13 @@ import { parseResult, type Result, type RunResult } from "../../results/result-s
 import { mergeRunsAsRounds } from "../../results/unite-rounds.ts";
 import { roundsForComparison } from "../../statistics/significance.ts";
 import type { CommandIo } from "../io.ts";
-import type { ResolvedRequest } from "../request.ts";
+import type { ResolvedCommandOptions } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
-import { findResult, type LabelledStoredResult } from "../stored-run.ts";
-import type { Progress } from "../terminal.ts";
+import { findStoredResult, type LabelledStoredResult } from "../stored-run.ts";
+import type { ProgressDisplay } from "../terminal.ts";
 
 /** The validated options of `harness compare`, whether it compares stored results or runs both versions with `--run`. */
-export interface CompareRequest extends ResolvedRequest {
+export interface CompareRequest extends ResolvedCommandOptions {
   statistics: CompareOptions;
   sides: readonly string[];
 }
@@ -270,7 +270,7 @@ export async function compareStoredResults(
 ): Promise<RecordedRun<CompareResult>> {
   const place = { cwd: io.cwd, out: request.outFolder };
   const [baseName = "", headName = "latest"] = request.sides;
-  const [base, head] = [findResult(baseName, place), findResult(headName, place)];
+  const [base, head] = [findStoredResult(baseName, place), findStoredResult(headName, place)];
   const refused = explainWhyNotComparable(
     listRunSettingDifferences(base.result, head.result, request.statistics.sameOption),
   );
@@ -321,7 +321,7 @@ interface PlayedPair {
 
 interface PairContext extends ProcessContext {
   folder: string;
-  progress: Progress;
+  progress: ProgressDisplay;
   startedMs: number;
 }
 
@@ -480,14 +480,14 @@ async function run(
 
 function failureOf({ label, kind, args }: ComparisonSide, code: number | null, stderr: string): Error {
   const said = stderr.trim().split("\n").slice(-6).join("\n");
-  if (code === 64) return new UsageError(labelledMessage(label, said), { code: "SIDE_REFUSED" });
-  if (code === 69) return new UnavailableError(labelledMessage(label, said), { code: "SIDE_UNAVAILABLE" });
+  if (code === 64) return new UsageError(labelErrorWithBaseOrHead(label, said), { code: "SIDE_REFUSED" });
+  if (code === 69) return new UnavailableError(labelErrorWithBaseOrHead(label, said), { code: "SIDE_UNAVAILABLE" });
   const command = `harness ${[kind, ...args].join(" ")}`;
   return new Error(`${label}: ${command} ended with ${code ?? "a signal"} and no result. Output: ${said}`);
 }
 
 /** Prefixes a message with a label, without repeating an option that ends the label and also starts the message. */
-export function labelledMessage(label: string, said: string): string {
+export function labelErrorWithBaseOrHead(label: string, said: string): string {
   const option = /^(--.*?): /.exec(said)?.[1];
   return option !== undefined && label.endsWith(option) ? `${label}${said.slice(option.length)}` : `${label}: ${said}`;
 }

@@ -14,7 +14,7 @@ import {
   type OptionTable,
 } from "../../core/config/option.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
-import { loadModule, reasonNotLoaded } from "../../core/load-module.ts";
+import { explainModuleLoadError, loadModule } from "../../core/load-module.ts";
 import { parseJson, readTextFile, tryReadJsonFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { lockOptions } from "../../lock/options.ts";
@@ -130,7 +130,7 @@ async function load(path: string, shown: string): Promise<unknown> {
     return "default" in module ? module.default : module;
   } catch (error) {
     if (error instanceof HarnessError) throw error;
-    throw new UsageError(`${shown} does not load: ${reasonNotLoaded(error, path)}`, {
+    throw new UsageError(`${shown} does not load: ${explainModuleLoadError(error, path)}`, {
       code: "BAD_CONFIG",
       cause: error,
     });

@@ -5,7 +5,7 @@ import type { ConvergeRun } from "../../converge/crdt-run.ts";
 import type { CrdtRef } from "../../converge/plan.ts";
 import { type AnyContent, contentOf, formatReplayFile } from "../../converge/replay-file.ts";
 import { UsageError } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import { withSecretPlaceholdersInText } from "../../core/secrets.ts";
 import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { keepFirstFailurePerCause } from "../../results/converge-causes.ts";
@@ -53,7 +53,7 @@ export function writeRegressionTests(
     const module = userModulePath(refs.find((ref) => ref.name === name));
     const place = module === undefined ? undefined : generateModulePathCode(module, testFile);
     return keepFirstFailurePerCause(failures).flatMap(({ file, steps }) =>
-      file === undefined ? [] : makeReplicaTest(contentOf(files[file]!, file), steps, place),
+      file === undefined ? [] : makeReplicaRegressionTest(contentOf(files[file]!, file), steps, place),
     );
   });
   if (tests.length === 0)
@@ -68,7 +68,7 @@ export function writeRegressionTests(
 
 /** The path of a user's module. Undefined for a built-in data type. */
 export function userModulePath(ref: CrdtRef | undefined): string | undefined {
-  return ref === undefined || ref.path.startsWith(builtFile("workloads")) ? undefined : ref.path;
+  return ref === undefined || ref.path.startsWith(resolveDistFile("workloads")) ? undefined : ref.path;
 }
 
 /** JavaScript source for the path of a user's CRDT module, so that a generated test finds it from any working directory. */
@@ -91,7 +91,7 @@ const PLACEHOLDER = "the module under test";
  * Generates a regression test that replays a CRDT counterexample, and fails until the bug is fixed.
  * @param place the path expression of the user's module. Absent for a built-in data type
  */
-export function makeReplicaTest(
+export function makeReplicaRegressionTest(
   counterexample: AnyContent,
   steps: readonly { text: string }[],
   place?: ModulePathCode,

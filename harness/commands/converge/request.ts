@@ -17,7 +17,7 @@ import { replayCommand } from "../../core/config/rerun-command.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
-import { type RequestContext, resolveRequest } from "../request.ts";
+import { type CommandRequestContext, resolveCommandOptions } from "../request.ts";
 import { findWorkload, rejectUnloadableModule } from "../workloads.ts";
 import { checkTestFileCreatable, userModulePath } from "./emit-test.ts";
 import type { ConvergeRequest } from "./run.ts";
@@ -27,7 +27,10 @@ export const convergeOptionTable = { ...convergeOptions, ...knownFindingsOptions
 type ConvergeFlags = ResolvedOptions<typeof convergeOptionTable>;
 
 /** Validates the options of `harness converge` and builds its plan, without starting the run. @throws UsageError */
-export async function makeConvergeRequest(asked: ConvergeFlags, context: RequestContext): Promise<ConvergeRequest> {
+export async function makeConvergeRequest(
+  asked: ConvergeFlags,
+  context: CommandRequestContext,
+): Promise<ConvergeRequest> {
   const options = resetOverriddenOptions(convergeOptionTable, asked, OVERRIDES);
   const { origins } = options;
   const values = { ...options.values, crdt: options.values.crdt.flatMap(splitCrdts) };
@@ -61,7 +64,7 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
     zoo: values.zoo || undefined,
     journal: resolveOptionPath(values.journal, origins.journal, context),
   };
-  const request = await resolveRequest("converge", convergeOptionTable, options, context, { seed, generator });
+  const request = await resolveCommandOptions("converge", convergeOptionTable, options, context, { seed, generator });
   const { agents: address, shards = DEFAULT_SHARDS, agentQueue: queue } = values;
   const emitTest = resolveOptionPath(values.emitTest, origins.emitTest, context);
   checkTestFileCreatable(emitTest);

@@ -16,16 +16,16 @@ import { startTaggingChildProcesses } from "../../core/supervisor/process-identi
 import type { ConvergeCrdt, ConvergeResult } from "../../results/converge-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { sum } from "../../statistics/sums.ts";
-import { distributeShardsToAgents, type RemoteAgentOptions } from "../ask-agents.ts";
+import { distributeShardsToRemoteAgents, type RemoteAgentOptions } from "../ask-agents.ts";
 import type { CommandIo } from "../io.ts";
-import { moduleHashes, openAgentsQueue } from "../other-machines.ts";
-import type { ResolvedRequest } from "../request.ts";
+import { moduleHashes, openRemoteAgentQueue } from "../other-machines.ts";
+import type { ResolvedCommandOptions } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import type { ProgressState } from "../terminal.ts";
 import { userModulePath, writeRegressionTests } from "./emit-test.ts";
 
 /** The checked options of `harness converge`. */
-export interface ConvergeRequest extends ResolvedRequest {
+export interface ConvergeRequest extends ResolvedCommandOptions {
   plan: ConvergePlan;
   /** The command that repeats one schedule of a data type, or all of them. Absent in the run of a stored plan. */
   rerunOf?(ref: CrdtRef, index: number | undefined): string;
@@ -74,7 +74,7 @@ export async function recordConvergeRun(
     }).finally(stopMarking);
     begin();
     if (request.baseline && !io.signal.aborted) found.baseline = await compareWithBaseline(request.baseline, plan);
-    return convergeResult(request, found, run, io);
+    return buildConvergeResult(request, found, run, io);
   });
 }
 
@@ -109,7 +109,7 @@ function unfinishedRun(plan: ConvergePlan, done: readonly CrdtRun[], statusReaso
 }
 
 /** Builds the result of `harness converge`, and writes the counterexample files and any `--emit-test` file. */
-export function convergeResult(
+export function buildConvergeResult(
   request: ConvergeRequest,
   found: ConvergeRun,
   run: Run<"converge">,
@@ -218,14 +218,14 @@ async function recordOnAgents(
   agents: RemoteAgentOptions,
   io: CommandIo,
 ): Promise<RecordedRun<ConvergeResult>> {
-  const queue = await openAgentsQueue(agents.address);
+  const queue = await openRemoteAgentQueue(agents.address);
   const modules = moduleHashes(request.plan.crdts);
   const { threads: _, ...campaign } = request.plan;
   const { schedules } = campaign;
   return await recordRun({ kind: "converge", request, io }, async (run) => {
     beginConvergeRun(request, run, io);
     const plan = { ...campaign, crdts: campaign.crdts.map((crdt) => ({ ...crdt, options: { ...crdt.options } })) };
-    const answered = await distributeShardsToAgents(run, io, {
+    const answered = await distributeShardsToRemoteAgents(run, io, {
       ...queue,
       queue: agents.queue,
       shards: Math.min(agents.shards, schedules ?? agents.shards),
@@ -253,7 +253,7 @@ async function recordOnAgents(
           )
         : { ...mergeRuns(parts, { names, schedules, missing: io.signal.aborted }), threads: threadsOf(answered) };
     const shards = answered.map((one) => describeAnswered(one, one.answer.run.durationMs));
-    return { ...convergeResult(request, found, run, io), shards };
+    return { ...buildConvergeResult(request, found, run, io), shards };
   });
 }
 

@@ -40,23 +40,23 @@ import {
   type RegressionTest,
   type TestRunner,
 } from "../regression-test.ts";
-import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type CommandRequestContext, type ResolvedCommandOptions, resolveCommandOptions } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { toSearchProgressState } from "../search-progress.ts";
 import {
   applyCallOptionToLocks,
   applyRenewsOptionToLocks,
-  commandWithoutLock,
   findMatrixLocks,
+  formatCommandWithoutLockOption,
   matrixWorkloads,
   refuseUnusedRenews,
 } from "../workloads.ts";
 import { explainDefect, withRelativeSourceLocations } from "./defect-source.ts";
-import { statusOfSearch, storedFinding } from "./status.ts";
+import { statusOfSearch, toStoredFinding } from "./status.ts";
 
 export const exploreOptionTable = { ...exploreOptions, ...knownFindingsOptions, ...commonOptions } as const;
 
-interface ExploreRequest extends ResolvedRequest {
+interface ExploreRequest extends ResolvedCommandOptions {
   subject: LockUnderSearch;
   seed: number;
   budget: SearchBudget;
@@ -78,7 +78,7 @@ interface ExploreRequest extends ResolvedRequest {
  */
 export async function makeExploreRequest(
   options: ResolvedOptions<typeof exploreOptionTable>,
-  context: RequestContext,
+  context: CommandRequestContext,
   given: { schedule?: unknown; defect?: unknown } = {},
 ): Promise<ExploreRequest> {
   const { values, origins } = options;
@@ -87,7 +87,7 @@ export async function makeExploreRequest(
     applyRenewsOptionToLocks(texts, values.renews, origins),
     baseFolderOfOption(origins.lock, context),
     true,
-    commandWithoutLock("explore", exploreOptionTable, options),
+    formatCommandWithoutLockOption("explore", exploreOptionTable, options),
   );
   refuseUnusedRenews(texts, values.renews, origins);
   if (lock!.queue) {
@@ -119,7 +119,7 @@ export async function makeExploreRequest(
     throw invalidOptionsError("--schedules and --time both limit the search: use only one of them.");
   const seed = values.seed ?? randomInt(2 ** 32);
   return {
-    ...(await resolveRequest("explore", exploreOptionTable, options, context, { seed })),
+    ...(await resolveCommandOptions("explore", exploreOptionTable, options, context, { seed })),
     // Ignore known findings in a regression test, which must fail until the defect is fixed.
     ...(schedule && { accepted: undefined }),
     subject,
@@ -228,7 +228,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     properties,
     leftOut,
     limits: limits.flatMap((limit) => withMargin(limit, margins)),
-    findings: [...stored.findings, ...further.map(storedFinding)],
+    findings: [...stored.findings, ...further.map(toStoredFinding)],
     replay: (schedule && stored.defects[0]?.replay) ?? request.replay,
     tried,
     suspicions: suspicions.map(({ tag, findings, schedule }, index) => ({
@@ -290,7 +290,7 @@ function storeDefects(
   const findings = inOrder.flatMap((defect) => [...defect.findings, ...defect.consequences]);
   return {
     defects: inOrder.map((defect, index) => store(defect, { number: index + 1, findings, request, run, cwd })),
-    findings: findings.map((finding) => storedFinding(withRelativeSourceLocations(finding, cwd))),
+    findings: findings.map((finding) => toStoredFinding(withRelativeSourceLocations(finding, cwd))),
   };
 }
 
@@ -312,7 +312,7 @@ function store(
   },
 ): ExploredDefect {
   const file = defectPlanFileName(number);
-  const test = makeDefectTest({
+  const test = makeLockRegressionTest({
     lock: lockInTests,
     check: subject.checks?.map((path) => relative(cwd, path).replaceAll(sep, "/")),
     skipFaults: skipFaults.length > 0 ? skipFaults : undefined,
@@ -354,7 +354,7 @@ interface TestedDefect {
 }
 
 /** Generates a regression test that replays a lock's failing schedule, and fails until the defect is fixed. */
-export const makeDefectTest = ({ title, schedule, defect, ...options }: TestedDefect): RegressionTest => ({
+export const makeLockRegressionTest = ({ title, schedule, defect, ...options }: TestedDefect): RegressionTest => ({
   title,
   comment: [
     "This replays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may have changed its commands since the schedule was recorded.",

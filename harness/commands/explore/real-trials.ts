@@ -15,7 +15,7 @@ import {
   runPlanOnRealProcesses,
 } from "../lock/unsearched.ts";
 import type { Run } from "../run.ts";
-import { statusOfSearch, storedFinding } from "./status.ts";
+import { statusOfSearch, toStoredFinding } from "./status.ts";
 
 /** Tests a lock on real processes because it cannot be simulated, and returns the verdict. Undefined if no Redis is available. */
 export async function judgeLockOnRealProcesses(
@@ -37,7 +37,7 @@ export async function judgeLockOnRealProcesses(
     properties,
     leftOut: [...judged.leftOut, ...listUntestedFailureCases(plan)],
     limits: listNotGuaranteed(judged.limits),
-    findings: judged.findings.map(storedFinding),
+    findings: judged.findings.map(toStoredFinding),
     defects: [],
     realTrials: plan.trials.map(({ scenario }) => scenario),
     warnings: [explainRealProcessFallback(reason), ...judged.warnings.map(({ message }) => message)],

@@ -19,7 +19,7 @@ export function statusOfSearch(properties: Property[], tried: string): Pick<Expl
   return { status, statusReason };
 }
 
-export const storedFinding = (finding: Finding) => ({
+export const toStoredFinding = (finding: Finding) => ({
   ...finding,
   evidence: finding.evidence.map((event) => ({ ...event })),
 });

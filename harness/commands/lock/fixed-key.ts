@@ -1,6 +1,6 @@
 // Adjusts the options for a lock whose Redis key is hard-coded. It runs one job at a time, so it cannot sustain the default load.
 import { invalidOptionsError } from "../../core/errors.ts";
-import { hasFixedKey } from "../../lock/call/call.ts";
+import { hasFixedLockKey } from "../../lock/call/call.ts";
 import type { LockOptionValues } from "../../lock/options.ts";
 import { applyCallOptionToLocks, parseWorkloadText } from "../workloads.ts";
 
@@ -11,7 +11,7 @@ interface Options {
 
 export const testsLockWithFixedKey = ({ values, origins }: Options): boolean =>
   applyCallOptionToLocks(values.lock, values.call, origins).some(
-    (text) => text.includes("call=") && hasFixedKey(parseWorkloadText(text).options),
+    (text) => text.includes("call=") && hasFixedLockKey(parseWorkloadText(text).options),
   );
 
 /** Load defaults for a lock with a fixed key. They keep the key locked 20% of the time. */

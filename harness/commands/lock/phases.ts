@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { UsageError } from "../../core/errors.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
+import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { type BenchmarkName, type BenchmarkResults, runBenchmarks } from "../../lock/benchmark/run-benchmarks.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
@@ -41,7 +41,7 @@ export interface RealRunRequest {
   /** True to rerun a failure scenario whose intended situation did not occur. A replay runs only the attempts in its plan. */
   repeatsTrials?: boolean;
   /** The servers of --redis. Empty: the run starts its own. */
-  externalServers: readonly NodeAddress[];
+  externalServers: readonly RedisNodeAddress[];
   /** A Toxiproxy server, which is used instead of the built-in fault proxy. */
   toxiproxyUrl?: URL | undefined;
   /** The address at which other hosts join, and how many workers run there. */

@@ -3,16 +3,16 @@ import { lockOrBaselineTitle } from "../../../reports/summary/lock.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { expectedBenchmarksMs } from "../../lock/benchmark/phase.ts";
 import { orderArmRounds, type PlannedArmRound } from "../../lock/run/planned-rounds.ts";
-import type { LockProgress } from "../../lock/run/run.ts";
+import type { LockRunProgress } from "../../lock/run/run.ts";
 import { sum } from "../../statistics/sums.ts";
-import type { Progress, ProgressState } from "../terminal.ts";
+import type { ProgressDisplay, ProgressState } from "../terminal.ts";
 
 const EVERY_MS = 500;
 /** The typical time that a round needs beyond its load, to connect its workers and to drain its queue. */
 const BEYOND_LOAD_MS = 4_000;
 
 export interface LockProgressLine {
-  at(progress: LockProgress): void;
+  at(progress: LockRunProgress): void;
   atBenchmark(name: string, arm: string): void;
   end(): void;
 }
@@ -20,7 +20,7 @@ export interface LockProgressLine {
 /** Shows the progress line of a lock run. Rounds run concurrently, so the line shows how many have finished. */
 export function showLockProgress(
   plan: LockPlan,
-  progress: Progress,
+  progress: ProgressDisplay,
   { hasBenchmarks = false, isConcurrent = false } = {},
 ): LockProgressLine {
   const startedMs = performance.now();

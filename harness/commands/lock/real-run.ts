@@ -9,8 +9,8 @@ import type { CommandIo } from "../io.ts";
 import { HISTORY_NOT_CHECKED_MESSAGE, type Run } from "../run.ts";
 import { runRoundsAndBenchmarks } from "./phases.ts";
 import type { LockRequest } from "./request.ts";
-import { buildLockRunMetadata, judgeHistory, unfinishedResult } from "./result.ts";
-import { startSearch } from "./start-search.ts";
+import { buildLockRunMetadata, judgeHistory, makeUnfinishedLockResult } from "./result.ts";
+import { startBackgroundLockSearch } from "./start-search.ts";
 
 export async function runLockOnRealServers(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
   const redis = await run.findRedis(request);
@@ -25,9 +25,9 @@ export async function runLockOnRealServers(request: LockRequest, run: Run<"lock"
     ...buildLockRunMetadata(request, storedPlan),
     interrupted,
   });
-  run.begin((reason) => unfinishedResult(request, metaNow(reason)));
+  run.begin((reason) => makeUnfinishedLockResult(request, metaNow(reason)));
 
-  const search = await startSearch(request, run, io);
+  const search = await startBackgroundLockSearch(request, run, io);
   const { error, hadServers, benchmarks, costs, repeats } = await runRoundsAndBenchmarks(request, {
     run,
     folder,

@@ -5,11 +5,11 @@ import { awaitsCommand, numbered, type TopologyName } from "../../contracts/faul
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
 import { hasRivalLoops } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
-import { isSetByUser, type ResolvedOptions, withDefaults } from "../../core/config/option.ts";
+import { isSetByUser, type ResolvedOptions, withOptionDefaults } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
+import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/plan-language/fault-plan.ts";
 import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
@@ -44,22 +44,22 @@ import type { LockResult } from "../../results/lock-schema.ts";
 import { notSimulated, SPEED_OF_CODE } from "../../simulation/servers/server-faults.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
-import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type CommandRequestContext, type ResolvedCommandOptions, resolveCommandOptions } from "../request.ts";
 import {
   applyCallOptionToLocks,
   applyRenewsOptionToLocks,
-  commandWithoutLock,
-  type FoundWorkload,
   findWorkload,
+  formatCommandWithoutLockOption,
   isNonJavaScriptLock,
-  type LoadedLock,
-  loadJob,
-  loadLock,
-  loadQueue,
+  type LoadedLockAdapter,
+  loadJobModule,
+  loadLockAdapter,
+  loadQueueAdapter,
   matrixLockOf,
   matrixWorkloads,
   noLockBaselineModule,
-  queueOfLock,
+  queueRequiredByLock,
+  type ResolvedWorkloadModule,
   refuseUnusedRenews,
   supportedAckModes,
 } from "../workloads.ts";
@@ -67,7 +67,7 @@ import { chooseFixedKeyDefaults, rejectFixedKeyConflicts, testsLockWithFixedKey 
 import type { RealRunRequest } from "./phases.ts";
 
 /** The checked options of `harness lock`, and the plan. */
-export interface LockRequest extends ResolvedRequest, RealRunRequest {
+export interface LockRequest extends ResolvedCommandOptions, RealRunRequest {
   /** True: servers, network and workers are simulated in virtual time. */
   virtual: boolean;
   /** True: the run is in virtual time only because no Redis was found. */
@@ -93,7 +93,7 @@ export const lockOptionTable = { ...lockOptions, ...knownFindingsOptions, ...com
 type LockOptions = ResolvedOptions<typeof lockOptionTable>;
 
 /** Validates the options of `harness lock` and builds its plan, without starting the run. @throws UsageError or UnavailableError */
-export async function makeLockRequest(given: LockOptions, context: RequestContext): Promise<LockRequest> {
+export async function makeLockRequest(given: LockOptions, context: CommandRequestContext): Promise<LockRequest> {
   const { options, adjustments } = completeOptions(given);
   const { values, origins } = options;
   const seed = values.seed ?? randomInt(2 ** 32);
@@ -101,7 +101,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
   refuseEncrypted(plan, values.redis);
   refuseBesideBridge(plan, values);
   if (values.virtual) assertPlanCanBeSimulated(plan);
-  const request = await resolveRequest("lock", lockOptionTable, options, context, { seed });
+  const request = await resolveCommandOptions("lock", lockOptionTable, options, context, { seed });
   const { remoteWorkers, joinHost: host, joinPort: port, joinToken: token } = values;
   if (values.toxiproxy !== undefined) {
     refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, externalServers: values.redis });
@@ -139,7 +139,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
 
 /** Adds the defaults that depend on other options. With `--sweep`, the swept option is set to its first value. @throws UsageError */
 function completeOptions(given: LockOptions): { options: LockOptions; adjustments: string[] } {
-  const swept = withDefaults(lockOptionTable, given, {
+  const swept = withOptionDefaults(lockOptionTable, given, {
     ...choosePauseDefaults(given.values),
     ...chooseFixedKeyDefaults(given),
     ...chooseSweepDefaults(given.values),
@@ -149,7 +149,7 @@ function completeOptions(given: LockOptions): { options: LockOptions; adjustment
     { ...swept.values, faults: faultTexts(swept.values) },
     swept.origins,
   );
-  const options = withDefaults(lockOptionTable, swept, { ...chooseHotKeyDefaults(swept.values), ...defaults });
+  const options = withOptionDefaults(lockOptionTable, swept, { ...chooseHotKeyDefaults(swept.values), ...defaults });
   rejectConflictingOptions(options.values, options.origins);
   return {
     options: { ...options, values: optionsForSweepStep(options.values, options.values.sweep?.values?.[0]) },
@@ -166,7 +166,7 @@ const BULLMQ_CATCH_UP_MS = 500;
 /** Plans the rounds that compare the locks with their baselines, and the failure trials. */
 async function planRun(
   options: LockOptions,
-  context: RequestContext,
+  context: CommandRequestContext,
   seed: number,
 ): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "searchedLocks"> & { locks: MatrixLock[] }> {
   const { values, origins } = options;
@@ -185,12 +185,12 @@ async function planRun(
     sizes: { jitter: values.jitter, pause: values.pause, clockOffset: values.clockOffset },
   };
   const readFaultsFor = (catchUpMs: number): Promise<FaultPlan> =>
-    readFaults(faultTexts(values), folderOf("faults"), { ...faultContext, catchUpMs }, context.cwd);
+    readFaultOptions(faultTexts(values), folderOf("faults"), { ...faultContext, catchUpMs }, context.cwd);
   // Parse the faults before loading the user's modules, which is slow, so that an invalid --faults value is reported quickly.
   const faults = await readFaultsFor(0);
   const time = readJobTime(values.jobTime, folderOf("jobTime"));
   const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf);
-  const lockInQueue = locks.some(({ found }) => queueOfLock(found) !== undefined);
+  const lockInQueue = locks.some(({ found }) => queueRequiredByLock(found) !== undefined);
   // If the queue cannot acknowledge a job while the lock is held, the handler uses a "done" marker instead.
   const usesDoneMarker = (ack !== values.ack && !lockInQueue) || undefined;
   const experiment: LockExperiment = {
@@ -204,7 +204,10 @@ async function planRun(
     locks: locks.map(({ found, changedDefaults }) => ({
       ...found.ref,
       options: found.options,
-      ttlMs: queueOfLock(found) === undefined ? undefined : Number(queue.options.lockDurationMs ?? values.visibility),
+      ttlMs:
+        queueRequiredByLock(found) === undefined
+          ? undefined
+          : Number(queue.options.lockDurationMs ?? values.visibility),
       changedDefaults: changedDefaults?.filter(({ unlessWaiting }) => !(unlessWaiting && hasHotKeys(values))),
     })),
     lockInQueue,
@@ -271,9 +274,9 @@ async function loadWorkloads(
   shape: Shape,
   folderOf: (key: keyof typeof lockOptionTable) => string,
 ): Promise<{
-  locks: readonly LoadedLock[];
-  job: FoundWorkload & { idempotent: boolean };
-  queue: FoundWorkload;
+  locks: readonly LoadedLockAdapter[];
+  job: ResolvedWorkloadModule & { idempotent: boolean };
+  queue: ResolvedWorkloadModule;
   ack: LockPlan["ack"];
 }> {
   const { values } = options;
@@ -287,18 +290,18 @@ async function loadWorkloads(
   const job = findWorkload("job", values.job, folderOf("job"));
   const queue = findQueue(options, found, folderOf("queue"));
   const ack = acknowledgement(options, queue);
-  const { idempotent = false, needsFencing = false } = await loadJob(job);
-  const command = commandWithoutLock("lock", lockOptionTable, options);
+  const { idempotent = false, needsFencing = false } = await loadJobModule(job);
+  const command = formatCommandWithoutLockOption("lock", lockOptionTable, options);
   const locks = await Promise.all(
     found.map(async (lock, index) => ({
       text: texts[index]!,
       found: lock,
-      ...(await loadLock(lock, values.virtual, command)),
+      ...(await loadLockAdapter(lock, values.virtual, command)),
     })),
   );
   refuseUnusedRenews(texts, values.renews, options.origins);
   for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
-  await loadQueue(queue);
+  await loadQueueAdapter(queue);
   return { locks, job: { ...job, idempotent }, queue, ack };
 }
 
@@ -353,11 +356,17 @@ function shapeOf({ topology, redis }: LockOptionValues): Shape {
 }
 
 /** Resolves the job queue: the `--queue` value if given, or else the queue that a tested lock is built into, or the default. */
-function findQueue({ values, origins }: LockOptions, locks: readonly FoundWorkload[], folder: string): FoundWorkload {
-  const ofLocks = isSetByUser(origins.queue) ? undefined : locks.map(queueOfLock).find((name) => name !== undefined);
+function findQueue(
+  { values, origins }: LockOptions,
+  locks: readonly ResolvedWorkloadModule[],
+  folder: string,
+): ResolvedWorkloadModule {
+  const ofLocks = isSetByUser(origins.queue)
+    ? undefined
+    : locks.map(queueRequiredByLock).find((name) => name !== undefined);
   const queue = findWorkload("queue", ofLocks ?? values.queue, folder);
   for (const lock of ofLocks === undefined ? locks : []) {
-    const needed = queueOfLock(lock);
+    const needed = queueRequiredByLock(lock);
     if (needed === undefined || needed === queue.entry?.name) continue;
     throw invalidOptionsError(
       `--lock ${lock.ref.name} is the built-in lock of the queue ${needed}: use --queue ${needed}, or remove --queue.`,
@@ -367,8 +376,8 @@ function findQueue({ values, origins }: LockOptions, locks: readonly FoundWorklo
 }
 
 /** Rejects `--keys` for a queue's built-in lock, which locks individual jobs and so cannot protect a shared key. */
-function refuseSharedKeys({ keys }: LockOptionValues, locks: readonly FoundWorkload[]): void {
-  const lock = locks.find((one) => queueOfLock(one) !== undefined);
+function refuseSharedKeys({ keys }: LockOptionValues, locks: readonly ResolvedWorkloadModule[]): void {
+  const lock = locks.find((one) => queueRequiredByLock(one) !== undefined);
   if (lock === undefined || keys === "per-job") return;
   throw invalidOptionsError(
     `--lock ${lock.ref.name} locks each job separately, so it cannot protect a key that several jobs share. Remove --keys ${keys}, or use another lock.`,
@@ -390,7 +399,7 @@ function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers 
 }
 
 /** Whether jobs are acknowledged before or after the unlock: the `--ack` value, or else the mode that the queue supports. */
-function acknowledgement({ values, origins }: LockOptions, queue: FoundWorkload): LockPlan["ack"] {
+function acknowledgement({ values, origins }: LockOptions, queue: ResolvedWorkloadModule): LockPlan["ack"] {
   const possible = supportedAckModes(queue);
   if (possible.includes(values.ack)) return values.ack;
   const [instead = values.ack] = possible;
@@ -408,7 +417,7 @@ function faultTexts({ faults, rate }: LockOptionValues): readonly string[] {
 }
 
 /** Reads the values of --faults: texts, files, and objects from a configuration file. */
-export async function readFaults(
+export async function readFaultOptions(
   texts: readonly string[],
   folder: string,
   context: PlanContext,
@@ -457,7 +466,7 @@ function readText(path: string, what: string): string {
  * @param fencedJob the job's name, if the job needs a fencing token
  */
 function refuseUnfit(
-  { found: { ref }, capabilities }: LoadedLock,
+  { found: { ref }, capabilities }: LoadedLockAdapter,
   fencedJob: string | undefined,
   { topology, clientNodes: nodes }: Shape,
 ): void {
@@ -493,7 +502,7 @@ function decidedValues({ claimIntervalMs, ack, queueOn, topology }: LockPlan): L
  * Refuses faults that need to read commands, if the server uses TLS. The proxy cannot read commands then.
  * @throws UsageError that names the fault
  */
-function refuseEncrypted(plan: LockPlan, externalServers: readonly NodeAddress[]): void {
+function refuseEncrypted(plan: LockPlan, externalServers: readonly RedisNodeAddress[]): void {
   if (!externalServers.some(({ tls }) => tls)) return;
   const blind = plan.rounds
     .flatMap(({ faults }) => faults)
@@ -511,7 +520,7 @@ function refuseEncrypted(plan: LockPlan, externalServers: readonly NodeAddress[]
  */
 function refuseOnToxiproxy(
   plan: LockPlan,
-  { nodes, externalServers }: { nodes: number; externalServers: readonly NodeAddress[] },
+  { nodes, externalServers }: { nodes: number; externalServers: readonly RedisNodeAddress[] },
 ): void {
   if (["replicated", "sentinel", "cluster"].includes(plan.topology)) {
     throw invalidOptionsError(

@@ -28,7 +28,7 @@ export function buildLockRunMetadata(
   };
 }
 
-export const unfinishedResult = ({ plan }: LockRequest, meta: LockRunMeta): LockResult =>
+export const makeUnfinishedLockResult = ({ plan }: LockRequest, meta: LockRunMeta): LockResult =>
   assembleLockResult({ plan, armRounds: [] }, {}, meta);
 
 /** Checks the stored history, and makes the result. */

@@ -4,12 +4,12 @@ import { type RecordedRun, recordRun } from "../run.ts";
 import { runLockOnRealServers } from "./real-run.ts";
 import type { LockRequest } from "./request.ts";
 import { recordSweepRun } from "./sweep-run.ts";
-import { recordSimulation } from "./virtual-run.ts";
+import { runLockInVirtualTime } from "./virtual-run.ts";
 
 /** Runs `harness lock` and stores the result. The caller generates the reports. */
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
   const { virtual, sweep, uncontestedLocks = [], amend = (result) => result } = request;
-  const record = virtual ? recordSimulation : runLockOnRealServers;
+  const record = virtual ? runLockInVirtualTime : runLockOnRealServers;
   return await recordRun({ kind: "lock", request, io }, async (run) => {
     const result = sweep ? await recordSweepRun(sweep, request, run, io) : amend(await record(request, run, io));
     if (result.status !== "passed" || uncontestedLocks.length === 0) return result;

@@ -4,7 +4,7 @@ import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { messageOf } from "../../core/errors.ts";
-import { isBuiltIn } from "../../core/folders.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
 import { exploreLock, type LockExploration, violatesExclusionWithoutFaults } from "../../lock/explore/explore.ts";
 import { planOfSchedule } from "../../lock/explore/play.ts";
 import { describeScheduleSteps } from "../../lock/explore/schedule.ts";
@@ -57,7 +57,7 @@ const LONGEST_REPLAY_MS = 15_000;
  * Searches the locks in virtual time while the first baselines run. The search tries hundreds of fault schedules; real rounds can
  * try only a few.
  */
-export function searchLocks(
+export function searchLocksForDefects(
   locks: readonly MatrixLock[],
   plan: LockPlan,
   run: Run<"lock">,
@@ -91,7 +91,7 @@ export function searchLocks(
     const harmless = describeHarmless(explored);
     // Warn about harmless oddities only in the user's own lock. Users cannot fix a built-in lock, so only the report
     // lists its oddities.
-    const warnings = [...explored.warnings, ...(harmless && !isBuiltIn(lock.module) ? [harmless] : [])];
+    const warnings = [...explored.warnings, ...(harmless && !isBuiltInWorkload(lock.module) ? [harmless] : [])];
     found.explored.push({
       arm: lock.name,
       schedules: explored.tried.schedules,

@@ -10,7 +10,7 @@ import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { runRoundsAndBenchmarks } from "./phases.ts";
 import type { LockRequest } from "./request.ts";
-import { buildLockRunMetadata, judgeHistory, unfinishedResult } from "./result.ts";
+import { buildLockRunMetadata, judgeHistory, makeUnfinishedLockResult } from "./result.ts";
 import { storeSimulatedHistory } from "./virtual-run.ts";
 
 export async function recordSweepRun(
@@ -60,6 +60,6 @@ export async function recordSweepRun(
     io,
     virtual,
     recordPart,
-    unfinished: (interrupted) => unfinishedResult(request, { ...first, ...run.envelope(), interrupted }),
+    unfinished: (interrupted) => makeUnfinishedLockResult(request, { ...first, ...run.envelope(), interrupted }),
   });
 }

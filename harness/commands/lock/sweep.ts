@@ -11,7 +11,7 @@ import { mergeFindingLists } from "../../results/causes.ts";
 import type { LockResult, SweepPoint } from "../../results/lock-schema.ts";
 import { openRunFolder, type RunFolder } from "../../results/store.ts";
 import { assembleSweep, mergeSweepPoints } from "../../results/sweep.ts";
-import { mergeProperties } from "../../verdict/verdict.ts";
+import { mergePropertyResults } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 
@@ -82,7 +82,7 @@ class SweepRecorder {
       doubts: doubts.length > 0 ? doubts : undefined,
     };
     const rows = judged.flatMap((part) => part.properties ?? []);
-    const properties = mergeProperties(rows);
+    const properties = mergePropertyResults(rows);
     // Successful acquires at one sweep step must not hide that the lock made no progress at another.
     const standstills = rows.flatMap(({ arm, name, ...row }) =>
       name === "progress" && row.state === "not tested" ? [{ arm, property: name, message: row.message }] : [],

@@ -14,14 +14,14 @@ import { SIMULATED } from "../../simulation/servers/server-faults.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
-import type { Progress } from "../terminal.ts";
+import type { ProgressDisplay } from "../terminal.ts";
 import { nameOfRound } from "./progress.ts";
 import type { LockRequest } from "./request.ts";
-import { buildLockRunMetadata, judgeHistory, unfinishedResult } from "./result.ts";
-import { startSearch } from "./start-search.ts";
+import { buildLockRunMetadata, judgeHistory, makeUnfinishedLockResult } from "./result.ts";
+import { startBackgroundLockSearch } from "./start-search.ts";
 
 /** Runs the plan in virtual time, without servers and processes. */
-export async function recordSimulation(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
+export async function runLockInVirtualTime(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
   const { plan, parts } = request;
   const meta = buildLockRunMetadata(request, run.folder.writePlan(plan));
   const metaNow = (interrupted?: string): LockRunMeta => ({
@@ -33,7 +33,7 @@ export async function recordSimulation(request: LockRequest, run: Run<"lock">, i
   });
   const simulation: Simulation = { request, run, io, metaNow };
   if (parts) return await recordLongSimulation(parts, simulation);
-  run.begin((reason) => unfinishedResult(request, metaNow(reason)));
+  run.begin((reason) => makeUnfinishedLockResult(request, metaNow(reason)));
   return await simulateAndSearch(simulation);
 }
 
@@ -46,13 +46,13 @@ interface Simulation {
 
 async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Promise<LockResult> {
   const gaps = await storeSimulatedHistory(request, run, io);
-  const search = gaps.length > 0 ? undefined : await startSearch(request, run, io);
+  const search = gaps.length > 0 ? undefined : await startBackgroundLockSearch(request, run, io);
   await search?.trials();
   const { explored = [], warnings = [], doubts = [], unsimulated = [] } = (await search?.end()) ?? {};
   const now = metaNow(run.interruption());
   // If the search could not simulate a lock, the simulated rounds' findings about that lock are unreliable too.
   if (unsimulated.length > 0)
-    return unfinishedResult(request, {
+    return makeUnfinishedLockResult(request, {
       ...now,
       unknown: unsimulated.map((reason) => `${reason} Run it without --virtual.`),
     });
@@ -67,7 +67,7 @@ async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Pro
 async function recordLongSimulation(parts: LongRunPlan, simulation: Simulation): Promise<LockResult> {
   const { request, run, io, metaNow } = simulation;
   const { plan } = request;
-  let resultSoFar = (interrupted: string | undefined) => unfinishedResult(request, metaNow(interrupted));
+  let resultSoFar = (interrupted: string | undefined) => makeUnfinishedLockResult(request, metaNow(interrupted));
   run.begin((reason) => resultSoFar(reason));
   const startedMs = performance.now();
   const { appendLongRunResult, simulateRestOfLongRun, mergeLongRunResults } = await import(
@@ -173,7 +173,7 @@ export async function storeSimulatedHistory(
  * Updates a simulation's progress line.
  * @param share the completed fraction, from 0 to 1. If omitted, no total time is estimated
  */
-function showSimulated(progress: Progress, phase: string, startedMs: number, share = 0): void {
+function showSimulated(progress: ProgressDisplay, phase: string, startedMs: number, share = 0): void {
   const elapsedMs = performance.now() - startedMs;
   progress.update({ phase, elapsedMs, totalMs: share > 0 ? elapsedMs / share : undefined });
 }

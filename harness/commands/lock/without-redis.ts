@@ -1,6 +1,6 @@
 import { isSetByUser, type ResolvedOptions } from "../../core/config/option.ts";
 import { HarnessError } from "../../core/errors.ts";
-import type { RequestContext } from "../request.ts";
+import type { CommandRequestContext } from "../request.ts";
 import type { LockRequest } from "./request.ts";
 import { type lockOptionTable, makeLockRequest } from "./request.ts";
 
@@ -12,7 +12,7 @@ import { type lockOptionTable, makeLockRequest } from "./request.ts";
 export async function makeRequestWithoutRedis(
   error: unknown,
   { values, texts, origins, ...rest }: ResolvedOptions<typeof lockOptionTable>,
-  context: RequestContext,
+  context: CommandRequestContext,
 ): Promise<LockRequest> {
   if (!(error instanceof HarnessError) || error.code !== "NO_REDIS" || isSetByUser(origins.virtual)) throw error;
   const options = {

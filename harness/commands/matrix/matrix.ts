@@ -31,15 +31,15 @@ import { matrixOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
 import type { CommandIo } from "../io.ts";
-import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type CommandRequestContext, type ResolvedCommandOptions, resolveCommandOptions } from "../request.ts";
 import { type RecordedRun, recordRun } from "../run.ts";
 import { findRunFolder } from "../stored-run.ts";
-import { formatHelpTable, type Progress, wrapAtSpaces } from "../terminal.ts";
+import { formatHelpTable, type ProgressDisplay, wrapAtSpaces } from "../terminal.ts";
 import {
   applyCallOptionToLocks,
   applyRenewsOptionToLocks,
-  commandWithoutLock,
   findMatrixLocks,
+  formatCommandWithoutLockOption,
   matrixWorkloads,
   refuseUnusedRenews,
 } from "../workloads.ts";
@@ -69,7 +69,7 @@ const planSchema = z.object({
 export type MatrixPlan = z.infer<typeof planSchema>;
 
 /** The checked options of `harness matrix`. */
-interface MatrixRequest extends ResolvedRequest {
+interface MatrixRequest extends ResolvedCommandOptions {
   plan: MatrixPlan;
   locks: readonly MatrixLock[];
   scenarios: readonly Scenario[];
@@ -87,7 +87,7 @@ interface MatrixRequest extends ResolvedRequest {
 }
 
 /** Validates the options of `harness matrix` and builds its plan, without starting the run. @throws UsageError or UnavailableError */
-export async function makeMatrixRequest(options: MatrixFlags, context: RequestContext): Promise<MatrixRequest> {
+export async function makeMatrixRequest(options: MatrixFlags, context: CommandRequestContext): Promise<MatrixRequest> {
   const { values, origins } = options;
   const { resume } = values;
   const resumed =
@@ -104,7 +104,7 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
     stored?.selfTest === undefined ? { selfTest: values.selfTest } : stored,
   );
   const tested = expectations && [...new Set(expectations.map(({ lock }) => lock))];
-  const scenarios = findScenarios(stored?.scenarios ?? values.scenario);
+  const scenarios = findMatrixScenarios(stored?.scenarios ?? values.scenario);
   const texts =
     stored?.locks ??
     tested ??
@@ -113,7 +113,7 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
     texts,
     baseFolderOfOption(origins.lock, context),
     values.virtual,
-    commandWithoutLock("matrix", matrixOptionTable, options),
+    formatCommandWithoutLockOption("matrix", matrixOptionTable, options),
   );
   if (!stored?.locks && !tested) refuseUnusedRenews(texts, values.renews, origins);
   refuseTwice(
@@ -135,12 +135,12 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
     selfTest: expectations ? true : undefined,
     virtual: values.virtual || undefined,
   };
-  const request = await resolveRequest("matrix", matrixOptionTable, options, context, { seed: plan.seed });
+  const request = await resolveCommandOptions("matrix", matrixOptionTable, options, context, { seed: plan.seed });
   const before = resumed === undefined ? undefined : readResult(resumed).config;
   const failOn = before && !isSetByUser(origins.failOn) ? readFailOnOption(before) : values.failOn;
   return {
     ...request,
-    config: before ? { ...(before as ResolvedRequest["config"]), failOn } : request.config,
+    config: before ? { ...(before as ResolvedCommandOptions["config"]), failOn } : request.config,
     plan,
     locks,
     scenarios,
@@ -222,7 +222,7 @@ export function makeMatrixRerunFormatter({ repeat, seed, virtual }: MatrixPlan):
   return (lock, { name }) => formatRerunCommand("matrix", { lock: lock.text, scenario: name, ...shared });
 }
 
-export function findScenarios(names: readonly string[]): readonly Scenario[] {
+export function findMatrixScenarios(names: readonly string[]): readonly Scenario[] {
   if (names.length === 0) return scenarioRegistry;
   return names.map((name) => {
     const found = scenarioRegistry.find((scenario) => scenario.name === name);
@@ -343,7 +343,7 @@ function metaOf({ plan, config, replay, replayOf, failOn, locks }: MatrixRequest
 }
 
 /** Returns a progress callback that shows the numbers of finished and failed matrix cells, and the running cell. */
-function showProgress(progress: Progress): (at: MatrixProgress) => void {
+function showProgress(progress: ProgressDisplay): (at: MatrixProgress) => void {
   const startedMs = performance.now();
   let broke = 0;
   let begunWith: number | undefined;

@@ -14,10 +14,10 @@ import type { MatrixResult } from "../../results/matrix-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { parsePlan } from "../../results/stored-document.ts";
-import { beginConvergeRun, type ConvergeRequest, convergeResult } from "../converge/run.ts";
+import { beginConvergeRun, buildConvergeResult, type ConvergeRequest } from "../converge/run.ts";
 import type { CommandIo } from "../io.ts";
 import {
-  findScenarios,
+  findMatrixScenarios,
   listPlannedMatrixCells,
   listSelfTestExpectations,
   type MatrixPlan,
@@ -129,7 +129,7 @@ async function mergeConverge(
   return await recordRun({ kind: "converge", request, io, startedAt }, async (merged) => {
     beginConvergeRun(request, merged, io);
     return {
-      ...convergeResult(request, run, merged, io),
+      ...buildConvergeResult(request, run, merged, io),
       shards: parts.map(summarizeShard),
       durationMs,
       environment: result.environment,
@@ -206,7 +206,7 @@ async function mergeMatrix(
   const parts = validateShards(inputs.map(readMatrixPart), ({ plan: { shard: _, ...whole } }) => whole);
   const [first] = parts as [MatrixPart];
   const { shard: _, ...plan } = first.plan;
-  const scenarios = findScenarios(plan.scenarios);
+  const scenarios = findMatrixScenarios(plan.scenarios);
   const locks = await findMatrixLocks(plan.locks, io.cwd);
   const cells = listPlannedMatrixCells(plan, { locks, scenarios });
   const outcomes = unite(parts, cells);

@@ -2,8 +2,8 @@ import { dirname, join, parse, relative } from "node:path";
 import { shellLiteral } from "../../core/config/option.ts";
 import { WRAPPER_FILE_SUFFIX } from "../../lock/call/call.ts";
 import type { ModuleExports } from "../../lock/call/project.ts";
-import { suggestCall } from "../../lock/call/suggest/suggest-call.ts";
-import { generateWrapperModule, WRAPPER_CALL } from "../../lock/call/suggest/wrapper.ts";
+import { suggestLockCall } from "../../lock/call/suggest/suggest-call.ts";
+import { generateWrapperModule, WRAPPER_MODULE_CALL_OPTION } from "../../lock/call/suggest/wrapper.ts";
 import { createLockCallTester } from "./try-call.ts";
 import { suggestMissingRedisVariables } from "./unset-variables.ts";
 
@@ -22,7 +22,7 @@ export async function suggestLockCallOption(
     .removeAllListeners("uncaughtException")
     .removeAllListeners("unhandledRejection")
     .on("uncaughtException", () => {});
-  const suggestion = await suggestCall(module, path, createLockCallTester(module, path, stubPort));
+  const suggestion = await suggestLockCall(module, path, createLockCallTester(module, path, stubPort));
   if (!suggestion) return undefined;
   const { call, others = [], problem } = suggestion;
   const near = (file: string) => relative(process.cwd(), file).replace(/^(?!\.\.)/, "./");
@@ -40,7 +40,7 @@ export async function suggestLockCallOption(
       .map((line) => `  ${line}`)
       .join("\n"),
     "Then run:",
-    commandFor(wrapper, WRAPPER_CALL),
+    commandFor(wrapper, WRAPPER_MODULE_CALL_OPTION),
   ].join("\n\n");
 }
 

@@ -1,9 +1,9 @@
 import type { LockContext, LockModule } from "../../contracts/lock-adapter.ts";
 import { shellLiteral } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
-import { exportedFunction } from "../../core/load-module.ts";
+import { requireExportedFunction } from "../../core/load-module.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
-import { createAdapterFromCall, readCallOption } from "../../lock/call/call.ts";
+import { createLockAdapterFromCallOption, readCallOption } from "../../lock/call/call.ts";
 import { type ModuleExports, projectImporterFor } from "../../lock/call/project.ts";
 import { capabilitiesOfLock, findCapabilityError, SAMPLE_LOCK_NAME } from "../../lock/worker/verify-lock.ts";
 
@@ -18,7 +18,7 @@ export interface LockDescription extends Omit<LockModule, "createLock"> {
 
 export function describeLock(module: Record<string, unknown>, path: string): LockDescription {
   try {
-    exportedFunction(module, "createLock", path);
+    requireExportedFunction(module, "createLock", path);
   } catch (error) {
     const advice =
       "Say how to call your lock, as in --call 'withLock(name, ttlMs, work)', " +
@@ -59,7 +59,10 @@ export async function probeLockCallExpression(
     return project.importClientLibrary();
   }
   try {
-    const { createLock, capabilities } = createAdapterFromCall(module, call, path, { ...project, importClientLibrary });
+    const { createLock, capabilities } = createLockAdapterFromCallOption(module, call, path, {
+      ...project,
+      importClientLibrary,
+    });
     const context = { nodes: [{ host: "127.0.0.1", port, db: 0 }], keyPrefix: "holdfast-probe:", clock: Date, options };
     const lock = await awaitWithIdleTimeout(CALL_LIMIT_MS, Promise.resolve(createLock(context)));
     if (lock === TIMED_OUT)

@@ -10,7 +10,7 @@ import { readCallOption } from "../../lock/call/call.ts";
 import { chooseRedisEnv, watchRedisAddresses } from "../../lock/call/own-address.ts";
 import { loadWorkload } from "../../lock/call/project.ts";
 import { redirectLockConnections } from "../../lock/call/redirect-real.ts";
-import type { ProbeMessage } from "../module-probe.ts";
+import type { ModuleProbeMessage } from "../module-probe.ts";
 import { appendEnvFileHint, describeLock, type LockDescription, probeLockCallExpression } from "./describe-lock.ts";
 import { tryMakingLock } from "./make-lock.ts";
 import { startStubRedis } from "./stub-redis.ts";
@@ -22,7 +22,7 @@ const CONNECT_WAIT_MS = 1_000;
 const [path = "", mark = "", waitMs, files, lockOptions, commandToAdvise] = process.argv.slice(2);
 const options: ConfiguredModule["options"] = lockOptions === undefined ? undefined : JSON.parse(lockOptions);
 const call = options && readCallOption(options);
-const say = (message: ProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
+const say = (message: ModuleProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
 
 startTaggingChildProcesses(mark);
 if (options && isBridged({ path, options })) {

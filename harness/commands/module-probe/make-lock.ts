@@ -3,7 +3,7 @@ import { type AddressInfo, createServer } from "node:net";
 import type { Lock, LockCapabilities, LockModule } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
-import { capabilitiesOfLock, SAMPLE_LOCK_NAME, verifyLock } from "../../lock/worker/verify-lock.ts";
+import { capabilitiesOfLock, SAMPLE_LOCK_NAME, validateLockInterface } from "../../lock/worker/verify-lock.ts";
 
 /** The timeout for createLock and `close`. The probe's server never replies, so waiting for Redis would hang forever. */
 const MAKE_LIMIT_MS = 300;
@@ -54,7 +54,7 @@ export async function tryMakingLock(
 async function judge(made: unknown, path: string): Promise<LockProbeResult> {
   let lock: Lock;
   try {
-    lock = verifyLock(made, path);
+    lock = validateLockInterface(made, path);
   } catch (error) {
     return { flaw: messageOf(error) };
   }

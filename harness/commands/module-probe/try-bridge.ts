@@ -4,7 +4,7 @@ import { deferred } from "../../core/deferred.ts";
 import { messageOf } from "../../core/errors.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { awaitWithIdleTimeout, createFailureChannel, TIMED_OUT } from "../../core/waiting.ts";
-import { createBridgedLock } from "../../lock/bridge/bridged-lock.ts";
+import { createNonJavaScriptLock } from "../../lock/bridge/bridged-lock.ts";
 import { BRIDGE_GUIDE_PATH, detectLockLanguage } from "../../lock/bridge/languages.ts";
 import { capabilitiesOfLock, SAMPLE_LOCK_NAME } from "../../lock/worker/verify-lock.ts";
 import type { LockProbeResult } from "./make-lock.ts";
@@ -39,7 +39,7 @@ export async function probeNonJavaScriptLock(
   const context = { nodes, keyPrefix: "holdfast-probe:", clock: Date, options };
   const { broken, breakWith } = createFailureChannel();
   try {
-    const lock = await awaitWithIdleTimeout(waitMs, createBridgedLock(module, context, breakWith));
+    const lock = await awaitWithIdleTimeout(waitMs, createNonJavaScriptLock(module, context, breakWith));
     if (lock === TIMED_OUT) return refuse(`${path} was not ready after ${waitMs / 1_000} s`);
     const answer = lock.acquire(SAMPLE_LOCK_NAME, 1_000, { signal: new AbortController().signal });
     const first = await awaitWithIdleTimeout(waitMs, Promise.race([connected, answer, broken]));

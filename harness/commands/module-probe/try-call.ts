@@ -2,9 +2,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { messageOf } from "../../core/errors.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
-import { createAdapterFromCall, hasFixedKey } from "../../lock/call/call.ts";
+import { createLockAdapterFromCallOption, hasFixedLockKey } from "../../lock/call/call.ts";
 import type { ModuleExports } from "../../lock/call/project.ts";
-import type { CallAttemptResult, TryCallExpression } from "../../lock/call/suggest/suggest-call.ts";
+import type { CallAttemptResult, LockCallTester } from "../../lock/call/suggest/suggest-call.ts";
 
 /** An unusual TTL. Finding it on a key proves that the call passes the TTL, and in the right unit. */
 const TTL_MS = 47_000;
@@ -28,7 +28,7 @@ async function inTime<Value>(step: Value | Promise<Value>): Promise<Value> {
 }
 
 /** Returns a function that runs a `--call` expression against the Redis stub on `port`, and inspects the keys written. */
-export function createLockCallTester(module: ModuleExports, path: string, port: number): TryCallExpression {
+export function createLockCallTester(module: ModuleExports, path: string, port: number): LockCallTester {
   const node = { host: "127.0.0.1", port, db: 0 };
   const observer = new Redis(node);
   const counts = { hanging: 0, calls: 0 };
@@ -48,7 +48,7 @@ export function createLockCallTester(module: ModuleExports, path: string, port: 
       trial.inspected = value;
       return work();
     };
-    const adapter = createAdapterFromCall({ ...module, $inspect }, call, path);
+    const adapter = createLockAdapterFromCallOption({ ...module, $inspect }, call, path);
     await observer.flushall();
     const lock = await inTime(adapter.createLock({ nodes: [node], keyPrefix: "", clock: Date, options: {} }));
     await sleep(SETTLE_MS);
@@ -57,7 +57,7 @@ export function createLockCallTester(module: ModuleExports, path: string, port: 
     if (grant.outcome !== "granted") return "it did not acquire a free key";
     // The lock's Redis key contains the lock name or a hash of it, unless the lock uses a fixed key.
     const held = [...(await readTtls())].filter(
-      ([key]) => hasFixedKey({ call }) || key.includes(name) || /[\da-f]{8}/.test(key),
+      ([key]) => hasFixedLockKey({ call }) || key.includes(name) || /[\da-f]{8}/.test(key),
     );
     const release = await inTime(lock.release(name, grant.token));
     if ("error" in release) throw release.error;

@@ -1,5 +1,5 @@
 // The entry point of the child process that executes a run inside a private network (a Linux network namespace).
-import { Channel, parentProcessPort } from "../../core/channel.ts";
+import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { markProcessAsInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { exportRegisteredSecrets, importRegisteredSecrets, redactSecrets } from "../../core/secrets.ts";
 import type { CommandIo } from "../io.ts";
@@ -9,8 +9,8 @@ import { privateNetworkRunners } from "./recorders.ts";
 
 markProcessAsInPrivateNetwork();
 const stop = new AbortController();
-const port = parentProcessPort();
-const channel = new Channel<HostProcessApi, IsolatedProcessApi>(port, {
+const port = parentProcessRpcPort();
+const channel = new RpcChannel<HostProcessApi, IsolatedProcessApi>(port, {
   record,
   abort: (reason) => stop.abort(new Error(reason)),
 });

@@ -3,7 +3,7 @@ import type { KnownSecrets } from "../../core/secrets.ts";
 import type { Result } from "../../results/result-schema.ts";
 import type { CommandIo } from "../io.ts";
 import type { RunRequest } from "../run.ts";
-import type { Progress } from "../terminal.ts";
+import type { ProgressDisplay } from "../terminal.ts";
 import type { PrivateNetworkRunners } from "./recorders.ts";
 
 export interface IsolatedRunRequest {
@@ -23,7 +23,7 @@ export interface IsolatedProcessApi {
 }
 
 /** The RPC methods of the CLI process, which stays outside the private network. */
-export interface HostProcessApi extends Progress, Pick<CommandIo, "stdout" | "stderr" | "setRunFolder"> {
+export interface HostProcessApi extends ProgressDisplay, Pick<CommandIo, "stdout" | "stderr" | "setRunFolder"> {
   begin(begin: RunBegin): void;
   recorded(result: Result, secrets: KnownSecrets): void;
 }

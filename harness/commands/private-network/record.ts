@@ -1,4 +1,4 @@
-import { Channel } from "../../core/channel.ts";
+import { RpcChannel } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { findNamespaceLauncher } from "../../core/own-servers/private-network.ts";
@@ -84,7 +84,7 @@ async function recordPrivately(
   const ended = new Promise((resolve) => port.onClose(resolve));
   let folder = "";
   let result: Result | undefined;
-  const channel = new Channel<IsolatedProcessApi, HostProcessApi>(port, {
+  const channel = new RpcChannel<IsolatedProcessApi, HostProcessApi>(port, {
     note,
     announce: (text) => progress.announce(text),
     update: (state) => progress.update(state),

@@ -9,12 +9,12 @@ import { RESULT_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { EFFECTS_PLACEHOLDER } from "../app/contradictions.ts";
 import { chooseAppRunMode } from "../app/modes.ts";
-import { prepareApp } from "../app/prepare.ts";
+import { prepareAppRun } from "../app/prepare.ts";
 import { REDELIVER_FAULT, SKIP_PER_STEP_KILLS_ASSUMPTION } from "../app/redelivery-plan.ts";
 import { appOptionTable } from "../app/request.ts";
 import type { StoredAppArguments } from "../app/stored-options.ts";
 import { commonOptions } from "../config/common-options.ts";
-import type { RequestContext } from "../request.ts";
+import type { CommandRequestContext } from "../request.ts";
 import type { PreparedRun } from "../run.ts";
 
 type Texts = Record<string, readonly string[] | undefined>;
@@ -26,7 +26,7 @@ type Texts = Record<string, readonly string[] | undefined>;
 export async function prepareAppReplay(
   path: string,
   options: ResolvedOptions<typeof commonOptions> & { texts: Texts },
-  context: RequestContext,
+  context: CommandRequestContext,
 ): Promise<PreparedRun> {
   const stored = expandSecretPlaceholders(readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)));
   const given = dropEmptyPlaceholder(stored.given ?? readOlderOptions(path, stored));
@@ -54,7 +54,7 @@ export async function prepareAppReplay(
     [{ kind: "flag", nameOf: (key) => `${key} in ${path}`, texts }],
     known,
   );
-  return await prepareApp(resolved, given.command, context);
+  return await prepareAppRun(resolved, given.command, context);
 }
 
 /** Disables the kill-at-each-step test when replaying a plan from before 0.6, which killed workers only at planned times. */

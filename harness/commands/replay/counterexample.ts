@@ -7,7 +7,12 @@ import type { Counterexample } from "../../converge/search/counterexample.ts";
 import { listRegionIds } from "../../converge/world/region.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { readTextFile } from "../../core/text-file.ts";
-import { beginConvergeRun, type ConvergeRequest, convergeResult, superviseAdapterProcesses } from "../converge/run.ts";
+import {
+  beginConvergeRun,
+  buildConvergeResult,
+  type ConvergeRequest,
+  superviseAdapterProcesses,
+} from "../converge/run.ts";
 import type { CommandIo } from "../io.ts";
 import { type PreparedRun, recordRun } from "../run.ts";
 import { resolveStablePath } from "../stored-run.ts";
@@ -48,7 +53,7 @@ export function prepareCounterexampleReplay(
       const outcome = await runReplay(crdt, stored).finally(stopMarking);
       const elapsedMs = performance.now() - startedMs;
       beginConvergeRun(request, run, io);
-      return convergeResult(request, replayedRun({ stored, outcome, text, elapsedMs, replay, named }), run, io);
+      return buildConvergeResult(request, replayedRun({ stored, outcome, text, elapsedMs, replay, named }), run, io);
     });
   return { request, planText: () => text, record };
 }

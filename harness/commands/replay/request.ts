@@ -16,7 +16,7 @@ import { resolveOptionPath } from "../config/config-file.ts";
 import { checkTestFileCreatable } from "../converge/emit-test.ts";
 import { recordConvergeRun } from "../converge/run.ts";
 import { readNetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
-import { type RequestContext, resolveOutputOptions } from "../request.ts";
+import { type CommandRequestContext, resolveOutputOptions } from "../request.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
 import { readCounterexample } from "../simulation/counterexample.ts";
 import { counterexamplePath, prepareSimulationReplay, type ReplayRequest } from "../simulation/replay.ts";
@@ -64,10 +64,10 @@ export const replayOptionTable = {
  * Reads and checks a plan, a defect or a counterexample. Starts nothing.
  * @param named its file or the folder of its run. Default: the latest run
  */
-export async function makeReplay(
+export async function prepareReplayRun(
   options: ResolvedOptions<typeof replayOptionTable>,
   named: string | undefined,
-  context: RequestContext,
+  context: CommandRequestContext,
 ): Promise<PreparedRun> {
   const { values, origins } = options;
   const { cwd } = context;

@@ -18,7 +18,7 @@ import { defectPlanFileName, PLAN_FILE, RESULT_FILE, readResult } from "../../re
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
 import { assertPlanCanBeSimulated } from "../lock/request.ts";
 import { findRunFolder, isJsonFilePath, resolveStablePath } from "../stored-run.ts";
-import { findWorkload, loadJob, loadLock, type WorkloadKind } from "../workloads.ts";
+import { findWorkload, loadJobModule, loadLockAdapter, type WorkloadKind } from "../workloads.ts";
 
 /** Reads the stored plan of a lock run. @throws UsageError or UnavailableError if something that it needs is missing */
 export async function readLockPlan(path: string, servers: ServerValues): Promise<LockPlan> {
@@ -26,8 +26,8 @@ export async function readLockPlan(path: string, servers: ServerValues): Promise
   refuseWrongFaults(plan);
   refuseUnfitServers(plan, servers);
   if (servers.virtual) assertPlanCanBeSimulated(plan);
-  for (const { lock } of plan.arms) await loadLock({ ref: lock, options: lock.options }, servers.virtual);
-  if (plan.load.kind === "open") await loadJob({ ref: plan.job, options: {} });
+  for (const { lock } of plan.arms) await loadLockAdapter({ ref: lock, options: lock.options }, servers.virtual);
+  if (plan.load.kind === "open") await loadJobModule({ ref: plan.job, options: {} });
   return plan;
 }
 

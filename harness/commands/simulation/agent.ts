@@ -7,7 +7,7 @@ import { readTextFile } from "../../core/text-file.ts";
 import type { CommandIo } from "../io.ts";
 import { listCounterexampleFiles } from "../merge/simulations.ts";
 import { sha256OfFile } from "../other-machines.ts";
-import { canRunOnAgents, findSimulation, isBuiltInSimulation, type NamedSimulation } from "./find.ts";
+import { canRunOnRemoteAgents, findSimulation, isBuiltInSimulation, type NamedSimulation } from "./find.ts";
 import {
   SHARD_TASK_SCHEMA_ID,
   type SimulationShardReply,
@@ -69,9 +69,11 @@ export function parseSimulationShardTask(data: unknown, { cores, supervisor, io 
  */
 function findOrdered({ name, sha256 }: SimulationShardTask["simulations"][number], cwd: string): NamedSimulation {
   const simulation = findSimulation(name, cwd);
-  if (isBuiltInSimulation(name) || (canRunOnAgents(simulation, cwd) && sha256OfFile(simulation.file) === sha256))
+  if (isBuiltInSimulation(name) || (canRunOnRemoteAgents(simulation, cwd) && sha256OfFile(simulation.file) === sha256))
     return simulation;
-  const problem = canRunOnAgents(simulation, cwd) ? "differs from the file that the search tests" : `is outside ${cwd}`;
+  const problem = canRunOnRemoteAgents(simulation, cwd)
+    ? "differs from the file that the search tests"
+    : `is outside ${cwd}`;
   throw new UnavailableError(`${simulation.file} ${problem}: start every agent in the same checkout.`, {
     code: "OTHER_MODULE",
   });

@@ -94,7 +94,7 @@ export function readCounterexample(
 }
 
 /** Generates a regression test that replays a simulation's counterexample, and fails until the violation is fixed. */
-export const makeSimulationTest = (
+export const makeSimulationRegressionTest = (
   simulation: NamedSimulation,
   counterexample: KnownCounterexample,
 ): RegressionTest => ({

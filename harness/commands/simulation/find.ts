@@ -3,7 +3,7 @@ import { join, relative, resolve, sep } from "node:path";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import { formatProgramName } from "../../results/tested.ts";
 import type { AppInVirtualTime } from "../../simulation/scene/app-driver.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
@@ -19,7 +19,7 @@ export type StoredSimulation = string | { app: AppInVirtualTime };
 export const toStoredSimulation = ({ name, app }: NamedSimulation): StoredSimulation => (app ? { app } : name);
 
 /** The sources of a shipped simulation. They are not compiled, because `harness init` copies them. */
-export const builtInSimulationFolder = (name: string): string => builtFile(`workloads/simulations/${name}`);
+export const builtInSimulationFolder = (name: string): string => resolveDistFile(`workloads/simulations/${name}`);
 
 const listShipped = (): string[] => simulationRegistry.flatMap(({ name }) => [name, `broken/${name}`]);
 
@@ -61,5 +61,5 @@ export function findSimulation(text: StoredSimulation, cwd: string): NamedSimula
 }
 
 /** Whether agents may run a simulation: it must be built in, or its real path must be inside the working directory. */
-export const canRunOnAgents = ({ name, file }: NamedSimulation, cwd: string): boolean =>
+export const canRunOnRemoteAgents = ({ name, file }: NamedSimulation, cwd: string): boolean =>
   isBuiltInSimulation(name) || relative(realpathSync(cwd), file).split(sep)[0] !== "..";

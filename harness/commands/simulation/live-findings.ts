@@ -2,7 +2,7 @@
 import { relative } from "node:path";
 import { escapeAndTruncate } from "../../../reports/format.ts";
 import type { ConfirmedViolation } from "../../search/explored.ts";
-import { skipHelperFrames } from "../../traffic/helper-lines.ts";
+import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import type { CommandIo } from "../io.ts";
 
 const LONG_SEARCH_MS = 120_000;
@@ -21,7 +21,7 @@ export class LiveFindings {
       const [summary = ""] = violation.message.split("\n", 1);
       if (this.printed.has(summary)) continue;
       this.printed.add(summary);
-      const commands = skipHelperFrames(timeline.entries).filter(({ kind, place }) => kind === "command" && place);
+      const commands = skipHelperStackFrames(timeline.entries).filter(({ kind, place }) => kind === "command" && place);
       const { place } =
         commands.find(({ fault }) => fault) ??
         commands.findLast(({ touches }) => touches?.some((name) => violation.subjects?.written.includes(name))) ??

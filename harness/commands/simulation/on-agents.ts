@@ -3,12 +3,12 @@ import { DEFAULT_SHARDS } from "../../agents/options.ts";
 import { flagName } from "../../core/config/option.ts";
 import { invalidOptionsError, UnavailableError } from "../../core/errors.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
-import { distributeShardsToAgents, type RemoteAgentOptions } from "../ask-agents.ts";
+import { distributeShardsToRemoteAgents, type RemoteAgentOptions } from "../ask-agents.ts";
 import type { CommandIo } from "../io.ts";
 import { joinShards, type SearchedShard } from "../merge/simulations.ts";
-import { openAgentsQueue, sha256OfFile } from "../other-machines.ts";
+import { openRemoteAgentQueue, sha256OfFile } from "../other-machines.ts";
 import { type RecordedRun, recordRun } from "../run.ts";
-import { canRunOnAgents, isBuiltInSimulation } from "./find.ts";
+import { canRunOnRemoteAgents, isBuiltInSimulation } from "./find.ts";
 import {
   SHARD_TASK_SCHEMA_ID,
   type SimulationShardReply,
@@ -46,7 +46,7 @@ export function prepareDistributedSearch(
   const members = isSuite ? request.members : [request];
   const simulations = members.map(({ simulation }) => {
     const { name, file } = simulation;
-    if (canRunOnAgents(simulation, cwd))
+    if (canRunOnRemoteAgents(simulation, cwd))
       return { name, sha256: isBuiltInSimulation(name) ? undefined : sha256OfFile(file) };
     throw invalidOptionsError(
       `Agents can run only files inside the working folder, but ${file} is outside ${cwd}. Run the command from a folder that contains the file.`,
@@ -63,14 +63,14 @@ export function prepareDistributedSearch(
     replay: request.replay,
   };
   return async (io) => {
-    const queue = await openAgentsQueue(agents.address);
+    const queue = await openRemoteAgentQueue(agents.address);
     return await recordRun({ kind: "simulation", request, io }, async (run) => {
       const unfinished = (reason: string) => ({
         ...makeUnfinishedSimulationResult({ ...first, seed, mode: "search" }, run, reason),
         ...named,
       });
       run.begin(unfinished);
-      const answered = await distributeShardsToAgents(run, io, {
+      const answered = await distributeShardsToRemoteAgents(run, io, {
         ...agents,
         ...queue,
         makeOrder: (shard): SimulationShardTask => ({

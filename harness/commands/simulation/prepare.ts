@@ -2,13 +2,13 @@ import { invalidOptionsError } from "../../core/errors.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import type { CommandIo } from "../io.ts";
 import { readNetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
-import type { RequestContext } from "../request.ts";
+import type { CommandRequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
 import type { StoredSimulation } from "./find.ts";
 import { isFolderOrGlob } from "./list.ts";
 import { prepareDistributedSearch, readRemoteAgentOptions } from "./on-agents.ts";
 import { makeSimulationRequest, type SimulationOptions, type SimulationRequest } from "./request.ts";
-import { makeSuiteRequest, runSimulationsLocally } from "./suite.ts";
+import { makeSimulationSuiteRequest, runSimulationsLocally } from "./suite.ts";
 
 export interface PreparedSimulations extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<SimulationResult>>;
@@ -22,7 +22,7 @@ export interface PreparedSimulations extends PreparedRun {
 export async function prepareSimulations(
   given: readonly StoredSimulation[],
   options: SimulationOptions,
-  context: RequestContext,
+  context: CommandRequestContext,
   counterexample?: unknown,
 ): Promise<PreparedSimulations> {
   const texts = given.filter((one) => typeof one === "string");
@@ -34,7 +34,7 @@ export async function prepareSimulations(
     );
   const request = isOne
     ? await makeSimulationRequest(given[0]!, options, context, counterexample)
-    : await makeSuiteRequest(texts, options, context);
+    : await makeSimulationSuiteRequest(texts, options, context);
   const plan = "members" in request ? { simulations: request.members.map(planSearch) } : planSearch(request);
   const recordLocally = (io: CommandIo) =>
     "members" in request

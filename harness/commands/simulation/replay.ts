@@ -18,7 +18,7 @@ import {
 } from "./counterexample.ts";
 import { recordSearchOrReplay } from "./run.ts";
 import { replayVirtually } from "./search.ts";
-import { SUITE_FOLDER } from "./suite.ts";
+import { SIMULATION_SUITE_FOLDER } from "./suite.ts";
 
 /** Resolves a file or run folder to a simulation's counterexample file. Undefined if it is not one. */
 export function counterexamplePath(named: string | undefined, cwd: string): string | undefined {
@@ -34,7 +34,7 @@ export function counterexamplePath(named: string | undefined, cwd: string): stri
  * @throws UsageError if the run covered several simulations, and found no counterexample or more than one
  */
 function findInRun(folder: string, cwd: string): string {
-  const suite = join(folder, SUITE_FOLDER);
+  const suite = join(folder, SIMULATION_SUITE_FOLDER);
   if (!existsSync(suite)) return join(folder, COUNTEREXAMPLE_FILE);
   const paths = readdirSync(suite)
     .map((name) => join(suite, name, COUNTEREXAMPLE_FILE))

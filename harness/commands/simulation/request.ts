@@ -9,7 +9,7 @@ import type { SimulationSearchOptions } from "../../simulation/explore/search.ts
 import type { ReusedProcessOptions } from "../app/warm.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
-import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type CommandRequestContext, type ResolvedCommandOptions, resolveCommandOptions } from "../request.ts";
 import { type KnownCounterexample, parseSimulationCounterexample } from "./counterexample.ts";
 import { findSimulation, type NamedSimulation, type StoredSimulation } from "./find.ts";
 
@@ -18,7 +18,7 @@ export const simulationOptionTable = { ...searchOptions, ...knownFindingsOptions
 
 export type SimulationOptions = ResolvedOptions<typeof simulationOptionTable>;
 
-export interface SimulationRequest extends ResolvedRequest {
+export interface SimulationRequest extends ResolvedCommandOptions {
   simulation: NamedSimulation;
   search: Pick<
     SimulationSearchOptions,
@@ -48,7 +48,7 @@ export interface SimulationRequest extends ResolvedRequest {
  * Returns the `--shard` value.
  * @throws UsageError if `--shard` is used without `--seed`
  */
-export function readShard({
+export function readShardOption({
   shard,
   seed,
 }: {
@@ -66,7 +66,7 @@ export function readShard({
 export async function makeSimulationRequest(
   named: StoredSimulation,
   options: SimulationOptions,
-  context: RequestContext,
+  context: CommandRequestContext,
   counterexample?: unknown,
 ): Promise<SimulationRequest> {
   const { values, origins } = options;
@@ -81,7 +81,7 @@ export async function makeSimulationRequest(
   if (faults.length > 0 && faults.length < values.faults.length)
     throw invalidOptionsError("--faults none cannot be combined with other faults.");
   return {
-    ...(await resolveRequest(`explore ${shellQuote(simulation.name)}`, simulationOptionTable, options, context, {
+    ...(await resolveCommandOptions(`explore ${shellQuote(simulation.name)}`, simulationOptionTable, options, context, {
       seed,
     })),
     simulation,
@@ -95,7 +95,7 @@ export async function makeSimulationRequest(
       faults: values.faults.length > 0 ? faults : undefined,
       defaultFaults: simulation.app && chooseFaults([], []),
       cores: values.cores,
-      shard: readShard(values),
+      shard: readShardOption(values),
     },
   };
 }

@@ -22,10 +22,15 @@ import type { Limit } from "../../verdict/property.ts";
 import { isKnownViolation, isNewViolation, verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import { findTestRunner, formatTestFile, nameTestFile } from "../regression-test.ts";
-import type { ResolvedRequest } from "../request.ts";
+import type { ResolvedCommandOptions } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { toSearchProgressState } from "../search-progress.ts";
-import { COUNTEREXAMPLE_FILE, counterexampleText, makeSimulationTest, TIMELINE_FILE } from "./counterexample.ts";
+import {
+  COUNTEREXAMPLE_FILE,
+  counterexampleText,
+  makeSimulationRegressionTest,
+  TIMELINE_FILE,
+} from "./counterexample.ts";
 import type { NamedSimulation } from "./find.ts";
 import { LiveFindings } from "./live-findings.ts";
 import type { SimulationRequest } from "./request.ts";
@@ -119,7 +124,7 @@ export function recordSimulationRun(
 const takesMinutes = ({ cpuMs, schedules, left = 0 }: SearchProgress): boolean =>
   cpuMs > 15_000 && (cpuMs * left) / (schedules + 1) > 120_000;
 
-interface Recording extends ResolvedRequest {
+interface Recording extends ResolvedCommandOptions {
   simulation: NamedSimulation;
   seed: number;
   mode: SimulationResult["mode"];
@@ -290,7 +295,7 @@ function store(
   storeTimeline(timeline, run, folder, cwd);
   run.storing(() => {
     folder.writeFile(COUNTEREXAMPLE_FILE, counterexampleText(simulation, known));
-    if (test) folder.writeFile(test.name, formatTestFile(test, [makeSimulationTest(simulation, known)]));
+    if (test) folder.writeFile(test.name, formatTestFile(test, [makeSimulationRegressionTest(simulation, known)]));
   });
   return {
     property,

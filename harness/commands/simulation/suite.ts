@@ -8,12 +8,12 @@ import type { SimulationResult, SuiteSimulationResult } from "../../results/simu
 import { mergeSimulationResults } from "../../results/simulation-suite.ts";
 import { makeRunSubfolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
-import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type CommandRequestContext, type ResolvedCommandOptions, resolveCommandOptions } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { listSimulations } from "./list.ts";
 import {
   makeSimulationRequest,
-  readShard,
+  readShardOption,
   type SimulationOptions,
   type SimulationRequest,
   simulationOptionTable,
@@ -21,11 +21,11 @@ import {
 import { makeUnfinishedSimulationResult, recordSimulationRun } from "./run.ts";
 
 /** The run's subfolder that contains one folder per simulation. */
-export const SUITE_FOLDER = "simulations";
+export const SIMULATION_SUITE_FOLDER = "simulations";
 const CAN_RUN = "the simulation can be run";
 
 /** A request to search several simulations in one run, with a combined report. */
-export interface SimulationSuiteRequest extends ResolvedRequest {
+export interface SimulationSuiteRequest extends ResolvedCommandOptions {
   /** The suite's display name: the files, folders and globs as the user wrote them. */
   name: string;
   seed: number;
@@ -38,12 +38,12 @@ export interface SimulationSuiteRequest extends ResolvedRequest {
  * @param given files, folders and globs
  * @throws UsageError
  */
-export async function makeSuiteRequest(
+export async function makeSimulationSuiteRequest(
   given: readonly string[],
   options: SimulationOptions,
-  context: RequestContext,
+  context: CommandRequestContext,
 ): Promise<SimulationSuiteRequest> {
-  const shard = readShard(options.values);
+  const shard = readShardOption(options.values);
   const seed = options.values.seed ?? randomInt(2 ** 32);
   const seeded = { ...options, values: { ...options.values, seed } };
   const members: SimulationRequest[] = [];
@@ -51,7 +51,7 @@ export async function makeSuiteRequest(
     members.push(await makeSimulationRequest(name, seeded, context));
   const command = `explore ${given.map(shellQuote).join(" ")}`;
   return {
-    ...(await resolveRequest(command, simulationOptionTable, options, context, { seed })),
+    ...(await resolveCommandOptions(command, simulationOptionTable, options, context, { seed })),
     name: given.join(" "),
     seed,
     shard,
@@ -77,7 +77,7 @@ function recordSuite(request: SimulationSuiteRequest, io: CommandIo): Promise<Re
           run,
           "The search has not started.",
         ),
-        folder: `${SUITE_FOLDER}/${index + 1}-${basename(member.simulation.name)
+        folder: `${SIMULATION_SUITE_FOLDER}/${index + 1}-${basename(member.simulation.name)
           .replace(/[^\w.-]/g, "-")
           .slice(0, 80)}`,
       }),

@@ -6,8 +6,13 @@ import type { CrdtAdapter, CrdtModule, Encoding, PackageSource, ReplicaContext }
 import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { HarnessError, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
-import { builtFile, cacheFolder } from "../../core/folders.ts";
-import { exportedFunction, findErrorLocation, loadModule, reasonNotLoaded } from "../../core/load-module.ts";
+import { cacheFolder, resolveDistFile } from "../../core/folders.ts";
+import {
+  explainModuleLoadError,
+  findErrorLocation,
+  loadModule,
+  requireExportedFunction,
+} from "../../core/load-module.ts";
 import { runOrThrow } from "../../core/run-command.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
 import type { CrdtRef } from "../plan.ts";
@@ -33,7 +38,7 @@ const CREATE_LIMIT_MS = 20_000;
  * @throws UnavailableError when a package that it imports is not installed
  */
 export async function loadAdapter(ref: CrdtRef, ownsThread = false, printsLogs = false): Promise<LoadedAdapter> {
-  const hints = ref.path.startsWith(builtFile("workloads")) ? undefined : scanDefinitionFiles(ref.path);
+  const hints = ref.path.startsWith(resolveDistFile("workloads")) ? undefined : scanDefinitionFiles(ref.path);
   const load = async (): Promise<LoadedAdapter> =>
     (await loadIfDevices(ref, hints?.environmentFiles ?? [], printsLogs)) ?? (await loadUnnamed(ref, ownsThread));
   return withRegionNames(await (hints?.callsDefineReplicas ? loadWithoutNetwork(load, ownsThread) : load()), ref);
@@ -82,7 +87,7 @@ async function loadWithAliases(path: string): Promise<Record<string, unknown>> {
 
 async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAdapter> {
   // Whether a file is an application shows only when it has loaded, and by then its libraries have taken their clocks.
-  if (ownsThread && !ref.path.startsWith(builtFile("workloads"))) await installVirtualGlobals();
+  if (ownsThread && !ref.path.startsWith(resolveDistFile("workloads"))) await installVirtualGlobals();
   const { create, takes, isApplication } = await loadCreate(ref);
   if (isApplication) await installVirtualGlobals();
   refuseUnknownOptions(ref, takes);
@@ -137,7 +142,12 @@ async function loadCreate(ref: CrdtRef): Promise<Loaded> {
     }
     if ("actions" in module && !("createAdapter" in module))
       throw new Error("write `export default defineReplicas({ ... })`");
-    const create = exportedFunction<CrdtModule["createAdapter"]>(module, "createAdapter", ref.path, FOR_APPLICATIONS);
+    const create = requireExportedFunction<CrdtModule["createAdapter"]>(
+      module,
+      "createAdapter",
+      ref.path,
+      FOR_APPLICATIONS,
+    );
     const { adapterOptions } = module as Partial<CrdtModule>;
     const declared =
       typeof adapterOptions === "object" && adapterOptions !== null ? Object.keys(adapterOptions) : undefined;
@@ -184,7 +194,7 @@ function failure(ref: CrdtRef, error: unknown, what: string): HarnessError {
     );
   }
   return new UsageError(
-    `The CRDT ${ref.name} (${ref.path}): ${what}: ${reasonNotLoaded(error, ref.path)}${suggestBrowser(error)}`,
+    `The CRDT ${ref.name} (${ref.path}): ${what}: ${explainModuleLoadError(error, ref.path)}${suggestBrowser(error)}`,
     {
       code: "BAD_ADAPTER",
       cause: error,

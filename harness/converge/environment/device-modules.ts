@@ -1,7 +1,7 @@
 // The modules of one device, from its start until it stops.
 import { createRequire, isBuiltin } from "node:module";
 import { defineReplicas } from "../../contracts/replicas.ts";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { Loader, type LoaderHost, type Rewrite } from "../../simulation/scene/loader.ts";
 import { resolveFile } from "../../simulation/scene/resolve.ts";
@@ -24,7 +24,7 @@ export const PROVIDED_MODULES = {
       get: (own, name) =>
         name in own || name === "then"
           ? own[name]
-          : outsideReplicas(() => nodeRequire(builtFile("harness/api/library.js")))[name],
+          : outsideReplicas(() => nodeRequire(resolveDistFile("harness/api/library.js")))[name],
     },
   ),
 };

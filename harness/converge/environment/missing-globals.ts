@@ -1,6 +1,6 @@
 // Recognizes exceptions that come from what a device lacks, and not from a bug. They end the run with the line to add, instead of a verdict.
 import { readFileSync } from "node:fs";
-import { listFrames } from "../../core/load-module.ts";
+import { listUserStackFrames } from "../../core/load-module.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { suggestBrowser } from "../replicas/definition.ts";
 import { SETUP_MEMBERS } from "./definition-source.ts";
@@ -29,7 +29,7 @@ export function adviseOnMissingGlobal(error: unknown, { isBrowser, hasQueriedDom
 /** For an access such as `navigator.storage.persist`, returns the entry that `globals` needs. V8's message names only the last property, so this reads the line. */
 function findUndefinedMember({ message, stack = "" }: Error): string | undefined {
   const property = /^Cannot (?:read|set) properties of undefined \(\w+ '(\w+)'\)$/.exec(message)?.[1];
-  const [frame] = property ? listFrames(stack) : [];
+  const [frame] = property ? listUserStackFrames(stack) : [];
   if (frame === undefined) return undefined;
   const line = tryOr(() => readFileSync(frame.file, "utf8"), "").split("\n")[Number(frame.line) - 1] ?? "";
   const [, owner, member] =

@@ -3,7 +3,7 @@ import { isBuiltin } from "node:module";
 import { dirname, relative } from "node:path";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { type Rewrite, SLOW_TO_LOAD } from "../../simulation/scene/loader.ts";
@@ -125,7 +125,7 @@ export class Project {
   }
 }
 
-const LIBRARY_FOLDER = dirname(builtFile("harness"));
+const LIBRARY_FOLDER = dirname(resolveDistFile("harness"));
 
 /** Each device has its own version of these packages, whether or not they are installed. */
 export const REPLACED_PACKAGES: readonly string[] = ["ws", "node-fetch", "cross-fetch", "server-only"];

@@ -1,7 +1,7 @@
 import { readlinkSync } from "node:fs";
 import { basename } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
-import { Channel, threadPort } from "../../core/channel.ts";
+import { RpcChannel, workerThreadRpcPort } from "../../core/channel.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { setChildPidCell } from "../adapter/process-adapter.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
@@ -24,4 +24,4 @@ function threadId(): number {
   return tryOr(() => Number(basename(readlinkSync("/proc/thread-self"))), 0);
 }
 
-new Channel(threadPort(parentPort!), new ReplicaWorker(heartbeat, () => clockReads, true));
+new RpcChannel(workerThreadRpcPort(parentPort!), new ReplicaWorker(heartbeat, () => clockReads, true));

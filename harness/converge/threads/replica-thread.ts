@@ -1,16 +1,16 @@
 import { readFileSync } from "node:fs";
 import { setImmediate } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
-import { Channel, threadPort } from "../../core/channel.ts";
+import { RpcChannel, workerThreadRpcPort } from "../../core/channel.ts";
 import { UsageError } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import { trySignal } from "../../core/supervisor/process-identity.ts";
 import { BrokenThread, HEAP_LIMIT_MB, HEARTBEAT, OUT_OF_MEMORY, ranLast } from "../world/heartbeat.ts";
 import type { PassOutput } from "./output.ts";
 import { ReplicaWorker } from "./replica-worker.ts";
 
 /** Calls a function of `ReplicaWorker`, one at a time. */
-type CallWorker = Channel<ReplicaWorker>["call"];
+type CallWorker = RpcChannel<ReplicaWorker>["call"];
 
 /** A thread in which replicas run: a worker thread, or the caller's own. */
 export interface ReplicaThread {
@@ -48,7 +48,7 @@ export async function startWorkerThread(
   passOutput?: PassOutput,
 ): Promise<ReplicaThread> {
   const heartbeat = sharedWords(HEARTBEAT.length);
-  const worker = new Worker(builtFile("harness/converge/threads/entry.js"), {
+  const worker = new Worker(resolveDistFile("harness/converge/threads/entry.js"), {
     workerData: heartbeat,
     resourceLimits: { maxOldGenerationSizeMb: HEAP_LIMIT_MB },
     ...(passOutput && { stdout: true, stderr: true }),
@@ -58,9 +58,9 @@ export async function startWorkerThread(
       worker[name].setEncoding("utf8").on("data", (text: string) => passOutput(text, process[name]));
   }
   const broken = (reason: string, wasStopped = false) => new BrokenThread(reason, ranLast(heartbeat), wasStopped);
-  const channel = new Channel<ReplicaWorker>(
+  const channel = new RpcChannel<ReplicaWorker>(
     {
-      ...threadPort(worker),
+      ...workerThreadRpcPort(worker),
       onClose(listener) {
         worker.on("error", (error) => listener(broken(endReason(error))));
         worker.on("exit", (code) => listener(broken(`ended its thread with code ${code}`)));

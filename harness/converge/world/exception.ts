@@ -1,11 +1,13 @@
 import { relative } from "node:path";
 import { messageOf } from "../../core/errors.ts";
-import { listFrames } from "../../core/load-module.ts";
+import { listUserStackFrames } from "../../core/load-module.ts";
 import type { World } from "./world.ts";
 
 /** The frames of an error's stack, without those of the IndexedDB that Holdfast provides. */
 const listUserFrames = (error: unknown): { file: string; line: string }[] =>
-  listFrames(String(Object(error).stack)).filter(({ file }) => !file.includes("/node_modules/fake-indexeddb/"));
+  listUserStackFrames(String(Object(error).stack)).filter(
+    ({ file }) => !file.includes("/node_modules/fake-indexeddb/"),
+  );
 
 /** The file and line of an exception in the user's code, or else in a library. The file is relative, and so the same on every machine. */
 export function locateError(error: unknown): string | undefined {

@@ -1,5 +1,5 @@
 import { messageOf, UsageError } from "../errors.ts";
-import { type NodeAddress, parseRedisUrl } from "../redis-url.ts";
+import { parseRedisUrl, type RedisNodeAddress } from "../redis-url.ts";
 import {
   registerArgumentSecrets,
   registerSecret,
@@ -128,7 +128,7 @@ export const optionEnvVariableName = (key: string): string =>
   `HARNESS_${flagName(key).replaceAll("-", "_").toUpperCase()}`;
 
 /** The environment variables that can set an option, in order of precedence. */
-export const listVariableNames = (key: string, { variable }: OptionMetadata): string[] =>
+export const listOptionEnvVariableNames = (key: string, { variable }: OptionMetadata): string[] =>
   variable === undefined ? [optionEnvVariableName(key)] : [variable, optionEnvVariableName(key)];
 
 /** The key of an option in the configuration file. */
@@ -274,15 +274,18 @@ export const rateParser: OptionValueParser<Rate> = { argument: "RATE", parse: pa
 export const seedParser: OptionValueParser<number> = integerParser({ min: 0, max: 0xffff_ffff });
 
 /** A Redis URL as an option value. Its error messages refer to `--redis`. */
-export const redisUrl: OptionValueParser<NodeAddress> = { argument: "URL", parse: (written) => parseRedisUrl(written) };
+export const redisUrlParser: OptionValueParser<RedisNodeAddress> = {
+  argument: "URL",
+  parse: (written) => parseRedisUrl(written),
+};
 
-export const agentsUrlParser: OptionValueParser<NodeAddress> = {
+export const agentsUrlParser: OptionValueParser<RedisNodeAddress> = {
   argument: "URL",
   parse: (written) => parseRedisUrl(written, "--agents"),
 };
 
 /** The address of an HTTP server; without a scheme, http. */
-export const httpUrl: OptionValueParser<URL> = {
+export const httpUrlParser: OptionValueParser<URL> = {
   argument: "URL",
   parse(written) {
     const text = written.trim();
@@ -403,7 +406,7 @@ export function optionSourceFromEnv(
   const texts: Record<string, readonly string[]> = {};
   const names: Record<string, string> = {};
   for (const [key, option] of Object.entries(table)) {
-    const name = listVariableNames(key, option).find((candidate) => environment[candidate]?.trim());
+    const name = listOptionEnvVariableNames(key, option).find((candidate) => environment[candidate]?.trim());
     if (name === undefined) continue;
     names[key] = name;
     texts[key] = [environment[name]!];
@@ -466,7 +469,7 @@ export function resetOverriddenOptions<Table extends OptionTable>(
 }
 
 /** Replaces the defaults of some options, without changing values that came from any other source. */
-export function withDefaults<Table extends OptionTable>(
+export function withOptionDefaults<Table extends OptionTable>(
   table: Table,
   options: ResolvedOptions<Table>,
   defaults: Partial<Record<keyof Table, string>>,

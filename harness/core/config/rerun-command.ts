@@ -2,7 +2,7 @@
 import { flagName, type OptionTable, type ResolvedOptions, shellQuote } from "./option.ts";
 
 /** The flag values of a generated command line, by option key. An array repeats its flag, and `undefined` omits it. */
-export type Flags = Readonly<Record<string, string | number | boolean | readonly string[] | undefined>>;
+export type CommandLineFlags = Readonly<Record<string, string | number | boolean | readonly string[] | undefined>>;
 
 /** Options that rerun commands omit, because they affect only the output or the machines used. */
 export const OUTPUT_OPTION_KEYS = new Set([
@@ -27,7 +27,7 @@ export const OUTPUT_OPTION_KEYS = new Set([
  * Formats an `npx harness` command line with these flags.
  * @param command the subcommand, with its arguments already quoted
  */
-export function formatRerunCommand(command: string, flags: Flags): string {
+export function formatRerunCommand(command: string, flags: CommandLineFlags): string {
   const words = Object.entries(flags).flatMap(([key, value = []]) =>
     typeof value === "boolean"
       ? `--${value ? "" : "no-"}${flagName(key)}`
@@ -37,7 +37,7 @@ export function formatRerunCommand(command: string, flags: Flags): string {
 }
 
 /** The command that replays a stored counterexample or plan. */
-export const formatReplayCommand = (path: string, flags: Flags = {}): string =>
+export const formatReplayCommand = (path: string, flags: CommandLineFlags = {}): string =>
   formatRerunCommand(`replay ${shellQuote(path)}`, flags);
 
 /**
@@ -50,7 +50,7 @@ export function replayCommand<Table extends OptionTable>(
   command: string,
   table: Table,
   { texts, values, origins }: ResolvedOptions<Table>,
-  decided: Flags = {},
+  decided: CommandLineFlags = {},
 ): string {
   const isImplied = (key: string) => ["default", "preset", "file"].includes(origins[key]?.kind ?? "default");
   const given = Object.entries(table)

@@ -37,7 +37,7 @@ export interface Project {
   allowed?: readonly string[];
 }
 
-export const SERVER_NAMES = { postgres: "PostgreSQL", redis: "Redis" } as const;
+export const SERVER_DISPLAY_NAMES = { postgres: "PostgreSQL", redis: "Redis" } as const;
 
 export const userServerAccessError = (message: string): UsageError => new UsageError(message, { code: "OWN_SERVER" });
 
@@ -95,7 +95,7 @@ export function assertAddressesRedirectable(addresses: readonly UserServerAddres
   if (unsupported) {
     const { label, kind, variable } = unsupported;
     throw userServerAccessError(
-      `${label} contains the address of your own ${SERVER_NAMES[kind]} in a format that cannot be redirected to the test server, so nothing was started. ` +
+      `${label} contains the address of your own ${SERVER_DISPLAY_NAMES[kind]} in a format that cannot be redirected to the test server, so nothing was started. ` +
         `Set the variable to an empty value for this run: ${variable}= npx harness …`,
     );
   }
@@ -109,14 +109,14 @@ export function assertAddressesRedirectable(addresses: readonly UserServerAddres
     const restored = addresses.find(({ file, endpoints }) => file && endpoints.length > 0 && loads(file));
     if (!restored) continue;
     throw userServerAccessError(
-      `\`${line}\` loads a file that overrides this run's environment variables. ${restored.label} would then point to your own ${SERVER_NAMES[restored.kind]}, so nothing was started. ` +
+      `\`${line}\` loads a file that overrides this run's environment variables. ${restored.label} would then point to your own ${SERVER_DISPLAY_NAMES[restored.kind]}, so nothing was started. ` +
         "Load the file without overriding existing variables, as dotenv and node --env-file do, or remove the address from the file.",
     );
   }
 }
 
 /** Returns the environment variables that redirect the user's server addresses to the test servers. */
-export function redirectAddresses(
+export function redirectAddressesToTestServers(
   addresses: readonly UserServerAddress[],
   servers: Partial<Record<ServerKind, TestServerAddress | undefined>>,
 ): Record<string, string> {

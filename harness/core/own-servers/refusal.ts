@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import { z } from "zod";
 import { findEnvFiles } from "../env-files.ts";
 import { tryOr } from "../try-or.ts";
-import { SERVER_NAMES, type UserServerAddress } from "./own-servers.ts";
+import { SERVER_DISPLAY_NAMES, type UserServerAddress } from "./own-servers.ts";
 
 /** A guarded process's report of a blocked connection. `files` lists the user's modules that the process had loaded. */
 export const blockedConnectionSchema = z.object({
@@ -29,7 +29,7 @@ export function describeBlockedConnection(
   const caller = findCaller(refusal.stack);
   const written = labels.length === 0 && findWrittenAddress(refusal, cwd);
   return [
-    `A program tried to connect to your own ${SERVER_NAMES[kind]} at ${endpoint}${labels.length > 0 ? ` (${labels.join(", ")})` : ""}.`,
+    `A program tried to connect to your own ${SERVER_DISPLAY_NAMES[kind]} at ${endpoint}${labels.length > 0 ? ` (${labels.join(", ")})` : ""}.`,
     "Holdfast blocked the connection and stopped the run.",
     caller && `The connection was opened at ${relative(cwd, caller)}.`,
     written && `The address may come from ${relative(cwd, written)}.`,

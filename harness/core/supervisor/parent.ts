@@ -6,7 +6,7 @@ import { isAbsolute, join } from "node:path";
 import { createInterface } from "node:readline";
 import type { ExecaMethod, Options, ResultPromise } from "execa";
 import { UnavailableError } from "../errors.ts";
-import { builtFile } from "../folders.ts";
+import { resolveDistFile } from "../folders.ts";
 import { awaitWithTimeout } from "../waiting.ts";
 import type { CleanupReport, SupervisorRequest } from "./cleanup.ts";
 import {
@@ -69,7 +69,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
     serializeSupervisorMessage,
     updateCleanupRegistry,
   } = await import("./cleanup.ts");
-  const { runId, entry = builtFile("harness/core/supervisor/entry.js") } = options;
+  const { runId, entry = resolveDistFile("harness/core/supervisor/entry.js") } = options;
   // Use Node's own spawn, so that the supervisor starts while execa is still loading.
   const child = spawn(process.execPath, [entry, runId], {
     detached: true,

@@ -168,12 +168,12 @@ export function signalProcess(identity: ProcessIdentity, signal: NodeJS.Signals)
   for (const target of [-pid, pid]) if (isAlive(identity)) trySignal(target, signal);
 }
 
-export const isRunning = ({ pid, exitCode, signalCode }: ChildProcess): boolean =>
+export const isProcessRunning = ({ pid, exitCode, signalCode }: ChildProcess): boolean =>
   pid !== undefined && exitCode === null && signalCode === null;
 
 /** Signals the process group of a child that was started with `detached`. If the child has ended, nothing is sent. */
 export function killProcessGroup(child: ChildProcess, signal: NodeJS.Signals = "SIGKILL"): void {
-  if (isRunning(child)) trySignal(-child.pid!, signal);
+  if (isProcessRunning(child)) trySignal(-child.pid!, signal);
 }
 
 export function trySignal(target: number, signal: NodeJS.Signals): void {

@@ -1,7 +1,7 @@
 // The proxy's process. It offers the functions of ProxyCore to its parent, and ends with it.
 import { readFileSync, writeFileSync } from "node:fs";
 import { getPriority, setPriority } from "node:os";
-import { Channel, parentProcessPort } from "../../core/channel.ts";
+import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { DelayErrors } from "./connection/delay-errors.ts";
 import { reduceTimerSlack } from "./connection/delay-line.ts";
 import { ProxyCore, type ProxyEvents, realTiming } from "./proxy-core.ts";
@@ -30,7 +30,7 @@ const core = new ProxyCore(
   setHighPriority,
   realTiming(new DelayErrors()),
 );
-const channel = new Channel<ProxyEvents, ProxyCore>(parentProcessPort(), core);
+const channel = new RpcChannel<ProxyEvents, ProxyCore>(parentProcessRpcPort(), core);
 
 /**
  * A real network does not wait for a busy processor. While a fault is active this process therefore gets a higher

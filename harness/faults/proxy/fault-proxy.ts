@@ -1,6 +1,6 @@
 import type { ChildProcess } from "node:child_process";
 import { EventEmitter, once } from "node:events";
-import { Channel } from "../../core/channel.ts";
+import { RpcChannel } from "../../core/channel.ts";
 import { type NodeChild, startNodeChild } from "../../core/node-child.ts";
 import { envWithoutTls } from "../../core/platform.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
@@ -47,14 +47,14 @@ export class FaultProxy
   implements FaultNetwork
 {
   private readonly child: ChildProcess;
-  private readonly channel: Channel<ProxyCore, ProxyEvents>;
+  private readonly channel: RpcChannel<ProxyCore, ProxyEvents>;
   private readonly watches = new Map<string, () => void>();
   private isClosing = false;
 
   constructor({ child, port }: NodeChild) {
     super();
     this.child = child;
-    this.channel = new Channel(port, {
+    this.channel = new RpcChannel(port, {
       watchedCommand: (watchId) => this.watches.get(watchId)?.(),
       connected: (...report) => void this.emit("connected", ...report),
       replied: (exchange) => void this.emit("replied", exchange),

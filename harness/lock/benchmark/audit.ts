@@ -4,7 +4,7 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import type { BenchmarkAudit } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
-import type { CallCounts } from "./count-calls.ts";
+import type { LockCallCounts } from "./count-calls.ts";
 
 export interface KeyspaceCounts {
   writes: number;
@@ -14,7 +14,7 @@ export interface KeyspaceCounts {
 interface AuditedSystem {
   /** Has every worker acquire and release one key. */
   sendSingleCalls(): Promise<unknown>;
-  countCalls(): Promise<CallCounts>;
+  countCalls(): Promise<LockCallCounts>;
   readKeyspace(): Promise<KeyspaceCounts>;
   signal: AbortSignal;
 }
@@ -39,7 +39,7 @@ const READ_EVERY_MS = 100;
 
 /** Measures the Redis writes and keys of isolated lock calls. The returned function compares the calls under load with that baseline. */
 export async function startKeyspaceAudit(system: AuditedSystem): Promise<FinishKeyspaceAudit> {
-  const read = async (): Promise<CallCounts & KeyspaceCounts> => ({
+  const read = async (): Promise<LockCallCounts & KeyspaceCounts> => ({
     ...(await system.countCalls()),
     ...(await system.readKeyspace()),
   });

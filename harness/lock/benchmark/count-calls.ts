@@ -5,13 +5,13 @@ import type { Lock } from "../../contracts/lock-adapter.ts";
  * How often a benchmark called the lock. Only an acquired lock is released, so `releases` also counts the successful acquires whose
  * jobs have ended.
  */
-export interface CallCounts {
+export interface LockCallCounts {
   acquires: number;
   releases: number;
 }
 
 /** Counts the calls of a lock without delaying their promises. */
-export function withCallCounts(lock: Lock, counts: CallCounts): Lock {
+export function withLockCallCounts(lock: Lock, counts: LockCallCounts): Lock {
   return {
     capabilities: lock.capabilities,
     acquire(key, ttlMs, options) {

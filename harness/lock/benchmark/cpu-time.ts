@@ -2,7 +2,7 @@
 
 import { groupBy } from "../../core/collections.ts";
 import type { LatencyBenchmark } from "../../results/lock-schema.ts";
-import { type EstimateWithInterval, intervalOfRatio } from "../../statistics/intervals.ts";
+import { confidenceIntervalOfRatio, type EstimateWithInterval } from "../../statistics/intervals.ts";
 import { quantile, quantileConfidenceBounds, sorted } from "../../statistics/quantiles.ts";
 import type { TimedLockCycle } from "./time-calls.ts";
 
@@ -21,7 +21,11 @@ export function summariseCpu(
   const [lock, reference] = [estimateCycleMs(cycles), estimateCycleMs(pings)];
   return (
     lock &&
-    reference && { cycleMs: lock.value, referenceMs: reference.value, interval: intervalOfRatio(lock, reference) }
+    reference && {
+      cycleMs: lock.value,
+      referenceMs: reference.value,
+      interval: confidenceIntervalOfRatio(lock, reference),
+    }
   );
 }
 

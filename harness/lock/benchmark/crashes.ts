@@ -9,7 +9,7 @@ import type { Property } from "../../verdict/property.ts";
 import { noCrashChecker } from "../checks/no-crash.ts";
 
 /** A journal that records nothing, and reports each crash of a worker with its last error. */
-export const watchCrashes = (startNs: bigint, onCrash: (error: string) => void): Journal => ({
+export const watchWorkerCrashes = (startNs: bigint, onCrash: (error: string) => void): Journal => ({
   ...nullJournal(startNs),
   record({ outcome, detail: { stderr = "", code, signal } = {} }) {
     if (outcome === "crashed") onCrash(lastErrorLine(String(stderr)) || `it ended with ${signal ?? `code ${code}`}`);

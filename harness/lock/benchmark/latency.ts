@@ -8,8 +8,13 @@ import { summariseCpu } from "./cpu-time.ts";
 import { findUnrecoveredFailure } from "./failures.ts";
 import type { ResourceLeakCounts } from "./leaks.ts";
 import type { BenchmarkPhase } from "./phase.ts";
-import { countRequestsDueInStalls, countStalledCycles, dropSamplesNearStalls, recordStallsDuring } from "./stalls.ts";
-import type { CallSchedule, TimedLockCycle } from "./time-calls.ts";
+import {
+  countLockCyclesHitByStalls,
+  countRequestsDueInStalls,
+  dropSamplesNearStalls,
+  recordStallsDuring,
+} from "./stalls.ts";
+import type { LockCallSchedule, TimedLockCycle } from "./time-calls.ts";
 
 /** The latency benchmark's acquire rate: high enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
 const CALLS_PER_SECOND = 300;
@@ -44,7 +49,7 @@ const AROUND_PAUSE_MS = 250;
 
 type MeasuredLatency = Omit<LatencyBenchmark, "arm">;
 
-export interface LatencyConditions extends Pick<CallSchedule, "serverPids"> {
+export interface LatencyBenchmarkConditions extends Pick<LockCallSchedule, "serverPids"> {
   /** The faults of a round. The benchmark uses their jitter and their Redis pause. */
   faults: readonly PlannedFault[];
   roundMs: number;
@@ -55,7 +60,7 @@ export interface LatencyConditions extends Pick<CallSchedule, "serverPids"> {
    * Times the plain PINGs that lock latency is compared with. They run in a separate process, so that the lock cannot slow them
    * down.
    */
-  timePings(schedule: CallSchedule): Promise<TimedLockCycle[]>;
+  timePings(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   countLeaks: (() => Promise<ResourceLeakCounts>) | undefined;
 }
 
@@ -68,7 +73,7 @@ interface Block {
 /** Measures acquire and release under the run's network jitter, and then acquire across one Redis pause. */
 export async function measureLatency(
   phase: BenchmarkPhase,
-  { faults, roundMs, workerCount, isExternal, serverPids, timePings, countLeaks }: LatencyConditions,
+  { faults, roundMs, workerCount, isExternal, serverPids, timePings, countLeaks }: LatencyBenchmarkConditions,
   system: SystemUnderTest,
 ): Promise<MeasuredLatency> {
   const { workers, scale, nowNs, nextStartNs, signal } = phase;
@@ -122,7 +127,7 @@ export async function measureLatency(
       underPause: { pauseMs: pause.forMs, phaseMs, ...calls },
       stalledCalls: stalledCalls && {
         ...stalledCalls,
-        errors: countStalledCycles(notGranted, stalls),
+        errors: countLockCyclesHitByStalls(notGranted, stalls),
         unfinished: Math.min(calls.unfinished, countRequestsDueInStalls(stalls, perSecond)),
       },
     };
@@ -186,7 +191,7 @@ async function collectSamples(
     all.push(...cycles);
     undisturbed.push(...dropSamplesNearStalls(cycles, stalls));
     pings.push(...block.pings);
-    stalledCalls.failures += countStalledCycles(failed, stalls);
+    stalledCalls.failures += countLockCyclesHitByStalls(failed, stalls);
     measuredMs += BLOCK_MS;
   } while (needsMoreSamples(undisturbed, measuredMs, scale));
   return {

@@ -23,7 +23,7 @@ interface Cycle {
  * Counts the mean leaked resources per lock cycle. Async hooks slow every later promise, so call this last in a process.
  * @param runCycle acquires and releases a free key, and resolves with whether both calls succeeded
  */
-export async function countLeaks(runCycle: (index: number) => Promise<boolean>): Promise<ResourceLeakCounts> {
+export async function countResourceLeaks(runCycle: (index: number) => Promise<boolean>): Promise<ResourceLeakCounts> {
   const context = new AsyncLocalStorage<Cycle>();
   const [stopHandles, stopListeners] = [watchHandles(context), watchListeners(context)];
   const endMs = performance.now() + LIMIT_MS;

@@ -2,7 +2,7 @@ import { setImmediate } from "node:timers/promises";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
 import { messageOf } from "../../core/errors.ts";
-import { isBuiltIn } from "../../core/folders.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
 import { awaitWithTimeout, unlessAborted } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { BenchmarkCrash, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
@@ -17,7 +17,7 @@ import {
 } from "../run/planned-rounds.ts";
 import type { RoundWorkers } from "../run/worker-process.ts";
 import { readKeyspace, startKeyspaceAudit } from "./audit.ts";
-import { watchCrashes } from "./crashes.ts";
+import { watchWorkerCrashes } from "./crashes.ts";
 import { measureLatency } from "./latency.ts";
 import { type BenchmarkPhase, benchmarkDurationFactor } from "./phase.ts";
 import { measureThroughput } from "./throughput.ts";
@@ -78,7 +78,7 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
     name === "latency"
       ? startWorkersForRound({ ...armRound, plan: { ...armRound.plan, workers: 1 } }, options, "benchmark")
       : undefined;
-  const journal = watchCrashes(BigInt(startedAtMonotonicNs), (error) => {
+  const journal = watchWorkerCrashes(BigInt(startedAtMonotonicNs), (error) => {
     results.benchmarkCrashes.push({ arm, benchmark: name, error });
     workers.kill();
   });
@@ -148,7 +148,7 @@ async function latencyOf(
     serverPids: isBridged(arm.lock) ? undefined : pids,
     timePings,
     // Skip the leak check for built-in locks: it permanently slows the process, which the throughput benchmark reuses.
-    countLeaks: isBridged(arm.lock) || isBuiltIn(arm.lock) ? undefined : workers.countLeaks,
+    countLeaks: isBridged(arm.lock) || isBuiltInWorkload(arm.lock) ? undefined : workers.countLeaks,
     faults: round.faults,
     roundMs: plan.roundMs,
     workerCount: plan.workers,

@@ -96,7 +96,10 @@ function mayHaveCaused(
 }
 
 /** Counts the acquire-release cycles that may have timed out because a machine stall took a significant part of their duration. */
-export const countStalledCycles = (cycles: readonly TimedLockCycle[], stalls: readonly MachineStall[]): number =>
+export const countLockCyclesHitByStalls = (
+  cycles: readonly TimedLockCycle[],
+  stalls: readonly MachineStall[],
+): number =>
   cycles.filter(({ dueNs, calledNs = dueNs, returnedNs = Number.POSITIVE_INFINITY, endedNs = returnedNs }) =>
     stalls.some(
       ({ startNs, endNs }) =>

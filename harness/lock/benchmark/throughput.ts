@@ -8,7 +8,13 @@ import { sum } from "../../statistics/sums.ts";
 import { lockName } from "../plan/lock-name.ts";
 import { watchCpuUtilization } from "../run/processors.ts";
 import type { BenchmarkPhase } from "./phase.ts";
-import { type JobSpan, sliceUsesLock, type TimedJobs, type TimeSliceSchedule, timeSliceIndexAt } from "./time-jobs.ts";
+import {
+  type JobTimeSpan,
+  type TimedJobs,
+  type TimeSliceSchedule,
+  timeSliceIndexAt,
+  timeSliceUsesLock,
+} from "./time-jobs.ts";
 
 /** The warm-up is not shortened for short runs, because cold workers reach only half of their peak throughput. */
 const WARM_UP_MS = 2_000;
@@ -101,19 +107,19 @@ export function needsMoreThroughputSamples(
   return measuredMs + BLOCK_MS / 2 < (isPrecise ? MIN_MEASURE_MS : MAX_MEASURE_MS);
 }
 
-const spansOf = (timed: readonly TimedJobs[]): JobSpan[] => timed.flatMap(({ spans }) => spans);
+const spansOf = (timed: readonly TimedJobs[]): JobTimeSpan[] => timed.flatMap(({ spans }) => spans);
 
 /**
  * Chooses how often the throughput benchmark switches between lock and no lock. The start of each period is discarded, and must be
  * long enough for an average locked job from the previous period to finish.
  */
-export function chooseTimeSliceMs(spans: readonly JobSpan[], previous: TimeSliceSchedule): number {
+export function chooseTimeSliceMs(spans: readonly JobTimeSpan[], previous: TimeSliceSchedule): number {
   const jobMs = meanLockedJobMs(spans, previous) ?? MAX_SLICE_MS;
   return Math.round(Math.min(MAX_SLICE_MS, Math.max(MIN_SLICE_MS, jobMs / HANDOVER_SHARE)));
 }
 
 /** @throws Error if jobs with the lock are so slow that they fill the no-lock time slices too, which would distort both throughputs */
-export function assertJobsFitTimeSlices(spans: readonly JobSpan[], schedule: TimeSliceSchedule): void {
+export function assertJobsFitTimeSlices(spans: readonly JobTimeSpan[], schedule: TimeSliceSchedule): void {
   const jobMs = meanLockedJobMs(spans, schedule);
   if (jobMs === null) throw new Error("at saturation, jobs with the lock stopped finishing.");
   if (jobMs > MAX_SLICE_MS)
@@ -123,9 +129,9 @@ export function assertJobsFitTimeSlices(spans: readonly JobSpan[], schedule: Tim
 }
 
 /** The mean duration of jobs that used the lock. Only the later half counts, because the workers may still have been warming up. */
-function meanLockedJobMs(spans: readonly JobSpan[], schedule: TimeSliceSchedule): number | null {
+function meanLockedJobMs(spans: readonly JobTimeSpan[], schedule: TimeSliceSchedule): number | null {
   const locked = spans
-    .filter(([startNs]) => sliceUsesLock(timeSliceIndexAt(schedule, startNs)))
+    .filter(([startNs]) => timeSliceUsesLock(timeSliceIndexAt(schedule, startNs)))
     .sort(([a], [b]) => a - b);
   return mean(locked.slice(Math.floor(locked.length / 2)).map(([startNs, endNs]) => (endNs - startNs) / 1e6));
 }
@@ -135,7 +141,7 @@ function meanLockedJobMs(spans: readonly JobSpan[], schedule: TimeSliceSchedule)
  * crosses a slice's edge counts proportionally.
  */
 export function throughputByTimeSlice(
-  spans: readonly JobSpan[],
+  spans: readonly JobTimeSpan[],
   { startNs, sliceNs, pairs }: TimeSliceSchedule,
 ): PeakThroughputSamples {
   const slices: PeakThroughputSamples = { withLock: [], withoutLock: [] };
@@ -146,7 +152,7 @@ export function throughputByTimeSlice(
       const overlapNs = Math.min(endedNs, toNs) - Math.max(beganNs, fromNs);
       return overlapNs > 0 ? overlapNs / (endedNs - beganNs) : 0;
     });
-    slices[sliceUsesLock(slice) ? "withLock" : "withoutLock"].push((jobs * 1e9) / (toNs - fromNs));
+    slices[timeSliceUsesLock(slice) ? "withLock" : "withoutLock"].push((jobs * 1e9) / (toNs - fromNs));
   }
   return slices;
 }

@@ -12,10 +12,10 @@ import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
 import { callAsPromise, readReportedDuration } from "../worker/contract-answers.ts";
 import type { PingLatencyProbe } from "../worker/reference.ts";
-import { countLeaks, type ResourceLeakCounts } from "./leaks.ts";
+import { countResourceLeaks, type ResourceLeakCounts } from "./leaks.ts";
 
 /** When the workers request locks. Times are ns since the start of the run, on a clock that all processes share. */
-export interface CallSchedule {
+export interface LockCallSchedule {
   startNs: number;
   endNs: number;
   /** The time between two requests of all workers together. 0: as fast as possible. */
@@ -63,7 +63,7 @@ export interface BenchmarkCaller extends Pick<ConnectedWorker, "journal" | "assi
 const LAST_CALLS_MS = 3_000;
 
 /** Acquires and releases unused keys on schedule, with at most `--concurrency` calls in flight. */
-export async function timeCalls(worker: BenchmarkCaller, schedule: CallSchedule): Promise<TimedLockCycle[]> {
+export async function timeCalls(worker: BenchmarkCaller, schedule: LockCallSchedule): Promise<TimedLockCycle[]> {
   const { startNs, endNs, gapNs, catchUpNs } = schedule;
   const { journal, assignment } = worker;
   const { workers, concurrency } = assignment.plan;
@@ -104,14 +104,14 @@ export async function timeCalls(worker: BenchmarkCaller, schedule: CallSchedule)
  * Creates a stub lock whose acquire and release each send one PING, so that the same code can time both a lock and bare Redis round
  * trips.
  */
-export const createPingLock = ({ ping }: PingLatencyProbe): BenchmarkCaller["lock"] => ({
+export const createPingOnlyLockStub = ({ ping }: PingLatencyProbe): BenchmarkCaller["lock"] => ({
   acquire: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "granted", token: "" }),
   release: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "released" }),
 });
 
 /** Counts the resources that the worker's lock leaks. Resolves with undefined if too few calls succeeded in time. */
 export function countWorkerLeaks(worker: BenchmarkCaller): Promise<ResourceLeakCounts> {
-  const counting = countLeaks(async (index) => {
+  const counting = countResourceLeaks(async (index) => {
     const cycle: TimedLockCycle = { worker: worker.assignment.worker, dueNs: 0 };
     await timeCycle(worker, lockName(`leaks-${index}`), cycle);
     return cycle.failure === undefined;

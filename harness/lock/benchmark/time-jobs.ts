@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Lock } from "../../contracts/lock-adapter.ts";
 import { toDelayMs } from "../../core/waiting.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
-import { executeDelivery } from "../worker/execution.ts";
+import { executeDeliveredJob } from "../worker/execution.ts";
 
 /** Time slices that alternate between running jobs with the lock (first) and without it. Workers switch by a shared clock. */
 export interface TimeSliceSchedule {
@@ -15,10 +15,10 @@ export interface TimeSliceSchedule {
 }
 
 /** A job that was done, from its delivery to the end of its release. */
-export type JobSpan = [startNs: number, endNs: number];
+export type JobTimeSpan = [startNs: number, endNs: number];
 
 export interface TimedJobs {
-  spans: JobSpan[];
+  spans: JobTimeSpan[];
   /** The share of the time for which the worker's event loop was busy. */
   busyShare: number;
   cpuMs: number;
@@ -27,7 +27,7 @@ export interface TimedJobs {
 export const timeSliceIndexAt = ({ startNs, sliceNs }: TimeSliceSchedule, atNs: number): number =>
   Math.floor((atNs - startNs) / sliceNs);
 
-export const sliceUsesLock = (slice: number): boolean => slice % 2 === 0;
+export const timeSliceUsesLock = (slice: number): boolean => slice % 2 === 0;
 
 /**
  * Runs jobs in alternating time slices with and without the lock, and returns when each job started and ended.
@@ -35,7 +35,7 @@ export const sliceUsesLock = (slice: number): boolean => slice % 2 === 0;
  */
 export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: TimeSliceSchedule): Promise<TimedJobs> {
   const { now } = worker.journal;
-  const spans: JobSpan[] = [];
+  const spans: JobTimeSpan[] = [];
   worker.runJobsWith(async (delivery, tools) => {
     const startNs = now();
     let isDone = false;
@@ -44,8 +44,8 @@ export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: 
       isDone = true;
     };
     // Jobs that start before the first time slice are treated as part of it, and so use the lock.
-    const lock = sliceUsesLock(Math.max(0, timeSliceIndexAt(schedule, startNs))) ? tools.lock : noLock;
-    await executeDelivery({ ...delivery, look: () => delivery.look(), ack }, { ...tools, lock });
+    const lock = timeSliceUsesLock(Math.max(0, timeSliceIndexAt(schedule, startNs))) ? tools.lock : noLock;
+    await executeDeliveredJob({ ...delivery, look: () => delivery.look(), ack }, { ...tools, lock });
     if (isDone) spans.push([startNs, now()]);
   });
   const [loopBefore, cpuBefore] = [performance.eventLoopUtilization(), process.cpuUsage()];

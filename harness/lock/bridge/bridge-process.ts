@@ -26,7 +26,7 @@ const lineSchema = z.union([
 
 export type LanguageBridgeMessage = Exclude<z.infer<typeof lineSchema>, ["ready"]>;
 
-export interface BridgeProcess {
+export interface LanguageBridgeProcess {
   send(request: BridgeRequest): void;
   close(): Promise<void>;
 }
@@ -45,11 +45,11 @@ const STDERR_TAIL = 4_000;
  * not fit.
  * @throws Error with the last error line of stderr, if the process exits before it is ready
  */
-export function startBridgeProcess(
+export function startLanguageBridgeProcess(
   [program = "", ...args]: readonly string[],
   node: LockNode,
   { onReport, onFailure }: BridgeListeners,
-): Promise<BridgeProcess> {
+): Promise<LanguageBridgeProcess> {
   const env = { ...process.env, REDIS_URL: formatUrl(node), REDIS_HOST: node.host, REDIS_PORT: String(node.port) };
   const child = spawn(program, args, { env });
   let stderr = "";
@@ -70,7 +70,7 @@ export function startBridgeProcess(
   }
   process.once("exit", kill);
 
-  const bridge: BridgeProcess = {
+  const bridge: LanguageBridgeProcess = {
     send: (request) => void child.stdin.write(`${JSON.stringify(request)}\n`),
     async close() {
       kill();

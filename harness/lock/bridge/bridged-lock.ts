@@ -1,7 +1,7 @@
 import { defineLock, type Lock, type LockCapabilities, type LockContext } from "../../contracts/lock-adapter.ts";
 import type { ConfiguredModule } from "../../contracts/module-ref.ts";
 import { messageOf } from "../../core/errors.ts";
-import { type LanguageBridgeMessage, startBridgeProcess } from "./bridge-process.ts";
+import { type LanguageBridgeMessage, startLanguageBridgeProcess } from "./bridge-process.ts";
 import { detectLockLanguage, languageBridgeCommand } from "./languages.ts";
 
 type BridgedModule = Omit<ConfiguredModule, "name">;
@@ -14,7 +14,7 @@ interface BridgedCall {
   onReport?(report: LanguageBridgeMessage): void;
 }
 
-export function describeBridgedLock(module: BridgedModule): Partial<LockCapabilities> {
+export function describeNonJavaScriptLock(module: BridgedModule): Partial<LockCapabilities> {
   const client = detectLockLanguage(module)?.name ?? "another language";
   // A lock in another language gets a single Redis address, so it cannot use Sentinel or Cluster.
   return { renewal: module.options?.renews === true ? "auto" : "none", client, sentinel: false, cluster: false };
@@ -24,13 +24,13 @@ export function describeBridgedLock(module: BridgedModule): Partial<LockCapabili
  * Creates a proxy for a lock that runs in another language's process. Each result includes the call's duration in that process.
  * @param onFailure is called if the process exits unexpectedly. By default the worker crashes, as it would with an in-process lock
  */
-export async function createBridgedLock(
+export async function createNonJavaScriptLock(
   module: BridgedModule,
   context: LockContext,
   onFailure: (error: Error) => void = crash,
 ): Promise<Lock> {
   const calls = new Map<number, BridgedCall>();
-  const bridge = await startBridgeProcess(languageBridgeCommand(module), context.nodes[0]!, {
+  const bridge = await startLanguageBridgeProcess(languageBridgeCommand(module), context.nodes[0]!, {
     onReport: (report) => calls.get(report[1])?.onReport?.(report),
     onFailure,
   });
@@ -60,7 +60,7 @@ export async function createBridgedLock(
   }
 
   const using = () => ({ run, close: bridge.close });
-  const lock = await defineLock({ capabilities: describeBridgedLock(module), using }).createLock(context);
+  const lock = await defineLock({ capabilities: describeNonJavaScriptLock(module), using }).createLock(context);
   const holds = new Map<string, BridgedCall>();
   let count = 0;
   return {

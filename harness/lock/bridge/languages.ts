@@ -1,12 +1,12 @@
 import { existsSync } from "node:fs";
 import { dirname, extname, join } from "node:path";
 import { BRIDGED_LANGUAGES, type BridgedLanguage, type ConfiguredModule } from "../../contracts/module-ref.ts";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 
 export const BRIDGE_GUIDE_PATH = "docs/guides/lock-in-another-language.md";
 
 /** The folder with a language's example lock and its bridge, the script through which Holdfast calls a lock in that language. */
-export const languageBridgeFolder = (name: string): string => builtFile(`workloads/bridges/${name}`);
+export const languageBridgeFolder = (name: string): string => resolveDistFile(`workloads/bridges/${name}`);
 
 /** Detects a lock's language from its file extension. Undefined if the file implements the bridge protocol itself. */
 export function detectLockLanguage({ path, options }: Omit<ConfiguredModule, "name">): BridgedLanguage | undefined {

@@ -10,7 +10,7 @@ const MAX_LINE_LENGTH = 300;
 let target: { journal: Journal; linesLeft: number } | undefined;
 
 /** Starts recording, in this event journal, what a lock in another language writes to stderr. */
-export function recordStderrIn(journal: Journal): void {
+export function recordStderrInJournal(journal: Journal): void {
   target = { journal, linesLeft: MAX_LINES };
 }
 

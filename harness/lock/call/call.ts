@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { defineLock, type LockContext, type LockModule } from "../../contracts/lock-adapter.ts";
 import { resolveCallVariables } from "./names.ts";
-import { type CompiledCall, parseCall } from "./parse-call.ts";
+import { type CompiledCallOption, parseCallOption } from "./parse-call.ts";
 import { type ModuleExports, type ProjectImporter, projectImporterFor } from "./project.ts";
 
 /**
@@ -12,9 +12,9 @@ export const readCallOption = ({ call }: Readonly<Record<string, unknown>>): str
   typeof call === "string" && call.includes("(") ? call : undefined;
 
 /** True if the `--call` expression passes no `name` to the lock, so that every job takes the same key. */
-export function hasFixedKey(options: Readonly<Record<string, unknown>>): boolean {
+export function hasFixedLockKey(options: Readonly<Record<string, unknown>>): boolean {
   const call = readCallOption(options);
-  return call !== undefined && !parseCall(call).takesName;
+  return call !== undefined && !parseCallOption(call).takesName;
 }
 
 /**
@@ -35,13 +35,13 @@ function isGrant(result: unknown): boolean {
  * Builds a lock adapter from a `--call` expression.
  * @throws Error if the expression is invalid, or does not match the module's exports
  */
-export function createAdapterFromCall(
+export function createLockAdapterFromCallOption(
   module: ModuleExports,
   text: string,
   file: string,
   project: ProjectImporter = projectImporterFor(file),
 ): LockModule {
-  const call = parseCall(text);
+  const call = parseCallOption(text);
   const loadNames = resolveCallVariables(call.references, module, file, project);
   const plain = defineByCall(call, loadNames, "none");
   const renewing = defineByCall(call, loadNames, "auto");
@@ -52,7 +52,7 @@ export function createAdapterFromCall(
 }
 
 function defineByCall(
-  call: CompiledCall,
+  call: CompiledCallOption,
   loadNames: (context: LockContext) => Promise<ModuleExports>,
   renewal: "auto" | "none",
 ): LockModule {

@@ -6,7 +6,7 @@ import { encodeRequest } from "../../redis/encode-request.ts";
 import { encodeReply, RequestParser } from "../../redis/resp.ts";
 
 /** A local proxy that adds the Redis server's TLS, login and database to connections from a client that lacks these settings. */
-export interface LoginRelay {
+export interface RedisAuthProxy {
   address: Pick<LockNode, "host" | "port">;
   /** Allows this socket to use the relay. The relay is authenticated, so it rejects all other connections. */
   admit(socket: Socket): void;
@@ -15,9 +15,9 @@ export interface LoginRelay {
 
 const LOOPBACK = "127.0.0.1";
 
-export const needsLoginRelay = ({ password, tls, db }: LockNode): boolean => Boolean(password || tls || db);
+export const needsRedisAuthProxy = ({ password, tls, db }: LockNode): boolean => Boolean(password || tls || db);
 
-export async function startLoginRelay(node: LockNode): Promise<LoginRelay> {
+export async function startRedisAuthProxy(node: LockNode): Promise<RedisAuthProxy> {
   const admitted = new Set<string>();
   const server = net.createServer({ noDelay: true }, (client) => {
     client.unref().on("error", () => {});

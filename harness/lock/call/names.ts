@@ -2,9 +2,9 @@
 import type { LockContext } from "../../contracts/lock-adapter.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import type { VariableReference } from "./call-syntax.ts";
-import { CALL_PLACEHOLDERS } from "./parse-call.ts";
+import { CALL_OPTION_PLACEHOLDERS } from "./parse-call.ts";
 import type { ModuleExports, ProjectImporter } from "./project.ts";
-import { connectClient, envConfigService, noOpStub } from "./supplied.ts";
+import { connectInjectedRedisClient, envConfigService, noOpStub } from "./supplied.ts";
 
 const GLOBALS: ModuleExports = {
   Math,
@@ -61,9 +61,9 @@ export function resolveCallVariables(
   async function importName(name: string, context: LockContext): Promise<unknown> {
     const imported = await project.importName(name);
     if (imported !== undefined) return imported;
-    if (name === "redis") return await connectClient(context, project);
+    if (name === "redis") return await connectInjectedRedisClient(context, project);
     const exported = Object.keys(module);
-    const given = [...CALL_PLACEHOLDERS, "redis", ...Object.keys(SUPPLIED)];
+    const given = [...CALL_OPTION_PLACEHOLDERS, "redis", ...Object.keys(SUPPLIED)];
     throw new Error(
       `\`${name}\` is neither an export of ${file} (${exported.join(", ") || "it has none"}), nor imported there, ` +
         `nor one of ${given.join(", ")}.${didYouMean(name, [...exported, ...given])}`.replace(/\.$/, ""),

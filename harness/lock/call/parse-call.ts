@@ -11,7 +11,7 @@ import {
 import type { ModuleExports } from "./project.ts";
 
 /** The variables in `--call` that get a new value for each job. */
-export const CALL_PLACEHOLDERS: readonly string[] = ["name", "ttlMs", "ttlSeconds", "work", "token"];
+export const CALL_OPTION_PLACEHOLDERS: readonly string[] = ["name", "ttlMs", "ttlSeconds", "work", "token"];
 const CONSTANTS = ["undefined", "Infinity", "NaN"];
 const EXAMPLES = "'withLock(name, ttlMs, work)', or 'token = acquire(name, ttlMs); release(name, token)'";
 
@@ -25,7 +25,7 @@ interface Step {
   result: string;
 }
 
-export interface CompiledCall {
+export interface CompiledCallOption {
   /** The statements that run once in each worker. */
   setup: Step[];
   /** The statements that run before each acquire, such as `lock = new Lock(name)`. */
@@ -40,13 +40,13 @@ export interface CompiledCall {
   references: VariableReference[];
 }
 
-const calls = new Map<string, CompiledCall>();
+const calls = new Map<string, CompiledCallOption>();
 
 /**
  * Compiles a `--call` expression into setup, acquire and release functions.
  * @throws Error that explains the mistake and shows a valid expression
  */
-export const parseCall = (text: string): CompiledCall => getOrCompute(calls, text, () => compileCall(text));
+export const parseCallOption = (text: string): CompiledCallOption => getOrCompute(calls, text, () => compileCall(text));
 
 function refuse(problem: string): never {
   throw new Error(`${problem}. Write it like ${EXAMPLES}`);
@@ -75,18 +75,19 @@ function readValidSteps(text: string): ParsedCallStatement[] {
   return steps;
 }
 
-function compileCall(text: string): CompiledCall {
+function compileCall(text: string): CompiledCallOption {
   const steps = readValidSteps(text);
   const acquireAt = steps.length - (uses(steps, "work") ? 1 : 2);
   const firstOfJob = steps.findIndex(
-    (step, at) => at === acquireAt || uses([step], ...CALL_PLACEHOLDERS) || CALL_PLACEHOLDERS.includes(step.result!),
+    (step, at) =>
+      at === acquireAt || uses([step], ...CALL_OPTION_PLACEHOLDERS) || CALL_OPTION_PLACEHOLDERS.includes(step.result!),
   );
   const jobSteps = steps.slice(firstOfJob);
-  const varying = [...CALL_PLACEHOLDERS, ...jobSteps.map(({ result }) => result)];
+  const varying = [...CALL_OPTION_PLACEHOLDERS, ...jobSteps.map(({ result }) => result)];
   const { instances, rest } = hoistConstructorCalls(jobSteps, (variable) => !varying.includes(variable));
 
   const ofWorker = new Set<string>();
-  const ofJob = new Set(CALL_PLACEHOLDERS);
+  const ofJob = new Set(CALL_OPTION_PLACEHOLDERS);
   const references: VariableReference[] = [];
   function compile({ code, result = "", references: all }: ParsedCallStatement, scope: Set<string>): Step {
     const used = all.filter(({ path }) => !CONSTANTS.includes(path[0]!));

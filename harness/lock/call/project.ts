@@ -2,7 +2,7 @@ import { realpathSync } from "node:fs";
 import { createRequire } from "node:module";
 import { sep } from "node:path";
 import { pathToFileURL } from "node:url";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import { loadModule } from "../../core/load-module.ts";
 import type { Loader } from "../../simulation/scene/loader.ts";
 import { findPackageFolder } from "../../simulation/scene/workspace-sources.ts";
@@ -10,7 +10,7 @@ import type { ModuleExports, ProjectImporter } from "./imports.ts";
 
 export type { ModuleExports, ProjectImporter };
 
-const BUILT = builtFile("") + sep;
+const BUILT = resolveDistFile("") + sep;
 export const isHoldfastFile = (file: string): boolean => file.startsWith(BUILT);
 
 /** Node cannot link the module: it uses an alias, an import without an extension, TypeScript, or another module format. */
@@ -30,7 +30,7 @@ async function createLoader(sharesAll: boolean): Promise<Loader> {
     outside: (work) => work(),
     provided: {
       get holdfast(): unknown {
-        return createRequire(import.meta.url)(builtFile("harness/api/library.js"));
+        return createRequire(import.meta.url)(resolveDistFile("harness/api/library.js"));
       },
     },
     global: globalThis,

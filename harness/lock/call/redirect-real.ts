@@ -8,7 +8,7 @@ import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 import { REDIS_PORTS } from "../../redis/default-address.ts";
 import { addressIn } from "../../simulation/real/redirect.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
-import type { LoginRelay } from "./login-relay.ts";
+import type { RedisAuthProxy } from "./login-relay.ts";
 import { hasNonHandshakeCommand, setMissingEnv } from "./own-address.ts";
 import { emulateRedisRestApi } from "./rest/fetch.ts";
 
@@ -17,7 +17,7 @@ type Address = Pick<LockNode, "host" | "port">;
 interface Redirection {
   to: Address;
   /** The local proxy that adds TLS, credentials and a database number to redirected connections, if the test's Redis needs them. */
-  relay?: LoginRelay | undefined;
+  relay?: RedisAuthProxy | undefined;
   /** The run's own servers. Connections to them are not redirected. */
   given: readonly Address[];
   /**

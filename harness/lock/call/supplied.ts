@@ -15,7 +15,7 @@ const ignore = (): void => {};
  * Creates the `redis` variable of a `--call` expression: a client from the project's own Redis library, with that library's
  * defaults.
  */
-export async function connectClient(context: LockContext, project: ProjectImporter): Promise<object> {
+export async function connectInjectedRedisClient(context: LockContext, project: ProjectImporter): Promise<object> {
   const library = await project.importClientLibrary();
   const RestClient = Object(library.VercelKV ?? library.Redis);
   if ("fromEnv" in RestClient) return new RestClient(PLACEHOLDER_REST_CREDENTIALS);

@@ -2,7 +2,7 @@ import type { ArmRound } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { sampledCpuWaitMs } from "../../history/fault-windows.ts";
-import { indexRound } from "../../history/round-index.ts";
+import { indexRoundEvents } from "../../history/round-index.ts";
 import { measureTraceDelays, subtractServerPauses } from "../../history/trace-times.ts";
 
 // Starts the message for a failure test that proved nothing, because the situation it was meant to provoke never occurred.
@@ -50,7 +50,7 @@ const USUAL_DELAY_MS = 50;
  */
 function starvedWorker(armRounds: readonly ArmRound[], { ttlMs, commandTimeoutMs }: LockPlan): string | undefined {
   const limitMs = Math.max(USUAL_DELAY_MS, Math.min(ttlMs / 5, (commandTimeoutMs ?? Number.POSITIVE_INFINITY) / 2));
-  for (const index of armRounds.map(indexRound)) {
+  for (const index of armRounds.map(indexRoundEvents)) {
     for (const sample of index.samples) {
       const delayMs = sampledCpuWaitMs(index, sample);
       if (delayMs <= limitMs) continue;
@@ -65,7 +65,7 @@ const LATE_TRACE_MS = 250;
 
 function lateTrace(armRounds: readonly ArmRound[]): string | undefined {
   let worstNs = 0;
-  for (const index of armRounds.map(indexRound)) {
+  for (const index of armRounds.map(indexRoundEvents)) {
     for (const [event, lateNs] of measureTraceDelays(index))
       worstNs = Math.max(worstNs, subtractServerPauses(index, event, lateNs));
   }

@@ -1,6 +1,11 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { memoizePerObject } from "../../core/collections.ts";
-import { clockErrorNs, findIncarnation, type RoundIndex, readLockCapabilities } from "../../history/round-index.ts";
+import {
+  clockErrorNs,
+  findWorkerIncarnation,
+  type RoundIndex,
+  readLockCapabilities,
+} from "../../history/round-index.ts";
 import { type ExecutionEffect, effectsByJob } from "./effects.ts";
 import { findInjectedKill } from "./holds.ts";
 
@@ -70,6 +75,6 @@ export function redeliveryCause(index: RoundIndex, { steps }: ExecutionEffect): 
   // the queue's own lock is under test.
   const gone = steps.acks.find(({ end }) => end?.phase === "fail" && end.outcome === "gone");
   if (gone && readLockCapabilities(index).decides) return gone.end;
-  const incarnation = findIncarnation(index, steps);
+  const incarnation = findWorkerIncarnation(index, steps);
   return incarnation && findInjectedKill(index, incarnation)?.event;
 }

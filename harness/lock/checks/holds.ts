@@ -3,7 +3,7 @@ import { memoizePerObject } from "../../core/collections.ts";
 import { endOfRoundNs, faultWindows } from "../../history/fault-windows.ts";
 import {
   clockErrorNs,
-  findIncarnation,
+  findWorkerIncarnation,
   type JobExecution,
   type RecordedCall,
   type RoundIndex,
@@ -74,7 +74,7 @@ function endOfHold(
   granted: HistoryEvent,
   nextGrantNs: number,
 ): Pick<LockHold, "endNs" | "endedBy" | "endEvent"> {
-  const incarnation = findIncarnation(index, execution);
+  const incarnation = findWorkerIncarnation(index, execution);
   const reported = reportedEnd(index, execution, granted, nextGrantNs);
   const kill = incarnation && findInjectedKill(index, incarnation);
   // A kill is timestamped before its signal is sent, and the worker may record events in between. The earlier time ends the hold.

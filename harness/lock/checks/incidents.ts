@@ -6,7 +6,7 @@ import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
 import { GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
-import { deduplicateIncidents, type ViolationIncident } from "../../verdict/incident.ts";
+import { deduplicateViolationIncidents, type ViolationIncident } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { type ClassifiedAnomaly, findCausalLink } from "./findings.ts";
 import type { LockHold } from "./holds.ts";
@@ -48,7 +48,7 @@ export function attachViolationCauses(rows: readonly Property[], cases: readonly
     const traced = [...alike.values()].flatMap((same) => same.sort((a, b) => a.atNs - b.atNs).slice(0, MAX_TRACED));
     return own.length === 0
       ? row
-      : { ...row, incidents: deduplicateIncidents(traced.map((one) => toIncident(one, cases))) };
+      : { ...row, incidents: deduplicateViolationIncidents(traced.map((one) => toIncident(one, cases))) };
   });
 }
 

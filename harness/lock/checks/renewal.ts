@@ -1,7 +1,7 @@
 import { formatNanoseconds } from "../../core/words.ts";
 import { faultWindows, overlapsInterval, workerPauseAt } from "../../history/fault-windows.ts";
 import { expiryNsOf, findLastLeaseChange, type KeyLifetime } from "../../history/keys.ts";
-import { loopDelayMs } from "../../history/round-index.ts";
+import { eventLoopDelayMs } from "../../history/round-index.ts";
 import { isDirectClientCommand } from "../../history/trace-events.ts";
 import {
   type AnnotatedEvent,
@@ -314,7 +314,7 @@ function isDisturbed(round: LockRound, hold: LockHold, startNs: number, endNs: n
   if (disturbs || round.isUnknown(hold.key, { startNs, endNs })) return true;
   if (capabilities.isSimulated) return false;
   const own = index.samples.filter((sample) => sample.worker === hold.execution.worker && sample.atNs >= startNs);
-  const delaysMs = own.slice(0, own.findIndex(({ atNs }) => atNs >= endNs) + 1).map(loopDelayMs);
+  const delaysMs = own.slice(0, own.findIndex(({ atNs }) => atNs >= endNs) + 1).map(eventLoopDelayMs);
   return (
     delaysMs.length === 0 ||
     delaysMs.some((delayMs) => delayMs === undefined || delayMs > Math.max(SMALL_DELAY_MS, round.ttlMs / 10))

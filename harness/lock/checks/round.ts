@@ -20,7 +20,12 @@ import {
   type KeyStates,
   reconstructKeyStates,
 } from "../../history/keys.ts";
-import { indexRound, type JobExecution, type RoundIndex, readLockCapabilities } from "../../history/round-index.ts";
+import {
+  indexRoundEvents,
+  type JobExecution,
+  type RoundIndex,
+  readLockCapabilities,
+} from "../../history/round-index.ts";
 import {
   type CommandEvent,
   isCommandEvent,
@@ -44,7 +49,7 @@ const known = memoizePerObject((_: RoundIndex): { round?: LockRound } => ({}));
 
 /** Returns the cached analysis of one lock's round, which the checkers, the metrics and the search share. */
 export function analyzeLockRound(armRound: ArmRound, plan: LockPlan): LockRound {
-  const index = indexRound(armRound);
+  const index = indexRoundEvents(armRound);
   const slot = known(index);
   if (slot.round?.plan !== plan) slot.round = new LockRound(index, plan);
   return slot.round;

@@ -1,7 +1,12 @@
 import { memoizePerObject } from "../../core/collections.ts";
 import { endOfRoundNs, type TimeSpan } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import { clockErrorNs, type FailedAcquire, findIncarnation, type JobExecution } from "../../history/round-index.ts";
+import {
+  clockErrorNs,
+  type FailedAcquire,
+  findWorkerIncarnation,
+  type JobExecution,
+} from "../../history/round-index.ts";
 import { isCommandEvent } from "../../history/trace-events.ts";
 import { isGranted, type LockHold } from "./holds.ts";
 import { LONG_LEASE_FACTOR, type LockRound, lockNameOf } from "./round.ts";
@@ -102,7 +107,7 @@ function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: LockH
 }
 
 export const processEndNs = ({ index }: LockRound, execution: JobExecution): number | undefined =>
-  findIncarnation(index, execution)?.ended?.atNs;
+  findWorkerIncarnation(index, execution)?.ended?.atNs;
 
 /** When a job execution's process exited, or the end of the round if it did not. */
 export const processOrRoundEndNs = (round: LockRound, execution: JobExecution): number =>

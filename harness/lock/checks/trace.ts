@@ -1,7 +1,7 @@
 import { groupBy, memoizePerObject } from "../../core/collections.ts";
 import { createOverlapLookup, type TimeSpan } from "../../history/fault-windows.ts";
 import { fieldsWithTtl, keyChangeOf } from "../../history/key-changes.ts";
-import { findIncarnation, type JobExecution, type RoundIndex } from "../../history/round-index.ts";
+import { findWorkerIncarnation, type JobExecution, type RoundIndex } from "../../history/round-index.ts";
 import {
   type CommandEvent,
   containsWord,
@@ -31,7 +31,7 @@ export const acquiresDuring = memoizePerObject((index: RoundIndex): ((span: Time
   const calls = [...index.executions.values()].flatMap((execution) =>
     execution.acquires.flatMap(({ invoke, end }): AcquireSpan[] => {
       if (!invoke || execution.key === undefined) return [];
-      const gone = findIncarnation(index, execution)?.ended;
+      const gone = findWorkerIncarnation(index, execution)?.ended;
       const endNs = (end ?? gone ?? index.armRound.events.at(-1)!).atNs;
       return [{ execution, name: execution.key, startNs: invoke.atNs, endNs }];
     }),

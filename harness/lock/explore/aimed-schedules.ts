@@ -2,11 +2,11 @@ import type { ScenarioLock } from "../../contracts/scenario.ts";
 import {
   type Fault,
   type FaultStart,
+  type FaultTargetCommand,
   faultStartAt,
   majorityServerRange,
   nthCommand,
   type ServerRange,
-  type TargetCommand,
 } from "./faults.ts";
 import { type FirstLockHolder, MAX_GAP_WITHIN_CALL_MS, withFaultsAtCommands } from "./faults-at-commands.ts";
 import {
@@ -126,7 +126,12 @@ const slowReplies = (worker: number, forMs: number, when: FaultStart): Fault => 
   forMs,
   when,
 });
-const errorAt = (worker: number, command: TargetCommand): Fault => ({ name: "error-reply", worker, forMs: 0, command });
+const errorAt = (worker: number, command: FaultTargetCommand): Fault => ({
+  name: "error-reply",
+  worker,
+  forMs: 0,
+  command,
+});
 const cutOff = (worker: number, servers: ServerRange, when: FaultStart): Fault => ({
   name: "partition",
   worker,

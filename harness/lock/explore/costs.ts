@@ -42,7 +42,7 @@ const BUSY_KEYS: Schedule = {
 };
 
 /** Counts the commands, round trips and sleeps per lock call. Undefined if plain calls do not complete in virtual time. */
-export async function measureCosts(play: SchedulePlayer): Promise<Omit<LockCosts, "arm"> | undefined> {
+export async function measureLockCallCosts(play: SchedulePlayer): Promise<Omit<LockCosts, "arm"> | undefined> {
   const [free, slow, busy] = [await play(FREE_KEYS), await play(SLOW_NETWORK), await play(BUSY_KEYS)];
   if (!free || !slow || !busy) return undefined;
   const [acquire, release] = [costOf("acquires", free.round, slow.round), costOf("releases", free.round, slow.round)];

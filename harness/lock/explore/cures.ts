@@ -18,7 +18,7 @@ import {
   listLockCycles,
   outlastsLease,
 } from "./leftovers.ts";
-import type { PlayedSchedule, SchedulePlayer } from "./play.ts";
+import type { ExecutedSchedule, SchedulePlayer } from "./play.ts";
 import type { Schedule } from "./schedule.ts";
 
 /**
@@ -30,16 +30,16 @@ const MAX_REMOVALS = 6;
 
 interface Experiment {
   schedule: Schedule;
-  played: PlayedSchedule;
+  played: ExecutedSchedule;
   play: SchedulePlayer;
 }
 
 /** Adds a diagnosis to each finding whose cause a rerun of the schedule confirms. */
 export async function diagnoseByRerunning(
   schedule: Schedule,
-  played: PlayedSchedule,
+  played: ExecutedSchedule,
   play: SchedulePlayer,
-): Promise<PlayedSchedule> {
+): Promise<ExecutedSchedule> {
   const experiment = { schedule, played, play };
   const explained = new Map<string | undefined, Finding>();
   for (const finding of [...played.findings, ...played.warnings]) {
@@ -57,7 +57,7 @@ export async function diagnoseByRerunning(
 }
 
 /** True if the rerun has no violation, and does not report the finding even as a warning. */
-const isCured = (finding: Finding, { findings, warnings }: PlayedSchedule): boolean =>
+const isCured = (finding: Finding, { findings, warnings }: ExecutedSchedule): boolean =>
   findings.every(({ inherent }) => inherent) &&
   ![...findings, ...warnings].some((other) => findingTag(other) === findingTag(finding));
 
@@ -164,7 +164,7 @@ async function restartWorker(finding: Finding, { schedule, played, play }: Exper
     : { ...finding, diagnosis: provenCause(cause, fix) };
 }
 
-/** True if neither a fault nor a rival delayed the lock call. Otherwise a restart would end the call without proving its cause. */
+/** True if no fault or other holder delayed a stuck lock call. Only then does a cure by restarting its worker implicate that worker. */
 function isUndisturbed(round: LockRound, use: AcquireReleaseCycle): boolean {
   const isHit = faultWindows(round.index).some((fault) =>
     fault.params.error === undefined

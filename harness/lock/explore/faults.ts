@@ -6,7 +6,7 @@ export type FaultStart =
   | { command: string; nth: number; next?: string | undefined };
 
 /** Selects a worker's nth command after `fromMs` that matches a name pattern such as `SET|EVAL`. */
-export interface TargetCommand {
+export interface FaultTargetCommand {
   names: string;
   nth: number;
   fromMs: number;
@@ -35,7 +35,7 @@ export type Fault =
   | { name: "worker-kill" | "worker-terminate"; worker: number; when: FaultStart }
   | { name: "worker-clock"; worker: number; when: FaultStart; stepMs: number }
   | { name: "partition"; worker: number; when: FaultStart; forMs: number; servers: ServerRange }
-  | { name: (typeof PROXY_FAULTS)[number]; worker: number; command: TargetCommand; forMs: number }
+  | { name: (typeof PROXY_FAULTS)[number]; worker: number; command: FaultTargetCommand; forMs: number }
   | { name: "redis-pause" | "redis-oom" | "redis-kill"; when: FaultStart; forMs: number; servers?: ServerRange }
   | { name: "redis-restart"; when: FaultStart; keepsKeys: boolean; servers?: ServerRange }
   | { name: "redis-script-flush"; when: FaultStart }
@@ -45,7 +45,7 @@ export type Fault =
 
 export const faultStartAt = (atMs: number): FaultStart => ({ atMs });
 
-export const nthCommand = (nth: number, names: string, fromMs = 0): TargetCommand => ({ names, nth, fromMs });
+export const nthCommand = (nth: number, names: string, fromMs = 0): FaultTargetCommand => ({ names, nth, fromMs });
 
 export const formatMsAsSeconds = (ms: number): string => `${ms / 1_000} s`;
 

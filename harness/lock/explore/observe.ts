@@ -4,7 +4,7 @@ import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
 import { loadStartNs } from "../../history/fault-windows.ts";
 import { expiryNsOf, findLastKeyChange } from "../../history/keys.ts";
-import { indexRound, type JobExecution } from "../../history/round-index.ts";
+import { indexRoundEvents, type JobExecution } from "../../history/round-index.ts";
 import { type CommandEvent, isCommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
 import { findKeys, readTtlMs } from "../../redis/commands.ts";
 import { findingTag } from "../../results/causes.ts";
@@ -17,13 +17,13 @@ import { contentionSchedule } from "./aimed-schedules.ts";
 import type { FirstLockHolder } from "./faults-at-commands.ts";
 import { type LingeringLockState, listLingeringLockState } from "./leftovers.ts";
 import { type LockTimings, observeLockTimings } from "./own-times.ts";
-import type { PlayedSchedule, SchedulePlayer } from "./play.ts";
+import type { ExecutedSchedule, SchedulePlayer } from "./play.ts";
 import type { SuspiciousMoment } from "./random-schedules.ts";
 import { LONG_JOB_SCHEDULE } from "./schedule.ts";
 
 // Summarizes a schedule's run for the search. The full event history stays in the subprocess that ran the schedule.
 
-export interface ScheduleOutcome extends Omit<PlayedSchedule, "round" | "leftovers"> {
+export interface ScheduleOutcome extends Omit<ExecutedSchedule, "round" | "leftovers"> {
   aftereffects?: LingeringLockState[];
   /** The sequence of lock calls and their outcomes, as a coverage key. Undefined if no worker acquired the lock. */
   order: string | undefined;
@@ -40,7 +40,7 @@ export interface ScheduleOutcome extends Omit<PlayedSchedule, "round" | "leftove
   faults: FaultTimeSpan[];
 }
 
-export function summarizeScheduleRun({ round, leftovers, ...judged }: PlayedSchedule): ScheduleOutcome {
+export function summarizeScheduleRun({ round, leftovers, ...judged }: ExecutedSchedule): ScheduleOutcome {
   const { findings, warnings } = judged;
   const { armRound } = round.index;
   return {
@@ -157,7 +157,7 @@ function acquiresInSteps(round: LockRound): boolean {
  * finding's last two events.
  */
 function momentsOf({ evidence }: Finding, round: ArmRound): SuspiciousMoment[] {
-  const startNs = loadStartNs(indexRound(round));
+  const startNs = loadStartNs(indexRoundEvents(round));
   const lease = evidence.find(({ promiseEndsAtNs }) => promiseEndsAtNs !== undefined);
   const moments = lease ? [{ atNs: lease.promiseEndsAtNs!, detail: undefined }] : evidence.slice(-2);
   return moments.map(({ atNs, detail }) => {

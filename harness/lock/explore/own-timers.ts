@@ -1,6 +1,6 @@
 // A long timer that a lock set, such as a 30 s timeout or a retry after a minute. It may outlast every fault and round.
 import { fileURLToPath } from "node:url";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { loadStartNs } from "../../history/fault-windows.ts";
 import type { VirtualWorld } from "../../simulation/servers/world.ts";
@@ -34,7 +34,7 @@ const MAX_FOLLOWED = 12;
 const NOT_THE_LOCK = /^node:|node_modules[/\\](holdfast|@redis|ioredis|iovalkey|redis\d*)[/\\]/;
 
 /** The paths of Holdfast's own code. If a program bundles the search, all of it is in the current file. */
-const OF_HOLDFAST = [builtFile(""), fileURLToPath(import.meta.url)];
+const OF_HOLDFAST = [resolveDistFile(""), fileURLToPath(import.meta.url)];
 
 /** Notes the long timers that the lock sets in one schedule. */
 export class TimerMonitor {

@@ -15,7 +15,7 @@ import { validGrantChecker } from "../checks/valid-grant.ts";
 import { hostNameOf } from "../host-name.ts";
 import { judgeLock } from "../judge.ts";
 import { loadCustomChecks } from "../own-checks.ts";
-import { type LoadWorkloads, loadModuleCopies } from "../virtual/load-copies.ts";
+import { type LoadWorkloads, loadModulesPerSimulatedProcess } from "../virtual/load-copies.ts";
 import { simulateRounds } from "../virtual/simulate.ts";
 import type { LoadWorkerModules } from "../virtual/worker.ts";
 import { type Fault, serializeFault } from "./faults.ts";
@@ -81,7 +81,7 @@ const workloadsOf = ({ queue, jobs }: LockUnderSearch): MatrixWorkloads => ({
 });
 
 /** The result of running one schedule. `broke` is true after any failure, even one that no lock can prevent. */
-export interface PlayedSchedule {
+export interface ExecutedSchedule {
   round: LockRound;
   leftovers: readonly LeftoverRedisItem[];
   /** The violations, the warnings that explain them, and the failures that no lock can prevent. */
@@ -111,7 +111,7 @@ interface PlayOptions {
 }
 
 /** Runs a schedule in virtual time. Resolves with undefined if its faults conflict. */
-export type SchedulePlayer = (schedule: Schedule, options?: PlayOptions) => Promise<PlayedSchedule | undefined>;
+export type SchedulePlayer = (schedule: Schedule, options?: PlayOptions) => Promise<ExecutedSchedule | undefined>;
 
 /**
  * Creates the function that runs a schedule against the lock in virtual time, and checks the result.
@@ -127,7 +127,7 @@ export function createSchedulePlayer(subject: LockUnderSearch, defect?: string):
     const { module } = subject.lock;
     const hosts = Array.from({ length: MAX_WORKERS }, (_, index) => hostNameOf({ hasOwnHosts }, index + 1));
     const loaded = await getOrCompute(copiesByHosts, hasOwnHosts, () =>
-      loadModuleCopies(
+      loadModulesPerSimulatedProcess(
         { lock: module.path, call: readCallOption(module.options), job: path, workers: MAX_WORKERS },
         hosts,
       ),

@@ -20,7 +20,7 @@ export interface LockWithObservedCommands extends Pick<ScenarioLock, "capabiliti
 
 const MAX_FAULTS = 3;
 
-export function drawSchedule(random: RandomStream, lock: LockWithObservedCommands): Schedule {
+export function drawRandomSchedule(random: RandomStream, lock: LockWithObservedCommands): Schedule {
   const { renewal, fencing } = lock.capabilities;
   const all = listApplicableFaults(lock);
   const workers = random.whole(2, MAX_WORKERS);
@@ -42,7 +42,7 @@ export function drawSchedule(random: RandomStream, lock: LockWithObservedCommand
     jobs: sortJobsByArrival(
       Array.from({ length: random.whole(2, 6) }, () => ({ ...draw(random), key: random.pick(keys) })),
     ),
-    faults: Array.from({ length: faults }, () => drawFault(random, random.pick(names), workers, lock)),
+    faults: Array.from({ length: faults }, () => drawRandomFault(random, random.pick(names), workers, lock)),
     seed: random.whole(0, 0x7fff_ffff),
   };
 }
@@ -51,7 +51,7 @@ export function drawSchedule(random: RandomStream, lock: LockWithObservedCommand
 export function mutateSchedule(schedule: Schedule, random: RandomStream, lock: LockWithObservedCommands): Schedule {
   const seed = random.whole(0, 0x7fff_ffff);
   const { faults, jobs, workers } = schedule;
-  const fault = drawFault(random, random.pick(listApplicableFaults(lock)), workers, lock);
+  const fault = drawRandomFault(random, random.pick(listApplicableFaults(lock)), workers, lock);
   const chance = random.float();
   if (chance < 0.4 && faults.length > 0)
     return { ...schedule, seed, faults: faults.with(random.whole(0, faults.length - 1), fault) };
@@ -129,7 +129,7 @@ const onlySent = (names: string, sent: readonly string[]): string =>
     .filter((name) => sent.includes(name))
     .join("|") || names;
 
-export function drawFault(
+export function drawRandomFault(
   random: RandomStream,
   name: LockSearchFaultName,
   workers: number,

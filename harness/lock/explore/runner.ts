@@ -1,5 +1,5 @@
 import { withCpuMs } from "../../search/pool.ts";
-import { measureCosts } from "./costs.ts";
+import { measureLockCallCosts } from "./costs.ts";
 import { diagnoseByRerunning } from "./cures.ts";
 import { LockCallSiteRecorder } from "./lock-calls.ts";
 import { type ObservedLockBehavior, observeLock, type ScheduleOutcome, summarizeScheduleRun } from "./observe.ts";
@@ -36,8 +36,8 @@ export class ScheduleRunner {
     return (await once()) ?? (await once());
   }
 
-  measureCosts(): ReturnType<typeof measureCosts> {
-    return measureCosts(this.loaded!.play);
+  measureCosts(): ReturnType<typeof measureLockCallCosts> {
+    return measureLockCallCosts(this.loaded!.play);
   }
 
   observe(): Promise<ObservedLockBehavior> {

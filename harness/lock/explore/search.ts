@@ -20,7 +20,7 @@ import type { ScheduleOutcome } from "./observe.ts";
 import { LongTimerTestPlanner } from "./own-timers.ts";
 import { extendForJobRetry, type LockTimings, listUntestedWaits, schedulesForLockTimings } from "./own-times.ts";
 import { raceSchedules } from "./races.ts";
-import { drawSchedule, mutateSchedule } from "./random-schedules.ts";
+import { drawRandomSchedule, mutateSchedule } from "./random-schedules.ts";
 import { RECOVERY_SCHEDULES } from "./recovery.ts";
 import { LeftoverStateTestPlanner } from "./reuse.ts";
 import type { ScheduleRun } from "./runner.ts";
@@ -111,7 +111,7 @@ export async function searchForLockDefects(
     if (provocation) return provocation;
     const known = { capabilities: lock.capabilities, commands: [...commands] };
     const varies = kept.length > 0 && draws % 3 === 0;
-    const schedule = varies ? mutateSchedule(random.pick(kept), random, known) : drawSchedule(random, known);
+    const schedule = varies ? mutateSchedule(random.pick(kept), random, known) : drawRandomSchedule(random, known);
     return { schedule, role: "random" };
   };
   if (!isOver()) await run.all(next, isOver);

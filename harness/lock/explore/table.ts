@@ -1,9 +1,9 @@
 import type { Finding } from "../../contracts/check.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { findingTag, GRANT_WITHOUT_KEY, isProvenCause, KEYLESS_GRANT_TAGS } from "../../results/causes.ts";
-import { deduplicateIncidents, type ViolationIncident } from "../../verdict/incident.ts";
+import { deduplicateViolationIncidents, type ViolationIncident } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
-import { mergeProperties } from "../../verdict/verdict.ts";
+import { mergePropertyResults } from "../../verdict/verdict.ts";
 import { lockCheckers } from "../checks/registry.ts";
 import type { Defect } from "./defects.ts";
 import type { ScheduleOutcome } from "./observe.ts";
@@ -36,7 +36,7 @@ export class PropertyResultAggregator {
         const root = findings.find((one) => !one.inherent && findingTag(one) === incident.causes[0]);
         return { seen: root && { tag: findingTag(root), findings: [root], schedule }, ...incident };
       });
-      this.incidents.set(row.name, deduplicateIncidents([...(this.incidents.get(row.name) ?? []), ...added]));
+      this.incidents.set(row.name, deduplicateViolationIncidents([...(this.incidents.get(row.name) ?? []), ...added]));
     }
   }
 
@@ -71,7 +71,7 @@ export class PropertyResultAggregator {
       if (row.state === "violated") return [];
       return [row.state === "held" ? { ...row, tested: { schedules: 1, ...row.tested } } : row];
     });
-    this.unviolated = mergeProperties([...this.unviolated, ...rows]);
+    this.unviolated = mergePropertyResults([...this.unviolated, ...rows]);
     for (const line of leftOut) getOrCompute(this.leftOut, line.split(":")[0]!, () => line);
     for (const finding of findings) {
       const { inherent, property = finding.check, limit = findingTag(finding) } = finding;
@@ -106,7 +106,7 @@ export class PropertyResultAggregator {
     // The user's own properties come last.
     const order = lockCheckers.map(({ property }) => property);
     const place = ({ name }: Property) => (order.includes(name) ? order.indexOf(name) : order.length);
-    const properties = mergeProperties([...this.unviolated, ...violated]).sort((a, b) => place(a) - place(b));
+    const properties = mergePropertyResults([...this.unviolated, ...violated]).sort((a, b) => place(a) - place(b));
     const leftOut = [...this.leftOut].flatMap(([name, line]) =>
       properties.some((row) => row.name === name) ? [] : line,
     );
@@ -130,5 +130,5 @@ export const markIfInconclusive = (properties: readonly Property[], doubt: strin
 /** The property table of an aborted search: its violations still count, and all other properties are not tested. */
 export function propertiesOfAbortedSearch(arm: string, defects: readonly Defect[], message: string): Property[] {
   const untested = lockCheckers.map(({ property: name }): Property => ({ arm, name, state: "not tested", message }));
-  return mergeProperties([...untested, ...new PropertyResultAggregator().result(defects).properties]);
+  return mergePropertyResults([...untested, ...new PropertyResultAggregator().result(defects).properties]);
 }

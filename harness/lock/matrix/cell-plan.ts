@@ -7,17 +7,17 @@ import { randomStream } from "../../core/random-stream.ts";
 import { expandFaults, type PlanContext, readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
-import { hasFixedKey } from "../call/call.ts";
+import { hasFixedLockKey } from "../call/call.ts";
 import { lockOptions } from "../options.ts";
 import { lockName } from "../plan/lock-name.ts";
-import { planArrivals, planSettingsFromOptions } from "../plan/make-lock-plan.ts";
+import { planJobArrivals, planSettingsFromOptions } from "../plan/make-lock-plan.ts";
 import { type LockScenarioCell, type MatrixLock, type MatrixWorkloads, whyNotApplicable } from "./cells.ts";
 
 const DEFAULTS = resolveOptions(lockOptions, []).values;
 
 /** Plans the jobs and faults for testing one lock in one scenario, as a single round. The same input always gives the same plan. */
 export function planMatrixCell({ lock, scenario, seed }: LockScenarioCell, workloads: MatrixWorkloads): LockPlan {
-  const plan = hasFixedKey(lock.module.options) ? withOneKey(scenario.plan(lock)) : scenario.plan(lock);
+  const plan = hasFixedLockKey(lock.module.options) ? withOneKey(scenario.plan(lock)) : scenario.plan(lock);
   const topology: TopologyName = plan.topology ?? (lock.capabilities.nodes > 1 ? "redlock" : "single");
   const shape = topologyNamed(topology);
   const context: PlanContext = {
@@ -96,7 +96,7 @@ function arrivalsOf({ load, roundMs }: ScenarioPlan, seed: number): PlannedArriv
   if ("cycles" in load) return [];
   if ("perMinute" in load) {
     const { perMinute, time, keys = "per-job" } = load;
-    return planArrivals({ round: 1, roundMs, perMinute, arrivals: "poisson", keys, time }, (purpose) =>
+    return planJobArrivals({ round: 1, roundMs, perMinute, arrivals: "poisson", keys, time }, (purpose) =>
       randomStream(seed, purpose, 1),
     );
   }

@@ -5,7 +5,7 @@ import type { Scenario, ScenarioJob, ScenarioLock } from "../../contracts/scenar
 import { randomStream } from "../../core/random-stream.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
-import { hasFixedKey } from "../call/call.ts";
+import { hasFixedLockKey } from "../call/call.ts";
 
 interface MatrixShape {
   locks: readonly MatrixLock[];
@@ -38,7 +38,7 @@ export function whyNotApplicable(lock: MatrixLock, scenario: Scenario): string |
     lock.missing ??
     scenario.notApplicable?.(lock) ??
     (lock.isBridged ? faultInsideWorker(lock, scenario) : undefined) ??
-    (hasFixedKey(lock.module.options) ? severalKeys(lock, scenario) : undefined) ??
+    (hasFixedLockKey(lock.module.options) ? severalKeys(lock, scenario) : undefined) ??
     (lock.capabilities.oncePerKey ? sharedKey(lock, scenario) : undefined)
   );
 }

@@ -1,5 +1,5 @@
 import { setPriority } from "node:os";
-import { Channel, parentProcessPort } from "../../core/channel.ts";
+import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import type { HistoryCheckerRpc, HistoryCheckRequest } from "./judge-process.ts";
 import { judgeRecordedMatrixCell } from "./judge-stored.ts";
 
@@ -20,5 +20,5 @@ function judge(order: HistoryCheckRequest) {
   return judgement;
 }
 
-new Channel<Record<never, never>, HistoryCheckerRpc>(parentProcessPort(), { judge });
+new RpcChannel<Record<never, never>, HistoryCheckerRpc>(parentProcessRpcPort(), { judge });
 process.on("disconnect", () => process.exit());

@@ -2,7 +2,7 @@ import type { ArmRound, Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { faultWindows } from "../../history/fault-windows.ts";
-import { indexRound } from "../../history/round-index.ts";
+import { indexRoundEvents } from "../../history/round-index.ts";
 import { capitalizeFirstWord, groupByCause } from "../../results/causes.ts";
 import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
@@ -71,7 +71,7 @@ const NEARLY_ALL = 0.8;
 /** The faults that a report draws beside the events of a finding. */
 export function selectTimelineFaults(armRounds: readonly ArmRound[], roundMs: number): FaultTimeSpan[] {
   return armRounds
-    .flatMap((round) => faultWindows(indexRound(round)))
+    .flatMap((round) => faultWindows(indexRoundEvents(round)))
     .filter(({ startNs, endNs }) => endNs - startNs <= NEARLY_ALL * roundMs * 1e6)
     .slice(0, MAX_FAULTS)
     .map(({ name, target, startNs, endNs }) => ({ name, target, fromNs: startNs, toNs: endNs }));

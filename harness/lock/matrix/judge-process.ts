@@ -1,6 +1,6 @@
 import type { ChildProcess } from "node:child_process";
 import type { HistoryHeader } from "../../contracts/history.ts";
-import { Channel, type RpcPort } from "../../core/channel.ts";
+import { RpcChannel, type RpcPort } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { type NodeChild, startNodeChild } from "../../core/node-child.ts";
 import { STORAGE_ERROR_CODE, StorageError } from "../../core/storage-error.ts";
@@ -30,10 +30,10 @@ export function createHistoryChecker(
   supervisor: Supervisor,
   start: typeof startJudge = startJudge,
 ): HistoryCheckerProcess {
-  let running: { child: ChildProcess; channel: Channel<HistoryCheckerRpc> } | undefined;
+  let running: { child: ChildProcess; channel: RpcChannel<HistoryCheckerRpc> } | undefined;
 
   /** Returns the channel to the judging process, starting or restarting the process if needed. */
-  function channel(): Channel<HistoryCheckerRpc> {
+  function channel(): RpcChannel<HistoryCheckerRpc> {
     if (running?.child.connected) return running.channel;
     const { child, port } = start(supervisor);
     let stderr = "";
@@ -42,7 +42,7 @@ export function createHistoryChecker(
     });
     const onClose: RpcPort["onClose"] = (listener) =>
       port.onClose(({ message }) => listener(new Error([message, stderr.trim()].filter(Boolean).join(": "))));
-    running = { child, channel: new Channel({ ...port, onClose }, {}) };
+    running = { child, channel: new RpcChannel({ ...port, onClose }, {}) };
     return running.channel;
   }
 

@@ -68,7 +68,7 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
       order,
       arrivals: costOnly
         ? []
-        : planArrivals({ ...load, perMinute: rate.perMinute }, (purpose) => randomStream(seed, purpose, round)),
+        : planJobArrivals({ ...load, perMinute: rate.perMinute }, (purpose) => randomStream(seed, purpose, round)),
       faults: expandFaults(experiment.faults, faultContext, (entry) => randomStream(seed, "faults", round, entry)),
     };
   });
@@ -233,7 +233,7 @@ interface ArrivalShape {
 type Streams = (purpose: "arrivals" | "durations" | "keys") => RandomStream;
 
 /** The jobs of one round, in the order of their arrival. Times are whole microseconds. */
-export function planArrivals(shape: ArrivalShape, streamOf: Streams): PlannedArrival[] {
+export function planJobArrivals(shape: ArrivalShape, streamOf: Streams): PlannedArrival[] {
   const { round, keys } = shape;
   const drawDurationUs = jobTimeUs(shape.time, streamOf("durations"));
   const keyStream = streamOf("keys");

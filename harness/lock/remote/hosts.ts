@@ -305,7 +305,7 @@ class RemoteWorker implements ProcessHandle {
   private starting: Promise<void> | undefined;
   /**
    * The signals that the host has not confirmed yet. This is the only call to a host that has a reply. It does not use
-   * `Channel`, which trusts its peer and calls any function by name: `wire.ts` validates each message to and from a host.
+   * `RpcChannel`, which trusts its peer and calls any function by name: `wire.ts` validates each message to and from a host.
    */
   private readonly pendingSignals = new Map<number, { resolve(): void; reject(error: Error): void }>();
   private alignment: ClockAlignment | undefined;

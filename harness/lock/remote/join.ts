@@ -12,7 +12,7 @@ import { type ProcessHandle, startLocalProcess } from "../run/worker-process.ts"
 import { type RedisClockSampler, startMonotonicClock, startRedisClockSampler } from "./effect-log-clock.ts";
 import { openTunnel, type Tunnel } from "./tunnel.ts";
 import {
-  challengeSchema,
+  authChallengeSchema,
   type MessageFromHost,
   type MessageToHost,
   type ModuleFingerprint,
@@ -44,7 +44,7 @@ interface JoinOptions {
  * Joins a run, and runs some of its workers on this host until the run is over.
  * @throws UnavailableError when the orchestrator cannot be reached, refuses, or is lost in the middle
  */
-export async function joinRun(options: JoinOptions): Promise<void> {
+export async function joinRunAsRemoteHost(options: JoinOptions): Promise<void> {
   const socket = await connectWithin(options);
   const joined = new JoinedRun(socket, options);
   try {
@@ -99,7 +99,7 @@ class JoinedRun {
     socket.on("close", () => lost("the connection ended"));
     signal.addEventListener("abort", () => this.completion.resolve(), { once: true });
     readJsonLines(socket, (value, stop) => {
-      const { nonce } = challengeSchema.parse(value);
+      const { nonce } = authChallengeSchema.parse(value);
       const rest = stop();
       const { token, build, name, slots } = options;
       sendLine(socket, { type: "join", proof: signNonce(token, nonce), build, name, slots });

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { RunServers } from "../run/run-servers.ts";
-import { challengeSchema, readJsonLines, sendLine, signNonce } from "./wire.ts";
+import { authChallengeSchema, readJsonLines, sendLine, signNonce } from "./wire.ts";
 
 /**
  * The server at the end of a tunnel. Servers and proxies of a run listen on loopback only. Workers on other hosts connect to the
@@ -98,7 +98,7 @@ function forwardToOrchestrator(socket: Socket, { host, port, token, worker, targ
   upstream.on("error", () => socket.resetAndDestroy());
   upstream.on("close", () => socket.destroy());
   readJsonLines(upstream, (value, stop) => {
-    const { nonce } = challengeSchema.parse(value);
+    const { nonce } = authChallengeSchema.parse(value);
     const rest = stop();
     sendLine(upstream, { type: "tunnel", proof: signNonce(token, nonce), worker, target });
     socket.write(rest);

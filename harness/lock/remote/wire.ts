@@ -7,7 +7,7 @@ import { WORKER_EVENTS } from "../../contracts/fault.ts";
  * What an orchestrator and the hosts that join it say to each other over TCP: one JSON object a line, each checked by its
  * schema. A connection begins with the orchestrator's challenge; the token itself never travels.
  */
-export const challengeSchema = z.object({ type: z.literal("challenge"), nonce: z.string() });
+export const authChallengeSchema = z.object({ type: z.literal("challenge"), nonce: z.string() });
 
 const shared = { proof: z.string() };
 

@@ -5,7 +5,7 @@ import type { PlannedArm } from "../../contracts/lock-plan.ts";
 import { memoizePerObject } from "../../core/collections.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import { type FaultWindow, failedInjections, faultWindows, loadStartNs } from "../../history/fault-windows.ts";
-import { indexRound, type RoundIndex } from "../../history/round-index.ts";
+import { indexRoundEvents, type RoundIndex } from "../../history/round-index.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
 
 /** The part of a plan that says which faults each round has. */
@@ -17,7 +17,7 @@ interface PlannedFaults {
 /** Returns a record for every planned fault of the rounds that ran. It says when the fault happened, or why it did not. */
 export function faultRecordsOf(armRounds: readonly ArmRound[], plan: PlannedFaults): FaultRecord[] {
   return armRounds.flatMap((armRound) => {
-    const index = indexRound(armRound);
+    const index = indexRoundEvents(armRound);
     const startNs = loadStartNs(index);
     const windows = faultWindows(index);
     const planned = plan.rounds.find(({ round }) => round === armRound.round)?.faults ?? [];

@@ -7,7 +7,7 @@ import {
   isInterruptingFault,
   overlapsInterval,
 } from "../../history/fault-windows.ts";
-import { indexRound, type RoundIndex } from "../../history/round-index.ts";
+import { indexRoundEvents, type RoundIndex } from "../../history/round-index.ts";
 import type { DuplicateExample, LockResult } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
 import { type DuplicateJob, findDuplicateJobs } from "../checks/duplicates.ts";
@@ -15,7 +15,7 @@ import { effectsByJob } from "../checks/effects.ts";
 import { armNameWithoutDoneCheck } from "../plan/plain-handler.ts";
 
 const roundsNamed = (name: string, armRounds: readonly ArmRound[]): RoundIndex[] =>
-  armRounds.filter(({ arm }) => arm === name).map(indexRound);
+  armRounds.filter(({ arm }) => arm === name).map(indexRoundEvents);
 
 export function countDuplicatesWithoutDoneCheck(
   plan: LockPlan,

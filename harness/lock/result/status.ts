@@ -11,7 +11,7 @@ import { upperBound95 } from "../../statistics/intervals.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
-import { hasFixedKey } from "../call/call.ts";
+import { hasFixedLockKey } from "../call/call.ts";
 import { type DuplicateJob, findDuplicateJobs } from "../checks/duplicates.ts";
 import { effectsByJob } from "../checks/effects.ts";
 import { findingClassOf } from "../checks/registry.ts";
@@ -36,7 +36,7 @@ export function decideRunStatus(input: RunStatusInput): {
   status: Status;
   statusReason: string;
 } {
-  const weak = whyUnderpowered(input);
+  const weak = whyStatisticallyUnderpowered(input);
   const doubts = [...input.doubts, ...(weak ? [{ property: "jobs", message: weak }] : [])];
   const properties = markInconclusive(
     input.properties,
@@ -73,7 +73,7 @@ export const NO_BASELINE_MESSAGE =
  * Explains why the run lacks statistical power: zero duplicates prove nothing unless the baseline without a lock had some. Undefined
  * if it had enough, or the run measures only performance.
  */
-export function whyUnderpowered({
+export function whyStatisticallyUnderpowered({
   plan,
   power,
   interrupted,
@@ -83,7 +83,7 @@ export function whyUnderpowered({
   if (power.enough) return undefined;
   // A lock with one fixed key needs no duplicates in the baseline: any two overlapping jobs would expose it, and the mutual
   // exclusion check already requires such contention.
-  if (plan.arms.some(({ lock }) => hasFixedKey(lock.options))) return undefined;
+  if (plan.arms.some(({ lock }) => hasFixedLockKey(lock.options))) return undefined;
   // Do not suggest a longer `--duration` for an interrupted run, which never reached its planned duration.
   if (interrupted !== undefined)
     return "The run was interrupted before the baseline without a lock produced enough duplicates for a verdict.";

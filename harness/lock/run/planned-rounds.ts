@@ -5,8 +5,8 @@ import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import type { QueueModule, QueueProducer } from "../../contracts/queue.ts";
-import { isBuiltIn } from "../../core/folders.ts";
-import { exportedFunction } from "../../core/load-module.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
+import { requireExportedFunction } from "../../core/load-module.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { journalPath } from "../../history/journal.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
@@ -56,7 +56,8 @@ export function orderArmRounds(plan: LockPlan, isConcurrent = false): PlannedArm
 function shareWorkers(plannedRounds: readonly PlannedArmRound[]): PlannedArmRound[] {
   const shared = plannedRounds.map((armRound): PlannedArmRound => {
     const { plan, round, arm } = armRound;
-    if (!plan.hasPlainHandler || !arm.look || ![arm.lock, plan.job, plan.queue].every(isBuiltIn)) return armRound;
+    if (!plan.hasPlainHandler || !arm.look || ![arm.lock, plan.job, plan.queue].every(isBuiltInWorkload))
+      return armRound;
     return {
       ...armRound,
       plainHandler: plannedRounds.find(
@@ -112,7 +113,11 @@ export async function loadQueueProducer({
   queue: { path, options = {} },
   visibilityMs,
 }: LockPlan): Promise<ConnectQueueProducer> {
-  const create = exportedFunction<QueueModule["createProducer"]>(await loadWorkload(path), "createProducer", path);
+  const create = requireExportedFunction<QueueModule["createProducer"]>(
+    await loadWorkload(path),
+    "createProducer",
+    path,
+  );
   return (node, keyPrefix) => create({ node, keyPrefix, visibilityMs, options });
 }
 

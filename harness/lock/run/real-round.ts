@@ -1,7 +1,7 @@
 // Connects one round to real servers: its queues, effect logs, journals and command trace.
 import { unlessAborted } from "../../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
-import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
+import { startRedisCommandTrace, type TraceRecorder } from "../trace/node-trace.ts";
 import { type ArmRoundPhase, type JobHandlerResources, type RoundCommandTrace, runArmRound } from "./arm-round.ts";
 import { readEffectLog } from "./effect-log.ts";
 import {
@@ -100,7 +100,7 @@ function armRoundTrace({ topology, ownersOf, proxyTraces }: RunServers, startNs:
   let recorder: Promise<TraceRecorder> | undefined;
   return {
     async start(templates, journal) {
-      recorder = startTrace({
+      recorder = startRedisCommandTrace({
         nodes: cluster?.primaries ?? clientNodes,
         isCluster: cluster !== undefined,
         templates,

@@ -3,7 +3,7 @@ import type { PlannedTrial } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { listJournalFiles } from "../../history/journal.ts";
 import { readHistoryFiles } from "../../history/read.ts";
-import { isSameTrial, judgeTrials } from "../judge-trials.ts";
+import { isSameFailureTrial, judgeFailureTrials } from "../judge-trials.ts";
 
 const MAX_ATTEMPTS = 3;
 
@@ -22,11 +22,11 @@ export async function planInconclusiveTrialRetries(
   const files = listJournalFiles(folder).filter((file) =>
     rounds.some((round) => basename(file).startsWith(`round${round}-`)),
   );
-  const judged = judgeTrials(trials, (await readHistoryFiles(files, false)).armRounds, { scenarios });
+  const judged = judgeFailureTrials(trials, (await readHistoryFiles(files, false)).armRounds, { scenarios });
   const failedLocks = new Set(judged.flatMap(({ result }) => (result.verdict === "broke" ? result.arm : [])));
   return judged
     .filter(({ doubts, result }) => doubts.length > 0 && !failedLocks.has(result.arm))
-    .filter(({ trial }) => trials.filter((other) => isSameTrial(trial, other)).length < MAX_ATTEMPTS)
+    .filter(({ trial }) => trials.filter((other) => isSameFailureTrial(trial, other)).length < MAX_ATTEMPTS)
     .map(({ trial: { scenario, plan } }, index) => {
       const round = Math.max(...rounds) + index + 1;
       return { scenario, plan: { ...plan, rounds: plan.rounds.map((each) => ({ ...each, round })) }, isRepeat: true };

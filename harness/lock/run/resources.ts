@@ -3,7 +3,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
-import { isBuiltIn } from "../../core/folders.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
@@ -68,7 +68,7 @@ function countServerSets({ plan, externalServers, toxiproxyUrl }: ResourceOption
   if (!plan.trials) return 3;
   const locks = plan.arms.flatMap(({ role, lock }) => (role === "lock" ? lock : []));
   if (locks.some(isBridged)) return 8;
-  return locks.length === 1 && locks.every(isBuiltIn) ? 3 : 4;
+  return locks.length === 1 && locks.every(isBuiltInWorkload) ? 3 : 4;
 }
 
 /** The highest load at which rounds run concurrently. More could overload two cores, and the lock would seem to fall behind. */

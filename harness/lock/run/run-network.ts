@@ -16,7 +16,7 @@ import { parseWorkerNumber } from "../trace/interpreter.ts";
 import type { ClientAddressOwner } from "../trace/node-trace.ts";
 
 /** The proxy between the workers and the lock's nodes. */
-export interface RunNetwork {
+export interface FaultProxyNetwork {
   faults: FaultNetwork;
   nodes: NodeNetwork;
   /**
@@ -42,7 +42,7 @@ interface RunNetworkOptions {
 }
 
 /** Starts the fault proxy, or connects to a Toxiproxy server. */
-export function openFaultProxyNetwork(options: RunNetworkOptions): Promise<RunNetwork> {
+export function openFaultProxyNetwork(options: RunNetworkOptions): Promise<FaultProxyNetwork> {
   const { toxiproxyUrl } = options;
   return toxiproxyUrl === undefined ? ownProxy(options) : toxiproxy(toxiproxyUrl, options);
 }
@@ -56,7 +56,7 @@ export const MIN_PROXY_CLIENTS = 8;
  */
 const MAX_OWNERS = 8;
 
-async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNetwork> {
+async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<FaultProxyNetwork> {
   const clients = numbered("client", Math.max(plan.workers, MIN_PROXY_CLIENTS));
   const hasAddresses = await canComeFrom([...clients, "node:1", "node:2", "sentinel:1"].map(sourceAddress));
   if (!hasAddresses) refuseServerLinks(plan);
@@ -96,7 +96,7 @@ export const needsProxyPortPerWorker = ({ arms }: Pick<LockPlan, "arms">): boole
 type AddNode = FaultProxy["addNode"];
 
 /** The proxy tells clients apart by the address from which they connect. */
-function byAddresses(addNode: AddNode): Pick<RunNetwork, "nodes" | "markOf"> {
+function byAddresses(addNode: AddNode): Pick<FaultProxyNetwork, "nodes" | "markOf"> {
   const ports: number[] = [];
   return {
     nodes: {
@@ -114,7 +114,7 @@ function byAddresses(addNode: AddNode): Pick<RunNetwork, "nodes" | "markOf"> {
  * Identifies clients by a dedicated proxy port per client and node, for clients that cannot choose their source address. Clients are
  * still given each node's shared address, the only one that sentinels and replicas know.
  */
-function byListeners(addNode: AddNode, clients: readonly string[]): Pick<RunNetwork, "nodes" | "markOf"> {
+function byListeners(addNode: AddNode, clients: readonly string[]): Pick<FaultProxyNetwork, "nodes" | "markOf"> {
   const ownPorts = new Map<string, Record<number, number>>(clients.map((client) => [client, {}]));
   return {
     nodes: {
@@ -152,7 +152,7 @@ function refuseServerLinks({ rounds, topology }: RunNetworkOptions["plan"]): voi
   );
 }
 
-async function toxiproxy(url: URL, { plan, runId, supervisor }: RunNetworkOptions): Promise<RunNetwork> {
+async function toxiproxy(url: URL, { plan, runId, supervisor }: RunNetworkOptions): Promise<FaultProxyNetwork> {
   const network = await ToxiproxyNetwork.connect({ url, prefix: runId, clients: plan.workers });
   const undoing: (readonly string[])[] = [];
   return {

@@ -6,7 +6,7 @@ import type { MachineNeed } from "../../contracts/fault.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
+import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import { runOrThrow } from "../../core/run-command.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { FaultNetwork } from "../../faults/fault.ts";
@@ -25,7 +25,7 @@ import type { ProxyClientIdentity } from "../messages.ts";
 import type { ClientAddressOwner } from "../trace/node-trace.ts";
 import type { ProxyTrace } from "../trace/proxy-trace.ts";
 import { startMutexServer } from "./mutex-server.ts";
-import { openFaultProxyNetwork, type RunNetwork } from "./run-network.ts";
+import { type FaultProxyNetwork, openFaultProxyNetwork } from "./run-network.ts";
 
 /** The servers and the network of a run: their addresses for workers, faults and the load generator. */
 export interface RunServers {
@@ -75,7 +75,7 @@ export interface RunServersOptions {
   temporaryFolder: string;
   keyPrefix: string;
   /** Redis servers of the user, which run already. They are then the lock's nodes. */
-  externalServers: readonly NodeAddress[];
+  externalServers: readonly RedisNodeAddress[];
   /** A Toxiproxy server to use in place of the built-in proxy. */
   toxiproxyUrl?: URL | undefined;
   runId: string;
@@ -148,14 +148,20 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
 }
 
 /** Traces commands at the proxy. The Redis model is imported lazily, because most runs do not need it. */
-async function traceByProxy(nodes: readonly RedisNodeHandle[], network: RunNetwork | undefined): Promise<ProxyTrace[]> {
+async function traceByProxy(
+  nodes: readonly RedisNodeHandle[],
+  network: FaultProxyNetwork | undefined,
+): Promise<ProxyTrace[]> {
   const { ProxyTrace } = await import("../trace/proxy-trace.ts");
   const traces = new Map(nodes.map(({ name }, index) => [name, new ProxyTrace(index + 1)]));
   network?.onExchange?.((exchange) => traces.get(exchange.node)?.follow(exchange));
   return [...traces.values()];
 }
 
-async function openTopology(options: RunServersOptions, runNetwork: RunNetwork | undefined): Promise<RunningTopology> {
+async function openTopology(
+  options: RunServersOptions,
+  runNetwork: FaultProxyNetwork | undefined,
+): Promise<RunningTopology> {
   const { plan, redis, environment, supervisor, temporaryFolder, keyPrefix, externalServers } = options;
   const network = runNetwork?.nodes;
   if (plan.topology === "external") {
@@ -199,7 +205,7 @@ const loopback = ({ host, port }: { host: string; port: number }): LockNode => (
 const directNode = ({ direct, address }: RedisNodeHandle): LockNode =>
   lockNode(direct.path === undefined ? direct : address);
 
-function lockNode({ path: _, ...address }: NodeAddress): LockNode {
+function lockNode({ path: _, ...address }: RedisNodeAddress): LockNode {
   return address;
 }
 

@@ -2,7 +2,7 @@ import { setMaxListeners } from "node:events";
 import { join } from "node:path";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { deferred } from "../../core/deferred.ts";
-import { isBuiltIn } from "../../core/folders.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
 import { makeFolders, withStorageErrors } from "../../core/storage-error.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { JOURNALS_FOLDER } from "../../history/journal.ts";
@@ -19,7 +19,7 @@ import type { RunServers } from "./run-servers.ts";
 import { type RoundWorkers, WorkerModuleError } from "./worker-process.ts";
 
 /** Reported whenever a round enters a phase. Several rounds can run concurrently. */
-export interface LockProgress {
+export interface LockRunProgress {
   phase: ArmRoundPhase;
   armRound: PlannedArmRound;
   /** The total number of rounds, for the progress display. It grows if extra failure tests are added during the run. */
@@ -38,7 +38,7 @@ export interface RunRoundsOptions extends WorkerSetup {
   moreTrials?: (() => Promise<readonly PlannedTrial[]>) | undefined;
   /** Called whenever all extra failure tests (trials) have ended. Returns a retry for each one whose planned failure did not occur. */
   repeatTrials?: ((played: readonly PlannedTrial[]) => Promise<readonly PlannedTrial[]>) | undefined;
-  onProgress(progress: LockProgress): void;
+  onProgress(progress: LockRunProgress): void;
   /** Resolves when the search in virtual time ends. Rounds that need the whole machine wait for this promise. */
   searchEnded?: Promise<void> | undefined;
   /** True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at once. */
@@ -254,7 +254,7 @@ async function tryLocks(plannedRounds: readonly PlannedArmRound[], options: RunR
           if (error instanceof WorkerModuleError) throw error;
         });
         // Shut down a built-in lock's worker gracefully, so that its process can be reused.
-        if (isBuiltIn(armRound.arm.lock)) await workers.finish(FIRST_CREATION_MS);
+        if (isBuiltInWorkload(armRound.arm.lock)) await workers.finish(FIRST_CREATION_MS);
       } finally {
         workers.kill();
       }

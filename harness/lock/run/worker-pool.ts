@@ -1,5 +1,5 @@
 import { isBridged } from "../../contracts/module-ref.ts";
-import { isBuiltIn } from "../../core/folders.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { type ConnectedProcess, type StartWorkerProcess, startWorkerProcess } from "./worker-process.ts";
 
@@ -29,9 +29,9 @@ const hasSameLock: ReuseRule = (before, next) => before.arm.lock.path === next.a
  * with the round. A host name is fixed at process start.
  */
 export const canReuseWorkerProcess: ReuseRule = ({ arm: { lock }, plan }, next) =>
-  (isBuiltIn(lock) || isBridged(lock)) &&
-  isBuiltIn(plan.job) &&
-  isBuiltIn(plan.queue) &&
+  (isBuiltInWorkload(lock) || isBridged(lock)) &&
+  isBuiltInWorkload(plan.job) &&
+  isBuiltInWorkload(plan.queue) &&
   !plan.hasOwnHosts &&
   !next.plan.hasOwnHosts;
 

@@ -1,9 +1,9 @@
 import { isBridged } from "../../contracts/module-ref.ts";
-import { Channel, type RpcPort } from "../../core/channel.ts";
+import { RpcChannel, type RpcPort } from "../../core/channel.ts";
 import { deferred } from "../../core/deferred.ts";
 import { HarnessError, lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
-import { requireSignals } from "../../core/platform.ts";
+import { requirePosixSignals } from "../../core/platform.ts";
 import { waitForProcessState } from "../../core/process-state.ts";
 import { redactSecrets } from "../../core/secrets.ts";
 import { StorageError } from "../../core/storage-error.ts";
@@ -14,9 +14,9 @@ import { type FaultWorker, nowNs } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
 import { sumFields } from "../../statistics/sums.ts";
-import type { CallCounts } from "../benchmark/count-calls.ts";
+import type { LockCallCounts } from "../benchmark/count-calls.ts";
 import type { ResourceLeakCounts } from "../benchmark/leaks.ts";
-import type { CallSchedule, TimedLockCycle } from "../benchmark/time-calls.ts";
+import type { LockCallSchedule, TimedLockCycle } from "../benchmark/time-calls.ts";
 import type { TimedJobs, TimeSliceSchedule } from "../benchmark/time-jobs.ts";
 import { hostNameFlag, hostNameOf } from "../host-name.ts";
 import {
@@ -46,11 +46,11 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   /** Resolves when the worker waits for jobs. With `--rate max`, it resolves when the work is over. */
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
   /** The worker's methods for the latency and throughput benchmarks. Absent in virtual time. */
-  timePings?(schedule: CallSchedule): Promise<TimedLockCycle[]>;
+  timePings?(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   countLeaks?(): Promise<ResourceLeakCounts>;
-  timeCalls?(schedule: CallSchedule): Promise<TimedLockCycle[]>;
+  timeCalls?(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   timeJobs?(schedule: TimeSliceSchedule): Promise<TimedJobs>;
-  countCalls?(): Promise<CallCounts>;
+  countCalls?(): Promise<LockCallCounts>;
   /** Resolves when the worker has ended its jobs and is gone; rejects when it ended in another way. */
   finish(): Promise<void>;
   /** Sends SIGKILL, which ends even a stopped process. */
@@ -86,7 +86,7 @@ export interface ProcessHandle {
 
 /** A process whose `LockWorker` can be called. It can be reused for several workers in turn. */
 export interface ConnectedProcess extends ProcessHandle {
-  readonly channel: Channel<LockWorker, OrchestratorFunctions>;
+  readonly channel: RpcChannel<LockWorker, OrchestratorFunctions>;
   /** Called when the lock gives an answer that its contract does not allow. */
   onBreach: (breach: WorkerModuleError) => void;
 }
@@ -200,7 +200,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
 
 /** Starts a process of this machine in which a `LockWorker` runs. */
 export function startLocalProcess(supervisor: Supervisor, hostName?: string): ProcessHandle {
-  requireSignals();
+  requirePosixSignals();
   const { child, port } = startNodeChild("harness/lock/worker/entry.js", {
     name: "The worker",
     supervisor,
@@ -249,7 +249,7 @@ export function connectProcess(host: ProcessHandle): ConnectedProcess {
   };
   const reportBreach = (reason: string) => connected.onBreach(new WorkerModuleError(reason));
   const connected: ConnectedProcess = Object.assign(host, {
-    channel: new Channel(port, { reportBreach }),
+    channel: new RpcChannel(port, { reportBreach }),
     onBreach: () => {},
   });
   return connected;
@@ -350,15 +350,15 @@ export interface RoundWorkers {
   tryLock(): Promise<void>;
   takeJobs(triggersFor: TriggersFor): Promise<void>;
   /** Times plain Redis PINGs as a baseline for the lock's latency. Uses the first worker, which must not have connected its lock. */
-  timePings(schedule: CallSchedule): Promise<TimedLockCycle[]>;
+  timePings(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   /** Counts the timers, listeners and connections that the first worker's lock leaks. */
   countLeaks(): Promise<ResourceLeakCounts>;
   /** Runs a phase of the latency benchmark on all workers. */
-  timeCalls(schedule: CallSchedule): Promise<TimedLockCycle[]>;
+  timeCalls(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   /** Runs a phase of the throughput benchmark, with one result for each worker. */
   timeJobs(schedule: TimeSliceSchedule): Promise<TimedJobs[]>;
   /** How often all workers have called the lock in this benchmark. */
-  countCalls(): Promise<CallCounts>;
+  countCalls(): Promise<LockCallCounts>;
   onTrigger(listener: (line: TriggerLine) => boolean): void;
   /** Lets running jobs end, and then the workers. Kills those that have not ended after `limitMs`, and gives their names. */
   finish(limitMs: number): Promise<string[]>;

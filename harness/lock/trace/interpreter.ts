@@ -13,7 +13,7 @@ export interface TracedRedisCommand {
 }
 
 /** Writes an event of the trace. `atNs` counts from the start of the run. */
-export type RecordTrace = (atNs: number, entry: { key?: string | undefined; detail: TraceDetail }) => void;
+export type TraceEventSink = (atNs: number, entry: { key?: string | undefined; detail: TraceDetail }) => void;
 
 interface InterpreterOptions {
   node: number;

@@ -10,7 +10,7 @@ import { parseMonitorLine } from "../../redis/monitor-line.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import { clientOptions } from "../../redis/topologies/external.ts";
 import { NO_DONE_CHECK_KEY_PREFIX } from "../plan/plain-handler.ts";
-import { createMonitorInterpreter, MAX_ARGUMENT_LENGTH, type RecordTrace } from "./interpreter.ts";
+import { createMonitorInterpreter, MAX_ARGUMENT_LENGTH, type TraceEventSink } from "./interpreter.ts";
 import { createLockNameReader, type KeyTemplate } from "./key-templates.ts";
 import type { ProxyTrace } from "./proxy-trace.ts";
 
@@ -31,7 +31,7 @@ interface NodeTraceOptions {
    * kept.
    */
   stamp(atNs: bigint): number;
-  record: RecordTrace;
+  record: TraceEventSink;
   ownersOf: TraceOptions["ownersOf"];
   startNs: bigint;
 }
@@ -276,7 +276,7 @@ interface PollerOptions {
   client: Redis;
   node: number;
   isCluster: boolean;
-  record: RecordTrace;
+  record: TraceEventSink;
 }
 
 interface PolledKey {
@@ -413,7 +413,7 @@ interface TraceOptions {
  * Watches every node and writes `trace` events.
  * @throws Error when a node does not allow it
  */
-export async function startTrace(options: TraceOptions): Promise<TraceRecorder> {
+export async function startRedisCommandTrace(options: TraceOptions): Promise<TraceRecorder> {
   const { nodes, isCluster = false, templates, journal, startNs, ownersOf, byProxy } = options;
   let lastNs = 0;
   // Make trace timestamps strictly increasing, so that sorting by time preserves the server's command order.
@@ -421,7 +421,7 @@ export async function startTrace(options: TraceOptions): Promise<TraceRecorder> 
     lastNs = Math.max(lastNs + 1, Number(atNs - startNs));
     return lastNs;
   };
-  const record: RecordTrace = (atNs, { key, detail }) =>
+  const record: TraceEventSink = (atNs, { key, detail }) =>
     journal.record({ op: "trace", phase: "info", atNs, key, detail: { ...detail } });
   if (byProxy) {
     for (const trace of byProxy) trace.start(templates, { record, stamp });

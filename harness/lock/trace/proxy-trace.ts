@@ -4,7 +4,7 @@ import { type Answer, readAnswer } from "../../faults/proxy/connection/flow.ts";
 import { findKeys } from "../../redis/commands.ts";
 import { encodeRequest } from "../../redis/encode-request.ts";
 import { type CommandLine, type Connection, RedisModel } from "../../simulation/redis/model.ts";
-import { createMonitorInterpreter, parseWorkerNumber, type RecordTrace } from "./interpreter.ts";
+import { createMonitorInterpreter, parseWorkerNumber, type TraceEventSink } from "./interpreter.ts";
 import { createLockNameReader, type KeyTemplate } from "./key-templates.ts";
 
 /**
@@ -28,7 +28,7 @@ export class ProxyTrace {
   private lines: CommandLine[] = [];
   private reply: Buffer | undefined;
   private round:
-    | { interpret: ReturnType<typeof createMonitorInterpreter>; record: RecordTrace; stamp(atNs: bigint): number }
+    | { interpret: ReturnType<typeof createMonitorInterpreter>; record: TraceEventSink; stamp(atNs: bigint): number }
     | undefined;
 
   constructor(node: number) {
@@ -42,7 +42,7 @@ export class ProxyTrace {
   }
 
   /** Starts tracing a new round. Clears the Redis model's keys but keeps its script cache, as happens on the real server. */
-  start(templates: readonly KeyTemplate[], recorder: { record: RecordTrace; stamp(atNs: bigint): number }): void {
+  start(templates: readonly KeyTemplate[], recorder: { record: TraceEventSink; stamp(atNs: bigint): number }): void {
     const { node } = this;
     this.model.start(Number.NEGATIVE_INFINITY);
     this.unknownKeys.clear();

@@ -3,8 +3,8 @@ import { createRequire, syncBuiltinESMExports } from "node:module";
 import { setImmediate } from "node:timers/promises";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { UnavailableError } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
-import { exportedFunction, loadModule } from "../../core/load-module.ts";
+import { resolveDistFile } from "../../core/folders.ts";
+import { loadModule, requireExportedFunction } from "../../core/load-module.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { VirtualNetwork } from "../../simulation/net/network.ts";
@@ -61,7 +61,7 @@ const host: LoaderHost = {
   provided: {
     // The `holdfast` library is loaded lazily, because it is slow to load and few locks import it.
     get holdfast(): unknown {
-      return withRealFileSystem(() => createRequire(import.meta.url)(builtFile("harness/api/library.js")));
+      return withRealFileSystem(() => createRequire(import.meta.url)(resolveDistFile("harness/api/library.js")));
     },
   },
   global: globalThis,
@@ -89,7 +89,7 @@ const libraryLoaders = new WeakMap<VirtualProcess, Loader>();
 let copies = 0;
 
 /** Loads the lock, the job and the queue for each worker, with everything that they import. @param hosts their host names */
-export async function loadModuleCopies(
+export async function loadModulesPerSimulatedProcess(
   { workers, ...paths }: Paths & { workers: number },
   hosts: readonly (string | undefined)[] = [],
 ): Promise<LoadWorkloads[]> {
@@ -115,9 +115,9 @@ export async function loadModuleCopies(
 }
 
 async function copyLibrariesOfBuiltIns(): Promise<void> {
-  const path = builtFile("workloads/load-package.js");
+  const path = resolveDistFile("workloads/load-package.js");
   const module = await loadModule(path);
-  exportedFunction<(other: typeof requireInProcess) => void>(module, "replaceRequire", path)(requireInProcess);
+  requireExportedFunction<(other: typeof requireInProcess) => void>(module, "replaceRequire", path)(requireInProcess);
 }
 
 /** Requires the current simulated process's own copy of a library. */
@@ -222,7 +222,8 @@ async function load({ lock, call, job, queue }: Paths, loader: Loader): Promise<
     loadModule(path, (file) => loader.load(getOrCompute(realPaths, file, () => realpathSync(file))));
   return {
     createLock: lockFactoryFromModule(await loadCopy(lock), lock, call, createProjectImporter(lock, loader)),
-    createConsumer: queue === undefined ? noQueue : exportedFunction(await loadCopy(queue), "createConsumer", queue),
+    createConsumer:
+      queue === undefined ? noQueue : requireExportedFunction(await loadCopy(queue), "createConsumer", queue),
     job: jobFromModule(await loadCopy(job), job),
   };
 }

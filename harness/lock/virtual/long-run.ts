@@ -6,10 +6,10 @@ import { mergeDuplicateStatistics } from "../../results/unite-rounds.ts";
 import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
-import { mergeProperties } from "../../verdict/verdict.ts";
+import { mergePropertyResults } from "../../verdict/verdict.ts";
 import type { InconclusiveReason } from "../judge.ts";
 import type { LockRunMeta } from "../judge-run.ts";
-import { decideRunStatus, whyUnderpowered } from "../result/status.ts";
+import { decideRunStatus, whyStatisticallyUnderpowered } from "../result/status.ts";
 import { runTasksOnAllCores } from "./process.ts";
 import type { LongRunPartResult } from "./simulation-server.ts";
 
@@ -109,7 +109,7 @@ export function mergeLongRunResults(
     properties.map((row): Property => {
       if (row.state !== "not tested") return row;
       const jobs = arms.find(({ name }) => name === row.arm)?.jobs.executed ?? 0;
-      if (row.message === whyUnderpowered({ plan, power, interrupted: undefined }))
+      if (row.message === whyStatisticallyUnderpowered({ plan, power, interrupted: undefined }))
         return decidePassedOrUntested({ arm: row.arm, name: row.name }, { claim: "lock: jobs", evidence: { jobs } });
       doubts.push({ arm: row.arm, property: row.name, message: `In part ${index + 1}: ${row.message}` });
       return row;
@@ -118,6 +118,6 @@ export function mergeLongRunResults(
   const wholePlan = { ...plan, rounds: parts.flatMap(() => plan.rounds) };
   return {
     ...whole,
-    ...decideRunStatus({ ...whole, plan: wholePlan, properties: mergeProperties(rows), doubts, interrupted }),
+    ...decideRunStatus({ ...whole, plan: wholePlan, properties: mergePropertyResults(rows), doubts, interrupted }),
   };
 }

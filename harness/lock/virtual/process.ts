@@ -5,9 +5,9 @@ import {
   startWatchedProcess,
   type WatchedProcess,
 } from "../../simulation/process/simulation-process.ts";
-import type { SimulationServer } from "./simulation-server.ts";
+import type { LockSimulationRpcHandler } from "./simulation-server.ts";
 
-export type SimulationProcess = WatchedProcess<SimulationServer>;
+export type SimulationProcess = WatchedProcess<LockSimulationRpcHandler>;
 
 /** Starts a process in which lock plans are carried out in virtual time. What a lock prints is dropped, as in a real worker. */
 export const startSimulationProcess = (owner: ProcessOwner): SimulationProcess =>

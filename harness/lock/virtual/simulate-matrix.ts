@@ -12,14 +12,14 @@ import {
   writeMatrixCellPlan,
 } from "../matrix/stored-cells.ts";
 import { startSimulationProcess } from "./process.ts";
-import type { SimulationServer } from "./simulation-server.ts";
+import type { LockSimulationRpcHandler } from "./simulation-server.ts";
 
 type SimulatedMatrixOptions = Pick<
   RunMatrixCellsOptions,
   "cells" | "workloads" | "folder" | "supervisor" | "signal" | "onCell" | "outcomes"
 >;
 
-type RunCell = SimulationServer["runCell"];
+type RunCell = LockSimulationRpcHandler["runCell"];
 
 /** Caps the number of simulation processes, to limit memory use. */
 const MAX_PROCESSES = 4;

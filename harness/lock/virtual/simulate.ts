@@ -22,7 +22,7 @@ import { hasOnlyWorkloadCommands, type ServerCounters } from "../run/server-coun
 import { createRoundWorkers } from "../run/worker-process.ts";
 import { SimulatedEffectLog } from "./effect-log.ts";
 import { SimulatedQueue, usesSimulatedQueue } from "./queue.ts";
-import { traceServers } from "./trace.ts";
+import { traceSimulatedRedisServers } from "./trace.ts";
 import { type LoadWorkerModules, startSimulatedWorker } from "./worker.ts";
 
 export interface PlanToSimulate extends Pick<RoundToSimulate, "areTimersExact" | "onWorld"> {
@@ -166,7 +166,7 @@ async function runRound(
       queue: plan.load.kind === "open" ? producer : undefined,
       witness: witness.reader,
       trace: plan.trace
-        ? traceServers(servers.slice(0, topology.clientNodes.length), { harness: time.current, proxy })
+        ? traceSimulatedRedisServers(servers.slice(0, topology.clientNodes.length), { harness: time.current, proxy })
         : undefined,
       readCounters: hasOnlyWorkloadCommands(plan) ? countCommands(servers) : undefined,
       startNs: 0n,

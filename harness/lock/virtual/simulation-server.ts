@@ -18,7 +18,7 @@ import type { HistoryCheckRequest } from "../matrix/judge-process.ts";
 import { scenarioNamed } from "../matrix/judge-stored.ts";
 import { loadCustomChecks } from "../own-checks.ts";
 import { listArmRounds } from "../run/planned-rounds.ts";
-import { type LoadWorkloads, loadModuleCopies } from "./load-copies.ts";
+import { type LoadWorkloads, loadModulesPerSimulatedProcess } from "./load-copies.ts";
 import { usesSimulatedQueue } from "./queue.ts";
 import { streamSimulatedRoundEvents } from "./simulate.ts";
 import type { LoadWorkerModules } from "./worker.ts";
@@ -36,7 +36,7 @@ type CellOrder = Omit<HistoryCheckRequest, "judge"> &
   };
 
 /** The RPC interface of the child process that runs lock simulations. Not to be confused with `SimulatedServer`, a simulated Redis. */
-export class SimulationServer {
+export class LockSimulationRpcHandler {
   /**
    * Simulates one round of a lock or no-lock baseline, and writes its events to a file.
    * @param index the round's position in `listArmRounds(plan)`
@@ -134,7 +134,7 @@ export class SimulationServer {
     );
     const missing = workers - loaded.length;
     const hosts = Array.from({ length: missing }, (_, index) => hostNameOf(plan, loaded.length + index + 1));
-    if (missing > 0) loaded.push(...(await loadModuleCopies({ ...paths, workers: missing }, hosts)));
+    if (missing > 0) loaded.push(...(await loadModulesPerSimulatedProcess({ ...paths, workers: missing }, hosts)));
     return startProcess;
   }
 }

@@ -13,7 +13,7 @@ import { createLockNameReader, type KeyTemplate } from "../trace/key-templates.t
  * Records the commands of simulated Redis servers. Unlike a real trace, it has no gaps, and knows each command's sender and exact
  * time.
  */
-export function traceServers(
+export function traceSimulatedRedisServers(
   servers: readonly SimulatedServer[],
   { harness, proxy }: { harness: VirtualProcess; proxy: SimulatedProxy | undefined },
 ): RoundCommandTrace {

@@ -9,7 +9,7 @@ import { hostNameOf } from "../host-name.ts";
 import type { WorkerExit } from "../messages.ts";
 import { WorkerModuleError, type WorkerProcess, type WorkerProcessOptions } from "../run/worker-process.ts";
 import { inferKeyTemplates, type KeyTemplate } from "../trace/key-templates.ts";
-import { runSaturation } from "../worker/closed-loop.ts";
+import { runClosedLoopLoad } from "../worker/closed-loop.ts";
 import { type ConnectedWorker, connectWorker, type WorkloadModules } from "../worker/connected-worker.ts";
 import { describeLockForChecks, smokeTestLock } from "../worker/lock-worker.ts";
 import type { SimulatedEffectLog } from "./effect-log.ts";
@@ -107,7 +107,7 @@ export function startSimulatedWorker(
 
   function takeJobs(triggers: readonly ArmedTrigger[]): Promise<void> | void {
     const { load } = assignment.plan;
-    return connected && (load.kind === "max" ? runSaturation(connected, load) : connected.takeJobs(triggers));
+    return connected && (load.kind === "max" ? runClosedLoopLoad(connected, load) : connected.takeJobs(triggers));
   }
 
   async function close(): Promise<void> {

@@ -11,10 +11,10 @@ import type { ConnectedWorker } from "./connected-worker.ts";
 import {
   callAsPromise,
   LockContractError,
-  readError,
+  readErrorOfLockResult,
   readReportedDuration,
-  validateAcquire,
-  validateRelease,
+  validateAcquireResult,
+  validateReleaseResult,
 } from "./contract-answers.ts";
 
 /**
@@ -41,7 +41,7 @@ const formatTook = (tookNs: number | undefined): string =>
  * The closed loop of `--rate max`: `inFlight` cycles of acquire and release at the same time, until the worker closes or `cycles`
  * are done. Each cycle has a key of its own, unless there are `hotKeys`.
  */
-export function runSaturation(
+export function runClosedLoopLoad(
   worker: ConnectedWorker,
   { inFlight, cycles = Number.POSITIVE_INFINITY, holdMs, hotKeys }: Extract<LockPlan["load"], { kind: "max" }>,
 ): void {
@@ -71,7 +71,7 @@ export function runSaturation(
       const key = `${worker}.${incarnation}-${lane}-${cycle}`;
       const invokedAtNs = journal.now();
       if (holds) journal.recordJson(`"op":"acquire","phase":"invoke","key":"${key}"`);
-      const grant = validateAcquire(await lock.acquire(key, plan.ttlMs, { signal }), path);
+      const grant = validateAcquireResult(await lock.acquire(key, plan.ttlMs, { signal }), path);
       const took = formatTook(readReportedDuration(grant)?.tookNs ?? (holds ? undefined : journal.now() - invokedAtNs));
       if (grant.outcome !== "granted") {
         const phase = PHASES[grant.outcome];
@@ -84,7 +84,7 @@ export function runSaturation(
       reference?.sample("acquire");
       if (holds) await sleep((holdMs ?? 0) * spread(begun));
       journal.recordJson(`"op":"release","phase":"invoke",${hold}`);
-      const answer = validateRelease(await lock.release(key, grant.token), path);
+      const answer = validateReleaseResult(await lock.release(key, grant.token), path);
       const { outcome } = answer;
       const end = hold + formatTook(readReportedDuration(answer)?.tookNs);
       journal.recordJson(`"op":"release","phase":"${PHASES[outcome]}","outcome":"${outcome}",${end}`);
@@ -123,7 +123,7 @@ async function tryAcquire(worker: ConnectedWorker, cycle: Cycle): Promise<string
   const answer = await callAsPromise(() => lock.acquire(cycle.key, assignment.plan.ttlMs, { signal })).catch(
     (error: unknown): AcquireOutcome => ({ outcome: "failed", error }),
   );
-  const { outcome } = validateAcquire(answer, assignment.arm.lock.path);
+  const { outcome } = validateAcquireResult(answer, assignment.arm.lock.path);
   const entry = { op: "acquire", phase: PHASES[outcome], outcome, detail: readReportedDuration(answer) } as const;
   if (answer.outcome === "granted") {
     journal.record({ ...entry, token: answer.token, fencingToken: answer.fencingToken }, cycle);
@@ -141,8 +141,8 @@ async function release({ lock, journal, assignment }: ConnectedWorker, cycle: Cy
   const answer = await callAsPromise(() => lock.release(cycle.key, token)).catch(
     (error: unknown): ReleaseOutcome => ({ outcome: "unknown", error }),
   );
-  const { outcome } = validateRelease(answer, assignment.arm.lock.path);
-  const error = readError(answer);
+  const { outcome } = validateReleaseResult(answer, assignment.arm.lock.path);
+  const error = readErrorOfLockResult(answer);
   journal.record(
     { op: "release", phase: PHASES[outcome], outcome, token, error, detail: readReportedDuration(answer) },
     cycle,

@@ -8,14 +8,14 @@ import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import type { ArmedTrigger, Triggers } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal } from "../../history/journal.ts";
-import { type CallCounts, withCallCounts } from "../benchmark/count-calls.ts";
+import { type LockCallCounts, withLockCallCounts } from "../benchmark/count-calls.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { NO_DONE_CHECK_KEY_PREFIX } from "../plan/plain-handler.ts";
 import type { EffectLogClient } from "../run/effect-log.ts";
-import { callAsPromise, LockContractError, validateLostNotice } from "./contract-answers.ts";
-import { executeDelivery, type JobExecutionContext } from "./execution.ts";
+import { callAsPromise, LockContractError, validateLockLostNotice } from "./contract-answers.ts";
+import { executeDeliveredJob, type JobExecutionContext } from "./execution.ts";
 import type { PingLatencyProbe } from "./reference.ts";
-import { verifyLock } from "./verify-lock.ts";
+import { validateLockInterface } from "./verify-lock.ts";
 
 export interface WorkloadModules {
   createLock: CreateLock;
@@ -28,10 +28,10 @@ export interface ConnectedWorker
   extends Pick<JobExecutionContext, "lock" | "journal" | "assignment" | "ending" | "breach"> {
   reference: PingLatencyProbe | undefined;
   /** The number of acquires and releases, which is counted only in a benchmark. */
-  callCounts: CallCounts;
+  callCounts: LockCallCounts;
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
-  /** Jobs that begin from now on are passed to this function instead of `executeDelivery`. */
-  runJobsWith(run: typeof executeDelivery): void;
+  /** Jobs that begin from now on are passed to this function instead of `executeDeliveredJob`. */
+  runJobsWith(run: typeof executeDeliveredJob): void;
   /** Adds a function that is called, and awaited, before the connections close. */
   beforeClose(end: () => Promise<void>): void;
   /** Takes no more jobs, ends those that run, closes every connection. */
@@ -88,7 +88,7 @@ export async function connectWorker(
   const { plan, keyPrefix } = assignment;
   const { load, commandTimeoutMs } = plan;
   const { path, options } = assignment.arm.lock;
-  const lock = verifyLock(
+  const lock = validateLockInterface(
     await callAsPromise(async () =>
       createLock({
         nodes: assignment.lockNodes,
@@ -108,7 +108,7 @@ export async function connectWorker(
   // Disable Node's listener leak warning, because a lock may add an abort listener in every acquire.
   setMaxListeners(0, ending.signal);
   const lose: LostListener = (notice) => {
-    const { key, token, reason } = validateLostNotice(notice, path);
+    const { key, token, reason } = validateLockLostNotice(notice, path);
     const { journal: ofHolder } = plainHandler && key.includes(NO_DONE_CHECK_KEY_PREFIX) ? plainHandler : { journal };
     ofHolder.record({ op: "lost", phase: "info", key, token, error: reason });
     ofHolder.flush();
@@ -133,9 +133,9 @@ export async function connectWorker(
   }));
   const consumers = handlers.flatMap(({ consumer }): QueueConsumer[] => (consumer ? [consumer] : []));
   const reference = plan.timesReference ? connectReference?.() : undefined;
-  let runJob = executeDelivery;
-  const callCounts: CallCounts = { acquires: 0, releases: 0 };
-  const calledLock = assignment.isBenchmark ? withCallCounts(lock, callCounts) : lock;
+  let runJob = executeDeliveredJob;
+  const callCounts: LockCallCounts = { acquires: 0, releases: 0 };
+  const calledLock = assignment.isBenchmark ? withLockCallCounts(lock, callCounts) : lock;
   const shared = { lock: calledLock, job, clock, triggers, holds, breach, ending: ending.signal };
 
   return {

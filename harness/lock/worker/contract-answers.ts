@@ -17,8 +17,8 @@ const ACQUIRE = ["granted", "refused", "failed", "indeterminate"];
 const EXTEND = ["extended", "not-owner", "failed", "unknown"];
 const RELEASE = ["released", "not-owner", "failed", "unknown"];
 
-/** Validates the answer of acquire. @throws ContractBreach */
-export function validateAcquire(answer: AcquireOutcome, path: string): AcquireOutcome {
+/** Validates the answer of acquire. @throws LockContractError */
+export function validateAcquireResult(answer: AcquireOutcome, path: string): AcquireOutcome {
   refuseUnknown("acquire", answer, ACQUIRE, path);
   if (answer.outcome === "granted" && (typeof answer.token !== "string" || answer.token === "")) {
     throw new LockContractError(
@@ -28,13 +28,13 @@ export function validateAcquire(answer: AcquireOutcome, path: string): AcquireOu
   return answer;
 }
 
-/** Validates the answer of extend. @throws ContractBreach */
-export function validateExtend(answer: ExtendOutcome, path: string): ExtendOutcome {
+/** Validates the answer of extend. @throws LockContractError */
+export function validateExtendResult(answer: ExtendOutcome, path: string): ExtendOutcome {
   return refuseUnknown("extend", answer, EXTEND, path);
 }
 
-/** Validates the answer of release. @throws ContractBreach */
-export function validateRelease(answer: ReleaseOutcome, path: string): ReleaseOutcome {
+/** Validates the answer of release. @throws LockContractError */
+export function validateReleaseResult(answer: ReleaseOutcome, path: string): ReleaseOutcome {
   refuseUnknown("release", answer, RELEASE, path);
   if (answer.outcome === "unknown" && messageOf(answer.error) === CALLED_TWICE) {
     throw new LockContractError(`${path}: ${CALLED_TWICE}. So it does jobs twice`);
@@ -47,14 +47,14 @@ export const readReportedDuration = ({ tookNs }: { tookNs?: number | undefined }
   Number.isSafeInteger(tookNs) ? { tookNs: tookNs! } : undefined;
 
 /** The error message of an extend or release result. A lock may always include the field, and leave it empty on success. */
-export function readError(answer: ExtendOutcome | ReleaseOutcome): string | undefined {
+export function readErrorOfLockResult(answer: ExtendOutcome | ReleaseOutcome): string | undefined {
   if (!("error" in answer)) return undefined;
   const hasFailed = ["failed", "unknown"].includes(answer.outcome);
   return hasFailed || answer.error ? messageOf(answer.error) : undefined;
 }
 
-/** Validates the argument with which a lock calls its `onLost` listener. @throws ContractBreach */
-export function validateLostNotice(notice: Parameters<LostListener>[0], path: string): Parameters<LostListener>[0] {
+/** Validates the argument with which a lock calls its `onLost` listener. @throws LockContractError */
+export function validateLockLostNotice(notice: Parameters<LostListener>[0], path: string): Parameters<LostListener>[0] {
   if (typeof notice?.key === "string" && typeof notice.token === "string") return notice;
   throw new LockContractError(
     `${path} called the onLost listener with ${shown(notice)}; the argument must be { key, token, reason }`,

@@ -18,11 +18,11 @@ import type { EffectLogClient } from "../run/effect-log.ts";
 import {
   callAsPromise,
   LockContractError,
-  readError,
+  readErrorOfLockResult,
   readReportedDuration,
-  validateAcquire,
-  validateExtend,
-  validateRelease,
+  validateAcquireResult,
+  validateExtendResult,
+  validateReleaseResult,
 } from "./contract-answers.ts";
 import type { PingLatencyProbe } from "./reference.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
@@ -56,7 +56,7 @@ const ACK_RETRY_MS = 20;
  * plain              acquire, work, release, acknowledge
  * ```
  */
-export async function executeDelivery(delivery: Delivery, tools: JobExecutionContext): Promise<void> {
+export async function executeDeliveredJob(delivery: Delivery, tools: JobExecutionContext): Promise<void> {
   const { assignment, journal } = tools;
   const { job, key, attempt } = delivery;
   const execution = `${job}/${attempt}@${assignment.worker}.${assignment.incarnation}`;
@@ -166,7 +166,7 @@ async function answerOf(
   try {
     const answer = await call();
     atNs = journal.now();
-    return { outcome: validateAcquire(answer, assignment.arm.lock.path), atNs };
+    return { outcome: validateAcquireResult(answer, assignment.arm.lock.path), atNs };
   } catch (error) {
     if (error instanceof LockContractError) breach(error);
     return { outcome: { outcome: "failed", error }, atNs: atNs ?? journal.now() };
@@ -384,13 +384,13 @@ async function release(
   endHold(hold, tools);
   await triggers.happened("release", atNs);
   const outcome = await callAsPromise(() => lock.release(key, hold.token, options))
-    .then((answer) => validateRelease(answer, tools.assignment.arm.lock.path))
+    .then((answer) => validateReleaseResult(answer, tools.assignment.arm.lock.path))
     .catch((error: unknown): ReleaseOutcome => {
       if (error instanceof LockContractError) tools.breach(error);
       return { outcome: "failed", error };
     });
   const phase = outcome.outcome === "released" ? "ok" : outcome.outcome === "unknown" ? "info" : "fail";
-  const error = readError(outcome);
+  const error = readErrorOfLockResult(outcome);
   record({
     op: "release",
     phase,
@@ -471,7 +471,7 @@ export function startManualRenewal(options: RenewalOptions): { stop(): void } {
     const atNs = nowNs();
     record({ atNs, op: "extend", phase: "invoke", token });
     const outcome = await callAsPromise(() => lock.extend?.(key, token, ttlMs) ?? noExtend())
-      .then((answer) => validateExtend(answer, options.path))
+      .then((answer) => validateExtendResult(answer, options.path))
       .catch((error: unknown): ExtendOutcome => {
         if (error instanceof LockContractError) options.breach(error);
         return { outcome: "failed", error };
@@ -500,6 +500,6 @@ const noExtend = () => Promise.reject(new Error("the lock has no extend"));
 function described(outcome: ExtendOutcome): Omit<JournalEntry, "op"> {
   const { outcome: word } = outcome;
   const phase = word === "extended" ? "ok" : word === "unknown" ? "info" : "fail";
-  const error = readError(outcome);
+  const error = readErrorOfLockResult(outcome);
   return { phase, outcome: word, error, validUntilMs: "validUntil" in outcome ? outcome.validUntil : undefined };
 }

@@ -13,10 +13,10 @@ import {
 } from "../../contracts/lock-adapter.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
 import type { QueueModule } from "../../contracts/queue.ts";
-import { Channel, parentProcessPort } from "../../core/channel.ts";
+import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
-import { isBuiltIn } from "../../core/folders.ts";
-import { exportedFunction } from "../../core/load-module.ts";
+import { isBuiltInWorkload } from "../../core/folders.ts";
+import { requireExportedFunction } from "../../core/load-module.ts";
 import {
   type ConnectDestination,
   type ConnectOverride,
@@ -28,21 +28,21 @@ import type { ClockChange } from "../../faults/fault.ts";
 import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
 import { type Journal, nullJournal, openJournal } from "../../history/journal.ts";
-import type { CallCounts } from "../benchmark/count-calls.ts";
+import type { LockCallCounts } from "../benchmark/count-calls.ts";
 import type { ResourceLeakCounts } from "../benchmark/leaks.ts";
 import {
   type BenchmarkCaller,
-  type CallSchedule,
   countWorkerLeaks,
-  createPingLock,
+  createPingOnlyLockStub,
+  type LockCallSchedule,
   type TimedLockCycle,
   timeCalls,
 } from "../benchmark/time-calls.ts";
 import { type TimedJobs, type TimeSliceSchedule, timeJobs } from "../benchmark/time-jobs.ts";
 import { findNoOpLock } from "../bridge/languages.ts";
-import { recordStderrIn } from "../bridge/stderr.ts";
-import { createAdapterFromCall, readCallOption } from "../call/call.ts";
-import { needsLoginRelay, startLoginRelay } from "../call/login-relay.ts";
+import { recordStderrInJournal } from "../bridge/stderr.ts";
+import { createLockAdapterFromCallOption, readCallOption } from "../call/call.ts";
+import { needsRedisAuthProxy, startRedisAuthProxy } from "../call/login-relay.ts";
 import { chooseRedisEnv, watchRedisAddresses } from "../call/own-address.ts";
 import { loadWorkload, type ProjectImporter } from "../call/project.ts";
 import {
@@ -59,8 +59,8 @@ import {
 } from "../messages.ts";
 import { connectEffectLog } from "../run/effect-log.ts";
 import { findKeyCollision, inferKeyTemplates, type KeyTemplate } from "../trace/key-templates.ts";
-import { batchWrites } from "./batch-writes.ts";
-import { runSaturation } from "./closed-loop.ts";
+import { batchSocketWrites } from "./batch-writes.ts";
+import { runClosedLoopLoad } from "./closed-loop.ts";
 import { refuseSingleNodeClient } from "./cluster-client.ts";
 import { type ConnectedWorker, connectWorker, type WorkloadModules, watchOpenResources } from "./connected-worker.ts";
 import { callAsPromise } from "./contract-answers.ts";
@@ -70,7 +70,7 @@ import { capabilitiesOfLock } from "./verify-lock.ts";
 /** Lets the orchestrator call the functions of a `LockWorker` in this process. */
 export function serveOrchestrator(clock: WallClock): void {
   const worker = new LockWorker(clock, (reason) => channel.notify("reportBreach", reason));
-  const channel = new Channel<OrchestratorFunctions, LockWorker>(parentProcessPort(), worker);
+  const channel = new RpcChannel<OrchestratorFunctions, LockWorker>(parentProcessRpcPort(), worker);
   // As in a rolling deployment: the worker takes no more jobs, finishes the running jobs, and exits.
   process.once("SIGTERM", () => void worker.close().finally(() => process.exit(0)));
 }
@@ -100,7 +100,7 @@ export class LockWorker {
     for (const { password } of [...assignment.lockNodes, assignment.queueNode]) registerSecret(password);
     stopRedirectingConnections();
     const { lock } = assignment.arm;
-    const workloads = isBuiltIn(lock) || isBridged(lock) ? await loadWorkloads(assignment) : undefined;
+    const workloads = isBuiltInWorkload(lock) || isBridged(lock) ? await loadWorkloads(assignment) : undefined;
     this.loaded = { assignment, workloads };
   }
 
@@ -110,13 +110,13 @@ export class LockWorker {
     const { host, port, sentinel, cluster } = lockNodes[0]!;
     const others = [...discoverable, ...(sentinel?.sentinels ?? []), ...(cluster?.nodes ?? [])];
     const noteAddress = watchRedisAddresses(arm.lock.path, (reason) => this.reportBreach(`${reason}.`));
-    const relay = needsLoginRelay(lockNodes[0]!) ? await startLoginRelay(lockNodes[0]!) : undefined;
+    const relay = needsRedisAuthProxy(lockNodes[0]!) ? await startRedisAuthProxy(lockNodes[0]!) : undefined;
     redirectLockConnections({
       to: relay?.address ?? { host, port },
       relay,
       given: [...lockNodes, queueNode, witnessNode, ...others],
       isAdapter: readCallOption(arm.lock.options) === undefined,
-      sharesProcess: !isBuiltIn(plan.job) || !isBuiltIn(plan.queue),
+      sharesProcess: !isBuiltInWorkload(plan.job) || !isBuiltInWorkload(plan.queue),
       variables: await chooseRedisEnv(arm.lock.path),
       onUse: noteAddress,
       onOwnAddress: () => {
@@ -139,10 +139,10 @@ export class LockWorker {
     const { isBenchmark, startedAtMonotonicNs } = assignment;
     const journal = isBenchmark ? nullJournal(BigInt(startedAtMonotonicNs)) : journalOf(assignment);
     this.stopReporting = reportUnhandled(journal);
-    recordStderrIn(journal);
+    recordStderrInJournal(journal);
     if (assignment.mark) identifyConnectionsToProxy(assignment.mark);
     // Enable batching before loading the user's lock, which may connect while it loads.
-    if (measuresCycles(assignment.plan)) batchWrites();
+    if (measuresCycles(assignment.plan)) batchSocketWrites();
     const workloads = this.loaded.workloads ?? (await this.loadRedirected(assignment));
     const { plainHandler: second } = assignment;
     const plainHandler = second && { assignment: second, journal: journalOf(second) };
@@ -185,12 +185,12 @@ export class LockWorker {
   async takeJobs(triggers: readonly ArmedTrigger[]): Promise<void> {
     const worker = this.connectedWorker();
     const { load } = worker.assignment.plan;
-    if (load.kind === "max") return runSaturation(worker, load);
+    if (load.kind === "max") return runClosedLoopLoad(worker, load);
     this.begun = worker.takeJobs(triggers);
     await this.begun;
   }
 
-  timeCalls(schedule: CallSchedule): Promise<TimedLockCycle[]> {
+  timeCalls(schedule: LockCallSchedule): Promise<TimedLockCycle[]> {
     return timeCalls(this.connectedWorker(), schedule);
   }
 
@@ -198,7 +198,7 @@ export class LockWorker {
    * Times the plain Redis PINGs that lock latency is compared with. This process never creates the lock, so the lock cannot slow
    * them down.
    */
-  timePings(schedule: CallSchedule): Promise<TimedLockCycle[]> {
+  timePings(schedule: LockCallSchedule): Promise<TimedLockCycle[]> {
     this.reference ??= connectAsReference(this.loaded!.assignment);
     return timeCalls(this.reference, schedule);
   }
@@ -213,7 +213,7 @@ export class LockWorker {
     return await timeJobs(worker, this.baselineLock, schedule);
   }
 
-  countCalls(): CallCounts {
+  countCalls(): LockCallCounts {
     return this.connectedWorker().callCounts;
   }
 
@@ -262,7 +262,7 @@ export class LockWorker {
 function connectAsReference(assignment: WorkerAssignment): BenchmarkCaller {
   if (assignment.mark) identifyConnectionsToProxy(assignment.mark);
   const journal = nullJournal(BigInt(assignment.startedAtMonotonicNs));
-  const lock = createPingLock(connectPingProbe(assignment.lockNodes[0]!, journal));
+  const lock = createPingOnlyLockStub(connectPingProbe(assignment.lockNodes[0]!, journal));
   return { assignment, journal, lock, ending: new AbortController().signal };
 }
 
@@ -390,8 +390,8 @@ export function lockFactoryFromModule(
   call?: string,
   project?: ProjectImporter,
 ): CreateLock {
-  if (call !== undefined) return createAdapterFromCall(module, call, path, project).createLock;
-  const create = exportedFunction<CreateLock>(module, "createLock", path);
+  if (call !== undefined) return createLockAdapterFromCallOption(module, call, path, project).createLock;
+  const create = requireExportedFunction<CreateLock>(module, "createLock", path);
   const { nodes = 1 } = (module as Partial<LockModule>).capabilities ?? {};
   return nodes === 1 ? create : (context) => create({ ...context, nodes: context.nodes.slice(0, nodes) });
 }
@@ -418,13 +418,13 @@ async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<Cr
         readCallOption(lock.options),
       ),
     );
-  const { createBridgedLock } = await import("../bridge/bridged-lock.ts");
+  const { createNonJavaScriptLock } = await import("../bridge/bridged-lock.ts");
   // A lock in another language cannot choose its source address, so give it this worker's dedicated ports, by which the fault proxy
   // identifies it.
   const ownPorts = mark && "ownPorts" in mark ? mark.ownPorts : {};
   return (context) => {
     const nodes = context.nodes.map((node) => ({ ...node, port: ownPorts[node.port] ?? node.port }));
-    return createBridgedLock(lock, { ...context, nodes });
+    return createNonJavaScriptLock(lock, { ...context, nodes });
   };
 }
 
@@ -436,7 +436,7 @@ async function loadWorkloads(assignment: WorkerAssignment): Promise<WorkloadModu
   const [queueModule, jobModule] = await Promise.all([queue, job].map(({ path }) => loadWorkload(path)));
   return {
     createLock,
-    createConsumer: exportedFunction<QueueModule["createConsumer"]>(queueModule!, "createConsumer", queue.path),
+    createConsumer: requireExportedFunction<QueueModule["createConsumer"]>(queueModule!, "createConsumer", queue.path),
     job: jobFromModule(jobModule!, job.path),
   };
 }

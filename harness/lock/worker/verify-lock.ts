@@ -8,7 +8,7 @@ export const SAMPLE_LOCK_NAME = "holdfast-key-1";
  * Checks that createLock returned a lock, before anything uses it. A lock without `close` gets one that does nothing.
  * @throws Error that names the missing member, or the wrong value
  */
-export function verifyLock(lock: unknown, path: string): Lock {
+export function validateLockInterface(lock: unknown, path: string): Lock {
   if (typeof lock !== "object" || lock === null) {
     const given = lock === undefined ? "nothing" : typeof lock === "function" ? "a function" : String(lock);
     throw new Error(`createLock() in ${path} returned ${given}; it must return a lock, or a promise of one`);

@@ -4,7 +4,7 @@ import type { Sim } from "../../contracts/simulation.ts";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
 import { listRedisDatabases } from "../../core/own-servers/addresses.ts";
-import { findUserServerAddresses, redirectAddresses } from "../../core/own-servers/own-servers.ts";
+import { findUserServerAddresses, redirectAddressesToTestServers } from "../../core/own-servers/own-servers.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { MAIN_DATABASE, SUPERUSER } from "../../postgres/address.ts";
 import type { CommandLine } from "../../simulation/redis/model.ts";
@@ -299,7 +299,7 @@ export class Service {
     const { scene, file } = this.place;
     const { REDIS_URL: url = "", REDIS_HOST: host = "", REDIS_PORT: port = "" } = listVariables(scene.stage);
     const project = { cwd: dirname(file), environment: scene.stage.inherited, commands: [command.join(" ")], given };
-    const redirected = redirectAddresses(findUserServerAddresses(project), {
+    const redirected = redirectAddressesToTestServers(findUserServerAddresses(project), {
       redis: { url, host, port, keepsDatabase: true },
     });
     return { ...variables, ...redirected, ...given };

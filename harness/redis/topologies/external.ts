@@ -1,7 +1,7 @@
 import { Redis } from "ioredis";
 import { ioredisOptions } from "../../contracts/lock-adapter.ts";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
-import { type NodeAddress, printableAddress } from "../../core/redis-url.ts";
+import { printableAddress, type RedisNodeAddress } from "../../core/redis-url.ts";
 import { adminClient, field } from "../admin-client.ts";
 import { isAccepted, OLDEST_VERSION } from "../find-system.ts";
 import { deleteOwnKeys } from "../leftover-keys.ts";
@@ -21,7 +21,7 @@ export interface NeededCommand {
 
 interface ExternalOptions {
   /** As given by `--redis`: one server, or the members of a quorum. */
-  addresses: readonly NodeAddress[];
+  addresses: readonly RedisNodeAddress[];
   /** Prefix of every key of this run. Other keys are never changed. */
   keyPrefix: string;
   network?: NodeNetwork | undefined;
@@ -66,7 +66,7 @@ export async function connectExternal(options: ExternalOptions): Promise<Running
 
 /** Connects to one server of the user while `use` runs. Throws like `connectExternal`. */
 export async function withExternalServer<Value>(
-  direct: NodeAddress,
+  direct: RedisNodeAddress,
   use: (server: { version: string; address: string; client: Redis }) => Promise<Value>,
 ): Promise<Value> {
   const version = await inspect(direct, CONNECT_TIMEOUT_MS);
@@ -79,7 +79,7 @@ export async function withExternalServer<Value>(
 }
 
 /** Options of ioredis for an address. */
-export function clientOptions({ path, ...node }: NodeAddress) {
+export function clientOptions({ path, ...node }: RedisNodeAddress) {
   const { host, port, username, password, db } = node;
   const { tls } = ioredisOptions(node);
   return {
@@ -91,18 +91,18 @@ export function clientOptions({ path, ...node }: NodeAddress) {
   };
 }
 
-function refuseRepeated(addresses: readonly NodeAddress[]): void {
+function refuseRepeated(addresses: readonly RedisNodeAddress[]): void {
   const places = addresses.map(({ host, port, path }) => path ?? `${host}:${port}`);
   const repeated = places.findIndex((place, index) => places.indexOf(place) !== index);
   if (repeated < 0) return;
-  const address = printableAddress(addresses[repeated] as NodeAddress);
+  const address = printableAddress(addresses[repeated] as RedisNodeAddress);
   throw new UsageError(`--redis lists the server at ${address} twice: each node of a lock must be a separate server.`, {
     code: "REPEATED_REDIS_URL",
   });
 }
 
 /** Logs in and checks whether the server can be used. Gives its version, or UNKNOWN_VERSION if INFO is not allowed. */
-async function inspect(address: NodeAddress, timeoutMs: number): Promise<string> {
+async function inspect(address: RedisNodeAddress, timeoutMs: number): Promise<string> {
   const unusable = (why: string) =>
     new UnavailableError(
       `${printableAddress(address)} cannot be used: ${why}${/[.!?]$/.test(why) ? "" : "."} Check the server and its URL, or remove --redis to let the run start its own server.`,
@@ -144,7 +144,7 @@ async function inspect(address: NodeAddress, timeoutMs: number): Promise<string>
 }
 
 /** @throws UnavailableError if the server does not have the command, or does not allow it */
-async function requireCommand(address: NodeAddress, { by, words: [name, ...args] }: NeededCommand): Promise<void> {
+async function requireCommand(address: RedisNodeAddress, { by, words: [name, ...args] }: NeededCommand): Promise<void> {
   try {
     if (name === "MONITOR") {
       const monitor = watchServer({ address, onLine() {}, onGap() {} });
@@ -173,7 +173,7 @@ function whyNot(info: string): string | undefined {
 }
 
 /** Adds advice to the message of a known error. */
-function explained(message: string, { tls, db }: NodeAddress): string {
+function explained(message: string, { tls, db }: RedisNodeAddress): string {
   if (/NOAUTH/.test(message)) return `${message} Add the password: redis://:PASSWORD@... or redis://USER:PASSWORD@...`;
   if (/WRONGPASS/.test(message)) return `${message} Special characters in the password must be percent-encoded.`;
   if (/DB index/.test(message)) return `it has no database ${db} (${message})`;

@@ -1,5 +1,5 @@
 import type { ReceivedCall, StandIn, StandInTools, StubOptions } from "../../contracts/app-scenario.ts";
-import { isTelemetry } from "../../core/host-names.ts";
+import { isTelemetryHost } from "../../core/host-names.ts";
 import type { LoadedScenario } from "../load.ts";
 import { parseBody, type Tables } from "../outcome.ts";
 import type { ScenarioTrial } from "../trial.ts";
@@ -203,7 +203,7 @@ export class Stubs {
     for (const [index, call] of this.received.entries()) {
       const { url, method, headers, body } = call;
       const { hostname, pathname, search } = new URL(url);
-      const changesNothing = isReadOnly(call) || isTelemetry(pathname);
+      const changesNothing = isReadOnly(call) || isTelemetryHost(pathname);
       const keyed = this.keyedCalls.get(call);
       if (changesNothing || index < this.setupCallCount! || (keyed && keyed.state !== "executed")) continue;
       const isMail = method === "MAIL";

@@ -4,15 +4,15 @@ import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { chmodSync } from "node:fs";
 import type { Socket } from "node:net";
-import { builtFile } from "../../core/folders.ts";
-import { isInstalled } from "../../core/installed.ts";
+import { resolveDistFile } from "../../core/folders.ts";
+import { isPackageInstalled } from "../../core/installed.ts";
 import type { ConnectionGuard } from "../../core/own-servers/guard.ts";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { listUnisolatedPrograms } from "../../core/own-servers/unguarded.ts";
 import { freePort } from "../../core/ports.ts";
 import { makeSupervisedTempFolder } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
-import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
+import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
 import { ConnectionOwners, sourceEnvironment } from "../../faults/proxy/owners.ts";
 import { MAIN_DATABASE, POSTGRES_PORT } from "../../postgres/address.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
@@ -59,7 +59,7 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
 }
 
 /** Intercepts a PostgreSQL connection that the user's tests open. The handler calls `connect` to open the upstream connection to the server. */
-export type TestConnectionHandler = (connect: (logins: LoginResolver) => Wire) => Wire;
+export type TestConnectionHandler = (connect: (logins: LoginResolver) => ByteConnection) => ByteConnection;
 
 const DEFAULT_REDIS_PORT = 6_379;
 
@@ -150,7 +150,7 @@ export class Deployment {
     chmodSync(folder, 0o755);
     const commands = listRoles(plan).map(({ command }) => command.join(" "));
     this.outside = new StubRouter({
-      usesNodemailer: isInstalled("nodemailer", cwd) && listUnisolatedPrograms({ commands, cwd }).length === 0,
+      usesNodemailer: isPackageInstalled("nodemailer", cwd) && listUnisolatedPrograms({ commands, cwd }).length === 0,
       ...{ stubs: this.player.stubs, traffic, ports, folder, onUnstubbedHost },
       fail: (error) => fail(toScenarioError("A stub failed", error, cwd)),
     });
@@ -194,7 +194,7 @@ export class Deployment {
     const { env, fill } = makeEnvironment(plan, member.worker, own, environment);
     const preload = {
       [SETTINGS_VARIABLE]: JSON.stringify({ redirects, placesPort } satisfies PreloadSettings),
-      NODE_OPTIONS: `${env.NODE_OPTIONS} --require ${JSON.stringify(builtFile("harness/scenario/real/preload/entry.js"))}`,
+      NODE_OPTIONS: `${env.NODE_OPTIONS} --require ${JSON.stringify(resolveDistFile("harness/scenario/real/preload/entry.js"))}`,
       // Make the process trust the stubs' TLS certificates. That CA file also contains PostgreSQL's certificate, so it can replace the earlier setting.
       NODE_EXTRA_CA_CERTS: stubVariables.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,
     };
@@ -240,7 +240,7 @@ export class Deployment {
   }
 
   private toPostgres(member: ServiceProcess | undefined): ConnectionAcceptor {
-    const connect = (client: Wire, logins: LoginResolver) =>
+    const connect = (client: ByteConnection, logins: LoginResolver) =>
       this.surroundings.gateway!.server.acceptWith(logins, client);
     if (!member) return (client) => this.acceptFromTests((logins) => connect(client, logins));
     const resolve: LoginResolver["resolve"] = (startup, directory) => {

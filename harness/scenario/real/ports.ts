@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import net from "node:net";
 import { UnavailableError } from "../../core/errors.ts";
-import { type ConnectionAcceptor, pipe, wrapSocketAsWire } from "../../core/wire.ts";
+import { type ConnectionAcceptor, pipe, wrapSocketAsByteConnection } from "../../core/wire.ts";
 
 export const LOOPBACK = "127.0.0.1";
 
@@ -28,7 +28,7 @@ export class TcpListenerGroup {
     return (client) => {
       const socket = this.track(net.connect({ port, host, noDelay: true }));
       pipe(socket, client);
-      return { ...wrapSocketAsWire(socket), lost: () => void socket.end() };
+      return { ...wrapSocketAsByteConnection(socket), lost: () => void socket.end() };
     };
   }
 
@@ -44,4 +44,4 @@ export class TcpListenerGroup {
 }
 
 export const relay = (socket: net.Socket, accept: ConnectionAcceptor): void =>
-  pipe(socket, accept(wrapSocketAsWire(socket)));
+  pipe(socket, accept(wrapSocketAsByteConnection(socket)));

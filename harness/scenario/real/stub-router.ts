@@ -5,7 +5,7 @@ import type { Socket } from "node:net";
 import { join } from "node:path";
 import { LOOPBACK_HOST } from "../../core/host-names.ts";
 import { type TlsTermination, terminateTls } from "../../core/tls/terminate.ts";
-import { pipe, wrapSocketAsWire } from "../../core/wire.ts";
+import { pipe, wrapSocketAsByteConnection } from "../../core/wire.ts";
 import type { Environment } from "../../program/shell.ts";
 import { toRequestListener } from "../../search/stub-listener.ts";
 import type { Stubs } from "../play/stubs.ts";
@@ -127,7 +127,7 @@ export class StubRouter {
         socket.write("HTTP/1.1 200 OK\r\n\r\n");
         return this.accept(socket, sender, wanted);
       }
-      const wire = link(wanted)(wrapSocketAsWire(socket));
+      const wire = link(wanted)(wrapSocketAsByteConnection(socket));
       pipe(socket, wire);
       wire.receive(place === undefined ? rewriteProxyRequestToPath(first) : first);
     });

@@ -1,5 +1,5 @@
 // The web frameworks whose in-process test clients Holdfast patches, to forward their requests. A framework release can break the patch.
-import { isInstalled } from "../../core/installed.ts";
+import { isPackageInstalled } from "../../core/installed.ts";
 
 const FORWARDING_SNIPPET =
   'req.pipe(process.getBuiltinModule("http").request(process.env.BASE_URL + req.url, { method: req.method, headers: req.headers }, (r) => r.pipe(res.writeHead(r.statusCode, r.headers))))';
@@ -13,5 +13,5 @@ export const TEST_SETUP_SNIPPETS = {
 export type Framework = keyof typeof TEST_SETUP_SNIPPETS;
 
 export function listInstalledFrameworks(folder: string): Framework[] {
-  return (Object.keys(TEST_SETUP_SNIPPETS) as Framework[]).filter((name) => isInstalled(name, folder));
+  return (Object.keys(TEST_SETUP_SNIPPETS) as Framework[]).filter((name) => isPackageInstalled(name, folder));
 }

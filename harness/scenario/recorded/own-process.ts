@@ -2,7 +2,7 @@
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { z } from "zod";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import type { Environment } from "../../program/shell.ts";
 import { PYTHON_PRELOAD_SOURCE } from "./preload/python.ts";
@@ -26,7 +26,7 @@ export function prepareForwarding(env: Environment, baseUrl: string, cwd: string
   chmodSync(folder, 0o755);
   writeFileSync(join(folder, "sitecustomize.py"), PYTHON_PRELOAD_SOURCE);
   writeFileSync(notesFile, "");
-  const preload = JSON.stringify(builtFile("harness/scenario/recorded/preload/entry.js"));
+  const preload = JSON.stringify(resolveDistFile("harness/scenario/recorded/preload/entry.js"));
   return {
     env: {
       ...env,

@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import type { ScenarioTools } from "../../contracts/app-scenario.ts";
 import { TIMEOUT_MESSAGE_PATTERN, UsageError } from "../../core/errors.ts";
-import { isTelemetry } from "../../core/host-names.ts";
+import { isTelemetryHost } from "../../core/host-names.ts";
 import { importTypeScript } from "../../core/load-module.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
@@ -197,7 +197,8 @@ export class RecordedRequestSource implements ActionSource {
       .listUntestedWrites(requests)
       .filter(
         (command) =>
-          !isTelemetry(command.plainKind) && writesUnignoredData(analyzeDataAccess(command, NO_CATALOG), ignoredTables),
+          !isTelemetryHost(command.plainKind) &&
+          writesUnignoredData(analyzeDataAccess(command, NO_CATALOG), ignoredTables),
       )
       .map(({ plainKind }) => plainKind);
     this.unrecorded = [...leftOut.values()];

@@ -1,6 +1,6 @@
 // Handles tests that create or drop databases: switches the service to the database that they use, and preserves it from their teardown.
 
-import type { Wire } from "../../core/wire.ts";
+import type { ByteConnection } from "../../core/wire.ts";
 import { MAIN_DATABASE } from "../../postgres/address.ts";
 import { IN_USER_SCHEMA } from "../../postgres/journal.ts";
 import { type LoginResolver, Logins } from "../../postgres/logins.ts";
@@ -50,7 +50,7 @@ export interface TestDatabaseHooks {
 
 interface Connection {
   database: string;
-  server: Wire;
+  server: ByteConnection;
   onStatement(sql: string): void;
 }
 

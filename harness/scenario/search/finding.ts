@@ -5,7 +5,7 @@ import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.t
 import { redactSecretsIn } from "../../core/secrets.ts";
 import type { ConfirmedViolation } from "../../search/explored.ts";
 import type { Violation } from "../../search/properties.ts";
-import { skipHelperFrames } from "../../traffic/helper-lines.ts";
+import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { explainViolation } from "../judge/harm.ts";
 import { isViolation } from "../judge/judge.ts";
@@ -87,7 +87,7 @@ export const isSameBug = (earlier: Violation, later: Violation): boolean =>
 /** Whether two failures with the same SQL come from entirely different source lines, and so are separate bugs. False if the lines are unknown. */
 export function haveDifferentSourceLines(one: ConfirmedViolation, other: ConfirmedViolation): boolean {
   const listLines = ({ violation, timeline }: ConfirmedViolation) =>
-    skipHelperFrames(timeline.entries)
+    skipHelperStackFrames(timeline.entries)
       .filter(
         ({ kind, touches = [] }) =>
           kind === "command" && touches.some((name) => violation.subjects?.written.includes(name.split(".").at(-1)!)),
@@ -109,7 +109,7 @@ const RACE_FIX_BY_SQL_VERB: Readonly<Record<string, string>> = {
 
 /** Describes a read-then-write race and its usual fix, if the statements show that both requests read a table before either wrote it. */
 function describeRacePattern(entries: readonly RecordedTimelineEntry[]): string | undefined {
-  const commands = skipHelperFrames(entries).filter(({ kind }) => kind === "command");
+  const commands = skipHelperStackFrames(entries).filter(({ kind }) => kind === "command");
   const { text: paused = "", touches: [table = ""] = [] } = commands.find(({ fault }) => fault) ?? {};
   const verb = paused.split(" ", 1)[0]!;
   const statements = commands.filter(({ touches }) => touches?.includes(table));

@@ -1,6 +1,6 @@
 // Measures a scenario without faults: what the service does while idle, which commands each action sends, and the results of sequential runs.
 
-import { isTelemetry } from "../../core/host-names.ts";
+import { isTelemetryHost } from "../../core/host-names.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
@@ -333,7 +333,7 @@ export class Profiler {
     });
     const { sentMs, answeredMs, hasCallback, job } = outcome.profiling!;
     const sent = seen
-      .filter(({ kind }) => !isTelemetry(kind))
+      .filter(({ kind }) => !isTelemetryHost(kind))
       .map((command) => ({ ...command, ...analyzeDataAccess(command, this.idle.catalog) }));
     const writes = sent.filter(
       ({ isWrite, kind }) =>

@@ -4,7 +4,7 @@ import { isSqlWrite } from "../../postgres/sql-text.ts";
 import { isWrite as isRedisWrite } from "../../redis/commands.ts";
 import type { Violation } from "../../search/properties.ts";
 import { BLOCKING_REDIS_COMMAND, HTTP_REQUEST } from "../../traffic/join-entries.ts";
-import { findPackage, parseFrames } from "../../traffic/places/places.ts";
+import { findPackageOfFile, parseStackFrames } from "../../traffic/places/places.ts";
 import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { chooseRaceEntries } from "./race-excerpt.ts";
@@ -31,7 +31,7 @@ export function isWrite({ kind, text }: Pick<RecordedTimelineEntry, "kind" | "te
 }
 
 const isFault = ({ kind, fault }: RecordedTimelineEntry): boolean => kind === "fault" || fault !== undefined;
-export const isOfLibrary = ({ place = "" }: RecordedTimelineEntry): boolean => findPackage(place) !== undefined;
+export const isOfLibrary = ({ place = "" }: RecordedTimelineEntry): boolean => findPackageOfFile(place) !== undefined;
 
 const WEIGHT: Record<RecordedTimelineEntry["kind"], number> = {
   violation: 100,
@@ -108,7 +108,7 @@ const shapeOf = ({ text }: RecordedTimelineEntry): string => text.replace(/\S*\d
 
 /** A printed frame of Node, of a library or of Holdfast. */
 const isForeignFrame = ({ kind, text }: RecordedTimelineEntry): boolean =>
-  kind === "output" && /^ +at .*:\d+/.test(text) && parseFrames(text).every(({ file }) => findPackage(file));
+  kind === "output" && /^ +at .*:\d+/.test(text) && parseStackFrames(text).every(({ file }) => findPackageOfFile(file));
 
 /** The entries that come after so many of their process with the same shape. */
 function findSurplus(entries: readonly RecordedTimelineEntry[], most: number): RecordedTimelineEntry[] {

@@ -3,7 +3,7 @@ import { describeFault } from "../../contracts/command-fault.ts";
 import type { SimulationCounterexample, TimelineEntry } from "../../results/simulation-schema.ts";
 import type { RecordedTimeline } from "../../search/observed.ts";
 import type { Violation } from "../../search/properties.ts";
-import { skipHelperFrames } from "../../traffic/helper-lines.ts";
+import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import { mergeRelatedTimelineEntries } from "../../traffic/join-entries.ts";
 import { annotateCallSite, formatCallSite, quoteSource } from "../../traffic/places/quote-source.ts";
 import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
@@ -12,7 +12,7 @@ import { findOvertakers } from "./meanwhile.ts";
 
 /** A whole timeline, as a reader gets it. */
 export const listEntries = ({ entries }: RecordedTimeline, cwd: string): TimelineEntry[] =>
-  skipHelperFrames(mergeRelatedTimelineEntries(entries)).map((entry) => toStored(entry, cwd));
+  skipHelperStackFrames(mergeRelatedTimelineEntries(entries)).map((entry) => toStored(entry, cwd));
 
 /** What a report says about the run of a violation: its faults, an excerpt of its timeline, and the code of both. */
 export function explainViolation(
@@ -20,7 +20,11 @@ export function explainViolation(
   timeline: RecordedTimeline,
   cwd: string,
 ): Pick<SimulationCounterexample, "steps" | "timeline" | "sources"> {
-  const excerpt = excerptOf(skipHelperFrames(mergeRelatedTimelineEntries(timeline.entries)), { jobs, span, subjects });
+  const excerpt = excerptOf(skipHelperStackFrames(mergeRelatedTimelineEntries(timeline.entries)), {
+    jobs,
+    span,
+    subjects,
+  });
   // The lanes of a scenario show what the other request sent meanwhile.
   const faults = timeline.faults.map((struck) => ({
     ...struck,

@@ -7,7 +7,7 @@ import { CONDITION_NEVER_TRUE_MESSAGE } from "../../search/tally.ts";
 import { sum } from "../../statistics/sums.ts";
 import { describeFindingKey } from "../../verdict/finding-key.ts";
 import type { Property } from "../../verdict/property.ts";
-import { isKnownViolation, isNewViolation, mergeProperties } from "../../verdict/verdict.ts";
+import { isKnownViolation, isNewViolation, mergePropertyResults } from "../../verdict/verdict.ts";
 
 type Merged = Required<
   Pick<
@@ -78,12 +78,12 @@ function mergeTables(parts: readonly SimulationResult[]): Property[] {
   if (!agree(parts)) untested.unshift({ name: FAULT_COVERAGE_PROPERTY, state: "not tested", message: OTHER_CODE });
   const testedEverywhere = all.filter(({ name }) => !untested.some((property) => property.name === name));
   const known = testedEverywhere.filter(isKnownViolation);
-  if (violated.length > 0) return mergeProperties([...violated, ...known, ...untested]);
+  if (violated.length > 0) return mergePropertyResults([...violated, ...known, ...untested]);
   const held = testedEverywhere.filter(({ state }) => state === "held");
   const unreached = parts
     .flatMap(({ share }) => share?.unreached ?? [])
     .map((name): Property => ({ name, state: "not tested", message: CONDITION_NEVER_TRUE_MESSAGE }));
-  return mergeProperties([...untested, ...known, ...held, ...unreached]);
+  return mergePropertyResults([...untested, ...known, ...held, ...unreached]);
 }
 
 const OTHER_CODE =

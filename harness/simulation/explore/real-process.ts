@@ -1,4 +1,4 @@
-import { Channel } from "../../core/channel.ts";
+import { RpcChannel } from "../../core/channel.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { registerObservedSecrets } from "../../core/seen-secrets.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
@@ -19,7 +19,7 @@ export async function runOnRealStage(
     outputs: ["ignore"],
   });
   try {
-    const observed = await new Channel<RealRunner>(port, {}).call("run", order);
+    const observed = await new RpcChannel<RealRunner>(port, {}).call("run", order);
     registerObservedSecrets(observed.seenSecrets);
     return observed;
   } finally {

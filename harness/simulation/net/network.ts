@@ -1,10 +1,10 @@
-import type { Wire } from "../../core/wire.ts";
+import type { ByteConnection } from "../../core/wire.ts";
 import type { SocketWatcher } from "../../traffic/places/calls.ts";
 import { Opaque } from "../time/opaque.ts";
 import type { VirtualProcess, VirtualTime } from "../time/virtual-time.ts";
 
 /** One end of a connection. The other end calls these functions. */
-export interface Side extends Wire {
+export interface Side extends ByteConnection {
   readonly process: VirtualProcess;
   /** Of a client's end. With the address of its process, it names the connection. */
   readonly localPort?: number | undefined;

@@ -40,9 +40,9 @@ export async function serve({ escapes, watches }: ServeOptions, load: () => Prom
   await prepareThread(escapes);
   simulateFiles();
 
-  const { Channel, parentProcessPort } = await import("../../core/channel.ts");
+  const { RpcChannel, parentProcessRpcPort } = await import("../../core/channel.ts");
   const send = (message: unknown) => void trueSend(message, undefined, undefined, () => {});
-  const channel = new Channel<ParentListener>({ ...parentProcessPort(), send }, oneAtATime(await load()));
+  const channel = new RpcChannel<ParentListener>({ ...parentProcessRpcPort(), send }, oneAtATime(await load()));
   process.on("disconnect", () => trueExit());
   let nextPulseMs = 0;
   const pulse = (isRunning: boolean) => {

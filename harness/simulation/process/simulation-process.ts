@@ -1,6 +1,6 @@
 import type { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
-import { Channel, type RpcMethods } from "../../core/channel.ts";
+import { RpcChannel, type RpcMethods } from "../../core/channel.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { envWithoutTls } from "../../core/platform.ts";
@@ -50,7 +50,7 @@ export interface ProcessOwner {
 
 export interface WatchedProcess<Offered extends RpcMethods<Offered>> {
   /** @throws HarnessError if the code under test keeps the process busy for ever, or blocks it */
-  call: Channel<Offered>["call"];
+  call: RpcChannel<Offered>["call"];
   /** What the process wrote to `LAST_WORDS`, once it has ended. */
   lastWords: Promise<Buffer>;
   /** Changes after how much processor time without a pulse the process is stuck, ms. */
@@ -85,7 +85,7 @@ export function startWatchedProcess<Offered extends RpcMethods<Offered>>(
     },
     crashed: (message) => channel.close(new Error(message)),
   };
-  const channel = new Channel<Offered, ParentListener>(port, listener);
+  const channel = new RpcChannel<Offered, ParentListener>(port, listener);
   const timer = setInterval(async () => {
     const error = watchdog.poll(await processorTimeMs(child.pid!));
     if (error && isWatched) channel.close(error);

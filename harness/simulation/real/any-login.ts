@@ -1,10 +1,10 @@
-import type { Wire } from "../../core/wire.ts";
+import type { ByteConnection } from "../../core/wire.ts";
 import { encodeReply, RequestParser } from "../../redis/resp.ts";
 
 const LOGIN = /^\*\d+\r\n\$[45]\r\n(auth|hello)\r\n/i;
 
 /** Makes each login one of the default user, who takes any password. @param server gets one whole command at a time, as from a link */
-export const withAnyLogin = (server: Wire): Wire => ({
+export const withAnyLogin = (server: ByteConnection): ByteConnection => ({
   receive: (bytes) => server.receive(LOGIN.test(bytes.toString("latin1", 0, 20)) ? asDefaultUser(bytes) : bytes),
   finished: () => server.finished(),
   lost: () => server.lost(),

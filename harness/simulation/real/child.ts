@@ -2,7 +2,7 @@ import type { ChildProcess } from "node:child_process";
 import { createInterface } from "node:readline";
 import type { Duplex, Readable } from "node:stream";
 import { UnavailableError } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import { type Supervisor, spawnUserProgram } from "../../core/supervisor/parent.ts";
 import type { ConnectionAcceptor } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
@@ -19,7 +19,7 @@ export class RealProcess implements StagedProcess {
   private onNotice: (notice: Notice) => void = () => {};
 
   constructor(supervisor: Supervisor, preparation: Preparation) {
-    const entry = builtFile("harness/simulation/real/program/entry.js");
+    const entry = resolveDistFile("harness/simulation/real/program/entry.js");
     this.child = spawnUserProgram(supervisor, process.execPath, ["--no-warnings", entry], {
       stdio: ["pipe", "pipe", "pipe", "pipe", "pipe", "ipc"],
       serialization: "json",

@@ -1,5 +1,5 @@
 // The process in which the code of a simulation runs in real time. Its own supervisor ends the processes that it starts.
-import { Channel, parentProcessPort } from "../../core/channel.ts";
+import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { registerEnvFileSecrets } from "../../core/env-files.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
 import { asStage } from "./confine.ts";
@@ -13,5 +13,5 @@ async function run(order: RealOrder) {
 
 export type RealRunner = { run: typeof run };
 
-new Channel<Record<never, never>, RealRunner>(parentProcessPort(), { run: (order) => asStage(() => run(order)) });
+new RpcChannel<Record<never, never>, RealRunner>(parentProcessRpcPort(), { run: (order) => asStage(() => run(order)) });
 process.on("disconnect", () => process.exit());

@@ -2,8 +2,8 @@ import { once } from "node:events";
 import net from "node:net";
 import { numbered } from "../../contracts/fault.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
-import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
-import { pipe, wrapSocketAsWire } from "../../core/wire.ts";
+import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
+import { pipe, wrapSocketAsByteConnection } from "../../core/wire.ts";
 import type { ClockChange, ProcessFaultDefinition } from "../../faults/fault.ts";
 import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
@@ -163,7 +163,7 @@ function takeCall(socket: net.Socket, { switchboard }: Scene): void {
       port,
     );
     if (!accept) return void socket.resetAndDestroy();
-    const server = accept(wrapSocketAsWire(socket));
+    const server = accept(wrapSocketAsByteConnection(socket));
     pipe(socket, server);
     if (end + 1 < bytes.length) server.receive(bytes.subarray(end + 1));
   });
@@ -219,11 +219,11 @@ class RealStage implements SimulationStage {
     return (client) => {
       const socket = net.connect({ host: LOOPBACK, port, localAddress, noDelay: true, allowHalfOpen: true });
       pipe(socket, client);
-      return wrapSocketAsWire(socket);
+      return wrapSocketAsByteConnection(socket);
     };
   }
 
-  dialRedis(client: Wire, from: number, server: number): Wire {
+  dialRedis(client: ByteConnection, from: number, server: number): ByteConnection {
     const { direct, address } = this.target.nodes[server]!;
     if (from === 0) return withAnyLogin(this.dial(direct.port)(client));
     return withAnyLogin(this.dialProxy(address.port, from)(client));
@@ -238,7 +238,7 @@ class RealStage implements SimulationStage {
     const exit = net.createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
       pipe(
         socket,
-        leaveTunnel(wrapSocketAsWire(socket), (client, name) => postgres.accept(client, name, 0)),
+        leaveTunnel(wrapSocketAsByteConnection(socket), (client, name) => postgres.accept(client, name, 0)),
       ),
     );
     await once(exit.listen(0, LOOPBACK), "listening");

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { builtFile, packageRoot } from "../../core/folders.ts";
+import { packageRoot, resolveDistFile } from "../../core/folders.ts";
 import {
   Double,
   ErrorReply,
@@ -65,7 +65,7 @@ let compiled: object | undefined;
 
 /** The build puts the interpreter into `dist`. In a checkout without a build it is in the installed package. */
 function readInterpreter(): Buffer {
-  const built = builtFile("lua-redis-wasm/redis_lua.wasm");
+  const built = resolveDistFile("lua-redis-wasm/redis_lua.wasm");
   return readFileSync(
     existsSync(built) ? built : join(packageRoot(), "node_modules/lua-redis-wasm/dist/redis_lua.wasm"),
   );

@@ -1,7 +1,7 @@
 import { createRequire } from "node:module";
 import type { Sim, SimulationDefinition } from "../../contracts/simulation.ts";
 import { withRealFileSystem } from "../../core/disk.ts";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import type { LoaderHost } from "./loader.ts";
 import type { Scene } from "./scene.ts";
 
@@ -23,7 +23,7 @@ export interface AppDriver {
 
 /** Loads a file of the build in the middle of a simulation, where `import()` would take real time. */
 export const loadBuiltFile = <Module>(host: LoaderHost, path: string): Module =>
-  host.outside(() => withRealFileSystem(() => createRequire(import.meta.url)(builtFile(path))));
+  host.outside(() => withRealFileSystem(() => createRequire(import.meta.url)(resolveDistFile(path))));
 
 let driver: AppDriver | undefined;
 

@@ -5,7 +5,7 @@ import { COMMAND_FAULTS } from "../../contracts/command-fault.ts";
 import { defineSimulation, type Sim, type SimulationDefinition } from "../../contracts/simulation.ts";
 import { HarnessError, messageOf, UsageError } from "../../core/errors.ts";
 import { postgresSetupSchema } from "../../postgres/setup.ts";
-import { findUserLocation, instrumentAssert, readAssertionSource } from "../../search/properties.ts";
+import { findUserSourceLocation, instrumentAssert, readAssertionSource } from "../../search/properties.ts";
 import { type AppInVirtualTime, loadAppDriver } from "./app-driver.ts";
 import { Loader, type LoaderHost } from "./loader.ts";
 import { redisLayoutSchema } from "./redis-layout.ts";
@@ -80,7 +80,7 @@ export async function loadDefinition(
     exports = Object(await new Loader({ ...host, provided }).start(file));
   } catch (error) {
     if (error instanceof HarnessError) throw error;
-    const place = findUserLocation((error as Error | undefined)?.stack);
+    const place = findUserSourceLocation((error as Error | undefined)?.stack);
     throw refused(`could not be loaded: ${messageOf(error)}${place ? ` (${place})` : ""}`);
   }
   const definition =

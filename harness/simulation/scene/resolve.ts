@@ -6,7 +6,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { createJiti } from "jiti";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
+import { resolveDistFile } from "../../core/folders.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
@@ -14,7 +14,10 @@ import { findConfig, listAliasTargets, listMappedTargets } from "./tsconfig.ts";
 import { findPackageFolder, IN_PACKAGE, listWorkspaceSources, packageNameOf } from "./workspace-sources.ts";
 
 export const TYPESCRIPT = /\.[cm]?tsx?$/;
-const jiti = createJiti(import.meta.url, { alias: { holdfast: builtFile("harness/api/library.js") }, fsCache: false });
+const jiti = createJiti(import.meta.url, {
+  alias: { holdfast: resolveDistFile("harness/api/library.js") },
+  fsCache: false,
+});
 /** What the names in the files of one folder lead to. */
 type Resolved = Map<string, string | Error>;
 const resolvedInFolder = new Map<string, Resolved>();

@@ -10,14 +10,14 @@ import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { ScheduleRunRequest, ScheduleRunResult, VerdictCaveats } from "../../search/observed.ts";
 import {
   errorToViolation,
-  findUserLocation,
-  isAssertion,
+  findUserSourceLocation,
+  isAssertionError,
   NO_CRASH_PROPERTY,
   RUNS_TO_END_PROPERTY,
   readAssertionSource,
   type Violation,
 } from "../../search/properties.ts";
-import { findUserCodeLocation, listFrames } from "../../traffic/places/places.ts";
+import { findUserCodeLocation, listSourceMappedStackFrames } from "../../traffic/places/places.ts";
 import { type RecordedTimelineEntry, Timeline, withLuaScriptTitles } from "../../traffic/timeline.ts";
 import type { PropertyEvidence } from "../../verdict/evidence.ts";
 import { coversFinding, uniqueFaultNames } from "../../verdict/finding-key.ts";
@@ -134,7 +134,7 @@ export class Scene {
       text,
     );
     const stack = entry && readStack(uncaught);
-    if (stack) Object.assign(entry, { place: findUserCodeLocation(stack), stack: listFrames(stack) });
+    if (stack) Object.assign(entry, { place: findUserCodeLocation(stack), stack: listSourceMappedStackFrames(stack) });
     return entry;
   }
 
@@ -183,7 +183,7 @@ export class Scene {
 
   private crashed({ name, group, wasSignalled }: Actor, exit: ProcessExit, error: unknown, isRejection = false): void {
     const hasHadFaults = this.injections > 0 || this.traffic.struck.length > 0;
-    if (isAssertion(error) || error instanceof HarnessError) this.threw(error);
+    if (isAssertionError(error) || error instanceof HarnessError) this.threw(error);
     else if (hasHadFaults) {
       const place = findUserCodeLocation(readStack(error));
       this.firstCrash ??= { line: place && basename(place), error, isRejection };
@@ -207,7 +207,7 @@ export class Scene {
     else if (error instanceof HarnessError) this.giveUp(error.message);
     if (this.isOver) return;
     const violation = errorToViolation(error, RUNS_TO_END_PROPERTY, this.stage.nowMs());
-    const place = isAssertion(error) && findUserLocation(readStack(error));
+    const place = isAssertionError(error) && findUserSourceLocation(readStack(error));
     if (place) this.violate({ ...violation, property: readAssertionSource(place) });
     else this.violate(violation, TEST, error);
   }

@@ -1,5 +1,5 @@
 import type { ProcessExit } from "../../contracts/simulation.ts";
-import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
+import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import type { RedisLayout } from "./redis-layout.ts";
@@ -63,7 +63,7 @@ export interface StagedPostgres {
    * @param process the name of the client's process
    * @param from its number. 0: the simulation itself
    */
-  accept(client: Wire, process: string, from: number): Wire;
+  accept(client: ByteConnection, process: string, from: number): ByteConnection;
   /** Ends the connections of these processes as a fast shutdown does. Their transactions roll back. */
   shutDown(isHit: (process: string) => boolean): void;
   /** Only virtual time has these two. */
@@ -86,7 +86,7 @@ export interface SimulationStage {
   inTest(ms: number, act: () => void): void;
   start(launch: Launch, events: ProcessEvents): StagedProcess;
   /** @param from the number of the process. 0: the simulation itself */
-  dialRedis(client: Wire, from: number, server: number): Wire;
+  dialRedis(client: ByteConnection, from: number, server: number): ByteConnection;
   /** The keys of the first server. Only virtual time can read them without a command. */
   listKeys?(): StoredKey[];
   /** How many events the processes have had. Only virtual time has it. */

@@ -1,6 +1,6 @@
 import { LOOPBACK_HOST, normalizeHostPort } from "../../core/host-names.ts";
 import { getOrCompute } from "../../core/remembered.ts";
-import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
+import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
 import { POSTGRES_PORT } from "../../postgres/address.ts";
 import { refuseLogin } from "../../postgres/faults.ts";
 import { isPostgres } from "../../postgres/protocol.ts";
@@ -84,7 +84,7 @@ export class Switchboard {
       const server = Math.max(0, declared);
       return from?.isSpared === false && this.redisOutages.includes(server)
         ? undefined
-        : (client: Wire) => this.toRedis(client, from, server, address);
+        : (client: ByteConnection) => this.toRedis(client, from, server, address);
     };
     if (declared > 0 || address !== dialled) {
       this.redisHosts.add(host);
@@ -116,7 +116,7 @@ export class Switchboard {
     return ports && (ports.get(port) ?? ports.values().next().value);
   }
 
-  private toRedis(client: Wire, actor: Actor | undefined, server: number, address: string): Wire {
+  private toRedis(client: ByteConnection, actor: Actor | undefined, server: number, address: string): ByteConnection {
     const first = server === 0 ? getOrCompute(this.firstAddresses, actor, () => address) : address;
     if (first !== address && !this.joinsAddresses) this.escaped(undeclared(actor, first, address));
     if (actor) actor.hasReachedRedis = true;
@@ -124,7 +124,7 @@ export class Switchboard {
     return this.link(client, (wire) => this.stage.dialRedis(wire, from, server), { actor, server });
   }
 
-  private toPostgres(client: Wire, actor: Actor | undefined, address: string): Wire | undefined {
+  private toPostgres(client: ByteConnection, actor: Actor | undefined, address: string): ByteConnection | undefined {
     const { postgres } = this.stage;
     if (!postgres) return void this.escaped(lacksPostgres(actor, address));
     const isDown = actor !== undefined && this.postgresOutages > 0;
@@ -134,7 +134,7 @@ export class Switchboard {
     return this.link(client, accept, { actor, host: "postgres", isToPostgres: true });
   }
 
-  private reportingReplies(client: Wire): Wire {
+  private reportingReplies(client: ByteConnection): ByteConnection {
     const { onPostgresReply } = this;
     if (!onPostgresReply) return client;
     return {
@@ -147,7 +147,7 @@ export class Switchboard {
     };
   }
 
-  private link(client: Wire, accept: ConnectionAcceptor, to: ConnectionEndpoints<Actor>): Link<Actor> {
+  private link(client: ByteConnection, accept: ConnectionAcceptor, to: ConnectionEndpoints<Actor>): Link<Actor> {
     const link = new Link(client, accept, to.actor?.isSpared ? { ...to, actor: undefined } : to, this.watcher);
     if (link.actor) {
       this.links.add(link);
@@ -158,14 +158,14 @@ export class Switchboard {
 
   /** A project names its Redis as it likes. Only what the client says first shows that it means Redis, or PostgreSQL. */
   private byFirstBytes(
-    client: Wire,
+    client: ByteConnection,
     from: Actor | undefined,
     remote: string | undefined,
     port: number,
     toRedis: () => ConnectionAcceptor | undefined,
-  ): Wire {
+  ): ByteConnection {
     const address = remote ?? (port ? `localhost:${port}` : "a Unix socket");
-    let server: Wire | undefined;
+    let server: ByteConnection | undefined;
     const refuse = (bytes?: Buffer) => {
       // Nobody listens there at the moment, as after a kill.
       const isDown = bytes && (isResp(bytes) || isPostgres(bytes) || (isHttp(bytes) && remote === undefined));
@@ -203,7 +203,7 @@ export class Switchboard {
 }
 
 const SILENT_MS = 5_000;
-const CLOSED: Wire = { receive() {}, finished() {}, lost() {} };
+const CLOSED: ByteConnection = { receive() {}, finished() {}, lost() {} };
 
 function undeclared(from: Actor | undefined, one: string, other: string): string {
   const [usual, further] = other === FIRST_ADDRESS ? [other, one] : [one, other];

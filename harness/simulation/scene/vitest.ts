@@ -2,7 +2,7 @@ import { createRequire } from "node:module";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
 import { getOrCompute } from "../../core/remembered.ts";
-import { findUserLocation } from "../../search/properties.ts";
+import { findUserSourceLocation } from "../../search/properties.ts";
 import { callerOf } from "../../traffic/places/caller.ts";
 import type { LoaderHost } from "./loader.ts";
 import { resolveFile } from "./resolve.ts";
@@ -24,7 +24,7 @@ export function watchedVitest(
   return getOrCompute(loaded, resolveFile("vitest", from), (file) => {
     const vitest = host.outside(() => withRealFileSystem(() => createRequire(from)(file))) as { expect: Expect };
     const apply = (target: Expect, _: unknown, args: unknown[]) => {
-      const place = wantsPlace() && findUserLocation(callerOf(apply).stack);
+      const place = wantsPlace() && findUserSourceLocation(callerOf(apply).stack);
       if (place) called(place);
       return target(...args);
     };

@@ -1,5 +1,5 @@
 import type { Redis } from "ioredis";
-import type { NodeAddress } from "../../core/redis-url.ts";
+import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import type { RedisServer } from "../../redis/server.ts";
 import type { Listener, Side, VirtualNetwork, Way } from "../net/network.ts";
@@ -175,8 +175,8 @@ export class SimulatedNode implements RedisNodeHandle {
   readonly name: string;
   readonly owned = true;
   readonly version = SIMULATED_VERSION;
-  readonly direct: NodeAddress;
-  readonly address: NodeAddress;
+  readonly direct: RedisNodeAddress;
+  readonly address: RedisNodeAddress;
   readonly server: RedisServer;
   readonly pause: () => Promise<void>;
   readonly resume: () => Promise<void>;

@@ -1,7 +1,7 @@
 import { createRequire } from "node:module";
 import { describeFault } from "../../contracts/command-fault.ts";
 import { Random } from "../../core/random-stream.ts";
-import type { ConnectionAcceptor, Wire } from "../../core/wire.ts";
+import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
 import { sourceAddress } from "../../faults/proxy/sources.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
 import type { ScheduleRunRequest } from "../../search/observed.ts";
@@ -296,7 +296,7 @@ export class VirtualStage implements SimulationStage {
     return () => program.events.listens(port);
   }
 
-  dialRedis(client: Wire, from: number, index: number): Wire {
+  dialRedis(client: ByteConnection, from: number, index: number): ByteConnection {
     const side = sideOf(client, this.outside);
     const { injector } = this;
     const server = this.servers[index]!;
@@ -321,7 +321,7 @@ export class VirtualStage implements SimulationStage {
     return this.servers[0]!.model.listKeys();
   }
 
-  private dialPostgres(client: Wire, name: string, from: number): Wire {
+  private dialPostgres(client: ByteConnection, name: string, from: number): ByteConnection {
     const { injector, outside } = this;
     if (!injector || from === 0) return this.wireOf(this.lockstep!.accept(sideOf(client, outside), name));
     return enterTunnel(client, name, (wire) => {
@@ -339,7 +339,7 @@ export class VirtualStage implements SimulationStage {
     this.network.listen(port, { process, accept: (proxy) => sideOf(accept(proxy), process) });
   }
 
-  private refuse(client: Side): Wire {
+  private refuse(client: Side): ByteConnection {
     this.after(0, client.lost);
     return { receive: ignore, finished: ignore, lost: ignore };
   }
@@ -348,7 +348,7 @@ export class VirtualStage implements SimulationStage {
    * Passes each call on to the process of a side, in order.
    * @param isPlain true: the side uses no promises, so it needs no event of its own while its process runs
    */
-  private wireOf(side: Side, isPlain = false): Wire {
+  private wireOf(side: Side, isPlain = false): ByteConnection {
     const { time } = this;
     let waiting = 0;
     const pass = (act: () => void) => {
@@ -410,7 +410,7 @@ const WITHOUT_SENTINEL: CommandTable = {
   },
 };
 
-const sideOf = (wire: Wire, process: VirtualProcess): Side => ({
+const sideOf = (wire: ByteConnection, process: VirtualProcess): Side => ({
   process,
   receive: (bytes) => wire.receive(bytes),
   whenRead: wire.whenRead && ((callback) => wire.whenRead!(callback)),

@@ -1,5 +1,5 @@
 import { getOrCompute } from "../../core/remembered.ts";
-import { findPackage, isHoldfastFile, mapToOriginalSourceLocation, toPath } from "./places.ts";
+import { findPackageOfFile, isHoldfastFile, mapToOriginalSourceLocation, toFilePath } from "./places.ts";
 
 /** The stack depth to capture: enough to reach user code through a library and its database client. */
 const MAX_FRAMES = 40;
@@ -105,9 +105,9 @@ export class CallOriginReader {
     return (
       ofFile &&
       getOrCompute(ofFile, site.getPosition(), () => {
-        const position = { file: toPath(file), line: site.getLineNumber()!, column: site.getColumnNumber()! };
+        const position = { file: toFilePath(file), line: site.getLineNumber()!, column: site.getColumnNumber()! };
         const place = mapToOriginalSourceLocation(position.file, position.line, position.column);
-        return { place, position, package: findPackage(place) };
+        return { place, position, package: findPackageOfFile(place) };
       })
     );
   }

@@ -22,9 +22,9 @@ const MAX_WRITTEN_LINE = 1_000;
 
 export const isHoldfastFile = (path: string): boolean => HOLDFAST_FILE.test(path);
 /** The name of the package that a file belongs to. */
-export const findPackage = (path: string): string | undefined =>
+export const findPackageOfFile = (path: string): string | undefined =>
   PACKAGE.exec(path)?.[1] ?? (PRISMA_RUNTIME.test(path) ? "@prisma/client" : undefined);
-export const toPath = (file: string): string => (file.startsWith("file:") ? fileURLToPath(file) : file);
+export const toFilePath = (file: string): string => (file.startsWith("file:") ? fileURLToPath(file) : file);
 
 export function parseSourceLocation(place: string): { file: string; line: number } {
   const [, file = place, line] = /^(.*):(\d+)$/s.exec(place) ?? [];
@@ -53,7 +53,7 @@ const readSource = (file: string): SourceFile =>
   getOrCompute(files, file, () => {
     const lines = readLines(file);
     // Ignore the source maps of npm packages, because most do not ship their original sources.
-    return { lines, map: findPackage(file) ? undefined : readMap(file, lines) };
+    return { lines, map: findPackageOfFile(file) ? undefined : readMap(file, lines) };
   });
 
 /** Maps a position in executed code to the original `file:line`. @param column 1-based */
@@ -77,26 +77,28 @@ export function readSourceLine(place: string): string {
 }
 
 /** Parses a stack trace into the frames of the code under test, innermost first, without applying source maps. */
-export const parseFrames = (stack = ""): { name: string | undefined; file: string; line: number; column: number }[] =>
+export const parseStackFrames = (
+  stack = "",
+): { name: string | undefined; file: string; line: number; column: number }[] =>
   [...stack.matchAll(FRAME)]
     .filter(([, , file = ""]) => !isHoldfastFile(file))
     .map(([, name, file = "", line, column]) => ({
       name,
-      file: toPath(file),
+      file: toFilePath(file),
       line: Number(line),
       column: Number(column),
     }));
 
 /** Parses a stack trace into the frames of the code under test, and maps each to its original `file:line`. */
-export const listFrames = (stack?: string): StackFrame[] =>
-  parseFrames(stack).map(({ name, file, line, column }) => ({
+export const listSourceMappedStackFrames = (stack?: string): StackFrame[] =>
+  parseStackFrames(stack).map(({ name, file, line, column }) => ({
     name,
     place: mapToOriginalSourceLocation(file, line, column),
   }));
 
 /** The innermost source location in a stack trace that is in the user's own code. */
 export const findUserCodeLocation = (stack?: string): string | undefined =>
-  listFrames(stack).find(({ place }) => !findPackage(place))?.place;
+  listSourceMappedStackFrames(stack).find(({ place }) => !findPackageOfFile(place))?.place;
 
 const esModules = new Map<string, boolean>();
 

@@ -1,5 +1,5 @@
 // The script that every HTML report includes. It handles the theme button, collapsed sections and printing.
-import { queryAll, SECTION_EXPANDED_EVENT } from "./dom.ts";
+import { queryAllElements, SECTION_EXPANDED_EVENT } from "./dom.ts";
 
 const root = document.documentElement;
 root.classList.add("js");
@@ -39,7 +39,7 @@ addEventListener("keydown", ({ key }) => {
 
 let openedForPrint: HTMLDetailsElement[] = [];
 addEventListener("beforeprint", () => {
-  openedForPrint = queryAll("details:not([open])");
+  openedForPrint = queryAllElements("details:not([open])");
   openedForPrint.forEach(unfold);
 });
 addEventListener("afterprint", () => {

@@ -1,12 +1,12 @@
 // Shows the values under the pointer, from a chart's table.
-import { queryAll, rowText, setAttributes, setUpMatchingElements } from "./dom.ts";
+import { queryAllElements, rowText, setAttributes, setUpMatchingElements } from "./dom.ts";
 
 setUpMatchingElements("figure[data-rows]", (figure) => {
   const table = document.getElementById(figure.dataset.rows!);
   const line = figure.querySelector(".readout");
   if (!table || !line) return;
-  const rows = queryAll("tbody tr", table);
-  for (const svg of queryAll<SVGSVGElement>("svg[data-x]", figure)) {
+  const rows = queryAllElements("tbody tr", table);
+  for (const svg of queryAllElements<SVGSVGElement>("svg[data-x]", figure)) {
     const xs = svg.dataset.x!.split(" ").map(Number);
     const cursor = svg.querySelector<SVGElement>(".cursor");
     svg.addEventListener("pointermove", ({ clientX }) => {

@@ -1,7 +1,7 @@
 type Tick = [atMs: number, label: string];
 
 /** About `count` ticks for a time range. With `roundMs`, time restarts at zero in each round. */
-export function listTicks(firstMs: number, lastMs: number, count: number, roundMs: number | undefined): Tick[] {
+export function listAxisTicks(firstMs: number, lastMs: number, count: number, roundMs: number | undefined): Tick[] {
   const roughMs = (lastMs - firstMs) / count;
   const decade = 10 ** Math.floor(Math.log10(roughMs));
   const stepMs = decade * ([1, 2, 5].find((factor) => roughMs / decade <= factor) ?? 10);

@@ -1,7 +1,14 @@
 // Zoom, keyboard navigation and tooltips for a timeline. A place is a percentage of the whole timeline's width. Zooming
 // stretches the places between `from` and `to` to the full width.
-import { clamp, highlightOnly, queryAll, rowText, setAttributes, setUpMatchingElements } from "./dom.ts";
-import { listTicks } from "./ticks.ts";
+import {
+  clamp,
+  highlightOnlyElements,
+  queryAllElements,
+  rowText,
+  setAttributes,
+  setUpMatchingElements,
+} from "./dom.ts";
+import { listAxisTicks } from "./ticks.ts";
 
 function addShape(parent: Element, name: string, attributes: Record<string, string | number>): SVGElement {
   const shape = document.createElementNS("http://www.w3.org/2000/svg", name);
@@ -20,10 +27,10 @@ function makeButton(text: string, title: string, onClick: () => void): HTMLEleme
 setUpMatchingElements(".timeline", (box) => {
   const svg = box.querySelector("svg")!;
   const endMs = Number(box.dataset.end);
-  const events = queryAll("[data-ms]", box.parentElement!);
+  const events = queryAllElements("[data-ms]", box.parentElement!);
   const ticks = svg.querySelector<SVGElement>(".ticks")!;
   const [top, bottom] = [Number(ticks.dataset.top), Number(ticks.dataset.bottom)];
-  const movable = queryAll(".moves *", svg).flatMap((shape) =>
+  const movable = queryAllElements(".moves *", svg).flatMap((shape) =>
     ["x", "x1", "x2", "width"].flatMap((name) => {
       const value = shape.getAttribute(name);
       return value?.endsWith("%") ? { shape, name, place: Number.parseFloat(value) } : [];
@@ -64,7 +71,7 @@ setUpMatchingElements(".timeline", (box) => {
     to = from + span;
     for (const { shape, name, place } of movable)
       shape.setAttribute(name, `${name === "width" ? (place * 100) / span : toScreen(place)}%`);
-    for (const part of queryAll(".stretched", svg))
+    for (const part of queryAllElements(".stretched", svg))
       part.setAttribute("viewBox", `${from * 100} 0 ${span * 100} ${part.getAttribute("height")}`);
     drawTicks();
     drawCursor();
@@ -73,7 +80,7 @@ setUpMatchingElements(".timeline", (box) => {
   function drawTicks(): void {
     ticks.textContent = "";
     const count = Math.max(2, widthPx() / 110);
-    for (const [ms, text] of listTicks(msAt(from), msAt(to), count, Number(box.dataset.round) || undefined)) {
+    for (const [ms, text] of listAxisTicks(msAt(from), msAt(to), count, Number(box.dataset.round) || undefined)) {
       const x = toScreen(placeOf(ms));
       if (x < 0 || x > 100) continue;
       const anchor = x < 4 ? "start" : x > 94 ? "end" : "middle";
@@ -101,8 +108,8 @@ setUpMatchingElements(".timeline", (box) => {
     const item = events[number - 1];
     if (!item) return;
     chosen = number;
-    highlightOnly([item, ...queryAll(`[data-n="${number}"]`, svg)], box.parentElement!);
-    const words = queryAll(".t,.a,.w", item).map((part) => part.textContent);
+    highlightOnlyElements([item, ...queryAllElements(`[data-n="${number}"]`, svg)], box.parentElement!);
+    const words = queryAllElements(".t,.a,.w", item).map((part) => part.textContent);
     note.textContent = item.tagName === "TR" ? rowText(item) : words.join(" ");
     const place = placeOfEvent(item);
     if (scrolls && (place < from || place > to)) show(place - (to - from) / 2, to - from);

@@ -2,7 +2,7 @@ import { scaleLinear, scaleLog } from "d3-scale";
 import { formatMs } from "../../format.ts";
 import { type HtmlFragment, html, type Markup, validatedSvgPathData } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
-import { eventShapes } from "./timeline.ts";
+import { drawTimelineEventShapes } from "./timeline.ts";
 
 export interface ChartSize {
   width: number;
@@ -106,7 +106,7 @@ export function latencyScale(valuesMs: readonly number[], { top, bottom }: PlotA
 }
 
 /** A linear scale from zero, for counts and rates. */
-export function countScale(highest: number, { top, bottom }: PlotArea, ticks = 4): ValueScale {
+export function countAxisScale(highest: number, { top, bottom }: PlotArea, ticks = 4): ValueScale {
   const scale = scaleLinear()
     .domain([0, Math.max(1, highest)])
     .nice(ticks)
@@ -162,7 +162,7 @@ export function svgDefinitionsForPage(page: string): Markup {
   const fills = colours
     .flatMap((colour) => shapes.map((shape) => ({ colour, shape })))
     .filter(({ colour, shape }) => page.includes(`#p-${colour}-${shape}`));
-  return html`<svg width="0" height="0" class="skip" aria-hidden="true" focusable="false"><defs>${page.includes("#shape-") && eventShapes}${fills.map(({ colour, shape }) => pattern(colour, shape))}</defs></svg>`;
+  return html`<svg width="0" height="0" class="skip" aria-hidden="true" focusable="false"><defs>${page.includes("#shape-") && drawTimelineEventShapes}${fills.map(({ colour, shape }) => pattern(colour, shape))}</defs></svg>`;
 }
 
 function pattern(colour: Colour, shape: Shape): Markup {

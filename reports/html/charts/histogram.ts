@@ -8,7 +8,7 @@ import {
   type ChartFigure,
   type ChartSize,
   chartSvg,
-  countScale,
+  countAxisScale,
   latencyScale,
   type PlotArea,
   renderChartFigure,
@@ -72,7 +72,7 @@ function draw(
   const plot: PlotArea = { left: 40, right: size.width - 16, top: 8, bottom: HEIGHT - 24 };
   // `latencyScale` is vertical, so pass the left and right edges as its bottom and top.
   const x = latencyScale(edgesMs, { ...plot, bottom: plot.left, top: plot.right });
-  const percent = countScale(100 * Math.max(...shares.flat()), plot, 3);
+  const percent = countAxisScale(100 * Math.max(...shares.flat()), plot, 3);
   const y = { ...percent, ticks: percent.ticks.map(({ value }) => ({ value, label: `${value}%` })) };
   const xs = edgesMs.map(x.at);
   const outlines = shares.map((own, index) => {

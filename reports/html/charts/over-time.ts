@@ -7,7 +7,7 @@ import type { SeriesName } from "../style.ts";
 import {
   areaSwatch,
   chartDataTable,
-  countScale,
+  countAxisScale,
   faultFillStyle,
   type LegendEntry,
   latencyScale,
@@ -153,7 +153,7 @@ function drawRates(arms: readonly LockChartSeries[], binned: readonly Binned[], 
     ...binned.flatMap(({ points }, index) => points.map(({ achieved }) => perSecond(achieved, index))),
   );
   if (highest <= 0) return { moving: html``, fixed: html`` };
-  const scale = countScale(highest, { ...panel, left: 0, right: 0 }, 2);
+  const scale = countAxisScale(highest, { ...panel, left: 0, right: 0 }, 2);
   const lines = arms.flatMap(({ series }, index) =>
     time.rounds.map((round) => {
       const path = line<SeriesPoint>(

@@ -198,7 +198,7 @@ const shapes: Readonly<Record<TimelineEventMarker["kind"], string>> = {
 };
 
 /** The shapes of events. A page defines them once. The centre of a shape is at the time of its event. */
-export const eventShapes: Markup = html`<path id="shape-grant" class="event" d="M-5 6L0 -5L5 6Z"/><path id="shape-release" class="event" d="M-5 -6L0 5L5 -6Z"/><circle id="shape-effect" class="effect" r="6"/><path id="shape-cross" class="event" d="M-5 -5L5 5M5 -5L-5 5"/><path id="shape-tick" class="event" d="M0 -5V5"/>`;
+export const drawTimelineEventShapes: Markup = html`<path id="shape-grant" class="event" d="M-5 6L0 -5L5 6Z"/><path id="shape-release" class="event" d="M-5 -6L0 5L5 -6Z"/><circle id="shape-effect" class="effect" r="6"/><path id="shape-cross" class="event" d="M-5 -5L5 5M5 -5L-5 5"/><path id="shape-tick" class="event" d="M0 -5V5"/>`;
 
 /** The legend of the timelines. It has only the shapes that these drawings use. */
 export function timelineLegend({ text: drawings }: Markup): Markup {

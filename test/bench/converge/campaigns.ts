@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { execa } from "execa";
-import { builtFile } from "../../../harness/core/folders.ts";
+import { resolveDistFile } from "../../../harness/core/folders.ts";
 import type { ConvergeResult } from "../../../harness/results/converge-schema.ts";
 import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
 import { bundleProgram } from "../../bundle.ts";
@@ -194,7 +194,7 @@ export const convergeShrink: Benchmark = {
     const refs = crdtRegistry
       .filter(({ family }) => family === "broken")
       .slice(0, sized(undefined, 2))
-      .map(({ name, module }) => ({ name, path: builtFile(`workloads/${module}.js`) }));
+      .map(({ name, module }) => ({ name, path: resolveDistFile(`workloads/${module}.js`) }));
     const { stdout } = await execa(process.execPath, [program, JSON.stringify(refs)]);
     const shrunk = JSON.parse(stdout) as Shrunk[];
     const slowest = shrunk.toSorted((a, b) => b.cpuMs - a.cpuMs)[0]!;
@@ -248,7 +248,7 @@ function slope(values: readonly number[]): number {
 
 function commandOf(...args: string[]): string[] {
   const out = ["--json", "--quiet", "--reporter", "html", "--out", "node_modules/.cache/holdfast-bench/results"];
-  return [builtFile("harness/cli/bin.js"), "converge", ...args, ...out];
+  return [resolveDistFile("harness/cli/bin.js"), "converge", ...args, ...out];
 }
 
 async function harness(...args: string[]): Promise<ConvergeResult> {

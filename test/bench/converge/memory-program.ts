@@ -4,10 +4,10 @@
 import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
 import { profileApplication } from "../../../harness/converge/replicas/profile.ts";
 import { ChunkRunner } from "../../../harness/converge/threads/replica-worker.ts";
-import { builtFile } from "../../../harness/core/folders.ts";
+import { resolveDistFile } from "../../../harness/core/folders.ts";
 
 const schedules = Number(process.argv[2]);
-const path = process.argv[3] ?? builtFile("workloads/crdts/types/document.js");
+const path = process.argv[3] ?? resolveDistFile("workloads/crdts/types/document.js");
 const adapter = await loadAdapter({ name: "subject", path }, true);
 if (adapter.application) adapter.application.profile = await profileApplication(adapter, undefined);
 const runner = new ChunkRunner(adapter, { seed: 1, regions: 3, ops: 20, mode: "fuzz" });

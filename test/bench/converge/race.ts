@@ -1,6 +1,6 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { isAbsolute } from "node:path";
-import { builtFile } from "../../../harness/core/folders.ts";
+import { resolveDistFile } from "../../../harness/core/folders.ts";
 import { bundleProgram } from "../../bundle.ts";
 import { median } from "../figure.ts";
 import { sized } from "../size.ts";
@@ -32,7 +32,7 @@ const WARM_UP = 0.3;
 export async function race({ module, contestants, events, durationMs }: Race): Promise<Record<Contestant, Place>> {
   const isApplication = isAbsolute(module);
   const program = await bundleProgram(`test/bench/converge/${isApplication ? "app-contestant" : "contestant"}.ts`);
-  const path = isApplication ? module : builtFile(`workloads/crdts/${module}.js`);
+  const path = isApplication ? module : resolveDistFile(`workloads/crdts/${module}.js`);
   const racers = await Promise.all(contestants.map((name) => start(program, [path, name, String(events)])));
   const speeds = racers.map((): number[] => []);
   const counts = racers.map(() => 16);

@@ -2,7 +2,7 @@ import { randomNormal } from "d3-random";
 import { describe, expect, it } from "vitest";
 import { quantile, sorted } from "../../../harness/statistics/quantiles.ts";
 import { MIN_SAMPLES_PER_PERCENTILE } from "../../../harness/statistics/significance.ts";
-import type { MetricPair } from "../../../reports/compare/judge.ts";
+import type { BaseAndHeadMetric } from "../../../reports/compare/judge.ts";
 import { alarms, bare } from "../../unit/reports/compare/simulation.ts";
 
 // Why a percentile is judged from so many requests a round. Latencies are log-normal, one in twenty is four times as slow,
@@ -15,7 +15,7 @@ const family = ["acquire.p50", "response.p50", "achieved"];
 
 /** How often a comparison of seven pairs calls one percentile changed, of `change` more in its first metric. */
 function found(percentile: keyof typeof shares, requests: number, change: number): number {
-  const one = (random: () => number): MetricPair[] => {
+  const one = (random: () => number): BaseAndHeadMetric[] => {
     const normal = randomNormal.source(random)();
     const weather = Array.from({ length: rounds }, () => 0.2 * normal());
     const round = (factor: number, shared: number, count: number) => {

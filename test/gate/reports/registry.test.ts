@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import { resultSchema } from "../../../harness/results/result-schema.ts";
 import { cellText } from "../../../reports/document.ts";
-import { documentOf } from "../../../reports/documents/registry.ts";
+import { buildReportDocument } from "../../../reports/documents/registry.ts";
 import { builtInReporters, findReporter } from "../../../reports/registry.ts";
 import { verdictWordingOf } from "../../../reports/summary/verdict.ts";
 import { exampleResults, hostileResults } from "../../fixtures/results/all.ts";
@@ -81,7 +81,7 @@ describe.each(hostile)("hostile texts in a result: $name", ({ make }) => {
 
 /** The page has the verdict, the properties, and every section, paragraph and table cell of the report. */
 function expectContent(page: string, result): void {
-  const { sections, evidence } = documentOf(result);
+  const { sections, evidence } = buildReportDocument(result);
   const textsOf = (block): string[] => {
     if (typeof block === "string") return [block];
     return block.list ?? block.table?.rows.flat().map(cellText) ?? block.blocks?.flatMap(textsOf) ?? [];

@@ -6,7 +6,7 @@ import { runInNewContext } from "node:vm";
 import ts from "typescript";
 import { afterAll, describe, expect, test } from "vitest";
 import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../../harness/contracts/command-fault.ts";
-import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
+import { childProcessRpcPort, RpcChannel } from "../../../harness/core/channel.ts";
 import { IOREDIS, project, simulationOf, usersServer } from "../../support/simulations/project.ts";
 import { findAddon } from "../../tools/find-tool.ts";
 
@@ -17,7 +17,7 @@ const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
   env: { ...process.env, TZ: "America/Lima" },
   stdio: "ignore",
 });
-const channel = new Channel(childProcessPort(child, "The simulation"), { pulse() {} });
+const channel = new RpcChannel(childProcessRpcPort(child, "The simulation"), { pulse() {} });
 afterAll(() => child.kill("SIGKILL"));
 
 async function run(body, files = {}, faults = [], order = {}) {

@@ -11,7 +11,7 @@ const { targetedSchedules, contentionSchedule } = await import("../../../harness
 const { findFirstHolder } = await import("../../../harness/lock/explore/observe.ts");
 const { createSchedulePlayer } = await import("../../../harness/lock/explore/play.ts");
 const { describeScheduleSteps } = await import("../../../harness/lock/explore/schedule.ts");
-const { drawSchedule } = await import("../../../harness/lock/explore/random-schedules.ts");
+const { drawRandomSchedule } = await import("../../../harness/lock/explore/random-schedules.ts");
 
 const [json = "", seed, count] = process.argv.slice(2);
 const subject = JSON.parse(json);
@@ -65,7 +65,7 @@ async function judgeGenerated(number: number): Promise<Answer> {
     const commands = holder.commands.map(({ name }) => name);
     for (let left = SAMPLE; left > 0; left -= 1) {
       await judge(random.pick(aimed));
-      await judge(drawSchedule(random, { capabilities, commands }));
+      await judge(drawRandomSchedule(random, { capabilities, commands }));
     }
   } else {
     const isFound = () => violations.some(({ property }) => property === MISTAKES[mistake].property);

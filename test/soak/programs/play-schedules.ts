@@ -7,7 +7,7 @@ import type { PlayedPart } from "../virtual.ts";
 
 await prepareThread();
 const { createSchedulePlayer } = await import("../../../harness/lock/explore/play.ts");
-const { drawSchedule } = await import("../../../harness/lock/explore/random-schedules.ts");
+const { drawRandomSchedule } = await import("../../../harness/lock/explore/random-schedules.ts");
 const { randomStream } = await import("../../../harness/core/random-stream.ts");
 const { findingTag } = await import("../../../harness/results/causes.ts");
 
@@ -18,7 +18,7 @@ const play = createSchedulePlayer(subject);
 let part: PlayedPart = { played: 0, found: [], hash: "" };
 let hash = createHash("sha256");
 for (let draw = 1, left = Number(count); left > 0; draw++) {
-  const schedule = drawSchedule(randomStream(Number(seed), "schedule", draw), {
+  const schedule = drawRandomSchedule(randomStream(Number(seed), "schedule", draw), {
     ...subject.lock,
     commands: ["SET", "EVAL"],
   });

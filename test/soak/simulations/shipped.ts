@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { COMMAND_FAULTS } from "../../../harness/contracts/command-fault.ts";
-import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
+import { childProcessRpcPort, RpcChannel } from "../../../harness/core/channel.ts";
 import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
 import { chooseFaultDurationsMs, FaultSearchStrategy, listFaultVariants } from "../../../harness/search/strategy.ts";
 import { withPostgres } from "../../../harness/simulation/postgres/provide.ts";
@@ -69,7 +69,7 @@ async function hashOfSchedules(name: string, schedules: number): Promise<string>
     // BullMQ sends the stack of a failed job to Redis, with the paths of this checkout.
     execArgv: [...FOR_SHORT_RUNS, "--stack-trace-limit=0"],
   });
-  const channel = new Channel(childProcessPort(child, "The simulation"), { pulse() {} });
+  const channel = new RpcChannel(childProcessRpcPort(child, "The simulation"), { pulse() {} });
   const simulation = { file: resolve(`dist/workloads/simulations/${name}/${name}.sim.ts`), member: "default" };
   const supervisor = await startSupervisor({ runId: `soak-${child.pid}` });
   const plain = { call: (...args) => channel.call(...args), end: () => child.kill("SIGKILL") };

@@ -1,13 +1,13 @@
 // Calls `createLock` of each given file twice in each of four simulated processes. Prints a line for each file, with what the calls returned.
 
-import { loadModuleCopies } from "../../../harness/lock/virtual/load-copies.ts";
+import { loadModulesPerSimulatedProcess } from "../../../harness/lock/virtual/load-copies.ts";
 import { prepareThread } from "../../../harness/simulation/node/replace-globals.ts";
 import { currentSimulation, setSimulation } from "../../../harness/simulation/time/current-simulation.ts";
 import { VirtualProcess, VirtualTime } from "../../../harness/simulation/time/virtual-time.ts";
 
 async function count(lock: string, job: string): Promise<unknown[]> {
   const { time } = currentSimulation();
-  const workers = await loadModuleCopies({ lock, job, workers: 2 });
+  const workers = await loadModulesPerSimulatedProcess({ lock, job, workers: 2 });
   const counts: unknown[] = [];
   for (const start of [...workers, ...workers]) {
     const run = async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import type { MatrixResult } from "../../../harness/results/matrix-schema.ts";
-import { githubReporter, renderAnnotations } from "../../../reports/github.ts";
+import { githubReporter, renderGithubAnnotations } from "../../../reports/github.ts";
 import { context, reported } from "../../fixtures/results/context.ts";
 import { lockResult, overlapFinding } from "../../fixtures/results/lock-result.ts";
 import { matrixResult } from "../../fixtures/results/matrix-result.ts";
@@ -32,7 +32,9 @@ describe("GitHub annotations", () => {
   });
 
   it("GitHub annotations cannot be terminated or forged by untrusted text", () => {
-    const text = renderAnnotations([{ level: "error", title: "a::b,c%", message: "x\n::set-output name=y::z\r100%" }]);
+    const text = renderGithubAnnotations([
+      { level: "error", title: "a::b,c%", message: "x\n::set-output name=y::z\r100%" },
+    ]);
     expect(text.trimEnd().split("\n")).toHaveLength(1);
     expect(text).toMatch(/^::error title=a%3A%3Ab%2Cc%25::/);
   });
@@ -43,7 +45,7 @@ describe("GitHub annotations", () => {
       title: "t",
       message: String(index),
     }));
-    const lines = renderAnnotations(many).trimEnd().split("\n");
+    const lines = renderGithubAnnotations(many).trimEnd().split("\n");
     expect(lines).toHaveLength(10);
     expect(lines[9]).toContain("16 more");
   });

@@ -4,7 +4,7 @@ import { listUnseenWork } from "../../../program/plan.ts";
 import type { SimulationRequest } from "../../simulation/request.ts";
 import { listIgnoredFlags } from "../describe-modes.ts";
 import { appOptionTable, formatProgramArguments, type ValidatedAppCommand } from "../request.ts";
-import { makeSearchRequest } from "../search-request.ts";
+import { makeAppFaultSearchRequest } from "../search-request.ts";
 
 const ON_BOTH_TESTBEDS = Object.fromEntries(
   Object.entries(appOptionTable).filter(([key]) => !["virtual", "onlyFaults", "time", "cores"].includes(key)),
@@ -29,7 +29,7 @@ function listIgnored({ mode, options }: ValidatedAppCommand): string[] {
 /** Makes the request for a search in virtual time. Starts nothing. @throws UsageError */
 export async function makeVirtualAppRequest(app: ValidatedAppCommand): Promise<SimulationRequest> {
   const { mode, options, command, plan } = app;
-  const request = await makeSearchRequest(app);
+  const request = await makeAppFaultSearchRequest(app);
   // Choose the calendar boundary to report as untested: with `--faults none`, no schedule crosses even the end of a month.
   const unplayed = options.values.faults.join() === "none" ? "month" : "year";
   if (mode.work === "jobs")

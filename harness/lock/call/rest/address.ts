@@ -15,7 +15,7 @@ export const REDIS_REST_ENV = {
 };
 
 /** True if the URL belongs to a provider of the REST API, or to the server that one of its usual variables names. */
-export function isRestServer({ hostname, origin }: URL): boolean {
+export function isRedisRestServer({ hostname, origin }: URL): boolean {
   const named = [PLACEHOLDER_REST_CREDENTIALS.url, process.env.UPSTASH_REDIS_REST_URL, process.env.KV_REST_API_URL];
   return (
     /\.(upstash\.io|kv\.vercel-storage\.com)$/.test(hostname) || named.some((url) => url?.replace(/\/$/, "") === origin)

@@ -4,7 +4,7 @@
 import { Redis } from "ioredis";
 import { getOrCompute } from "../../../core/remembered.ts";
 import { REDIS_ADDRESS } from "../../../redis/default-address.ts";
-import { type RestCall, readRestCall, writeRestResponse } from "./protocol.ts";
+import { type RedisRestCall, readRedisRestCall, writeRestResponse } from "./protocol.ts";
 
 /**
  * Patches `fetch` to answer Redis REST calls, and returns a function that restores it. The caller must redirect connections to the
@@ -22,7 +22,7 @@ export function emulateRedisRestApi(findProcess: () => object | undefined): () =
     const url = new URL(address);
     const headers = new Headers(init?.headers ?? request?.headers);
     const body = init?.body ?? (request ? await request.clone().text() : "");
-    const call = readRestCall(url, headers, String(body instanceof Uint8Array ? Buffer.from(body) : body));
+    const call = readRedisRestCall(url, headers, String(body instanceof Uint8Array ? Buffer.from(body) : body));
     if (!call) return await original(input, init);
 
     const signal = init?.signal ?? request?.signal;
@@ -73,7 +73,7 @@ function asRequest<Reply>(redis: Redis, signal: AbortSignal | undefined, reply: 
   });
 }
 
-async function send(redis: Redis, { kind, commands }: RestCall): Promise<unknown> {
+async function send(redis: Redis, { kind, commands }: RedisRestCall): Promise<unknown> {
   const all = kind === "multi-exec" ? [["MULTI"], ...commands, ["EXEC"]] : commands;
   const replies = await Promise.all(
     all.map(([name = "", ...args]) =>
@@ -89,7 +89,11 @@ async function send(redis: Redis, { kind, commands }: RestCall): Promise<unknown
 }
 
 /** Streams the messages of channels as server-sent events. */
-async function subscribe(redis: Redis, { commands }: RestCall, signal: AbortSignal | undefined): Promise<Response> {
+async function subscribe(
+  redis: Redis,
+  { commands }: RedisRestCall,
+  signal: AbortSignal | undefined,
+): Promise<Response> {
   const [name = "", ...channels] = commands[0]!;
   const command = name.toLowerCase();
   let events!: ReadableStreamDefaultController<Uint8Array>;

@@ -1,9 +1,9 @@
 // Upstash's REST API, which Vercel KV shares: https://upstash.com/docs/redis/features/restapi
 import { exists } from "@ioredis/commands";
 import { tryOr } from "../../../core/try-or.ts";
-import { isRestServer } from "./address.ts";
+import { isRedisRestServer } from "./address.ts";
 
-export interface RestCall {
+export interface RedisRestCall {
   kind: "command" | "pipeline" | "multi-exec" | "subscription";
   /** The Redis commands, each as its name followed by its arguments. */
   commands: string[][];
@@ -15,13 +15,13 @@ const toWords = (command: unknown[]): string[] =>
   command.map((word) => (typeof word === "string" ? word : JSON.stringify(word)));
 
 /** Parses an HTTP request as a Redis REST call. Undefined if the request is for another service. */
-export function readRestCall(url: URL, headers: Headers, body: string): RestCall | undefined {
+export function readRedisRestCall(url: URL, headers: Headers, body: string): RedisRestCall | undefined {
   const path = url.pathname
     .split("/")
     .slice(1)
     .map((part) => tryOr(() => decodeURIComponent(part), part));
   // Require a known host or an Upstash header, because any service may have a path such as /get/1.
-  const isForRedis = isRestServer(url) || headers.has("upstash-sync-token");
+  const isForRedis = isRedisRestServer(url) || headers.has("upstash-sync-token");
   if (isForRedis && isKnown(path)) {
     const options = [...url.searchParams].filter(([name]) => name !== "_token").flat();
     const command = [...path, ...[body, ...options].filter((word) => word !== "")];
@@ -39,7 +39,7 @@ export function readRestCall(url: URL, headers: Headers, body: string): RestCall
  * Encodes a Redis reply as an HTTP response of Upstash's REST API.
  * @param reply an `Error` for an error reply, or a list of replies for a pipeline or an executed transaction
  */
-export function writeRestResponse({ kind }: RestCall, headers: Headers, reply: unknown): Response {
+export function writeRestResponse({ kind }: RedisRestCall, headers: Headers, reply: unknown): Response {
   const encoding = headers.get("upstash-encoding") === "base64" ? "base64" : "utf8";
   function encode(value: unknown): unknown {
     if (Array.isArray(value)) return value.map(encode);

@@ -1,7 +1,7 @@
 // Guesses how to build an instance of a class, with the services that its constructor needs.
 import { listImports, type ProjectImporter, readSource, resolveProjectFile } from "../imports.ts";
 import { type ArgumentGuessContext, findTypeName, guessArguments, guessParameterRole } from "./arguments.ts";
-import { isClass, readParameters, readVariableUses } from "./parameters.ts";
+import { isClass, readFunctionParameters, readVariableUses } from "./parameters.ts";
 
 export interface InstanceSetupCode {
   /** The statements that build the constructor's dependencies. */
@@ -32,7 +32,7 @@ export async function guessConstructorCalls(
   depth = 0,
 ): Promise<InstanceSetupCode[]> {
   const { prototype } = value as { prototype: object };
-  const parameters = readParameters(value) ?? [];
+  const parameters = readFunctionParameters(value) ?? [];
   const injected = listInjectedFields(String(value)).filter(
     (field) => !(field.name in prototype) && guessParameterRole(field),
   );

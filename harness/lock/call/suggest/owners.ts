@@ -8,7 +8,7 @@ import {
 } from "../imports.ts";
 import { type ArgumentGuessContext, flattenParameters, guessArguments, guessParameterRole } from "./arguments.ts";
 import { guessConstructorCalls, toSetupStatements } from "./instances.ts";
-import { isClass, readParameters } from "./parameters.ts";
+import { isClass, readFunctionParameters } from "./parameters.ts";
 
 export interface CandidateLockObject {
   /** The statements that create the object. */
@@ -37,14 +37,14 @@ const STARTER =
 const WORKER_ID = "String(Math.random())";
 
 /** The members of an object and of its prototypes. Getters are not run. */
-export function listMembers(value: unknown): [string, unknown][] {
+export function listObjectMembers(value: unknown): [string, unknown][] {
   if (Object(value) !== value || value === Object.prototype || value === Function.prototype) return [];
   // Skip Redis clients, whose hundreds of methods take a key and could be mistaken for lock functions.
   if (Object.hasOwn(value as object, "sendCommand")) return [];
   const own = Object.entries(Object.getOwnPropertyDescriptors(value))
     .filter(([name]) => /^[a-z][\w$]*$/i.test(name) && !["constructor", "prototype"].includes(name))
     .map(([name, descriptor]): [string, unknown] => [name, descriptor.value]);
-  return [...own, ...listMembers(Object.getPrototypeOf(value))];
+  return [...own, ...listObjectMembers(Object.getPrototypeOf(value))];
 }
 
 export async function* listCandidateLockObjects(lock: LoadedLockModule): AsyncGenerator<CandidateLockObject> {
@@ -56,7 +56,7 @@ export async function* listCandidateLockObjects(lock: LoadedLockModule): AsyncGe
   }
   // Try startup methods such as `connect()` last, because they permanently change the module's state.
   for (const owner of owners)
-    for (const start of listStarters(listMembers(owner.value), owner.prefix, situation))
+    for (const start of listStarters(listObjectMembers(owner.value), owner.prefix, situation))
       yield { ...owner, setup: [...owner.setup, start] };
   for (const name of listImports(lock.file).keys()) {
     if (isInjectedRedisClient(name, lock.file) || name === "createClient") continue;
@@ -65,9 +65,9 @@ export async function* listCandidateLockObjects(lock: LoadedLockModule): AsyncGe
     const starters = [
       ...(typeof Object(value).connect === "function" ? [`${name}.connect()`] : []),
       ...listStarters([[name, value]], "", situation),
-      ...listStarters(listMembers(value), `${name}.`, situation),
+      ...listStarters(listObjectMembers(value), `${name}.`, situation),
       ...(Object(value).getInstance
-        ? listStarters(listMembers(Object(value).prototype), `${name}.getInstance().`, situation)
+        ? listStarters(listObjectMembers(Object(value).prototype), `${name}.getInstance().`, situation)
         : []),
     ];
     for (const start of new Set(starters)) yield* owners.map((owner) => ({ ...owner, setup: [start, ...owner.setup] }));
@@ -81,7 +81,7 @@ const listStarters = (
 ): string[] =>
   members
     .filter(([name, value]) => STARTER.test(name) && typeof value === "function")
-    .map(([name, value]) => `${prefix}${name}(${guessArguments(readParameters(value) ?? [], situation)[0]})`);
+    .map(([name, value]) => `${prefix}${name}(${guessArguments(readFunctionParameters(value) ?? [], situation)[0]})`);
 
 async function* expand(
   owner: CandidateLockObject,
@@ -95,14 +95,16 @@ async function* expand(
   const rank = ([name, value]: [string, unknown]) =>
     2 * Number(/lock|mutex|lease|promises/i.test(name)) - Number(isClass(value));
   // Skip an export's inner objects, such as `service.redlock`, because testing them would bypass the application's code.
-  const members = listMembers(owner.value).filter(([name]) => depth === 0 || name === "promises" || FACTORY.test(name));
+  const members = listObjectMembers(owner.value).filter(
+    ([name]) => depth === 0 || name === "promises" || FACTORY.test(name),
+  );
   for (const [member, value] of members.sort((a, b) => rank(b) - rank(a))) {
     const name = (depth === 0 && member === "default" && isClass(value) && Object(value).name) || owner.prefix + member;
     if (Object(value) !== value || Object(value).prototype instanceof Error) continue;
     if (typeof value === "object" || isClass(value))
       yield* expand({ ...owner, prefix: `${name}.`, value }, situation, lock, depth + 1);
     if (typeof value !== "function" || !(isClass(value) || FACTORY.test(member))) continue;
-    const parameters = readParameters(value) ?? [];
+    const parameters = readFunctionParameters(value) ?? [];
     const hasName = flattenParameters(parameters).some(
       (parameter) => guessParameterRole(parameter) === "name" && !parameter.hasDefault,
     );
@@ -123,7 +125,7 @@ async function* expand(
       if (typeof made === "function") {
         // If a factory returned a function, try it first as the lock function, and then as another factory.
         yield { setup: [...setup, `withLock = ${variable}`], prefix: "", value: { withLock: made }, hasName };
-        setup.push(`${variable} = ${variable}(${guessArguments(readParameters(made) ?? [], situation)[0]})`);
+        setup.push(`${variable} = ${variable}(${guessArguments(readFunctionParameters(made) ?? [], situation)[0]})`);
         made = await lock.evaluate(setup, variable);
       }
       yield* expand(

@@ -25,13 +25,13 @@ export const isClass = (value: unknown): boolean =>
  * Parses a function's or constructor's parameters. Undefined if its source hides them, as when it is bound, promisified or
  * decorated.
  */
-export function readParameters(callable: unknown): FunctionParameter[] | undefined {
+export function readFunctionParameters(callable: unknown): FunctionParameter[] | undefined {
   const source = Function.prototype.toString.call(callable);
   const method = parse(`({${source}})`) as Acorn.ObjectExpression | undefined;
   let node: Acorn.AnyNode | undefined = method ? (method.properties[0] as Acorn.Property).value : parse(`(${source})`);
   if (node?.type === "ClassExpression") {
     const own = node.body.body.find((member) => "kind" in member && member.kind === "constructor");
-    const inherited = node.superClass ? readParameters(Object.getPrototypeOf(callable)) : [];
+    const inherited = node.superClass ? readFunctionParameters(Object.getPrototypeOf(callable)) : [];
     node = (own as Acorn.MethodDefinition | undefined)?.value;
     if (!node || node.params[0]?.type === "RestElement") return inherited;
   }

@@ -3,8 +3,8 @@ import { ACQUIRE_SUCCESS_FIELDS } from "../call.ts";
 import { readSource } from "../imports.ts";
 import { type ModuleExports, projectImporterFor } from "../project.ts";
 import { type ArgumentGuessContext, flattenParameters, guessArguments, guessParameterRole } from "./arguments.ts";
-import { type CandidateLockObject, listCandidateLockObjects, listMembers } from "./owners.ts";
-import { type FunctionParameter, isClass, parameterNamed, readParameters } from "./parameters.ts";
+import { type CandidateLockObject, listCandidateLockObjects, listObjectMembers } from "./owners.ts";
+import { type FunctionParameter, isClass, parameterNamed, readFunctionParameters } from "./parameters.ts";
 
 /** The result of running a candidate `--call` once, without contention or faults. */
 export interface CallAttemptResult {
@@ -15,7 +15,7 @@ export interface CallAttemptResult {
   inspected?: unknown;
 }
 
-export type TryCallExpression = (call: string) => Promise<CallAttemptResult>;
+export type LockCallTester = (call: string) => Promise<CallAttemptResult>;
 
 export interface SuggestedCallExpression {
   call: string;
@@ -53,10 +53,10 @@ const MAX_LATER_FAILURES = 40;
 const takesName = (call: string): boolean => /\bname\b/.test(call);
 
 /** Finds a working `--call` for a module. Undefined if no export looks like a lock. */
-export async function suggestCall(
+export async function suggestLockCall(
   module: ModuleExports,
   file: string,
-  tryCall: TryCallExpression,
+  tryCall: LockCallTester,
 ): Promise<SuggestedCallExpression | undefined> {
   const evaluate = async (statements: readonly string[], variable: string) =>
     (await tryCall([...statements, `$inspect(${variable}, work)`].join("; "))).inspected;
@@ -88,10 +88,10 @@ export async function suggestCall(
 async function* guessStatements(
   owner: CandidateLockObject,
   source: string,
-  tryCall: TryCallExpression,
+  tryCall: LockCallTester,
   isSettled: (method: Method) => boolean,
 ): AsyncGenerator<[Method, ...string[]]> {
-  const methods = listMembers(owner.value)
+  const methods = listObjectMembers(owner.value)
     .filter(([name, value]) => typeof value === "function" && !isClass(value) && !OTHER_JOB.test(name))
     .filter(([name]) => !new RegExp(String.raw`\b(private|protected) (static )?(async )?${name}\b`).test(source))
     .map(
@@ -99,7 +99,7 @@ async function* guessStatements(
         name,
         path: owner.prefix + name,
         id: String(value),
-        parameters: readParameters(value),
+        parameters: readFunctionParameters(value),
       }),
     )
     // Prefer short names: a general lock function usually has a shorter name than its wrappers for specific resources.
@@ -137,7 +137,7 @@ async function* guessStatements(
       const ways = [
         ...(typeof inspected === "function" ? ["lock()"] : []),
         ...releases.flatMap((release) => callsOf(release, ["key token", "key"], { offers: [], tokens, grantFields })),
-        ...listMembers(inspected).flatMap(([name]) =>
+        ...listObjectMembers(inspected).flatMap(([name]) =>
           RELEASE.test(name) && !OTHER_JOB.test(name) ? [`lock.${name}()`] : [],
         ),
         ...(Symbol.asyncDispose in Object(inspected) ? ["lock[Symbol.asyncDispose]()"] : []),

@@ -1,9 +1,9 @@
 import { dirname, relative, resolve } from "node:path";
 import { DEFAULT_EXPORT_ALIAS, parseCallStatements } from "../call-syntax.ts";
 import { isInjectedRedisClient, listImports, type ModuleExports } from "../imports.ts";
-import { CALL_PLACEHOLDERS } from "../parse-call.ts";
+import { CALL_OPTION_PLACEHOLDERS } from "../parse-call.ts";
 
-export const WRAPPER_CALL = "withLock = setUp(redis, config, stub); withLock(name, ttlMs, work)";
+export const WRAPPER_MODULE_CALL_OPTION = "withLock = setUp(redis, config, stub); withLock(name, ttlMs, work)";
 
 /** Generates a wrapper module from a `--call` expression, for the user to complete and save next to the lock. */
 export function generateWrapperModule(call: string, module: ModuleExports, file: string): string[] {
@@ -25,7 +25,9 @@ export function generateWrapperModule(call: string, module: ModuleExports, file:
     ({ code, result }) =>
       `${result ? `const ${result} = ` : ""}${/^new |^[\w.]+ = /.test(code) ? "" : "await "}${code};`,
   );
-  const job = lines.splice(steps.findIndex((step) => namesOf(step).some((name) => CALL_PLACEHOLDERS.includes(name))));
+  const job = lines.splice(
+    steps.findIndex((step) => namesOf(step).some((name) => CALL_OPTION_PLACEHOLDERS.includes(name))),
+  );
   if (!names.has("work"))
     job.splice(
       -2,

@@ -1,13 +1,13 @@
 // Runs inside the tested Node process, and hooks socket writes to find the source line that sent each database command or HTTP request.
 import net from "node:net";
 import { createInterface } from "node:readline";
-import type { Wire } from "../../../core/wire.ts";
+import type { ByteConnection } from "../../../core/wire.ts";
 import { isPostgres } from "../../../postgres/protocol.ts";
 import { isHttp, isResp, Link, type ProxiedConnectionHooks } from "../../../traffic/link.ts";
 import { CallSiteTracker } from "../../../traffic/places/calls.ts";
 import type { CommandSourceLine } from "./settings.ts";
 
-const NO_OP_CONNECTION: Wire = { receive() {}, finished() {}, lost() {} };
+const NO_OP_CONNECTION: ByteConnection = { receive() {}, finished() {}, lost() {} };
 
 type SocketWriteChunk = { chunk: Buffer | string; encoding: BufferEncoding };
 

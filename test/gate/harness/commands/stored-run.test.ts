@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { findResult, findRunFolder, resolveStablePath } from "../../../../harness/commands/stored-run.ts";
+import { findRunFolder, findStoredResult, resolveStablePath } from "../../../../harness/commands/stored-run.ts";
 import { renderBundleHtml } from "../../../../reports/html/page.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { convergeResult } from "../../../fixtures/results/converge-result.ts";
@@ -34,7 +34,7 @@ test("a run is found by its path, or by the name that it has in the folder for r
 
 function findInPage(name: string, page: string, suffix = "") {
   writeFileSync(join(cwd, name), page);
-  return findResult(name + suffix, { cwd, out: "results" }).result;
+  return findStoredResult(name + suffix, { cwd, out: "results" }).result;
 }
 
 test("harness compare can read a run's result from its HTML report alone", () => {

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { historyEventSchema, OPERATIONS, PHASES } from "../../../../harness/contracts/history-schema.ts";
-import { findEventError } from "../../../../harness/history/read.ts";
+import { findEventValidationError } from "../../../../harness/history/read.ts";
 
 const anything = fc.oneof(
   fc.constantFrom(undefined, null, true, "", "x", 0, 1.5, -1, 2 ** 53, Number.NaN, Number.POSITIVE_INFINITY),
@@ -37,7 +37,7 @@ const event = fc.record(
 test("valid history events pass both the Zod schema and the fast hand-written validator", () => {
   fc.assert(
     fc.property(event, (value) => {
-      expect(findEventError(value)).toBeUndefined();
+      expect(findEventValidationError(value)).toBeUndefined();
       expect(historyEventSchema.safeParse(value).success).toBe(true);
     }),
   );
@@ -48,7 +48,7 @@ test("the history event schema and the fast validator agree if any field has an 
   fc.assert(
     fc.property(event, fc.constantFrom(...fields), anything, (value, field, replacement) => {
       const changed = { ...value, [field]: replacement };
-      expect(findEventError(changed) === undefined).toBe(historyEventSchema.safeParse(changed).success);
+      expect(findEventValidationError(changed) === undefined).toBe(historyEventSchema.safeParse(changed).success);
     }),
     { numRuns: 3000 },
   );
@@ -58,16 +58,16 @@ test("the history event schema and the fast validator agree on missing fields an
   for (const field of Object.keys(historyEventSchema.shape)) {
     const whole = { atNs: 1, round: 1, arm: "a", op: "lost", phase: "info", worker: 1 };
     const { [field as "atNs"]: _, ...rest } = whole;
-    expect(findEventError(rest) === undefined).toBe(historyEventSchema.safeParse(rest).success);
+    expect(findEventValidationError(rest) === undefined).toBe(historyEventSchema.safeParse(rest).success);
   }
   for (const value of [null, undefined, 1, "x", [], {}, true]) {
-    expect(findEventError(value)).toBeTypeOf("string");
+    expect(findEventValidationError(value)).toBeTypeOf("string");
     expect(historyEventSchema.safeParse(value).success).toBe(false);
   }
 });
 
 test("an invalid history event's error names the field and its value", () => {
   const value = { atNs: 1.5, round: 1, arm: "a", op: "lost", phase: "info", worker: 1 };
-  expect(findEventError(value)).toBe("atNs is 1.5, not an integer");
-  expect(findEventError({ ...value, atNs: 1, op: "borrow" })).toBe('op is "borrow", not an operation');
+  expect(findEventValidationError(value)).toBe("atNs is 1.5, not an integer");
+  expect(findEventValidationError({ ...value, atNs: 1, op: "borrow" })).toBe('op is "borrow", not an operation');
 });

@@ -2,7 +2,7 @@ import { EventEmitter, once, setMaxListeners } from "node:events";
 import { connect, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import { countLeaks } from "../../../../harness/lock/benchmark/leaks.ts";
+import { countResourceLeaks } from "../../../../harness/lock/benchmark/leaks.ts";
 
 const NONE = { timers: 0, listeners: 0, connections: 0 };
 const client = new EventEmitter();
@@ -10,7 +10,7 @@ const { signal } = new AbortController();
 setMaxListeners(0, client, signal);
 
 const leaksOf = (cycle) =>
-  countLeaks(async (index) => {
+  countResourceLeaks(async (index) => {
     await cycle(index);
     return true;
   });
@@ -55,5 +55,5 @@ test.each([
 });
 
 test("leaks are not counted for a lock whose calls fail", async () => {
-  expect(await countLeaks(async () => false)).toBeUndefined();
+  expect(await countResourceLeaks(async () => false)).toBeUndefined();
 });

@@ -5,7 +5,7 @@ import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { startStubRedis } from "../../../../harness/commands/module-probe/stub-redis.ts";
 import { redirectLockConnections, stopRedirectingConnections } from "../../../../harness/lock/call/redirect-real.ts";
 import { PLACEHOLDER_REST_CREDENTIALS } from "../../../../harness/lock/call/rest/address.ts";
-import { readRestCall } from "../../../../harness/lock/call/rest/protocol.ts";
+import { readRedisRestCall } from "../../../../harness/lock/call/rest/protocol.ts";
 
 afterEach(stopRedirectingConnections);
 
@@ -94,5 +94,5 @@ test.each([
   ["/", '["a log line"]'],
   ["/pipeline", '{"steps":[]}'],
 ])("an HTTP request for %s of another service is not mistaken for a Redis REST command", (path, body) => {
-  expect(readRestCall(new URL(path, "https://shop.invalid"), new Headers(), body)).toBeUndefined();
+  expect(readRedisRestCall(new URL(path, "https://shop.invalid"), new Headers(), body)).toBeUndefined();
 });

@@ -4,7 +4,7 @@ import { startStubRedis } from "../../../../harness/commands/module-probe/stub-r
 import { describeSuppliedClient } from "../../../../harness/commands/module-probe/supplied-client.ts";
 import { createLockCallTester } from "../../../../harness/commands/module-probe/try-call.ts";
 import { loadWorkload, projectImporterFor } from "../../../../harness/lock/call/project.ts";
-import { suggestCall } from "../../../../harness/lock/call/suggest/suggest-call.ts";
+import { suggestLockCall } from "../../../../harness/lock/call/suggest/suggest-call.ts";
 import { isCachedAcrossProcesses } from "../../../../harness/lock/virtual/lasting-modules.ts";
 import { CORE, writeProject } from "../../../fixtures/locks/application/project.ts";
 
@@ -17,7 +17,7 @@ async function suggest(source: string) {
     "lock.ts",
   );
   const module = await loadWorkload(file);
-  return await suggestCall(module, file, createLockCallTester(module, file, await startStubRedis()));
+  return await suggestLockCall(module, file, createLockCallTester(module, file, await startStubRedis()));
 }
 
 test.each([

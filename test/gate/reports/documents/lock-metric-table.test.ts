@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { histogramLog } from "../../../../harness/results/histogram-log.ts";
 import { summariseLatencies } from "../../../../harness/statistics/histogram.ts";
 import { cellText } from "../../../../reports/document.ts";
-import { lockDocument } from "../../../../reports/documents/lock.ts";
+import { buildLockReport } from "../../../../reports/documents/lock.ts";
 import { formatTextHistogram } from "../../../../reports/summary/histogram.ts";
 import { describeInjectedFaults, describeTtl } from "../../../../reports/summary/injected.ts";
 import { explainMeasurementMethods } from "../../../../reports/summary/lock-figures.ts";
@@ -22,7 +22,7 @@ function measured() {
 }
 
 test("a lock report starts with duplicates, a latency histogram and throughput, without and with the lock", () => {
-  const { figures } = lockDocument(measured());
+  const { figures } = buildLockReport(measured());
   expect(figures.head).toEqual(["", "no lock", "set-nx"]);
   const rows = figures.rows.map((row) => row.map((cell) => cellText(cell).trim()));
   expect(rows[1]).toEqual([
@@ -40,7 +40,7 @@ test("a lock report starts with duplicates, a latency histogram and throughput, 
 });
 
 test("a lock report lists each metric under the conditions in which it was measured", () => {
-  expect(labelsOf(lockDocument(meteredResult()).figures).filter((label) => !label.startsWith("histogram"))).toEqual([
+  expect(labelsOf(buildLockReport(meteredResult()).figures).filter((label) => !label.startsWith("histogram"))).toEqual([
     expect.stringMatching(/^With 1.5 ms jitter.*Redis pause/),
     "Duplicate jobs",
     "Lost jobs",
@@ -53,7 +53,7 @@ test("a lock report lists each metric under the conditions in which it was measu
     "Peak jobs/s",
     "change with the lock",
   ]);
-  expect(labelsOf(lockDocument(meteredResult({ pauseErrors: 3 })).figures)).toContain("Failed acquires");
+  expect(labelsOf(buildLockReport(meteredResult({ pauseErrors: 3 })).figures)).toContain("Failed acquires");
 });
 
 test("a report gives one value for acquire p50, and the histogram log exports the same distribution", () => {
@@ -64,11 +64,11 @@ test("a report gives one value for acquire p50, and the histogram log exports th
 });
 
 test("a lock report warns if machine stalls affected its latencies, and names the option that measures a missing peak throughput", () => {
-  expect(lockDocument(meteredResult()).warnings).toEqual([]);
-  expect(lockDocument(meteredResult({ disturbedShare: 0.5 })).warnings).toEqual([
+  expect(buildLockReport(meteredResult()).warnings).toEqual([]);
+  expect(buildLockReport(meteredResult({ disturbedShare: 0.5 })).warnings).toEqual([
     expect.stringContaining("unreliable"),
   ]);
-  expect(lockDocument(meteredResult({ disturbedShare: 0.9 })).warnings).toEqual([expect.stringContaining("90.0%")]);
+  expect(buildLockReport(meteredResult({ disturbedShare: 0.9 })).warnings).toEqual([expect.stringContaining("90.0%")]);
   expect(reported("terminal", meteredResult({ disturbedShare: 0.9 }))).toContain("(including machine stalls)");
   expect(reported("terminal", { ...meteredResult(), topology: "external", fullLoad: undefined })).toContain(
     "--allow-saturation",
@@ -125,7 +125,7 @@ test.each([
   "with %d acquires in the latency benchmark, the report shows the %s as the tail latency, and states the rate",
   (count, tail) => {
     const acquire = summariseLatencies(Array(count).fill(1e6));
-    const { figures, sections } = lockDocument({
+    const { figures, sections } = buildLockReport({
       ...measured(),
       latency: [{ arm: "set-nx", acquire, perSecond: 300 }],
     });
@@ -138,5 +138,5 @@ test("the terminal summary shows lock calls that failed without a fault, with th
   const result = meteredResult();
   result.latency[0].failures = { count: 375, cycles: 1_500, first: "acquire failed: busy" };
   expect(reported("terminal", result)).toMatch(/Failed or refused calls +\S +375\n/);
-  expect(lockDocument(result).warnings).toEqual([expect.stringMatching(/375 of 1,500 .* acquire failed: busy/)]);
+  expect(buildLockReport(result).warnings).toEqual([expect.stringMatching(/375 of 1,500 .* acquire failed: busy/)]);
 });

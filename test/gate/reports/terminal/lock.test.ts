@@ -1,7 +1,7 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, it } from "vitest";
 import { groupFindingsByCause } from "../../../../reports/evidence/describe.ts";
-import { renderCauses } from "../../../../reports/terminal/reporter.ts";
+import { renderFailureCauses } from "../../../../reports/terminal/reporter.ts";
 import { createTerminalStyles, terminalWidthOf } from "../../../../reports/terminal/text.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { hostileLockResult, lockResult, overlapFinding } from "../../../fixtures/results/lock-result.ts";
@@ -23,7 +23,7 @@ describe("the terminal report of a lock run", () => {
 
   it("the terminal report shows ten failure causes, and says how many more there are", () => {
     const findings = Array.from({ length: 30 }, (_, index) => ({ ...overlapFinding(), class: `kind ${index}` }));
-    const text = renderCauses(groupFindingsByCause(findings), createTerminalStyles(false), options.width);
+    const text = renderFailureCauses(groupFindingsByCause(findings), createTerminalStyles(false), options.width);
     expect(text.match(/✗ set-nx/g)).toHaveLength(10);
     expect(text).toContain("20 more findings are in the report");
   });

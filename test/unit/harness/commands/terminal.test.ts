@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import {
   canRedrawProgressLine,
-  createProgress,
+  createProgressDisplay,
   formatProgress,
   usesColour,
 } from "../../../../harness/commands/terminal.ts";
@@ -41,7 +41,7 @@ describe("the progress line", () => {
 function recorder(options: { inPlace: boolean; quiet?: boolean }) {
   let written = "";
   const time = { ms: 0 };
-  const progress = createProgress({
+  const progress = createProgressDisplay({
     write: (text) => {
       written += text;
     },

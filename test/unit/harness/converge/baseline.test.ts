@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { compareWithBaseline } from "../../../../harness/converge/baseline.ts";
-import { builtFile } from "../../../../harness/core/folders.ts";
+import { resolveDistFile } from "../../../../harness/core/folders.ts";
 
-const refOf = (name) => ({ name, path: builtFile(`workloads/crdts/${name}.js`) });
+const refOf = (name) => ({ name, path: resolveDistFile(`workloads/crdts/${name}.js`) });
 
 test("rows lose updates under the faults that make writes concurrent or misordered, and the CRDT loses none", async () => {
   const { faults, example } = await compareWithBaseline(refOf("policies/row-lww"), {

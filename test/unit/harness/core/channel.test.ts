@@ -1,7 +1,7 @@
 import { PassThrough } from "node:stream";
 import { MessageChannel } from "node:worker_threads";
 import { afterEach, expect, test } from "vitest";
-import { Channel, type RpcPort, threadPort } from "../../../../harness/core/channel.ts";
+import { RpcChannel, type RpcPort, workerThreadRpcPort } from "../../../../harness/core/channel.ts";
 import { HarnessError, UsageError } from "../../../../harness/core/errors.ts";
 
 interface Calculator {
@@ -36,15 +36,15 @@ function open(kind: "threads" | "lines") {
   const heard: string[] = [];
   const listener: Listener = { heard: (text) => `${heard.push(text)}` };
   const [near, far] = kind === "threads" ? twoThreadPorts() : twoLinePorts();
-  const calls = new Channel<Calculator, Listener>(near, listener);
-  const back = new Channel<Listener, Calculator>(far, calculator);
+  const calls = new RpcChannel<Calculator, Listener>(near, listener);
+  const back = new RpcChannel<Listener, Calculator>(far, calculator);
   return { calls, back, heard };
 }
 
 function twoThreadPorts(): [RpcPort, RpcPort] {
   const { port1, port2 } = new MessageChannel();
   end = () => port1.close();
-  return [threadPort(port1), threadPort(port2)];
+  return [workerThreadRpcPort(port1), workerThreadRpcPort(port2)];
 }
 
 /** Two streams of JSON lines, as over a socket. */

@@ -12,7 +12,7 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
-import { builtFile, cacheFolder, packageRoot } from "../../../../harness/core/folders.ts";
+import { cacheFolder, packageRoot, resolveDistFile } from "../../../../harness/core/folders.ts";
 
 it("packageRoot skips the package.json files of other packages", () => {
   const folder = mkdtempSync(join(tmpdir(), "package-root-"));
@@ -25,7 +25,7 @@ it("packageRoot skips the package.json files of other packages", () => {
 
 it("packageRoot is the folder of Holdfast's package.json", () => {
   expect(JSON.parse(readFileSync(join(packageRoot(), "package.json"), "utf8")).name).toBe("holdfast");
-  expect(builtFile("harness/cli/bin.js")).toBe(join(packageRoot(), "dist/harness/cli/bin.js"));
+  expect(resolveDistFile("harness/cli/bin.js")).toBe(join(packageRoot(), "dist/harness/cli/bin.js"));
 });
 
 it("packageRoot throws if Holdfast's package.json is missing", () => {

@@ -6,7 +6,7 @@ import { findEnvFiles, registerEnvFileSecrets } from "../../../../harness/core/e
 import {
   assertAddressesRedirectable,
   findUserServerAddresses,
-  redirectAddresses,
+  redirectAddressesToTestServers,
 } from "../../../../harness/core/own-servers/own-servers.ts";
 import { explainNamespaceFailure } from "../../../../harness/core/own-servers/private-network.ts";
 import { warnOfUnisolatedPrograms } from "../../../../harness/core/own-servers/unguarded.ts";
@@ -27,7 +27,7 @@ const servers = {
   postgres: { url: "postgres://private", host: "P", port: "1", password: "pw" },
   redis: { url: "redis://R:2", host: "R", port: "2" },
 };
-const redirect = (project) => redirectAddresses(findUserServerAddresses(project), servers);
+const redirect = (project) => redirectAddressesToTestServers(findUserServerAddresses(project), servers);
 const check = (project) => () => assertAddressesRedirectable(findUserServerAddresses(project), project);
 const OWN = "postgres://ann:x@db.invalid/shop";
 const PRIVATE = "postgres://ann:pw@P:1/shop";

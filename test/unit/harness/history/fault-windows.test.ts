@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { faultWindows } from "../../../../harness/history/fault-windows.ts";
-import { indexRound } from "../../../../harness/history/round-index.ts";
+import { indexRoundEvents } from "../../../../harness/history/round-index.ts";
 
 function windowOf(detail) {
   const common = { round: 1, arm: "set-nx", worker: 0, phase: "info" };
@@ -9,7 +9,7 @@ function windowOf(detail) {
     { ...common, op: "fault", outcome: "inject", atNs: 1e9, detail: fault },
     { ...common, op: "round", outcome: "healed", atNs: 9e9 },
   ];
-  return faultWindows(indexRound({ arm: "set-nx", round: 1, events }))[0];
+  return faultWindows(indexRoundEvents({ arm: "set-nx", round: 1, events }))[0];
 }
 
 test("a Redis restart fault lasts until the server answers again, and a flush fault is instantaneous", () => {

@@ -13,7 +13,7 @@ import {
   throughputByTimeSlice,
 } from "../../../../harness/lock/benchmark/throughput.ts";
 import { timeCalls } from "../../../../harness/lock/benchmark/time-calls.ts";
-import { sliceUsesLock, timeSliceIndexAt } from "../../../../harness/lock/benchmark/time-jobs.ts";
+import { timeSliceIndexAt, timeSliceUsesLock } from "../../../../harness/lock/benchmark/time-jobs.ts";
 import { hasEnoughSamples } from "../../../../harness/statistics/quantiles.ts";
 
 test.each([
@@ -30,7 +30,7 @@ describe("throughput", () => {
   function runJobs(schedule, lockedMs) {
     const spans = [];
     for (let atNs = 0; timeSliceIndexAt(schedule, atNs) < 2 * schedule.pairs; atNs = spans.at(-1)[1])
-      spans.push([atNs, atNs + (sliceUsesLock(timeSliceIndexAt(schedule, atNs)) ? lockedMs : 1) * 1e6]);
+      spans.push([atNs, atNs + (timeSliceUsesLock(timeSliceIndexAt(schedule, atNs)) ? lockedMs : 1) * 1e6]);
     return spans;
   }
 

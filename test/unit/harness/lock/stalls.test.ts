@@ -2,8 +2,8 @@ import { expect, test } from "vitest";
 import { summariseCpu } from "../../../../harness/lock/benchmark/cpu-time.ts";
 import { needsMoreSamples, summariseLockLatencies } from "../../../../harness/lock/benchmark/latency.ts";
 import {
+  countLockCyclesHitByStalls,
   countRequestsDueInStalls,
-  countStalledCycles,
   dropSamplesNearStalls,
 } from "../../../../harness/lock/benchmark/stalls.ts";
 
@@ -90,7 +90,7 @@ test.each([
 ])(
   "a failed lock call is blamed on a machine stall only if the stall took much of its time (the call %s)",
   (_, tookMs, stall, explained) => {
-    expect(countStalledCycles([{ dueNs: 1e9, calledNs: 1e9, returnedNs: 1e9 + tookMs * 1e6 }], [stall])).toBe(
+    expect(countLockCyclesHitByStalls([{ dueNs: 1e9, calledNs: 1e9, returnedNs: 1e9 + tookMs * 1e6 }], [stall])).toBe(
       explained,
     );
   },

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { applyAcceptedFindings, listNewFindings, toKnownFindingEntries } from "../../../../harness/results/known.ts";
-import { mergeProperties } from "../../../../harness/verdict/verdict.ts";
+import { mergePropertyResults } from "../../../../harness/verdict/verdict.ts";
 import { compareCorrectness } from "../../../../reports/compare/correctness.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
 import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
@@ -15,7 +15,7 @@ const overlap = (...more) => traced("mutual exclusion", "exclusion: broken promi
 const failingOpen = (...more) => ({
   ...exploreResult(),
   warnings: [],
-  properties: mergeProperties([overlap([DOWN]), traced("valid grant", NO_KEY, [DOWN]), ...more]),
+  properties: mergePropertyResults([overlap([DOWN]), traced("valid grant", NO_KEY, [DOWN]), ...more]),
 });
 const accept = (result, command = result.kind) =>
   toKnownFindingEntries(listNewFindings(result)).map((entry) => ({ ...entry, command }));

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { withPropertyTable } from "../../../../harness/results/older-table.ts";
+import { addMissingPropertyResults } from "../../../../harness/results/older-table.ts";
 import { verdictOf } from "../../../../harness/verdict/verdict.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
 import { convergeResult, failedConvergeResult, zooResult } from "../../../fixtures/results/converge-result.ts";
@@ -20,16 +20,16 @@ test.each([
 ])("the migrated property table of %s agrees with the stored verdict", (_, make) => {
   const stored = make();
   expect(stored.properties).toBeUndefined();
-  expect(verdictOf(withPropertyTable(stored).properties)).toBe(stored.status);
+  expect(verdictOf(addMissingPropertyResults(stored).properties)).toBe(stored.status);
 });
 
 test("migration of old results skips those of converge --zoo and results that already have a property table", () => {
-  for (const result of [passedLock(), zooResult()]) expect(withPropertyTable(result)).toBe(result);
+  for (const result of [passedLock(), zooResult()]) expect(addMissingPropertyResults(result)).toBe(result);
 });
 
 test("a migrated finding fails only its own lock, and others pass only if the baseline had enough duplicates", () => {
   const states = (result) =>
-    withPropertyTable(result).properties.flatMap(({ arm, name, state }) =>
+    addMissingPropertyResults(result).properties.flatMap(({ arm, name, state }) =>
       name === "exclusion" ? [`${arm} ${state}`] : [],
     );
   const result = failedLock();
@@ -41,12 +41,15 @@ test("a migrated finding fails only its own lock, and others pass only if the ba
 });
 
 test("migrating an old result lists a failure that no lock can prevent as not guaranteed", () => {
-  const { properties, limits } = withPropertyTable(lockResult({ findings: [{ ...overlapFinding(), inherent: true }] }));
+  const { properties, limits } = addMissingPropertyResults(
+    lockResult({ findings: [{ ...overlapFinding(), inherent: true }] }),
+  );
   expect([verdictOf(properties), limits.length]).toEqual(["passed", 1]);
 });
 
 test("migrating an old result adds the lease expiry caveat for a lock without fencing", () => {
-  const limits = (change) => withPropertyTable({ ...lockResult(), trials: [{ ...shortLeaseTrial, ...change }] }).limits;
+  const limits = (change) =>
+    addMissingPropertyResults({ ...lockResult(), trials: [{ ...shortLeaseTrial, ...change }] }).limits;
   expect(limits({})[0].message).toMatch(/Renew the lock while the job runs, and use fencing tokens\.$/);
   expect(limits({ renewed: true })[0].message).toMatch(/\. Use fencing tokens\.$/);
   expect(limits({ fenced: true })).toEqual([]);
@@ -56,7 +59,7 @@ test("a defect in virtual time migrates to a warning, unless real processes repr
   const explored = [{ arm: "set-nx", schedules: 9, mistakes: ["It hung"], command: "npx harness explore" }];
   const warnings = (verdict) => {
     const trials = [{ ...shortLeaseTrial, verdict, defect: { tag: "", title: "It hung" } }];
-    return withPropertyTable({ ...lockResult(), warnings: [], explored, trials }).warnings;
+    return addMissingPropertyResults({ ...lockResult(), warnings: [], explored, trials }).warnings;
   };
   expect(warnings("unknown")).toEqual(["In virtual time, set-nx had a defect: It hung."]);
   expect(warnings("held")).toEqual([

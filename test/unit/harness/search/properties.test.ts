@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import {
   errorToViolation,
-  findUserLocation,
+  findUserSourceLocation,
   instrumentAssert,
-  isAssertion,
+  isAssertionError,
   readAssertionSource,
 } from "../../../../harness/search/properties.ts";
 
@@ -29,7 +29,7 @@ test.each([
   ["failed at /app/pay.ts:12:3", "/app/outer.ts:9"],
   ["    at /app/pay.ts:12:3 it failed", "/app/outer.ts:9"],
 ])("an error's location is its innermost stack frame in user code: %s", (line, place) => {
-  expect(findUserLocation(`Error: no\n${line}\n    at main (/app/outer.ts:9:1)`)).toBe(place);
+  expect(findUserSourceLocation(`Error: no\n${line}\n    at main (/app/outer.ts:9:1)`)).toBe(place);
 });
 
 test.each([
@@ -59,8 +59,8 @@ test("an assertion whose source line is missing is named by its file and line", 
 const failed = (message) => new assert.AssertionError({ message });
 
 test("errors of node:assert and of expect are assertions, and nothing else is", () => {
-  expect([failed("no"), Object.assign(new Error(), { matcherResult: {} })].map(isAssertion)).toEqual([true, true]);
-  expect([new Error("no"), { name: "AssertionError" }, undefined].map(isAssertion)).toEqual([false, false, false]);
+  expect([failed("no"), Object.assign(new Error(), { matcherResult: {} })].map(isAssertionError)).toEqual([true, true]);
+  expect([new Error("no"), { name: "AssertionError" }, undefined].map(isAssertionError)).toEqual([false, false, false]);
 });
 
 test.each([

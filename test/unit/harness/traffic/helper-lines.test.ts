@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { skipHelperFrames } from "../../../../harness/traffic/helper-lines.ts";
+import { skipHelperStackFrames } from "../../../../harness/traffic/helper-lines.ts";
 
 const linesOf = (...commands) =>
-  skipHelperFrames(
+  skipHelperStackFrames(
     commands.map(([text, place, caller]) => ({ atMs: 0, process: "api-1", kind: "command", text, place, caller })),
   ).map(({ place }) => place);
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { z } from "zod";
 import { verdictSchemaFields } from "../../../../harness/verdict/property.ts";
-import { mergeProperties, verdictOf } from "../../../../harness/verdict/verdict.ts";
+import { mergePropertyResults, verdictOf } from "../../../../harness/verdict/verdict.ts";
 
 const held = (name, tested = { rounds: 1 }) => ({ name, state: "held", tested });
 const violated = (name, ...findings) => ({ name, state: "violated", message: "It broke.", findings });
@@ -18,12 +18,12 @@ test.each([
 
 test("merging property results keeps a violation at any position, with all its findings", () => {
   const attempts = [held("a"), violated("a", "x: 1"), notTested("a"), violated("a", "x: 1", "x: 2"), held("a")];
-  expect(mergeProperties(attempts)).toEqual([violated("a", "x: 1", "x: 2")]);
+  expect(mergePropertyResults(attempts)).toEqual([violated("a", "x: 1", "x: 2")]);
 });
 
 test("a merged property passes if any attempt tested it, and its counts are summed", () => {
   const attempts = [notTested("a"), held("a", { rounds: 2 }), held("a", { rounds: 1, schedules: 9 }), notTested("a")];
-  expect(mergeProperties(attempts)).toEqual([held("a", { rounds: 3, schedules: 9 })]);
+  expect(mergePropertyResults(attempts)).toEqual([held("a", { rounds: 3, schedules: 9 })]);
 });
 
 test("the properties of different locks are not merged", () => {
@@ -31,14 +31,14 @@ test("the properties of different locks are not merged", () => {
     { ...held("a"), arm: "one" },
     { ...notTested("a"), arm: "two" },
   ];
-  expect(mergeProperties(table)).toEqual(table);
+  expect(mergePropertyResults(table)).toEqual(table);
 });
 
 test("merging property results with the same state keeps the first message, and adds no empty list of findings", () => {
   const [own, untested] = [{ name: "a", state: "violated", message: "First." }, notTested("b")];
   const again = [own, untested].map((row) => ({ ...row, message: "Second." }));
-  expect(mergeProperties([own, untested, ...again])).toEqual([own, untested]);
-  expect(mergeProperties([own, violated("a", "x: 1")])).toEqual([{ ...own, findings: ["x: 1"] }]);
+  expect(mergePropertyResults([own, untested, ...again])).toEqual([own, untested]);
+  expect(mergePropertyResults([own, violated("a", "x: 1")])).toEqual([{ ...own, findings: ["x: 1"] }]);
 });
 
 test("the schema accepts a full property table, and rejects a property without its required fields", () => {

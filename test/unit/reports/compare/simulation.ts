@@ -1,5 +1,5 @@
 import { randomLcg, randomNormal } from "d3-random";
-import { type CompareOptions, judgeMetrics, type MetricPair } from "../../../../reports/compare/judge.ts";
+import { type BaseAndHeadMetric, type CompareOptions, judgeMetrics } from "../../../../reports/compare/judge.ts";
 import type { MetricSeries } from "../../../../reports/compare/series.ts";
 
 // Simulated machines, seeded. A family is one comparison of seven metrics; it raises a false alarm when any of them comes
@@ -27,7 +27,7 @@ export function family(
   rounds: number,
   order: "turns" | "blocks",
   change = 0,
-): MetricPair[] {
+): BaseAndHeadMetric[] {
   const normal = randomNormal.source(random)();
   let drift = 0;
   // Weather changes slowly: an autoregressive walk over the slots of time.
@@ -65,7 +65,7 @@ export function family(
 /** The share of families with an alarm. */
 export function alarms(
   families: number,
-  make: (random: () => number) => MetricPair[],
+  make: (random: () => number) => BaseAndHeadMetric[],
   options: CompareOptions,
 ): number {
   const random = randomLcg(0.42);

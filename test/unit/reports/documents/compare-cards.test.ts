@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { compareDocument } from "../../../../reports/documents/compare.ts";
+import { buildCompareReport } from "../../../../reports/documents/compare.ts";
 import { jobOutcomeTable } from "../../../../reports/documents/lock-tables.ts";
 import { htmlReporter } from "../../../../reports/html/page.ts";
 import { binLatencies } from "../../../../reports/summary/histogram.ts";
@@ -39,7 +39,7 @@ test("a comparison's HTML report has no file paths in legends, no repeated axis 
 });
 
 test("a Markdown comparison shows the headline charts' figures as a table", () => {
-  const { rows } = compareDocument(slower).evidence[0].instead.blocks[0].table;
+  const { rows } = buildCompareReport(slower).evidence[0].instead.blocks[0].table;
   expect(rows).toContainEqual(["Acquire p50", "0.44 ms (1.1 ×)", "2.44 ms (6.2 ×)"]);
   expect(rows).toContainEqual(["Peak jobs/s", "3,800", "3,800"]);
 });

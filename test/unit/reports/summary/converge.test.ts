@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { convergeDocument } from "../../../../reports/documents/converge.ts";
+import { buildConvergeReport } from "../../../../reports/documents/converge.ts";
 import {
   changesOfStep,
   collapseRepeatedSteps,
@@ -172,7 +172,7 @@ it("a report does not show a replica's untouched empty fields as changed by its 
 
 it("a data type is shown as passed only if the run has a verdict", () => {
   const shown = (status: "passed" | "interrupted" | "unknown") =>
-    JSON.stringify(convergeDocument({ ...convergeResult(), status }).sections[0]);
+    JSON.stringify(buildConvergeReport({ ...convergeResult(), status }).sections[0]);
   expect(shown("passed")).toContain("✓ passed");
   expect(shown("interrupted")).not.toContain("passed");
   expect(shown("unknown")).not.toContain("passed");
@@ -181,7 +181,7 @@ it("a data type is shown as passed only if the run has a verdict", () => {
 it("a passing converge report attributes its counterexample to the last-writer-wins baseline", () => {
   const faults = [{ fault: "partition", baseline: 3, subject: 0 }];
   const baseline = { name: "row-lww", schedules: 10, writes: 4, faults, example: lostUpdate() };
-  const { sections } = convergeDocument({ ...convergeResult(), baseline });
+  const { sections } = buildConvergeReport({ ...convergeResult(), baseline });
   expect(sections.find(({ id }) => id === "baseline").blocks).toContainEqual(
     expect.stringContaining("shows the baseline, row-lww, not document"),
   );

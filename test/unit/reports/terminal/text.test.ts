@@ -6,8 +6,8 @@ import {
   padStart,
   renderTable,
   terminalWidthOf,
-  wrap,
   wrapParagraph,
+  wrapText,
 } from "../../../../reports/terminal/text.ts";
 
 describe("terminalWidthOf", () => {
@@ -25,7 +25,7 @@ describe("wrap", () => {
   it("wrapping terminal text keeps every word and never exceeds the line width", () => {
     fc.assert(
       fc.property(fc.array(fc.string({ unit: fc.constantFrom("a", "b", "日") }), { maxLength: 30 }), (words) => {
-        const lines = wrap(words.join(" "), 20);
+        const lines = wrapText(words.join(" "), 20);
         expect(lines.join("").replaceAll(" ", "")).toBe(words.join(""));
         expect(Math.max(...lines.map(terminalWidthOf))).toBeLessThanOrEqual(20);
       }),

@@ -10,7 +10,7 @@ import { formatHelp } from "../../../../../harness/cli/help.ts";
 import { findSubjects } from "../../../../../harness/cli/init/subjects.ts";
 import { validateAppOptions } from "../../../../../harness/commands/app/check.ts";
 import { APP_RUN_MODES } from "../../../../../harness/commands/app/modes.ts";
-import { prepareApp } from "../../../../../harness/commands/app/prepare.ts";
+import { prepareAppRun } from "../../../../../harness/commands/app/prepare.ts";
 import { appOptionTable } from "../../../../../harness/commands/app/request.ts";
 import { commonOptions } from "../../../../../harness/commands/config/common-options.ts";
 import { prepareAppReplay } from "../../../../../harness/commands/replay/app.ts";
@@ -34,7 +34,7 @@ const toTexts = (options) => Object.fromEntries(Object.entries(options).map(([ke
 const resolve = (options, ...more) =>
   resolveOptions(appOptionTable, [optionSourceFromFlags(toTexts(options)), ...more]);
 const dryRun = async (options, command = node) =>
-  JSON.parse((await prepareApp(resolve(options), command, context)).planText());
+  JSON.parse((await prepareAppRun(resolve(options), command, context)).planText());
 
 /** Empty: the command line is accepted. */
 async function findRefusal(options, command = node) {

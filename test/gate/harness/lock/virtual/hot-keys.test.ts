@@ -7,7 +7,7 @@ await prepareThread();
 const { simulateRounds } = await import("../../../../../harness/lock/virtual/simulate.ts");
 const { resultOfRun } = await import("../../../../../harness/lock/judge-run.ts");
 const { commandsPerJob } = await import("../../../../../harness/results/add-figures.ts");
-const { lockDocument } = await import("../../../../../reports/documents/lock.ts");
+const { buildLockReport } = await import("../../../../../reports/documents/lock.ts");
 const { loadWorkload } = await import("../../../../fixtures/workloads/load-workload.ts");
 const { planOf } = await import("../../../../unit/harness/lock/checks/hand-written.ts");
 const { meta } = await import("../../../../unit/harness/lock/result/meta.ts");
@@ -35,7 +35,7 @@ async function compete({ createLock }: LockModule, { workers = 4, keys = 1 } = {
   const armRounds = await simulateRounds({ plan, startProcess, areTimersExact: true });
   const result = resultOfRun({ plan, armRounds }, meta, { scenarios: [] });
   const arm = result.arms[0]!;
-  return { result, arm, hotKeys: arm.hotKeys!, notes: lockDocument(result).figureNotes!.join("\n") };
+  return { result, arm, hotKeys: arm.hotKeys!, notes: buildLockReport(result).figureNotes!.join("\n") };
 }
 
 test("with four workers on one hot key, a FIFO lock is reported as fair, and each worker waits for the three others", async () => {
@@ -70,7 +70,7 @@ test("the report mentions a round in which no worker acquired the lock", async (
   const { result, arm, notes } = await compete(lastHolderWins);
   expect(notes).not.toContain("no worker acquired and released the lock");
   const rounds = [...arm.rounds.slice(0, 1), { ...arm.rounds[0], cyclesPerSecond: 0 }];
-  expect(lockDocument({ ...result, arms: [{ ...arm, rounds }] }).figureNotes).toContain(
+  expect(buildLockReport({ ...result, arms: [{ ...arm, rounds }] }).figureNotes).toContain(
     "With lock, no worker acquired and released the lock in 1 of 2 rounds.",
   );
 });

@@ -1,13 +1,17 @@
 import { expect, test } from "vitest";
 import { chooseBenchmarks } from "../../../../../harness/commands/bench/benchmarks.ts";
-import { type MicroBenchmark, runBenchmarks, timeBatch } from "../../../../../harness/commands/bench/run-benchmarks.ts";
+import {
+  type MicroBenchmark,
+  runMicroBenchmarks,
+  timeBenchmarkBatch,
+} from "../../../../../harness/commands/bench/run-benchmarks.ts";
 
 const named = (name: string, more: Partial<MicroBenchmark> = {}): MicroBenchmark => ({
   name,
   group: "clock",
   unit: "ns",
   summary: name,
-  prepare: () => ({ run: () => timeBatch(10, () => Math.sqrt(2)) }),
+  prepare: () => ({ run: () => timeBenchmarkBatch(10, () => Math.sqrt(2)) }),
   ...more,
 });
 
@@ -23,7 +27,7 @@ test("benchmarks are interleaved and closed, and batches are timed per operation
         close: async () => void closed.push(name),
       }),
     });
-  const { benchmarks, warnings } = await runBenchmarks([fixed("a", 1), fixed("b", 2, "a")], {
+  const { benchmarks, warnings } = await runMicroBenchmarks([fixed("a", 1), fixed("b", 2, "a")], {
     rounds: 2,
     timeMs: 5,
     signal: new AbortController().signal,
@@ -48,7 +52,7 @@ test("benchmark ratios are paired by round, so changes in machine speed cancel o
       prepare: () => ({ run: () => ({ tookMs: factor * (minutes[round] ?? 1), operations: 1_000 }) }),
     });
   let round = 0;
-  const { benchmarks } = await runBenchmarks([drifting("a", 1), drifting("b", 1.5, "a")], {
+  const { benchmarks } = await runMicroBenchmarks([drifting("a", 1), drifting("b", 1.5, "a")], {
     rounds: 7,
     timeMs: 1,
     signal: new AbortController().signal,
@@ -63,7 +67,7 @@ test("benchmark ratios are paired by round, so changes in machine speed cancel o
 test("aborting harness bench keeps the completed measurements, and a failing benchmark yields no result", async () => {
   const controller = new AbortController();
   const options = { rounds: 3, timeMs: 5, signal: controller.signal };
-  const { benchmarks } = await runBenchmarks([named("a"), named("b")], {
+  const { benchmarks } = await runMicroBenchmarks([named("a"), named("b")], {
     ...options,
     onProgress: ({ name, round }) => (name === "a" && round === 2 ? controller.abort() : undefined),
   });
@@ -76,7 +80,7 @@ test("aborting harness bench keeps the completed measurements, and a failing ben
     }),
   });
   const fresh = { ...options, signal: new AbortController().signal, onProgress: () => {} };
-  await expect(runBenchmarks([broken], fresh)).rejects.toThrow("no lock");
+  await expect(runMicroBenchmarks([broken], fresh)).rejects.toThrow("no lock");
 });
 
 test("a name prefix selects benchmarks together with their baselines", () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { labelledMessage } from "../../../../../harness/commands/compare/run.ts";
+import { labelErrorWithBaseOrHead } from "../../../../../harness/commands/compare/run.ts";
 
 test.each([
   ["--lock nope", "--lock nope: no such lock.", "--lock nope: no such lock."],
@@ -7,5 +7,5 @@ test.each([
   ["--lock a --ttl 1s", "--lock a: no such lock.", "--lock a --ttl 1s: --lock a: no such lock."],
   ["../base", "There is no Redis.", "../base: There is no Redis."],
 ])("an error message for the compared argument %j does not repeat its option", (label, said, message) => {
-  expect(labelledMessage(label, said)).toBe(message);
+  expect(labelErrorWithBaseOrHead(label, said)).toBe(message);
 });

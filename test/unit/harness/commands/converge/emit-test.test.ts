@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import {
   checkTestFileCreatable,
   generateModulePathCode,
-  makeReplicaTest,
+  makeReplicaRegressionTest,
 } from "../../../../../harness/commands/converge/emit-test.ts";
 import { formatTestFile } from "../../../../../harness/commands/regression-test.ts";
 import { parseReplayFile } from "../../../../../harness/converge/replay-file.ts";
@@ -41,7 +41,9 @@ const steps = ["fra adds 1 to stock", "fra restarts from what it saved"].map((te
 
 describe("an emitted test", () => {
   test("a generated test lists the steps and replays the counterexample", () => {
-    const text = formatTestFile({ name: "a.test.ts", runner: "vitest" }, [makeReplicaTest(counterexample, steps)]);
+    const text = formatTestFile({ name: "a.test.ts", runner: "vitest" }, [
+      makeReplicaRegressionTest(counterexample, steps),
+    ]);
     expect(text).toContain("// 2. fra restarts from what it saved\n");
     expect(text).toContain('// expected: stock is "a b"\n');
     expect(text).toContain(
@@ -63,7 +65,7 @@ describe("an emitted test", () => {
   ])("a generated %s test named %s locates the user's module relative to itself", ([runner, name, imported, place]) => {
     const testFile = { runner, name: `/project/test/${name}` };
     const text = formatTestFile(testFile, [
-      makeReplicaTest(counterexample, steps, generateModulePathCode("/project/my type.ts", testFile)),
+      makeReplicaRegressionTest(counterexample, steps, generateModulePathCode("/project/my type.ts", testFile)),
     ]);
     expect(text).toContain(`"argument": ${place}`);
     expect(text).toContain(imported);

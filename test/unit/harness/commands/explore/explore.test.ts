@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { explore } from "../../../../../harness/api/runs.ts";
-import { makeDefectTest } from "../../../../../harness/commands/explore/explore.ts";
+import { makeLockRegressionTest } from "../../../../../harness/commands/explore/explore.ts";
 import { formatTestFile, nameTestFile } from "../../../../../harness/commands/regression-test.ts";
 import { parseKnownDefect, parseSchedule } from "../../../../../harness/lock/explore/schedule.ts";
 
@@ -12,7 +12,7 @@ const schedule = {
 };
 
 const regressionTest = ({ runner, ...defect }) =>
-  formatTestFile(nameTestFile("defect-1", runner), [makeDefectTest(defect)]);
+  formatTestFile(nameTestFile("defect-1", runner), [makeLockRegressionTest(defect)]);
 
 test.for(["vitest", "node:test"] as const)(
   "a generated regression test for %s names the lock, the defect and the schedule",

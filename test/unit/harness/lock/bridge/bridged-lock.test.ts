@@ -2,7 +2,7 @@ import { resolve } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { isBridged } from "../../../../../harness/contracts/module-ref.ts";
 import { createFailureChannel } from "../../../../../harness/core/waiting.ts";
-import { createBridgedLock } from "../../../../../harness/lock/bridge/bridged-lock.ts";
+import { createNonJavaScriptLock } from "../../../../../harness/lock/bridge/bridged-lock.ts";
 
 const path = resolve("test/fixtures/locks/bridged/scripted-bridge.mjs");
 const { signal } = new AbortController();
@@ -10,7 +10,7 @@ const { signal } = new AbortController();
 async function start({ node = {}, interpreter = process.execPath, onFailure = undefined } = {}) {
   const nodes = [{ host: "127.0.0.1", port: 1, db: 0, ...node }];
   const context = { nodes, keyPrefix: "p:", clock: Date, options: {} };
-  const lock = await createBridgedLock({ path, options: { bridge: true, interpreter } }, context, onFailure);
+  const lock = await createNonJavaScriptLock({ path, options: { bridge: true, interpreter } }, context, onFailure);
   onTestFinished(() => lock.close());
   return { lock, acquire: (key) => lock.acquire(key, 1_000, { signal }) };
 }

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { applyCallOptionToLocks } from "../../../../../harness/commands/workloads.ts";
-import { createAdapterFromCall } from "../../../../../harness/lock/call/call.ts";
+import { createLockAdapterFromCallOption } from "../../../../../harness/lock/call/call.ts";
 
 const context = { nodes: [], keyPrefix: "run:", clock: Date, options: {} };
 const { signal } = new AbortController();
 const make = async (module: Record<string, unknown>, call: string) =>
-  await createAdapterFromCall(module, call, "my.js").createLock(context);
+  await createLockAdapterFromCallOption(module, call, "my.js").createLock(context);
 
 async function cycle(module: Record<string, unknown>, call: string) {
   const lock = await make(module, call);

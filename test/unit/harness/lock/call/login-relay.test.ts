@@ -6,7 +6,7 @@ import {
   type Supervisor,
   startSupervisor,
 } from "../../../../../harness/core/supervisor/parent.ts";
-import { startLoginRelay } from "../../../../../harness/lock/call/login-relay.ts";
+import { startRedisAuthProxy } from "../../../../../harness/lock/call/login-relay.ts";
 import { encodeRequest } from "../../../../../harness/redis/encode-request.ts";
 import { findRedis } from "../../../../../harness/redis/find.ts";
 import { type RedisServer, startRedisServer } from "../../../../../harness/redis/server.ts";
@@ -32,7 +32,7 @@ afterAll(async () => {
 
 /** Sends the commands at once, and gives all replies. */
 async function send(commands, { isAdmitted = true, password = "of-the-run" } = {}) {
-  const relay = await startLoginRelay({ host: "127.0.0.1", port: server.port, db: 3, password });
+  const relay = await startRedisAuthProxy({ host: "127.0.0.1", port: server.port, db: 3, password });
   onTestFinished(() => relay.close());
   const socket = connect(relay.address).on("error", () => {});
   if (isAdmitted) relay.admit(socket);

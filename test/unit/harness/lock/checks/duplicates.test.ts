@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { indexRound } from "../../../../../harness/history/round-index.ts";
+import { indexRoundEvents } from "../../../../../harness/history/round-index.ts";
 import { findDuplicateJobs } from "../../../../../harness/lock/checks/duplicates.ts";
 import { checkNamed, event, execution, fault, ready, runOf, witnessed, worker } from "./hand-written.ts";
 
@@ -124,7 +124,9 @@ test("duplicate jobs in the no-lock baseline are counted, but not reported as vi
   ];
   const run = runOf(events, {}, "none");
   expect(duplicates.check(run)).toEqual([]);
-  expect(findDuplicateJobs(indexRound(run.armRounds[0]!)).map((duplicate) => duplicate.class)).toEqual(["concurrent"]);
+  expect(findDuplicateJobs(indexRoundEvents(run.armRounds[0]!)).map((duplicate) => duplicate.class)).toEqual([
+    "concurrent",
+  ]);
 });
 
 test("a duplicate after a rejected acknowledgement is tolerated, unless the queue's own lock is under test", () => {

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { indexRound } from "../../../../../harness/history/round-index.ts";
+import { indexRoundEvents } from "../../../../../harness/history/round-index.ts";
 import { findConflictingDocuments } from "../../../../../harness/lock/checks/effects.ts";
 import { runOf, witnessed } from "./hand-written.ts";
 
 const row = (atMs: number, id: string, document: string, value: number, outcome = "accepted") =>
   witnessed(atMs, id, { outcome, detail: { document, value } });
-const rows = (events: HistoryEvent[]) => findConflictingDocuments(indexRound(runOf(events).armRounds[0]!));
+const rows = (events: HistoryEvent[]) => findConflictingDocuments(indexRoundEvents(runOf(events).armRounds[0]!));
 
 test("a row that a duplicate job wrote twice with the same value does not count as corrupted", () => {
   expect(

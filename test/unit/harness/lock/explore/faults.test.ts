@@ -7,14 +7,15 @@ import { faultNamed } from "../../../../../harness/faults/registry.ts";
 import { contentionSchedule, targetedSchedules } from "../../../../../harness/lock/explore/aimed-schedules.ts";
 import { serializeFault } from "../../../../../harness/lock/explore/faults.ts";
 import { planOfSchedule } from "../../../../../harness/lock/explore/play.ts";
-import { drawFault, listApplicableFaults } from "../../../../../harness/lock/explore/random-schedules.ts";
+import { drawRandomFault, listApplicableFaults } from "../../../../../harness/lock/explore/random-schedules.ts";
 
 test("a fault's description names only commands that the lock has sent", () => {
   const random = randomStream(1, "faults");
   const lock = { capabilities: { nodes: 1 }, commands: ["SET", "EVAL"] };
-  const steps = Array.from({ length: 50 }, () => serializeFault(drawFault(random, "error-reply", 1, lock)).told).join(
-    " ",
-  );
+  const steps = Array.from(
+    { length: 50 },
+    () => serializeFault(drawRandomFault(random, "error-reply", 1, lock)).told,
+  ).join(" ");
   expect(new Set(steps.match(/[A-Z]{3,}/g))).toEqual(new Set(lock.commands));
 });
 

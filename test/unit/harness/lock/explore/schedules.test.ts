@@ -4,7 +4,7 @@ import { schedulesForWarning } from "../../../../../harness/lock/explore/aimed-a
 import { contentionSchedule, targetedSchedules } from "../../../../../harness/lock/explore/aimed-schedules.ts";
 import { serializeFault } from "../../../../../harness/lock/explore/faults.ts";
 import {
-  drawSchedule,
+  drawRandomSchedule,
   followUpSchedules,
   mutateSchedule,
 } from "../../../../../harness/lock/explore/random-schedules.ts";
@@ -30,7 +30,7 @@ const locks = {
 };
 const known = (name) => ({ capabilities: locks[name][0], commands: name === "plain" ? ["SET", "GET", "DEL"] : [] });
 const drawn = (name, count) =>
-  Array.from({ length: count }, (_, index) => drawSchedule(randomStream(1, "schedule", index), known(name)));
+  Array.from({ length: count }, (_, index) => drawRandomSchedule(randomStream(1, "schedule", index), known(name)));
 const job = (atMs, forMs = 50) => ({ key: "k1", atMs, forMs });
 const calm = { workers: 2, jobs: [job(0), job(100)], faults: [], seed: 0 };
 

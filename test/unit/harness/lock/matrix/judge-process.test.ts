@@ -1,7 +1,7 @@
 import type { ChildProcess } from "node:child_process";
 import { EventEmitter } from "node:events";
 import { describe, expect, test } from "vitest";
-import { childProcessPort } from "../../../../../harness/core/channel.ts";
+import { childProcessRpcPort } from "../../../../../harness/core/channel.ts";
 import { STORAGE_ERROR_CODE, StorageError } from "../../../../../harness/core/storage-error.ts";
 import type { Supervisor } from "../../../../../harness/core/supervisor/parent.ts";
 import { createHistoryChecker, type HistoryCheckRequest } from "../../../../../harness/lock/matrix/judge-process.ts";
@@ -35,7 +35,7 @@ function judgeUnderTest() {
   const judge = createHistoryChecker({} as Supervisor, () => {
     children.push(new FakeChild());
     const child = children.at(-1) as unknown as ChildProcess;
-    return { child, port: childProcessPort(child, "The process that judges cells") };
+    return { child, port: childProcessRpcPort(child, "The process that judges cells") };
   });
   return { judge, children };
 }

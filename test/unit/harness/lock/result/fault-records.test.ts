@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { indexRound } from "../../../../../harness/history/round-index.ts";
+import { indexRoundEvents } from "../../../../../harness/history/round-index.ts";
 import { measureRecoveryTime } from "../../../../../harness/lock/result/fault-records.ts";
 
 const grantsAt = (...timesMs: number[]) =>
-  indexRound({
+  indexRoundEvents({
     arm: "set-nx",
     round: 1,
     events: timesMs.map((ms): HistoryEvent => {

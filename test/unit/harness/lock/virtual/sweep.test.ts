@@ -11,7 +11,7 @@ const { assembleLockResult } = await import("../../../../../harness/lock/judge-r
 const { nextSweepStep, shortestRoundMs } = await import("../../../../../harness/lock/sweep/steps.ts");
 const { assembleSweep } = await import("../../../../../harness/results/sweep.ts");
 const { compareResults } = await import("../../../../../reports/compare/compare.ts");
-const { documentOf } = await import("../../../../../reports/documents/registry.ts");
+const { buildReportDocument } = await import("../../../../../reports/documents/registry.ts");
 const { lockRunHeadline } = await import("../../../../../reports/summary/lock.ts");
 const { loadWorkload } = await import("../../../../fixtures/workloads/load-workload.ts");
 const { planOf } = await import("../checks/hand-written.ts");
@@ -86,13 +86,13 @@ test.each([
 test("a rate sweep's report gives the highest sustained rate, and the lock as the bottleneck", () => {
   const held = `${slower.sweep!.knees![0]!.heldPerSecond}/s`;
   expect(lockRunHeadline(slower)).toBe(`Highest sustained rate: ${held} with slow.`);
-  expect(documentOf(slower).figures!.rows).toEqual([["slow", held, expect.any(String), "lock"]]);
+  expect(buildReportDocument(slower).figures!.rows).toEqual([["slow", held, expect.any(String), "lock"]]);
 });
 
 test("the lock is not named as the bottleneck if the machine is busy, or the baseline saturates at the same rate", () => {
   const { points } = slower.sweep!;
   const notesOf = (changed: typeof points) =>
-    documentOf({ ...slower, sweep: assembleSweep("rate", changed) }).figureNotes!.join("\n");
+    buildReportDocument({ ...slower, sweep: assembleSweep("rate", changed) }).figureNotes!.join("\n");
   const machine = (busyShare: number) => ({ busyShare, workerBusyShare: 0.3, workerCpuMs: 1 });
   expect(notesOf(points.map((point) => ({ ...point, machine: machine(0.95) })))).toContain(
     "the machine was the bottleneck: its processors were 95% busy",

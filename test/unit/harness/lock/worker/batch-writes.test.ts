@@ -1,7 +1,7 @@
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, expect } from "vitest";
 import { redirectLockConnections, stopRedirectingConnections } from "../../../../../harness/lock/call/redirect-real.ts";
-import { batchWrites } from "../../../../../harness/lock/worker/batch-writes.ts";
+import { batchSocketWrites } from "../../../../../harness/lock/worker/batch-writes.ts";
 import { startTestRedis, type TestRedis } from "../../../../fixtures/workloads/redis-server.ts";
 import { test } from "../../../../needs-redis.ts";
 
@@ -11,7 +11,7 @@ let endBatching: () => void;
 
 beforeAll(async () => {
   redis = await startTestRedis();
-  endBatching = batchWrites();
+  endBatching = batchSocketWrites();
   client = new Redis({ port: redis.port, host: "127.0.0.1", retryStrategy: () => 10 });
 });
 afterAll(async () => {

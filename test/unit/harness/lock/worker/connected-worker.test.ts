@@ -6,7 +6,7 @@ import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { AcquireOutcome, Lock } from "../../../../../harness/contracts/lock-adapter.ts";
 import { openJournal } from "../../../../../harness/history/journal.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
-import { runSaturation } from "../../../../../harness/lock/worker/closed-loop.ts";
+import { runClosedLoopLoad } from "../../../../../harness/lock/worker/closed-loop.ts";
 import { type ConnectedWorker, watchLeakedHandles } from "../../../../../harness/lock/worker/connected-worker.ts";
 
 let folder: string;
@@ -31,7 +31,7 @@ async function entriesOf(
   const lockRef = { name: "my-lock", path: "/my-lock.ts", options: {} };
   const assignment = { worker: 2, incarnation: 1, plan: { ttlMs: 1_000 }, arm: { lock: lockRef } } as WorkerAssignment;
   const connected = { lock, journal, assignment, beforeClose: (how: () => Promise<void>) => (end = how) };
-  runSaturation(connected as unknown as ConnectedWorker, {
+  runClosedLoopLoad(connected as unknown as ConnectedWorker, {
     kind: "max",
     inFlight: 2,
     cycles: 4,

@@ -10,7 +10,7 @@ import { createTriggers } from "../../../../../harness/faults/triggers.ts";
 import type { Journal, JournalEntry } from "../../../../../harness/history/journal.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
 import {
-  executeDelivery,
+  executeDeliveredJob,
   type JobExecutionContext,
   startManualRenewal,
 } from "../../../../../harness/lock/worker/execution.ts";
@@ -119,7 +119,7 @@ async function steps(
       },
     },
   };
-  await Promise.all(Array.from({ length: deliveries }, () => executeDelivery(delivery, tools)));
+  await Promise.all(Array.from({ length: deliveries }, () => executeDeliveredJob(delivery, tools)));
   expect(holds.size).toBe(0);
   return log;
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { capabilitiesOfLock, verifyLock } from "../../../../../harness/lock/worker/verify-lock.ts";
+import { capabilitiesOfLock, validateLockInterface } from "../../../../../harness/lock/worker/verify-lock.ts";
 
 const lock = {
   capabilities: { renewal: "none", fencing: "none", nodes: 1, client: "any" },
@@ -8,7 +8,7 @@ const lock = {
   redisKeys: (key: string): unknown => [{ node: 1, db: 0, key: `p:${key}` }],
   close: async () => {},
 };
-const verify = (over: object) => verifyLock({ ...lock, ...over }, "my.ts");
+const verify = (over: object) => validateLockInterface({ ...lock, ...over }, "my.ts");
 const saying = (over: object) => () => verify({ capabilities: { ...lock.capabilities, ...over } });
 const naming = (redisKeys: (key: string) => unknown) => () => verify({ redisKeys });
 
