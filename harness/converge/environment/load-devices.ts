@@ -1,5 +1,6 @@
 // Loads a definition whose file is evaluated once for each device. The search gets one definition, whose functions call the running device's copy.
 import { realpathSync } from "node:fs";
+import { pathToFileURL } from "node:url";
 import type { AppContext, ReplicasDefinition } from "../../contracts/replicas.ts";
 import { HarnessError, messageOf } from "../../core/errors.ts";
 import { Loader, prepareLoader, translate } from "../../simulation/scene/loader.ts";
@@ -35,10 +36,16 @@ export async function findDeclaration(files: readonly string[]): Promise<Declara
 /** Loads one copy of a file for all replicas, with TypeScript and path aliases. */
 export async function loadSharedCopy(file: string): Promise<unknown> {
   await prepareLoader();
-  const isShared = (path: string) => IN_PACKAGE.test(path);
-  return await new Loader({ isShared, outside: (work) => work(), provided: PROVIDED_MODULES, global: globalThis }).load(
-    file,
-  );
+  const loader = new Loader({
+    isShared: (path) => IN_PACKAGE.test(path),
+    // Node's failed import of the definition leaves its packages half loaded. `require` rejects those, but `import` completes them.
+    // Any other error is thrown again by the `require` that follows.
+    prepareShared: (path) => import(pathToFileURL(path).href).catch(() => {}),
+    outside: (work) => work(),
+    provided: PROVIDED_MODULES,
+    global: globalThis,
+  });
+  return await loader.load(file);
 }
 
 export interface DeviceOptions {

@@ -25,6 +25,8 @@ import { IN_PACKAGE } from "./workspace-sources.ts";
 export interface LoaderHost {
   /** True: Node loads this file, and all processes share it. */
   isShared(file: string): boolean;
+  /** An `import` of a shared file waits for this before it gets the file from Node. */
+  prepareShared?(file: string): Promise<unknown>;
   /** Runs work that belongs to no process: translating a file, or loading a shared one. */
   outside<Value>(work: () => Value): Value;
   /** The modules that are not files: `holdfast`, and those of Node that the stage replaces. */
@@ -329,6 +331,7 @@ export class Loader {
     const { file } = found;
     if (isBuiltin(file)) return namespaceOf(this.withoutFile(file), from);
     if (this.isNodes(file)) {
+      if (this.host.prepareShared) await this.host.prepareShared(file);
       try {
         return namespaceOf(this.fromNode(file), from);
       } catch (error) {

@@ -168,12 +168,15 @@ test("the opening has two edits with the same timestamp", async () => {
   expect(causes).toMatchObject([{ oracle: "DIVERGED", needs: ["write()"] }]);
 });
 
-test("a definition without environment can import TypeScript through an alias", async () => {
+test("a definition without environment can import TypeScript through an alias, beside an ES module package", async () => {
   const run = await searchFiles(
     {
       "tsconfig.json": '{ "compilerOptions": { "paths": { "@/*": ["./src/*"] } } }',
       "src/merge.ts": "export const merge = (app: object, theirs: object) => Object.assign(app, theirs);",
-      "replicas.mjs": defineTags("merge", 'import { merge } from "@/merge";'),
+      "node_modules/esm-only/package.json": '{ "type": "module", "main": "index.js" }',
+      "node_modules/esm-only/index.js": 'export * from "./inner.js";',
+      "node_modules/esm-only/inner.js": "export const one = 1;",
+      "replicas.mjs": defineTags("merge", 'import "esm-only"; import { merge } from "@/merge";'),
     },
     { schedules: 12 },
   );
