@@ -77,7 +77,7 @@ export function createProgressDisplay({ write, inPlace, quiet, width, now }: Pro
   };
 }
 
-/** Formats the progress line to fit in `width` columns. The most important parts come first, and parts that do not fit are left out. */
+/** Formats the progress line to fit in `width` columns. The most important parts come first, and parts that do not fit are omitted. */
 export function formatProgress(state: ProgressState, width = Number.POSITIVE_INFINITY): string {
   const { phase, done, elapsedMs, totalMs, rate, violations, faults } = state;
   // Hide the estimated total time once it has passed, or the run would look finished.
