@@ -211,13 +211,18 @@ const attachPings = ({ cycles, pings }: Block): TimedLockCycle[] =>
     return own ? { ...cycle, pingAfterAcquireNs: own.acquireNs, pingAfterReleaseNs: own.releaseNs } : cycle;
   });
 
-/** Whether the latency benchmark should continue. It stops early if samples arrive too slowly to give a p99 within the time limit. */
+/**
+ * Whether the latency benchmark should continue. On a busy machine it uses all of its time, even if no p99 can result: CPU time is
+ * then the only reliable timing, and V8's delayed compilation distorts it for the first seconds.
+ */
 export function needsMoreSamples(undisturbed: readonly TimedLockCycle[], measuredMs: number, scale: number): boolean {
   const count = undisturbed.length;
-  const wanted = Math.max(P99_SAMPLES, WANTED_SAMPLES * scale);
-  if (count >= wanted) return measuredMs < MAX_MEASURE_MS * scale && isP99Uncertain(undisturbed);
+  const hasTimeLeft = measuredMs < MAX_MEASURE_MS * scale;
+  if (count >= Math.max(P99_SAMPLES, WANTED_SAMPLES * scale)) return hasTimeLeft && isP99Uncertain(undisturbed);
   if (measuredMs >= MAX_MEASURE_MS) return false;
-  return measuredMs < (1_000 * wanted) / CALLS_PER_SECOND || (count * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
+  const mayReachP99 =
+    measuredMs < (1_000 * P99_SAMPLES) / CALLS_PER_SECOND || (count * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
+  return hasTimeLeft || mayReachP99;
 }
 
 function isP99Uncertain(cycles: readonly TimedLockCycle[]): boolean {

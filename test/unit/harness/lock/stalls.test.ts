@@ -40,7 +40,8 @@ test.each([
   [0, 1_250, true],
   [1_500, 5_000, false],
   [700, 5_000, true],
-  [70, 5_000, false],
+  [70, 5_000, true],
+  [70, 12_500, false],
   [1_100, 12_500, false],
 ])(
   "with %d samples free of machine stalls after %d ms, the latency benchmark continues: %s",
@@ -48,6 +49,13 @@ test.each([
     expect(needsMoreSamples(withTail(samples), ms, 1)).toBe(expected);
   },
 );
+
+test.each([
+  [70, false],
+  [700, true],
+])("a short run with %d samples free of machine stalls continues only to reach a p99: %s", (samples, expected) => {
+  expect(needsMoreSamples(withTail(samples), 5_000, 0.1)).toBe(expected);
+});
 
 test.each([
   { every: 100, tailMs: 5.5, ms: 5_000, scale: 1, continues: true },
