@@ -26,8 +26,10 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
   const of = (verdict: ComparedMetric["verdict"]) =>
     result.metrics.filter((metric) => metric.gated && metric.verdict === verdict);
   switch (result.verdict) {
-    case "broke":
-      return `New failures: ${joinWithAnd(shorten(brokenByGroup(result)))}.`;
+    case "broke": {
+      const worse = of("regressed").length > 0 ? ` Also worse: ${describeRegression(of("regressed"))}.` : "";
+      return `New failures: ${joinWithAnd(shorten(brokenByGroup(result)))}.${worse}`;
+    }
     case "regressed":
       if (result.correctness.some(({ change, fails }) => change === "worsened" && fails))
         return `Worse: ${margins(result, "worsened")}.`;

@@ -60,6 +60,11 @@ describe("a comparison in which something broke", () => {
       "New failures: row-lww (LOST-UPDATE, ADD-LOST, CAUSALITY and 2 more) and other (DIVERGED).",
     );
   });
+
+  it("a new failure does not hide a regression in the headline", () => {
+    const both = { ...regressedComparison(), verdict: "broke", correctness: [broke("exclusion", "set-nx")] };
+    expect(compareHeadline(both)).toMatch(/^New failures: set-nx \(exclusion\)\. Also worse: .*acquire/);
+  });
 });
 
 describe("the sides of a comparison", () => {
