@@ -1,3 +1,4 @@
+import type { Finding } from "../contracts/check.ts";
 import { redactSecretsIn } from "../core/secrets.ts";
 import { formatCountWithNoun } from "../core/words.ts";
 import { COUNT_REGRESSION_THRESHOLD, rateRatio95 } from "../statistics/intervals.ts";
@@ -5,6 +6,8 @@ import { coversFinding, describeFindingKey, type KnownFinding } from "../verdict
 import type { Property } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import { findingTag } from "./causes.ts";
+import { findingKeyOfFailure } from "./converge-causes.ts";
+import type { ConvergeFailure } from "./converge-schema.ts";
 import type { Result } from "./result-schema.ts";
 import {
   appFindingKey,
@@ -50,6 +53,28 @@ export const describeAffectedJobCount = ({ size }: FindingIdentity): string | un
 /** The run's findings that have not been accepted as known. */
 export const listNewFindings = (result: Result): IdentifiedFinding[] =>
   readFindingsAndCoverage(result)?.found.filter((found) => !matchesKnownFinding(result.known ?? [], found)) ?? [];
+
+/** Whether the user has accepted every violation behind these findings of a lock. */
+export function areLockFindingsAccepted(
+  result: Result,
+  findings: readonly Pick<Finding, "arm" | "check" | "class">[],
+): boolean {
+  const { known } = result;
+  if (!known) return false;
+  const own = (readFindingsAndCoverage(result)?.found ?? []).filter(({ subject, kind }) =>
+    findings.some((finding) => finding.arm === subject && findingTag(finding) === kind),
+  );
+  return own.length > 0 && own.every((found) => matchesKnownFinding(known, found));
+}
+
+/** Whether the user has accepted this failure of the data type `subject`. */
+export function isCounterexampleAccepted(result: Result, subject: string, failure: ConvergeFailure): boolean {
+  const { known } = result;
+  if (!known) return false;
+  return (readFindingsAndCoverage(result)?.found ?? [])
+    .filter((found) => found.subject === subject && found.kind?.startsWith(`${failure.oracle}: `))
+    .every((found) => matchesKnownFinding(known, { ...found, ...findingKeyOfFailure(failure) }));
+}
 
 /** Records whether each accepted finding recurred. Accepted violations are still reported, but only new findings fail the run. */
 export function applyAcceptedFindings<Judged extends Result>(

@@ -1,5 +1,6 @@
 import type { Finding } from "../../harness/contracts/check.ts";
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
+import { areLockFindingsAccepted } from "../../harness/results/known.ts";
 import type { DisplayedFailureCause, ReportDocument } from "../document.ts";
 import { appendKeyBlockedDuration, groupFindingsByCause, textOfFinding, titleOfFinding } from "../evidence/describe.ts";
 import { clipFaultsToEvidence } from "../evidence/lanes.ts";
@@ -95,20 +96,27 @@ export function exploreHeadline(result: ExploreResult): string {
     return `${escapeAndTruncate(result.lock, 60)} violated no property in ${plural(result.tried.schedules, "schedule")}.`;
   const worst = worstDefect(result);
   if (worst === undefined) return result.statusReason;
-  const count = result.defects.filter(({ inherent }) => !inherent).length;
+  const count = listFailingDefects(result).length;
   const others = count > 1 ? ` ${count} defects were found in all.` : "";
   return `${causeOfDefect(result, worst).title}.${others}`;
 }
 
 /** The causes that fail the run, the worst first. */
-export const failuresOfSearch = (result: ExploreResult): DisplayedFailureCause[] =>
-  [...result.defects.map((defect) => causeOfDefect(result, defect)), ...causesWithoutDefect(result)].filter(
-    ({ inherent }) => !inherent,
-  );
+export const failuresOfSearch = (result: ExploreResult): DisplayedFailureCause[] => [
+  ...listFailingDefects(result).map((defect) => causeOfDefect(result, defect)),
+  ...causesWithoutDefect(result).filter(
+    ({ inherent, findings }) => !inherent && !areLockFindingsAccepted(result, findings),
+  ),
+];
 
-/** The lock's most severe defect, ignoring failures that no lock can prevent. */
-export const worstDefect = ({ defects }: ExploreResult): ExploredDefect | undefined =>
-  defects.find(({ inherent }) => !inherent);
+const worstDefect = (result: ExploreResult): ExploredDefect | undefined => listFailingDefects(result)[0];
+
+/** The lock's defects, except for accepted ones and those that no lock can prevent. */
+const listFailingDefects = (result: ExploreResult): ExploredDefect[] =>
+  result.defects.filter(({ inherent, findings, consequences = [] }) => {
+    const symptoms = [...findings, ...consequences].map((place) => result.findings[place]!);
+    return !inherent && !areLockFindingsAccepted(result, symptoms);
+  });
 
 /** Describes the search's coverage, so that a reader can judge what a pass is worth. */
 function triedSentence({ tried, realTrials }: ExploreResult): string {

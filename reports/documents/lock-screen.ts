@@ -55,9 +55,9 @@ function describeParts(parts: LockResult["parts"]): string {
 
 /**
  * The one-screen terminal summary of a lock run.
- * @param causes sorted worst first
+ * @param failing the causes that fail the run, the worst first
  */
-export function summariseForTerminal(result: LockResult, causes: readonly DisplayedFailureCause[]): TerminalSummary {
+export function summariseForTerminal(result: LockResult, failing: readonly DisplayedFailureCause[]): TerminalSummary {
   const table = headlineTable(result);
   const figures = table ? [{ table }] : [];
   const conditions = [
@@ -70,7 +70,7 @@ export function summariseForTerminal(result: LockResult, causes: readonly Displa
       figures,
       notes: [...adviseOnJobHandler(result), ...listNotGuaranteed(result), ...conditions, ...listNotTested(result)],
     };
-  const [worst, ...others] = result.status === "failed" ? causes.filter(({ inherent }) => !inherent) : [];
+  const [worst, ...others] = result.status === "failed" ? failing : [];
   return {
     figures,
     isForEveryVerdict: true,

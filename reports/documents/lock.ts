@@ -1,4 +1,5 @@
 import type { Status } from "../../harness/results/common-schema.ts";
+import { areLockFindingsAccepted } from "../../harness/results/known.ts";
 import { collectLockMeasurements, lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, FaultRecord, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import type { DisplayedFailureCause, ReportBlock, ReportDocument, ReportSection } from "../document.ts";
@@ -31,10 +32,13 @@ import { jobOutcomeTable, roundsTable } from "./lock-tables.ts";
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
 export function buildLockReport(result: LockResult): ReportDocument {
   const { status, plan, findings, suspicions = [] } = result;
-  const causes = groupFindingsByCause(findings).map((cause) => ({
+  const all = groupFindingsByCause(findings).map((cause) => ({
     ...cause,
     faults: faultsDuringFinding(result, cause.findings[0]),
   }));
+  // The first cause is shown as the verdict's evidence, so it must not be an accepted one.
+  const failing = all.filter((cause) => !cause.inherent && !areLockFindingsAccepted(result, cause.findings));
+  const causes = [...new Set([...failing, ...all])];
   const { worst, others } = splitWorstAndOtherCauses(status, causes);
   const metrics = metricTable(result);
   const method = isClosedLoop(result) ? [] : explainMeasurementMethods(result);
@@ -48,7 +52,7 @@ export function buildLockReport(result: LockResult): ReportDocument {
           figures: headlineTable(result),
           figureNotes: [...adviseOnJobHandler(result), ...describeQueueSettings(result), ...explainBacklog(result)],
           // With `--sweep`, print the full report instead of the one-screen summary, which would show only one step.
-          terminalSummary: result.sweep ? undefined : summariseForTerminal(result, causes),
+          terminalSummary: result.sweep ? undefined : summariseForTerminal(result, failing),
         }),
     causes,
     warnings: [
@@ -65,7 +69,7 @@ export function buildLockReport(result: LockResult): ReportDocument {
       ...warnOfStalls(result),
     ],
     evidence: worst,
-    furtherCauses: causes.slice(worst.length).filter(({ inherent }) => !inherent),
+    furtherCauses: failing.slice(worst.length),
     sections: [
       // The terminal omits the other findings, because the property table already summarizes them.
       { ...others, notInTerminal: true },

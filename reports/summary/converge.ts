@@ -9,6 +9,7 @@ import type {
   ConvergeStep,
   ViewChange,
 } from "../../harness/results/converge-schema.ts";
+import { isCounterexampleAccepted } from "../../harness/results/known.ts";
 import { titleOfOracle } from "../evidence/describe.ts";
 import {
   escapeAndTruncate,
@@ -90,11 +91,15 @@ function describeLosses(crdts: readonly ConvergeCrdt[]): string {
 /** The title of an oracle. For a user's oracle, this is its name. */
 export const oracleTitle = (oracle: string): string => titleOfOracle(oracle) ?? escapeAndTruncate(oracle, 60);
 
-/** Picks the counterexample to feature: a fault-free one if possible, or else the shortest one of the most frequent failure. */
+/**
+ * Picks the counterexample to feature: a fault-free one if possible, or else the shortest one of the most frequent failure. Accepted
+ * ones come last.
+ */
 export function pickFeaturedCounterexample(result: ConvergeResult): CrdtCounterexample | undefined {
-  const crdt = result.crdts.find((one) => one.mutant === undefined && crdtVerdict(one) === "broke");
-  const failure = crdt && findWorst(crdt);
-  return crdt && failure && { crdt, failure };
+  const examples = result.crdts
+    .filter((crdt) => crdt.mutant === undefined && crdtVerdict(crdt) === "broke")
+    .flatMap((crdt) => sortFailures(crdt).map((failure) => ({ crdt, failure })));
+  return examples.find(({ crdt, failure }) => !isCounterexampleAccepted(result, crdt.name, failure)) ?? examples[0];
 }
 
 /** 0 for a failure that needs no fault, 2 for a temporary revert, which loses no data, and 1 for all others. */
@@ -102,6 +107,11 @@ const rankSeverity = (failure: ConvergeFailure): number =>
   failure.about === TEMPORARY_REVERT ? 2 : Number(!failsWithoutFaults(failure));
 
 const worstFirst = (a: ConvergeFailure, b: ConvergeFailure): number => rankSeverity(a) - rankSeverity(b);
+
+/** A data type's failures, the worst first. */
+const sortFailures = (crdt: ConvergeCrdt): ConvergeFailure[] => [
+  ...new Set([findWorst(crdt) ?? [], crdt.failures.toSorted(worstFirst)].flat()),
+];
 
 function findWorst(crdt: ConvergeCrdt): ConvergeFailure | undefined {
   const [oracle] = oracleCounts(crdt)[0] ?? [];
@@ -318,9 +328,7 @@ export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): {
   others: CrdtCounterexample[];
 } {
   const all = crdts.flatMap((crdt) => crdt.failures.toSorted(worstFirst).map((failure) => ({ crdt, failure })));
-  const first = new Set(
-    crdts.flatMap((crdt) => listDistinctCauses([findWorst(crdt) ?? [], crdt.failures.toSorted(worstFirst)].flat())),
-  );
+  const first = new Set(crdts.flatMap((crdt) => listDistinctCauses(sortFailures(crdt))));
   const isFirst = ({ failure }: CrdtCounterexample) => first.has(failure);
   return { first: all.filter(isFirst), others: all.filter((example) => !isFirst(example)) };
 }

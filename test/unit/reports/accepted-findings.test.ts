@@ -1,0 +1,55 @@
+import { describe, expect, test } from "vitest";
+import { findingTag } from "../../../harness/results/causes.ts";
+import { applyAcceptedFindings, listNewFindings } from "../../../harness/results/known.ts";
+import { buildReportDocument } from "../../../reports/documents/registry.ts";
+import { pickFeaturedCounterexample } from "../../../reports/summary/converge.ts";
+import { reported } from "../../fixtures/results/context.ts";
+import { failedConvergeResult, lostUpdate } from "../../fixtures/results/converge-result.ts";
+import { exploreResult } from "../../fixtures/results/explore-result.ts";
+import { lockResult } from "../../fixtures/results/lock-result.ts";
+
+const violated = (arm, tag) => ({ name: tag, arm, state: "violated", message: "m", findings: [tag] });
+const accepting = (result, places) =>
+  applyAcceptedFindings(
+    result,
+    places.map((place) => ({ ...listNewFindings(result)[place], command: result.kind })),
+  );
+
+const [overlap, deleted] = exploreResult().findings;
+const findings = [overlap, { ...deleted, evidence: [] }];
+const properties = findings.map((finding) => violated("my-lock", findingTag(finding)));
+
+describe.each([
+  ["explore", { ...exploreResult(), properties }],
+  ["lock", { ...lockResult({ status: "failed", locks: ["my-lock"], findings }), properties }],
+])("a run of %s with two findings", (_, result) => {
+  test.each([
+    [0, "ownership"],
+    [1, "exclusion"],
+  ])("shows only the other finding with its verdict after finding %d is accepted", (place, check) => {
+    const { evidence, furtherCauses } = buildReportDocument(accepting(result, [place]));
+    expect(evidence).toMatchObject([{ causes: [{ findings: [{ check }] }] }]);
+    expect(furtherCauses).toEqual([]);
+  });
+
+  test("prints no failure after both are accepted, and keeps their evidence in the report", () => {
+    const passed = accepting(result, [0, 1]);
+    expect(reported("terminal", passed)).toContain("Known: ");
+    expect(reported("terminal", passed)).not.toContain("✗");
+    expect(reported("html", passed)).toContain("was deleted without any token");
+  });
+});
+
+test.each([
+  [0, 1],
+  [1, 0],
+])("after counterexample %d of two is accepted, converge shows the other with its verdict", (accepted, shown) => {
+  const run = failedConvergeResult();
+  const failures = ["restart", "loss"].map((fault) => ({ ...lostUpdate(), needs: ["add()", fault] }));
+  const result = {
+    ...run,
+    crdts: [{ ...run.crdts[1], failures }],
+    properties: [violated("row-lww", "LOST-UPDATE: an update is missing")],
+  };
+  expect(pickFeaturedCounterexample(accepting(result, [accepted])).failure).toEqual(failures[shown]);
+});
