@@ -89,6 +89,14 @@ export function formatChange(ratioMinusOne: number): string {
   return `${ratioMinusOne < 0 ? "−" : "+"}${text}`;
 }
 
+/** A range of relative changes, with both ends in one unit: "−1.7% to +4.0%", or "0.45 to 12 times". */
+export function formatChangeRange(low: number, high: number): string {
+  const ends = [low, high].map(formatChange);
+  if (ends.every((end) => end.endsWith("%"))) return ends.join(" to ");
+  const factors = [low, high].map((change) => formatNumber(Number((1 + change).toPrecision(2)), 6));
+  return `${factors.join(" to ")} times`;
+}
+
 /** Formats a count with a singular or plural noun: "1 job", "1,200 jobs". */
 export function plural(count: number, one: string, many = `${one}s`): string {
   return `${formatNumber(count)} ${count === 1 ? one : many}`;

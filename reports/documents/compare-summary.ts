@@ -71,7 +71,21 @@ export function comparisonChangeTable(result: CompareResult, maxRows?: number): 
     : metrics.some(({ gated }) => gated)
       ? `${result.paired || result.simulated ? "Change per pair" : "Change"} (${uncertaintyLabel(result)})`
       : "";
-  return rows.length === 0 ? [] : [{ table: { head: ["", "Base", "Head", change, "Verdict"], align: "trrrl", rows } }];
+  if (rows.length === 0) return [];
+  return [
+    { table: { head: ["", "Base", "Head", change, "Verdict"], align: "trrrl", rows } },
+    ...explainRatios(metrics.filter((_, index) => failures.length + index < rows.length)),
+  ];
+}
+
+const RATIOS: Readonly<Record<string, string>> = {
+  fullLoad: "peak to peak without the lock",
+  cpu: "CPU time to that of two PINGs",
+};
+
+function explainRatios(shown: readonly ComparedMetric[]): string[] {
+  const ratios = new Set(shown.flatMap(({ metric, divisors }) => (divisors && RATIOS[metric]) || []));
+  return ratios.size === 0 ? [] : [`The change compares the ratios in brackets: ${[...ratios].join(", and ")}.`];
 }
 
 function failureRow({ change, group, what, base, head, fails, blocks }: CorrectnessChange): TableCell[] {

@@ -6,6 +6,7 @@ import { CROSS_MACHINE_SLOWDOWN_LIMIT } from "../compare/stored-speed.ts";
 import {
   escapeAndTruncate,
   formatChange,
+  formatChangeRange,
   formatDuration,
   formatMs,
   formatNumber,
@@ -186,11 +187,6 @@ export const FAILURE_CHANGE_LABELS = {
  */
 const LIMITS_SHOWN = ["acquire.p10", "acquire.p95", "acquire.p99", "fullLoad"];
 
-const RATIOS: Readonly<Record<string, string>> = {
-  fullLoad: "peak to peak without the lock",
-  cpu: "CPU time to that of two PINGs",
-};
-
 /** The smallest slowdowns that a comparison of stored runs could have detected. With several locks, the least sensitive one counts. */
 export function describeDetectableSlowdowns({ metrics, differences }: CompareResult): string[] {
   const timing = metrics.find(({ rule, metric }) => rule === "timing" && metric === "acquire.p50");
@@ -200,12 +196,10 @@ export function describeDetectableSlowdowns({ metrics, differences }: CompareRes
     const margin = isOther
       ? `, which includes a margin of ${THRESHOLD_WIDENING_FACTORS.otherMachine} times for different machines`
       : "";
-    const ratios = [...new Set(metrics.flatMap(({ metric, divisors }) => (divisors && RATIOS[metric]) || []))];
     return [
       ...(wasDisturbed
         ? ["The machine disturbed a latency benchmark, so its timings fail only on a large slowdown."]
         : []),
-      ...(ratios.length > 0 ? [`The change compares the ratios in brackets: ${ratios.join(", and ")}.`] : []),
       `Acquire p50 fails if its whole interval exceeds ${formatChange(timing.threshold)}${margin}. The report lists every threshold.`,
     ];
   }
@@ -326,9 +320,7 @@ export function formatChangeWithInterval({ metric, effect, lo, hi, isRange, rule
   // A command count needs no confidence interval.
   if (isRange && metric === "commands")
     return lo === hi ? `${formatChange(effect)} (exact count)` : formatChange(effect);
-  const [from, to] = [formatChange(lo), formatChange(hi)];
-  const unit = / (%|times)$/.exec(to)?.[0] ?? "";
-  return `${formatChange(effect)} (${unit !== "" && from.endsWith(unit) ? from.slice(0, -unit.length) : from} to ${to})`;
+  return `${formatChange(effect)} (${formatChangeRange(lo, hi)})`;
 }
 
 /** A value of a metric in its unit. */

@@ -6,6 +6,7 @@ import {
   escapeMarkdown,
   escapeXml,
   formatChange,
+  formatChangeRange,
   formatDuration,
   formatFaultTargets,
   formatMs,
@@ -135,4 +136,13 @@ it.each([
   ["worker:1 node:1 client:1-node:1", "3 targets"],
 ])("the fault target %s is shown as %s", (target, text) => {
   expect(formatFaultTargets(target)).toBe(text);
+});
+
+test.each([
+  [-0.017, 0.04, "−1.7% to +4.0%"],
+  [-0.547, 9.2, "0.45 to 10 times"],
+  [-0.923, 0.5, "0.077 to 1.5 times"],
+  [11, 2_599, "12 to 2,600 times"],
+])("a range of changes from %d to %d has one unit", (low, high, text) => {
+  expect(formatChangeRange(low, high)).toBe(text);
 });

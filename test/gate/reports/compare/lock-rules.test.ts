@@ -167,3 +167,8 @@ test.each([
   const { metrics } = compared(sending(9.3, 9.2, 9.6), sending(10.7, 15.6, 13.5), { paired: false });
   expect(metrics.find(({ metric }) => metric === "commands").verdict).toBe(verdict);
 });
+
+test("a comparison explains the ratios in brackets only if its table shows them", () => {
+  expect(comparisonChangeTable(judge({}, {})).slice(1)).toEqual([expect.stringContaining("ratios in brackets")]);
+  expect(comparisonChangeTable(judge({}, {}), 2).slice(1)).toEqual([]);
+});
