@@ -13,6 +13,7 @@ import {
   appFindingKey,
   type CommandWithKnownFindings,
   type FindingIdentity,
+  type FindingsAndCoverage,
   type IdentifiedFinding,
   readFindingsAndCoverage,
 } from "./tested.ts";
@@ -61,10 +62,14 @@ export function areLockFindingsAccepted(
 ): boolean {
   const { known } = result;
   if (!known) return false;
-  const own = (readFindingsAndCoverage(result)?.found ?? []).filter(({ subject, kind }) =>
-    findings.some((finding) => finding.arm === subject && findingTag(finding) === kind),
-  );
-  return own.length > 0 && own.every((found) => matchesKnownFinding(known, found));
+  const { found = [] } = readFindingsAndCoverage(result) ?? {};
+  const matching = (field: "cause" | "kind"): IdentifiedFinding[] =>
+    found.filter((one) =>
+      findings.some((finding) => finding.arm === one.subject && findingTag(finding) === one[field]),
+    );
+  // Match by cause if possible, because an accepted defect and a new one can have the same symptom.
+  const own = matching("cause").length > 0 ? matching("cause") : matching("kind");
+  return own.length > 0 && own.every((one) => matchesKnownFinding(known, one));
 }
 
 /** Whether the user has accepted this failure of the data type `subject`. */
@@ -85,7 +90,8 @@ export function applyAcceptedFindings<Judged extends Result>(
   const result = redactSecretsIn(given);
   const tested = readFindingsAndCoverage(result);
   const entries = tested ? selectAcceptedFindings(accepted, tested.command, tested.subjects) : [];
-  if (!tested || entries.length === 0) return given;
+  if (!tested) return given;
+  if (entries.length === 0) return warnOfOtherCommand(given, accepted, tested);
   const known = entries.map((entry): KnownFinding => {
     const hasOccurred = tested.found.some((found) => matchesKnownFinding([{ ...entry, size: undefined }], found));
     const outcome = hasOccurred ? "occurred" : tested.hasTried(entry) ? "no harm" : "not tested";
@@ -123,6 +129,18 @@ export function applyAcceptedFindings<Judged extends Result>(
   const status = verdictOf(properties ?? []);
   if (result.status !== "failed" || status === "failed") return marked;
   return { ...marked, status, statusReason: explainAllViolationsKnown(marked) };
+}
+
+/** Explains why a lock fails `harness lock` for a cause that the user has accepted in `harness explore`, or the reverse. */
+function warnOfOtherCommand<Judged extends Result>(
+  result: Judged,
+  accepted: readonly AcceptedFinding[],
+  { command, found }: FindingsAndCoverage,
+): Judged {
+  const entry = accepted.find((one) => one.cause && found.some((finding) => matchesKnownFinding([one], finding)));
+  if (!entry) return result;
+  const warning = `${describeFindingKey(entry)} is accepted only for \`harness ${entry.command}\`. To accept it for \`harness ${command}\` too, run \`npx harness accept\` on this run.`;
+  return { ...result, warnings: [...new Set([...result.warnings, warning])] };
 }
 
 /** Warns if a known finding without a `faults` list hides a fault-free violation. The entry may have been meant for a rare fault. */

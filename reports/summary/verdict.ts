@@ -43,10 +43,14 @@ function speakOfFindings(result: Result): VerdictWording {
   if (result.status !== "failed")
     return { word: undefined, headline: escapeAndTruncate(result.statusReason, 1000), reason: undefined };
   const found = toKnownFindingEntries(listNewFindings(result));
+  // One defect of a lock often occurs under several kinds of fault. The first is enough to show that it is new.
+  const distinct = found.filter(
+    ({ cause }, index) => !cause || found.findIndex((one) => one.cause === cause) === index,
+  );
   return {
     word: undefined,
     headline: escapeAndTruncate(
-      `New, in addition to the known findings: ${joinWithAnd([...new Set(found.map(describeFindingKey))])}.`,
+      `New, in addition to the known findings: ${joinWithAnd([...new Set(distinct.map(describeFindingKey))])}.`,
       400,
     ),
     reason: found[0] && capitalizeFirstWord(found[0].message),

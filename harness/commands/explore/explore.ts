@@ -203,7 +203,8 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
       defects = all;
       // Store the defects as they are found, so that they survive an interrupted search.
       stored = storeDefects(defects, request, run, io.cwd);
-      if (!defect || defect.inherent) return;
+      // Whether a defect is an accepted one is decided only after the search.
+      if (!defect || defect.inherent || run.hasKnownFindings(subject.lock.name)) return;
       io.progress.announce(
         `Found: ${rootCauseOfSchedule(defect.findings).title}. ${describeScheduleSteps(defect.schedule).join(" ")}`.trim(),
       );

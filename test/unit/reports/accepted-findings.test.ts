@@ -3,6 +3,7 @@ import { findingTag } from "../../../harness/results/causes.ts";
 import { applyAcceptedFindings, listNewFindings } from "../../../harness/results/known.ts";
 import { buildReportDocument } from "../../../reports/documents/registry.ts";
 import { pickFeaturedCounterexample } from "../../../reports/summary/converge.ts";
+import { verdictWordingOf } from "../../../reports/summary/verdict.ts";
 import { reported } from "../../fixtures/results/context.ts";
 import { failedConvergeResult, lostUpdate } from "../../fixtures/results/converge-result.ts";
 import { exploreResult } from "../../fixtures/results/explore-result.ts";
@@ -38,6 +39,28 @@ describe.each([
     expect(reported("terminal", passed)).not.toContain("✗");
     expect(reported("html", passed)).toContain("was deleted without any token");
   });
+});
+
+test("a new cause is reported once, and does not bring back an accepted defect with the same symptom", () => {
+  const [symptom, old, fresh] = [findingTag(overlap), "validity: no key", findingTag(deleted)];
+  const incidents = [
+    [old, "redis-unavailable"],
+    [fresh, "long-job"],
+    [fresh, "worker-pause"],
+  ].map(([cause, fault]) => ({ kind: symptom, causes: [cause], faults: [fault], message: "m" }));
+  const search = exploreResult();
+  const run = {
+    ...search,
+    findings: [{ ...overlap, check: "validity", class: "no key" }, deleted, overlap],
+    defects: search.defects.slice(0, 2).map((defect) => ({ ...defect, consequences: [2] })),
+    properties: [{ ...violated("my-lock", symptom), incidents }],
+  };
+  const result = accepting(run, [0]);
+  expect(buildReportDocument(result)).toMatchObject({
+    evidence: [{ causes: [{ findings: [{ check: "ownership" }] }] }],
+    furtherCauses: [],
+  });
+  expect(verdictWordingOf(result).headline.match(/ownership: deleted/g)).toHaveLength(1);
 });
 
 test.each([

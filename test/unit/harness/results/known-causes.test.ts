@@ -74,3 +74,11 @@ test.each([
 test("accepting a service's finding that has no HTTP route covers only the fault that caused it", () => {
   expect(accept({ ...simulationResult(), isWarm: true }, "app")).toMatchObject([{ faults: ["worker-kill"] }]);
 });
+
+test.each([
+  [[DOWN], [expect.stringContaining("is accepted only for `harness lock`")]],
+  [["clock"], []],
+])("another command's entry with the faults %j is mentioned only if it would cover the failure", (faults, warnings) => {
+  const entries = accept(failingOpen(), "lock").map((entry) => ({ ...entry, faults }));
+  expect(applyAcceptedFindings(failingOpen(), entries)).toMatchObject({ status: "failed", warnings });
+});
