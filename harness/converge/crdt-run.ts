@@ -70,6 +70,7 @@ export interface RunContext {
   signal: AbortSignal | undefined;
   onProgress: ((progress: ConvergeProgress) => void) | undefined;
   onDone?: ((run: CrdtRun) => void) | undefined;
+  hasKnownFindings?: ((crdt: string) => boolean) | undefined;
 }
 
 export interface ConvergeProgress {

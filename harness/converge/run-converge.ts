@@ -36,6 +36,8 @@ export interface ConvergeOptions extends OpenPlan {
   onProgress?: (progress: ConvergeProgress) => void;
   /** Is called when a CRDT is done. */
   onDone?: (run: CrdtRun) => void;
+  /** Whether the user has accepted findings of the CRDT with this name. */
+  hasKnownFindings?: (crdt: string) => boolean;
 }
 
 /**
@@ -44,11 +46,18 @@ export interface ConvergeOptions extends OpenPlan {
  * @throws UnavailableError if a package that an adapter needs is not installed
  */
 export async function runConverge(options: ConvergeOptions): Promise<ConvergeRun> {
-  const { signal, onProgress, onDone, unguarded = "caller", ...asked } = options;
+  const { signal, onProgress, onDone, hasKnownFindings, unguarded = "caller", ...asked } = options;
   const plan = decidePlan(asked);
   await installVersions(plan.crdts);
   const startedMs = performance.now();
-  const context: RunContext = { plan, startThread: startThreadFor(plan, unguarded), signal, onProgress, onDone };
+  const context: RunContext = {
+    plan,
+    startThread: startThreadFor(plan, unguarded),
+    signal,
+    onProgress,
+    onDone,
+    hasKnownFindings,
+  };
   const runs = plan.mode === "zoo" ? await runZoo(context) : await runOneByOne(context);
   return {
     mode: plan.mode,
@@ -96,7 +105,7 @@ async function runOneByOne(context: RunContext): Promise<CrdtRun[]> {
 async function runFuzz(
   ref: CrdtRef,
   number: number,
-  { plan, startThread, signal, onProgress }: RunContext,
+  { plan, startThread, signal, onProgress, hasKnownFindings }: RunContext,
 ): Promise<CrdtRun> {
   const { index, shard, timeMs, crdts } = plan;
   const schedules = plan.schedules === undefined ? undefined : share(plan.schedules, shard);
@@ -105,6 +114,7 @@ async function runFuzz(
   const report = await new Campaign(ref, own, {
     startThread,
     signal,
+    hasKnownFindings: hasKnownFindings?.(ref.name),
     onProgress: (progress) =>
       onProgress?.({ crdt: ref.name, number, of: crdts.length, ...progress, timeMs, schedulesInAll: schedules }),
   }).run();

@@ -60,6 +60,7 @@ export async function recordConvergeRun(
       ...plan,
       unguarded: ownsProcess ? "worker" : "caller",
       signal: io.signal,
+      hasKnownFindings: (crdt) => run.hasKnownFindings(crdt),
       onProgress(progress) {
         begin();
         run.showAndSave(progressOf(progress, performance.now() - startedMs));

@@ -16,6 +16,7 @@ interface CampaignOptions {
   signal?: AbortSignal | undefined;
   /** Stop at the first failure by one of these oracles. */
   stopAt?: readonly string[];
+  hasKnownFindings?: boolean | undefined;
   onProgress?: (progress: CampaignProgress) => void;
 }
 
@@ -116,6 +117,7 @@ export class Campaign {
       interrupted: signal?.aborted ?? false,
       failures: await reportFailures(pool, [...this.found.best, ...broken], {
         signal,
+        hasKnownFindings: this.options.hasKnownFindings,
         untilMs: this.untilMs === undefined ? undefined : this.untilMs + shrinkTimeMs(timeMs!),
         onReported: () => this.noteProgress("shrink"),
       }),

@@ -15,6 +15,8 @@ export interface ReportedFailure {
   counterexample: Counterexample;
 }
 
+type FailureWithCause = ReportedFailure & { cause: string };
+
 interface ReportOptions {
   /** The deadline for shrinking, as a time of `absoluteNowMs`. Without it, only applications have a time limit. */
   untilMs?: number | undefined;
@@ -23,6 +25,8 @@ interface ReportOptions {
    * once. The remaining failures are reported unshrunk.
    */
   signal?: AbortSignal | undefined;
+  /** True if the user has accepted findings. The first failure may then not decide the verdict, so no time limit may drop another cause. */
+  hasKnownFindings?: boolean | undefined;
   /** Called after each failure. */
   onReported?: () => void;
 }
@@ -40,7 +44,7 @@ const MIN_RUNS = 400;
 export async function reportFailures(
   pool: ThreadPool,
   failures: readonly FoundFailure[],
-  { untilMs, signal, onReported }: ReportOptions = {},
+  { untilMs, signal, hasKnownFindings, onReported }: ReportOptions = {},
 ): Promise<ReportedFailure[]> {
   const waiting = bestOfEachCause(failures).sort((a, b) => a.rank - b.rank);
   const wasAborted = signal?.aborted ?? false;
@@ -48,10 +52,11 @@ export async function reportFailures(
   const onAbort = () => {
     endMs = Math.min(endMs ?? Number.POSITIVE_INFINITY, absoluteNowMs());
   };
-  const reported: (ReportedFailure & { cause: string })[] = [];
+  const reported: FailureWithCause[] = [];
   const work = async (thread: PooledThread) => {
     for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
-      const { failure, rank } = next;
+      const { failure } = next;
+      const rank = hasKnownFindings && hasOtherCause(failure, reported) ? 0 : next.rank;
       const lateMs = endMs === undefined ? Number.NEGATIVE_INFINITY : absoluteNowMs() - endMs;
       if (rank > 0 && lateMs >= DESCRIBING_MS) continue;
       // For an application, even describing a further failure can take seconds.
@@ -79,6 +84,15 @@ export async function reportFailures(
   const kept = reported.filter((each) => isUnrepeatable(each) || !unreliable.has(each.cause));
   const order = bestFirst(kept.map(({ index, counterexample }) => ({ ...counterexample, index, counterexample })));
   return order.map(({ index, counterexample }) => ({ index, counterexample }));
+}
+
+/** Whether each counterexample so far needs an action or a fault that this failure's schedule does not have. */
+function hasOtherCause(failure: FoundFailure, reported: readonly FailureWithCause[]): boolean {
+  const { lacks } = failure;
+  if (!lacks) return false;
+  return reported
+    .filter(({ cause }) => cause === failureCauseKey(failure))
+    .every(({ counterexample: { needs = [] } }) => needs.some((need) => lacks.includes(need)));
 }
 
 async function shrunk(

@@ -273,3 +273,24 @@ test("of each field the five are kept that took the fewest events", () => {
   expect(found.best).toHaveLength(10);
   expect(found.counts).toEqual({ "LOST-UPDATE": 30 });
 });
+
+test.each([
+  [true, [1, 3]],
+  [false, [1]],
+])(
+  "after the deadline, a failure that no counterexample explains is shrunk if findings are accepted: %s",
+  async (hasKnownFindings, expected) => {
+    const needing = (index, fault, lacks) => {
+      const describeIt = async () => ({ ...told("A", index), needs: [fault] });
+      return { oracle: "A", index, eventsBefore: index, lacks, shrink: describeIt, asFound: describeIt };
+    };
+    const found = [
+      needing(1, "clock", ["absence"]),
+      needing(2, "clock", ["loss"]),
+      needing(3, "absence", ["clock"]),
+      needing(4, "absence", ["clock", "restart"]),
+    ];
+    const reported = await reportFailures(await pool(), found, { untilMs: 0, hasKnownFindings });
+    expect(reported.map(({ index }) => index)).toEqual(expected);
+  },
+);
