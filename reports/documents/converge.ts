@@ -7,6 +7,7 @@ import type {
   ConvergeResult,
   ConvergeStep,
 } from "../../harness/results/converge-schema.ts";
+import { isCounterexampleAccepted } from "../../harness/results/known.ts";
 import { addCountsByName } from "../../harness/statistics/sums.ts";
 import type {
   DisplayedFailureCause,
@@ -58,6 +59,9 @@ export function buildConvergeReport(result: ConvergeResult): ReportDocument {
   const others = crdts.filter(({ mutant }) => mutant === undefined);
   const examples = counterexamplesOf(others);
   const isOther = ({ failure }: CrdtCounterexample) => failure !== worst?.failure;
+  const isKnown = ({ crdt, failure }: CrdtCounterexample): boolean =>
+    isCounterexampleAccepted(result, crdt.name, failure);
+  const distinct = examples.first.filter(isOther);
   return {
     kind: "convergence report",
     setting: describeConvergeSetup(result),
@@ -85,7 +89,8 @@ export function buildConvergeReport(result: ConvergeResult): ReportDocument {
         title: worst ? "Other counterexamples" : "Counterexamples",
         lead: "Each counterexample was shrunk as far as time allowed.",
         blocks: [
-          { causes: examples.first.filter(isOther).map(presentCounterexample) },
+          { causes: distinct.filter((one) => !isKnown(one)).map(presentCounterexample) },
+          ...folded("Known findings", distinct.filter(isKnown)),
           ...folded("More of the same kinds", examples.others.filter(isOther)),
           ...folded("How the deliberately broken data types were detected", counterexamplesOf(mutants).first),
         ],

@@ -2,6 +2,7 @@ import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { capitalizeFirstWord, findingTag, GRANT_WITHOUT_KEY } from "../../harness/results/causes.ts";
 import { listNewFindings, toKnownFindingEntries } from "../../harness/results/known.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
+import type { IdentifiedFinding } from "../../harness/results/tested.ts";
 import { describeFindingKey } from "../../harness/verdict/finding-key.ts";
 import type { VerdictWording } from "../document.ts";
 import { appHeadline } from "../documents/app.ts";
@@ -47,15 +48,27 @@ function speakOfFindings(result: Result): VerdictWording {
   const distinct = found.filter(
     ({ cause }, index) => !cause || found.findIndex((one) => one.cause === cause) === index,
   );
+  const headline = escapeAndTruncate(
+    `New, in addition to the known findings: ${joinWithAnd([...new Set(distinct.map(describeFindingKey))])}.`,
+    400,
+  );
+  if (result.kind === "converge") return { ...speakByKind(result), headline };
   return {
     word: undefined,
-    headline: escapeAndTruncate(
-      `New, in addition to the known findings: ${joinWithAnd([...new Set(distinct.map(describeFindingKey))])}.`,
-      400,
-    ),
-    reason: found[0] && capitalizeFirstWord(found[0].message),
-    fix: findFixOfLockCause(result, found[0]?.cause),
+    headline,
+    reason: found[0] && describeNewFinding(found[0], result),
+    fix: found[0]?.faults?.includes("redis-recovered") ? RESUME_LOCKING : findFixOfLockCause(result, found[0]?.cause),
   };
+}
+
+const RESUME_LOCKING =
+  "Make the lock use Redis again after a failure. Look for a flag that an error handler sets, or a client that stops reconnecting.";
+
+/** A lock's report keeps one example of each cause, and prefers one without faults. Any other example may be the accepted one. */
+function describeNewFinding({ message, cause, faults = [] }: IdentifiedFinding, { known = [] }: Result): string {
+  const sharesExample = cause !== undefined && faults.length > 0 && known.some((entry) => entry.cause === cause);
+  const caveat = " This cause is accepted under other faults, so the timeline may show the accepted case.";
+  return `${capitalizeFirstWord(message)}${sharesExample ? caveat : ""}`;
 }
 
 /** Finds the advice for one root cause of a lock's failures. The run's most severe failure may be an accepted one. */

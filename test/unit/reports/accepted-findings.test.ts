@@ -74,5 +74,8 @@ test.each([
     crdts: [{ ...run.crdts[1], failures }],
     properties: [violated("row-lww", "LOST-UPDATE: an update is missing")],
   };
-  expect(pickFeaturedCounterexample(accepting(result, [accepted])).failure).toEqual(failures[shown]);
+  const judged = accepting(result, [accepted]);
+  expect(pickFeaturedCounterexample(judged).failure).toEqual(failures[shown]);
+  expect(reported("terminal", judged).match(/✗ row-lww:/g)).toHaveLength(1);
+  expect(reported("html", judged)).toContain("<summary>Known findings");
 });

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { applyAcceptedFindings, listNewFindings, toKnownFindingEntries } from "../../../../harness/results/known.ts";
 import { mergePropertyResults } from "../../../../harness/verdict/verdict.ts";
 import { compareCorrectness } from "../../../../reports/compare/correctness.ts";
+import { verdictWordingOf } from "../../../../reports/summary/verdict.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
 import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
 
@@ -81,4 +82,13 @@ test.each([
 ])("another command's entry with the faults %j is mentioned only if it would cover the failure", (faults, warnings) => {
   const entries = accept(failingOpen(), "lock").map((entry) => ({ ...entry, faults }));
   expect(applyAcceptedFindings(failingOpen(), entries)).toMatchObject({ status: "failed", warnings });
+});
+
+test.each([
+  ["the accepted cause under another fault", overlap(["worker-pause"]), true],
+  ["the accepted cause without a fault", overlap([]), false],
+  ["another cause", overlap([DOWN], "ownership: deleted"), false],
+])("the verdict on %s says whether its timeline may show the accepted case", (_, row, mayShow) => {
+  const { reason } = verdictWordingOf(applyAcceptedFindings(failingOpen(row), accept(failingOpen())));
+  expect(reason.includes("may show the accepted case")).toBe(mayShow);
 });
