@@ -153,28 +153,34 @@ test("one accepted cause passes a lock that fails open with any seed, and hides 
   }
 });
 
-test("an accepted lock that fails open must start locking again within five minutes", {
-  timeout: 900_000,
-}, async () => {
-  const { harness } = project("test/fixtures/known");
-  onTestFinished(() => void vi.unstubAllEnvs());
-  const explore = (breakerMs) => {
-    vi.stubEnv("BREAKER_MS", String(breakerMs));
-    return harness(
-      "explore",
-      "--lock",
-      "./fails-open.mjs",
-      "--call",
-      "withLock(name, ttlMs, work)",
-      "--seed",
-      "1",
-      "--time",
-      "1ms",
-    );
-  };
-  await explore(0);
-  await harness("accept");
-  const late = await explore(3_000_000);
-  expect([late.exitCode, late.stdout]).toEqual([1, expect.stringMatching(/working\s+again\s+for/)]);
-  expect((await explore(30_000)).exitCode).toBe(0);
-});
+test.each(["acquire", "release"])(
+  "an accepted lock that fails open must lock again within five minutes of a failed %s",
+  {
+    timeout: 900_000,
+  },
+  async (call) => {
+    const { harness } = project("test/fixtures/known");
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const explore = (breakerMs) => {
+      vi.stubEnv("BREAKER_CALL", call);
+      vi.stubEnv("BREAKER_MS", String(breakerMs));
+      return harness(
+        "explore",
+        "--lock",
+        "./fails-open.mjs",
+        "--call",
+        "withLock(name, ttlMs, work)",
+        "--seed",
+        "1",
+        "--time",
+        "1ms",
+      );
+    };
+    await explore(0);
+    await harness("accept");
+    const late = await explore(3_000_000);
+    expect([late.exitCode, late.stdout]).toEqual([1, expect.stringMatching(/working\s+again\s+for/)]);
+    expect(late.stdout).toMatch(/^Fix: +Make the lock use Redis again/m);
+    expect((await explore(30_000)).exitCode).toBe(0);
+  },
+);

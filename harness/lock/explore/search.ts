@@ -21,7 +21,7 @@ import { LongTimerTestPlanner } from "./own-timers.ts";
 import { extendForJobRetry, type LockTimings, listUntestedWaits, schedulesForLockTimings } from "./own-times.ts";
 import { raceSchedules } from "./races.ts";
 import { drawRandomSchedule, mutateSchedule } from "./random-schedules.ts";
-import { RECOVERY_SCHEDULES } from "./recovery.ts";
+import { recoverySchedules } from "./recovery.ts";
 import { LeftoverStateTestPlanner } from "./reuse.ts";
 import type { ScheduleRun } from "./runner.ts";
 import { type KnownDefect, type Schedule, withKeyPerJob } from "./schedule.ts";
@@ -95,7 +95,7 @@ export async function searchForLockDefects(
     faultFree,
     ...(holder ? [...targetedSchedules(holder, faultFree, lock), ...raceSchedules(holder, faultFree)] : []),
     ...long,
-    ...(options.hasKnownFindings ? RECOVERY_SCHEDULES : []),
+    ...(options.hasKnownFindings ? recoverySchedules(holder, faultFree) : []),
   ]
     .filter(({ faults }) => faults.every(run.isWanted))
     .sort((a, b) => Math.sign(a.faults.length) - Math.sign(b.faults.length));
