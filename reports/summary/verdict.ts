@@ -43,7 +43,7 @@ function speakOfFindings(result: Result): VerdictWording {
   if (!hasKnown || result.kind === "simulation" || result.status === "interrupted") return speakByKind(result);
   if (result.status !== "failed")
     return { word: undefined, headline: escapeAndTruncate(result.statusReason, 1000), reason: undefined };
-  const found = toKnownFindingEntries(listNewFindings(result));
+  const found = toKnownFindingEntries(listNewFindings(result)).sort(faultFreeFirst);
   // One defect of a lock often occurs under several kinds of fault. The first is enough to show that it is new.
   const distinct = found.filter(
     ({ cause }, index) => !cause || found.findIndex((one) => one.cause === cause) === index,
@@ -60,6 +60,9 @@ function speakOfFindings(result: Result): VerdictWording {
     fix: found[0]?.faults?.includes("redis-recovered") ? RESUME_LOCKING : findFixOfLockCause(result, found[0]?.cause),
   };
 }
+
+const faultFreeFirst = (a: IdentifiedFinding, b: IdentifiedFinding): number =>
+  Number(b.faults?.length === 0) - Number(a.faults?.length === 0);
 
 const RESUME_LOCKING =
   "Make the lock use Redis again after a failure. Look for a flag that an error handler sets, or a client that stops reconnecting.";

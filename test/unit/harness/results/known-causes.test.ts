@@ -92,3 +92,9 @@ test.each([
   const { reason } = verdictWordingOf(applyAcceptedFindings(failingOpen(row), accept(failingOpen())));
   expect(reason.includes("may show the accepted case")).toBe(mayShow);
 });
+
+test("the verdict begins with a new finding that needs no fault", () => {
+  const run = failingOpen(overlap(["worker-exit"], "exclusion: broken promise"), overlap([]));
+  const { headline } = verdictWordingOf(applyAcceptedFindings(run, accept(failingOpen())));
+  expect(headline).toMatch(/without a fault and .* with worker-exit/);
+});
