@@ -1,13 +1,19 @@
-import { Worker } from "bullmq";
+import { DelayedError, Worker } from "bullmq";
 import { charge, redis, withLock } from "./shop.mjs";
 
-async function handle(job) {
-  // withLock must throw if the lock is busy. BullMQ then retries a job that has `attempts`.
-  await withLock(`lock:${job.id}`, async () => {
-    if (await redis.exists(`done:${job.id}`)) return;
+async function handle(job, token) {
+  // Name the work. Job ids start at 1 in each queue, so they collide.
+  const key = `charge:${job.data.orderId}`;
+  const wasFree = await withLock(`lock:${key}`, async () => {
+    if (await redis.exists(`done:${key}`)) return;
     await charge(job.data);
-    await redis.set(`done:${job.id}`, 1, "EX", 86_400);
+    await redis.set(`done:${key}`, 1, "EX", 7 * 86_400);
   });
+  if (wasFree) return;
+  // Postpone the job. Errors would use up its attempts before a dead worker's lock expires.
+  await job.moveToDelayed(Date.now() + 5_000, token);
+  throw new DelayedError();
 }
 
-new Worker("payments", handle, { connection: redis });
+const worker = new Worker("payments", handle, { connection: redis });
+process.once("SIGTERM", () => worker.close().then(() => redis.quit()));

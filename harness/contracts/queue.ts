@@ -100,3 +100,6 @@ export interface QueueModule {
   /** The options of the library that differ from its defaults. */
   changedDefaults?: readonly ChangedDefault[];
 }
+
+/** The `attempts` of the BullMQ jobs that Holdfast adds. It is an ordinary value, so that a handler which wastes attempts loses jobs. */
+export const BULLMQ_ATTEMPTS = 3;

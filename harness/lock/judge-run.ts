@@ -1,5 +1,6 @@
 import type { ArmRound, Check, CheckedRun, Finding } from "../contracts/check.ts";
 import { findHotKeys, type LockPlan, type PlannedArm } from "../contracts/lock-plan.ts";
+import { BULLMQ_ATTEMPTS } from "../contracts/queue.ts";
 import type { Scenario } from "../contracts/scenario.ts";
 import { formatNanoseconds } from "../core/words.ts";
 import { indexRoundEvents, type RoundIndex } from "../history/round-index.ts";
@@ -196,8 +197,12 @@ export function assembleLockResult(
 
 function bullmqSettingsOf({ queue: { name, options = {} }, visibilityMs }: LockPlan): LockResult["plan"]["bullmq"] {
   if (name !== "bullmq") return undefined;
-  const { lockDurationMs = visibilityMs, stalledIntervalMs = lockDurationMs } = options;
-  return { lockDurationMs: Number(lockDurationMs), stalledIntervalMs: Number(stalledIntervalMs) };
+  const { lockDurationMs = visibilityMs, stalledIntervalMs = lockDurationMs, maxStalledCount = 1 } = options;
+  return {
+    lockDurationMs: Number(lockDurationMs),
+    stalledIntervalMs: Number(stalledIntervalMs),
+    retries: { attempts: BULLMQ_ATTEMPTS, backoffMs: visibilityMs, maxStalledCount: Number(maxStalledCount) },
+  };
 }
 
 function faultsGoneWrong(faults: readonly FaultRecord[]): string[] {

@@ -519,7 +519,14 @@ export const lockResultSchema = z.object({
     /** How the job handler under test avoids repeating a finished job. The verdict applies only to that handler. Absent before 0.8. */
     handler: handlerSchema.optional(),
     /** BullMQ's lock and stalled-job settings. Present only with `--queue bullmq`, since 0.8. */
-    bullmq: z.object({ lockDurationMs: z.number(), stalledIntervalMs: z.number() }).optional(),
+    bullmq: z
+      .object({
+        lockDurationMs: z.number(),
+        stalledIntervalMs: z.number(),
+        /** Absent before 0.9, which retried without limit. */
+        retries: z.object({ attempts: z.int(), backoffMs: z.number(), maxStalledCount: z.number() }).optional(),
+      })
+      .optional(),
   }),
   /** Names of the checks that ran over the history. */
   checks: z.array(z.string()).optional(),

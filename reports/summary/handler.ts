@@ -13,8 +13,10 @@ const STEPS: Readonly<Record<Exclude<JobHandlerKind, "plain">, string>> = {
   "done marker": 'skip a job with a "done" marker; set it after the work.',
 };
 
-const MARKER_CAVEATS =
-  "If the lock is busy, throw; set attempts and backoff. A crash before the marker repeats the job.";
+const MARKER_CAVEATS = [
+  "Name both keys after the work, not job.id. A crash before the marker repeats the job.",
+  "If the lock is busy, call job.moveToDelayed and throw DelayedError, which uses no attempt.",
+];
 
 /** Tells users what their own job handler must do to be as safe as the handler that passed. */
 export function adviseOnJobHandler(result: LockResult): string[] {
@@ -25,11 +27,15 @@ export function adviseOnJobHandler(result: LockResult): string[] {
     ({ arm, duplicated }) => duplicated > 0 && arms.some(({ name, role }) => name === arm && role === "lock"),
   );
   const lead = hasPlainDuplicates ? "The lock alone is not enough. Inside it," : "As tested here: inside the lock,";
-  return [`${lead} ${STEPS[handler]}`, ...(handler === "done marker" ? [MARKER_CAVEATS] : [])];
+  return [`${lead} ${STEPS[handler]}`, ...(handler === "done marker" ? MARKER_CAVEATS : [])];
 }
 
 export function describeQueueSettings({ plan: { bullmq } }: LockResult): string[] {
   if (!bullmq) return [];
   const [lock, stalled] = [bullmq.lockDurationMs, bullmq.stalledIntervalMs].map((ms) => formatDuration(ms));
-  return [`BullMQ ran with retries, lockDuration ${lock} and stalledInterval ${stalled} (30 s each by default).`];
+  const { retries } = bullmq;
+  const retrying = retries
+    ? `attempts ${retries.attempts}, backoff ${formatDuration(retries.backoffMs)}, maxStalledCount ${retries.maxStalledCount}`
+    : "unlimited attempts";
+  return [`BullMQ: ${retrying}, lockDuration ${lock}, stalledInterval ${stalled}.`];
 }

@@ -16,6 +16,7 @@ import type {
   QueueProducer,
   QueueProducerContext,
 } from "../../harness/contracts/queue.ts";
+import { BULLMQ_ATTEMPTS } from "../../harness/contracts/queue.ts";
 import { loadPackage } from "../load-package.ts";
 import { connectNode } from "../locks/support.ts";
 
@@ -24,9 +25,6 @@ export const bullmqPackage: NeededPackage = { name: "bullmq", version: "6.7.0" }
 type BullmqJob = Job<QueuedJob>;
 
 type Bullmq = typeof import("bullmq");
-
-/** How often an unacknowledged job may be delivered: practically without limit. */
-const ATTEMPTS = 1_000_000;
 
 const DONE_MARKER_TTL_SECONDS = 86_400;
 
@@ -41,8 +39,8 @@ const bullmqChanges: readonly ChangedDefault[] = [
   {
     option: "attempts",
     libraryDefault: 1,
-    used: ATTEMPTS,
-    why: "an unacknowledged job is redelivered as often as needed",
+    used: BULLMQ_ATTEMPTS,
+    why: "an ordinary setting; postponing a job uses no attempt",
   },
   {
     option: "backoff",
@@ -55,7 +53,7 @@ const bullmqChanges: readonly ChangedDefault[] = [
 /**
  * BullMQ 6 with real Workers. They lock a job while its processor runs, renew this lock, and redeliver stalled jobs. A
  * job is acknowledged when its processor returns, so never inside another lock. If the handler does not acknowledge a
- * job, the processor throws, and BullMQ retries the job after the visibility timeout.
+ * job, the processor postpones it by the visibility timeout.
  */
 const bullmq: QueueModule = {
   createConsumer: createWorker,
@@ -73,7 +71,7 @@ const workerOptions = (context: QueueContext) => ({
 });
 
 function createWorker(context: QueueContext): QueueConsumer {
-  const { Worker } = loadBullmq();
+  const { Worker, DelayedError } = loadBullmq();
   const { node, onEvent } = context;
   let handle: DeliveryHandler = async () => {};
   let taking = true;
@@ -83,7 +81,13 @@ function createWorker(context: QueueContext): QueueConsumer {
 
   async function process(job: BullmqJob, token = ""): Promise<void> {
     // A fetch that was waiting when the worker paused still brings its job.
-    if (!taking) throw new LeftJobError(`${job.data.job} came after the pause`);
+    if (taking && (await deliver(job, token))) return;
+    await postpone(job, token, context);
+    throw new DelayedError();
+  }
+
+  /** Resolves with true as soon as the handler acknowledges the job, and with false if it ends without doing so. */
+  function deliver(job: BullmqJob, token: string): Promise<boolean> {
     return new Promise((resolve, reject) => {
       let acknowledged: Promise<void> | undefined;
       const delivery = toDelivery(job, token, {
@@ -91,18 +95,16 @@ function createWorker(context: QueueContext): QueueConsumer {
         lockKey: `${worker.toKey(job.id ?? "")}:lock`,
         ack() {
           acknowledged ??= completionOf(job);
-          resolve();
+          resolve(true);
           return acknowledged;
         },
       });
-      const doneKey = `${bullmqPrefix(context.keyPrefix)}:done:${job.id}`;
+      const doneKey = `${bullmqPrefix(context.keyPrefix)}:done:${QUEUE_NAME}:${job.data.job}`;
       delivery.doneMarker = {
         exists: async () => (await client.exists(doneKey)) === 1,
         set: async () => void (await client.set(doneKey, 1, "EX", DONE_MARKER_TTL_SECONDS)),
       };
-      handle(delivery).then(() => {
-        if (!acknowledged) reject(new LeftJobError(`${job.data.job} was left unacknowledged by its handler`));
-      }, reject);
+      handle(delivery).then(() => resolve(false), reject);
     });
   }
 
@@ -186,7 +188,7 @@ function createManualConsumer(context: QueueContext): QueueConsumer {
       });
       if (job && taking) void handle(job, token, handler);
       // A fetch that was waiting when the worker paused still brings its job.
-      else if (job) await job.moveToFailed(new LeftJobError("came after the pause"), token, false).catch(() => {});
+      else if (job) await postpone(job, token, context).catch(() => {});
     }
   }
 
@@ -216,7 +218,7 @@ function createManualConsumer(context: QueueContext): QueueConsumer {
     });
     try {
       await handler(delivery);
-      if (!acknowledged) await job.moveToFailed(new LeftJobError("left by its handler"), token, false);
+      if (!acknowledged) await postpone(job, token, context);
     } catch (error) {
       onEvent?.({ event: "error", job: job.id, message: (error as Error).message });
     } finally {
@@ -298,10 +300,9 @@ export function bullmqSettings({ visibilityMs, options = {} }: Pick<QueueContext
   return { lockDuration: lockDurationMs, stalledInterval: stalledIntervalMs ?? lockDurationMs, maxStalledCount };
 }
 
-/** A job that its handler did not acknowledge: BullMQ is told that it failed, so that it comes again. */
-class LeftJobError extends Error {
-  override readonly name = "LeftJobError";
-}
+/** Schedules a job's redelivery. Unlike an error, this uses none of its attempts, which a dead worker's lock could outlast. */
+const postpone = (job: BullmqJob, token: string, { visibilityMs }: QueueContext): Promise<void> =>
+  job.moveToDelayed(Date.now() + visibilityMs, token);
 
 /** A delivery of a BullMQ job. The caller provides `ack`. */
 function toDelivery(
@@ -336,8 +337,9 @@ function forwardEvents(worker: BullmqWorker, onEvent: QueueContext["onEvent"]): 
   worker.on("lockRenewalFailed", (jobs) => {
     for (const job of jobs) emit({ event: "lock lost", job, message: "BullMQ could not renew the job's lock" });
   });
-  worker.on("failed", (job, { name, message }) => {
-    if (name !== "LeftJobError") emit({ event: "failed", job: job?.id, message });
+  worker.on("failed", (job, { message }) => {
+    // BullMQ also emits this event for an attempt that it will retry.
+    emit({ event: job && !job.finishedOn ? "error" : "failed", job: job?.id, message });
   });
   worker.on("error", ({ message }) => emit({ event: "error", message }));
 }
@@ -357,10 +359,8 @@ function createProducer({ node, keyPrefix, visibilityMs }: QueueProducerContext)
         { job, key, durationUs },
         {
           jobId: job,
-          attempts: ATTEMPTS,
+          attempts: BULLMQ_ATTEMPTS,
           backoff: { type: "fixed", delay: visibilityMs },
-          // Each unacknowledged delivery adds a stack trace to the job. One is enough.
-          stackTraceLimit: 1,
         },
       );
     },

@@ -37,5 +37,5 @@ export function planArmsWithoutDoneCheck({ arms, hasPlainHandler }: LockPlan): P
 /** Advice on adding an "already done?" check to the job handler, specific to the plan's queue. */
 export const adviseAlreadyDoneCheck = ({ queue }: Pick<LockPlan, "queue">): string =>
   queue.name === "bullmq"
-    ? 'Inside a lock, skip a job that has a "done" marker, or else work and then set the marker. If the lock is busy, throw so that BullMQ retries. --queue bullmq tests this handler unless --ack is set.'
+    ? 'Inside a lock, skip a job that has a "done" marker, or else work and then set the marker. Name both keys after the work, not job.id. If the lock is busy, call job.moveToDelayed and throw DelayedError. --queue bullmq tests this handler unless --ack is set.'
     : "Inside the lock, check that the job is still pending, and acknowledge it before the release (--ack inside).";
