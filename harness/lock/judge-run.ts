@@ -34,6 +34,7 @@ export interface LockRunMeta
   /** True: the run was in virtual time. */
   simulated?: true | undefined;
   lacksRedis?: LockResult["lacksRedis"];
+  tests?: LockResult["tests"];
   /** Why the run was interrupted. Undefined: it was not. */
   interrupted?: string | undefined;
   /** Other reasons why the run is unknown, as sentences. */
@@ -168,6 +169,7 @@ export function assembleLockResult(
     topology: plan.topology,
     simulated: meta.simulated,
     lacksRedis: meta.lacksRedis,
+    tests: meta.tests,
     plan: {
       ...meta.plan,
       profile: plan.profile ?? null,

@@ -24,6 +24,7 @@ import { invalidOptionsError } from "../core/errors.ts";
 import { DEFAULT_SIZES, extraPauseMs, SIZE_NAMES } from "../faults/profiles.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
+import { OPTIONAL_LOCK_TESTS } from "../results/lock-tests.ts";
 import { type JobTimeOption, parseJobTime } from "./plan/job-time.ts";
 import { MAX_WORKERS, sweepOptionType } from "./sweep/option.ts";
 
@@ -144,7 +145,8 @@ export const lockOptions = {
     type: jobTime,
     default: "lognormal(p50=650ms, p99=4s, max=3s)",
     examples: ["constant(3s)", "recorded(job-times.txt)"],
-    summary: "How long jobs take",
+    summary:
+      "How long jobs take. p50 and p99 shape the distribution, and longer times are then capped at max, which may be below p99",
   }),
 
   lock: listOption({
@@ -174,10 +176,16 @@ export const lockOptions = {
     examples: ["./my-check.ts"],
     summary: "A module with checks of your own. Each is reported as an additional property",
   }),
+  skipTests: listOption({
+    group: lock,
+    type: { ...oneOf(...OPTIONAL_LOCK_TESTS, "benchmarks"), argument: "TEST" },
+    examples: ["benchmarks", "trials,search"],
+    summary: "Skip these tests: plain-handler, trials, search, latency, throughput, or benchmarks for the last two",
+  }),
   control: flag({
     group: lock,
     default: "true",
-    summary: "Skip the baseline without a lock. The run can then fail, but cannot pass",
+    summary: "Skip the baseline without a lock, the trials and the search. The run can then fail, but cannot pass",
   }),
   ttl: option({
     group: lock,
@@ -279,7 +287,7 @@ export const lockOptions = {
     whenAbsent: "default; none for --rate max",
     examples: ["none", "redis-pause(at=1s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)", "plan.yaml"],
     summary:
-      "The faults to inject: a profile, faults with parameters, or a YAML or JSON file. This option turns off the additional built-in tests (trials)",
+      "The faults to inject in the rounds: a profile, faults with parameters, or a YAML or JSON file. none: measure only performance",
   }),
   trace: option({
     group: trouble,

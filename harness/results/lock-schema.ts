@@ -2,6 +2,7 @@ import { z } from "zod";
 import { changedDefaultSchema, hotKeysSchema } from "../contracts/lock-plan.ts";
 import { propertySchema } from "../verdict/property.ts";
 import { commonResultFields, findingSchema } from "./common-schema.ts";
+import { lockTestSchema } from "./lock-tests.ts";
 
 /** A latency distribution. `hdr` is the HdrHistogram V2 compressed base64 of the values in ns, so that results merge exactly. */
 export const latencySchema = z.object({
@@ -500,6 +501,8 @@ export const lockResultSchema = z.object({
   simulated: z.literal(true).optional(),
   /** True: the run was in virtual time only because no Redis was found. */
   lacksRedis: z.literal(true).optional(),
+  /** Every test of every lock, with the reason if it was skipped. Absent before version 0.9. */
+  tests: z.array(lockTestSchema).readonly().optional(),
   /**
    * The parts into which a long simulation is split. Metrics and findings cover all finished parts, but the plan,
    * history, rounds and faults are those of part number `shown`.

@@ -2,6 +2,20 @@
 export type RequiredEvidence = Readonly<Record<string, string>>;
 
 export const LOCK_NEVER_GRANTED_MESSAGE = "The lock was never granted.";
+
+/**
+ * Why a check has no row in the table of properties: the history lacks the only situation that could break it. Ordinary load rarely
+ * creates these situations, so a run without them names the check as not tested, and takes its verdict from the other checks.
+ */
+export const MISSING_SITUATIONS = {
+  ownership: "no worker released a lock while another holder had its key",
+  fencing: "no key was granted twice",
+} as const;
+
+/** Whether a line of a result's `leftOut` gives one of the `MISSING_SITUATIONS`. */
+export const isMissingSituation = (line: string): boolean =>
+  Object.values(MISSING_SITUATIONS).some((reason) => line.includes(reason));
+
 const NOTHING_CHANGED =
   "No operation changed a value. Check that view() or value() reflects the operations. An adapter finds a custom operation's name in that operation's `field` property.";
 
@@ -17,6 +31,7 @@ export const REQUIRED_EVIDENCE = {
       "No two workers competed for the same lock. Use stronger faults, such as `--faults default`, or fewer keys (--keys).",
   },
   "lock: keys": { grants: "The command trace contains no key for any acquired lock." },
+  "lock: ownership": { "contested releases": "No worker released a lock while another holder had its key." },
   "lock: renewal": { "long jobs": "No job held the lock for longer than its TTL, so renewal was never needed." },
   "lock: progress": {
     grants: LOCK_NEVER_GRANTED_MESSAGE,

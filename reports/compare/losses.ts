@@ -11,6 +11,7 @@ import {
 import type { ArmResult, LockResult, SweepPoint } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { findSaturationPoint } from "../../harness/results/sweep.ts";
+import { isMissingSituation } from "../../harness/verdict/needs.ts";
 import type { Property } from "../../harness/verdict/property.ts";
 import { isNewViolation } from "../../harness/verdict/verdict.ts";
 import { plural } from "../format.ts";
@@ -202,10 +203,21 @@ export function listPropertiesNotPassedInHead(
     return isExcused && old?.state !== "held" ? [] : [{ ...describe(row, old), ...untested }];
   });
   const gone = before.filter(
-    (old) => old.state === "held" && keepsName(old, base, head) && !after.some((row) => isSame(old, row)),
+    (old) =>
+      old.state === "held" &&
+      keepsName(old, base, head) &&
+      !wasTestedByChance(old, base, head) &&
+      !after.some((row) => isSame(old, row)),
   );
   return [...changed, ...gone.map((old) => ({ ...describe(old, old), ...untested }))];
 }
+
+/** Whether the head merely lacks a situation that occurred in the base's rounds, although no trial or search aimed at it. */
+const wasTestedByChance = ({ name }: Property, base: RunResult, { leftOut = [] }: RunResult): boolean =>
+  base.kind === "lock" &&
+  !base.trials &&
+  !base.explored &&
+  leftOut.some((line) => line.startsWith(`${name}: `) && isMissingSituation(line));
 
 export const isSameHoldfastBuild = ({ tool: one }: RunResult, { tool: other }: RunResult): boolean =>
   one.version === other.version && one.commit === other.commit;

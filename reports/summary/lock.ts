@@ -11,6 +11,8 @@ import type {
   LockSearchSummary,
   TrialResult,
 } from "../../harness/results/lock-schema.ts";
+import { formatSkippedTests } from "../../harness/results/lock-tests.ts";
+import { isMissingSituation } from "../../harness/verdict/needs.ts";
 import { groupFindingsByCause } from "../evidence/describe.ts";
 import {
   escapeAndTruncate,
@@ -62,6 +64,8 @@ export function lockRunHeadline(result: LockResult): string {
   if (isIncident(result))
     return `${outcome}. Without a lock, one job ran ${formatNumber(maxExecutionsOfOneJob)} times, and ${formatNumber(duplicated)} ran more than once.`;
   const checks = new Set(result.properties?.map(({ name }) => name)).size;
+  const hasUntested = result.leftOut?.some(isMissingSituation);
+  if (hasUntested) return `${outcome}. ${plural(checks, "check")} passed.`;
   return `${outcome}. All ${checks > 1 ? `${checks} ` : ""}checks passed.`;
 }
 
@@ -114,9 +118,17 @@ export function explainFailure(result: LockResult): { why: string; fix: string |
 /** Formats a `--ttl` value, rounded up to a tenth of a second: `5.7s`. */
 const ttlOption = (ms: number): string => `${Math.ceil(ms / 100) / 10}s`;
 
-/** The explanation below the headline of a lock run without violations. Undefined for a run that passed under faults. */
-export const lockVerdictReason = ({ status, power, statusReason }: LockResult): string | undefined =>
-  status === "passed" && power !== null ? undefined : statusReason;
+/** The explanation below the headline of a lock run without violations. Undefined for a run that passed every test. */
+export function lockVerdictReason(result: LockResult): string | undefined {
+  const { status, power, statusReason } = result;
+  const skipped = describeSkippedTests(result);
+  return status === "passed" && power !== null ? skipped : [statusReason, skipped].filter(Boolean).join(" ");
+}
+
+export function describeSkippedTests({ tests }: LockResult): string | undefined {
+  const skipped = formatSkippedTests(tests);
+  return skipped === "" ? undefined : `Skipped: ${skipped}.`;
+}
 
 const trialNames: Readonly<Record<string, (lease: string) => string>> = {
   contention: () => "Contention",

@@ -12,7 +12,13 @@ import { simulationVerdict } from "../documents/simulation.ts";
 import { escapeAndTruncate, joinWithAnd } from "../format.ts";
 import { compareHeadline, comparisonVerdictLabel, suggestGitDiff, suggestMoreComparisonRounds } from "./compare.ts";
 import { convergeHeadline, explainCounterexample, pickFeaturedCounterexample } from "./converge.ts";
-import { explainFailure, failuresOfLockRun, lockRunHeadline as lockHeadline, lockVerdictReason } from "./lock.ts";
+import {
+  describeSkippedTests,
+  explainFailure,
+  failuresOfLockRun,
+  lockRunHeadline as lockHeadline,
+  lockVerdictReason,
+} from "./lock.ts";
 import { mainMatrixFailureCause, matrixStatusLabel, summarizeMatrixResult } from "./matrix.ts";
 
 export function verdictWordingOf(result: Result): VerdictWording {
@@ -41,8 +47,10 @@ function speakOfFindings(result: Result): VerdictWording {
   const hasKnown = result.known?.some(({ outcome }) => outcome === "occurred");
   // A simulation's verdict needs no rewording for known findings, because it already describes only the new one.
   if (!hasKnown || result.kind === "simulation" || result.status === "interrupted") return speakByKind(result);
-  if (result.status !== "failed")
-    return { word: undefined, headline: escapeAndTruncate(result.statusReason, 1000), reason: undefined };
+  if (result.status !== "failed") {
+    const reason = result.kind === "lock" ? describeSkippedTests(result) : undefined;
+    return { word: undefined, headline: escapeAndTruncate(result.statusReason, 1000), reason };
+  }
   const found = toKnownFindingEntries(listNewFindings(result)).sort(faultFreeFirst);
   // One defect of a lock often occurs under several kinds of fault. The first is enough to show that it is new.
   const distinct = found.filter(

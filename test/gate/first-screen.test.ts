@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { headlineTable, metricTable } from "../../reports/documents/lock-metric-table.ts";
 import { describeInjectedFaults } from "../../reports/summary/injected.ts";
 import { explainBacklog } from "../../reports/summary/lock-figures.ts";
-import { runLock } from "../support/run-harness.ts";
+import { ROUNDS_ONLY, runLock } from "../support/run-harness.ts";
 
 async function readScreen(...options) {
   const { result } = await runLock([
@@ -20,7 +20,7 @@ async function readScreen(...options) {
 }
 
 test("the first screen has the jobs that were asked for, duplicates of each pause, and the burst apart", async () => {
-  const { rows, arms } = await readScreen("--faults", "article");
+  const { rows, arms } = await readScreen(ROUNDS_ONLY, "--faults", "article");
   expect(rows).toMatchObject({ "Duplicate jobs": "0 of 100", "Jobs/min": "1,200" });
   expect(Object.keys(rows).join()).not.toContain("Wait for the lock");
   const [literal, none, lock] = arms;
@@ -40,6 +40,7 @@ test("workers that wait for one key did not keep up, and the wait has its row", 
 
 test("the first screen names the sizes that were asked for, and says whether a call met the pause", async () => {
   const sizes = [
+    ROUNDS_ONLY,
     "--faults",
     "default",
     "--jitter",
@@ -75,6 +76,14 @@ test("four slots with jobs of 1 s sustain 240 jobs/min, although the last jobs e
 });
 
 test("rounds that end before a redelivery get the advice to run for longer", async () => {
-  const { statusReason } = await readScreen("--faults", "default", "--duration", "2s", "--job-time", "10ms");
+  const { statusReason } = await readScreen(
+    ROUNDS_ONLY,
+    "--faults",
+    "default",
+    "--duration",
+    "2s",
+    "--job-time",
+    "10ms",
+  );
   expect(statusReason).toContain("Use a longer --duration.");
 });

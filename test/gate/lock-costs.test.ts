@@ -5,7 +5,7 @@ import { prepareLockForSearch } from "../../harness/commands/explore/explore.ts"
 import { findMatrixLocks } from "../../harness/commands/workloads.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { countLockCallCosts } from "../../harness/lock/explore/explore.ts";
-import { folderForTest, startHarness } from "../support/run-harness.ts";
+import { folderForTest, ROUNDS_ONLY, startHarness } from "../support/run-harness.ts";
 
 const LOCK = `${resolve("test/fixtures/locks/changed-lock.mjs")}(call="withLock(name, ttlMs, work)")`;
 afterEach(() => vi.unstubAllEnvs());
@@ -35,7 +35,7 @@ test("duplicate jobs that were accepted as a known finding fail the run again wh
   const run = (ttlMs) => {
     vi.stubEnv("LOCK_TTL_MS", ttlMs);
     return startHarness(
-      ["lock", "--virtual", "--faults", "default", "--lock", LOCK, "--seed", "1", "--out", ttlMs],
+      ["lock", "--virtual", ROUNDS_ONLY, "--faults", "default", "--lock", LOCK, "--seed", "1", "--out", ttlMs],
       cwd,
     );
   };

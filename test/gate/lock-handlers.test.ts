@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { expect, test } from "vitest";
 import { hasRedis } from "../needs-redis.ts";
-import { folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
+import { folderForTest, latestRun, ROUNDS_ONLY, startHarness } from "../support/run-harness.ts";
 
 /** Virtual time makes the counts exact. */
 async function simulate(...options) {
@@ -32,13 +32,13 @@ test.each([
 
 test("on BullMQ, a job's done marker does not let a lock that does nothing pass", async () => {
   const lock = resolve("test/fixtures/locks/grants-always.ts");
-  const { result } = await simulate("--queue", "bullmq", "--faults", "default", "--lock", lock);
+  const { result } = await simulate("--queue", "bullmq", ROUNDS_ONLY, "--faults", "default", "--lock", lock);
   expect(result.status).toBe("failed");
   expect(result.arms.at(-1).jobs.concurrentDuplicates).toBeGreaterThan(0);
 });
 
 test("a run with --ack after fails with output that fits one screen, and states its finding and fix once", async () => {
-  const { stdout } = await simulate("--ack", "after", "--faults", "default");
+  const { stdout } = await simulate("--ack", "after", ROUNDS_ONLY, "--faults", "default");
   expect(stdout.split("\n").length).toBeLessThanOrEqual(24);
   expect(stdout.match(/A job ran again after it had already completed|--ack\s+inside/g)).toHaveLength(2);
 });

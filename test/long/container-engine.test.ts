@@ -1,4 +1,5 @@
 // What only a container engine can show; where none answers, docker.test.ts tests what can be tested without one.
+
 import { chownSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -7,7 +8,7 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { convergeResultSchema } from "../../harness/results/converge-schema.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
-import { armOf, folderForTest, startHarness, until } from "../support/run-harness.ts";
+import { armOf, folderForTest, ROUNDS_ONLY, startHarness, until } from "../support/run-harness.ts";
 
 const engine = ["docker", "podman"].find(
   (name) => execaSync(name, ["version", "--format", "{{.Server.Version}}"], { reject: false }).exitCode === 0,
@@ -103,7 +104,18 @@ describe.runIf(engine !== undefined && process.platform === "linux")("--runtime 
   test("pauses, kills and restarts real containers, and leaves none", async () => {
     const cwd = folderForTest();
     const faults = "redis-pause(at=0.5s, for=1s), redis-kill(at=1.2s, for=0.5s)";
-    const args = ["lock", "--runtime", "docker", "--topology", "redlock", "--lock", "redlock", "--faults", faults];
+    const args = [
+      "lock",
+      "--runtime",
+      "docker",
+      "--topology",
+      "redlock",
+      "--lock",
+      "redlock",
+      ROUNDS_ONLY,
+      "--faults",
+      faults,
+    ];
     const run = await startHarness([...args, ...short, "--json"], cwd);
     const result = lockResultSchema.parse(JSON.parse(run.stdout));
     expect(result.environment.redis?.how).toBe("container");
@@ -116,7 +128,16 @@ describe.runIf(engine !== undefined && process.platform === "linux")("--runtime 
 
   test("leaves no container when it is killed while they are stopped", async () => {
     const cwd = folderForTest();
-    const args = ["lock", "--runtime", "docker", "--faults", "redis-pause(at=0.5s, for=20s)", "--duration", "30s"];
+    const args = [
+      "lock",
+      "--runtime",
+      "docker",
+      ROUNDS_ONLY,
+      "--faults",
+      "redis-pause(at=0.5s, for=20s)",
+      "--duration",
+      "30s",
+    ];
     const run = startHarness([...args, "--rounds", "1"], cwd);
     let said = "";
     run.stderr!.on("data", (chunk) => {

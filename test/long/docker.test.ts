@@ -1,4 +1,5 @@
 // No container engine is on every machine that runs the tests: what can be tested without one is.
+
 import { randomBytes } from "node:crypto";
 import { chmodSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -8,7 +9,7 @@ import { parse } from "yaml";
 import { freePort } from "../../harness/core/ports.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
-import { bin, folderForTest, startHarness, until } from "../support/run-harness.ts";
+import { bin, folderForTest, ROUNDS_ONLY, startHarness, until } from "../support/run-harness.ts";
 
 interface Compose {
   services: Record<string, { image: string; command?: string[]; environment?: { REDIS_CONF?: string } }>;
@@ -67,7 +68,7 @@ test.runIf(process.platform === "linux")("--runtime docker: a run whose servers 
   chmodSync(join(engine, "bin/redis-server"), 0o755);
   symlinkSync(resolve("test/fixtures/redis/fake-engine.sh"), join(engine, "path/docker"));
   const args = ["lock", "--runtime", "docker", "--topology", "replicated", "--rate", "600", "--duration", "2s"];
-  const more = ["--rounds", "1", "--faults", "redis-pause(at=0.3s, for=0.2s)", "--seed", "7", "--json"];
+  const more = ["--rounds", "1", ROUNDS_ONLY, "--faults", "redis-pause(at=0.3s, for=0.2s)", "--seed", "7", "--json"];
   const run = await execa(process.execPath, [bin, ...args, ...more], {
     cwd,
     reject: false,

@@ -7,7 +7,7 @@ import type { HistoryEvent } from "../../harness/contracts/history.ts";
 import { freePort } from "../../harness/core/ports.ts";
 import { readStoredRun, type StoredRun } from "../../harness/lock/result/recheck.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
-import { bin, folderForTest, latestRun, startHarness, until } from "../support/run-harness.ts";
+import { bin, folderForTest, latestRun, ROUNDS_ONLY, startHarness, until } from "../support/run-harness.ts";
 import { checkNamed } from "../unit/harness/lock/checks/hand-written.ts";
 
 const exclusion = checkNamed("exclusion");
@@ -107,7 +107,11 @@ function apartMs(grants: readonly HistoryEvent[]): number {
 
 describe("a worker on another host", () => {
   test("with a clock of its own: no false alarm, though its lock passes from hand to hand all the time", async () => {
-    const faults = ["--faults", "worker-stop(at=0.3s, for=0.3s, target=worker:2), worker-kill(at=1s, target=worker:2)"];
+    const faults = [
+      ROUNDS_ONLY,
+      "--faults",
+      "worker-stop(at=0.3s, for=0.3s, target=worker:2), worker-kill(at=1s, target=worker:2)",
+    ];
     const { result, stored, joined, run } = await runJoined([
       ...busy,
       ...faults,
@@ -157,6 +161,7 @@ describe("a worker on another host", () => {
       "200ms",
       "--job-time",
       "constant(700ms)",
+      ROUNDS_ONLY,
       "--faults",
       "worker-stop(at=0.5s, for=0.3s)",
     ];

@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
-import { bin, folderForTest, latestRun } from "../support/run-harness.ts";
+import { bin, folderForTest, latestRun, ROUNDS_ONLY } from "../support/run-harness.ts";
 
 const fixture = (name: string) => resolve("test/fixtures/locks/as-written", name);
 const withLock = ["--lock", fixture("with-lock.mjs"), "--call", "withLock(name, ttlMs, work)"];
@@ -90,7 +90,11 @@ function makeProject() {
 test.each([
   ["explore", ["--schedules", "1"], "./src/lock.mjs"],
   ["matrix", ["--virtual", "--scenario", "same-key"], ["./src/lock.mjs"]],
-  ["lock", ["--virtual", "--faults", "incident", "--duration", "12s", "--rounds", "3"], ["./src/lock.mjs"]],
+  [
+    "lock",
+    ["--virtual", ROUNDS_ONLY, "--faults", "incident", "--duration", "12s", "--rounds", "3"],
+    ["./src/lock.mjs"],
+  ],
 ])("%s takes the call from the configuration, also in a folder below it", async (command, args, lock) => {
   const project = makeProject();
   const config = { [command]: { lock, call: "withLock(name, ttlMs, work)" } };
@@ -107,7 +111,7 @@ test("the API takes the call, and the test that it writes fails until the lock i
     `import { explore, runLock, runMatrix } from "holdfast";
     const given = { lock: "./src/lock.mjs", call: "withLock(name, ttlMs, work)", seed: 1 };
     const matrix = await runMatrix({ ...given, virtual: true, scenario: "same-key" });
-    const lock = await runLock({ ...given, virtual: true, faults: "incident", duration: "12s", rounds: 3 });
+    const lock = await runLock({ ...given, virtual: true, faults: "incident", skipTests: ["trials", "search"], duration: "12s", rounds: 3 });
     const search = await explore({ ...given, call: "${BROKEN_CALL}", schedules: 1, out: "harness-results" });
     console.log(matrix.status, lock.status, search.status, search.defects[0].tag);`,
   );

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { runLock } from "../support/run-harness.ts";
+import { ROUNDS_ONLY, runLock } from "../support/run-harness.ts";
 
 const base = ["--topology", "cluster", "--rounds", "1", "--workers", "2", "--seed", "1"];
 
@@ -7,7 +7,7 @@ test("a lock that the replica never got is granted again after the failover", as
   const longJobs = ["--job-time", "constant(8s)", "--ttl", "30s", "--visibility", "1s", "--concurrency", "64"];
   const { result } = await runLock([
     ...[...base, ...longJobs, "--duration", "4s"],
-    ...["--faults", "redis-failover(at=0.2s, lag=1.5s)"],
+    ...[ROUNDS_ONLY, "--faults", "redis-failover(at=0.2s, lag=1.5s)"],
   ]);
   expect(result.faults.flatMap(({ error }) => error ?? [])).toEqual([]);
   const overlaps = result.findings.filter(({ check, arm }) => check === "exclusion" && arm === "set-nx");
@@ -19,7 +19,16 @@ test("a lock that the replica never got is granted again after the failover", as
 
 test("a sound lock is not blamed while a node restarts or is cut off", async () => {
   const faults = "redis-restart(emptied=no, at=1s, target=node:2), partition(target=node:3, at=5s, for=1s)";
-  const { result } = await runLock([...base, "--lock", "set-nx-renewing", "--duration", "7s", "--faults", faults]);
+  const { result } = await runLock([
+    ...base,
+    "--lock",
+    "set-nx-renewing",
+    "--duration",
+    "7s",
+    ROUNDS_ONLY,
+    "--faults",
+    faults,
+  ]);
   expect(result.faults.flatMap(({ error }) => error ?? [])).toEqual([]);
   expect(result.properties.filter(({ state }) => state === "violated")).toEqual([]);
   expect(result.properties).toContainEqual(expect.objectContaining({ name: "progress", state: "held" }));

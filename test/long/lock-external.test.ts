@@ -10,7 +10,7 @@ import { findRedis } from "../../harness/redis/find.ts";
 import { type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { readPage } from "../documentation/page.ts";
-import { bin, folderForTest, latestRun, leftovers, startHarness, until } from "../support/run-harness.ts";
+import { bin, folderForTest, latestRun, leftovers, ROUNDS_ONLY, startHarness, until } from "../support/run-harness.ts";
 
 const PASSWORD = "s3cret/of+somebody";
 const ENCODED = encodeURIComponent(PASSWORD);
@@ -112,7 +112,7 @@ test.each([
 });
 
 describe("on a server of somebody else", () => {
-  const delay = ["--faults", "latency(base=2ms), reset(at=0.5s, for=0.1s)"];
+  const delay = [ROUNDS_ONLY, "--faults", "latency(base=2ms), reset(at=0.5s, for=0.1s)"];
   test.each([
     ["with a password", () => [`redis://:${ENCODED}@127.0.0.1:${server.port}`, ...delay]],
     ["as an ACL user, in a database of its own", () => [`redis://ann:${ENCODED}@127.0.0.1:${server.port}/3`, ...delay]],
@@ -147,7 +147,7 @@ describe("on a server of somebody else", () => {
 
   test.each([
     ["MONITOR", ["--trace", "on", "--faults", "none"]],
-    ["DEBUG", ["--faults", "redis-sleep(at=0.2s, for=0.1s)", "--allow-faults-on-external"]],
+    ["DEBUG", [ROUNDS_ONLY, "--faults", "redis-sleep(at=0.2s, for=0.1s)", "--allow-faults-on-external"]],
   ])("that refuses %s is named before a run that needs it begins", async (command, flags) => {
     const cwd = folderForTest();
     const { stderr, exitCode } = await start(
@@ -190,7 +190,18 @@ describe("on a server of somebody else", () => {
     const cwd = folderForTest();
     const lock = ["--lock", resolve("test/fixtures/locks/as-written", file), "--call", call];
     const { stdout, stderr } = await start(
-      ["--redis", url(), "--faults", "latency(base=2ms)", ...load, "--no-control", "--workers", "1", ...lock],
+      [
+        "--redis",
+        url(),
+        ROUNDS_ONLY,
+        "--faults",
+        "latency(base=2ms)",
+        ...load,
+        "--no-control",
+        "--workers",
+        "1",
+        ...lock,
+      ],
       cwd,
     );
     expect(stdout, stderr).not.toBe("");
@@ -280,7 +291,10 @@ describe("on a server of somebody else", () => {
     "%s is refused: it would hurt others",
     async (fault) => {
       const url = `redis://:${ENCODED}@127.0.0.1:${server.port}`;
-      const { exitCode, stderr } = await startHarness(["lock", "--redis", url, "--faults", fault], folderForTest());
+      const { exitCode, stderr } = await startHarness(
+        ["lock", "--redis", url, ROUNDS_ONLY, "--faults", fault],
+        folderForTest(),
+      );
       expect({ exitCode, stderr }).toEqual({
         exitCode: 64,
         stderr: expect.stringMatching(/would affect other clients/),
@@ -291,7 +305,7 @@ describe("on a server of somebody else", () => {
 
   test("faults that must see commands are refused over TLS", async () => {
     const fault = "error-reply(command=SET, error=READONLY)";
-    const args = ["lock", "--redis", `rediss://localhost:${tlsPort}`, "--faults", fault];
+    const args = ["lock", "--redis", `rediss://localhost:${tlsPort}`, ROUNDS_ONLY, "--faults", fault];
     const { exitCode, stderr } = await startHarness(args, folderForTest());
     expect({ exitCode, stderr }).toEqual({ exitCode: 64, stderr: expect.stringMatching(/with TLS/) });
   });

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { canBeAlone, lockAlone } from "../support/one-loopback-address.ts";
-import { folderForTest, type LockRun, runLock, startHarness } from "../support/run-harness.ts";
+import { folderForTest, type LockRun, ROUNDS_ONLY, runLock, startHarness } from "../support/run-harness.ts";
 
 /** One control is enough here: acknowledged after the release, the literal one is left out. */
 const base = ["--topology", "sentinel", "--rounds", "1", "--workers", "2", "--rate", "300", "--ack", "after"];
@@ -18,7 +18,13 @@ describe("sentinels say who the primary is", () => {
   test("the primary is killed: another is promoted, jobs flow again, and the report says after how long", async () => {
     // The outage leaves time for a second election, which the sentinels may need on a busy machine.
     const trouble = ["--duration", "14s", "--job-time", "constant(20ms)"];
-    const run = await runLock([...base, ...trouble, "--faults", "redis-kill(target=node:1, at=0.5s, for=12s)"]);
+    const run = await runLock([
+      ...base,
+      ...trouble,
+      ROUNDS_ONLY,
+      "--faults",
+      "redis-kill(target=node:1, at=0.5s, for=12s)",
+    ]);
     expect(faultErrors(run)).toEqual([]);
     // Only the first failover is certain: the sentinels also replace a new primary that is silent for a second.
     expect(ofLock(run, "failover")[0]?.target).toMatch(/^node:[23]$/);
@@ -32,7 +38,7 @@ describe("sentinels say who the primary is", () => {
   test("writes that no replica got: two hold one key, and the failover is named", async () => {
     const trouble = ["--duration", "4s", "--visibility", "1s", "--ttl", "30s", "--concurrency", "64"];
     const fault = "redis-failover(at=0.2s, lag=1s)";
-    const run = await runLock([...base, ...trouble, "--job-time", "constant(5s)", "--faults", fault]);
+    const run = await runLock([...base, ...trouble, "--job-time", "constant(5s)", ROUNDS_ONLY, "--faults", fault]);
     expect(faultErrors(run)).toEqual([]);
     expect(exclusion(run)).toContain("broken assumption");
   });
@@ -44,7 +50,7 @@ describe("sentinels say who the primary is", () => {
     const faults = `${cut}, refuse(target=client:2-node:1, at=0.3s)`;
     // One key, and jobs longer than the gaps between them: on each side somebody holds it nearly all the time, as soon as
     // what the replicas had of it at the cut is over.
-    const run = await runLock([...base, ...trouble, "--job-time", "constant(1200ms)", "--faults", faults]);
+    const run = await runLock([...base, ...trouble, "--job-time", "constant(1200ms)", ROUNDS_ONLY, "--faults", faults]);
     expect(faultErrors(run)).toEqual([]);
     expect(exclusion(run)).toContain("broken assumption");
   });
@@ -53,7 +59,7 @@ describe("sentinels say who the primary is", () => {
     const cwd = folderForTest();
     // On a busy machine, the sentinels may need a second election.
     const faults = "redis-kill(target=node:1, at=0.3s, for=12s)";
-    const args = ["--topology", "sentinel", "--no-control", "--duration", "13s", "--faults", faults];
+    const args = ["--topology", "sentinel", "--no-control", "--duration", "13s", ROUNDS_ONLY, "--faults", faults];
     const { stdout, stderr } = await lockAlone(args, cwd);
     if (stdout === "") throw new Error(stderr);
     const result = lockResultSchema.parse(JSON.parse(stdout));
@@ -64,7 +70,10 @@ describe("sentinels say who the primary is", () => {
   test("a lock that cannot follow them is refused before anything starts", async () => {
     const args = ["lock", "--topology", "sentinel", "--lock", "simple-redis-mutex"];
     const { exitCode, stderr } = await startHarness(args, folderForTest());
-    expect({ exitCode, stderr }).toEqual({ exitCode: 64, stderr: expect.stringMatching(/sentinels/) });
+    expect({ exitCode, stderr }).toEqual({
+      exitCode: 64,
+      stderr: expect.stringMatching(/does not support Redis Sentinel/),
+    });
   });
 });
 

@@ -2,7 +2,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type ProxyServer, runProxyServer } from "../../harness/faults/toxiproxy-api/run-proxy-server.ts";
-import { armOf, folderForTest, runLock, startHarness } from "../support/run-harness.ts";
+import { armOf, folderForTest, ROUNDS_ONLY, runLock, startHarness } from "../support/run-harness.ts";
 
 let server: ProxyServer;
 beforeAll(async () => {
@@ -27,7 +27,7 @@ describe("an existing Toxiproxy server as the network of a run", () => {
       "--ack",
       "after",
     ];
-    const { result } = await runLock(["--toxiproxy", server.url, ...load, "--faults", faults]);
+    const { result } = await runLock(["--toxiproxy", server.url, ...load, ROUNDS_ONLY, "--faults", faults]);
     expect(result.faults.flatMap(({ error }) => error ?? [])).toEqual([]);
     expect(result.faults.filter(({ arm }) => arm === "set-nx").map(({ name }) => name)).toEqual([
       "latency",
@@ -46,13 +46,13 @@ describe("an existing Toxiproxy server as the network of a run", () => {
     ["partition(a=client:1, b=node:1)", /Toxiproxy/],
     ["redis-pause(on=command(SET), for=100ms)", /cannot trigger redis-pause/],
   ])("%s is refused, 64", async (faults, reason) => {
-    const args = ["lock", "--toxiproxy", server.url, "--faults", faults];
+    const args = ["lock", "--toxiproxy", server.url, ROUNDS_ONLY, "--faults", faults];
     const { exitCode, stderr } = await startHarness(args, folderForTest());
     expect({ exitCode, stderr }).toEqual({ exitCode: 64, stderr: expect.stringMatching(reason) });
   });
 
   test("one that is not there: how to go on, 69", async () => {
-    const args = ["lock", "--toxiproxy", "http://127.0.0.1:9", "--faults", "latency(base=1ms)"];
+    const args = ["lock", "--toxiproxy", "http://127.0.0.1:9", ROUNDS_ONLY, "--faults", "latency(base=1ms)"];
     const cwd = folderForTest();
     const { exitCode, stdout, stderr } = await startHarness(args, cwd);
     expect({ exitCode, stderr }).toEqual({ exitCode: 69, stderr: expect.stringMatching(/No Toxiproxy answers at/) });

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
-import { type LockRun, runLock } from "../support/run-harness.ts";
+import { type LockRun, ROUNDS_ONLY, runLock } from "../support/run-harness.ts";
 
 /** A short run: one round, jobs that take no time to speak of. */
 const quick = (jobTime: string) => [
@@ -26,6 +26,7 @@ describe("a fault on a command is in force when the command is applied and its c
       "broken-setnx-then-pexpire",
       "--ttl",
       "300ms",
+      ROUNDS_ONLY,
       "--faults",
       trouble,
     ]);
@@ -47,7 +48,7 @@ describe("a fault on a command is in force when the command is applied and its c
     const trouble =
       'redis-script-flush(on=command(SET NX, "*lock:*"), nth=2), ' +
       'worker-stop(on=command(SET NX, "*lock:*"), nth=4, target=worker:2, for=500ms)';
-    const run = await runLock([...quick("20ms"), "--faults", trouble]);
+    const run = await runLock([...quick("20ms"), ROUNDS_ONLY, "--faults", trouble]);
     expect(faultErrors(run)).toEqual([]);
     expect(run.result.faults.filter(({ arm }) => arm === "set-nx").every(({ injectedAtMs }) => injectedAtMs)).toBe(
       true,
@@ -67,7 +68,7 @@ describe("a fault on a command is in force when the command is applied and its c
 
   test("on=extend comes with the first renewal", async () => {
     const trouble = "redis-pause(on=extend, for=100ms)";
-    const args = ["--lock", "set-nx-renewing", "--ttl", "600ms", "--faults", trouble];
+    const args = ["--lock", "set-nx-renewing", "--ttl", "600ms", ROUNDS_ONLY, "--faults", trouble];
     const run = await runLock([...quick("400ms"), ...args]);
     expect(faultErrors(run)).toEqual([]);
     const pause = run.result.faults.find(({ arm }) => arm === "set-nx-renewing")!;
@@ -92,13 +93,13 @@ describe("two clients see different majorities of five nodes", () => {
     ["a clock that jumps", "redis-clock(step=+20s, target=node:3, on=grant)"],
     ["a node that forgets", "redis-restart(target=node:3, on=grant)"],
   ])("%s breaks Redlock", async (_, fault) => {
-    const run = await runLock([...args, "--faults", `${split}, ${fault}`]);
+    const run = await runLock([...args, ROUNDS_ONLY, "--faults", `${split}, ${fault}`]);
     expect(faultErrors(run)).toEqual([]);
     expect(overlaps(run)).toEqual(["broken assumption"]);
   });
 
   test("without it the lock holds", async () => {
-    const run = await runLock([...args, "--faults", split]);
+    const run = await runLock([...args, ROUNDS_ONLY, "--faults", split]);
     expect(faultErrors(run)).toEqual([]);
     expect(overlaps(run)).toEqual([]);
   });

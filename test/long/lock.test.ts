@@ -10,6 +10,7 @@ import {
   folderForTest,
   latestRun,
   leftovers,
+  ROUNDS_ONLY,
   runLock,
   startHarness,
   until,
@@ -21,7 +22,7 @@ describe("the experiment", () => {
   test("with trouble enough the control doubles jobs and the lock does not", async () => {
     const trouble = "redis-pause(at=0.5s, for=2s), worker-stop(at=1s, for=2.4s, target=worker:1)";
     const args = ["--duration", "8s", "--rounds", "2", "--rate", "600", "--job-time", "constant(2200ms)"];
-    const { result, folder, exitCode } = await runLock([...args, "--faults", trouble, "--seed", "11"]);
+    const { result, folder, exitCode } = await runLock([...args, ROUNDS_ONLY, "--faults", trouble, "--seed", "11"]);
     const [control, lock] = [armOf(result, "none"), armOf(result, "set-nx")];
     expect(control.jobs.concurrentDuplicates).toBeGreaterThan(0);
     expect(lock.jobs).toMatchObject({ duplicated: 0, lost: 0 });
@@ -55,7 +56,14 @@ describe("the experiment", () => {
 
   test("a lease shorter than the job: exclusion breaks as an expired hold, with evidence, exit 1", async () => {
     const args = ["--ttl", "500ms", "--job-time", "constant(3s)", "--duration", "4s", "--rounds", "1", "--rate", "120"];
-    const { result, exitCode } = await runLock([...args, "--faults", "worker-stop(at=1s, for=1s)", "--seed", "3"]);
+    const { result, exitCode } = await runLock([
+      ...args,
+      ROUNDS_ONLY,
+      "--faults",
+      "worker-stop(at=1s, for=1s)",
+      "--seed",
+      "3",
+    ]);
     const finding = result.findings.find(({ check }) => check === "exclusion");
     expect(finding).toMatchObject({ class: "expired hold", arm: "set-nx" });
     expect(finding!.evidence.map(({ op }) => op)).toContain("acquire");
@@ -76,7 +84,7 @@ describe("the experiment", () => {
       "constant(300ms)",
     ];
     // The queue stands still with the lock's server, so that jobs are delivered again.
-    const trouble = ["--queue-on", "lock", "--faults", "redis-pause(at=1s, for=2s)"];
+    const trouble = ["--queue-on", "lock", ROUNDS_ONLY, "--faults", "redis-pause(at=1s, for=2s)"];
     const { result, exitCode } = await runLock([...args, ...trouble, "--seed", "5"]);
     const lock = armOf(result, "set-nx");
     expect(lock.jobs.sequentialDuplicates).toBeGreaterThan(0);
@@ -89,6 +97,7 @@ describe("the experiment", () => {
 
   test("where the control shows nothing the run has no power: unknown, exit 2, and what would do", async () => {
     const args = [
+      ROUNDS_ONLY,
       "--faults",
       "jitter(base=0.2ms)",
       "--job-time",
@@ -142,7 +151,15 @@ describe("a user's lock", () => {
   const quick = ["--faults", "none", "--job-time", "constant(20ms)", "--duration", "2s", "--rounds", "1"];
 
   test("is an arm like any other, from a TypeScript file, and a broken one is found", async () => {
-    const trouble = ["--faults", "worker-stop(at=1s, for=1s)", "--job-time", "constant(2500ms)", "--duration", "4s"];
+    const trouble = [
+      ROUNDS_ONLY,
+      "--faults",
+      "worker-stop(at=1s, for=1s)",
+      "--job-time",
+      "constant(2500ms)",
+      "--duration",
+      "4s",
+    ];
     const { result, exitCode } = await runLock([...trouble, "--rounds", "1", "--lock", fixture("grants-always.ts")]);
     expect(result.findings).toContainEqual(expect.objectContaining({ check: "exclusion", arm: "grants-always" }));
     expect(exitCode).toBe(1);

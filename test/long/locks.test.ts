@@ -3,7 +3,7 @@ import { join, resolve } from "node:path";
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
 import { lockRegistry } from "../../workloads/locks/registry.ts";
-import { armOf, folderForTest, runLock, startHarness } from "../support/run-harness.ts";
+import { armOf, folderForTest, ROUNDS_ONLY, runLock, startHarness } from "../support/run-harness.ts";
 
 const noTrouble = ["--faults", "none", "--rounds", "1", "--rate", "600", "--workers", "2"];
 const quiet = [...noTrouble, "--job-time", "constant(5ms)"];
@@ -46,7 +46,7 @@ describe("BullMQ", () => {
     const { result, folder } = await runLock([
       ...["--lock", "bullmq", "--queue", queue, "--ttl", "1s", "--workers", "2", "--rate", "600", "--rounds", "1"],
       ...["--job-time", "constant(600ms)", "--duration", "6s", "--seed", "1"],
-      ...["--faults", "worker-stop(at=1s, for=3s, target=worker:1)"],
+      ...[ROUNDS_ONLY, "--faults", "worker-stop(at=1s, for=3s, target=worker:1)"],
     ]);
     expect(armOf(result, "bullmq").jobs).toMatchObject({ lost: 0 });
     const history = historyOf(folder);
@@ -105,7 +105,15 @@ describe("jobs", () => {
     const { result, folder } = await runLock([
       ...["--job", "invoice", "--lock", "set-nx-fenced", "--ttl", "400ms", "--visibility", "300ms", "--workers", "2"],
       ...["--keys", "1", "--rate", "300", "--job-time", "constant(60ms)", "--duration", "4s", "--rounds", "1"],
-      ...["--faults", "worker-stop(on=grant, nth=3, target=worker:1, for=1.5s)", "--seed", "5", "--ack", "after"],
+      ...[
+        ROUNDS_ONLY,
+        "--faults",
+        "worker-stop(on=grant, nth=3, target=worker:1, for=1.5s)",
+        "--seed",
+        "5",
+        "--ack",
+        "after",
+      ],
     ]);
     const fenced = historyOf(folder).filter(({ op, outcome }) => op === "witness" && outcome === "fenced");
     expect(fenced.length).toBeGreaterThan(0);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { armOf, runLock } from "../support/run-harness.ts";
+import { armOf, ROUNDS_ONLY, runLock } from "../support/run-harness.ts";
 
 // The checker under test: a lock that cannot be wrong, under trouble enough to break others.
 test("no check finds anything against the mutex server, whatever happens to workers, network and Redis", async () => {
@@ -25,7 +25,17 @@ test("no check finds anything against the mutex server, whatever happens to work
     "--no-control",
   ];
   const shape = ["--job-time", "lognormal(p50=150ms, p99=1.2s, max=1.5s)", "--duration", "4s", "--rounds", "1"];
-  const { result } = await runLock([...args, ...shape, "--job", "invoice", "--faults", trouble, "--seed", "7"]);
+  const { result } = await runLock([
+    ...args,
+    ...shape,
+    "--job",
+    "invoice",
+    ROUNDS_ONLY,
+    "--faults",
+    trouble,
+    "--seed",
+    "7",
+  ]);
   expect(result.findings.filter(({ inherent }) => !inherent)).toEqual([]);
   const lock = armOf(result, "mutex-server");
   expect(lock.jobs).toMatchObject({ concurrentDuplicates: 0, lost: 0 });

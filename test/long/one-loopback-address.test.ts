@@ -2,13 +2,16 @@ import { describe, expect, test } from "vitest";
 import { readStoredRun } from "../../harness/lock/result/recheck.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { canBeAlone, lockAlone } from "../support/one-loopback-address.ts";
-import { folderForTest, latestRun } from "../support/run-harness.ts";
+import { folderForTest, latestRun, ROUNDS_ONLY } from "../support/run-harness.ts";
 
 describe.runIf(canBeAlone())("a system with one loopback address", () => {
   test("jobs flow, and a fault still meets the client that it is aimed at and no other", async () => {
     const cwd = folderForTest();
     const faults = "error-reply(command=SET, error=OOM, target=client:1-node:1, for=1s)";
-    const { stdout, stderr } = await lockAlone(["--duration", "1s", "--visibility", "500ms", "--faults", faults], cwd);
+    const { stdout, stderr } = await lockAlone(
+      ["--duration", "1s", "--visibility", "500ms", ROUNDS_ONLY, "--faults", faults],
+      cwd,
+    );
     if (stdout === "") throw new Error(stderr);
     const result = lockResultSchema.parse(JSON.parse(stdout));
     expect(result.arms.map(({ jobs }) => jobs.lost)).toEqual([0, 0, 0]);
@@ -22,7 +25,7 @@ describe.runIf(canBeAlone())("a system with one loopback address", () => {
   });
 
   test("faults on the connections of replicas and sentinels are refused, with the reason", async () => {
-    const args = ["--topology", "replicated", "--duration", "1s", "--faults", "redis-failover(at=0.2s)"];
+    const args = ["--topology", "replicated", "--duration", "1s", ROUNDS_ONLY, "--faults", "redis-failover(at=0.2s)"];
     const { exitCode, stderr } = await lockAlone(args, folderForTest());
     expect({ exitCode, stderr }).toEqual({ exitCode: 69, stderr: expect.stringMatching(/one loopback address/) });
   });

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { matrixResultSchema } from "../../harness/results/matrix-schema.ts";
-import { folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
+import { folderForTest, latestRun, ROUNDS_ONLY, startHarness } from "../support/run-harness.ts";
 
 /** A public bug report. */
 interface Bug {
@@ -150,7 +150,7 @@ async function playScenario(scenario: string, locks: readonly string[]): Promise
 /** Gives the findings and the losses of each lock. */
 async function playJobs(options: Record<string, string>, locks: readonly string[]): Promise<string[][]> {
   const flags = Object.entries(options).flatMap(([name, value]) => [`--${name}`, value]);
-  const { json, folder } = await simulate(["lock", ...FOUR_JOBS.split(" "), ...flags], locks);
+  const { json, folder } = await simulate(["lock", ROUNDS_ONLY, ...FOUR_JOBS.split(" "), ...flags], locks);
   const { findings, suspicions = [], arms } = lockResultSchema.parse(json);
   expect(arms.filter(({ jobs }) => jobs.executed > 0).map(({ name }) => name)).toEqual(locks);
   const losses = readFileSync(join(folder, "history.ndjson"), "utf8")

@@ -16,7 +16,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 const holdfast = (entry: string) => resolve(`dist/harness/api/${entry}.js`);
 const lease = `ttl: "200ms", jobTime: "constant(1s)", visibility: 400, duration: 2_000, rounds: 1, rate: 120,
-    faults: "worker-stop(at=1s, for=0.5s)", seed: 3`;
+    faults: "worker-stop(at=1s, for=0.5s)", skipTests: ["plain-handler", "trials", "search", "benchmarks"], seed: 3`;
 
 describe("node:test", () => {
   test("assertions pass, or show the finding and its evidence", async () => {
@@ -67,7 +67,17 @@ test("no such option", async () => {
     expect(existsSync(join(stored, "report.html"))).toBe(true);
     // The same options on the command line are the same plan: what --dry-run prints is what a run stores, byte for byte.
     const flags = ["--ttl", "200ms", "--job-time", "constant(1s)", "--visibility", "400ms", "--duration", "2s"];
-    const more = ["--rounds", "1", "--rate", "120", "--faults", "worker-stop(at=1s, for=0.5s)", "--seed", "3"];
+    const more = [
+      "--rounds",
+      "1",
+      "--rate",
+      "120",
+      "--skip-tests=plain-handler,trials,search,benchmarks",
+      "--faults",
+      "worker-stop(at=1s, for=0.5s)",
+      "--seed",
+      "3",
+    ];
     const planned = await execa(
       process.execPath,
       [resolve("dist/harness/cli/bin.js"), "lock", "--dry-run", "--json", ...flags, ...more],

@@ -7,6 +7,9 @@ import { type LockResult, lockResultSchema } from "../../harness/results/lock-sc
 
 export const bin = resolve("dist/harness/cli/bin.js");
 
+/** Keeps a run of `harness lock` short, for tests that look only at its rounds. */
+export const ROUNDS_ONLY = "--skip-tests=plain-handler,trials,search,benchmarks";
+
 /** A folder for one test, removed at its end. */
 export function folderForTest(): string {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-e2e-"));

@@ -3,6 +3,7 @@ import { makeRequestWithoutRedis } from "../../commands/lock/without-redis.ts";
 import { messageOf } from "../../core/errors.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
+import { formatSkippedTests } from "../../results/lock-tests.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 
@@ -45,7 +46,12 @@ export const command = defineCommand({
     const request = await makeLockRequest(options, context);
     for (const sentence of request.adjustments ?? []) io.progress.note(sentence);
     if (options.values.dryRun) {
-      io.stdout(request.json ? serializePlan(request.plan) : `${describePlan(request.plan, faultRegistry)}\n`);
+      io.stdout(
+        request.json ? serializePlan(request.plan) : `${describePlan(request.plan, faultRegistry, request.tests)}\n`,
+      );
+      // The JSON is exactly the plan that a run stores, so the skipped tests go to stderr.
+      const skipped = formatSkippedTests(request.tests);
+      if (request.json && skipped) io.stderr(`Skipped: ${skipped}.\n`);
       if (request.parts)
         io.stderr(
           `This long run is split into ${request.parts.count} parts with different seeds. This is the first.\n`,

@@ -9,7 +9,7 @@ interface Options {
   origins: Parameters<typeof applyCallOptionToLocks>[2];
 }
 
-export const testsLockWithFixedKey = ({ values, origins }: Options): boolean =>
+const testsLockWithFixedKey = ({ values, origins }: Options): boolean =>
   applyCallOptionToLocks(values.lock, values.call, origins).some(
     (text) => text.includes("call=") && hasFixedLockKey(parseWorkloadText(text).options),
   );

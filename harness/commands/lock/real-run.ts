@@ -1,4 +1,5 @@
 // Runs `harness lock` on real Redis servers and worker processes, and returns its result.
+
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { readStoredHistory } from "../../history/read.ts";
@@ -11,6 +12,7 @@ import { runRoundsAndBenchmarks } from "./phases.ts";
 import type { LockRequest } from "./request.ts";
 import { buildLockRunMetadata, judgeHistory, makeUnfinishedLockResult } from "./result.ts";
 import { startBackgroundLockSearch } from "./start-search.ts";
+import { skipUnsupportedTest } from "./tests.ts";
 
 export async function runLockOnRealServers(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
   const redis = await run.findRedis(request);
@@ -36,7 +38,7 @@ export async function runLockOnRealServers(request: LockRequest, run: Run<"lock"
     io,
     search,
   });
-  const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
+  const { explored = [], trials = [], warnings = [], doubts = [], unsimulated } = (await search?.end()) ?? {};
   if (error instanceof HarnessError && !io.signal.aborted && !(hadServers && (await hasBegun(folder.path, error)))) {
     // Remove the run folder, because the run failed before it recorded anything.
     folder.discard();
@@ -48,10 +50,12 @@ export async function runLockOnRealServers(request: LockRequest, run: Run<"lock"
   const meta = metaNow(run.interruption());
   run.save(meta.interrupted ?? HISTORY_NOT_CHECKED_MESSAGE);
   const allWarnings = [...(meta.warnings ?? []), ...warnings, ...(benchmarks?.warnings ?? [])];
+  const isUnsimulated = (arm: string): boolean => unsimulated?.has(arm) === true;
+  const tests = skipUnsupportedTest(request.tests, "search", isUnsimulated, "the lock could not be simulated");
   return await judgeHistory(
     played,
     folder,
-    { ...meta, warnings: allWarnings, unknown: doubts },
+    { ...meta, tests, warnings: allWarnings, unknown: doubts },
     { ...benchmarks, costs, explored },
   );
 }

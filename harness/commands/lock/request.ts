@@ -1,5 +1,5 @@
 import { randomInt } from "node:crypto";
-import { relative, resolve } from "node:path";
+import { basename, relative, resolve } from "node:path";
 import { trialScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import { awaitsCommand, numbered, type TopologyName } from "../../contracts/fault.ts";
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
@@ -15,8 +15,7 @@ import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/p
 import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
 import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
-import { benchmarkDurationFactor } from "../../lock/benchmark/phase.ts";
-import type { BenchmarkName } from "../../lock/benchmark/run-benchmarks.ts";
+import { readCallOption } from "../../lock/call/call.ts";
 import { planFailureTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import {
@@ -34,13 +33,14 @@ import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
 import { fitRoundsToFaults } from "../../lock/plan/fit-rounds.ts";
 import { type JobTimeOption, parseRecordedJobTimesMs } from "../../lock/plan/job-time.ts";
 import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
-import { NO_DONE_CHECK_BASELINE } from "../../lock/plan/plain-handler.ts";
+import { NO_DONE_CHECK_BASELINE, withPlainHandler } from "../../lock/plan/plain-handler.ts";
 import { isPerformanceOnly } from "../../lock/result/status.ts";
 import type { ParsedSweepOption } from "../../lock/sweep/option.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
 import type { LongRunPlan } from "../../lock/virtual/long-run.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
+import type { LockTest } from "../../results/lock-tests.ts";
 import { notSimulated, SPEED_OF_CODE } from "../../simulation/servers/server-faults.ts";
 import { commonOptions, knownFindingsOptions } from "../config/common-options.ts";
 import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts";
@@ -63,8 +63,9 @@ import {
   refuseUnusedRenews,
   supportedAckModes,
 } from "../workloads.ts";
-import { chooseFixedKeyDefaults, rejectFixedKeyConflicts, testsLockWithFixedKey } from "./fixed-key.ts";
+import { chooseFixedKeyDefaults, rejectFixedKeyConflicts } from "./fixed-key.ts";
 import type { RealRunRequest } from "./phases.ts";
+import { BENCHMARKS, includesTest, listLockTests, skipUnsupportedTest } from "./tests.ts";
 
 /** The checked options of `harness lock`, and the plan. */
 export interface LockRequest extends ResolvedCommandOptions, RealRunRequest {
@@ -74,6 +75,8 @@ export interface LockRequest extends ResolvedCommandOptions, RealRunRequest {
   lacksRedis?: true | undefined;
   /** The plans of the shorter runs into which a long simulation is split to bound its memory. Undefined for other runs. */
   parts?: LongRunPlan | undefined;
+  /** Every test of every lock, with the reason if it is skipped. */
+  tests: readonly LockTest[];
   /** The locks to search for defects in virtual time, in addition to running the planned jobs. */
   searchedLocks: readonly MatrixLock[];
   /** The user's locks, if the planned load has no contention. Each gets one mutual exclusion check in virtual time after the rounds. */
@@ -97,7 +100,7 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
   const { options, adjustments } = completeOptions(given);
   const { values, origins } = options;
   const seed = values.seed ?? randomInt(2 ** 32);
-  const { plan, parts, sweep, searchedLocks, locks } = await planRun(options, context, seed);
+  const { plan, parts, sweep, tests, locks } = await planRun(options, context, seed);
   refuseEncrypted(plan, values.redis);
   refuseBesideBridge(plan, values);
   if (values.virtual) assertPlanCanBeSimulated(plan);
@@ -106,7 +109,7 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
   if (values.toxiproxy !== undefined) {
     refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, externalServers: values.redis });
   }
-  const benchmarks = chooseBenchmarks(options, plan);
+  const benchmarks = BENCHMARKS.filter((name) => includesTest(tests, name));
   return {
     ...request,
     plan,
@@ -114,7 +117,8 @@ export async function makeLockRequest(given: LockOptions, context: CommandReques
     virtual: values.virtual,
     parts,
     sweep,
-    searchedLocks,
+    tests,
+    searchedLocks: locks.filter(({ name }) => includesTest(tests, "search", name)),
     uncontestedLocks:
       isPerformanceOnly(plan) && !hasRivalLoops(plan)
         ? locks.filter((lock) => lock.family === "own" && !lock.isBridged)
@@ -168,7 +172,7 @@ async function planRun(
   options: LockOptions,
   context: CommandRequestContext,
   seed: number,
-): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "searchedLocks"> & { locks: MatrixLock[] }> {
+): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "tests"> & { locks: MatrixLock[] }> {
   const { values, origins } = options;
   const folderOf = (key: keyof typeof lockOptionTable) => baseFolderOfOption(origins[key], context);
   const count = countLongRunParts(values, isSetByUser(origins.rounds));
@@ -198,7 +202,6 @@ async function planRun(
     seed,
     ack,
     usesDoneMarker,
-    wantsPlainHandler: !isSpecial(options) && count === 1 && !lockInQueue,
     queue: Object.keys(queue.options).length === 0 ? queue.ref : { ...queue.ref, options: queue.options },
     job: { ...job.ref, time, idempotent: job.idempotent || undefined },
     locks: locks.map(({ found, changedDefaults }) => ({
@@ -216,15 +219,16 @@ async function planRun(
     faults: usesDoneMarker ? await readFaultsFor(BULLMQ_CATCH_UP_MS) : faults,
     faultContext,
   };
-  const plan = makeLockPlan(experiment);
+  const rounds = makeLockPlan(experiment);
   const tried = locks.map(matrixLockOf);
+  const tests = listLockTests({ values, plan: rounds, locks: tried, isSplit: count > 1 });
   if (values.sweep) {
-    const sweep = planSweep(values.sweep, options, experiment, plan);
-    return { plan: sweep.planOf(sweep.first), sweep, searchedLocks: [], locks: tried };
+    const sweep = planSweep(values.sweep, options, experiment, rounds);
+    return { plan: sweep.planOf(sweep.first), sweep, tests, locks: tried };
   }
   const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
-  const searchedLocks = isSpecial(options) ? [] : tried.filter((lock) => lock.queue === undefined && !lock.isBridged);
-  if (!hasTrials(options)) return { plan, parts, searchedLocks, locks: tried };
+  const plan = includesTest(tests, "plain-handler") ? withPlainHandler(rounds) : rounds;
+  if (!includesTest(tests, "trials")) return { plan, parts, tests, locks: tried };
   const toPlan = {
     scenarios: trialScenarios,
     locks: tried,
@@ -233,7 +237,13 @@ async function planRun(
     maxConcurrency: values.concurrency,
   };
   const trials = planFailureTrials(toPlan, await matrixWorkloads());
-  return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, searchedLocks, locks: tried };
+  const hasNoTrial = (arm: string): boolean => !trials.some((trial) => trial.plan.arms[0]?.name === arm);
+  return {
+    plan: trials.length === 0 ? plan : { ...plan, trials },
+    parts,
+    tests: skipUnsupportedTest(tests, "trials", hasNoTrial, "none applies to this lock"),
+    locks: tried,
+  };
 }
 
 /** Plans a `--sweep`. The last parameter is the plan that the same options would produce without `--sweep`. */
@@ -303,41 +313,6 @@ async function loadWorkloads(
   for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
   await loadQueueAdapter(queue);
   return { locks, job: { ...job, idempotent }, queue, ack };
-}
-
-/**
- * Whether the options define a custom experiment, such as explicit faults or a sweep. Such a run skips the extra failure scenarios
- * and the virtual-time search.
- */
-const isSpecial = ({ values, origins }: LockOptions): boolean =>
-  isSetByUser(origins.faults) ||
-  values.sweep !== undefined ||
-  values.preset !== undefined ||
-  values.rate === "max" ||
-  !values.control;
-
-/**
- * Whether the run uses only its own standalone Redis servers, the built-in fault proxy and local workers. The extra failure
- * scenarios require that.
- */
-function isSelfContained({ redis, toxiproxy, remoteWorkers, topology }: LockOptionValues): boolean {
-  const elsewhere = redis.length > 0 || toxiproxy !== undefined || remoteWorkers > 0;
-  return !elsewhere && (topology === "single" || topology === "redlock");
-}
-
-const hasTrials = (options: LockOptions): boolean => !isSpecial(options) && isSelfContained(options.values);
-
-/**
- * Selects the benchmarks that follow a lock run. There are none for `--sweep` and `--rate max`, which are benchmarks themselves, or
- * for a custom experiment that the user shortened.
- */
-function chooseBenchmarks(options: LockOptions, plan: LockPlan): BenchmarkName[] {
-  const { values } = options;
-  if (values.sweep !== undefined || values.rate === "max" || !isSelfContained({ ...values, redis: [] })) return [];
-  if (isSpecial(options) && benchmarkDurationFactor(plan) < 1) return [];
-  // The latency and throughput benchmarks need many keys, so a fixed-key lock cannot run them.
-  if (testsLockWithFixedKey(options)) return [];
-  return values.redis.length === 0 || values.allowSaturation ? ["latency", "throughput"] : ["latency"];
 }
 
 interface Shape {
@@ -466,7 +441,7 @@ function readText(path: string, what: string): string {
  * @param fencedJob the job's name, if the job needs a fencing token
  */
 function refuseUnfit(
-  { found: { ref }, capabilities }: LoadedLockAdapter,
+  { found: { ref, options }, capabilities }: LoadedLockAdapter,
   fencedJob: string | undefined,
   { topology, clientNodes: nodes }: Shape,
 ): void {
@@ -476,14 +451,15 @@ function refuseUnfit(
       `--job ${fencedJob} needs a fencing token, and the lock ${ref.name} has none. Use another lock, or another job.`,
     );
   }
-  if (topology === "sentinel" && capabilities.sentinel === false) {
+  if ((topology === "sentinel" || topology === "cluster") && capabilities[topology] === false) {
+    const product = topology === "sentinel" ? "Redis Sentinel" : "Redis Cluster";
+    const why =
+      isBridged(ref) || readCallOption(options) !== undefined
+        ? `Holdfast connects ${basename(ref.path)} to a single Redis address. Testing with ${product} requires a JavaScript adapter (docs/reference/lock-adapters.md)`
+        : `the lock ${ref.name} does not support ${product}`;
     throw invalidOptionsError(
-      `The client of the lock ${ref.name} (${capabilities.client}) does not work with sentinels. ` +
-        "Use another lock, or --topology single or replicated.",
+      `--topology ${topology} is not possible: ${why}. To test a failover with this lock, use --topology replicated.`,
     );
-  }
-  if (topology === "cluster" && capabilities.cluster === false) {
-    throw invalidOptionsError(`The lock ${ref.name} has no cluster client. Use another lock, or another --topology.`);
   }
   if (capabilities.nodes > nodes) {
     throw invalidOptionsError(

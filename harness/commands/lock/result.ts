@@ -16,13 +16,14 @@ import type { RunFolder } from "../../results/store.ts";
 import type { LockRequest } from "./request.ts";
 
 export function buildLockRunMetadata(
-  { plan, config, replay, lacksRedis, warnings = [] }: LockRequest,
+  { plan, config, replay, lacksRedis, tests, warnings = [] }: LockRequest,
   storedPlan: { file: string; sha256: string },
-): Pick<LockRunMeta, "config" | "replay" | "lacksRedis" | "plan"> & { warnings: string[] } {
+): Pick<LockRunMeta, "config" | "replay" | "lacksRedis" | "tests" | "plan"> & { warnings: string[] } {
   return {
     config,
     replay,
     lacksRedis,
+    tests,
     plan: { ...storedPlan, faultsText: formatPlannedFaults(plan, faultRegistry) },
     warnings: [...warnings, ...listPlanCaveats(plan)],
   };

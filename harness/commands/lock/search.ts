@@ -43,7 +43,7 @@ interface LockSearchResults {
   /** Why the run cannot pass, as sentences. */
   doubts: string[];
   /** For each lock that could not be simulated, the reason. */
-  unsimulated: string[];
+  unsimulated: Map<string, string>;
 }
 
 /** Schedules to search per second of planned load. Unlike a time limit, a count gives the same verdict on any machine. */
@@ -65,7 +65,7 @@ export function searchLocksForDefects(
 ): BackgroundLockSearch {
   const over = new AbortController();
   const signal = AbortSignal.any([io.signal, over.signal]);
-  const found: LockSearchResults = { explored: [], trials: [], warnings: [], doubts: [], unsimulated: [] };
+  const found: LockSearchResults = { explored: [], trials: [], warnings: [], doubts: [], unsimulated: new Map() };
   const { seed } = plan;
   const lastRound = listArmRounds(plan).at(-1)?.round.round ?? 0;
   const schedules = Math.min(
@@ -119,7 +119,7 @@ export function searchLocksForDefects(
 
   async function replaceSearch(lock: MatrixLock, reason: string): Promise<void> {
     if (signal.aborted) return;
-    found.unsimulated.push(`${lock.name}: ${reason}`);
+    found.unsimulated.set(lock.name, reason);
     const told = plan.trials ? explainRealProcessFallback(reason) : `${reason} Connection faults were not tested.`;
     found.warnings.push(`${lock.name} was not tested in virtual time: ${told}`);
     if (plan.trials) found.trials.push(...(await planFallbackLockTrials(lock, plan, lastRound + found.trials.length)));

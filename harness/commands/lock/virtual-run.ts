@@ -48,13 +48,13 @@ async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Pro
   const gaps = await storeSimulatedHistory(request, run, io);
   const search = gaps.length > 0 ? undefined : await startBackgroundLockSearch(request, run, io);
   await search?.trials();
-  const { explored = [], warnings = [], doubts = [], unsimulated = [] } = (await search?.end()) ?? {};
+  const { explored = [], warnings = [], doubts = [], unsimulated } = (await search?.end()) ?? {};
   const now = metaNow(run.interruption());
   // If the search could not simulate a lock, the simulated rounds' findings about that lock are unreliable too.
-  if (unsimulated.length > 0)
+  if (unsimulated?.size)
     return makeUnfinishedLockResult(request, {
       ...now,
-      unknown: unsimulated.map((reason) => `${reason} Run it without --virtual.`),
+      unknown: [...unsimulated].map(([lock, reason]) => `${lock}: ${reason} Run it without --virtual.`),
     });
   const all = { ...now, warnings: [...(now.warnings ?? []), ...warnings], unknown: [...gaps, ...doubts] };
   return await judgeHistory(request.plan, run.folder, all, { explored });

@@ -15,6 +15,7 @@ import { commonOptions } from "../config/common-options.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
 import { checkTestFileCreatable } from "../converge/emit-test.ts";
 import { recordConvergeRun } from "../converge/run.ts";
+import { listReplayedLockTests } from "../lock/tests.ts";
 import { readNetworkIsolationOptions, runWithOptionalNetworkIsolation } from "../private-network/record.ts";
 import { type CommandRequestContext, resolveOutputOptions } from "../request.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
@@ -186,6 +187,7 @@ async function lockPlanReplay(
     replay: values.virtual ? `${replay} --virtual` : values.real ? `${replay} --real` : replay,
     config: { plan: path, seed: String(plan.seed) },
     virtual: values.virtual,
+    tests: listReplayedLockTests(plan),
     searchedLocks: [],
     externalServers: values.redis,
     redisBin: values.redisBin,

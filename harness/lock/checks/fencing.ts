@@ -1,10 +1,10 @@
 import { groupBy, maxBy, memoizePerObject } from "../../core/collections.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import { type CommandEvent, isCommandEvent } from "../../history/trace-events.ts";
+import { MISSING_SITUATIONS } from "../../verdict/needs.ts";
 import {
   type AnnotatedEvent,
   type Anomaly,
-  explainNeverAcquired,
   formatCommand,
   type LockPropertyChecker,
   provenCause,
@@ -58,11 +58,13 @@ export const fencingChecker: LockPropertyChecker = {
     },
   },
   claim: "lock: fencing",
-  tested: (round) =>
-    round.capabilities.hasTokens && round.capabilities.holders === 1
-      ? { tokens: fencedHolds(round).length }
-      : "the lock has no tokens",
-  whyNotTested: explainNeverAcquired,
+  tested(round) {
+    if (!round.capabilities.hasTokens || round.capabilities.holders > 1) return "the lock has no tokens";
+    const tokens = fencedHolds(round).length;
+    // A token can be wrong only in comparison with another token of the same key.
+    const keys = new Set(round.holds.map(({ key }) => key));
+    return tokens === round.holds.length && tokens === keys.size ? MISSING_SITUATIONS.fencing : { tokens };
+  },
   cases(round) {
     const fenced = fencedHolds(round);
     if (fenced.length === 0) return [];

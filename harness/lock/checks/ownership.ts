@@ -5,11 +5,11 @@ import { keyChangeOf } from "../../history/key-changes.ts";
 import type { AppliedKeyChange, KeyLifetime } from "../../history/keys.ts";
 import type { JobExecution } from "../../history/round-index.ts";
 import { type CommandEvent, isDirectClientCommand, listNonKeyArguments } from "../../history/trace-events.ts";
+import { MISSING_SITUATIONS } from "../../verdict/needs.ts";
 import {
   type AnnotatedEvent,
   type Anomaly,
   countTracedAcquisitions,
-  explainUntracedKeys,
   formatCommand,
   type LockPropertyChecker,
   observation,
@@ -53,14 +53,33 @@ export const ownershipChecker: LockPropertyChecker = {
       suspicion: true,
     },
   },
-  claim: "lock: keys",
-  tested: countTracedAcquisitions,
-  whyNotTested: explainUntracedKeys,
+  claim: "lock: ownership",
+  tested(round) {
+    const traced = countTracedAcquisitions(round);
+    if (typeof traced === "string") return traced;
+    const contested = round.holds.filter((hold) => hasContestedRelease(round, hold)).length;
+    return contested === 0 ? MISSING_SITUATIONS.ownership : { ...traced, "contested releases": contested };
+  },
   cases: (round) => [
     ...round.holds.flatMap((hold) => round.entriesOf(hold).flatMap((entry) => changesOf(round, hold, entry))),
     ...tokensUsedAgain(round),
   ],
 };
+
+/**
+ * Whether another holder's key was in Redis throughout a release. A mere overlap does not count, because the next holder often takes a
+ * freed key before the release's reply arrives.
+ */
+function hasContestedRelease(round: LockRound, hold: LockHold): boolean {
+  const [{ invoke, end } = {}] = hold.execution.releases;
+  if (!invoke || !end) return false;
+  const coversRelease = ({ startNs, endNs }: KeyLifetime): boolean => startNs < invoke.atNs && end.atNs < endNs;
+  const mayHaveRival = round.capabilities.holders > 1 || round.entriesOf(hold).some(({ endNs }) => endNs < invoke.atNs);
+  return (
+    mayHaveRival &&
+    round.holdsNamed(hold.key).some((rival) => rival !== hold && round.entriesOf(rival).some(coversRelease))
+  );
+}
 
 type Verb = "deleted" | "extended" | "replaced";
 

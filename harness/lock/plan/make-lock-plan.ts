@@ -11,6 +11,7 @@ import { formatCountWithNoun } from "../../core/words.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
 import type { JobHandlerKind } from "../../results/lock-schema.ts";
+import { formatSkippedTests, type LockTest } from "../../results/lock-tests.ts";
 import { readCallOption } from "../call/call.ts";
 import { HOT_KEY_DEFAULTS, type LockOptionValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
@@ -26,8 +27,6 @@ export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "usesDon
   locks: readonly LockChoice[];
   /** True if the job queue's built-in lock is under test, so that faults must affect the queue's Redis server too. */
   lockInQueue?: boolean;
-  /** True to also run each lock without the "already done?" check, for comparison. Ignored if the main run has no such check either. */
-  wantsPlainHandler?: boolean;
   /** The no-op lock module that both baselines use. */
   control: ModuleRef;
   /** The names of the locks and baselines to run. Default: all. */
@@ -80,7 +79,6 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     topology,
     ack,
     usesDoneMarker,
-    hasPlainHandler: (experiment.wantsPlainHandler && arms.some(({ look }) => look)) || undefined,
     queue: usesDoneMarker ? withQuickRedelivery(queue, planSettingsFromOptions(values)) : queue,
     queueOn,
     faultsReachQueue: (queueOn === "lock" && faults.length > 0) || undefined,
@@ -332,8 +330,20 @@ const HANDLER_STEPS: Readonly<Record<JobHandlerKind, string>> = {
   "done marker": 'skips a job that has a "done" marker, and sets the marker before the release',
 };
 
+function describeTests(tests: readonly LockTest[]): [string, string][] {
+  const included = new Set(tests.filter(({ skipped }) => skipped === undefined).map(({ name }) => name));
+  return [
+    ["tests", [...included].join(", ") || "only the measurements of the rounds"],
+    ["skipped", formatSkippedTests(tests) || "none"],
+  ];
+}
+
 /** The text of `--dry-run`. */
-export function describePlan(plan: LockPlan, descriptions: readonly FaultDescription[]): string {
+export function describePlan(
+  plan: LockPlan,
+  descriptions: readonly FaultDescription[],
+  tests?: readonly LockTest[],
+): string {
   const { load, rounds, arms } = plan;
   const arrivals = rounds.reduce((sum, round) => sum + round.arrivals.length, 0);
   const ifSet = (name: string, ms: number | undefined) => (ms === undefined ? "" : `, ${name} ${formatDurationMs(ms)}`);
@@ -365,6 +375,7 @@ export function describePlan(plan: LockPlan, descriptions: readonly FaultDescrip
       `${HANDLER_STEPS[jobHandlerKindOf(plan)]}${plan.hasPlainHandler ? "; also a plain handler, which is not judged" : ""}`,
     ],
     ["rounds", `${rounds.length} of ${formatDurationMs(plan.roundMs)}, each with every lock and baseline`],
+    ...(tests ? describeTests(tests) : []),
   ];
   const lines = facts.map(([name, text]) => `${name.padEnd(9)} ${text}`);
   for (const round of rounds) {

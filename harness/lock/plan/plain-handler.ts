@@ -1,6 +1,6 @@
 // A lock is judged with the careful handler, which skips a job that is already done and marks its own job as done inside the lock.
 // The plain handler, `withLock(key, job)`, does neither. It gets the same jobs and faults, to show what the lock achieves alone.
-import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
+import { inFieldOrder, type LockPlan, type PlannedArm } from "../../contracts/lock-plan.ts";
 import type { JobHandlerKind } from "../../results/lock-schema.ts";
 
 /**
@@ -11,6 +11,10 @@ export function jobHandlerKindOf({ arms, usesDoneMarker }: LockPlan): JobHandler
   if (!arms.some(({ look }) => look)) return "plain";
   return usesDoneMarker ? "done marker" : "redelivery check";
 }
+
+/** Adds rounds with the plain handler, unless that is already the handler under test. */
+export const withPlainHandler = (plan: LockPlan): LockPlan =>
+  jobHandlerKindOf(plan) === "plain" ? plan : inFieldOrder({ ...plan, hasPlainHandler: true });
 
 /** The name of the baseline that has neither a lock nor an "already done?" check. */
 export const NO_DONE_CHECK_BASELINE = "none-literal";

@@ -46,7 +46,10 @@ export function listArmRounds(plan: LockPlan): PlannedArmRound[] {
  */
 export function orderArmRounds(plan: LockPlan, isConcurrent = false): PlannedArmRound[] {
   const plannedRounds = listArmRounds(plan);
-  return isConcurrent ? shareWorkers(plannedRounds).toSorted((a, b) => b.plan.roundMs - a.plan.roundMs) : plannedRounds;
+  if (!isConcurrent) return plannedRounds;
+  // Only the default faults hit both handlers alike. A fault that is aimed at one grant or command could miss the judged handler.
+  const rounds = plan.profile === "article" ? shareWorkers(plannedRounds) : plannedRounds;
+  return rounds.toSorted((a, b) => b.plan.roundMs - a.plan.roundMs);
 }
 
 /**

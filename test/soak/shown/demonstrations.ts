@@ -121,5 +121,5 @@ export function commandOf({ plan, options = [] }: Demonstration): string[] {
   for (const words of [usual, options]) {
     for (let at = 0; at + 1 < words.length; at += 2) merged.set(words[at] as string, words[at + 1] as string);
   }
-  return ["lock", ...[...merged].flat(), "--faults", plan];
+  return ["lock", ...[...merged].flat(), "--faults", plan, "--skip-tests=plain-handler,trials,search,benchmarks"];
 }
