@@ -52,6 +52,8 @@ interface ProbeOptions {
   lockOptions?: Readonly<Record<string, unknown>>;
   /** True if the module will only be simulated, so its file writes are redirected to memory during the test load. */
   isVirtual?: boolean;
+  /** True for a module of `--crdt`, which loads under the same guards as in the search. */
+  isCrdt?: boolean;
   /**
    * If set with `lockOptions`, the probe searches for a working `--call` against a Redis stub, and suggests this
    * command with that call.
@@ -84,14 +86,15 @@ const lanes: Promise<unknown>[] = Array.from({ length: LANES }, () => Promise.re
  */
 export function probeModule(
   path: string,
-  { limits = LIMITS, lockOptions, isVirtual = false, commandToAdvise }: ProbeOptions = {},
+  { limits = LIMITS, lockOptions, isVirtual = false, isCrdt = false, commandToAdvise }: ProbeOptions = {},
 ): Promise<ModuleProbe> {
-  const key = JSON.stringify([path, lockOptions, isVirtual, commandToAdvise]);
+  const isolation = isCrdt ? "replicas" : isVirtual ? "memory" : "disk";
+  const key = JSON.stringify([path, lockOptions, isolation, commandToAdvise]);
   let probe = probes.get(key);
   if (!probe) {
     const lane = probes.size % LANES;
     probe = (lanes[lane] as Promise<unknown>).then(() =>
-      startProbe(path, limits, lockOptions, isVirtual, commandToAdvise),
+      startProbe(path, limits, lockOptions, isolation, commandToAdvise),
     );
     lanes[lane] = probe;
     probes.set(key, probe);
@@ -108,18 +111,12 @@ function startProbe(
   path: string,
   { processorS, waitMs }: typeof LIMITS,
   lockOptions: ProbeOptions["lockOptions"],
-  isVirtual: boolean,
+  isolation: "replicas" | "memory" | "disk",
   commandToAdvise = "",
 ): Promise<ModuleProbe> {
   return new Promise((resolve, reject) => {
     const mark = randomUUID();
-    const args = [
-      resolveDistFile("harness/commands/module-probe/entry.js"),
-      path,
-      mark,
-      String(waitMs),
-      isVirtual ? "memory" : "disk",
-    ];
+    const args = [resolveDistFile("harness/commands/module-probe/entry.js"), path, mark, String(waitMs), isolation];
     if (lockOptions !== undefined) args.push(JSON.stringify(lockOptions), commandToAdvise);
     const child = spawn("/bin/sh", ["-c", LEADER, "sh", String(processorS), process.execPath, ...args], {
       stdio: ["pipe", "pipe", "ignore", "ipc"],

@@ -368,7 +368,7 @@ async function probeOf(
   isVirtual: boolean,
 ): Promise<ModuleProbe> {
   if (entry !== undefined && (kind !== "lock" || Object.keys(options).length === 0)) return {};
-  return probeModule(ref.path, kind === "lock" ? { lockOptions: options, isVirtual } : {});
+  return probeModule(ref.path, kind === "lock" ? { lockOptions: options, isVirtual } : { isCrdt: kind === "crdt" });
 }
 
 async function load(kind: WorkloadKind, found: ResolvedWorkloadModule): Promise<Record<string, unknown>> {

@@ -2,7 +2,7 @@
 // what the module declares, and what createLock returns.
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { type ConfiguredModule, isBridged } from "../../contracts/module-ref.ts";
-import { messageOf } from "../../core/errors.ts";
+import { HarnessError, messageOf } from "../../core/errors.ts";
 import { loadModule } from "../../core/load-module.ts";
 import { startTaggingChildProcesses } from "../../core/supervisor/process-identity.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
@@ -19,10 +19,18 @@ import { suggestMissingRedisVariables, watchUnsetVariables } from "./unset-varia
 /** How long to wait for the lock's Redis client to connect, because acquire may return before the connection opens. */
 const CONNECT_WAIT_MS = 1_000;
 
-const [path = "", mark = "", waitMs, files, lockOptions, commandToAdvise] = process.argv.slice(2);
+const [path = "", mark = "", waitMs, isolation, lockOptions, commandToAdvise] = process.argv.slice(2);
 const options: ConfiguredModule["options"] = lockOptions === undefined ? undefined : JSON.parse(lockOptions);
 const call = options && readCallOption(options);
 const say = (message: ModuleProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
+
+async function loadCrdt(): Promise<undefined> {
+  // A guard may refuse a call that nobody awaits. The search reports that refusal, so it must not look like a crash here.
+  process.on("uncaughtException", (error) => {
+    if (!(error instanceof HarnessError)) process.exit(1);
+  });
+  await (await import("../../converge/adapter/load-adapter.ts")).evaluateTopLevel(path);
+}
 
 startTaggingChildProcesses(mark);
 if (options && isBridged({ path, options })) {
@@ -42,14 +50,16 @@ if (options) {
     onUse: watchRedisAddresses(path, (flaw) => void say({ flaw })),
   });
 }
-if (files === "memory") (await import("./files-in-memory.ts")).keepFilesInMemory();
+if (isolation === "memory") (await import("./files-in-memory.ts")).keepFilesInMemory();
 if (options) watchUnsetVariables();
 await say("begins");
 const module = await awaitWithIdleTimeout(
   Number(waitMs),
-  (options ? loadWorkload(path) : loadModule(path)).catch(async (error: unknown) => {
-    if (options) await say({ description: { refusal: `--lock: ${appendEnvFileHint(messageOf(error))}` } });
-  }),
+  (options ? loadWorkload(path) : isolation === "replicas" ? loadCrdt() : loadModule(path)).catch(
+    async (error: unknown) => {
+      if (options) await say({ description: { refusal: `--lock: ${appendEnvFileHint(messageOf(error))}` } });
+    },
+  ),
 );
 // Yield to the event loop, in case the application validates its settings just after loading and exits.
 if (options && module) await setImmediate();

@@ -15,6 +15,7 @@ import {
 } from "../../core/load-module.ts";
 import { runOrThrow } from "../../core/run-command.ts";
 import { awaitWithTimeout } from "../../core/waiting.ts";
+import type { Declaration } from "../environment/project.ts";
 import type { CrdtRef } from "../plan.ts";
 import {
   createAdapterFromDefinition,
@@ -22,10 +23,11 @@ import {
   networkSchema,
   suggestBrowser,
 } from "../replicas/definition.ts";
-import { loadWithoutNetwork } from "../replicas/network-guard.ts";
+import { isGuardedCode, liftGuards, runAsGuardedCode } from "../replicas/guarded-code.ts";
+import { ADVICE_FOR_ADAPTER, loadWithoutNetwork } from "../replicas/network-guard.ts";
 import { same, show, valueNumber } from "../values.ts";
 import { type LoadedAdapter, withChanges } from "../world/replica.ts";
-import { scanDefinitionFiles } from "./definition-files.ts";
+import { listEnvironmentFiles } from "./definition-files.ts";
 
 /** Packages with WebAssembly need seconds on a busy machine. */
 const CREATE_LIMIT_MS = 20_000;
@@ -38,11 +40,38 @@ const CREATE_LIMIT_MS = 20_000;
  * @throws UnavailableError when a package that it imports is not installed
  */
 export async function loadAdapter(ref: CrdtRef, ownsThread = false, printsLogs = false): Promise<LoadedAdapter> {
-  const hints = ref.path.startsWith(resolveDistFile("workloads")) ? undefined : scanDefinitionFiles(ref.path);
   const load = async (): Promise<LoadedAdapter> =>
-    (await loadIfDevices(ref, hints?.environmentFiles ?? [], printsLogs)) ?? (await loadUnnamed(ref, ownsThread));
-  return withRegionNames(await (hints?.callsDefineReplicas ? loadWithoutNetwork(load, ownsThread) : load()), ref);
+    (await loadIfDevices(ref, printsLogs)) ?? (await loadUnnamed(ref, ownsThread));
+  return withRegionNames(await loadGuarded(ref.path, load, ownsThread), ref);
 }
+
+/** Runs only a module's top-level code, for the process that checks whether it exits or hangs. A device can do neither, so its code is skipped. */
+export function evaluateTopLevel(path: string): Promise<unknown> {
+  return loadGuarded(path, async () => (await findEnvironment(path)) ?? (await loadWithAliases(path)), true);
+}
+
+const isBuiltIn = (path: string): boolean => path.startsWith(resolveDistFile("workloads"));
+
+/** The only way in which a module's code first runs. Unless it declares a CRDT adapter, it gets no network, and its files stay in memory. */
+async function loadGuarded<Value>(path: string, load: () => Promise<Value>, ownsThread: boolean): Promise<Value> {
+  // `--zoo` loads several modules in one thread.
+  liftGuards();
+  if (isBuiltIn(path) || (await (await import("./declared-exports.ts")).declaresAdapter(path))) return await load();
+  (await importFileGuard()).installFileGuard();
+  return await runAsGuardedCode(() => loadWithoutNetwork(load), ownsThread);
+}
+
+/** Lifts the guards from a module that has turned out to be an adapter, for example through `export *`. */
+async function admitUndeclaredAdapter({ path }: CrdtRef): Promise<void> {
+  liftGuards();
+  const file = (await importFileGuard()).findFileInMemory();
+  if (file !== undefined)
+    throw new UsageError(`${path} writes ${file} while it loads. Nothing was written. ${ADVICE_FOR_ADAPTER}`, {
+      code: "BAD_ADAPTER",
+    });
+}
+
+const importFileGuard = (): Promise<typeof import("../replicas/file-guard.ts")> => import("../replicas/file-guard.ts");
 
 /** Loads a definition without `environment`, but gives each replica its own copy of the user's modules. */
 export async function loadWithSeparateModules(ref: CrdtRef): Promise<LoadedAdapter> {
@@ -57,19 +86,21 @@ const withRegionNames = (adapter: LoadedAdapter, { regionNames }: CrdtRef): Load
 const importDeviceLoader = (): Promise<typeof import("../environment/load-devices.ts")> =>
   import("../environment/load-devices.ts");
 
-/** Returns undefined unless one of `files` declares an `environment`. */
-async function loadIfDevices(
-  ref: CrdtRef,
-  files: readonly string[],
-  printsLogs: boolean,
-): Promise<LoadedAdapter | undefined> {
+async function findEnvironment(path: string): Promise<Declaration | undefined> {
+  const files = isBuiltIn(path) ? [] : listEnvironmentFiles(path);
   if (files.length === 0) return undefined;
   await installVirtualGlobals();
-  const { findDeclaration, loadDevices } = await importDeviceLoader();
-  const declaration = await findDeclaration(files);
+  return await (await importDeviceLoader()).findDeclaration(files);
+}
+
+/** Returns undefined unless the definition has an `environment`. */
+async function loadIfDevices(ref: CrdtRef, printsLogs: boolean): Promise<LoadedAdapter | undefined> {
+  const declaration = await findEnvironment(ref.path);
+  if (declaration === undefined) return undefined;
+  const { loadDevices } = await importDeviceLoader();
   const checkOptions = (given: unknown): void =>
     refuseUnknownOptions(ref, typeof given !== "function" || hasNoParameter(given) ? [] : undefined);
-  return declaration && (await loadDevices(ref, { declaration, printsLogs, checkOptions }));
+  return await loadDevices(ref, { declaration, printsLogs, checkOptions });
 }
 
 /** Node's errors for an import that only Holdfast's loader can follow, such as TypeScript or a path alias. */
@@ -87,9 +118,10 @@ async function loadWithAliases(path: string): Promise<Record<string, unknown>> {
 
 async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAdapter> {
   // Whether a file is an application shows only when it has loaded, and by then its libraries have taken their clocks.
-  if (ownsThread && !ref.path.startsWith(resolveDistFile("workloads"))) await installVirtualGlobals();
+  if (ownsThread && !isBuiltIn(ref.path)) await installVirtualGlobals();
   const { create, takes, isApplication } = await loadCreate(ref);
   if (isApplication) await installVirtualGlobals();
+  else if (isGuardedCode()) await admitUndeclaredAdapter(ref);
   refuseUnknownOptions(ref, takes);
   const createFrom = async (source?: PackageSource) => {
     try {

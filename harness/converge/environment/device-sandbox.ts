@@ -4,10 +4,7 @@ import type http from "node:http";
 import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
 import type { ReplicasDefinition } from "../../contracts/replicas.ts";
-import { confinement } from "../../simulation/node/confinement.ts";
-import { useSynchronousFilePromises, useSynchronousTwins } from "../../simulation/node/escapes.ts";
 import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "../../simulation/node/native-work.ts";
-import { callInOverlay, simulateFiles, useFileSpace } from "../../simulation/virtual/files.ts";
 import type { Connection, Frame, HttpRequest, HttpResponse, Sandbox, Uplink } from "../replicas/sandbox.ts";
 import { runningReplica } from "../replicas/time.ts";
 import { type Role, SETUP_GLOBAL, type SETUP_MEMBERS } from "./definition-source.ts";
@@ -152,18 +149,10 @@ function findTemplate(isBrowser: boolean): GlobalsTemplate<DeviceSandbox> {
   return template;
 }
 
-/** Keeps each device's files and servers in memory, and moves the work of Node's thread pool to this thread, where virtual time waits for it. */
+/** Keeps each device's servers in memory, and moves the work of Node's thread pool to this thread, where virtual time waits for it. */
 function confineDevices(): void {
-  confinement.isHarness = () => runningSandbox() === undefined;
-  confinement.giveUp = (error) => runningReplica()?.time.fail(error);
-  useSynchronousTwins();
-  useSynchronousFilePromises();
   useSynchronousZlibStreams();
   useSynchronousWebAssembly();
-  simulateFiles((name, args, real) => {
-    useFileSpace(runningSandbox()!.disk.files);
-    return callInOverlay(name, args, real);
-  });
   const { listen } = net.Server.prototype;
   net.Server.prototype.listen = function (this: net.Server, ...args: unknown[]) {
     const sandbox = runningSandbox();

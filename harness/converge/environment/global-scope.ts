@@ -8,10 +8,40 @@ const separatedNames = new Set<PropertyKey>();
 
 const findRunningScope = (): GlobalScope | undefined => Object(runningReplica()?.sandbox).scope;
 
+/** Saves a global for code outside devices. A getter is not called yet, because Node's `localStorage` prints a warning. */
+function keepThreadValue(name: PropertyKey): void {
+  const { get } = Object.getOwnPropertyDescriptor(globalThis, name) ?? {};
+  if (get === undefined) {
+    if (name in globalThis) Reflect.set(threadGlobals, name, Reflect.get(globalThis, name));
+    return;
+  }
+  defineLazily(threadGlobals, name, () => {
+    // Node's lazy globals redefine themselves on first use, which would remove the accessor that separates them.
+    const accessor = Object.getOwnPropertyDescriptor(globalThis, name)!;
+    const value: unknown = get.call(globalThis);
+    Object.defineProperty(globalThis, name, accessor);
+    return value;
+  });
+}
+
+/** Defines a property whose value is created on first use, separately for each object that inherits it. */
+function defineLazily<Heir>(prototype: object, name: PropertyKey, create: (heir: Heir) => unknown): void {
+  Object.defineProperty(prototype, name, {
+    configurable: true,
+    get() {
+      this[name] = create(this);
+      return this[name];
+    },
+    set(value) {
+      Object.defineProperty(this, name, { value, configurable: true, enumerable: true, writable: true });
+    },
+  });
+}
+
 function separate(name: PropertyKey): void {
   if (separatedNames.has(name)) return;
   separatedNames.add(name);
-  if (name in globalThis) Reflect.set(threadGlobals, name, Reflect.get(globalThis, name));
+  keepThreadValue(name);
   Object.defineProperty(globalThis, name, {
     configurable: true,
     get: () => Reflect.get(findRunningScope()?.variables ?? threadGlobals, name),
@@ -31,15 +61,7 @@ export class GlobalsTemplate<Owner> {
   constructor(factories: Readonly<Record<string, (owner: Owner) => unknown>>) {
     for (const [name, create] of Object.entries(factories)) {
       separate(name);
-      Object.defineProperty(this.prototype, name, {
-        get() {
-          this[name] = create(this[OWNER]);
-          return this[name];
-        },
-        set(value) {
-          Object.defineProperty(this, name, { value, configurable: true, enumerable: true, writable: true });
-        },
-      });
+      defineLazily(this.prototype, name, (variables: { [OWNER]: Owner }) => create(variables[OWNER]));
     }
   }
 

@@ -1,4 +1,5 @@
 // Keeps an application off the real network. Applications have their production address built in, so a call is refused before it sends anything.
+
 import childProcess from "node:child_process";
 import dgram from "node:dgram";
 import dns from "node:dns";
@@ -9,16 +10,17 @@ import { UsageError } from "../../core/errors.ts";
 import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 import { DNS_QUERIES, replace } from "../../simulation/node/escapes.ts";
 import { locateError } from "../world/exception.ts";
+import { isGuardedCode } from "./guarded-code.ts";
 import { runningReplica } from "./time.ts";
 
 const ADVICE_WITHOUT_ENVIRONMENT =
   'To send `fetch` and `WebSocket` to your `server`, add `environment: "browser"` or "node". Otherwise, communicate through `send` or `api`.';
 const ADVICE_FOR_DEVICE =
   'Only `fetch` and `WebSocket` reach your `server`. Replace the module that makes this call: `mocks: { "MODULE": "./stub.js" }`.';
+export const ADVICE_FOR_ADAPTER =
+  "A CRDT adapter may use real I/O while it loads if its file exports `createAdapter` by name.";
 
 let isInstalled = false;
-/** True if code outside any replica is refused too: the definition's top-level code, and the timers that it starts. */
-let guardsThread = false;
 let refusalOutsideReplicas: UsageError | undefined;
 
 /** Ends the run with a usage error that names the caller's line, even if the application catches the exception. */
@@ -33,18 +35,18 @@ export function refuseRun(problem: string): never {
 
 function refuseNetwork(what: string): void {
   const replica = runningReplica();
-  if (!replica && !guardsThread) return;
+  if (!isGuardedCode()) return;
   const advice = replica?.sandbox ? ADVICE_FOR_DEVICE : ADVICE_WITHOUT_ENVIRONMENT;
-  refuseRun(`The application ${what}, but must not use the real network. Nothing was sent. ${advice}`);
+  refuseRun(
+    `The application ${what}, but must not use the real network. Nothing was sent. ${advice}${replica ? "" : ` ${ADVICE_FOR_ADAPTER}`}`,
+  );
 }
 
-/** Runs `load` without access to the network. @param ownsThread if true, the thread stays without access afterwards */
-export async function loadWithoutNetwork<Value>(load: () => Promise<Value>, ownsThread: boolean): Promise<Value> {
+/** Runs `load`, and rejects if its guarded code has tried to use the network, even if that code caught the exception. */
+export async function loadWithoutNetwork<Value>(load: () => Promise<Value>): Promise<Value> {
   installNetworkGuard();
-  guardsThread = true;
   refusalOutsideReplicas = undefined;
   return await load().finally(() => {
-    guardsThread = ownsThread;
     if (refusalOutsideReplicas) throw refusalOutsideReplicas;
   });
 }

@@ -1,4 +1,5 @@
 // The boundary between the search and `../environment/`, which gives each replica its own modules, globals and storage.
+import type { FileSpace } from "../../simulation/virtual/files.ts";
 
 export interface HttpMessage {
   headers: [name: string, value: string][];
@@ -48,7 +49,7 @@ export interface Sandbox {
   /** Fires the events with which a browser announces that a page closes. */
   unload(): void;
   /** The storage that survives a restart. */
-  readonly disk: { readonly isEmpty: boolean };
+  readonly disk: { readonly isEmpty: boolean; readonly files: FileSpace };
 }
 
 export interface Environment {

@@ -62,7 +62,7 @@ export async function startWorkerThread(
     {
       ...workerThreadRpcPort(worker),
       onClose(listener) {
-        worker.on("error", (error) => listener(broken(endReason(error))));
+        worker.on("error", (error) => listener(toRefusal(error) ?? broken(endReason(error))));
         worker.on("exit", (code) => listener(broken(`ended its thread with code ${code}`)));
       },
     },
@@ -216,6 +216,11 @@ export class Stall {
     this.polledAtMs = nowMs;
     return this.stalledMs;
   }
+}
+
+/** A guard's refusal ends the thread if the application does not await the refused call. It is a usage error, not a crash. */
+function toRefusal({ code, message }: NodeJS.ErrnoException): UsageError | undefined {
+  return code === "BAD_ADAPTER" ? new UsageError(message, { code }) : undefined;
 }
 
 function endReason(error: NodeJS.ErrnoException): string {

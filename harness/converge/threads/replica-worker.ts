@@ -1,5 +1,6 @@
 import { closeSync, openSync } from "node:fs";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
+import { withRealFileSystem } from "../../core/disk.ts";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
 import { nowWithoutCpuWaitMs } from "../../core/process-state.ts";
 import { withStorageErrors, writeAllBytes } from "../../core/storage-error.ts";
@@ -516,7 +517,7 @@ export class Journal implements RunHooks {
   /** @param path is appended to */
   constructor(path: string) {
     this.path = path;
-    this.file = withStorageErrors(path, () => openSync(path, "a"), ELSEWHERE);
+    this.file = withStorageErrors(path, () => withRealFileSystem(() => openSync(path, "a")), ELSEWHERE);
   }
 
   begin(index: number, schedule: Int32Array): void {

@@ -158,10 +158,12 @@ function transfer(name: string, [fd, data, ...rest]: unknown[]): unknown[] {
  * Replaces asynchronous functions by their synchronous forms, such as `fs.stat` by `fs.statSync`. File streams use them, too.
  * The synchronous form is looked up at each call, because a stage may replace it later.
  */
-export function useSynchronousTwins(): void {
+export function useSynchronousTwins(appliesToCaller = (): boolean => true): void {
   const use = (owner: object, name: string, twin: Call) => {
     const work = (given: unknown[]) => (name in TRANSFERS ? transfer(name, given) : [twin(...given)]);
-    replace(owner, name, (args, real) => (typeof args.at(-1) === "function" ? callBack(args, work) : real()));
+    replace(owner, name, (args, real) =>
+      typeof args.at(-1) === "function" && appliesToCaller() ? callBack(args, work) : real(),
+    );
   };
   for (const [path, owner] of Object.entries({ fs, zlib, crypto })) {
     for (const name of Object.keys(owner)) {
@@ -174,10 +176,10 @@ export function useSynchronousTwins(): void {
   for (const name of ["sign", "verify"] as const) use(crypto, name, crypto[name] as Call);
 }
 
-export function useSynchronousFilePromises(): void {
+export function useSynchronousFilePromises(appliesToCaller = (): boolean => true): void {
   for (const name of Object.keys(fs.promises)) {
     if (!hasTwin(fs, name) || isRefused("fs.promises", name)) continue;
-    replace(fs.promises, name, (args) => onFile(name, args));
+    replace(fs.promises, name, (args, real) => (appliesToCaller() ? onFile(name, args) : real()));
   }
 }
 

@@ -65,7 +65,10 @@ const opensModule = (name: string): boolean => name === "open" && READ_BY_NODE.t
 /** Does what the synchronous function of `node:fs` with this name does. @param real the true function */
 export type FileCalls = (name: string, args: unknown[], real: (...args: unknown[]) => unknown) => unknown;
 
-export function simulateFiles(call: FileCalls = callInOverlay): void {
+type PathFilter = (path: string | undefined) => boolean;
+
+/** @param isOnDisk whether `call` leaves an absolute path on the real disk, so that `node:sqlite` may open it too */
+export function simulateFiles(call: FileCalls = callInOverlay, isOnDisk: PathFilter = () => false): void {
   const route = (owner: object, key: string, name: string) => {
     const real = Reflect.get(owner, key) as (...args: unknown[]) => unknown;
     replace(owner, key, (args, asCalled) =>
@@ -78,7 +81,7 @@ export function simulateFiles(call: FileCalls = callInOverlay): void {
   for (const [key, value] of Object.entries(fs))
     if (key.endsWith("Sync") && value && key !== "statfsSync") route(fs, key, key.slice(0, -"Sync".length));
   simulateStatfs();
-  refuseOtherWriters();
+  refuseOtherWriters(isOnDisk);
   syncBuiltinESMExports();
 }
 
@@ -106,7 +109,7 @@ function simulateStatfs(): void {
 }
 
 /** These parts of Node write files without `node:fs`. */
-function refuseOtherWriters(): void {
+function refuseOtherWriters(isOnDisk: PathFilter): void {
   const refuse = (owner: object | undefined, called: string, writes = (_args: unknown[]) => true) =>
     owner &&
     replace(owner, called.replace(/.*\./, ""), (args, real) =>
@@ -125,7 +128,7 @@ function refuseOtherWriters(): void {
   refuse(builtin("v8"), "v8.writeHeapSnapshot");
   refuse(builtin("trace_events"), "trace_events.createTracing");
   refuse(builtin("wasi"), "wasi.WASI", ([options]) => Object.keys(Object(options).preopens ?? {}).length > 0);
-  refuse(builtin("sqlite"), "sqlite.DatabaseSync", ([path]) => path !== ":memory:");
+  refuse(builtin("sqlite"), "sqlite.DatabaseSync", ([path]) => path !== ":memory:" && !isOnDisk(toAbsolute(path)));
 }
 
 /** Undefined: it is no path, and the function will say so. */
@@ -143,6 +146,9 @@ function canWrite(flags: unknown): boolean {
     ? (flags & (O_WRONLY | O_RDWR | O_CREAT | O_TRUNC)) !== 0
     : /[wa+]/.test(String(flags ?? "r"));
 }
+
+export const listPathArguments = (name: string, args: unknown[]): (string | undefined)[] =>
+  args.slice(0, WITH_TWO_PATHS.has(name) ? 2 : 1).map(toAbsolute);
 
 function isRead(name: string, [, second]: unknown[]): boolean {
   if (name === "open") return !canWrite(second);

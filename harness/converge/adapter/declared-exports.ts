@@ -1,0 +1,69 @@
+// Tells from a module's export declarations, without running it, whether it is a CRDT adapter. Only an adapter's top-level code may use real I/O,
+// so every doubt means "no".
+import { readFileSync } from "node:fs";
+import { type AnyNode, parse } from "acorn";
+import { typeScriptLoader } from "../../core/load-module.ts";
+
+export async function declaresAdapter(path: string): Promise<boolean> {
+  try {
+    const source = readFileSync(path, "utf8");
+    const code = /\.[cm]?js$/.test(path)
+      ? source
+      : (await typeScriptLoader()).transform({ source, filename: path, ts: true, async: true });
+    const { body } = parse(code, { ecmaVersion: "latest", sourceType: "module" });
+    const exports = body.flatMap(listExports);
+    // A default export takes precedence, so it decides unless it merely repeats `createAdapter`.
+    const main = exports.findLast(({ name }) => name === "default");
+    if (main && !isAdapterName(main.value)) return isAdapterModule(main.value);
+    return exports.some(({ name }) => name === "createAdapter");
+  } catch {
+    // The guarded load reports what is wrong with the file.
+    return false;
+  }
+}
+
+/** The name of an identifier, or the value of a string literal. */
+const nameOf = (node: AnyNode | null | undefined): unknown => Object(node).name ?? Object(node).value;
+const isAdapterName = (node: AnyNode | null | undefined): boolean => nameOf(node) === "createAdapter";
+
+/** The last name in an expression such as `module.exports` or `(0, _holdfast.defineCrdt)`. */
+function lastNameOf(node: AnyNode): unknown {
+  if (node.type === "SequenceExpression") return lastNameOf(node.expressions.at(-1)!);
+  return nameOf(node.type === "MemberExpression" ? node.property : node);
+}
+
+function isAdapterModule(value: AnyNode): boolean {
+  if (value.type === "CallExpression") return lastNameOf(value.callee) === "defineCrdt";
+  return value.type === "ObjectExpression" && value.properties.some((member) => isAdapterName(Object(member).key));
+}
+
+interface DeclaredExport {
+  name: unknown;
+  value: AnyNode;
+}
+
+/** Understands ES modules, CommonJS, and the CommonJS that TypeScript is translated to. */
+function listExports(node: AnyNode): DeclaredExport[] {
+  switch (node.type) {
+    case "ExportNamedDeclaration": {
+      const { declaration, specifiers } = node;
+      if (!declaration) return specifiers.map(({ exported, local }) => ({ name: nameOf(exported), value: local }));
+      const declared = declaration.type === "VariableDeclaration" ? declaration.declarations : [declaration];
+      return declared.map((value) => ({ name: nameOf(value.id), value }));
+    }
+    case "ExportDefaultDeclaration":
+      return [{ name: "default", value: node.declaration }];
+    case "ExpressionStatement":
+      return listExports(node.expression);
+    case "VariableDeclaration":
+      return node.declarations.flatMap(({ init }) => (init ? listExports(init) : []));
+    case "AssignmentExpression": {
+      const { left, right: value } = node;
+      if (lastNameOf(left) === "exports") return [{ name: "default", value }];
+      const isExport = left.type === "MemberExpression" && lastNameOf(left.object) === "exports";
+      return isExport ? [{ name: lastNameOf(left), value }] : [];
+    }
+    default:
+      return [];
+  }
+}

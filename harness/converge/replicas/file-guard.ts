@@ -1,0 +1,62 @@
+// Keeps an application's file writes in memory. Each device has its own files, and all other guarded code shares one set.
+import { resolve, sep } from "node:path";
+import { compileCacheFolder } from "../../core/load-module.ts";
+import { confinement } from "../../simulation/node/confinement.ts";
+import { useSynchronousFilePromises, useSynchronousTwins } from "../../simulation/node/escapes.ts";
+import {
+  callInOverlay,
+  type FileSpace,
+  isAboutRealDescriptor,
+  listPathArguments,
+  simulateFiles,
+  useFileSpace,
+} from "../../simulation/virtual/files.ts";
+import { isGuardedCode } from "./guarded-code.ts";
+import { runningReplica } from "./time.ts";
+
+let sharedFiles: FileSpace | undefined;
+/**
+ * The folders that stay on disk outside devices: the compile cache, and those that the definition has created with `mkdtemp`.
+ * They cannot contain the user's data, and a native database needs a real folder.
+ */
+const realFolders = new Set<string>();
+
+const isInRealFolder = (path: string | undefined): boolean =>
+  path !== undefined && [...realFolders].some((folder) => `${path}${sep}`.startsWith(`${folder}${sep}`));
+
+/** Call it before loading each application. It discards the files of the previous one. */
+export function installFileGuard(): void {
+  const isInstalled = sharedFiles !== undefined;
+  sharedFiles = { overlay: undefined, changed: new Set() };
+  const cache = compileCacheFolder();
+  if (cache) realFolders.add(cache);
+  if (isInstalled) return;
+  confinement.isHarness = () => !isGuardedCode();
+  confinement.giveUp = (error) => runningReplica()?.time.fail(error);
+  useSynchronousTwins(isGuardedCode);
+  useSynchronousFilePromises(isGuardedCode);
+  simulateFiles(routeFileCall, isInRealFolder);
+}
+
+/** Returns a path that guarded code outside devices has written to. */
+export const findFileInMemory = (): string | undefined => [...(sharedFiles?.changed ?? [])][0];
+
+function routeFileCall(name: string, args: unknown[], real: (...args: unknown[]) => unknown): unknown {
+  const deviceFiles = runningReplica()?.sandbox?.disk.files;
+  if (!deviceFiles && name === "mkdtemp") {
+    const folder = real(...args);
+    realFolders.add(resolve(String(folder)));
+    return folder;
+  }
+  if (!deviceFiles && staysOnDisk(name, args)) return real(...args);
+  useFileSpace(deviceFiles ?? sharedFiles!);
+  return callInOverlay(name, args, real);
+}
+
+function staysOnDisk(name: string, args: unknown[]): boolean {
+  // A write through a real symbolic link could leave the folder.
+  if (name === "symlink") return false;
+  const paths = listPathArguments(name, args);
+  const changed = name === "copyFile" || name === "cp" ? paths.slice(1) : paths;
+  return isAboutRealDescriptor(name, args) || changed.every(isInRealFolder);
+}

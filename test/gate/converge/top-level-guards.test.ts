@@ -1,0 +1,133 @@
+// Top-level code tries to reach a listener and a file of the test's own, through each way of loading a module.
+import { once } from "node:events";
+import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { join, resolve } from "node:path";
+import { execa } from "execa";
+import { expect, onTestFinished, test } from "vitest";
+import { defineTags } from "../../fixtures/converge/search-files.ts";
+import { folderForTest, latestRun } from "../../support/run-harness.ts";
+
+const WRITE =
+  'import fs from "node:fs"; fs.writeFileSync("data.json", "a"); await fs.promises.writeFile("data.json", "b");';
+const PUT = 'fetch("http://127.0.0.1:PORT/items", { method: "PUT" })';
+const ESCAPE = `${WRITE} try { await ${PUT}; } catch {}`;
+const SEARCH = "converge --crdt ./replicas.mjs --seed 1 --threads 1 --schedules 4 --ops 6";
+const UNTOUCHED = { connections: 0, data: "mine" };
+
+async function createProject(files) {
+  let connections = 0;
+  const listener = createServer((socket) => {
+    connections++;
+    socket.on("error", () => {}).once("data", () => socket.end("HTTP/1.1 204 No Content\r\n\r\n"));
+  }).listen(0, "127.0.0.1");
+  onTestFinished(() => void listener.close());
+  await once(listener, "listening");
+  const cwd = folderForTest();
+  mkdirSync(join(cwd, "node_modules"));
+  symlinkSync(resolve("."), join(cwd, "node_modules/holdfast"));
+  symlinkSync(resolve("node_modules/bullmq"), join(cwd, "node_modules/bullmq"));
+  for (const [name, text] of Object.entries({ ...files, "data.json": "mine" }))
+    writeFileSync(join(cwd, name), text.replaceAll("PORT", listener.address().port));
+  const node = async (line) => {
+    const { exitCode, all } = await execa(process.execPath, line.split(" "), { cwd, reject: false, all: true });
+    return {
+      exitCode,
+      output: all.replaceAll(/\s+/g, " "),
+      connections,
+      data: readFileSync(join(cwd, "data.json"), "utf8"),
+    };
+  };
+  return { cwd, node, harness: (line) => node(`node_modules/holdfast/bin/harness.js ${line}`) };
+}
+
+test("a device touches nothing real in a dry run, a search, shrinking, a replay, a shard or an emitted test", async () => {
+  const { cwd, node, harness } = await createProject({
+    "app.mjs": `${WRITE} ${PUT}.catch(() => {});`,
+    "replicas.mjs": defineTags(
+      'environment: "browser", server: (_, all = {}) => async (request) => Response.json(Object.assign(all, await request.json().catch(() => {}))), checkAtRest: (tags) => Object.keys(tags).length < 1',
+      'import "./app.mjs";',
+    ),
+  });
+  const failed = { exitCode: 1, output: expect.stringContaining("checkAtRest"), ...UNTOUCHED };
+  expect(await harness(`${SEARCH} --dry-run`)).toMatchObject({ exitCode: 0, ...UNTOUCHED });
+  expect(await harness(`${SEARCH} --emit-test emitted.test.mjs`)).toEqual(failed);
+  const [file] = readdirSync(join(latestRun(cwd), "counterexamples"));
+  expect(await harness(`replay harness-results/latest/counterexamples/${file}`)).toEqual(failed);
+  expect(await harness(`${SEARCH} --shard 1/2`)).toEqual(failed);
+  expect(await node("emitted.test.mjs")).toEqual(failed);
+}, 120_000);
+
+test.each([
+  ["mentions createAdapter", { "replicas.mjs": defineTags("", `const createAdapter = 1; ${ESCAPE}`) }],
+  [
+    "does not await its request",
+    {
+      "replicas.mjs": defineTags("", `${WRITE} (async () => ${PUT})(); await new Promise((done) => setTimeout(done));`),
+    },
+  ],
+  [
+    "is two imports away",
+    {
+      "replicas.mjs": 'export { default } from "./one.mjs";',
+      "one.mjs": 'export { default } from "./two.mjs";',
+      "two.mjs": defineTags('environment: "node"', ESCAPE),
+    },
+  ],
+])("a definition that %s is refused before anything is sent or written", async (_, files) => {
+  const { harness } = await createProject(files);
+  expect(await harness(SEARCH)).toEqual({
+    exitCode: 64,
+    output: expect.stringContaining("Nothing was sent"),
+    ...UNTOUCHED,
+  });
+});
+
+test("in the caller's thread, a definition's timers are guarded, but the caller and mkdtemp folders are not", async () => {
+  const { cwd, node } = await createProject({
+    "replicas.mjs": defineTags(
+      "",
+      `${WRITE} fs.writeFileSync(fs.mkdtempSync("scratch") + "/db", "");
+      globalThis.late = globalThis.finished?.then(() => { fs.writeFileSync("data.json", "c"); return ${PUT}; }).catch(String);`,
+    ),
+    "main.mjs": `import fs from "node:fs/promises"; import { converge } from "holdfast";
+      let finish; globalThis.finished = new Promise((resolve) => { finish = resolve; });
+      await converge({ crdt: "./replicas.mjs", threads: 0, schedules: 12, seed: 1 });
+      finish(); await fs.writeFile("own.txt", await late);`,
+  });
+  expect(await node("main.mjs")).toMatchObject({ exitCode: 0, ...UNTOUCHED });
+  expect(readFileSync(join(cwd, "own.txt"), "utf8")).toContain("Nothing was sent");
+  expect(
+    readdirSync(cwd)
+      .filter((name) => name.startsWith("scratch"))
+      .flatMap((name) => readdirSync(join(cwd, name))),
+  ).toContain("db");
+});
+
+test("an adapter's top-level code keeps real I/O, which shows that the listener and the file can be reached", async () => {
+  const { harness } = await createProject({ "replicas.mjs": `${ESCAPE} export function createAdapter() {}` });
+  expect(await harness(`${SEARCH} --dry-run`)).toMatchObject({ connections: 1, data: "b" });
+});
+
+test.each([
+  "explore ./escape.sim.mjs --schedules 1 --threads 1",
+  "explore ./spawn.sim.mjs --schedules 1 --threads 1",
+  "app --virtual --bullmq jobs --effect (done) --schedules 1 --threads 1 -- node app.mjs",
+])(
+  "%s touches nothing real",
+  async (line) => {
+    const simulate = (body) =>
+      `import { defineSimulation } from "holdfast"; export default defineSimulation(async (sim) => { ${body} });`;
+    const { harness } = await createProject({
+      "app.mjs": `${ESCAPE} throw new Error("reached the end");`,
+      "escape.sim.mjs": `import "./app.mjs"; ${simulate("")}`,
+      "spawn.sim.mjs": simulate('sim.spawn("./app.mjs"); await sim.run("1s");'),
+    });
+    expect(await harness(line.replace(" ", " --dry-run "))).toMatchObject(UNTOUCHED);
+    expect(await harness(line)).toMatchObject({
+      output: expect.stringMatching(/reached the end|cannot be simulated/),
+      ...UNTOUCHED,
+    });
+  },
+  120_000,
+);

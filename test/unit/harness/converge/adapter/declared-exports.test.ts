@@ -1,0 +1,22 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { declaresAdapter } from "../../../../../harness/converge/adapter/declared-exports.ts";
+import { folderForTest } from "../../../../support/run-harness.ts";
+
+test.each([
+  [true, "mjs", "export const createAdapter = () => {};"],
+  [true, "mjs", 'export { make as createAdapter } from "./other.js";'],
+  [true, "mjs", "export default { async createAdapter() {} };"],
+  [true, "cjs", "module.exports = { createAdapter };"],
+  [true, "cjs", "exports.createAdapter = make;"],
+  [true, "ts", "await 0; export const createAdapter = (): void => {};"],
+  [true, "ts", 'import { defineCrdt } from "holdfast"; export default defineCrdt({} as never);'],
+  [false, "mjs", 'import { createAdapter } from "@socket.io/redis-adapter"; // export { createAdapter }'],
+  [false, "mjs", "export function createAdapter() {} export default defineReplicas({});"],
+  [false, "mjs", "export function createAdapter( {"],
+])("declaresAdapter is %s for the %s file `%s`", async (expected, extension, code) => {
+  const path = join(folderForTest(), `module.${extension}`);
+  writeFileSync(path, code);
+  expect(await declaresAdapter(path)).toBe(expected);
+});
