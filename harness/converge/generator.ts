@@ -2,27 +2,51 @@ import { UsageError } from "../core/errors.ts";
 
 /** The version of the generator, which turns a seed and an index into a schedule. Increase it whenever that mapping changes. */
 export const GENERATOR = 8;
-/** The first generator that checks applications against a sequential baseline. */
-const FIRST_BASELINE_GENERATOR = 5;
-export const hasSequentialBaseline = (generator = GENERATOR): boolean => generator >= FIRST_BASELINE_GENERATOR;
-/** The first generator whose schedules can leave an application's short timers pending from one step to the next. */
-const FIRST_PENDING_TIMERS_GENERATOR = 6;
-export const hasPendingTimers = (generator = GENERATOR): boolean => generator >= FIRST_PENDING_TIMERS_GENERATOR;
-/** The first generator whose schedules can keep an application's replica offline for months, and skip the repetitions of its timers. */
-const FIRST_ABSENCE_GENERATOR = 7;
-export const hasAbsences = (generator = GENERATOR): boolean => generator >= FIRST_ABSENCE_GENERATOR;
-/** The first generator that recognizes a drift guard by experiment. Earlier ones go by the error's text, and always redeliver the message. */
-const FIRST_DRIFT_EXPERIMENT_GENERATOR = 7;
-export const hasDriftExperiment = (generator = GENERATOR): boolean => generator >= FIRST_DRIFT_EXPERIMENT_GENERATOR;
-/** The first generator that asks the sequential baseline whether a pending timer can explain an action without effect. */
-const FIRST_DEFERRAL_CONTROL_GENERATOR = 7;
-export const hasDeferralControl = (generator = GENERATOR): boolean => generator >= FIRST_DEFERRAL_CONTROL_GENERATOR;
-/** The first generator that begins with systematic schedules, lets no `view()` finish a sync, and lets an absence reach `maxOfflineMs`. */
-const FIRST_OPENING_GENERATOR = 8;
-export const hasOpening = (generator = GENERATOR): boolean => generator >= FIRST_OPENING_GENERATOR;
-/** The sequential baselines of all earlier generators follow the rules of generator 7. */
-export const baselineGeneratorOf = (generator = GENERATOR): number => Math.max(generator, FIRST_OPENING_GENERATOR - 1);
 export const OLDEST_GENERATOR = 2;
+
+/** Every difference between generators: each rule, and the first generator that follows it. Stored seeds and counterexamples name their generator. */
+const FIRST_GENERATOR_BY_RULE = {
+  /** Some schedules repeat an operation. */
+  repeatsOperations: 3,
+  /** Some schedules use many keys. */
+  hasWideSchedules: 4,
+  /** On a FIFO network, a late message cannot overtake another. */
+  keepsLateMessagesInOrder: 4,
+  /** Applications are checked against a sequential baseline. */
+  hasSequentialBaseline: 5,
+  /** An application's short timers can stay pending from one step to the next. */
+  leavesTimersPending: 6,
+  /** A replica can stay offline for months, and the repetitions of its timers are skipped. */
+  hasAbsences: 7,
+  /** A drift guard is recognized by experiment. Earlier generators go by the error's text, and always redeliver the message. */
+  hasDriftExperiment: 7,
+  /** The sequential baseline decides whether a pending timer can explain an action without effect. */
+  hasDeferralControl: 7,
+  /** A search begins with systematic schedules (see replicas/opening.ts). */
+  hasOpening: 8,
+  /** An asynchronous `view()` does not finish the sync under test. */
+  readsViewBesideSync: 8,
+  /** An absence can last almost `maxOfflineMs`. */
+  reachesMaxOffline: 8,
+  /** A row that loses a field is a lost update. */
+  detectsLostFields: 8,
+  /** A sequential baseline syncs before its first action if the schedule did. */
+  repeatsFirstSync: 8,
+  /** Shrinking an application's failure has a time limit. */
+  limitsShrinking: 8,
+} as const;
+
+export type GeneratorRules = Readonly<Record<keyof typeof FIRST_GENERATOR_BY_RULE, boolean>>;
+
+export function rulesOf(generator = GENERATOR): GeneratorRules {
+  const entries = Object.entries(FIRST_GENERATOR_BY_RULE).map(([rule, first]) => [rule, generator >= first]);
+  return Object.fromEntries(entries);
+}
+
+/** The sequential baselines of all earlier generators follow the rules of generator 7. */
+export const baselineGeneratorOf = (generator = GENERATOR): number => Math.max(generator, 7);
+/** The fault-free runs before the search of an earlier generator follow the rules of generator 8. */
+export const profileGeneratorOf = (generator = GENERATOR): number => Math.max(generator, 8);
 
 /** @throws UsageError if this version of Holdfast cannot make the schedules of the seed */
 export function refuseOtherGenerator(generator: number | undefined): void {

@@ -5,7 +5,6 @@ import { sum } from "../statistics/sums.ts";
 import { decidePassedOrUntested, type PropertyEvidence } from "../verdict/evidence.ts";
 import { type PropertyKind, REQUIRED_EVIDENCE } from "../verdict/needs.ts";
 import type { Property } from "../verdict/property.ts";
-import { hasSequentialBaseline } from "./generator.ts";
 import type { Oracle } from "./oracles/oracle.ts";
 import { ORACLES } from "./oracles/registry.ts";
 import type { World } from "./world/world.ts";
@@ -105,7 +104,7 @@ const PROPERTIES: readonly ConvergeProperty[] = [
     name: "calm run",
     claim: "replicas: calm run",
     oracles: ["CALM-RUN"],
-    isOffered: (world) => !isAdapter(world) && hasSequentialBaseline(world.options.generator),
+    isOffered: (world) => !isAdapter(world) && world.rules.hasSequentialBaseline,
   },
   {
     name: NO_LOST_UPDATE,

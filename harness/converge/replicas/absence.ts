@@ -1,6 +1,5 @@
 // Lets hours, days or months pass, so that retention periods end. An absent replica is suspended meanwhile, like a laptop in a drawer.
 
-import { hasOpening } from "../generator.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import { DAY_MS, formatAbsence, HOUR_MS, roundAbsenceDown, SHORTEST_ABSENCE_MS } from "./absence-length.ts";
 import type { ScheduleExecution } from "./execution.ts";
@@ -53,7 +52,7 @@ export async function performAbsence(execution: ScheduleExecution, step: Absence
 function limitAbsence({ devices, world, clockSpanMs }: ScheduleExecution, wantedMs: number): number {
   const { maxOfflineMs = Number.POSITIVE_INFINITY } = devices.application.definition;
   const shareMs = USABLE_SHARE_OF_LIMIT * maxOfflineMs;
-  if (!hasOpening(world.options.generator)) return roundAbsenceDown(Math.min(wantedMs, shareMs - clockSpanMs));
+  if (!world.rules.reachesMaxOffline) return roundAbsenceDown(Math.min(wantedMs, shareMs - clockSpanMs));
   return Math.floor(Math.min(wantedMs, Math.max(shareMs, maxOfflineMs - TIME_TO_CATCH_UP_MS) - clockSpanMs));
 }
 

@@ -3,7 +3,6 @@ import { randomBytes } from "node:crypto";
 import { STATUS_CODES } from "node:http";
 import type { AppContext } from "../../contracts/replicas.ts";
 import { HarnessError, messageOf } from "../../core/errors.ts";
-import { hasDriftExperiment } from "../generator.ts";
 import { show } from "../values.ts";
 import { SITUATION } from "../world/coverage.ts";
 import { failByException, locateError } from "../world/exception.ts";
@@ -389,7 +388,7 @@ export class DeviceCluster implements DeviceObserver {
     if (request) return { name: "api", role: "receive", run: () => request.settle?.(kind === "error", body) };
     const receive = (app: unknown) =>
       kind === "state" ? transfer!.merge(app, body) : definition.receive!(app, copyMessage(body), sender.id);
-    const isRetried = definition.network?.retriesRejected || !hasDriftExperiment(world.options.generator);
+    const isRetried = definition.network?.retriesRejected || !world.rules.hasDriftExperiment;
     const call: ApplicationCall = {
       name: kind === "state" ? "merge" : "receive",
       role: "receive",
@@ -422,20 +421,20 @@ export class DeviceCluster implements DeviceObserver {
 
   /** Whether an error could be a deliberate rejection of clock drift. An error outside any call is not, because it would crash Node, except in a browser. */
   private mayBeDriftGuard(error: unknown, call: ApplicationCall | undefined): boolean {
-    const { regions, latestMs, options } = this.world;
+    const { regions, latestMs, rules } = this.world;
     const doClocksAgree = regions.every(({ clock }) => clock.ms >= latestMs);
     if (doClocksAgree || call?.role === "member" || isProgrammingError(error)) return false;
-    return hasDriftExperiment(options.generator)
+    return rules.hasDriftExperiment
       ? call !== undefined || this.application.definition.environment === "browser"
       : mentionsTime(error);
   }
 
   /** Keeps a refused call for the experiment. A sync or a retried message needs none, because the final exchange repeats it with correct clocks. */
   private noteRefusal({ index, process }: Device, error: unknown, call: ApplicationCall | undefined): void {
-    const { coverage, options } = this.world;
+    const { coverage, rules } = this.world;
     this.driftRefusals++;
     coverage.met(SITUATION.driftRefusal);
-    if (!hasDriftExperiment(options.generator)) {
+    if (!rules.hasDriftExperiment) {
       coverage.count("exceptions taken for a drift guard");
       return;
     }

@@ -1,6 +1,5 @@
 // Executes the steps of one schedule on an application's replicas, and checks their views after each step.
 import { formatDurationMs } from "../../core/config/units.ts";
-import { hasOpening, hasSequentialBaseline } from "../generator.ts";
 import { KIND } from "../schedule/schedule.ts";
 import { same, show } from "../values.ts";
 import { SITUATION } from "../world/coverage.ts";
@@ -35,8 +34,6 @@ export class ScheduleExecution {
   readonly devices: DeviceCluster;
   readonly singleWriter: SingleWriterCheck;
   readonly history = new ActionHistory();
-  /** Whether results are compared with a sequential, fault-free run. False for seeds and counterexamples from before generator version 5, which did not do that. */
-  readonly hasSequentialBaseline: boolean;
   /** The names of the actions and faults that have occurred so far in this test case. */
   readonly used = new Set<string>();
   /** The step that is being executed, in the form that is stored for replay. */
@@ -70,8 +67,7 @@ export class ScheduleExecution {
     this.role = role;
     this.earliestMs = world.startMs;
     this.devices = new DeviceCluster(world, stepLog);
-    this.hasSequentialBaseline = hasSequentialBaseline(world.options.generator);
-    this.singleWriter = new SingleWriterCheck(world, !this.hasSequentialBaseline);
+    this.singleWriter = new SingleWriterCheck(world, !world.rules.hasSequentialBaseline);
     this.devices.onConnectionFault = () => this.history.noteLoss();
     if (role === "baseline") this.singleWriter.disable();
   }
@@ -186,7 +182,7 @@ export class ScheduleExecution {
       // Do not call `view()` on a replica with an unfinished call. `view()` may wait for a lock held by that call, which would end the race under test early.
       if (!device.process.hasRun || device.isBusy) continue;
       const read = () => this.readView(device);
-      const mayFinishSync = world.hasServer && world.mail.inFlightCount > 0 && hasOpening(world.options.generator);
+      const mayFinishSync = world.hasServer && world.mail.inFlightCount > 0 && world.rules.readsViewBesideSync;
       const outcome = mayFinishSync
         ? await devices.callBesideSync(device, "view", read)
         : { result: await devices.callAndWait(device, "view", read) };
@@ -268,7 +264,8 @@ export class ScheduleExecution {
     const device = this.find(step.region);
     const action = definition.actions[step.name]!;
     const recordsItemNames =
-      devices.stepLog !== undefined || (this.hasSequentialBaseline && this.role === "judged" && history.isSequential);
+      devices.stepLog !== undefined ||
+      (world.rules.hasSequentialBaseline && this.role === "judged" && history.isSequential);
     const choices = new ArgumentPicker(step, action, recordsItemNames, original);
     devices.latency?.beforeCall(device.index);
     const act = history.begin(step, device, choices);

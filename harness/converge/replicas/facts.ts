@@ -1,5 +1,3 @@
-// Describes an application for the report: its actions, its replicas, and the faults that were not tested.
-import { hasAbsences } from "../generator.ts";
 import type { SometimesKey } from "../world/coverage.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
@@ -49,7 +47,7 @@ const COMMON_FAULT_NAMES = ["clock", "loss", "duplicate", "reordering", "overlap
 export function listUnusedActionsAndFaults({ used, devices, world }: ScheduleExecution): string[] {
   const { actions, definition } = devices.application;
   const declared = [
-    hasAbsences(world.options.generator) && "absence",
+    world.rules.hasAbsences && "absence",
     definition.environment && "offline",
     definition.saveServer && "server restart",
     definition.restoreServer && "restore",

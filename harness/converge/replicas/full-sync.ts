@@ -1,6 +1,5 @@
 // A full sync: all replicas sync without faults until they are idle. After a schedule's final exchange, a new replica joins and must catch up.
 
-import { hasAbsences } from "../generator.ts";
 import { fingerprint, same, show, showBeside } from "../values.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { copyView, listKeysAndPrimitives, maxCollectionSize } from "./copy.ts";
@@ -327,7 +326,7 @@ class FullSync {
       );
       if (this.isDone() || fired >= timers || dueNs > Math.min(startNs + withinNs, deadlineNs)) break;
       const isDistant = dueNs > time.nowNs + TIMER_LIMITS_WHEN_CONVERGED.withinNs;
-      const skips = isDistant && fired >= TIMERS_BEFORE_SKIPPING && hasAbsences(world.options.generator);
+      const skips = isDistant && fired >= TIMERS_BEFORE_SKIPPING && world.rules.hasAbsences;
       // Fire the next timer without reading any view, because calling `view()` may start another timer.
       await (skips ? time.skipTo(dueNs) : time.advanceTo(time.nextTimerNs()));
       if (this.execution.devices.findDeliverable() === undefined) continue;
@@ -344,7 +343,7 @@ class FullSync {
     const { world, devices, changes } = this.execution;
     const { transfer, definition } = devices.application;
     if (this.deadlineNs !== undefined) return false;
-    if (!hasAbsences(world.options.generator) || !(transfer || definition.sync)) return true;
+    if (!world.rules.hasAbsences || !(transfer || definition.sync)) return true;
     return this.changesAtRoundStart.at(-2) === changes;
   }
 

@@ -1,5 +1,3 @@
-// Checks the replicas' final state against a run of the same actions one at a time, without faults.
-import { hasDeferralControl } from "../generator.ts";
 import { show, showBeside } from "../values.ts";
 import { differsFromAll } from "./compare-views.ts";
 import type { ScheduleExecution } from "./execution.ts";
@@ -60,7 +58,7 @@ async function checkSequentialHistory(execution: ScheduleExecution): Promise<voi
 function mayLackLastAction({ history, world }: ScheduleExecution, { runs }: SequentialBaseline): boolean {
   const { isIndeterminate, mayBeDeferred = false } = history.records.at(-1)!;
   const isImmediate = runs.map(({ turns }) => turns.at(-1)!.act).every((act) => act && hasChangedLocalView(act));
-  return isIndeterminate || (mayBeDeferred && !(isImmediate && hasDeferralControl(world.options.generator)));
+  return isIndeterminate || (mayBeDeferred && !(isImmediate && world.rules.hasDeferralControl));
 }
 
 /**

@@ -1,5 +1,3 @@
-// Detects lost updates: one of two concurrent actions leaves no trace, although it affects the result in both sequential orders.
-import { hasOpening } from "../generator.ts";
 import { same, show, showBeside } from "../values.ts";
 import { differsFromAll, splitByKeyOrIndex } from "./compare-views.ts";
 import { listKeysAndPrimitives } from "./copy.ts";
@@ -47,7 +45,7 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
       alone: alone.map(({ views }) => views),
     };
     lost = pair.filter((act, side) => isUpdateLost(outcomes, pair, side) && !wasRejectedByServer(act, alone[side]!));
-    if (hasOpening(world.options.generator))
+    if (world.rules.detectsLostFields)
       lostField = findLostField(view, outcomes.before, [outcomes.serial, outcomes.alone].flat(2));
     if (lostField !== undefined) lost = pair;
     if (lost.length === 0) return world.coverage.count("concurrent pairs");

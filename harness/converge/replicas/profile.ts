@@ -1,8 +1,10 @@
 // Runs an application once without faults or concurrent writes, to learn its behavior and to report mistakes in its `defineReplicas` definition early.
+
 import { createHook } from "node:async_hooks";
 import { relative } from "node:path";
 import { messageOf } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
+import { profileGeneratorOf } from "../generator.ts";
 import { DECADES_MS, START_MS } from "../schedule/schedule.ts";
 import { same } from "../values.ts";
 import { locateError } from "../world/exception.ts";
@@ -34,8 +36,9 @@ const REAL_IO_BY_ASYNC_RESOURCE: Readonly<Record<string, string>> = {
 export async function profileApplication(
   adapter: PreparedAdapter,
   heartbeat: Int32Array | undefined,
+  generator?: number,
 ): Promise<ObservedAppBehavior> {
-  const world = new World(adapter, { regions: 3, maxEvents: 1, heartbeat });
+  const world = new World(adapter, { regions: 3, maxEvents: 1, heartbeat, generator: profileGeneratorOf(generator) });
   const begin = () =>
     world.begin({ pool: world.poolNumber(0), finishBits: 0, randomSeed: 0, startMs: START_MS }, 0, false);
   const play = async (work: (execution: ScheduleExecution) => Promise<void>) => {

@@ -1,6 +1,6 @@
 // The sequential baseline repeats a schedule's actions one at a time, with correct clocks, no faults, and a full sync after each action.
 import { Random } from "../../core/random-stream.ts";
-import { baselineGeneratorOf, hasOpening } from "../generator.ts";
+import { baselineGeneratorOf } from "../generator.ts";
 import { World } from "../world/world.ts";
 import { passTime } from "./absence.ts";
 import { ABORT_SCHEDULE_ERROR } from "./devices.ts";
@@ -134,9 +134,7 @@ async function runSequentially(
   // An application may allow no action before its first sync.
   const { profile, transfer } = devices.application;
   const hadSynced =
-    (records[0]?.hadReceived || records[0]?.beganFullySynced) &&
-    !transfer &&
-    hasOpening(execution.world.options.generator);
+    (records[0]?.hadReceived || records[0]?.beganFullySynced) && !transfer && execution.world.rules.repeatsFirstSync;
   if (profile?.initialData || hadSynced) assertIdle(await syncUntilIdle(execution));
   execution.moveClocks(SHORT_ACTION_GAP_MS);
   for (const [turn, { step, choices, device }] of records.entries()) {

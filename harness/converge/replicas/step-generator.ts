@@ -1,6 +1,5 @@
 // Decodes a randomly generated test case, which is an array of integers, into steps such as actions, syncs and faults.
 import { Random } from "../../core/random-stream.ts";
-import { hasAbsences, hasPendingTimers } from "../generator.ts";
 import {
   EVENT_KINDS,
   type EventKind,
@@ -110,7 +109,8 @@ export class StepGenerator {
   private readonly opening: Iterator<RecordedStep, void> | undefined;
 
   constructor(execution: ScheduleExecution, schedule: Int32Array) {
-    const { devices, history, hasSequentialBaseline } = execution;
+    const { devices, history } = execution;
+    const { hasSequentialBaseline } = devices.world.rules;
     const events = eventCount(schedule);
     const { actions, profile } = devices.application;
     const random = new Random().seed(schedule[HEAD.random]!, schedule[HEAD.finish]!);
@@ -128,15 +128,13 @@ export class StepGenerator {
     this.events = random.below(3) === 0 && !isLong ? 4 + random.below(events) : events;
     this.history = history;
     this.leavesTimersPending =
-      hasPendingTimers(devices.world.options.generator) &&
-      !isLong &&
-      schedule[HEAD.random]! % LEAVE_TIMERS_PENDING_ONE_IN === 0;
+      devices.world.rules.leavesTimersPending && !isLong && schedule[HEAD.random]! % LEAVE_TIMERS_PENDING_ONE_IN === 0;
     const openingNumber = readOpeningNumber(schedule);
     if (openingNumber !== undefined) {
       this.opening = new OpeningPlanner(execution, random).plan(openingNumber);
       return;
     }
-    if (hasAbsences(devices.world.options.generator) && !isLong) this.planFirstSteps();
+    if (devices.world.rules.hasAbsences && !isLong) this.planFirstSteps();
     if (this.plannedSteps.length > 0) return;
     // Choose the kind of test case with a separate random generator. Drawing from the main one would change the test cases that users' older seeds produce.
     const shapes = this.hasOverlaps ? ASYNC_CONCURRENCY_PATTERNS : CONCURRENCY_PATTERNS;

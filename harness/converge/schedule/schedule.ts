@@ -1,4 +1,5 @@
 import { Random } from "../../core/random-stream.ts";
+import { type GeneratorRules, rulesOf } from "../generator.ts";
 import { FEW_KEYS } from "./pool.ts";
 
 /**
@@ -125,7 +126,6 @@ const FACTORS: readonly number[] = [0, 0, 0.3, 1, 1, 3];
 const EARLY_SCHEDULES = 2_000;
 /** During the opening, one schedule in this many is random, so that even a very short search has some. */
 const RANDOM_IN_OPENING_EVERY = 4;
-const FIRST_WIDE_VERSION = 4;
 /** One of this many schedules is wide. */
 const WIDE_EVERY = 12;
 /** With this many events for each key, a schedule often writes all keys of a field. */
@@ -142,9 +142,11 @@ export class Generator {
   private readonly tables: readonly Uint8Array[];
   private readonly buffer: Int32Array;
   private readonly options: GeneratorOptions;
+  private readonly rules: GeneratorRules;
 
   constructor(options: GeneratorOptions) {
     this.options = options;
+    this.rules = rulesOf(options.version);
     this.usual = weightTable(options.kinds, () => 1);
     this.busy = weightTable(options.kinds, (kind) => (kind === "operation" ? 6 : 1));
     this.steady = weightTable(options.kinds, (kind) => (kind === "operation" ? 12 : NEEDED.has(kind) ? 1 : 0));
@@ -163,9 +165,7 @@ export class Generator {
       schedule[HEAD.regions] = this.options.regions[0]!;
     }
     // This draws last, so that the other schedules are those of generator 3.
-    return (this.options.version ?? FIRST_WIDE_VERSION) < FIRST_WIDE_VERSION
-      ? schedule
-      : this.widenSome(schedule, index);
+    return this.rules.hasWideSchedules ? this.widenSome(schedule, index) : schedule;
   }
 
   /** A wide schedule draws from all keys, arguments and positions. A few of them fill one field with hundreds of rows. */
@@ -229,7 +229,7 @@ export class Generator {
     }
     if (this.options.writesLate && choice % RESTART_AFTER_ANSWER_EVERY === 1) this.restartAfterAnswer(end);
     // This draws last, so that all else is as in generator 2.
-    if (this.options.version !== 2 && random.below(REPEATS_EVERY) === 0) this.repeatOperations(end);
+    if (this.rules.repeatsOperations && random.below(REPEATS_EVERY) === 0) this.repeatOperations(end);
     return end === buffer.length ? buffer : buffer.subarray(0, end);
   }
 

@@ -8,7 +8,7 @@ import { loadAdapter, loadWithSeparateModules } from "../adapter/load-adapter.ts
 import { prepareAdapter } from "../adapter/prepare-adapter.ts";
 import { NOTHING_PROBED, narrowAdapter, type Probed, probeAdapter, probeWarnings } from "../adapter/probe-adapter.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
-import { hasOpening } from "../generator.ts";
+import { rulesOf } from "../generator.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { offeredProperties } from "../properties.ts";
 import { summarizeAppForReport } from "../replicas/facts.ts";
@@ -105,7 +105,7 @@ export class ReplicaWorker {
           `--${plan.mode} needs an adapter with fields, and ${ref.name} uses defineReplicas. Remove the option.`,
         );
       this.adapter = loaded as PreparedAdapter;
-      loaded.application.profile = await profileApplication(this.adapter, this.heartbeat);
+      loaded.application.profile = await profileApplication(this.adapter, this.heartbeat, plan.generator);
     } else this.adapter = await prepareAdapter(loaded).catch((error: unknown) => refuseAdapter(ref, error));
     this.plan = plan;
     if (plan.journal !== undefined) this.journal = new Journal(plan.journal);
@@ -163,7 +163,7 @@ export class ReplicaWorker {
   /** If the schedule does not fail by its oracle any more, the result has another `oracle`. */
   shrink(failure: FoundFailure, untilMs: number | undefined, minRuns: number): Awaitable<Counterexample> {
     const { index, generator } = this.plan!;
-    if (this.adapter!.application && index === undefined && hasOpening(generator))
+    if (this.adapter!.application && index === undefined && rulesOf(generator).limitsShrinking)
       this.shrinkBudgetEndsMs ??= nowWithoutCpuWaitMs() + APPLICATION_SHRINK_BUDGET_MS;
     return this.opened.shrinkAndDescribe(failure, this.shrinkLimit(untilMs, minRuns));
   }
@@ -357,7 +357,8 @@ export class ChunkRunner {
       pools: POOLS,
       declaredKeys: countDeclaredKeys(adapter),
       kinds,
-      openingSchedules: adapter.application && hasOpening(generator) ? countOpeningSchedules(adapter.application) : 0,
+      openingSchedules:
+        adapter.application && this.runner.world.rules.hasOpening ? countOpeningSchedules(adapter.application) : 0,
       regions: regions === undefined ? VARIED_REGIONS : [regions],
       hasServer: this.runner.world.hasServer,
       writesLate: this.runner.world.writesLate,

@@ -1,5 +1,4 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
-import { GENERATOR } from "../generator.ts";
 import { checkClock } from "../oracles/clock-oracles.ts";
 import { judge } from "../oracles/judge-values.ts";
 import { checkRights } from "../oracles/rights-and-claims.ts";
@@ -172,7 +171,7 @@ function choosePast(world: World, a: number): boolean {
   const { mail, action } = world;
   if (mail.pastCount === 0) return false;
   action.message = mail.past[world.choose(a, mail.pastCount)]!;
-  return !world.fifo || (world.options.generator ?? GENERATOR) < 4 || keepsOrder(world, action.message);
+  return !world.fifo || !world.rules.keepsLateMessagesInOrder || keepsOrder(world, action.message);
 }
 
 /** In FIFO order, a lost message keeps its place. Between peers a duplicate can come at any time, but requests and answers stay in order. */

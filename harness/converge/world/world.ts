@@ -10,6 +10,7 @@ import type { Field, Operation } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
 import type { Random } from "../../core/random-stream.ts";
+import { type GeneratorRules, rulesOf } from "../generator.ts";
 import { type Cell, makePool, type OperationTemplate, POOLS, type Pool } from "../schedule/pool.ts";
 import { START_MS } from "../schedule/schedule.ts";
 import { isPromise, resume, type Task } from "../task.ts";
@@ -80,6 +81,7 @@ export interface ScheduleSetup {
 export class World implements ScheduleEnvironment {
   readonly adapter: PreparedAdapter;
   readonly options: WorldOptions;
+  readonly rules: GeneratorRules;
   readonly regions: readonly Region[];
   truth: Truth;
   readonly mail: Mailbox;
@@ -210,6 +212,7 @@ export class World implements ScheduleEnvironment {
   constructor(adapter: PreparedAdapter, options: WorldOptions) {
     this.adapter = adapter;
     this.options = options;
+    this.rules = rulesOf(options.generator);
     this.coverage = options.coverage ?? new Coverage();
     this.heartbeat = options.heartbeat ?? new Int32Array(HEARTBEAT.length);
     const { regions, maxEvents } = options;
