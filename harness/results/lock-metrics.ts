@@ -6,7 +6,7 @@ import { capitalizeFirstWord } from "./causes.ts";
 import type { ArmResult, Latency, LatencyBenchmark, LockCosts, LockResult, PeakThroughput } from "./lock-schema.ts";
 
 /** The measurement phases of a lock run. Reports group the metrics by phase, in this order. */
-export const MEASUREMENT_PHASES = ["rounds", "latency", "pause", "saturation", "virtual time"] as const;
+export const MEASUREMENT_PHASES = ["rounds", "latency", "pause", "saturation", "best case", "virtual time"] as const;
 export type MeasurementPhase = (typeof MEASUREMENT_PHASES)[number];
 
 /** All measurements of one lock or no-lock baseline: its job rounds, benchmarks and command counts. */
@@ -98,7 +98,20 @@ export interface CpuMetric extends Metric<number> {
   unit: "ms";
 }
 
-export type LockMetric = CpuMetric | CountMetric | LatencyMetric | RateMetric | MachineIndependentMetric;
+/** A percentile of the lock's best-case cost. It is compared after allowing for the best-case time of plain PINGs. */
+export interface BestCaseMetric extends Metric<number> {
+  kind: "best case";
+  unit: "ms";
+  threshold: number;
+}
+
+export type LockMetric =
+  | BestCaseMetric
+  | CpuMetric
+  | CountMetric
+  | LatencyMetric
+  | RateMetric
+  | MachineIndependentMetric;
 
 export const isMetricMeasured = (metric: LockMetric, from: LockMeasurements): boolean =>
   metric.kind === "latency" ? Boolean(metric.read(from)?.count) : metric.read(from) !== undefined;
@@ -189,6 +202,17 @@ function leakOf(resource: "timer" | "listener" | "connection", state: string): M
       `each acquire now leaves ${head === "1" ? `one ${resource}` : `${head} ${resource}s`} ${state}${base === "0" ? "" : ` instead of ${base}`}`,
   };
 }
+
+const bestCaseOf = (percentile: "p50" | "p99", threshold: number): BestCaseMetric => ({
+  kind: "best case",
+  name: `bestCase.${percentile}`,
+  label: `Best-case cost ${percentile}`,
+  unit: "ms",
+  phase: "best case",
+  threshold,
+  isOptional: true,
+  read: ({ latency }) => latency?.bestCase?.[`${percentile}Ms`],
+});
 
 export const lockMetrics = {
   duplicates: {
@@ -334,6 +358,9 @@ export const lockMetrics = {
     read: ({ fullLoad }) => fullLoad?.jobsPerSecond,
     isOnScreen: always,
   },
+  // A busy machine has colder caches, which slows a lock library's code more than it slows a PING. These thresholds allow for that.
+  bestCaseMedian: bestCaseOf("p50", 0.3),
+  bestCaseTail: bestCaseOf("p99", 1.5),
   busyKeyWait: {
     kind: "exact",
     name: "busyKeyWait",

@@ -397,6 +397,22 @@ const timedCallsSchema = z.object({
   reference: referenceLatencySchema,
 });
 
+/** The time of one acquire and release without jitter or contention, from each call's best time in several identical passes. */
+const bestCaseCostSchema = z.object({
+  /** The number of calls in each pass. */
+  calls: z.int(),
+  passes: z.int(),
+  /** False if all passes used one instance of the lock, so that its slow calls may not have recurred at the same position. */
+  hasFreshCopies: z.boolean(),
+  p50Ms: z.number(),
+  /** Absent if the lock is too slow for enough calls. */
+  p99Ms: z.number().optional(),
+  /** The most that noise may have added to `p99Ms`. */
+  noiseMs: z.number().optional(),
+  /** The median best time of two PINGs, which were sent after each call. */
+  referenceMs: z.number(),
+});
+
 /** The latency benchmark of one lock: warm workers acquire free keys at a fixed average rate, while nothing else runs. */
 export const latencyBenchmarkSchema = timedCallsSchema.extend({
   arm: z.string(),
@@ -442,6 +458,8 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
    * absent before 0.8.
    */
   leaks: z.object({ timers: z.number(), listeners: z.number(), connections: z.number() }).optional(),
+  /** Absent before 0.9, and on the user's own servers without `--allow-saturation`. */
+  bestCase: bestCaseCostSchema.optional(),
   /** How much machine stalls affected the latency benchmark. Absent before 0.7. */
   stalls: z
     .object({
@@ -570,6 +588,7 @@ export type LatencyBenchmark = z.infer<typeof latencyBenchmarkSchema>;
 export type JobHandlerKind = z.infer<typeof handlerSchema>;
 export type DuplicateExample = z.infer<typeof duplicateExampleSchema>;
 export type LockCosts = z.infer<typeof lockCostsSchema>;
+export type BestCaseCost = z.infer<typeof bestCaseCostSchema>;
 export type BenchmarkAudit = z.infer<typeof benchmarkAuditSchema>;
 export type BenchmarkCrash = z.infer<typeof benchmarkCrashSchema>;
 export type PeakThroughput = z.infer<typeof peakThroughputSchema>;

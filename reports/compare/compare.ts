@@ -31,9 +31,10 @@ import {
   matchBaseAndHeadMetrics,
   pairBaseAndHeadLocks,
 } from "./losses.ts";
+import { hasSameThroughputMethod } from "./older-rules.ts";
 import { warnOfUnequalSearchCoverage } from "./searches.ts";
 import { excludeSeedDependentMetrics, faultsDifferOnlyBySeed, listNotComparableAcrossSeeds } from "./seeds.ts";
-import { compareSpeedOfStoredRuns, hasSameThroughputMethod } from "./stored-speed.ts";
+import { compareSpeedOfStoredRuns } from "./stored-speed.ts";
 import { decideComparisonVerdict, isAdjustedForMachineSpeed } from "./verdict.ts";
 
 /** The run metadata that `harness compare` supplies for a comparison's result, such as its id and start time. */

@@ -47,26 +47,27 @@ export const compareCountMetrics = (
     return metric.kind === "count" ? judgeCount(metric, sides, thresholds) : [];
   });
 
-export function compareTimingMetrics(
+export const ranOnSameMachineType = (sides: BaseAndHeadMeasurements): boolean =>
+  new Set(sides.map(({ result: { environment } }) => `${environment.cpu} ${environment.cores}`)).size === 1;
+
+/**
+ * Compares latency, throughput and CPU time as they were measured, including the machine's noise.
+ * @param marginOf the factor by which a timing must exceed its limit to fail
+ */
+export function compareRawTimings(
   sides: BaseAndHeadMeasurements,
-  thresholds: RegressionThresholds = {},
+  thresholds: RegressionThresholds,
+  marginOf: (change: MetricChange) => number,
 ): ComparedLockMetric[] {
-  const judge = (change: Change): ComparedLockMetric => judgeTiming(change, sides, thresholds);
-  const cpu = compareCpu(lockMetrics.cpu, sides)
-    .map(judge)
-    .map((row) => explainCpu(row, thresholds));
-  const burdensWorkers = [...cpu, ...judgeExact(lockMetrics.leakedTimers, sides, thresholds)].some(
-    ({ gated, verdict }) => gated && verdict === "regressed",
-  );
-  const others = allLockMetrics.flatMap((metric) => {
-    if (metric.kind === "latency") return compareLatency(metric, sides).map(judge);
-    if (metric.kind !== "rate") return [];
-    const rows = compareRate(metric, sides).map(judge);
-    // A lock that overloads its workers also slows the no-lock measurement, which runs on the same workers, so compare its absolute
-    // throughput instead of the ratio.
-    return burdensWorkers && rows[0]?.verdict !== "regressed" ? comparePlainRate(metric, sides).map(judge) : rows;
+  const judge = (change: MetricChange): ComparedLockMetric => judgeTiming(change, thresholds, marginOf(change));
+  const changes = allLockMetrics.flatMap((metric) => {
+    if (metric.kind === "latency") return compareLatency(metric, sides);
+    return metric.kind === "rate" ? compareRate(metric, sides) : [];
   });
-  return [...others, ...cpu];
+  return [
+    ...changes.map(judge),
+    ...compareCpu(lockMetrics.cpu, sides).map((cpu) => explainCpu(judge(cpu), thresholds)),
+  ];
 }
 
 export function prefixMetricsWithLockName(
@@ -77,7 +78,8 @@ export function prefixMetricsWithLockName(
   return rows.map((row) => ({ ...row, group: sides[0].arm.name, name: `${locks}: ${row.name}` }));
 }
 
-interface Change extends Pick<ComparedLockMetric, "metric" | "name" | "unit" | "divisors"> {
+/** A metric in the base and head runs, before it is judged. */
+export interface MetricChange extends Pick<ComparedLockMetric, "metric" | "name" | "unit" | "divisors"> {
   better?: "higher";
   threshold?: number | undefined;
   base: number;
@@ -93,7 +95,7 @@ interface Change extends Pick<ComparedLockMetric, "metric" | "name" | "unit" | "
  * regression is ruled out.
  * @param margin widens the threshold for reporting a change, but not for the "unchanged" verdict
  */
-function judgeChange(change: Change, threshold: number, margin = 1): ComparedLockMetric {
+export function judgeChange(change: MetricChange, threshold: number, margin = 1): ComparedLockMetric {
   const { metric, name, unit, better = "lower", base, head, divisors, interval } = change;
   const [low, high] = interval;
   const [before, after] = [base / (divisors?.base ?? 1), head / (divisors?.head ?? 1)];
@@ -163,8 +165,10 @@ function judgeExact(
  * the cost, unless the cost has its own threshold.
  */
 const isCauseGated = (name: string, explains: string, thresholds: RegressionThresholds): boolean =>
-  userThresholdOfMetric(name, thresholds) !== undefined ||
-  (userThresholdOfMetric(explains, thresholds) ?? 0) <= DEFAULT_THRESHOLD;
+  userThresholdOfMetric(name, thresholds) !== undefined || !isThresholdRaised(explains, thresholds);
+
+export const isThresholdRaised = (metric: string, thresholds: RegressionThresholds): boolean =>
+  (userThresholdOfMetric(metric, thresholds) ?? 0) > DEFAULT_THRESHOLD;
 
 function judgeCount(
   { name, label, phase, read, readStalled }: CountMetric,
@@ -175,7 +179,7 @@ function judgeCount(
   if (!base || !head || (base.seen + head.seen === 0 && !(phase === "rounds" && bothRunsRecordedStalls(sides))))
     return [];
   const threshold = userThresholdOfMetric(name, thresholds) ?? COUNT_REGRESSION_THRESHOLD;
-  const change: Change = {
+  const change: MetricChange = {
     metric: name,
     name: label,
     unit: "",
@@ -199,15 +203,12 @@ function judgeCount(
   ];
 }
 
-function judgeTiming(
-  change: Change,
-  sides: BaseAndHeadMeasurements,
+export function judgeTiming(
+  change: MetricChange,
   thresholds: RegressionThresholds,
+  margin: number,
 ): ComparedLockMetric {
   const { metric, noise, threshold = DEFAULT_THRESHOLD } = change;
-  const [before, after] = sides.map(({ result: { environment } }) => `${environment.cpu} ${environment.cores}`);
-  const quietMargin = before !== after || noise === "other speed" ? THRESHOLD_WIDENING_FACTORS.otherMachine : 1;
-  const margin = noise === "stalls" || noise === "unknown" ? THRESHOLD_WIDENING_FACTORS.disturbed : quietMargin;
   // If the user raised the median's regression threshold, apply it to the tail percentiles too, because the same slowdown moves
   // them.
   const inherited = Math.max(threshold, userThresholdOfMetric(metric.replace(/p9\d$/, "p50"), thresholds) ?? 0);
@@ -220,10 +221,10 @@ function judgeTiming(
 }
 
 /** Flags two runs whose reference timings differ enough to indicate different hardware, which also distorts ratios to the reference. */
-const compareSpeeds = (base: number, head: number): Change["noise"] =>
+const compareSpeeds = (base: number, head: number): MetricChange["noise"] =>
   Math.max(base / head, head / base) > THRESHOLD_WIDENING_FACTORS.otherMachine ? "other speed" : undefined;
 
-function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: BaseAndHeadMeasurements): Change[] {
+function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: BaseAndHeadMeasurements): MetricChange[] {
   const [base, head] = sides.map(
     ({ latency: { cpu } = {} }) => cpu && { ...cpu, value: cpu.cycleMs / cpu.referenceMs },
   );
@@ -249,7 +250,7 @@ function explainCpu(row: ComparedLockMetric, thresholds: RegressionThresholds): 
   return { ...row, gated, looksWorse: gated && row.looksWorse, note: row.verdict === "regressed" ? cause : row.note };
 }
 
-function compareLatency(metric: LatencyMetric, sides: BaseAndHeadMeasurements): Change[] {
+function compareLatency(metric: LatencyMetric, sides: BaseAndHeadMeasurements): MetricChange[] {
   const { name, label, rule, phase, read } = metric;
   if (rule === undefined) return [];
   const [base = [], head = []] = sides.map((side) => {
@@ -272,10 +273,10 @@ function compareLatency(metric: LatencyMetric, sides: BaseAndHeadMeasurements): 
   });
 }
 
-function comparePlainRate(
+export function comparePlainRate(
   { name, label, unit, threshold, read }: RateMetric,
   sides: BaseAndHeadMeasurements,
-): Change[] {
+): MetricChange[] {
   const [base, head] = sides.map(read);
   if (!base || head === undefined) return [];
   const ratio = head / base;
@@ -295,9 +296,9 @@ function comparePlainRate(
 }
 
 /** Peak throughput is compared as a share of the throughput without the lock, which the same workers measured at the same time. */
-function compareRate(metric: RateMetric, sides: BaseAndHeadMeasurements): Change[] {
+function compareRate(metric: RateMetric, sides: BaseAndHeadMeasurements): MetricChange[] {
   const [before, after] = sides.map(estimateShare);
-  return comparePlainRate(metric, sides).map((plain): Change => {
+  return comparePlainRate(metric, sides).map((plain): MetricChange => {
     if (metric.phase !== "saturation" || !before || !after) return plain;
     const [low, high] = confidenceIntervalOfRatio(after, before);
     // Unless the machine was saturated, require the absolute throughput to change too. A lock that mostly waits does

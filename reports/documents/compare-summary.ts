@@ -23,6 +23,8 @@ const MAX_ROWS = 9;
 const MAIN_METRICS = [
   "duplicates",
   "lost",
+  "bestCase.p50",
+  "bestCase.p99",
   "rate",
   "acquire.p50",
   "acquire.p95",
@@ -80,7 +82,9 @@ export function comparisonChangeTable(result: CompareResult, maxRows?: number): 
 
 const RATIOS: Readonly<Record<string, string>> = {
   fullLoad: "peak to peak without the lock",
-  cpu: "CPU time to that of two PINGs",
+  cpu: "time to that of two PINGs",
+  "bestCase.p50": "time to that of two PINGs",
+  "bestCase.p99": "time to that of two PINGs",
 };
 
 function explainRatios(shown: readonly ComparedMetric[]): string[] {

@@ -1,8 +1,9 @@
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import type { ComparedMetric, ComparedRunSummary, CompareResult } from "../../harness/results/compare-schema.ts";
+import { isBestCase } from "../compare/best-case.ts";
 import { regressionThresholdOf } from "../compare/judge.ts";
 import { NOISY_MACHINE_NOTE, THRESHOLD_WIDENING_FACTORS } from "../compare/lock-rules.ts";
-import { CROSS_MACHINE_SLOWDOWN_LIMIT } from "../compare/stored-speed.ts";
+import { CROSS_MACHINE_SLOWDOWN_LIMIT } from "../compare/older-rules.ts";
 import {
   escapeAndTruncate,
   formatChange,
@@ -39,6 +40,8 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
       if (result.of === "explore") return `Better: ${margins(result, "improved")}.`;
       return `Better: ${inBrief(of("improved"))}.`;
     case "unchanged":
+      if (listExcludedSlowdowns(result).length > 0)
+        return `No new failure. The best-case cost rose by at most ${joinWithAnd(listExcludedSlowdowns(result))}.`;
       return of("unchanged").length > 0
         ? `No new failure, and no regression beyond the threshold in ${plural(of("unchanged").length, "metric")}.`
         : "No new failure.";
@@ -50,6 +53,17 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
       if (nothingCompared(result)) return "Nothing was compared.";
       return begin("Inconclusive", `${failuresNow(result)}${unclearMetrics(result)}.`, withWord);
   }
+}
+
+/** The largest rises in best-case cost that a passing comparison leaves possible, such as "0.05 ms (p50)", over all its locks. */
+function listExcludedSlowdowns({ metrics }: CompareResult): string[] {
+  const rows = metrics.filter((metric) => metric.gated && isBestCase(metric));
+  return ["p50", "p99"].flatMap((percentile) => {
+    const limits = rows.flatMap(({ metric, smallestSeen }) => (metric.endsWith(percentile) && smallestSeen) || []);
+    return limits.length === 0
+      ? []
+      : `${formatMs(Math.max(...limits.map(({ from, to }) => to - from)))} (${percentile})`;
+  });
 }
 
 /** Describes a comparison's worst regression, and the costs that explain it, such as extra round trips or CPU time. */
@@ -189,6 +203,8 @@ const LIMITS_SHOWN = ["acquire.p10", "acquire.p95", "acquire.p99", "fullLoad"];
 
 /** The smallest slowdowns that a comparison of stored runs could have detected. With several locks, the least sensitive one counts. */
 export function describeDetectableSlowdowns({ metrics, differences }: CompareResult): string[] {
+  if (metrics.some(isBestCase))
+    return ["Best-case cost: an acquire and release at its fastest, which a busy machine barely changes."];
   const timing = metrics.find(({ rule, metric }) => rule === "timing" && metric === "acquire.p50");
   if (timing) {
     const wasDisturbed = metrics.some(({ note }) => note === NOISY_MACHINE_NOTE);

@@ -2,7 +2,7 @@
 import { toSentence } from "../../harness/results/causes.ts";
 import type { MeasurementPhase } from "../../harness/results/lock-metrics.ts";
 import type { LatencyBenchmark, LockResult, PeakThroughput } from "../../harness/results/lock-schema.ts";
-import { escapeAndTruncate, formatDuration, formatNumber, formatPercent, plural } from "../format.ts";
+import { escapeAndTruncate, formatDuration, formatMs, formatNumber, formatPercent, plural } from "../format.ts";
 import { findSaturatedResource } from "./bottleneck.ts";
 import { describeInjectedFaults } from "./injected.ts";
 
@@ -27,6 +27,8 @@ export function describeMeasurementPhase(phase: MeasurementPhase, result: LockRe
       return `On free keys, with a ${formatDuration(latency.find(({ underPause }) => underPause)?.underPause?.pauseMs)} Redis pause (including the wait for a free job slot)`;
     case "saturation":
       return "At saturation, with empty jobs and no faults";
+    case "best case":
+      return "One acquire and release at its fastest, without jitter";
     case "virtual time":
       return "In virtual time, the same on any machine";
   }
@@ -59,12 +61,21 @@ export const explainMissingPeakThroughput = ({ topology, latency, config }: Lock
     : [];
 
 export function explainBenchmarks({ latency = [], fullLoad = [] }: LockResult): string[] {
-  return [...latency.map(explainLatency), ...fullLoad.flatMap(explainThroughput)];
+  return [...latency.map(explainLatency), ...latency.flatMap(explainBestCase), ...fullLoad.flatMap(explainThroughput)];
 }
 
 function explainLatency({ arm, acquire, perSecond, notGranted = 0 }: LatencyBenchmark): string {
   const missing = notGranted > 0 ? ` Another ${formatNumber(notGranted)} attempts did not get the lock.` : "";
   return `Latency of ${escapeAndTruncate(arm, 60)}: ${plural(acquire.count, "acquire")} of free keys at ${formatNumber(perSecond)}/s, in a separate phase with the same jitter and no other fault.${missing}`;
+}
+
+function explainBestCase({ arm, bestCase }: LatencyBenchmark): string[] {
+  if (!bestCase) return [];
+  const { calls, passes, referenceMs, hasFreshCopies } = bestCase;
+  const reused = hasFreshCopies ? "" : " All passes used one instance of the lock, which can hide rare slow calls.";
+  return [
+    `Best-case cost of ${escapeAndTruncate(arm, 60)}: the best of ${passes} times for each of ${plural(calls, "call")}. Two PINGs took ${formatMs(referenceMs)}. It serves to compare versions; real calls take longer.${reused}`,
+  ];
 }
 
 function explainThroughput({ arm, slices, sliceMs, machine }: PeakThroughput): string[] {

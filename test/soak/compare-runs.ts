@@ -4,9 +4,15 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { keepLoaded } from "./load.ts";
 
-const LOCK = ["--lock", "./test/fixtures/locks/changed-lock.mjs", "--call", "withLock(name, ttlMs, work)"];
+const CALL = ["--call", "withLock(name, ttlMs, work)"];
+const LOCKS = {
+  own: ["--lock", "./test/fixtures/locks/changed-lock.mjs", ...CALL],
+  redlock: ["--lock", "./test/fixtures/locks/redlock-on-one-server.mjs", ...CALL],
+  python: ["--lock", './workloads/bridges/python/redis-py-lock.py(interpreter="/usr/bin/python3")'],
+};
 
 export interface PlannedRun {
+  lock: keyof typeof LOCKS;
   seed: number;
   /** A value of the lock's LOCK_CHANGE, or `none`. */
   change: string;
@@ -24,12 +30,12 @@ const changingLoad = (): number => 11 + ((3 * Math.floor(Date.now() / 5_000)) % 
 
 /** Runs `harness lock`, and adds the run to the list in the folder. */
 export async function storeRun(planned: PlannedRun, folder: string, bin: string, duration: string): Promise<void> {
-  const { seed, change, machine } = planned;
+  const { lock, seed, change, machine } = planned;
   const out = join(folder, `${machine}-${change}-${seed}`);
   mkdirSync(folder, { recursive: true });
   const load = keepLoaded(machine === "busy" ? changingLoad : 0);
   const launcher = machine === "one-core" ? ["taskset", "-c", String(seed % availableParallelism())] : [];
-  const [file, ...args] = [...launcher, process.execPath, bin, "lock", ...LOCK, "--duration", duration];
+  const [file, ...args] = [...launcher, process.execPath, bin, "lock", ...LOCKS[lock], "--duration", duration];
   const options = { env: { LOCK_CHANGE: change }, reject: false };
   const { exitCode } = await execa(file, [...args, "--seed", String(seed), "--out", out], options).finally(load.stop);
   const report = realpathSync(join(out, "latest", "report.html"));

@@ -13,12 +13,11 @@ import { describeThroughputChange, summariseThroughput } from "../../reports/sum
 import { compareMeta } from "../fixtures/results/compare-result.ts";
 import { type PlannedRun, readRuns, type StoredRun, storeRun } from "./compare-runs.ts";
 
+const CHANGES = "round-trip sleep tail throughput retry spin-tail script-tail timer-leak compute throws".split(" ");
+const TWO_OF_EACH = Object.fromEntries(CHANGES.map((change) => [change, 2]));
 /** For each machine and change, how many runs. Two changed runs and five unchanged ones make ten pairs. */
-const RUNS = {
-  idle: { none: 5, "round-trip": 2, sleep: 2, tail: 2, throughput: 2, retry: 2, "spin-tail": 2, "script-tail": 2 },
-  busy: { none: 5, "round-trip": 1, sleep: 1, "timer-leak": 2, compute: 2, throws: 2 },
-  "one-core": { none: 5 },
-};
+const RUNS = { idle: { none: 5, ...TWO_OF_EACH }, busy: { none: 5, ...TWO_OF_EACH }, "one-core": { none: 5 } };
+const MIN_PASSED_SHARE = 0.95;
 const MIN_FOUND_SHARE = 0.9;
 
 export async function soakCompare(args: string[]): Promise<number> {
@@ -40,18 +39,23 @@ export async function soakCompare(args: string[]): Promise<number> {
   const runs = readRuns(folder).map(load);
   for (const run of runs) console.log(describeRun(run));
   const unchanged = runs.filter(({ change }) => change === "none");
-  const same = unchanged.flatMap((base) => unchanged.filter((head) => head !== base).map((head) => judge(base, head)));
+  const same = unchanged.flatMap((base) =>
+    unchanged.filter((head) => head !== base && head.lock === base.lock).map((head) => judge(base, head)),
+  );
   console.log(`\nUnchanged code: ${describePairs(same)}`);
-  for (const [machine, own] of groupBy(unchanged, (run) => run.machine)) {
+  for (const [group, own] of groupBy(unchanged, (run) => (run.lock === "own" ? run.machine : run.lock))) {
     const seeds = own.map(({ seed }) => seed);
     const pairs = same.filter(({ base, head }) => seeds.includes(base.seed) && seeds.includes(head.seed));
-    console.log(`  both ${machine}: ${describePairs(pairs)}`);
+    console.log(`  both ${group}: ${describePairs(pairs)}`);
   }
   let isGood = same.length > 0 && !same.some(({ status }) => status === "failed");
+  isGood &&= same.filter(isPassed).length >= MIN_PASSED_SHARE * same.length;
   const changed = runs.filter((run) => !unchanged.includes(run));
   for (const [name, heads] of groupBy(changed, ({ machine, change }) => `${machine} ${change}`)) {
     const pairs = heads.flatMap((head) =>
-      unchanged.filter(({ machine }) => machine === head.machine).map((base) => judge(base, head)),
+      unchanged
+        .filter(({ machine, lock }) => machine === head.machine && lock === head.lock)
+        .map((base) => judge(base, head)),
     );
     console.log(`${name}: ${describePairs(pairs)}`);
     isGood &&= pairs.length > 0 && pairs.filter(isRegressed).length >= MIN_FOUND_SHARE * pairs.length;
@@ -59,18 +63,23 @@ export async function soakCompare(args: string[]): Promise<number> {
   return isGood ? 0 : 1;
 }
 
+const isPassed = ({ status, verdict }: CompareResult): boolean => status === "passed" && verdict !== "inconclusive";
+
 /** A change may also break a check, but the soak asks whether a metric detects it. */
 const isRegressed = ({ status, metrics }: CompareResult): boolean =>
   status === "failed" && metrics.some(({ gated, verdict }) => gated && verdict === "regressed");
 
-const planRuns = (firstSeed: number): PlannedRun[] =>
-  Object.entries(RUNS)
-    .flatMap(([machine, changes]) =>
-      Object.entries(changes).flatMap(([change, count]) => Array(count).fill({ machine, change })),
-    )
-    .map((run, index) => ({ ...run, seed: firstSeed + index }));
+function planRuns(firstSeed: number): PlannedRun[] {
+  const own = Object.entries(RUNS).flatMap(([machine, changes]) =>
+    Object.entries(changes).flatMap(([change, count]) => Array(count).fill({ lock: "own", machine, change })),
+  );
+  const libraries = ["redlock", "python"].flatMap((lock) =>
+    ["idle", "idle", "busy", "busy"].map((machine) => ({ lock, machine, change: "none" })),
+  );
+  return [...own, ...libraries].map((run, index) => ({ ...run, seed: firstSeed + index }));
+}
 
-const nameOf = ({ machine, change, seed }: PlannedRun): string => `${machine} ${change} ${seed}`;
+const nameOf = ({ machine, change, lock, seed }: PlannedRun): string => `${machine} ${change} ${lock} ${seed}`;
 
 const load = (run: StoredRun) => ({ ...run, result: findStoredResult(run.report, { cwd: ".", out: "." }).result });
 
@@ -89,13 +98,14 @@ function judge(base: LoadedRun, head: LoadedRun): CompareResult {
 }
 
 function describeRun(run: LoadedRun): string {
-  const { acquire, stalls, cpu } = run.result.latency?.[0] ?? {};
+  const { acquire, stalls, cpu, bestCase } = run.result.latency?.[0] ?? {};
   const slices = run.result.fullLoad?.at(-1)?.slices;
   return [
     `${nameOf(run)}: exit ${run.exitCode}`,
     `${run.meanRunnable.toFixed(1)} runnable`,
     `acquire ${formatMs(acquire?.p50Ms)} / ${formatMs(acquire?.p99Ms)}`,
     `${formatPercent(stalls?.disturbedShare)} disturbed`,
+    `best case ${formatMs(bestCase?.p50Ms)} / ${formatMs(bestCase?.p99Ms)} against ${formatMs(bestCase?.referenceMs)}`,
     `CPU ${formatMs(cpu?.cycleMs)} against ${formatMs(cpu?.referenceMs)}`,
     `throughput ${slices && describeThroughputChange(summariseThroughput(slices))}`,
   ].join(", ");

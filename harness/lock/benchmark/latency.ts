@@ -211,18 +211,13 @@ const attachPings = ({ cycles, pings }: Block): TimedLockCycle[] =>
     return own ? { ...cycle, pingAfterAcquireNs: own.acquireNs, pingAfterReleaseNs: own.releaseNs } : cycle;
   });
 
-/**
- * Whether the latency benchmark should continue. On a busy machine it uses all of its time, even if no p99 can result: CPU time is
- * then the only reliable timing, and V8's delayed compilation distorts it for the first seconds.
- */
+/** Whether the latency benchmark should continue. On a machine that is too busy for a p99 of undisturbed calls, it ends early. */
 export function needsMoreSamples(undisturbed: readonly TimedLockCycle[], measuredMs: number, scale: number): boolean {
   const count = undisturbed.length;
   const hasTimeLeft = measuredMs < MAX_MEASURE_MS * scale;
   if (count >= Math.max(P99_SAMPLES, WANTED_SAMPLES * scale)) return hasTimeLeft && isP99Uncertain(undisturbed);
   if (measuredMs >= MAX_MEASURE_MS) return false;
-  const mayReachP99 =
-    measuredMs < (1_000 * P99_SAMPLES) / CALLS_PER_SECOND || (count * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
-  return hasTimeLeft || mayReachP99;
+  return measuredMs < (1_000 * P99_SAMPLES) / CALLS_PER_SECOND || (count * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
 }
 
 function isP99Uncertain(cycles: readonly TimedLockCycle[]): boolean {

@@ -4,6 +4,7 @@ import { isBridged } from "../../contracts/module-ref.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltInWorkload } from "../../core/folders.ts";
 import { awaitWithTimeout, unlessAborted } from "../../core/waiting.ts";
+import { nullJournal } from "../../history/journal.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { BenchmarkCrash, LatencyBenchmark, PeakThroughput } from "../../results/lock-schema.ts";
 import { mean } from "../../statistics/quantiles.ts";
@@ -15,8 +16,9 @@ import {
   startWorkersForRound,
   type WorkerSetup,
 } from "../run/planned-rounds.ts";
-import type { RoundWorkers } from "../run/worker-process.ts";
+import { type RoundWorkers, startWorkerProcess } from "../run/worker-process.ts";
 import { readKeyspace, startKeyspaceAudit } from "./audit.ts";
+import { BEST_CASE_LIMIT_MS } from "./best-case.ts";
 import { watchWorkerCrashes } from "./crashes.ts";
 import { measureLatency } from "./latency.ts";
 import { type BenchmarkPhase, benchmarkDurationFactor } from "./phase.ts";
@@ -60,8 +62,13 @@ export async function runBenchmarks(
 ): Promise<BenchmarkResults> {
   const { plan, signal } = options;
   const results: BenchmarkResults = { latency: [], fullLoad: [], benchmarkCrashes: [], warnings: [] };
-  for (const step of planSteps(plan))
-    if (names.includes(step.name) && !signal.aborted) await runStep(step, options, results);
+  // The best case sends calls without a pause, which the user's own servers get only if they may be saturated.
+  const mayRunFlatOut = plan.topology !== "external" || names.includes("throughput");
+  for (const step of planSteps(plan)) {
+    if (!names.includes(step.name) || signal.aborted) continue;
+    await runStep(step, options, results);
+    if (step.name === "latency" && mayRunFlatOut) await addBestCase(step.armRound, options, results);
+  }
   const baseline = plan.arms.findLast(({ role }) => role === "control");
   const withoutLock = mean(results.fullLoad.flatMap(({ slices }) => slices?.withoutLock ?? []));
   if (baseline && withoutLock !== null) results.fullLoad.unshift({ arm: baseline.name, jobsPerSecond: withoutLock });
@@ -75,9 +82,7 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
   options.onStart(name, arm);
   const workers = startWorkers(step, options);
   const reference =
-    name === "latency"
-      ? startWorkersForRound({ ...armRound, plan: { ...armRound.plan, workers: 1 } }, options, "benchmark")
-      : undefined;
+    name === "latency" ? startWorkersForRound(withOneWorker(armRound), options, "benchmark") : undefined;
   const journal = watchWorkerCrashes(BigInt(startedAtMonotonicNs), (error) => {
     results.benchmarkCrashes.push({ arm, benchmark: name, error });
     workers.kill();
@@ -105,6 +110,37 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
   }
 }
 
+/**
+ * Adds the best-case cost to a lock's latency benchmark, if that succeeded. A crash here only gives a warning, because loading the
+ * lock's module repeatedly may have caused it.
+ */
+async function addBestCase(
+  armRound: PlannedArmRound,
+  options: BenchmarkOptions,
+  results: BenchmarkResults,
+): Promise<void> {
+  const { signal, startedAtMonotonicNs } = options;
+  const latency = results.latency.find(({ arm }) => arm === armRound.arm.name);
+  if (!latency?.acquire.count || latency.lastingFailure || signal.aborted) return;
+  // Use a new process, because V8 optimizes a reused one differently, depending on what it ran before.
+  const setup = { ...bypassProxy(options), startProcess: startWorkerProcess };
+  const worker = startWorkersForRound(withOneWorker(armRound), setup, "benchmark");
+  try {
+    await unlessAborted(signal, worker.load());
+    await unlessAborted(signal, worker.connect(nullJournal(BigInt(startedAtMonotonicNs))));
+    latency.bestCase = await awaitWorkers(worker, worker.measureBestCase(), 2 * BEST_CASE_LIMIT_MS, signal);
+  } catch (error) {
+    if (!signal.aborted) results.warnings.push(`The best case of ${latency.arm} was not measured: ${messageOf(error)}`);
+  } finally {
+    worker.kill();
+  }
+}
+
+const withOneWorker = (armRound: PlannedArmRound): PlannedArmRound => ({
+  ...armRound,
+  plan: { ...armRound.plan, workers: 1 },
+});
+
 function planSteps(plan: LockPlan): Step[] {
   const plannedRounds = listArmRounds({ ...plan, trials: [], rounds: plan.rounds.slice(0, 1) });
   // Leave a job in the queue if its lock is refused. With `--on-skip drop`, it would be acknowledged and would inflate the
@@ -126,14 +162,13 @@ function planSteps(plan: LockPlan): Step[] {
  * would be its bottleneck.
  */
 function startWorkers({ name, armRound }: Step, options: WorkerSetup): RoundWorkers {
-  if (name === "latency") return startWorkersForRound(armRound, options, "benchmark");
-  const { servers } = options;
-  return startWorkersForRound(
-    armRound,
-    { ...options, servers: { ...servers, lockNodes: servers.directNodes, markOf: () => ({}) } },
-    "benchmark",
-  );
+  return startWorkersForRound(armRound, name === "latency" ? options : bypassProxy(options), "benchmark");
 }
+
+const bypassProxy = (setup: WorkerSetup): WorkerSetup => ({
+  ...setup,
+  servers: { ...setup.servers, lockNodes: setup.servers.directNodes, markOf: () => ({}) },
+});
 
 async function latencyOf(
   { arm, round, plan }: PlannedArmRound,
@@ -195,8 +230,16 @@ async function runPhase<Measured>(
     return await measure({ workers, scale: benchmarkDurationFactor(plan), nowNs, nextStartNs, finishAudit, signal });
   }
 
-  const racing = unlessAborted(signal, Promise.race([measureWithAudit(), workers.broken]));
-  return await awaitWithTimeout(TIMEOUT_MS + 2 * plan.roundMs, racing, () => {
+  return await awaitWorkers(workers, measureWithAudit(), TIMEOUT_MS + 2 * plan.roundMs, signal);
+}
+
+function awaitWorkers<Measured>(
+  workers: RoundWorkers,
+  measuring: Promise<Measured>,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<Measured> {
+  return awaitWithTimeout(timeoutMs, unlessAborted(signal, Promise.race([measuring, workers.broken])), () => {
     throw new Error("a worker stopped responding.");
   });
 }

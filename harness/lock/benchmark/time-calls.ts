@@ -111,12 +111,18 @@ export const createPingOnlyLockStub = ({ ping }: PingLatencyProbe): BenchmarkCal
 
 /** Counts the resources that the worker's lock leaks. Resolves with undefined if too few calls succeeded in time. */
 export function countWorkerLeaks(worker: BenchmarkCaller): Promise<ResourceLeakCounts> {
-  const counting = countResourceLeaks(async (index) => {
-    const cycle: TimedLockCycle = { worker: worker.assignment.worker, dueNs: 0 };
-    await timeCycle(worker, lockName(`leaks-${index}`), cycle);
-    return cycle.failure === undefined;
-  });
+  const counting = countResourceLeaks(async (index) =>
+    Number.isFinite(await timeSingleCycleMs(worker, `leaks-${index}`)),
+  );
   return awaitWithTimeout(LAST_CALLS_MS, counting, () => undefined);
+}
+
+/** Acquires and releases a key, and resolves with the time of both calls. Resolves with infinity if either fails. */
+export async function timeSingleCycleMs(worker: BenchmarkCaller, name: string): Promise<number> {
+  const cycle: TimedLockCycle = { worker: worker.assignment.worker, dueNs: 0 };
+  await timeCycle(worker, lockName(name), cycle);
+  const { failure, acquireNs = 0, releaseNs = 0 } = cycle;
+  return failure === undefined ? (acquireNs + releaseNs) / 1e6 : Number.POSITIVE_INFINITY;
 }
 
 function readOwnCpuNs(): number {

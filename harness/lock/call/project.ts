@@ -71,9 +71,17 @@ async function importFile(file: string): Promise<unknown> {
 /** Loads a lock, job or queue module in a real process. Falls back to the simulation's module loader if Node cannot load the file. */
 export const loadWorkload = (path: string): Promise<ModuleExports> => loadModule(path, importFile);
 
+/** Evaluates a user's module again, with the project files that it imports. Installed packages are not evaluated again. */
+export async function loadFreshCopy(path: string): Promise<{ module: ModuleExports; project: ProjectImporter }> {
+  const loader = await createLoader(false);
+  const module = await loadModule(path, (file) => loader.load(realpathSync(file)));
+  return { module, project: projectImporterFor(path, loader) };
+}
+
 /** Gives access to the imports and the Redis library of a lock's file, which `loadWorkload` must have loaded. */
-export function projectImporterFor(file: string): ProjectImporter {
-  const open = async () => (await import("./imports.ts")).createProjectImporter(file, await findLoader(file));
+export function projectImporterFor(file: string, loader?: Loader): ProjectImporter {
+  const open = async () =>
+    (await import("./imports.ts")).createProjectImporter(file, loader ?? (await findLoader(file)));
   return {
     importName: async (name) => await (await open()).importName(name),
     importClientLibrary: async () => await (await open()).importClientLibrary(),

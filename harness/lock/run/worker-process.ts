@@ -13,6 +13,7 @@ import { awaitWithTimeout, createFailureChannel } from "../../core/waiting.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
+import type { BestCaseCost } from "../../results/lock-schema.ts";
 import { sumFields } from "../../statistics/sums.ts";
 import type { LockCallCounts } from "../benchmark/count-calls.ts";
 import type { ResourceLeakCounts } from "../benchmark/leaks.ts";
@@ -47,6 +48,7 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
   /** The worker's methods for the latency and throughput benchmarks. Absent in virtual time. */
   timePings?(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
+  measureBestCase?(): Promise<BestCaseCost>;
   countLeaks?(): Promise<ResourceLeakCounts>;
   timeCalls?(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
   timeJobs?(schedule: TimeSliceSchedule): Promise<TimedJobs>;
@@ -153,6 +155,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     // Ignore a failed call, because the recorded history already shows that this worker took no jobs.
     takeJobs: (triggers) => channel.call("takeJobs", triggers).catch(() => {}),
     timePings: (schedule) => channel.call("timePings", schedule),
+    measureBestCase: () => channel.call("measureBestCase"),
     countLeaks: () => channel.call("countLeaks"),
     timeCalls: (schedule) => channel.call("timeCalls", schedule),
     timeJobs: (schedule) => channel.call("timeJobs", schedule),
@@ -351,6 +354,8 @@ export interface RoundWorkers {
   takeJobs(triggersFor: TriggersFor): Promise<void>;
   /** Times plain Redis PINGs as a baseline for the lock's latency. Uses the first worker, which must not have connected its lock. */
   timePings(schedule: LockCallSchedule): Promise<TimedLockCycle[]>;
+  /** Measures the lock's best-case cost on the first worker. */
+  measureBestCase(): Promise<BestCaseCost | undefined>;
   /** Counts the timers, listeners and connections that the first worker's lock leaks. */
   countLeaks(): Promise<ResourceLeakCounts>;
   /** Runs a phase of the latency benchmark on all workers. */
@@ -511,6 +516,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
       }
     },
     timePings: async (schedule) => (await processOf(1).timePings?.(schedule)) ?? [],
+    measureBestCase: async () => await processOf(1).measureBestCase?.(),
     countLeaks: async () => await processOf(1).countLeaks?.(),
     async timeCalls(schedule) {
       return (await Promise.all(processes.flatMap((process) => process.timeCalls?.(schedule) ?? []))).flat();

@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Job } from "../../contracts/job.ts";
-import type { CreateLock, LockNode, LostListener } from "../../contracts/lock-adapter.ts";
+import type { CreateLock, LockContext, LockNode, LostListener } from "../../contracts/lock-adapter.ts";
 import type { QueueConsumer, QueueContext, QueueModule } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
@@ -85,20 +85,11 @@ export async function connectWorker(
   }: WorkerEnvironment,
 ): Promise<ConnectedWorker> {
   const leftovers = watchLeakedHandles();
-  const { plan, keyPrefix } = assignment;
-  const { load, commandTimeoutMs } = plan;
-  const { path, options } = assignment.arm.lock;
+  const { plan } = assignment;
+  const { load } = plan;
+  const { path } = assignment.arm.lock;
   const lock = validateLockInterface(
-    await callAsPromise(async () =>
-      createLock({
-        nodes: assignment.lockNodes,
-        options,
-        keyPrefix,
-        clock,
-        commandTimeoutMs,
-        mayWait: load.kind === "max" && load.hotKeys !== undefined,
-      }),
-    ).catch((error: unknown) => {
+    await callAsPromise(async () => createLock(lockContextOf(assignment, clock))).catch((error: unknown) => {
       throw new Error(`createLock() in ${path} threw: ${messageOf(error)}`, { cause: error });
     }),
     path,
@@ -187,6 +178,12 @@ export async function connectWorker(
       for (const handler of handlers) handler.journal.close();
     },
   };
+}
+
+export function lockContextOf({ plan, arm, lockNodes, keyPrefix }: WorkerAssignment, clock: WallClock): LockContext {
+  const { load, commandTimeoutMs } = plan;
+  const mayWait = load.kind === "max" && load.hotKeys !== undefined;
+  return { nodes: lockNodes, options: arm.lock.options, keyPrefix, clock, commandTimeoutMs, mayWait };
 }
 
 function queueContextOf({ assignment, journal }: HandlerSetup): QueueContext {

@@ -28,6 +28,8 @@ import type { ClockChange } from "../../faults/fault.ts";
 import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
 import { type Journal, nullJournal, openJournal } from "../../history/journal.ts";
+import type { BestCaseCost } from "../../results/lock-schema.ts";
+import { measureBestCase } from "../benchmark/best-case.ts";
 import type { LockCallCounts } from "../benchmark/count-calls.ts";
 import type { ResourceLeakCounts } from "../benchmark/leaks.ts";
 import {
@@ -44,7 +46,7 @@ import { recordStderrInJournal } from "../bridge/stderr.ts";
 import { createLockAdapterFromCallOption, readCallOption } from "../call/call.ts";
 import { needsRedisAuthProxy, startRedisAuthProxy } from "../call/login-relay.ts";
 import { chooseRedisEnv, watchRedisAddresses } from "../call/own-address.ts";
-import { loadWorkload, type ProjectImporter } from "../call/project.ts";
+import { loadFreshCopy, loadWorkload, type ProjectImporter } from "../call/project.ts";
 import {
   bindToLockContext,
   redirectLockConnections,
@@ -62,7 +64,13 @@ import { findKeyCollision, inferKeyTemplates, type KeyTemplate } from "../trace/
 import { batchSocketWrites } from "./batch-writes.ts";
 import { runClosedLoopLoad } from "./closed-loop.ts";
 import { refuseSingleNodeClient } from "./cluster-client.ts";
-import { type ConnectedWorker, connectWorker, type WorkloadModules, watchOpenResources } from "./connected-worker.ts";
+import {
+  type ConnectedWorker,
+  connectWorker,
+  lockContextOf,
+  type WorkloadModules,
+  watchOpenResources,
+} from "./connected-worker.ts";
 import { callAsPromise } from "./contract-answers.ts";
 import { connectPingProbe } from "./reference.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
@@ -201,6 +209,14 @@ export class LockWorker {
   timePings(schedule: LockCallSchedule): Promise<TimedLockCycle[]> {
     this.reference ??= connectAsReference(this.loaded!.assignment);
     return timeCalls(this.reference, schedule);
+  }
+
+  measureBestCase(): Promise<BestCaseCost> {
+    const worker = this.connectedWorker();
+    const { assignment } = worker;
+    // A module may refuse to load twice, for example because it registers a metric with a package.
+    const createCopy = (): Promise<Lock | undefined> => createFreshLock(assignment, this.clock).catch(() => undefined);
+    return measureBestCase(worker, connectAsReference(assignment), createCopy);
   }
 
   countLeaks(): Promise<ResourceLeakCounts> {
@@ -409,6 +425,18 @@ async function createBaselineLock(assignment: WorkerAssignment, clock: WallClock
   const lock = findNoOpLock(arm.lock) ?? baseline.lock;
   const createLock = await loadLockOf({ ...assignment, arm: { ...baseline, lock } });
   return await createLock({ nodes: lockNodes, options: {}, keyPrefix, clock });
+}
+
+/** Creates a lock whose counters and caches start anew. Undefined for a lock in another language, whose process starts too slowly. */
+async function createFreshLock(assignment: WorkerAssignment, clock: WallClock): Promise<Lock | undefined> {
+  const { lock } = assignment.arm;
+  if (isBridged(lock)) return undefined;
+  const context = lockContextOf(assignment, clock);
+  if (isBuiltInWorkload(lock)) return await (await loadLockOf(assignment))(context);
+  const { module, project } = await runInLockContext(() => loadFreshCopy(lock.path));
+  return await bindToLockContext(lockFactoryFromModule(module, lock.path, readCallOption(lock.options), project))(
+    context,
+  );
 }
 
 async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<CreateLock> {

@@ -1,0 +1,77 @@
+// Compares the best-case costs of two lock runs. Unlike raw timings, they give a clear answer on a busy machine.
+
+import { type BestCaseMetric, lockMetrics } from "../../harness/results/lock-metrics.ts";
+import type { BestCaseCost } from "../../harness/results/lock-schema.ts";
+import type { RegressionThresholds } from "./judge.ts";
+import {
+  type BaseAndHeadMeasurements,
+  type ComparedLockMetric,
+  isThresholdRaised,
+  judgeChange,
+  ranOnSameMachineType,
+  THRESHOLD_WIDENING_FACTORS,
+} from "./lock-rules.ts";
+import { MIN_LATENCY_CHANGE_MS } from "./series.ts";
+
+/** Raising the threshold of one of these metrics accepts a slower lock, so the best case then fails only by its own threshold. */
+const ACCEPTS_SLOWER_MEDIAN = ["acquire.p50", "release.p50"];
+const ACCEPTS_SLOWER_TAIL = [...ACCEPTS_SLOWER_MEDIAN, "acquire.p99", "release.p99"];
+
+export const isBestCase = ({ metric }: Pick<ComparedLockMetric, "metric">): boolean => metric.startsWith("bestCase.");
+
+/** Empty unless both runs measured their best case. */
+export function compareBestCases(
+  sides: BaseAndHeadMeasurements,
+  thresholds: RegressionThresholds = {},
+): ComparedLockMetric[] {
+  const [base, head] = sides.map(({ latency }) => latency?.bestCase);
+  if (!base || !head) return [];
+  const margin = ranOnSameMachineType(sides) ? 1 : THRESHOLD_WIDENING_FACTORS.otherMachine;
+
+  const judge = (metric: BestCaseMetric, acceptedBy: readonly string[]): ComparedLockMetric[] => {
+    const { name, label, unit, read } = metric;
+    const [baseMs, headMs] = sides.map(read);
+    if (baseMs === undefined || headMs === undefined) return [];
+    const leastMs = Math.min(...predictMs(withoutNoiseMs(baseMs, base), base, head));
+    const mostMs = Math.max(...predictMs(baseMs, base, head));
+    const interval = [withoutNoiseMs(headMs, head) / mostMs, headMs / leastMs] as const;
+    const threshold = thresholds[name] ?? Math.max(metric.threshold, MIN_LATENCY_CHANGE_MS / mostMs);
+    const divisors = { base: base.referenceMs, head: head.referenceMs };
+    const row = judgeChange(
+      { metric: name, name: label, unit, base: baseMs, head: headMs, divisors, interval },
+      threshold,
+      margin,
+    );
+    const gated = name in thresholds || !acceptedBy.some((timing) => isThresholdRaised(timing, thresholds));
+    const looksWorse = gated && row.looksWorse === true;
+    const smallestSeen = { from: leastMs, to: Math.max(headMs, leastMs * (1 + threshold)) };
+    return [
+      {
+        ...row,
+        rule: "timing",
+        gated,
+        looksWorse,
+        isImprecise: row.verdict === "inconclusive" && !looksWorse,
+        smallestSeen,
+      },
+    ];
+  };
+
+  // A reused lock can hide its rare slow calls, so its tail is not comparable with that of fresh copies.
+  const hasComparableTails = base.hasFreshCopies === head.hasFreshCopies;
+  return [
+    ...judge(lockMetrics.bestCaseMedian, ACCEPTS_SLOWER_MEDIAN),
+    ...(hasComparableTails ? judge(lockMetrics.bestCaseTail, ACCEPTS_SLOWER_TAIL) : []),
+  ];
+}
+
+const withoutNoiseMs = (ms: number, { p50Ms, noiseMs = 0 }: BestCaseCost): number => Math.max(p50Ms, ms - noiseMs);
+
+/**
+ * Predicts a time of the base's lock on the head's machine, in two ways. What a lock needs beyond two PINGs either scales with the
+ * machine (round trips) or is fixed (sleeps), and one run cannot tell which.
+ */
+const predictMs = (ms: number, base: BestCaseCost, head: BestCaseCost): [scaled: number, fixed: number] => [
+  (ms * head.referenceMs) / base.referenceMs,
+  ms < base.referenceMs ? ms : ms - base.referenceMs + head.referenceMs,
+];

@@ -1,0 +1,71 @@
+import { expect, test } from "vitest";
+import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
+import { compareHeadline } from "../../../../reports/summary/compare.ts";
+import { compared } from "../../../fixtures/results/compare-result.ts";
+import { meteredResult } from "../../../fixtures/results/metered-result.ts";
+
+const USUAL = { calls: 200, passes: 20, hasFreshCopies: true, p50Ms: 0.2, p99Ms: 0.3, noiseMs: 0, referenceMs: 0.1 };
+const BUSY = { disturbedShare: 0.9, machine: 3, slower: 1.65, keptShare: 0.5 };
+const run = (bestCase = {}, others = {}) =>
+  meteredResult({ ...others, benchmark: { bestCase: { ...USUAL, ...bestCase } } });
+const judge = (base, head, options = {}) =>
+  compareResultSchema.parse(compared(base, head, { paired: false, ...options }));
+const regressed = ({ metrics }) =>
+  metrics.filter(({ gated, verdict }) => gated && verdict === "regressed").map(({ metric }) => metric);
+
+test("an unchanged lock passes on a busy machine, and the verdict says which slowdown it excludes", () => {
+  const result = judge(run(), run({}, BUSY));
+  expect([result.status, result.verdict]).toEqual(["passed", "unchanged"]);
+  expect(compareHeadline(result)).toMatch(/rose by at most 60 µs \(p50\) and 0\.45 ms \(p99\)/);
+});
+
+test.each([
+  [{ p50Ms: 0.206 }, []],
+  [{ p50Ms: 0.27 }, ["bestCase.p50"]],
+  [{ p50Ms: 0.8, p99Ms: 0.9 }, ["bestCase.p50", "bestCase.p99"]],
+  [{ p99Ms: 0.7 }, []],
+  [{ p99Ms: 5 }, ["bestCase.p99"]],
+  [{ p99Ms: 5, noiseMs: 4.8 }, []],
+  [{ p99Ms: 5, hasFreshCopies: false }, []],
+  [{ p50Ms: 2, p99Ms: 3, referenceMs: 1 }, []],
+  [{ p50Ms: 0.02, p99Ms: 0.03, referenceMs: 0.01 }, []],
+])("on a busy machine, a best case of %j regresses in %j", (head, expected) => {
+  expect(regressed(judge(run(), run(head, BUSY)))).toEqual(expected);
+});
+
+test("a noisy best-case p99 widens the slowdown that a pass leaves possible", () => {
+  expect(compareHeadline(judge(run(), run({ p99Ms: 5, noiseMs: 4.8 })))).toContain("4.70 ms (p99)");
+});
+
+test("a lock that sleeps does not regress on a faster machine", () => {
+  const sleeping = { p50Ms: 1.2, p99Ms: 1.3 };
+  expect(regressed(judge(run(sleeping), run({ ...sleeping, referenceMs: 0.03 })))).toEqual([]);
+});
+
+test("a few more microseconds fail only with a threshold for the best case", () => {
+  const [base, head] = [0.03, 0.05].map((p50Ms) => run({ p50Ms, referenceMs: 0.02 }));
+  expect(judge(base, head).verdict).toBe("unchanged");
+  expect(regressed(judge(base, head, { thresholds: { "bestCase.p50": 0.3 } }))).toEqual(["bestCase.p50"]);
+});
+
+test("a raised latency threshold also accepts a slower best case", () => {
+  expect(judge(run(), run({ p50Ms: 1.2, p99Ms: 1.3 }), { thresholds: { p50: 2 } }).status).toBe("passed");
+});
+
+test("unclear raw timings matter only with --strict or with their own threshold", () => {
+  expect(judge(run(), run({}, BUSY), { strict: true }).status).toBe("unknown");
+  expect(judge(run(), run({}, BUSY), { thresholds: { "acquire.p99": 0.1 } }).verdict).toBe("inconclusive");
+});
+
+test.each([
+  [{ tailMs: 5 }, ["acquire.p99"]],
+  [{ keptShare: 0.525 }, ["fullLoad"]],
+  [{ ...BUSY, keptShare: 0.1 }, ["fullLoad"]],
+])("with an unchanged best case, raw timings of %j still regress in %j", (head, expected) => {
+  expect(regressed(judge(run(), run({}, head)))).toEqual(expected);
+});
+
+test("a report without a best case is compared by its raw timings", () => {
+  expect(judge(meteredResult(), run({}, { disturbedShare: 0.9 })).verdict).toBe("inconclusive");
+  expect(judge(run(), meteredResult()).verdict).toBe("unchanged");
+});

@@ -1,0 +1,48 @@
+import { expect, test } from "vitest";
+import { randomStream } from "../../../../harness/core/random-stream.ts";
+import { summarisePasses } from "../../../../harness/lock/benchmark/best-case.ts";
+
+/** Passes in which the machine delays `noisyShare` of all calls by 4 ms. */
+function passesOf(costMs, { noisyShare = 0, passes = 20, calls = 200 } = {}) {
+  const random = randomStream(1, "noise");
+  const time = (ms) => Array.from({ length: calls }, (_, call) => ms(call) + (random.float() < noisyShare ? 4 : 0));
+  return Array.from({ length: passes }, () => ({ lockMs: time(costMs), referenceMs: time(() => 0.5) }));
+}
+
+test.each([0, 0.05, 0.5])("noise in a share of %d of the calls does not change the best case", (noisyShare) => {
+  expect(summarisePasses(passesOf(() => 1, { noisyShare }))).toMatchObject({
+    p50Ms: 1,
+    p99Ms: 1,
+    noiseMs: 0,
+    referenceMs: 0.5,
+  });
+});
+
+test.each([5, 25, 50])("a lock's own delay in one call of %d remains in the best-case p99", (every) => {
+  const passes = passesOf((call) => (call % every === 0 ? 3 : 1), { noisyShare: 0.3 });
+  expect(summarisePasses(passes)).toMatchObject({ p50Ms: 1, p99Ms: 3, noiseMs: 0 });
+});
+
+test("noise that too few passes leave in the best-case p99 is reported as noise", () => {
+  expect(summarisePasses(passesOf(() => 1, { noisyShare: 0.5, passes: 4 }))).toMatchObject({
+    p50Ms: 1,
+    p99Ms: 5,
+    noiseMs: 4,
+  });
+});
+
+test("a slow lock's short passes give a median, but no p99", () => {
+  expect(summarisePasses(passesOf(() => 200, { calls: 10 }))).toEqual({
+    calls: 10,
+    passes: 20,
+    p50Ms: 200,
+    referenceMs: 0.5,
+  });
+});
+
+test("calls that always fail are not timed, and a lock that mostly fails has no best case", () => {
+  const failing = (fails) => passesOf((call) => (fails(call) ? Number.POSITIVE_INFINITY : 1));
+  expect(summarisePasses(failing((call) => call % 5 === 0)).p99Ms).toBe(1);
+  expect(() => summarisePasses(failing((call) => call > 50))).toThrow("most of its calls failed");
+  expect(() => summarisePasses(passesOf(() => 1, { passes: 3 }))).toThrow("fewer than 4 passes");
+});
