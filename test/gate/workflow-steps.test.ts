@@ -4,9 +4,9 @@ import { execa } from "execa";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
 import { readProject } from "../../harness/cli/init/project.ts";
+import { listWatchedLockFiles } from "../../harness/cli/init/watched-files.ts";
 import { makeWorkflow } from "../../harness/cli/init/workflow.ts";
-import { parseBaseOrHeadArgument } from "../../harness/commands/compare/request.ts";
-import { folderForTest } from "../support/run-harness.ts";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
 
 const lock = { id: "lock", name: "the lock", gate: "lock", nightly: [], program: "" };
 const scriptOf = (name, subject, cwd) =>
@@ -14,47 +14,61 @@ const scriptOf = (name, subject, cwd) =>
     step.name?.startsWith(name),
   ).run;
 
-/** Replaces `npx harness`: the two comparisons end with $STORED and $INTERLEAVED. */
+/** Replaces `npx harness`: it prints each command's name, and the comparison exits with $CODE. */
 const STUB = `npx() {
+  echo "ran $3"
   if [ "$3" = lock ]; then mkdir -p "$7/latest"; touch "$7/latest/report.html"; return; fi
-  verdict=$STORED
-  if [ "$4" = --run ]; then verdict=$INTERLEAVED; printf '%s\\n' "$5" "$8" > sides; fi
-  mkdir -p harness-results/latest
-  printf '{"verdict":"%s"}' $verdict > harness-results/latest/result.json
-  [ $verdict != regressed ]
+  return $CODE
 }
 `;
+const COMMIT = "git add -A && git -c user.name=t -c user.email=t@example.com commit -qm Change";
+const PROJECT = `git init -q; mkdir -p app base/app; cd app
+echo 'import { redis } from "./my client.js"' > lock.mjs
+echo 'export { redis } from "../settings.js"' > 'my client.js'
+touch ../settings.js server.js lock.py built.js; echo built.js > .gitignore; ${COMMIT}`;
 
 test.each([
-  ["unchanged", "regressed", 0, false],
-  ["regressed", "unchanged", 1, false],
-  ["inconclusive", "unchanged", 0, false],
-  ["inconclusive", "regressed", 1, false],
-  ["inconclusive", "inconclusive", 0, true],
+  ['./lock.mjs(call="run(name)")', "app/lock.mjs", 0, true],
+  ["./lock.mjs", "app/my client.js", 1, true],
+  ["./lock.mjs", "settings.js", 2, true],
+  ["./lock.mjs", "package-lock.json", 0, true],
+  ["./lock.mjs", "app/server.js", 0, false],
+  ["./lock.mjs", "README.md", 0, false],
+  ["./lock.py", "app/client.py", 0, true],
+  ["./lock.py", "app/server.js", 0, false],
+  ["./built.js", "app/server.js", 0, true],
+  ["./built.js", "README.md", 0, false],
 ])(
-  "reports that are %s, and interleaved runs that are %s: exit %d, warning %s",
-  async (STORED, INTERLEAVED, code, warns) => {
-    const cwd = folderForTest();
-    const env = { STORED, INTERLEAVED, RUNNER_TEMP: join(cwd, "my temp"), JOB: "it's $5" };
-    const base = join(env.RUNNER_TEMP, "base");
-    mkdirSync(base, { recursive: true });
-    const script = scriptOf("Compare", { ...lock, interleaved: `lock --call 'run("a", work)' --job "$JOB"` }, cwd);
+  "for the lock %s, a change to %s exits with %d, and is compared once: %s",
+  async (argument, changed, code, isCompared) => {
+    const root = folderForTest();
+    const cwd = join(root, "app");
+    await execa("bash", ["-ec", `${PROJECT}; echo >> '../${changed}'; ${COMMIT}`], { cwd: root });
+    const script = scriptOf("Compare", { ...lock, watched: listWatchedLockFiles({ lock: [argument] }, cwd) }, cwd);
+    const env = { RUNNER_TEMP: root, CODE: String(code) };
     const { exitCode, stdout } = await execa("bash", ["-ec", STUB + script], { cwd, env, reject: false });
-    expect([exitCode, stdout.includes("::warning")]).toEqual([code, warns]);
-    if (STORED !== "inconclusive") return;
-    const [side, common] = readFileSync(join(cwd, "sides"), "utf8").split("\n");
-    expect(parseBaseOrHeadArgument(side, common, cwd)).toMatchObject({
-      cwd: base,
-      args: ["--call", 'run("a", work)', "--job", env.JOB],
-    });
+    expect([exitCode, stdout.match(/(?<=^ran ).*/gm)]).toEqual([code, isCompared ? ["lock", "lock", "compare"] : null]);
   },
 );
+
+test.each([
+  ["", "harness-results/\n"],
+  ["dist\r\n.env", "dist\r\n.env\r\nharness-results/\r\n"],
+  ["dist\r\n\r\n", "dist\r\n\r\nharness-results/\r\n"],
+  ["/harness-*\n", "/harness-*\n"],
+])("init changes the .gitignore %j to %j", async (before, after) => {
+  const cwd = folderForTest();
+  await execa("git", ["init"], { cwd });
+  writeFileSync(join(cwd, ".gitignore"), before);
+  await startHarness(["init"], cwd);
+  expect(readFileSync(join(cwd, ".gitignore"), "utf8")).toBe(after);
+});
 
 test("the base of a PHP lock gets its own packages", async () => {
   const cwd = folderForTest();
   mkdirSync(join(cwd, "base"));
   for (const folder of [".", "base"]) writeFileSync(join(cwd, folder, "composer.json"), "{}");
-  const stubs = 'git() { :; }; npm() { :; }; composer() { echo "$1 in $PWD"; }\n';
+  const stubs = 'git() { [ "$1" != diff ]; }; npm() { :; }; composer() { echo "$1 in $PWD"; }\n';
   const script = stubs + scriptOf("Prepare", { ...lock, languages: ["php"] }, cwd);
   expect((await execa("bash", ["-ec", script], { cwd, env: { RUNNER_TEMP: cwd } })).stdout).toBe(
     `install in ${cwd}/base`,

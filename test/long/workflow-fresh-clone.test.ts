@@ -34,7 +34,7 @@ test("after the README's installation, the workflow passes in a fresh clone with
   await develop(`git init -b main; ${install.replace("/path/to/clone", `'${process.cwd()}' --ignore-scripts`)}`);
   await develop("npx --no-install harness converge --crdt pn-counter --schedules 100 --threads 1 --seed 1");
   expect((await develop("npx --no-install harness init --ci")).stdout).not.toContain("Warning");
-  await develop(`${COMMIT}; ${COMMIT}; git clone . '${clone}'; rm -r vendor node_modules`);
+  await develop(`${COMMIT}; touch app.js; ${COMMIT}; git clone . '${clone}'; rm -r vendor node_modules`);
 
   // The runner has no npm configuration, so it takes the registry's packages from the cache.
   const env = { ...npm, npm_config_offline: "true", PATH: process.env.PATH, HOME: home, RUNNER_TEMP: home, CI: "true" };

@@ -19,8 +19,8 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
   mkdirSync(cwd, { recursive: true });
   const git = (...words) =>
     execFileSync("git", ["-c", "user.name=t", "-c", "user.email=t@example.com", ...words], { cwd: root });
-  function commit(waitMs) {
-    writeFileSync(join(cwd, "lock.mjs"), makeLock(waitMs));
+  function commit(waitMs, comment = "") {
+    writeFileSync(join(cwd, "lock.mjs"), makeLock(waitMs) + comment);
     git("add", "-A");
     git("commit", "-q", "--allow-empty", "-m", "A change");
   }
@@ -44,7 +44,7 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
   const real = (await writeWorkflow()).jobs;
   // A run without faults has no search, so nothing shows that the lock can be simulated.
   expect(JSON.stringify(real.gate)).not.toContain("--virtual");
-  expect(JSON.stringify(real.compare)).toContain("compare --run");
+  expect(JSON.stringify(real.compare)).not.toContain("compare --run");
   expect(JSON.stringify(real.compare)).toContain("harness lock --");
   expect(JSON.stringify(real.compare)).not.toContain("--virtual");
   // The job that is carried out is that of a run in virtual time, so that no timing decides the test.
@@ -64,7 +64,7 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
     expect(readFileSync(join(uploaded, "latest/report.html"), "utf8")).toContain("base.html");
     return [codes, readFileSync(env.GITHUB_STEP_SUMMARY, "utf8")];
   }
-  commit(1);
+  commit(1, "// A harmless change.");
   expect(await runJob(jobs.compare)).toEqual([
     [0, 0, 0],
     expect.stringContaining("no regression beyond the threshold"),

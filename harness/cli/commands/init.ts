@@ -3,6 +3,7 @@ import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { builtInSimulationFolder } from "../../commands/simulation/find.ts";
+import { tryRunGit } from "../../commands/version.ts";
 import { BRIDGED_LANGUAGES } from "../../contracts/module-ref.ts";
 import { flag, isSetByUser, option, shellQuote, stringParser } from "../../core/config/option.ts";
 import { invalidOptionsError, messageOf, UsageError } from "../../core/errors.ts";
@@ -66,6 +67,7 @@ export const command = defineCommand({
       io.stdout(`wrote  ${path}: ${does}\n`);
       for (const note of notes) io.stdout(`${note}\n`);
     }
+    if (ignoreResultsFolder(folder)) io.stdout(`added  ${RESULTS_PATTERN} to .gitignore\n`);
     for (const [name, source] of Object.entries({
       holdfast: HOLDFAST_SOURCE,
       ioredis: "ioredis",
@@ -183,10 +185,26 @@ export function filesFor(application: string | undefined): readonly Template[] {
   return templates.map((file) => ({ ...file, contents: file.contents.replace(before, `${step}${before}`) }));
 }
 
-function write(file: string, contents: string): void {
+const RESULTS_PATTERN = "harness-results/";
+
+/** Makes git ignore the results folder. Returns false if there is no repository, or if git already ignores that folder. */
+function ignoreResultsFolder(folder: string): boolean {
+  if (
+    !tryRunGit(folder, "rev-parse", "--git-dir") ||
+    tryRunGit(folder, "check-ignore", "--no-index", `${RESULTS_PATTERN}latest`)
+  )
+    return false;
+  const file = join(folder, ".gitignore");
+  const text = tryOr(() => readFileSync(file, "utf8"), "");
+  const newline = text.includes("\r\n") ? "\r\n" : "\n";
+  write(file, `${/[^\n]$/.test(text) ? newline : ""}${RESULTS_PATTERN}${newline}`, "a");
+  return true;
+}
+
+function write(file: string, contents: string, flag: "w" | "a" = "w"): void {
   try {
     mkdirSync(dirname(file), { recursive: true });
-    writeFileSync(file, contents);
+    writeFileSync(file, contents, { flag });
   } catch (error) {
     throw new UsageError(`${file} cannot be written: ${messageOf(error)}`, { code: "UNWRITABLE", cause: error });
   }

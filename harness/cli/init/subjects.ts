@@ -20,6 +20,7 @@ import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { notSimulated } from "../../simulation/servers/server-faults.ts";
+import { listWatchedLockFiles } from "./watched-files.ts";
 
 /** Something that the workflow tests. All commands are lines for a shell, without `harness`. */
 export interface Subject {
@@ -31,8 +32,8 @@ export interface Subject {
   gate: string;
   /** The command whose reports are compared between base and head. Absent: that of the gate. */
   compared?: string;
-  /** The command that `compare --run` repeats if those reports are inconclusive. Absent: their timings are not real. */
-  interleaved?: string | undefined;
+  /** The git pathspecs whose changes need a comparison. Absent: any file but documentation. */
+  watched?: string[] | undefined;
   nightly: { name: string; command: string }[];
   /** What follows all options: `-- node server.js`. */
   program: string;
@@ -89,17 +90,24 @@ function describeRun(
     (word) => word !== "--allow-faults-on-external",
   );
   const nightly = [{ name: `A new seed for ${name}`, command: withoutOptions(words, ["seed"]).join(" ") }];
-  const subject = { id, name, gate: words.join(" "), nightly, program: "", languages: listLanguages(result.config) };
+  const subject = {
+    id,
+    name,
+    gate: words.join(" "),
+    nightly,
+    program: "",
+    languages: listLanguages(result.config),
+    watched: listWatchedLockFiles(result.config, cwd),
+  };
   if (result.kind !== "lock" || result.simulated) return subject;
-  // Real runs also see processor time. Their references make them comparable, but only at a steady load.
-  const real = { ...subject, interleaved: result.sweep ? undefined : writeInterleaved(words) };
   const plan = readStoredPlan(join(folder, PLAN_FILE), "lock", parseLockPlan);
   const obstacle = notSimulated(plan.topology === "external" ? { ...plan, topology: "single" } : plan);
   if (obstacle === undefined && wasSimulated(plan, result)) {
     const gate = `${subject.gate} --virtual`;
-    return hasSteadyLoad(result) ? { ...real, compared: subject.gate, gate } : { ...subject, gate };
+    // Real runs also see processor time. Their references make them comparable, but only at a steady load.
+    return hasSteadyLoad(result) ? { ...subject, compared: subject.gate, gate } : { ...subject, gate };
   }
-  if (!result.sweep) return real;
+  if (hasSteadyLoad(result)) return subject;
   const why = obstacle ? `${obstacle} cannot be simulated.` : "The lock has not run in virtual time.";
   const note = `${why} The generated workflow therefore detects only large slowdowns. To detect smaller ones, add harness compare --run.`;
   return { ...subject, note };
@@ -110,16 +118,6 @@ const wasSimulated = ({ arms }: LockPlan, { explored = [] }: LockResult): boolea
   arms.every(
     ({ name, role, lock }) => role === "control" || isBuiltInWorkload(lock) || explored.some(({ arm }) => arm === name),
   );
-
-/** The comparison sets the seed and the length of each round. Faults would only add noise. */
-function writeInterleaved(words: readonly string[]): string {
-  const kept = withoutOptions(words, ["seed", "rounds", "duration", "faults"]).filter(
-    (word) => !/^--(no-)?control$/.test(word),
-  );
-  // The default load has too few calls for a percentile in a short round.
-  const hasOwnLoad = kept.some((word) => /^--(rate|keys|job|job-time|preset|config)$/.test(word));
-  return [...kept, "--faults none", ...(hasOwnLoad ? [] : ["--rate 6000 --job-time 5ms"])].join(" ");
-}
 
 /** The options that the workflow repeats. The others name things of this machine, or say how long one run is. */
 const REPEATED = [

@@ -7,6 +7,7 @@ import { type LanguageSetup, planLanguageSetup } from "./lock-languages.ts";
 import type { MissingPackage, Project } from "./project.ts";
 import { listVariables, type Subject } from "./subjects.ts";
 import type { Template } from "./templates.ts";
+import { EVERYTHING_BUT_DOCS } from "./watched-files.ts";
 
 // --no-install: if holdfast is missing in package.json, npx must not fetch another package named "harness".
 const HARNESS = "npx --no-install harness";
@@ -94,7 +95,7 @@ function makeJob(artifact: string, events: readonly string[], steps: readonly ob
       {
         uses: "actions/upload-artifact@v6",
         if: "always()",
-        with: { name: artifact, path: posix.join(folder, "harness-results") },
+        with: { name: artifact, path: posix.join(folder, "harness-results"), "if-no-files-found": "ignore" },
       },
     ],
   };
@@ -134,6 +135,7 @@ function listCompareSteps(
 ): object[] {
   const inBase = (path: string) => `"$RUNNER_TEMP"/${shellLiteral(posix.join("base", path))}`;
   const prepare = script(
+    exitIfUnchanged(subjects),
     `git worktree add --detach ${inBase(".")} HEAD^1`,
     `[ -d ${inBase(folder)} ] || exit 0`,
     `cd ${inBase(install.folder)}`,
@@ -148,17 +150,17 @@ function listCompareSteps(
     const runSide = (side: string) =>
       runHarness(subject.compared ?? subject.gate, `--reporter terminal,html --out "$out/${side}"`, subject);
     return script(
+      exitIfUnchanged([subject]),
       `out="$PWD/harness-results/${subject.id}"`,
       "# Either run may fail. The comparison sets the exit code.",
       `(cd ${inBase(folder)} && ${runSide("base")}) || true`,
       `${runSide("head")} || true`,
       'cp "$out/head/latest/report.html" "$out/head.html"',
       'if ! cp "$out/base/latest/report.html" "$out/base.html"; then',
-      `  echo "::warning::The base cannot test ${subject.name}, so nothing was compared."`,
+      `  echo "The base cannot test ${subject.name}, so nothing was compared." | tee -a "\${GITHUB_STEP_SUMMARY:-/dev/null}"`,
       "  exit 0",
       "fi",
       `${HARNESS} compare harness-results/${subject.id}/base.html harness-results/${subject.id}/head.html --out harness-results ${REPORTS}`,
-      ...listSecondMeasurement(subject, inBase(folder)),
     );
   };
   return [
@@ -171,20 +173,13 @@ function listCompareSteps(
   ];
 }
 
-const IS_INCONCLUSIVE = `node -e 'process.exit(require("./harness-results/latest/result.json").verdict === "inconclusive" ? 0 : 1)'`;
-
-/** What follows a comparison that passed. GitHub runs a step with `bash -e`, so one that did not pass has ended the step. */
-function listSecondMeasurement({ name, interleaved }: Subject, baseFolder: string): string[] {
-  const unlessClear = `${IS_INCONCLUSIVE} || exit 0`;
-  const again = [
-    "# The reports were inconclusive. Interleaved runs cancel most of the runner's noise.",
-    `options=$(printf '%q ' ${interleaved})`,
-    `${HARNESS} compare --run "$(printf %q ${baseFolder})" . --common "$options" --out harness-results ${REPORTS}`,
-    unlessClear,
-  ];
-  return [
-    unlessClear,
-    ...(interleaved ? again : []),
-    `echo "::warning title=Holdfast::The comparison of ${name} is inconclusive, so a regression may have gone undetected. See the job summary."`,
-  ];
+/** Ends a step early if the pull request changed nothing that could affect these subjects. */
+function exitIfUnchanged(subjects: readonly Subject[]): string {
+  const checks = subjects.map(
+    ({ watched = EVERYTHING_BUT_DOCS }) => `git diff --quiet HEAD^1 HEAD -- ${watched.map(shellLiteral).join(" ")}`,
+  );
+  return `if ${[...new Set(checks)].join(" && ")}; then
+  echo "No watched file changed, so there is nothing to compare."
+  exit 0
+fi`;
 }
