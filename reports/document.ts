@@ -1,8 +1,7 @@
 import type { Reporter, ReporterContext, ReporterOutput } from "../harness/contracts/reporter.ts";
-import type { FailureCause, ShownFinding } from "../harness/results/causes.ts";
-import type { SourceExcerpt, Status } from "../harness/results/common-schema.ts";
+import type { Status } from "../harness/results/common-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
-import type { FaultSpan } from "./evidence/lanes.ts";
+import type { Defect } from "./defects/defect.ts";
 import type { Markup } from "./html/markup.ts";
 
 /** A report's content, independent of its format. The terminal, Markdown and HTML reporters all render it. */
@@ -15,12 +14,10 @@ export interface ReportDocument {
   setting: string;
   /** The evidence that is shown beside the verdict. */
   evidence: readonly ReportBlock[];
-  /** The failure causes after the first. The terminal prints one line for each. */
-  furtherCauses?: readonly DisplayedFailureCause[];
-  /** A summary of long evidence, placed nearest the verdict: above the evidence in HTML, and below it in the terminal. */
+  /** The defects that fail the run, numbered. Every format shows them first, and the terminal shows little else. */
+  defects?: readonly Defect[];
+  /** A table of what was tried, which the terminal prints for any verdict. */
   overview?: ReportTable | undefined;
-  /** True if `evidence` already shows each new violation, so that the property table omits those details. */
-  hasOwnEvidence?: boolean;
   /** How much ran in all, by unit. The property table says so if its checks applied to less: `350 of 351 schedules`. */
   totals?: Readonly<Record<string, number>>;
   /** Charts that replace the `figures` table in the HTML report. */
@@ -29,10 +26,6 @@ export interface ReportDocument {
   figures?: ReportTable | undefined;
   /** Notes shown below the headline figures. */
   figureNotes?: readonly string[];
-  /** The causes shown when a violated property's row is expanded. By default, they come from the result's findings. */
-  causes?: readonly DisplayedFailureCause[];
-  /** The source lines on which the GitHub reporter places annotations. */
-  sources?: readonly SourceExcerpt[] | undefined;
   /** Warnings besides those of the result. */
   warnings?: readonly string[];
   /** The report's detail sections. Empty ones are not rendered. */
@@ -47,8 +40,6 @@ export interface TerminalSummary {
   figures: readonly ReportBlock[];
   /** True: a run that did not pass prints this summary too, unless it was interrupted. */
   isForEveryVerdict?: boolean;
-  /** The finding whose events are printed above the verdict. */
-  finding?: DisplayedFailureCause | undefined;
   /** Caveats printed below the verdict, such as what the run did not test. */
   notes: readonly string[];
 }
@@ -60,6 +51,8 @@ export interface ReportSection {
   lead?: string | undefined;
   /** True to omit this section from the terminal, so that the verdict fits on one screen. */
   notInTerminal?: boolean;
+  /** True if the terminal prints this section even beside defects. */
+  explainsDefects?: boolean;
   blocks: readonly ReportBlock[];
 }
 
@@ -68,33 +61,13 @@ export type ReportBlock =
   | string
   | { list: readonly string[] }
   | { table: ReportTable }
-  | { causes: readonly DisplayedFailureCause[] }
+  | { defects: readonly Defect[] }
   /** A command, or another text to copy. */
   | { code: string }
   /** A collapsible block in HTML and Markdown. The terminal omits it. */
   | { details: string; blocks: readonly ReportBlock[] }
   /** An HTML-only chart. Other formats show `instead`, if it is set. */
   | { picture: () => Markup; instead?: ReportBlock | undefined };
-
-/** A failure's root cause, with the details that a report displays. */
-export interface DisplayedFailureCause extends FailureCause {
-  /** The finding's anchor id in the HTML report, if anything links to it. */
-  id?: string;
-  /** The faults active during the failure, drawn beside the workers in the HTML timeline. */
-  faults?: readonly FaultSpan[];
-  /** The steps that lead to the failure, as sentences. */
-  steps?: readonly string[];
-  /** Source excerpts for the failure's steps and evidence. */
-  sources?: readonly SourceExcerpt[] | undefined;
-  /** The same defect's symptoms in other schedules of a search. */
-  consequences?: readonly ShownFinding[];
-  /** Renders a CRDT counterexample as a diagram or as text. If set, it replaces the list of history events. */
-  example?: { picture: () => Markup; lines: (paint: TerminalStyles, width: number) => readonly string[] };
-  /** The command that reproduces the failure. */
-  replay?: string;
-  /** The regression test file that reproduces the failure. */
-  test?: string | undefined;
-}
 
 export interface ReportTable {
   head: readonly TableCell[];

@@ -185,3 +185,7 @@ export function formatRunFolderPath({ folder, cwd }: Pick<ReporterContext, "fold
     ? folder.slice(base.length)
     : folder;
 }
+
+/** Turns a title into a clause by lowercasing its first word, unless that is a name such as Redis. */
+export const lowerFirstWord = (title: string): string =>
+  title.replace(/^(The|An?|Two|Too|No|Nobody|Jobs|One)\b/, (word) => word.toLowerCase());

@@ -1,65 +1,40 @@
 import type { CompareResult } from "../harness/results/compare-schema.ts";
 import type { MatrixResult } from "../harness/results/matrix-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
+import { findMarkedSource, formatDefectTitle } from "./defects/defect.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { buildReportDocument } from "./documents/registry.ts";
 import { readLineNumber } from "./evidence/source.ts";
 import { escapeAndTruncate } from "./format.ts";
 import { formatMetricWithChange } from "./summary/compare.ts";
-import { deliberatelyBrokenLocks, matrixCellStatusImpacts } from "./summary/matrix.ts";
-import { propertyTableOf } from "./summary/properties.ts";
+import { matrixCellStatusImpacts } from "./summary/matrix.ts";
 import { verdictWordingOf } from "./summary/verdict.ts";
 
 export const githubReporter: BuiltInReporter = {
   name: "github",
-  summary:
-    "Annotations for GitHub Actions: an error for each violated property, a warning for each that was not tested",
+  summary: "Annotations for GitHub Actions: an error for each new defect or regression",
   writes: "stdout",
   onResult: (result) => {
-    const warnings = result.warnings.map((message): Annotation => ({ level: "warning", title: "Holdfast", message }));
-    const all = [...verdictAnnotations(result), ...annotateSources(result), ...annotationsOf(result), ...warnings];
-    return { stdout: renderGithubAnnotations(all) };
+    const news = [...annotateDefects(result), ...annotationsByKind(result)];
+    const isExplained = result.status === "failed" && news.length > 0;
+    return { stdout: renderGithubAnnotations(isExplained ? news : [...verdictAnnotations(result), ...news]) };
   },
 };
 
-/** Annotates each source line where a fault was injected or a property was violated. */
-function annotateSources(result: Result): Annotation[] {
-  if (result.kind === "simulation" && result.simulations) return result.simulations.flatMap(annotateSources);
-  return (buildReportDocument(result).sources ?? []).flatMap((source): Annotation[] => {
-    const { pathInRepository: file, notes } = source;
-    if (file === undefined || notes.length === 0) return [];
-    const message = [...notes, `Run it again: ${result.replay}`].join(" ");
-    // Annotate the source line with a notice instead of an error if the run did not fail, because the finding is then a known one.
-    const level = result.known?.length && result.status !== "failed" ? "notice" : "error";
-    return [{ level, title: verdictWordingOf(result).headline, message, at: { file, line: readLineNumber(source) } }];
+/** Annotates each new defect at the source line where it was observed. */
+function annotateDefects(result: Result): Annotation[] {
+  return (buildReportDocument(result).defects ?? []).map((defect) => {
+    const { notes, output = [], trigger, fix, replay = result.replay } = defect;
+    const source = findMarkedSource(defect);
+    const file = source?.pathInRepository;
+    const said = [...(notes.length > 0 ? notes : output.slice(0, 1)), trigger, fix && `Fix: ${fix}`];
+    return {
+      level: "error",
+      title: formatDefectTitle(defect),
+      message: [...said, `Run it again: ${replay}`].filter(Boolean).join(" "),
+      ...(source && file !== undefined && { at: { file, line: readLineNumber(source) } }),
+    };
   });
-}
-
-function annotationsOf(result: Result): Annotation[] {
-  const table = propertyTableOf(result, buildReportDocument(result));
-  if (table === undefined) return annotationsByKind(result);
-  const rows = table.groups.flatMap(({ arm, rows }) =>
-    rows.flatMap(({ name, state, detail, causes, evidence }): Annotation[] => {
-      if (state === "held" || state === "known violation") return [];
-      const [{ fix = "", replay = "" } = {}] = causes;
-      const message = [detail, ...evidence, fix, replay && `Run it again: ${replay}`].filter(Boolean).join(" ");
-      const title = `${arm === undefined ? "" : `${arm}: `}${name} ${state}`;
-      return [{ level: state === "violated" ? "error" : "warning", title, message }];
-    }),
-  );
-  const known = table.known.map(
-    ({ outcome, label: title, text: message }): Annotation => ({
-      level: outcome === "no harm" ? "warning" : "notice",
-      title,
-      message,
-    }),
-  );
-  return [
-    ...rows,
-    ...known,
-    ...table.limits.map((message): Annotation => ({ level: "notice", title: "Not guaranteed", message })),
-    ...table.assumptions.map((message): Annotation => ({ level: "notice", title: "Assumed", message })),
-  ];
 }
 
 /** Annotations for result kinds without a property table. */
@@ -68,20 +43,16 @@ function annotationsByKind(result: Result): Annotation[] {
   return result.kind === "compare" ? compareAnnotations(result) : [];
 }
 
-/**
- * Creates a GitHub error for each lock/scenario pair that fails `harness matrix`, and a warning for the other pairs in which the
- * lock failed.
- */
+/** Creates an error for each lock and case that fails `harness matrix`. */
 function matrixAnnotations(result: MatrixResult): Annotation[] {
-  const onPurpose = deliberatelyBrokenLocks(result);
   const weightOf = matrixCellStatusImpacts(result);
-  const cells = result.cells.flatMap((cell): Annotation[] => {
-    const { lock, scenario, verdict, reason } = cell;
-    const fails = weightOf(cell) === "fails";
-    if (!fails && (onPurpose.has(lock) || (verdict !== "broke" && verdict !== "hung"))) return [];
-    return [{ level: fails ? "error" : "warning", title: `${lock} in ${scenario}: ${verdict}`, message: reason }];
-  });
-  return cells;
+  return result.cells
+    .filter((cell) => weightOf(cell) === "fails")
+    .map(({ lock, scenario, verdict, reason }) => ({
+      level: "error",
+      title: `${lock} in ${scenario}: ${verdict}`,
+      message: reason,
+    }));
 }
 
 function compareAnnotations(result: CompareResult): Annotation[] {
@@ -103,16 +74,7 @@ function compareAnnotations(result: CompareResult): Annotation[] {
         message: formatMetricWithChange(metric),
       }),
     );
-  const inconclusive = result.metrics
-    .filter(({ looksWorse }) => looksWorse)
-    .map(
-      (metric): Annotation => ({
-        level: "warning",
-        title: `Looks worse: ${metric.name}`,
-        message: `${formatMetricWithChange(metric)}; ${metric.note ?? ""}`,
-      }),
-    );
-  return [...broken, ...regressed, ...inconclusive];
+  return [...broken, ...regressed];
 }
 
 /** Creates the GitHub annotation for a run's verdict. A passing run gets none. */
@@ -126,7 +88,7 @@ function verdictAnnotations(result: Result): Annotation[] {
 }
 
 interface Annotation {
-  level: "error" | "warning" | "notice";
+  level: "error" | "warning";
   title: string;
   message: string;
   at?: { file: string; line: number };
@@ -136,7 +98,7 @@ const most = 10;
 
 /** Workflow commands of GitHub Actions. GitHub shows ten of each level for a step. The last one says how many more there are. */
 export function renderGithubAnnotations(annotations: readonly Annotation[]): string {
-  return (["error", "warning", "notice"] as const)
+  return (["error", "warning"] as const)
     .flatMap((level) => {
       const all = annotations.filter((annotation) => annotation.level === level);
       if (all.length <= most) return all;

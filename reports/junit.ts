@@ -3,17 +3,17 @@ import type { CompareResult } from "../harness/results/compare-schema.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../harness/results/converge-schema.ts";
 import type { MatrixCell, MatrixResult } from "../harness/results/matrix-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
+import { describeFindings } from "./defects/history.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { formatBenchmarkRatio, groupBenchmarks } from "./documents/bench.ts";
 import { buildReportDocument } from "./documents/registry.ts";
-import { groupFindingsByCause } from "./evidence/describe.ts";
 import { escapeAndTruncate, escapeXml, formatValueWithUnit } from "./format.ts";
 import { formatChangeWithInterval, metricsToShow } from "./summary/compare.ts";
 import { crdtVerdict } from "./summary/converge.ts";
 import { describeFaultsPerSchedule } from "./summary/coverage.ts";
 import { type MatrixCellStatusImpact, matrixCellStatusImpacts } from "./summary/matrix.ts";
 import { type PropertyRow, propertyTableOf } from "./summary/properties.ts";
-import { renderFailureCauses } from "./terminal/reporter.ts";
+import { renderDefects } from "./terminal/defect.ts";
 import { createTerminalStyles } from "./terminal/text.ts";
 
 export const junitReporter: BuiltInReporter = {
@@ -41,14 +41,14 @@ function suitesOf(result: Result): TestSuite[] {
   return cases.length === 0 ? suites : [...suites, { name: `${result.kind} known findings`, seconds: 0, cases }];
 }
 
-function propertyCase({ name, state, detail, causes, evidence, limits }: PropertyRow): TestCase {
+function propertyCase({ name, state, detail, defects, evidence, limits }: PropertyRow): TestCase {
   if (state === "held") {
     const output = [detail, ...limits.map((limit) => `Not guaranteed: ${limit}`)].filter(Boolean).join("\n");
     return output === "" ? { name } : { name, output };
   }
   if (state === "known violation")
     return { name, outcome: { kind: "skipped", type: state, message: `Known violation: ${detail}` } };
-  const text = [...evidence, renderFailureCauses(causes, createTerminalStyles(false), 120)].join("\n").trim();
+  const text = [...evidence, renderDefects(defects, createTerminalStyles(false), 120)].join("\n").trim();
   return { name, outcome: { kind: state === "violated" ? "failure" : "error", type: state, message: detail, text } };
 }
 
@@ -91,9 +91,7 @@ function cellCase(
   const base = { name: scenario, seconds: durationMs / 1000 };
   const type = [verdict, checks.join(", ")].filter((one) => one !== "").join(": ");
   const text =
-    evidence.length > 0
-      ? { text: renderFailureCauses(groupFindingsByCause(evidence), createTerminalStyles(false), 120) }
-      : {};
+    evidence.length > 0 ? { text: renderDefects(describeFindings(evidence), createTerminalStyles(false), 120) } : {};
   if (weight !== "counts not") {
     return { ...base, outcome: { kind: weight === "fails" ? "failure" : "error", type, message: reason, ...text } };
   }

@@ -1,9 +1,9 @@
-import { findingTag, formatOccurrenceCount } from "../harness/results/causes.ts";
+import { findingTag } from "../harness/results/causes.ts";
 import type { Result } from "../harness/results/result-schema.ts";
+import { type Defect, formatDefectTitle } from "./defects/defect.ts";
 import {
   type BuiltInReporter,
   cellText,
-  type DisplayedFailureCause,
   type ReportBlock,
   type ReportDocument,
   type ReportSection,
@@ -11,7 +11,6 @@ import {
   type TableCell,
 } from "./document.ts";
 import { buildReportDocument } from "./documents/registry.ts";
-import { listConsequences } from "./evidence/describe.ts";
 import { escapeAndTruncate, escapeMarkdown, formatNumber } from "./format.ts";
 import {
   PROPERTY_STATE_SYMBOLS,
@@ -20,7 +19,7 @@ import {
   propertyTableOf,
 } from "./summary/properties.ts";
 import { verdictWordingOf } from "./summary/verdict.ts";
-import { formatEvidenceLines } from "./terminal/reporter.ts";
+import { renderCodeAndSteps } from "./terminal/defect.ts";
 import { createTerminalStyles } from "./terminal/text.ts";
 
 export const markdownReporter: BuiltInReporter = {
@@ -28,34 +27,42 @@ export const markdownReporter: BuiltInReporter = {
   summary: "A summary for pull requests, appended to GITHUB_STEP_SUMMARY if that variable is set",
   writes: "report.md",
   onResult: (result, { environment: { GITHUB_STEP_SUMMARY: summary } }) => {
-    const text = renderDocument(result, buildReportDocument(result));
-    return { files: { "report.md": text }, ...(summary ? { append: { [summary]: `${text}\n` } } : {}) };
+    const { head, rest } = renderDocument(result, buildReportDocument(result));
+    // A workflow's summary has several runs, so each gets one screen.
+    const brief = `${head}\n\n${renderDetails("Details", rest)}\n\n`;
+    return { files: { "report.md": `${head}\n\n${rest}\n` }, ...(summary ? { append: { [summary]: brief } } : {}) };
   },
 };
 
 /** A marker with which a workflow finds its own comment on a pull request. */
 const commentMark = "<!-- holdfast compare -->\n";
 
-function renderDocument(result: Result, document: ReportDocument): string {
-  const { setting, overview, evidence, sections, figures, figureNotes = [], warnings = [] } = document;
+/** `head` has the verdict, the new defects and the headline table. */
+function renderDocument(result: Result, document: ReportDocument): { head: string; rest: string } {
+  const { defects = [], setting, overview, evidence, sections, figures, figureNotes = [], warnings = [] } = document;
   const properties = propertyTableOf(result, document);
   const { word, headline, reason, fix } = verdictWordingOf(result);
   const sign = word === undefined ? statusSign[result.status] : "▫️";
-  const parts = [
+  const head = [
     `## ${sign} ${word ?? result.status}: ${inline(headline, 800)}`,
     reason === undefined ? "" : inline(reason, 1000),
     fix === undefined ? "" : `**What helps:** ${inline(fix, 1000)}`,
+    ...defects.slice(0, 1).map(renderDefectBody),
+    renderDefects(defects.slice(1)),
     `<sub>${inline(setting, 400)}</sub>`,
     figures ? renderTable(figures) : "",
+    overview ? renderTable(overview) : "",
+    ...evidence.map(renderBlock),
+  ];
+  const rest = [
     figureNotes.map(escapeMarkdown).join(" "),
     ...(properties ? renderProperties(properties) : []),
-    overview ? renderTable(overview) : "",
-    ...evidence.map((block) => renderBlock(block, true)),
     ...sections.map(renderSection),
     renderList([...result.warnings, ...warnings].map((warning) => `Warning: ${escapeAndTruncate(warning, 600)}`)),
     `Run it again:\n\n${codeBlock(escapeAndTruncate(result.replay, 2000), "sh")}`,
   ];
-  return `${result.kind === "compare" ? commentMark : ""}${parts.filter((part) => part !== "").join("\n\n")}\n`;
+  const join = (parts: readonly string[]) => parts.filter((part) => part !== "").join("\n\n");
+  return { head: (result.kind === "compare" ? commentMark : "") + join(head), rest: join(rest) };
 }
 
 const statusSign = { passed: "✅", failed: "❌", unknown: "❔", interrupted: "⏸️" } as const;
@@ -75,7 +82,7 @@ function renderProperties({ groups, leftOut = "", limits, assumptions, known }: 
     renderTable({ head: ["Property", "State", "Evidence"], align: "llt", rows: cells }),
     ...rows
       .filter(({ evidence }) => evidence.length > 0)
-      .slice(0, maxCauses)
+      .slice(0, maxDefects)
       .map(({ name, evidence }) => renderDetails(inline(name), codeBlock(evidence.slice(0, maxRows).join("\n")))),
     inline(leftOut, 1000),
     renderList([
@@ -92,20 +99,16 @@ function renderSection({ title, lead, blocks }: ReportSection): string {
   return [`### ${inline(title)}`, ...(lead === undefined ? [] : [inline(lead, 600)]), ...shown].join("\n\n");
 }
 
-/**
- * Renders one block of a report as Markdown.
- * @param isInVerdict true if the verdict already gives the cause and the fix
- */
-function renderBlock(block: ReportBlock, isInVerdict = false): string {
+function renderBlock(block: ReportBlock): string {
   if (typeof block === "string") return inline(block, 1500);
   if ("list" in block) return renderList(block.list);
   if ("table" in block) return renderTable(block.table);
-  if ("causes" in block) return renderCauses(block.causes, isInVerdict);
+  if ("defects" in block) return renderDefects(block.defects);
   if ("code" in block) return codeBlock(escapeAndTruncate(block.code, 2000), "sh");
-  if ("picture" in block) return block.instead ? renderBlock(block.instead, isInVerdict) : "";
+  if ("picture" in block) return block.instead ? renderBlock(block.instead) : "";
   // In a collapsed section, list only the findings' titles, because a GitHub comment has a size limit.
   const content = block.blocks.map((one) =>
-    typeof one === "object" && "causes" in one ? renderList(one.causes.map(titleOf)) : renderBlock(one),
+    typeof one === "object" && "defects" in one ? renderList(one.defects.map(formatDefectTitle)) : renderBlock(one),
   );
   return renderDetails(inline(block.details), content.filter((one) => one !== "").join("\n\n"));
 }
@@ -138,44 +141,35 @@ function renderCell(cell: TableCell): string {
   return isStrong && text !== "" ? `**${text}**` : text;
 }
 
-const maxCauses = 10;
+const maxDefects = 10;
 
-/** Renders each failure's cause as Markdown, with its evidence in a collapsed section. */
-function renderCauses(causes: readonly DisplayedFailureCause[], isInVerdict: boolean): string {
-  const left = causes.length - maxCauses;
+function renderDefects(defects: readonly Defect[]): string {
+  const left = defects.length - maxDefects;
   return [
-    ...causes.slice(0, maxCauses).map((cause) => renderCause(cause, isInVerdict)),
+    ...defects
+      .slice(0, maxDefects)
+      .map((one) => `**${inline(formatDefectTitle(one), 600)}**\n\n${renderDefectBody(one)}`),
     ...(left > 0 ? [`${formatNumber(left)} more findings are in \`result.json\`.`] : []),
   ].join("\n\n");
 }
 
-function renderCause(cause: DisplayedFailureCause, isInVerdict: boolean): string {
-  const { arm, title, why, fix, inherent, findings, steps = [], replay } = cause;
-  const [shown] = findings;
-  const limit = inherent ? " No lock with a TTL can prevent this, so it does not fail the run." : "";
-  const said = [
-    `**${inline(title)}${formatOccurrenceCount(cause)}**: ${inline(arm, 60)}`,
-    `${inline(why, 1000)}${limit}`,
-    ...(fix === undefined ? [] : [`Fix: ${inline(fix, 1000)}`]),
+function renderDefectBody(defect: Defect): string {
+  const { place, notes, output = [], trigger, fix, replay, details = [], types = [] } = defect;
+  const steps = renderCodeAndSteps(defect, createTerminalStyles(false), 120).replace(/^ {3}/gm, "");
+  const small = [...details, ...(types.length > 0 ? [`Finding type: ${types.map(findingTag).join(", ")}`] : [])];
+  const parts = [
+    place && `At ${inline(place)}:`,
+    steps && codeBlock(steps),
+    // A note that starts like a list item is a line of a diff.
+    ...notes.map((note) => inline(note, 1500).replace(/^[-+=]/, "\\$&")),
+    output.length > 0 && codeBlock(output.map((line) => escapeAndTruncate(line, 400)).join("\n")),
+    trigger && `**Trigger:** ${inline(trigger, 1500)}`,
+    fix && `**Fix:** ${inline(fix, 1000)}`,
+    replay && codeBlock(escapeAndTruncate(replay, 2000), "sh"),
+    small.length > 0 && `<sub>${inline(small.join(" "), 1500)}</sub>`,
   ];
-  const consequences = listConsequences(cause, cause.consequences);
-  const proof = formatEvidenceLines(cause, createTerminalStyles(false), 120);
-  const evidence = [
-    inline(shown.message, 1000),
-    ...(proof.length === 0 ? [] : [codeBlock(proof.join("\n").replace(/^ {4}/gm, ""))]),
-    ...(replay === undefined ? [] : [codeBlock(escapeAndTruncate(replay, 2000), "sh")]),
-    `<sub>Finding type: ${findings.map((found) => inline(findingTag(found), 120)).join(", ")}</sub>`,
-  ];
-  return [
-    ...(isInVerdict ? [] : said),
-    ...(steps.length === 0 ? [] : [renderList(steps)]),
-    ...(consequences.length === 0 ? [] : [renderList(consequences)]),
-    renderDetails("Evidence", evidence.join("\n\n")),
-  ].join("\n\n");
+  return parts.filter(Boolean).join("\n\n");
 }
-
-const titleOf = (cause: DisplayedFailureCause) =>
-  `${escapeAndTruncate(cause.arm, 60)}: ${cause.title}${formatOccurrenceCount(cause)}`;
 
 const renderList = (sentences: readonly string[]): string =>
   sentences.map((sentence) => `- ${inline(sentence, 1500)}`).join("\n");

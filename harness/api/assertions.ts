@@ -1,10 +1,11 @@
-import { presentCounterexample } from "../../reports/documents/converge.ts";
+import { listConvergeDefects } from "../../reports/defects/converge.ts";
+import type { Defect } from "../../reports/defects/defect.ts";
+import { describeFindings } from "../../reports/defects/history.ts";
 import { buildReportDocument } from "../../reports/documents/registry.ts";
-import { groupFindingsByCause } from "../../reports/evidence/describe.ts";
 import { formatRunFolderPath } from "../../reports/format.ts";
 import { listPropertyNamesInState, propertyTableOf } from "../../reports/summary/properties.ts";
+import { renderDefects } from "../../reports/terminal/defect.ts";
 import { renderPropertyResults } from "../../reports/terminal/properties.ts";
-import { renderFailureCauses, renderReportBlock } from "../../reports/terminal/reporter.ts";
 import { createTerminalStyles } from "../../reports/terminal/text.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import type { ShownFinding } from "../results/causes.ts";
@@ -30,7 +31,16 @@ export interface AssertionOutcome {
 const paint = createTerminalStyles(false);
 const width = 100;
 const maxCells = 5;
-const maxCounterexamples = 3;
+const maxDefects = 3;
+
+/** Omits the command that accepts a defect, because a run from code may have no folder. */
+const renderForTest = (defects: readonly Defect[]): string =>
+  renderDefects(
+    defects.map((defect) => ({ ...defect, accept: undefined })),
+    paint,
+    width,
+    maxDefects,
+  );
 
 /**
  * Did the lock hold? A run without faults, or whose control could not show a duplicate, is *unknown*.
@@ -57,14 +67,10 @@ function judgeProperties(result: Result, name: string | undefined): AssertionOut
   const verdict = verdictOf(properties);
   if (verdict === "failed") {
     const broken = new Set(properties.filter(isNewViolation).map(({ arm = subject }) => arm));
-    const causes = table.groups.flatMap(({ rows }) => rows.flatMap((row) => row.causes));
-    const onceEach = causes.filter(({ root }, index) => causes.findIndex((one) => one.root === root) === index);
+    const defects = new Set(table.groups.flatMap(({ rows }) => rows.flatMap((row) => row.defects)));
     const words = `${list([...broken])} did not hold: ${listPropertyNamesInState("violated", properties.filter(isNewViolation))} violated.`;
-    const lanes =
-      result.kind === "simulation"
-        ? buildReportDocument(result).evidence.map((block) => renderReportBlock(block, paint, width))
-        : [];
-    return no(result, words, [shown, ...lanes, renderFailureCauses(onceEach, paint, width)].filter(Boolean));
+    const inOrder = [...defects].sort((a, b) => a.number! - b.number!);
+    return no(result, words, [shown, renderForTest(inOrder)].filter(Boolean));
   }
   if (result.status === "interrupted") return unknown(result, result.statusReason);
   if (verdict === "unknown")
@@ -102,14 +108,12 @@ export function judgeConvergence(result: ConvergeResult, name?: string): Asserti
   // Failures of other data types do not count.
   if (broken.length === 0 && result.status === "failed") return yes(result, `${list(namesOf(crdts))} converged`);
   if (broken.length === 0) return passedUnlessCutShort(result, `${list(namesOf(crdts))} converged`);
-  const failures = broken.flatMap((crdt) =>
-    crdt.failures.slice(0, maxCounterexamples).map((failure) => presentCounterexample({ crdt, failure })),
-  );
+  const defects = listConvergeDefects({ ...result, crdts: broken });
   const what = broken.map(
     (crdt) => `${crdt.name}: ${list(Object.entries(crdt.failed).map(([oracle, count]) => `${oracle} in ${count}`))}`,
   );
   return no(result, `${list(namesOf(broken))} did not converge (${what.join("; ")} schedules)`, [
-    renderFailureCauses(failures, paint, width),
+    renderForTest(defects),
   ]);
 }
 
@@ -123,7 +127,7 @@ function judgeMatrix(result: MatrixResult, name: string | undefined): AssertionO
   if (bad.length > 0) {
     const shown = bad.slice(0, maxCells).map(({ lock, scenario, verdict, reason, evidence, replay }) => {
       const findings = evidence.slice(0, 1) as readonly ShownFinding[];
-      const proof = findings.length > 0 ? `\n${renderFailureCauses(groupFindingsByCause(findings), paint, width)}` : "";
+      const proof = findings.length > 0 ? `\n${renderForTest(describeFindings(findings))}` : "";
       return `✗ ${lock} in ${scenario}  ${verdict}\n  ${reason}${proof}\n  Rerun: ${replay}`;
     });
     const left = bad.length - shown.length;

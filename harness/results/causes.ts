@@ -47,6 +47,12 @@ export const KEYLESS_GRANT_TAGS: readonly string[] = [
   "validity: another's key",
 ];
 
+/** The tag under which a root cause is accepted and compared. Findings that describe one defect share it. */
+export const nameRootCause = (tag: string): string => (KEYLESS_GRANT_TAGS.includes(tag) ? GRANT_WITHOUT_KEY : tag);
+
+/** The warning that nearly every sound lock gets after a lost reply. Only the report shows it. */
+export const USUAL_WARNING = "liveness: left by a refusal";
+
 /** Tags of the mutual exclusion findings whose titles already explain the cause. */
 const WITH_REASON = ["exclusion: same holder", "exclusion: released early", "exclusion: worker's clock"];
 

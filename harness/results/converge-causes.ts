@@ -69,15 +69,21 @@ function repeats(failure: ConvergeFailure, other: ConvergeFailure): boolean {
   return needsAllOf(failure, other) && (failure.oracle === other.oracle || needsAllOf(other, failure));
 }
 
-/** Keeps the first counterexample of each defect, even if several oracles or fields expose that defect. */
-export function listDistinctCauses(failures: readonly ConvergeFailure[]): ConvergeFailure[] {
-  const kept: ConvergeFailure[] = [];
+/** Groups counterexamples by their defect, even if several oracles or fields expose it. The order stays. */
+export function groupFailuresByCause(failures: readonly ConvergeFailure[]): [ConvergeFailure, ...ConvergeFailure[]][] {
+  const groups: [ConvergeFailure, ...ConvergeFailure[]][] = [];
   for (const failure of failures) {
     const subject = nameSubject(failure, failures);
-    if (!kept.some((other) => nameSubject(other, failures) === subject && repeats(failure, other))) kept.push(failure);
+    const group = groups.find(([other]) => nameSubject(other, failures) === subject && repeats(failure, other));
+    if (group) group.push(failure);
+    else groups.push([failure]);
   }
-  return kept;
+  return groups;
 }
+
+/** Keeps the first counterexample of each defect. */
+export const listDistinctCauses = (failures: readonly ConvergeFailure[]): ConvergeFailure[] =>
+  groupFailuresByCause(failures).map(([first]) => first);
 
 /** Keeps the first counterexample for each oracle and field, plus any that expose a distinct defect. */
 export function keepFirstFailurePerCause(failures: readonly ConvergeFailure[]): ConvergeFailure[] {

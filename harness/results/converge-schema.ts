@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { addCountsByName } from "../statistics/sums.ts";
 import { mergeCoverageEvidence } from "../verdict/evidence.ts";
-import { commonResultFields } from "./common-schema.ts";
+import { commonResultFields, sourceExcerptSchema } from "./common-schema.ts";
 import { mergedShardSchema } from "./shards.ts";
 
 /** A message between two regions, by its number within the schedule. */
@@ -33,6 +33,10 @@ export const convergeStepSchema = z.object({
   received: convergeMessageSchema.optional(),
   /** The received or lost message's content, as text. */
   content: z.string().optional(),
+  /** `content`, shortened to the fields that explain the failure. */
+  brief: z.string().optional(),
+  /** What this step did to the value that was harmed. */
+  note: z.string().optional(),
   /** True if the replica receives a message while this step's call is still in progress. */
   overlaps: z.boolean().optional(),
   /** For a step that cuts or heals a network link, the region at the other end of the link. */
@@ -59,6 +63,8 @@ const convergeFailureSchema = z.object({
   fieldType: z.string().optional(),
   /** The file and line of an exception. */
   place: z.string().optional(),
+  /** The source at which the failure was observed. */
+  sources: z.array(sourceExcerptSchema).optional(),
   /**
    * The application's actions and the faults that remain in the shrunk counterexample. `lacks` lists those absent even before
    * shrinking.

@@ -3,7 +3,7 @@ import { commonResultFields, sourceExcerptSchema } from "./common-schema.ts";
 import { faultTimeSpanSchema } from "./matrix-schema.ts";
 
 /** A lock defect, with the smallest schedule that reproduces it. */
-const defectSchema = z.object({
+export const defectSchema = z.object({
   /** The tag of the defect's root finding, such as `exclusion: broken promise`. */
   tag: z.string(),
   /** True if no lock can prevent this failure, so it does not fail the run. */

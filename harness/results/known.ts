@@ -1,4 +1,3 @@
-import type { Finding } from "../contracts/check.ts";
 import { redactSecretsIn } from "../core/secrets.ts";
 import { formatCountWithNoun } from "../core/words.ts";
 import { COUNT_REGRESSION_THRESHOLD, rateRatio95 } from "../statistics/intervals.ts";
@@ -6,8 +5,6 @@ import { coversFinding, describeFindingKey, type KnownFinding } from "../verdict
 import type { Property } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import { findingTag } from "./causes.ts";
-import { findingKeyOfFailure } from "./converge-causes.ts";
-import type { ConvergeFailure } from "./converge-schema.ts";
 import type { Result } from "./result-schema.ts";
 import {
   appFindingKey,
@@ -54,32 +51,6 @@ export const describeAffectedJobCount = ({ size }: FindingIdentity): string | un
 /** The run's findings that have not been accepted as known. */
 export const listNewFindings = (result: Result): IdentifiedFinding[] =>
   readFindingsAndCoverage(result)?.found.filter((found) => !matchesKnownFinding(result.known ?? [], found)) ?? [];
-
-/** Whether the user has accepted every violation behind these findings of a lock. */
-export function areLockFindingsAccepted(
-  result: Result,
-  findings: readonly Pick<Finding, "arm" | "check" | "class">[],
-): boolean {
-  const { known } = result;
-  if (!known) return false;
-  const { found = [] } = readFindingsAndCoverage(result) ?? {};
-  const matching = (field: "cause" | "kind"): IdentifiedFinding[] =>
-    found.filter((one) =>
-      findings.some((finding) => finding.arm === one.subject && findingTag(finding) === one[field]),
-    );
-  // Match by cause if possible, because an accepted defect and a new one can have the same symptom.
-  const own = matching("cause").length > 0 ? matching("cause") : matching("kind");
-  return own.length > 0 && own.every((one) => matchesKnownFinding(known, one));
-}
-
-/** Whether the user has accepted this failure of the data type `subject`. */
-export function isCounterexampleAccepted(result: Result, subject: string, failure: ConvergeFailure): boolean {
-  const { known } = result;
-  if (!known) return false;
-  return (readFindingsAndCoverage(result)?.found ?? [])
-    .filter((found) => found.subject === subject && found.kind?.startsWith(`${failure.oracle}: `))
-    .every((found) => matchesKnownFinding(known, { ...found, ...findingKeyOfFailure(failure) }));
-}
 
 /** Records whether each accepted finding recurred. Accepted violations are still reported, but only new findings fail the run. */
 export function applyAcceptedFindings<Judged extends Result>(

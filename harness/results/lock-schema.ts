@@ -2,6 +2,7 @@ import { z } from "zod";
 import { changedDefaultSchema, hotKeysSchema } from "../contracts/lock-plan.ts";
 import { propertySchema } from "../verdict/property.ts";
 import { commonResultFields, findingSchema } from "./common-schema.ts";
+import { defectSchema } from "./explore-schema.ts";
 import { lockTestSchema } from "./lock-tests.ts";
 
 /** A latency distribution. `hdr` is the HdrHistogram V2 compressed base64 of the values in ns, so that results merge exactly. */
@@ -359,6 +360,8 @@ const exploredLockSchema = z.object({
   properties: z.array(propertySchema).optional(),
   /** The search's violations, and one example of each tolerated failure. Their evidence events use round number 0. */
   findings: z.array(findingSchema).optional(),
+  /** The search's defects, whose indexes refer to the `findings` above. Absent before 0.9. */
+  defects: z.array(defectSchema).optional(),
   /** The command that searches for longer. */
   command: z.string(),
 });

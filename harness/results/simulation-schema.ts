@@ -55,6 +55,8 @@ const counterexampleSchema = z.object({
   /** Other violation kinds with the same cause, which are not reported separately. */
   alike: z.array(z.string()).optional(),
   message: z.string(),
+  /** The advice for this defect. `message` may contain it too. */
+  fix: z.string().optional(),
   /** `file:line` of the assertion or the error. */
   place: z.string().optional(),
   schedule: faultScheduleSchema,

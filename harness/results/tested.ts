@@ -6,12 +6,12 @@ import type { Property } from "../verdict/property.ts";
 import type { AppResult } from "./app-schema.ts";
 import { findingTag } from "./causes.ts";
 import { findingKeyOfFailure } from "./converge-causes.ts";
-import type { ConvergeResult } from "./converge-schema.ts";
+import type { ConvergeFailure, ConvergeResult } from "./converge-schema.ts";
 import type { ExploreResult } from "./explore-schema.ts";
 import { collectLockMeasurements, lockMetrics } from "./lock-metrics.ts";
 import type { LockResult } from "./lock-schema.ts";
 import type { Result } from "./result-schema.ts";
-import type { SimulationResult } from "./simulation-schema.ts";
+import type { SimulationCounterexample, SimulationResult } from "./simulation-schema.ts";
 
 /** The commands whose findings can be matched across runs. Each injects different faults, so findings never match across commands. */
 export const COMMANDS_WITH_KNOWN_FINDINGS = ["app", "app --virtual", "explore", "lock", "converge"] as const;
@@ -63,17 +63,23 @@ const isJudged = ({ properties = [], status }: Result, { property, subject }: Fi
   status !== "interrupted" &&
   properties.some(({ name, arm = subject, state }) => name === property && arm === subject && state !== "not tested");
 
+export function identifyCounterexample(
+  { property, kind: ownKind, alike = [], schedule, message, foundAfter }: SimulationCounterexample,
+  { simulation: subject, isWarm }: SimulationResult,
+): IdentifiedFinding[] {
+  // A scenario's finding on real processes is identified by its actions or HTTP route, whichever fault exposes it first. A finding
+  // with neither, such as a crash, is identified by its faults, or accepting it would cover the whole service.
+  const faults = isWarm && ownKind !== undefined ? undefined : uniqueFaultNames(schedule.faults);
+  return [ownKind, ...alike].map((kind) => ({ subject, property, kind, faults, message, foundAfter }));
+}
+
 function readSimulation(result: SimulationResult): FindingsAndCoverage {
   const { simulation: subject, counterexample, passedOver = [], covered, struck, schedules, status } = result;
-  const found: IdentifiedFinding[] = passedOver.map((one) => ({ ...one, subject }));
-  for (const one of counterexample ? [counterexample, ...(result.further ?? [])].reverse() : []) {
-    const { property, alike = [], schedule, message, foundAfter } = one;
-    // For known-findings matching, a scenario's finding on real processes is identified by its actions or HTTP route, whichever
-    // fault exposes it first. A finding with neither, such as a crash, is identified by its faults, or accepting it would cover the
-    // whole service.
-    const faults = result.isWarm && one.kind !== undefined ? undefined : uniqueFaultNames(schedule.faults);
-    found.unshift(...[one.kind, ...alike].map((kind) => ({ subject, property, kind, faults, message, foundAfter })));
-  }
+  const counterexamples = counterexample ? [counterexample, ...(result.further ?? [])] : [];
+  const found = [
+    ...counterexamples.flatMap((one) => identifyCounterexample(one, result)),
+    ...passedOver.map((one) => ({ ...one, subject })),
+  ];
   return {
     command: result.isWarm ? "app" : result.isApp ? "app --virtual" : "explore",
     subjects: [subject],
@@ -203,20 +209,29 @@ function withSize(found: IdentifiedFinding, result: LockResult): IdentifiedFindi
   return arm ? { ...found, size: read(collectLockMeasurements(result, arm)) } : found;
 }
 
+/** In results without a table of properties, the property is the oracle. */
+const isOfOracle = ({ property, kind = property }: IdentifiedFinding, { oracle }: ConvergeFailure): boolean =>
+  kind === oracle || kind.startsWith(`${oracle}: `);
+
+const withFailure = (found: IdentifiedFinding, failure: ConvergeFailure): IdentifiedFinding => ({
+  ...found,
+  ...findingKeyOfFailure(failure),
+  message: `Expected ${failure.expected}; it shows ${failure.actual}.`,
+});
+
+export const identifyFailure = (result: ConvergeResult, crdt: string, failure: ConvergeFailure): IdentifiedFinding[] =>
+  keyByClass(result)
+    .filter((found) => found.subject === crdt && isOfOracle(found, failure))
+    .map((found) => withFailure(found, failure));
+
 function readConverge(result: ConvergeResult): FindingsAndCoverage {
   return {
     command: "converge",
     subjects: listArms(result),
     found: keyByClass(result).flatMap((found) => {
       const { failures = [] } = result.crdts.find(({ name }) => name === found.subject) ?? {};
-      const own = failures.filter(({ oracle }) => found.kind?.startsWith(`${oracle}: `));
-      return own.length === 0
-        ? found
-        : own.map((failure) => ({
-            ...found,
-            ...findingKeyOfFailure(failure),
-            message: `Expected ${failure.expected}; it shows ${failure.actual}.`,
-          }));
+      const own = failures.filter((failure) => isOfOracle(found, failure));
+      return own.length === 0 ? found : own.map((failure) => withFailure(found, failure));
     }),
     hasTried: (finding) => isJudged(result, finding),
   };

@@ -14,6 +14,8 @@ export interface Violation {
   /** The kind of violation, if the property can fail in several ways. */
   kind?: string | undefined;
   message: string;
+  /** Advice that a test has proven on a program with this defect. */
+  fix?: string | undefined;
   /** `file:line` of the assertion or the error. */
   place?: string | undefined;
   atMs: number;

@@ -7,7 +7,7 @@ import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { readFindingsAndCoverage } from "../../harness/results/tested.ts";
-import { causeOfDefect } from "../documents/explore.ts";
+import { causeOfDefect } from "../defects/lock.ts";
 import { textOfFinding } from "../evidence/describe.ts";
 import { formatNumber } from "../format.ts";
 import { crdtVerdict, oracleTitle } from "../summary/converge.ts";

@@ -1,4 +1,3 @@
-import { groupBy } from "../../harness/core/collections.ts";
 import {
   type AppResult,
   type CrashSteps,
@@ -7,9 +6,9 @@ import {
   isCrashFailure,
   listCrashes,
 } from "../../harness/results/app-schema.ts";
-import { capitalizeFirstWord, findingTag } from "../../harness/results/causes.ts";
-import type { DisplayedFailureCause, ReportBlock, ReportDocument, TableCell } from "../document.ts";
-import { groupFindingsByCause } from "../evidence/describe.ts";
+import { capitalizeFirstWord } from "../../harness/results/causes.ts";
+import { nameOfTrial } from "../defects/app.ts";
+import type { ReportBlock, ReportDocument, TableCell } from "../document.ts";
 import {
   escapeAndTruncate,
   formatDuration,
@@ -22,14 +21,11 @@ import {
 import { drawRunTimeChart } from "../html/charts/over-time.ts";
 import { html, type Markup } from "../html/markup.ts";
 import { listPropertyNamesInState } from "../summary/properties.ts";
-import { faultDetails, splitWorstAndOtherCauses } from "./lock.ts";
-import { showFindings } from "./simulation.ts";
+import { faultDetails } from "./lock.ts";
 
 /** The report of `harness app`. */
 export function buildAppReport(result: AppResult): ReportDocument {
   const { status, program, workers, roles, trials, seed, durationMs, locks, faults, faultsReason } = result;
-  const causes = causesWithTrials(result);
-  const { worst, others } = splitWorstAndOtherCauses(status, causes);
   const processes =
     roles
       ?.map(
@@ -41,11 +37,17 @@ export function buildAppReport(result: AppResult): ReportDocument {
   return {
     kind: "app report",
     setting: `${processes}, seed ${seed}, ${formatRunDuration(durationMs)}.`,
-    evidence: [...worst, ...showRedelivery(result)],
-    causes,
+    evidence: [],
     sections: [
       ...(result.crashSteps
-        ? [{ id: "steps", title: "A worker crash at each step of one job", blocks: stepTable(result.crashSteps) }]
+        ? [
+            {
+              id: "steps",
+              title: "A worker crash at each step of one job",
+              explainsDefects: listCrashes(result.crashSteps).some(isCrashFailure),
+              blocks: stepTable(result.crashSteps),
+            },
+          ]
         : []),
       {
         id: "faults",
@@ -53,7 +55,6 @@ export function buildAppReport(result: AppResult): ReportDocument {
         lead: faultsReason ?? undefined,
         blocks: faults.length === 0 ? table : [...table, { picture: () => overTime(result) }, ...faultDetails(faults)],
       },
-      others,
       {
         id: "locks",
         title: "Locks",
@@ -67,35 +68,6 @@ export function buildAppReport(result: AppResult): ReportDocument {
       { id: "output", title: "Output", notInTerminal: status === "passed", blocks: outputLinks(result) },
     ],
   };
-}
-
-function showRedelivery({ redelivery }: AppResult): ReportBlock[] {
-  const { counterexample, further = [] } = redelivery ?? {};
-  if (!counterexample) return [];
-  return [...showFindings([counterexample, ...further], true), { list: [`Rerun: ${counterexample.replay}`] }];
-}
-
-const nameOfTrial = ({ fault, role }: FaultTrialOutcome): string =>
-  `${escapeAndTruncate(fault ?? "no fault", 40)}${role === undefined ? "" : `, ${escapeAndTruncate(role, 40)}`}`;
-
-/**
- * Groups the findings of `harness app` by kind of violation. Each group shows its first occurrence, and names the other faults that
- * caused it.
- */
-function causesWithTrials({ findings, trials = [] }: AppResult): DisplayedFailureCause[] {
-  return [...groupBy(findings, findingTag).values()].map((same) => {
-    const [cause] = groupFindingsByCause(same.slice(0, 1)) as [DisplayedFailureCause];
-    const names = new Set(
-      trials.flatMap((row) =>
-        same
-          .filter(({ trial }) => trial === row.id)
-          .map(({ isOfOverlap }) => (isOfOverlap ? "overlapping faults" : nameOfTrial(row))),
-      ),
-    );
-    const replay = same[0]?.replay;
-    const title = names.size === 0 ? cause.title : `${cause.title} (${[...names].join("; ")})`;
-    return { ...cause, title, ...(replay !== undefined && { replay }) };
-  });
 }
 
 const MARKS = {

@@ -1,8 +1,8 @@
 import { scaleLinear } from "d3-scale";
 import type { ComparedMetric, ComparedRunSummary, CompareResult } from "../../harness/results/compare-schema.ts";
 import { isAdjustedForMachineSpeed } from "../compare/verdict.ts";
+import { describeFindings } from "../defects/history.ts";
 import type { ReportBlock, ReportDocument, ReportSection, ReportTable, TableCell } from "../document.ts";
-import { groupFindingsByCause } from "../evidence/describe.ts";
 import { escapeAndTruncate, formatChange, formatInstant, formatNumber, formatPercent, plural } from "../format.ts";
 import { areaSwatch, type ChartSize, chartSvg, renderChartFigure } from "../html/charts/figure.ts";
 import { percentileSpectrum } from "../html/charts/percentiles.ts";
@@ -54,7 +54,7 @@ export function buildCompareReport(result: CompareResult): ReportDocument {
         id: "failures",
         title: "Failures",
         lead: "A new correctness failure always fails the comparison.",
-        blocks: [{ causes: groupFindingsByCause(findings) }, ...findingsOf(base), ...findingsOf(head)],
+        blocks: [{ defects: describeFindings(findings) }, ...findingsOf(base), ...findingsOf(head)],
       },
       {
         id: "metrics",
@@ -120,7 +120,7 @@ const findingsOf = ({ label, findings }: ComparedRunSummary): ReportBlock[] =>
     : [
         {
           details: `All findings of ${escapeAndTruncate(label, 80)} (${findings.length})`,
-          blocks: [{ causes: groupFindingsByCause(findings) }],
+          blocks: [{ defects: describeFindings(findings) }],
         },
       ];
 

@@ -4,7 +4,7 @@ import { groupBy } from "../../harness/core/collections.ts";
 import { NOT_GUARANTEED_MESSAGES } from "../../harness/results/lock-limits.ts";
 import { loadDurationMinutes } from "../../harness/results/lock-metrics.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
-import type { DisplayedFailureCause, TerminalSummary } from "../document.ts";
+import type { TerminalSummary } from "../document.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, formatRunDuration, joinWithAnd, plural } from "../format.ts";
 import { adviseOnJobHandler, describeQueueSettings } from "../summary/handler.ts";
 import { describeTtl } from "../summary/injected.ts";
@@ -53,11 +53,8 @@ function describeParts(parts: LockResult["parts"]): string {
   return ` The run ${ran}. Only part ${shown} is stored, so the per-round details cover only that part.`;
 }
 
-/**
- * The one-screen terminal summary of a lock run.
- * @param failing the causes that fail the run, the worst first
- */
-export function summariseForTerminal(result: LockResult, failing: readonly DisplayedFailureCause[]): TerminalSummary {
+/** The one-screen terminal summary of a lock run without defects. */
+export function summariseForTerminal(result: LockResult): TerminalSummary {
   const table = headlineTable(result);
   const figures = table ? [{ table }] : [];
   const conditions = [
@@ -70,17 +67,7 @@ export function summariseForTerminal(result: LockResult, failing: readonly Displ
       figures,
       notes: [...adviseOnJobHandler(result), ...listNotGuaranteed(result), ...conditions, ...listNotTested(result)],
     };
-  const [worst, ...others] = result.status === "failed" ? failing : [];
-  return {
-    figures,
-    isForEveryVerdict: true,
-    // Omit the events of a duplicate finding: they show only that a job ran twice, which the verdict already states.
-    finding: worst?.findings[0].check === "duplicates" ? undefined : worst,
-    notes: [
-      ...others.map(({ arm, title }) => `Also in the report: ${escapeAndTruncate(arm, 60)}: ${title}.`),
-      ...conditions,
-    ],
-  };
+  return { figures, isForEveryVerdict: true, notes: conditions };
 }
 
 /** The tolerated failures that nearly all TTL locks share, which the terminal summarizes in one line. */

@@ -1,10 +1,7 @@
-import type { Status } from "../../harness/results/common-schema.ts";
-import { areLockFindingsAccepted } from "../../harness/results/known.ts";
 import { collectLockMeasurements, lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, FaultRecord, Latency, LockResult } from "../../harness/results/lock-schema.ts";
-import type { DisplayedFailureCause, ReportBlock, ReportDocument, ReportSection } from "../document.ts";
+import type { ReportBlock, ReportDocument } from "../document.ts";
 import { appendKeyBlockedDuration, groupFindingsByCause } from "../evidence/describe.ts";
-import { faultsDuringFinding } from "../evidence/lanes.ts";
 import { escapeAndTruncate, formatDuration, formatFaultTargets, formatNumber } from "../format.ts";
 import { drawRunTimeChart, type LockChartSeries } from "../html/charts/over-time.ts";
 import { percentileSpectrum } from "../html/charts/percentiles.ts";
@@ -31,15 +28,7 @@ import { jobOutcomeTable, roundsTable } from "./lock-tables.ts";
 
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
 export function buildLockReport(result: LockResult): ReportDocument {
-  const { status, plan, findings, suspicions = [] } = result;
-  const all = groupFindingsByCause(findings).map((cause) => ({
-    ...cause,
-    faults: faultsDuringFinding(result, cause.findings[0]),
-  }));
-  // The first cause is shown as the verdict's evidence, so it must not be an accepted one.
-  const failing = all.filter((cause) => !cause.inherent && !areLockFindingsAccepted(result, cause.findings));
-  const causes = [...new Set([...failing, ...all])];
-  const { worst, others } = splitWorstAndOtherCauses(status, causes);
+  const { plan, findings, suspicions = [] } = result;
   const metrics = metricTable(result);
   const method = isClosedLoop(result) ? [] : explainMeasurementMethods(result);
   return {
@@ -52,9 +41,8 @@ export function buildLockReport(result: LockResult): ReportDocument {
           figures: headlineTable(result),
           figureNotes: [...adviseOnJobHandler(result), ...describeQueueSettings(result), ...explainBacklog(result)],
           // With `--sweep`, print the full report instead of the one-screen summary, which would show only one step.
-          terminalSummary: result.sweep ? undefined : summariseForTerminal(result, failing),
+          terminalSummary: result.sweep ? undefined : summariseForTerminal(result),
         }),
-    causes,
     warnings: [
       // Skip warnings about a check that also failed the run, for example in a trial or the search.
       ...groupFindingsByCause(
@@ -68,11 +56,8 @@ export function buildLockReport(result: LockResult): ReportDocument {
       ...warnOfFailedCalls(result),
       ...warnOfStalls(result),
     ],
-    evidence: worst,
-    furtherCauses: failing.slice(worst.length),
+    evidence: [],
     sections: [
-      // The terminal omits the other findings, because the property table already summarizes them.
-      { ...others, notInTerminal: true },
       ...(isClosedLoop(result) ? [closedLoopSection(result)] : []),
       {
         id: "table",
@@ -124,22 +109,6 @@ export function buildLockReport(result: LockResult): ReportDocument {
       { id: "advice", title: "Advice", blocks: advice(result) },
       { id: "faults", title: "Plan and faults", blocks: planned(result) },
     ],
-  };
-}
-
-/** If the worst cause failed the run, it is shown beside the verdict. The other causes have a section. */
-export function splitWorstAndOtherCauses(
-  status: Status,
-  causes: readonly DisplayedFailureCause[],
-): { worst: ReportBlock[]; others: ReportSection } {
-  const withVerdict = status === "failed" && causes[0]?.inherent === false ? 1 : 0;
-  return {
-    worst: withVerdict > 0 ? [{ causes: causes.slice(0, withVerdict) }] : [],
-    others: {
-      id: "findings",
-      title: withVerdict > 0 ? "What else happened" : "What happened",
-      blocks: [{ causes: causes.slice(withVerdict) }],
-    },
   };
 }
 

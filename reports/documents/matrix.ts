@@ -1,16 +1,13 @@
 import type { FailureCause } from "../../harness/results/causes.ts";
 import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
-import type { DisplayedFailureCause, ReportBlock, ReportDocument, ReportTable } from "../document.ts";
+import type { Defect } from "../defects/defect.ts";
+import { describeCause } from "../defects/history.ts";
+import type { ReportBlock, ReportDocument, ReportTable } from "../document.ts";
 import { groupFindingsByCause } from "../evidence/describe.ts";
 import { clipFaultsToEvidence } from "../evidence/lanes.ts";
 import { escapeAndTruncate, formatDuration, formatNumber, joinWithAnd } from "../format.ts";
-import {
-  copyableCommand,
-  renderCollapsibleSection,
-  renderFailureCauseCards,
-  renderOnExpand,
-  scrollableRegion,
-} from "../html/components.ts";
+import { copyableCommand, renderCollapsibleSection, renderOnExpand, scrollableRegion } from "../html/components.ts";
+import { renderDefectCards } from "../html/defect.ts";
 import { html, type Markup, sanitizeName } from "../html/markup.ts";
 import {
   deliberatelyBrokenLocks,
@@ -50,7 +47,7 @@ export function buildMatrixReport(result: MatrixResult): ReportDocument {
       {
         id: "cells",
         title: "What happened",
-        blocks: [{ picture: () => cellEvidence(result), instead: { causes: causesOfCells(result) } }],
+        blocks: [{ picture: () => cellEvidence(result), instead: { defects: causesOfCells(result) } }],
       },
       { id: "open", title: "Without evidence", blocks: [{ list: withoutEvidence(result) }] },
       {
@@ -85,7 +82,7 @@ const gridTable = (result: MatrixResult, locks: readonly Lock[]): ReportTable =>
 });
 
 /** The failure causes, most frequent first, each illustrated by one lock/scenario pair. Deliberately broken locks are excluded. */
-function causesOfCells(result: MatrixResult): DisplayedFailureCause[] {
+function causesOfCells(result: MatrixResult): Defect[] {
   const onPurpose = deliberatelyBrokenLocks(result);
   const groups = new Map<string, { cell: MatrixCell; cause: FailureCause }[]>();
   for (const cell of result.cells) {
@@ -95,14 +92,12 @@ function causesOfCells(result: MatrixResult): DisplayedFailureCause[] {
   }
   return [...groups.values()]
     .toSorted((a, b) => b.length - a.length)
-    .map(([first, ...others]) => ({
-      ...first!.cause,
-      arm: nameOf(first!.cell),
-      ...(others.length > 0 && {
-        steps: [`It also happened to ${joinWithAnd(others.map(({ cell }) => nameOf(cell)))}.`],
-      }),
-      replay: first!.cell.replay,
-    }));
+    .map(([first, ...others]) => {
+      const defect = describeCause(first!.cause);
+      const also = `It also happened to ${joinWithAnd(others.map(({ cell }) => nameOf(cell)))}.`;
+      const notes = others.length > 0 ? [...defect.notes, also] : defect.notes;
+      return { ...defect, subject: nameOf(first!.cell), notes, replay: first!.cell.replay };
+    });
 }
 
 const withoutEvidence = ({ cells }: MatrixResult): string[] =>
@@ -209,11 +204,10 @@ function cellEvidence(result: MatrixResult): Markup {
   if (shown.length === 0) return html``;
   const items = shown.map(({ cell, index }) => {
     const { sign, word } = MATRIX_VERDICT_LABELS[cell.verdict];
-    const evidence = renderFailureCauseCards(
-      groupFindingsByCause(cell.evidence).map((cause) => ({
-        ...cause,
-        faults: clipFaultsToEvidence(cell.faults ?? [], cause.findings[0]),
-      })),
+    const evidence = renderDefectCards(
+      groupFindingsByCause(cell.evidence).map((cause) =>
+        describeCause(cause, { faults: clipFaultsToEvidence(cell.faults ?? [], cause.findings[0]) }),
+      ),
       `cell-${index}-`,
     );
     const summary = html`<span class="chip v-${cell.verdict}">${sign} ${word}</span> <strong>${sanitizeName(cell.lock)}</strong> in <strong>${sanitizeName(cell.scenario)}</strong> <span class="quiet">${describeFailedChecks(cell)}</span>`;

@@ -1,4 +1,5 @@
 import type { Result } from "../../harness/results/result-schema.ts";
+import { sortOutDefects } from "../defects/list.ts";
 import type { ReportDocument } from "../document.ts";
 import { buildAppReport } from "./app.ts";
 import { buildBenchReport } from "./bench.ts";
@@ -12,6 +13,19 @@ import { buildSimulationSuiteReport } from "./simulation-suite.ts";
 import { buildSweepReport } from "./sweep.ts";
 
 export function buildReportDocument(result: Result): ReportDocument {
+  const document = buildByKind(result);
+  const { failing, others } = sortOutDefects(result);
+  const accepted = {
+    id: "findings",
+    title: "Other findings",
+    lead: "These are accepted or not guaranteed, so they do not fail the run.",
+    notInTerminal: true,
+    blocks: [{ defects: others }],
+  };
+  return { defects: failing, ...document, sections: [...(others.length > 0 ? [accepted] : []), ...document.sections] };
+}
+
+function buildByKind(result: Result): ReportDocument {
   switch (result.kind) {
     case "app":
       return buildAppReport(result);

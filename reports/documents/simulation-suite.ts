@@ -1,5 +1,5 @@
 import type { SimulationResult, SuiteSimulationResult } from "../../harness/results/simulation-schema.ts";
-import type { ReportBlock, ReportDocument, TableCell, TextTone } from "../document.ts";
+import type { ReportDocument, TableCell, TextTone } from "../document.ts";
 import { escapeAndTruncate, formatNumber } from "../format.ts";
 import { coverageSection, describeCoverage } from "../summary/coverage.ts";
 import { buildSimulationReport } from "./simulation.ts";
@@ -11,7 +11,7 @@ const TONES: Record<SuiteSimulationResult["status"], TextTone> = {
   interrupted: "strong",
 };
 
-/** The report on several simulations: the verdict of each, and each counterexample. */
+/** The report on several simulations: the verdict of each. */
 export function buildSimulationSuiteReport(
   result: SimulationResult,
   members: readonly SuiteSimulationResult[],
@@ -28,15 +28,6 @@ export function buildSimulationSuiteReport(
   return {
     ...buildSimulationReport(result),
     figures: { head: ["simulation", "verdict", "schedules"], align: "llr", rows },
-    evidence: members.flatMap(showCounterexample),
-    sources: members.flatMap(({ counterexample }) => counterexample?.sources ?? []),
     sections: [coverageSection(covered)],
   };
-}
-
-function showCounterexample(member: SuiteSimulationResult): ReportBlock[] {
-  const { simulation, statusReason, counterexample, folder } = member;
-  if (!counterexample) return [];
-  const test = counterexample.test && ` The run's folder has a regression test, ${folder}/${counterexample.test}.`;
-  return [`${simulation}: ${statusReason}${test ?? ""}`, ...buildSimulationReport(member).evidence];
 }

@@ -37,30 +37,6 @@ export function textOfFinding(finding: FindingTextLookup): FindingClass | undefi
 export const titleOfFinding = (finding: ShownFinding): string =>
   finding.title ?? textOfFinding(finding)?.title ?? findingTag(finding);
 
-/** Lists a cause's root finding and then its consequences, one per line. Empty if there are no consequences. */
-export function listConsequences(
-  { root, told, title, findings }: FailureCause,
-  ofOtherSchedules: readonly ShownFinding[] = [],
-): string[] {
-  const countLinks = (finding: ShownFinding, left = findings.length): number => {
-    const reason = findings.find((other) => findingTag(other) === finding.causedBy);
-    return reason && left > 0 ? 1 + countLinks(reason, left - 1) : 0;
-  };
-  const later = findings
-    .filter((one) => one !== root && one.causedBy !== undefined)
-    .sort((a, b) => countLinks(a) - countLinks(b));
-  if (later.length + ofOtherSchedules.length === 0) return [];
-  const line = (lead: string) => (one: ShownFinding) =>
-    `${lead}: ${one === root && told === root ? title : titleOfFinding(one)} (violates "${one.property ?? one.check}").`;
-  return [
-    ...new Set([
-      line("Root cause")(root),
-      ...later.map(line("Consequence")),
-      ...ofOtherSchedules.map(line("Consequence in another schedule")),
-    ]),
-  ];
-}
-
 /** Explains the name of a check in a report: its rule, and the title of the finding. */
 export function explainCheckOfFinding(finding: { check: string; class: string }): string | undefined {
   const rule = checkRegistry.find(({ name }) => name === finding.check)?.summary;
@@ -102,7 +78,7 @@ export function describeEvidence(evidence: readonly Evidence[]): DescribedEviden
   const brief = (text: string) => (end === undefined ? text : text.split(key).join(`…${end}`));
   const events = evidence.map((event) => ({
     sinceFirstMs: (event.atNs - first) / 1e6,
-    actor: actorOf(event),
+    actor: nameActor(event),
     what: brief(describeEvent(event)),
     facts: factsOf(event, {
       withJob: common.job === undefined,
@@ -134,7 +110,7 @@ function shared(evidence: readonly Evidence[], name: "round" | "key" | "job"): s
   return values.size === 1 ? [...values][0] : undefined;
 }
 
-function actorOf(event: Evidence): string {
+export function nameActor(event: Evidence): string {
   if (event.op === "witness") return "effect log";
   if (event.op === "fault") return "fault";
   if (event.op === "trace") return `node ${event.detail?.node ?? "?"}`;
@@ -262,14 +238,14 @@ function describeAnswer({ request, status, tookMs, body }: Record<string, unknow
 function describeTrace(detail: TraceDetail | undefined, worker: string): string {
   switch (detail?.kind) {
     case "command":
-      return `${detail.worker === undefined ? "" : `← ${detail.worker === 0 ? "producer" : worker}: `}${withoutRun(commandText(detail))}${detail.client === "lua" ? " (called by a script)" : ""}`;
+      return `${detail.worker === undefined ? "" : `← ${detail.worker === 0 ? "producer" : worker}: `}${withoutRunPrefix(commandText(detail))}${detail.client === "lua" ? " (called by a script)" : ""}`;
     case "expired":
     case "evicted":
-      return `${withoutRun(detail.physicalKey)} is ${detail.kind}`;
+      return `${withoutRunPrefix(detail.physicalKey)} is ${detail.kind}`;
     case "state":
       return detail.value === null
-        ? `has no ${withoutRun(detail.physicalKey)}`
-        : `has ${withoutRun(detail.physicalKey)}, ${detail.pttlMs < 0 ? "without a TTL" : `for ${detail.pttlMs} ms`}`;
+        ? `has no ${withoutRunPrefix(detail.physicalKey)}`
+        : `has ${withoutRunPrefix(detail.physicalKey)}, ${detail.pttlMs < 0 ? "without a TTL" : `for ${detail.pttlMs} ms`}`;
     case "gap":
       return `was not watched for ${formatDuration(detail.forNs / 1e6)}`;
     default:
@@ -278,7 +254,7 @@ function describeTrace(detail: TraceDetail | undefined, worker: string): string 
 }
 
 /** Removes the prefix that all keys of a run share: `holdfast:lock-20260131T120005Z-k3xq9a:`. */
-const withoutRun = (text: string): string => text.replace(/holdfast:[\w-]+:/g, "");
+export const withoutRunPrefix = (text: string): string => text.replace(/holdfast:[\w-]+:/g, "");
 
 function byPhase(event: Evidence, invoke: string, ok: string, fail: string, info: string): string {
   return { invoke, ok, fail, info }[event.phase];
@@ -292,7 +268,8 @@ function describeFault(event: Evidence, outcome: string): string {
   const name = textOf(event.detail?.name) ?? textOf(event.detail?.id) ?? "a fault";
   if (outcome === "hit") {
     const { worker, command = "command" } = event.detail ?? {};
-    return escapeAndTruncate(`${name} hits worker ${worker}'s ${command}${replyOf(event)}`, 200);
+    const effect = HIT_EFFECTS.get(name) ?? `is hit by ${name}`;
+    return escapeAndTruncate(`worker ${worker}'s ${command} ${effect}${replyOf(event)}`, 200);
   }
   const target = textOf(event.detail?.target);
   const verb =
@@ -300,6 +277,14 @@ function describeFault(event: Evidence, outcome: string): string {
     { invoke: "begins", ok: "is in force", fail: "could not be injected", info: outcome || "noted" }[event.phase];
   return `${name}${target === undefined ? "" : ` on ${target}`} ${verb}`;
 }
+
+const HIT_EFFECTS = new Map([
+  ["error-reply", "gets an error"],
+  ["lose-reply", "runs, but its reply is lost"],
+  ["reset-after-apply", "runs, but its connection is reset before the reply"],
+  ["delay-request", "is delayed"],
+  ["delay-reply", "runs, but its reply is delayed"],
+]);
 
 const faultWords = new Map([
   ["inject", "begins"],

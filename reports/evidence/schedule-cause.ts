@@ -1,5 +1,6 @@
 import type { Evidence, Finding, FindingText } from "../../harness/contracts/check.ts";
 import { type FailureCause, findingTag, groupByCause, type ShownFinding } from "../../harness/results/causes.ts";
+import { lowerFirstWord } from "../format.ts";
 import { textOfFinding } from "./describe.ts";
 
 const HELD = "Two jobs of one worker held the same lock";
@@ -43,7 +44,7 @@ export function rootCauseOfSchedule(findings: readonly Finding[]): FailureCause 
   // title.
   const holders =
     told.title !== undefined ? "Too many workers" : isOneWorker ? "Two jobs of one worker" : "Two workers";
-  return { ...cause, title: `${holders} held the same lock, because ${asClause(mistake)}`, why: explanation };
+  return { ...cause, title: `${holders} held the same lock, because ${lowerFirstWord(mistake)}`, why: explanation };
 }
 
 const isGrant = ({ op, phase }: Evidence): boolean => op === "acquire" && phase === "ok";
@@ -70,10 +71,4 @@ function withDiagnosesOfOneWorker(findings: readonly Finding[]): Finding[] {
     const cause = diagnosis && explanations.get(diagnosis.cause);
     return cause ? { ...finding, diagnosis: { ...diagnosis, cause } } : finding;
   });
-}
-
-/** Turns a title into a clause by lowercasing a leading article. Names such as Redis keep their capital. */
-function asClause(title: string): string {
-  const [first = "", ...rest] = title.split(" ");
-  return ["The", "A", "An"].includes(first) ? [first.toLowerCase(), ...rest].join(" ") : title;
 }

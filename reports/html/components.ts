@@ -1,19 +1,16 @@
-import type { Evidence } from "../../harness/contracts/check.ts";
-import { capitalizeFirstWord, findingTag, formatOccurrenceCount } from "../../harness/results/causes.ts";
+import { capitalizeFirstWord } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
-import { type DisplayedFailureCause, includesIgnoringCase, type VerdictWording } from "../document.ts";
-import { describeEvidence, explainCheckOfFinding, listConsequences, listStderr } from "../evidence/describe.ts";
-import { formatMs, formatNumber, plural, withNoBreakSpaces } from "../format.ts";
+import { formatDefectTitle } from "../defects/defect.ts";
+import type { VerdictWording } from "../document.ts";
+import { plural, withNoBreakSpaces } from "../format.ts";
 import {
   PROPERTY_STATE_SYMBOLS,
   type PropertyRow,
   type PropertyTable,
   propertyStateLabel,
 } from "../summary/properties.ts";
-import { eventTimeline } from "./charts/timeline.ts";
 import { type HtmlFragment, html, type Markup, renderHtmlFragment, sanitizeName } from "./markup.ts";
-import { renderSourceExcerpts } from "./source.ts";
 
 interface Verdict extends VerdictWording {
   status: Status;
@@ -21,9 +18,11 @@ interface Verdict extends VerdictWording {
   setting: string;
   /** A subtitle beside the status badge, such as the names of two compared runs. */
   about?: string | undefined;
+  /** The run's defects, which come directly below the headline. */
+  defects?: HtmlFragment;
   /** The verdict banner's tables of headline metrics and checked properties. */
   tables?: HtmlFragment;
-  /** A drawing of the worst finding. */
+  /** The charts and tables that support the verdict. */
   picture?: HtmlFragment;
   /** The rerun command. Absent on a page with several results. */
   replay?: string;
@@ -31,14 +30,14 @@ interface Verdict extends VerdictWording {
 
 /** The banner at the top of a report: the verdict, its reason, the evidence, the fix and the rerun command. */
 export function verdictBanner(verdict: Verdict): Markup {
-  const { status, word, headline, reason, fix, setting, about, tables, picture, replay } = verdict;
+  const { status, word, headline, reason, fix, setting, about, defects, tables, picture, replay } = verdict;
   const say = html`<div class="verdict-say"><span class="badge">${word === undefined && signs[status]}${word ?? status}</span>${about !== undefined && html`<span class="about">${about}</span>`}<h1>${wholeWords(withNoBreakSpaces(headline))}</h1>${reason !== undefined && html`<p class="why">${renderInlineCode(withNoBreakSpaces(reason))}</p>`}</div>`;
   const help =
     fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${renderInlineCode(withNoBreakSpaces(fix))}</p>`;
   const again = replay !== undefined && html`<p class="again">Run it again</p>${copyableCommand(replay)}`;
   const first = renderHtmlFragment(tables) !== "" && html`<div class="verdict-do">${tables}</div>`;
   const shown = renderHtmlFragment(picture) !== "" && html`<div class="picture">${picture}</div>`;
-  return html`<div class="verdict is-${word === undefined ? status : "neutral"}">${say}${first}${shown}<div class="verdict-do">${help}${again}<p class="small quiet">${setting}</p></div></div>`;
+  return html`<div class="verdict is-${word === undefined ? status : "neutral"}">${say}${defects}${first}${shown}<div class="verdict-do">${help}${again}<p class="small quiet">${setting}</p></div></div>`;
 }
 
 /** Shows text between backticks as code. */
@@ -66,74 +65,6 @@ const signs: Record<Status, Markup> = {
   ),
   interrupted: sign(html`<rect x="1.8" y="1.8" width="16.4" height="16.4" rx="3"/><path d="M7.5 6.5v7M12.5 6.5v7"/>`),
 };
-
-const maxCauses = 40;
-const maxEvents = 60;
-
-/**
- * Renders a card for each cause, with its explanation, evidence and fix. The first card's evidence is expanded.
- * @param id the prefix of the cards' anchors
- */
-export function renderFailureCauseCards(causes: readonly DisplayedFailureCause[], id: string): Markup {
-  const left = causes.length - maxCauses;
-  return html`${causes.slice(0, maxCauses).map((cause, index) => card(cause, `${id}-${index + 1}`, index === 0))}${left > 0 && html`<p class="quiet">${formatNumber(left)} more findings are in result.json.</p>`}`;
-}
-
-function card(cause: DisplayedFailureCause, place: string, open: boolean): Markup {
-  const { arm, title, why, fix, inherent, id = place } = cause;
-  const limit = inherent && " No lock with a TTL can prevent this, so it does not fail the run.";
-  return html`<article class="finding${inherent && " inherent"}" id="${id}" aria-labelledby="${id}-title"><h3 id="${id}-title">${title}${formatOccurrenceCount(cause)}</h3><p class="why"><strong>${sanitizeName(arm)}</strong> ${why}${limit}</p>${renderFailureEvidence(cause, open, why)}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${renderInlineCode(fix)}</p>`}</article>`;
-}
-
-/** Renders a violation inside its expanded row of the property table: the evidence, then the explanation and the fix. */
-function causeInRow(cause: DisplayedFailureCause, alreadySaid: string): Markup {
-  const { why, fix } = cause;
-  return html`${renderFailureEvidence(cause, true, alreadySaid)}${!includesIgnoringCase(alreadySaid, why) && html`<p class="why">${why}</p>`}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${renderInlineCode(fix)}</p>`}`;
-}
-
-/**
- * The evidence of a cause: the timeline, the events in order, and the checks that found it.
- * @param alreadySaid the text that the reader has seen; it is not repeated
- */
-export function renderFailureEvidence(cause: DisplayedFailureCause, open: boolean, alreadySaid: string): Markup {
-  const { findings, steps = [], consequences, replay, test } = cause;
-  const [{ message }] = findings;
-  const stderr = listStderr(cause).join("\n");
-  const tags = findings.map((found) =>
-    tag(
-      found,
-      html`${sanitizeName(findingTag(found), 100)}${found.count > 1 && html` <small>${formatNumber(found.count)} ×</small>`}`,
-    ),
-  );
-  return html`${!includesIgnoringCase(alreadySaid, message) && html`<p class="case">${capitalizeFirstWord(message)}</p>`}${renderSentenceList(steps)}${proof(cause, open)}${stderr && html`<pre>${stderr}</pre>`}${renderSourceExcerpts(cause.sources)}${renderSentenceList(listConsequences(cause, consequences))}<ul class="tags" aria-label="Finding type">${tags}</ul>${replay !== undefined && copyableCommand(replay)}${test !== undefined && html`<p class="small">A regression test with these steps: <a href="${test}">${test}</a></p>`}`;
-}
-
-function proof({ title, findings, faults, example }: DisplayedFailureCause, open: boolean): Markup {
-  if (example) return example.picture();
-  const evidence = findings[0].evidence as readonly Evidence[];
-  const timeline = eventTimeline(evidence, title, faults);
-  return html`<div>${timeline}${eventList(evidence, open || timeline.text === "")}</div>`;
-}
-
-/** Renders a check's name as an element that expands to explain the check. */
-function tag(finding: { check: string; class: string }, label: HtmlFragment): Markup {
-  const meaning = explainCheckOfFinding(finding);
-  return meaning === undefined
-    ? html`<li>${label}</li>`
-    : html`<li><details><summary>${label}</summary><p>${meaning}</p></details></li>`;
-}
-
-function eventList(evidence: readonly Evidence[], open: boolean): Markup {
-  if (evidence.length === 0) return html``;
-  const { common, events } = describeEvidence(evidence.slice(0, maxEvents));
-  const left = evidence.length - events.length;
-  const items = events.map(
-    ({ sinceFirstMs, actor, what, facts, note }, index) =>
-      html`<li data-ms="${sinceFirstMs}"><span class="n">${index + 1}</span><span class="t">${index === 0 ? "0 ms" : `+${formatMs(sinceFirstMs)}`}</span><span class="a">${actor}</span><span class="w">${what}${facts.length > 0 && html` <span class="fact">${facts.join(", ")}</span>`}${note !== undefined && html`<span class="note">← ${note}</span>`}</span></li>`,
-  );
-  const intro = common.length === 0 ? "" : html`<p class="small quiet">All in ${common.join(", ")}.</p>`;
-  return html`<details${open && html` open`}><summary>Evidence, ${plural(evidence.length, "event")}</summary>${intro}<ol class="events">${items}</ol>${left > 0 && html`<p class="small quiet">${formatNumber(left)} more events are in result.json.</p>`}</details>`;
-}
 
 /** A region that scrolls sideways, so that the whole page does not. It can get the keyboard focus. */
 export function scrollableRegion(label: string, content: HtmlFragment): Markup {
@@ -218,13 +149,13 @@ export function propertyRows({ groups, leftOut }: PropertyTable): Markup {
 export const renderVerdictCaveats = ({ limits, assumptions, known }: PropertyTable): Markup =>
   html`${limits.map((limit) => html`<p class="limit"><strong>Not guaranteed:</strong> ${limit}</p>`)}${assumptions.map((line) => html`<p class="limit"><strong>Assumed:</strong> ${line}</p>`)}${known.map(({ label, text }) => html`<p class="limit"><strong>${label}:</strong> ${text}</p>`)}`;
 
-function renderRow({ name, state, detail, causes, evidence, limits }: PropertyRow): Markup {
+function renderRow({ name, state, detail, defects, evidence, limits }: PropertyRow): Markup {
   const { sign, tone } = PROPERTY_STATE_SYMBOLS[state];
   const summary = html`<span class="${tone}" aria-hidden="true">${sign}</span> ${name} <span class="state ${tone}">${propertyStateLabel(state)}</span>`;
   const said = state === "held" ? `No violation was found${detail && ` in ${detail}`}.` : capitalizeFirstWord(detail);
   const lines =
     evidence.length > 0 && html`<pre class="scroll pad" tabindex="0">${evidence.map((line) => html`${line}\n`)}</pre>`;
-  const content = html`<p>${renderInlineCode(said)}</p>${lines}${causes.map((cause) => causeInRow(cause, detail))}${limits.map((limit) => html`<p class="small">Not guaranteed: ${limit}</p>`)}`;
+  const content = html`<p>${renderInlineCode(said)}</p>${lines}${defects.map((defect) => html`<p><a href="#defect-${defect.number}">${formatDefectTitle(defect)}</a></p>`)}${limits.map((limit) => html`<p class="small">Not guaranteed: ${limit}</p>`)}`;
   // Expand untested properties by default, so that the reason is visible.
   return html`<li>${renderCollapsibleSection(summary, content, state === "not tested")}</li>`;
 }

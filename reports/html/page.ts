@@ -22,8 +22,6 @@ import {
   copyableCommand,
   propertyRows,
   renderCollapsibleSection,
-  renderFailureCauseCards,
-  renderFailureEvidence,
   renderInlineCode,
   renderRunMetadata,
   renderSentenceList,
@@ -32,6 +30,7 @@ import {
   scrollableRegion,
   verdictBanner,
 } from "./components.ts";
+import { renderDefectBody, renderDefectCards } from "./defect.ts";
 import { type HtmlFragment, html, type Markup, renderHtmlFragment, sanitizeName, trustedHtml } from "./markup.ts";
 import { browserScriptForPage } from "./script.ts";
 import { baseCss, componentsCss, themeVariablesCss } from "./style.ts";
@@ -41,17 +40,20 @@ function renderDocument(result: Result, document: ReportDocument): string {
   const { kind, about, setting, overview, evidence, sections } = document;
   const { status, replay, startedAt } = result;
   const verdict = verdictWordingOf(result);
-  const verdictText = [verdict.headline, verdict.reason].join(" ");
-  const shown = html`${evidence.map((block, index) => renderBlock(block, `evidence-${index}`, "The evidence", verdictText))}`;
-  // Show the timeline's legend once, with the evidence in the verdict banner.
-  const legend = timelineLegend(shown);
+  const shown = html`${evidence.map((block, index) => renderBlock(block, `evidence-${index}`, "The evidence"))}`;
+  // The first defect's title is the page's headline.
+  const [first, ...further] = document.defects ?? [];
+  const defects = html`${first && renderDefectBody(first)}${further.length > 0 && html`<h2>Further defects</h2>`}${renderDefectCards(further, "defect")}`;
+  // Show the timeline's legend once, in the verdict banner.
+  const legend = timelineLegend(html`${defects}${shown}`);
   const banner = verdictBanner({
     ...verdict,
     status,
     about,
     replay,
+    defects: first && html`<div class="verdict-do" id="defect-1">${defects}${legend}</div>`,
     tables: firstTables(result, document),
-    picture: html`${overview && renderTable("Overview", overview)}${shown}${legend}`,
+    picture: html`${overview && renderTable("Overview", overview)}${shown}${!first && legend}`,
     setting: `${setting} ${formatInstant(startedAt)}.`,
   });
   return renderPage({
@@ -101,18 +103,14 @@ function renderSection({ id, title, lead, blocks }: ReportSection, withLegend: b
  * Renders one block of a report as HTML.
  * @param id the prefix of the anchors in the block
  * @param title the label for screen readers
- * @param verdictText the text of the verdict, if the block is shown beside it
  */
-function renderBlock(block: ReportBlock, id: string, title: string, verdictText?: string): Markup {
+function renderBlock(block: ReportBlock, id: string, title: string): Markup {
   if (typeof block === "string") return html`<p>${withNoBreakSpaces(block)}</p>`;
   if ("list" in block) return renderSentenceList(block.list);
   if ("table" in block) return renderTable(title, block.table);
   if ("code" in block) return copyableCommand(block.code);
   if ("picture" in block) return block.picture();
-  if ("causes" in block)
-    return verdictText === undefined
-      ? renderFailureCauseCards(block.causes, id)
-      : html`${block.causes.map((cause) => renderFailureEvidence(cause, false, verdictText))}`;
+  if ("defects" in block) return renderDefectCards(block.defects, id);
   const { details, blocks } = block;
   return renderCollapsibleSection(
     details,

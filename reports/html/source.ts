@@ -2,15 +2,7 @@ import type { SourceExcerpt } from "../../harness/results/common-schema.ts";
 import { readLineNumber } from "../evidence/source.ts";
 import { html, type Markup } from "./markup.ts";
 
-/** Renders a finding's source excerpts. Those at a fault or the violation are expanded, and the rest are collapsed. */
-export function renderSourceExcerpts(sources: readonly SourceExcerpt[] = []): Markup {
-  const quoted = sources.filter(({ lines }) => lines.length > 0);
-  const noted = quoted.filter(({ notes }) => notes.length > 0).map(drawSource);
-  const others = quoted.filter(({ notes }) => notes.length === 0).map(drawSource);
-  return html`${noted}${others.length > 0 && html`<details><summary>The code of the other commands</summary>${others}</details>`}`;
-}
-
-function drawSource(source: SourceExcerpt): Markup {
+export function drawSource(source: SourceExcerpt): Markup {
   const { place, notes, firstLine, lines } = source;
   const width = String(firstLine + lines.length - 1).length;
   const rows = lines.map((text, index) => {

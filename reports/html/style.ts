@@ -181,7 +181,7 @@ td.conditions{white-space:normal}
 .figures>.scroll{margin:0 0 .5rem}
 .figures>p{margin:.25rem 0}
 .properties{flex:1 1 16rem;min-width:0}
-.properties:has([open] .case,[open] .events,[open] pre,[open] .steps){flex-basis:100%}
+.properties:has([open] pre){flex-basis:100%}
 .properties>ul{list-style:none;margin:0;padding:0}
 .properties>ul>li{border-bottom:1px solid var(--rule-2)}
 .properties>ul>li>details{margin:0}
@@ -226,6 +226,17 @@ summary:hover{color:var(--accent)}
 .finding.inherent{border-left-color:var(--rule)}
 .finding h3{margin:0;font-size:1.05rem}
 .finding .who{color:var(--ink-3);font-size:.875rem;margin:0}
+.sequence{table-layout:fixed;margin:1rem 0;font-size:.84rem}
+.sequence :is(th,td){border:0;padding:.15rem .3rem;background:none}
+.sequence thead td{width:4.6rem}
+.sequence thead th{text-align:center;border-bottom:2px solid var(--rule)}
+.sequence tbody th{color:var(--ink-3);text-align:right;white-space:nowrap;padding-top:.4rem}
+.sequence tbody td:not([colspan]){background:linear-gradient(var(--rule),var(--rule)) center/2px 100% no-repeat}
+.sequence div{width:fit-content;margin:auto;padding:.2rem .6rem;border:1px solid var(--rule);border-radius:6px;background:var(--sunken);overflow-wrap:anywhere}
+.sequence .is-fault{border-color:var(--failed);background:var(--failed-bg)}
+.sequence b{display:none}
+.sequence small{color:var(--ink-2)}
+.sequence em{display:block;font-style:normal;font-weight:650}
 .events{list-style:none;margin:.6rem 0 0;padding:0;font-size:.875rem}
 .events li{display:grid;grid-template-columns:1.9rem 6.5rem 6rem 1fr;gap:0 .75rem;padding:.22rem 0;border-top:1px solid var(--rule-2)}
 .events .n{color:var(--ink-3);text-align:right}
@@ -277,6 +288,10 @@ li.lit{filter:none;background:var(--sunken);box-shadow:-3px 0 0 var(--accent)}
 .picture tbody tr>*{display:block;border:0;padding:0;text-align:left}
 .pair{grid-template-columns:minmax(0,1fr)}
 .finding{padding:.9rem .9rem}
+.sequence :is(thead,td:empty){display:none}
+.sequence tr{display:grid;grid-template-columns:3.8rem minmax(0,1fr)}
+.sequence div{width:auto}
+.sequence b{display:inline}
 .events li{grid-template-columns:1.5rem 1fr auto;gap:0 .5rem;padding:.4rem 0}
 .events .t{grid-column:3;grid-row:1}
 .events .a{grid-column:2;grid-row:1}

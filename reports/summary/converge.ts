@@ -1,7 +1,6 @@
-import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { NOT_REPEATABLE, REFUSED, TEMPORARY_REVERT } from "../../harness/converge/oracles/registry.ts";
 import { elideCommonPrefix } from "../../harness/results/common-start.ts";
-import { failsWithoutFaults, listDistinctCauses } from "../../harness/results/converge-causes.ts";
+import { failsWithoutFaults } from "../../harness/results/converge-causes.ts";
 import type {
   ConvergeCrdt,
   ConvergeFailure,
@@ -9,7 +8,7 @@ import type {
   ConvergeStep,
   ViewChange,
 } from "../../harness/results/converge-schema.ts";
-import { isCounterexampleAccepted } from "../../harness/results/known.ts";
+import { sum } from "../../harness/statistics/sums.ts";
 import { titleOfOracle } from "../evidence/describe.ts";
 import {
   escapeAndTruncate,
@@ -69,6 +68,17 @@ export function convergeHeadline(result: ConvergeResult): string {
   return [...sentences, ...others.flatMap(describeModuleControl)].join(" ") || "No verdict.";
 }
 
+/** Says how many schedules failed or, if several data types ran, how many of those. */
+export function describeFailedSchedules({ crdts }: ConvergeResult): string {
+  const broken = crdts.filter((crdt) => crdtVerdict(crdt) === "broke");
+  const { failed = {}, schedules = 0 } = broken[0] ?? {};
+  const share =
+    crdts.length > 1
+      ? `${broken.length} of ${crdts.length} data types`
+      : `${formatNumber(sum(Object.values(failed), (count) => count))} of ${plural(schedules, "schedule")}`;
+  return [`${share} failed.`, ...crdts.flatMap(describeModuleControl)].join(" ");
+}
+
 function describeModuleControl({ name, withSeparateModules }: ConvergeCrdt): string[] {
   if (withSeparateModules === undefined) return [];
   const outcome = withSeparateModules === "failed" ? "some of these schedules fail" : "the reported schedules pass";
@@ -91,17 +101,6 @@ function describeLosses(crdts: readonly ConvergeCrdt[]): string {
 /** The title of an oracle. For a user's oracle, this is its name. */
 export const oracleTitle = (oracle: string): string => titleOfOracle(oracle) ?? escapeAndTruncate(oracle, 60);
 
-/**
- * Picks the counterexample to feature: a fault-free one if possible, or else the shortest one of the most frequent failure. Accepted
- * ones come last.
- */
-export function pickFeaturedCounterexample(result: ConvergeResult): CrdtCounterexample | undefined {
-  const examples = result.crdts
-    .filter((crdt) => crdt.mutant === undefined && crdtVerdict(crdt) === "broke")
-    .flatMap((crdt) => sortFailures(crdt).map((failure) => ({ crdt, failure })));
-  return examples.find(({ crdt, failure }) => !isCounterexampleAccepted(result, crdt.name, failure)) ?? examples[0];
-}
-
 /** 0 for a failure that needs no fault, 2 for a temporary revert, which loses no data, and 1 for all others. */
 const rankSeverity = (failure: ConvergeFailure): number =>
   failure.about === TEMPORARY_REVERT ? 2 : Number(!failsWithoutFaults(failure));
@@ -109,7 +108,7 @@ const rankSeverity = (failure: ConvergeFailure): number =>
 const worstFirst = (a: ConvergeFailure, b: ConvergeFailure): number => rankSeverity(a) - rankSeverity(b);
 
 /** A data type's failures, the worst first. */
-const sortFailures = (crdt: ConvergeCrdt): ConvergeFailure[] => [
+export const sortFailures = (crdt: ConvergeCrdt): ConvergeFailure[] => [
   ...new Set([findWorst(crdt) ?? [], crdt.failures.toSorted(worstFirst)].flat()),
 ];
 
@@ -119,26 +118,6 @@ function findWorst(crdt: ConvergeCrdt): ConvergeFailure | undefined {
   return crdt.failures
     .filter((one) => one.oracle === oracle)
     .toSorted((a, b) => worstFirst(a, b) || countNeeds(a) - countNeeds(b) || a.eventsAfter - b.eventsAfter)[0];
-}
-
-/** Introduces the replicas of a counterexample, and says what happened. */
-export function explainCounterexample(example: CrdtCounterexample): string {
-  const { failure } = example;
-  return failure.steps.length === 0
-    ? describeFailureWithCause(example)
-    : `${replicasSentence(example)} ${describeFailureWithCause(example)}`;
-}
-
-/** Describes a counterexample's failure, and adds the cause if its steps prove one. */
-export function describeFailureWithCause({ crdt, failure }: CrdtCounterexample): string {
-  const cause = diagnose(failure, crdt.regionIds)?.cause;
-  const happened = describeFailingStep(failure, crdt.regionIds);
-  return cause === undefined ? happened : `${happened} ${escapeAndTruncate(cause, 300)}`;
-}
-
-function replicasSentence({ crdt, failure }: CrdtCounterexample): string {
-  const ids = regionIdsOf(crdt, failure).map((id) => escapeAndTruncate(id, 20));
-  return ids.length === 1 ? `${ids[0]} is a replica.` : `${joinWithAnd(ids)} are replicas of the same data.`;
 }
 
 /** Describes what happened in a counterexample's failing step, and what was expected instead. */
@@ -320,17 +299,6 @@ export function formatFailedOracleCounts(crdt: ConvergeCrdt): string {
 export interface CrdtCounterexample {
   crdt: ConvergeCrdt;
   failure: ConvergeFailure;
-}
-
-/** Splits the counterexamples into the first of each data type and cause, and all others. */
-export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): {
-  first: CrdtCounterexample[];
-  others: CrdtCounterexample[];
-} {
-  const all = crdts.flatMap((crdt) => crdt.failures.toSorted(worstFirst).map((failure) => ({ crdt, failure })));
-  const first = new Set(crdts.flatMap((crdt) => listDistinctCauses(sortFailures(crdt))));
-  const isFirst = ({ failure }: CrdtCounterexample) => first.has(failure);
-  return { first: all.filter(isFirst), others: all.filter((example) => !isFirst(example)) };
 }
 
 /** Describes a `harness converge` run in one line: its search mode, regions, parallelism, seed and duration. */

@@ -1,9 +1,4 @@
-import {
-  capitalizeFirstWord,
-  type FailureCause,
-  findingTag,
-  formatOccurrenceCount,
-} from "../../harness/results/causes.ts";
+import { findingTag } from "../../harness/results/causes.ts";
 import type {
   ArmResult,
   DuplicateRateBounds,
@@ -34,7 +29,7 @@ export function lockRunHeadline(result: LockResult): string {
   const locks = locksWithoutBaselines(result);
   const names = joinWithAnd(locks.map(({ name }) => escapeAndTruncate(name, 60)));
   if (result.status === "interrupted") return interruptedHeadline;
-  if (result.status === "failed") return failure(result);
+  if (result.status === "failed") return `Violated: ${listPropertyNamesInState("violated", result.properties)}.`;
   if (result.status === "unknown") {
     const { power, doubts = [], properties = [], latency = [], fullLoad = [] } = result;
     const mismatch = [...latency, ...fullLoad].find(({ audit }) => audit);
@@ -74,49 +69,12 @@ function isIncident({ config }: LockResult): boolean {
   return config.preset === "incident";
 }
 
-/** The headline of a failed run: the worst cause, and how many locks failed if there are several. */
-function failure(result: LockResult): string {
-  const causes = failuresOfLockRun(result);
-  const [worst] = causes;
-  if (worst === undefined) return `Violated: ${listPropertyNamesInState("violated", result.properties)}.`;
-  const broken = new Set(causes.map(({ arm }) => arm)).size;
-  const jobs = result.arms.find(({ name }) => name === worst.arm)?.jobs;
-  // Show "N of M jobs" only if all duplicates came from the regular rounds, because the job total excludes failure trials.
-  const isOfComparison = worst.told.check === "duplicates" && jobs?.duplicated === worst.told.count;
-  const often = isOfComparison
-    ? ` (${formatNumber(worst.told.count)} of ${plural(jobs.offered, "job")})`
-    : formatOccurrenceCount(worst);
+/** A sentence on how many of several locks failed, with a leading space. Empty for a single lock. */
+export function describeFailedLocks(result: LockResult): string {
   const locks = locksWithoutBaselines(result);
-  const others =
-    broken > 1 ? ` ${broken} of ${locks.length} locks failed; ${escapeAndTruncate(worst.arm, 60)} is shown here.` : "";
-  return `${escapeAndTruncate(worst.title)}${often}.${others}`;
+  const failed = locks.filter(({ name }) => result.findings.some(({ arm, inherent }) => arm === name && !inherent));
+  return locks.length > 1 ? ` ${failed.length} of ${locks.length} locks failed.` : "";
 }
-
-export const failuresOfLockRun = ({ findings }: LockResult): FailureCause[] =>
-  groupFindingsByCause(findings).filter(({ inherent }) => !inherent);
-
-/** Explains the worst cause and its fix. If the lease was too short, the text has the lease and the job times. */
-export function explainFailure(result: LockResult): { why: string; fix: string | undefined } | undefined {
-  const [worst] = failuresOfLockRun(result);
-  if (worst === undefined) return undefined;
-  const { plan, advice } = result;
-  const isLease = worst.findings.some((finding) => findingTag(finding) === "exclusion: expired hold");
-  const tooShort = isLease && plan.ttlMs !== undefined && plan.ttlMs < (advice.jobTimeP999Ms ?? 0);
-  const why = tooShort
-    ? `The lease was ${formatDuration(plan.ttlMs)}, and jobs held the lock for up to ${formatDuration(advice.jobTimeP999Ms)}. ${worst.why}`
-    : worst.why;
-  const ttl =
-    tooShort && advice.suggestedTtlMs !== null
-      ? ` For this run's jobs, use --ttl ${ttlOption(advice.suggestedTtlMs)} or more.`
-      : "";
-  return {
-    why: `${escapeAndTruncate(worst.arm, 60)}: ${escapeAndTruncate(`${why} ${capitalizeFirstWord(worst.findings[0].message)}`, 1500)}`,
-    fix: worst.fix && `${worst.fix}${ttl}`,
-  };
-}
-
-/** Formats a `--ttl` value, rounded up to a tenth of a second: `5.7s`. */
-const ttlOption = (ms: number): string => `${Math.ceil(ms / 100) / 10}s`;
 
 /** The explanation below the headline of a lock run without violations. Undefined for a run that passed every test. */
 export function lockVerdictReason(result: LockResult): string | undefined {

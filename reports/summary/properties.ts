@@ -1,11 +1,10 @@
 import { groupBy } from "../../harness/core/collections.ts";
-import { findingTag } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { describeFindingKey, type KnownFinding } from "../../harness/verdict/finding-key.ts";
 import type { Limit, Property } from "../../harness/verdict/property.ts";
 import { isKnownViolation } from "../../harness/verdict/verdict.ts";
-import type { DisplayedFailureCause, ReportDocument, TextTone } from "../document.ts";
-import { groupFindingsByCause } from "../evidence/describe.ts";
+import type { Defect } from "../defects/defect.ts";
+import type { ReportDocument, TextTone } from "../document.ts";
 import { escapeAndTruncate, formatNumber, joinWithAnd, plural } from "../format.ts";
 
 /** The table of properties, as every report shows it. */
@@ -41,8 +40,8 @@ export interface PropertyRow {
   state: Property["state"] | "known violation";
   /** The property's test count, its violation, or the reason why it was not tested. */
   detail: string;
-  /** The causes of a violation, each with the events that prove this property's finding. */
-  causes: readonly DisplayedFailureCause[];
+  /** The defects that violate this property. */
+  defects: readonly Defect[];
   /** Lines of evidence other than history events. */
   evidence: readonly string[];
   limits: readonly string[];
@@ -67,7 +66,7 @@ const REST_OF_RUN: PropertyRow = {
   name: "the rest of the run",
   state: "not tested",
   detail: "A check that had passed until the interruption could still fail in a full run.",
-  causes: [],
+  defects: [],
   evidence: [],
   limits: [],
 };
@@ -79,12 +78,15 @@ function addRestOfRun(groups: readonly PropertyGroup[]): PropertyGroup[] {
 
 /** Builds the property table. Undefined for results without properties, such as comparisons. */
 export function propertyTableOf(
-  result: Pick<Result, "status" | "properties" | "leftOut" | "limits" | "assumptions" | "findings" | "known">,
-  { causes, hasOwnEvidence, totals }: Pick<ReportDocument, "causes" | "hasOwnEvidence" | "totals"> = {},
+  result: Pick<Result, "status" | "properties" | "leftOut" | "limits" | "assumptions" | "known">,
+  { defects = [], totals }: Pick<ReportDocument, "defects" | "totals"> = {},
 ): PropertyTable | undefined {
   const { properties = [], leftOut = [], limits = [], assumptions = [] } = result;
   if (properties.length === 0) return undefined;
-  const known = causes ?? groupFindingsByCause(result.findings);
+  const listDefectsOf = ({ name, arm }: Property): Defect[] =>
+    defects.filter(({ findings }) =>
+      findings.some(({ property, subject }) => property === name && subject === (arm ?? subject)),
+    );
   const arms = groupBy(properties, ({ arm = "" }) => arm);
   const lineOf = ({ arm, message }: Limit) =>
     escapeAndTruncate(arms.size > 1 && arm !== undefined ? `${arm}: ${message}` : message, 1000);
@@ -92,9 +94,9 @@ export function propertyTableOf(
     name: escapeAndTruncate(propertyDisplayName(property.name)),
     state: isKnownViolation(property) ? "known violation" : property.state,
     detail: property.state === "held" ? testedText([property]) : escapeAndTruncate(property.message, 1500),
-    causes: causesFor(property, known).slice(0, MAX_CAUSES),
+    defects: listDefectsOf(property),
     evidence:
-      property.state === "violated" && (property.isKnown || !hasOwnEvidence)
+      property.state === "violated" && listDefectsOf(property).length === 0
         ? (property.evidence ?? []).map((line) => escapeAndTruncate(line, 1000))
         : [],
     limits: limits
@@ -144,9 +146,6 @@ function listKnown(known: readonly KnownFinding[], namesSubjects: boolean): Know
 }
 
 const MAX_UNITS = 3;
-/** The maximum number of causes shown per property, to keep the page small. */
-const MAX_CAUSES = 20;
-
 /** The highest test count per unit among the passed properties. Counts are not summed, because the same events test every property. */
 function unitsOf(properties: readonly Property[]): Map<string, number> {
   const most = new Map<string, number>();
@@ -174,16 +173,6 @@ function testedText(properties: readonly Property[], sample?: Property, totals: 
     .join(", ");
 }
 
-function causesFor(property: Property, causes: readonly DisplayedFailureCause[]): DisplayedFailureCause[] {
-  if (property.state !== "violated") return [];
-  const { arm, findings: tags = [] } = property;
-  return causes.flatMap((cause) => {
-    const own = cause.findings.find((finding) => tags.includes(findingTag(finding)) || tags.includes(finding.check));
-    if (!own || cause.inherent || (arm !== undefined && cause.arm !== arm)) return [];
-    return [{ ...cause, findings: [own, ...cause.findings.filter((other) => other !== own)] }];
-  });
-}
-
 /** Lists the names of the properties in a given state, such as `mutual exclusion and jobs`. */
 export const listPropertyNamesInState = (state: Property["state"], properties: readonly Property[] = []): string =>
   joinWithAnd([
@@ -193,3 +182,13 @@ export const listPropertyNamesInState = (state: Property["state"], properties: r
         .map(({ name }) => escapeAndTruncate(propertyDisplayName(name), 80)),
     ),
   ]);
+
+/** The assumptions on which a violation may rest. Those that name only other properties, or that help replicas to converge, do not. */
+export function listAssumptionsOfFailure({ kind, assumptions = [], properties = [] }: Result): Result["assumptions"] {
+  const violated = properties.flatMap(({ name, state }) => (state === "violated" ? `"${name}"` : []));
+  return assumptions.filter(({ message }) =>
+    /" would |would otherwise violate "/.test(message)
+      ? violated.some((name) => message.includes(name))
+      : kind !== "converge",
+  );
+}

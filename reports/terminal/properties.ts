@@ -59,7 +59,7 @@ export function renderPropertyResults(
   ].join("\n");
 }
 
-const unbreakable = (text: string): string => (text.length > 30 ? text : text.replaceAll(" ", "\u00a0"));
+export const unbreakable = (text: string): string => (text.length > 30 ? text : text.replaceAll(" ", "\u00a0"));
 
 /** Merges the locks or data types that passed the same properties into one group, so that many fit on a screen. */
 function joinAlike(groups: readonly PropertyGroup[]): PropertyGroup[] {

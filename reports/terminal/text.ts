@@ -23,6 +23,14 @@ export function padStart(text: string, width: number): string {
   return " ".repeat(Math.max(0, width - terminalWidthOf(text))) + text;
 }
 
+/** Cuts a text without colour codes to a number of columns, and marks the cut. */
+export function cutToWidth(text: string, width: number): string {
+  if (terminalWidthOf(text) <= width) return text;
+  const characters = [...text].slice(0, Math.max(0, width - 1));
+  while (characters.length > 0 && terminalWidthOf(characters.join("")) >= width) characters.pop();
+  return `${characters.join("")}…`;
+}
+
 /** Breaks at spaces; a word longer than a line is broken where the line ends. */
 export function wrapText(text: string, width: number): string[] {
   const lines = wrapAnsi(withNoBreakSpaces(text), Math.max(10, width), { hard: true }).split("\n");

@@ -39,5 +39,5 @@ test("a key that contains the host name fails on two hosts, in the search and in
 
 test("a check-then-set lock is advised to use NX, even if its value is constant", async () => {
   const { stdout } = await startHarness(["explore", ...mendable("no NX, one value"), "--time", "1ms"], folderForTest());
-  expect(stdout.replace(/\s+/g, " ")).toMatch(/FAILED .* The SET lacks NX\. .* Fix: Take the key in one step/);
+  expect(stdout.replace(/\s+/g, " ")).toMatch(/1\) .* The SET lacks NX\. .*Fix: Take the key in one step.* FAILED/);
 });

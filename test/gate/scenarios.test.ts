@@ -36,7 +36,7 @@ test("a request without its transaction is left half done", async () => {
   edit("server.mjs", /await db.query\("(BEGIN|COMMIT)"\);/g, "");
   edit("schema.sql", "'ONCE', 1", "'ONCE', 9");
   const { stdout, exitCode } = await run();
-  expect(stdout).toContain("✗ atomic: violated");
+  expect(stdout).toContain("✗ atomic");
   expect(exitCode).toBe(1);
 });
 

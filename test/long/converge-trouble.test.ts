@@ -124,7 +124,7 @@ describe("a replica that misbehaves", () => {
     expect(stderr).toContain("was not written");
     expect(existsSync(test)).toBe(false);
     const text = await bad("drifts", "--schedules", "40");
-    expect(text.stdout).toMatch(/FAILED +\S+: the same steps gave a different result/);
+    expect(text.stdout).toMatch(/1\) The same steps gave a different result/);
   });
 
   test.runIf(existsSync("/dev/full"))(

@@ -149,7 +149,7 @@ test("one accepted cause passes a lock that fails open with any seed, and hides 
     vi.stubEnv("LOCK_BUG", bug);
     const { exitCode, stdout } = await explore("--seed", "1", "--time", "1ms");
     expect(exitCode, bug).toBe(1);
-    if (bug === "get-then-del") expect(stdout).toMatch(/^Fix: +Compare the token/m);
+    if (bug === "get-then-del") expect(stdout).toMatch(/^ +Fix: +Compare the token/m);
   }
 });
 
@@ -180,7 +180,7 @@ test.each(["acquire", "release"])(
     await harness("accept");
     const late = await explore(3_000_000);
     expect([late.exitCode, late.stdout]).toEqual([1, expect.stringMatching(/working\s+again\s+for/)]);
-    expect(late.stdout).toMatch(/^Fix: +Make the lock use Redis again/m);
+    expect(late.stdout).toMatch(/^ +Fix: +Make the lock use Redis again/m);
     expect((await explore(30_000)).exitCode).toBe(0);
   },
 );

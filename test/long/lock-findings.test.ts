@@ -68,5 +68,5 @@ test("a run in virtual time does not fail a lock that works only on real process
 });
 
 test("renewal that stops after one error is found under a lease of the lock's own choice", async () => {
-  expect((await explore("renewing(name, 300_000, work, true)")).text).toMatch(/FAILED The lock stopped renewing/);
+  expect((await explore("renewing(name, 300_000, work, true)")).text).toMatch(/1\) The lock stopped renewing/);
 });

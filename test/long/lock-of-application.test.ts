@@ -109,7 +109,7 @@ test("the suggested command keeps its options, and finds an unchecked DEL over R
   });
   const command = commandIn((await run(`npx harness explore --lock ./lock.mjs ${SEARCH}`, cwd)).all);
   expect(command).toContain("--schedules 5");
-  expect((await run(command, cwd)).all).toMatch(/in virtual time.*DEL .* at lock.mjs:4.*✗ ownership/s);
+  expect((await run(command, cwd)).all).toMatch(/DEL .* lock.mjs:4.*✗ ownership.*in [\d,]+ schedules/s);
   const real = await run("npx harness replay harness-results/latest/defect-1.json --real", cwd);
   expect(real.all).toContain("It happens on real processes");
 });

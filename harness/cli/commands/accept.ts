@@ -2,7 +2,7 @@ import { KNOWN_FINDINGS_FILE, knownFindingsOptions, storedRunOptions } from "../
 import { resolveOptionPath } from "../../commands/config/config-file.ts";
 import { acceptFindingsOfRun } from "../../commands/known/accept.ts";
 import { findRunFolder } from "../../commands/stored-run.ts";
-import { durationParser, option, stringParser } from "../../core/config/option.ts";
+import { durationParser, integerParser, option, stringParser } from "../../core/config/option.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
 
@@ -18,6 +18,12 @@ export const command = defineCommand({
       whenAbsent: `the file that the run used, or ${KNOWN_FINDINGS_FILE}`,
       summary: "The known-findings file to update",
     },
+    defect: option({
+      group,
+      type: integerParser({ min: 1 }),
+      whenAbsent: "all",
+      summary: "The number of the one defect to accept, as the run printed it",
+    }),
     reason: option({ group, type: stringParser("TEXT"), summary: "Why the findings are accepted" }),
     time: option({
       group,
@@ -33,8 +39,8 @@ export const command = defineCommand({
   examples: [
     { command: "accept", does: "accepts the latest run's findings, so that they do not fail later runs" },
     {
-      command: "accept --reason 'The receiver drops repeated mails'",
-      does: "also records why the findings are accepted",
+      command: "accept --defect 2 --reason 'The receiver drops repeated mails'",
+      does: "accepts only the second defect, and records why",
     },
   ],
   async run({ options: { values, origins }, positionals: [named], file }, io) {
@@ -45,6 +51,7 @@ export const command = defineCommand({
       folder: findRunFolder(named, { cwd: io.cwd, out: resolveOptionPath(values.out, origins.out, context) }),
       path: resolveOptionPath(values.known, origins.known, context),
       reason: values.reason ?? "",
+      defect: values.defect,
       timeMs: values.time,
     };
     io.stdout(await acceptFindingsOfRun(request, io));

@@ -1,10 +1,13 @@
 import { existsSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
+import { type Defect, formatDefectTitle } from "../../../reports/defects/defect.ts";
+import { listDefects } from "../../../reports/defects/list.ts";
 import { escapeAndTruncate, plural } from "../../../reports/format.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
 import { matchesKnownFinding, selectAcceptedFindings, toKnownFindingEntries } from "../../results/known.ts";
+import type { Result } from "../../results/result-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { readResult } from "../../results/store.ts";
 import { type IdentifiedFinding, readFindingsAndCoverage } from "../../results/tested.ts";
@@ -22,6 +25,8 @@ export interface AcceptFindingsRequest {
   /** The known-findings file to write. Default: the one that the run used. */
   path: string | undefined;
   reason: string;
+  /** The number of the only defect to accept. Default: all. */
+  defect?: number | undefined;
   /** The CPU time budget for finding more violations. Default: twice the original search's budget. */
   timeMs: number | undefined;
 }
@@ -40,13 +45,17 @@ export async function acceptFindingsOfRun(request: AcceptFindingsRequest, io: Co
     throw invalidOptionsError(`There is no folder ${dirname(path)}. Name another file with --known.`);
   const shown = relative(io.cwd, path);
   const entries = selectAcceptedFindings(readKnownFindingsFile(path), tested.command, tested.subjects);
-  const found = [...tested.found];
+  const defects = selectDefects(result, request.defect);
+  const isSingle = request.defect !== undefined;
+  const found = [...(isSingle ? defects[0]!.findings : tested.found)];
   const searches = result.kind === "simulation" ? (result.simulations ?? [{ ...result, folder: "." }]) : [];
   for (const search of searches.filter(
     ({ counterexample, mode, isWarm }) => counterexample && mode === "search" && !isWarm,
   )) {
-    const known = [...entries, ...found].filter(({ subject }) => subject === search.simulation);
-    found.push(...(await searchOn(search, known, { ...request, folder: join(request.folder, search.folder) }, io)));
+    if (!found.some(({ subject }) => subject === search.simulation)) continue;
+    const known = [...entries, ...tested.found].filter(({ subject }) => subject === search.simulation);
+    const more = await searchOn(search, known, { ...request, folder: join(request.folder, search.folder) }, io);
+    found.push(...(isSingle ? selectSameDefect(more, defects[0]!, listDefects(result)) : more));
   }
   const added = toKnownFindingEntries(redactSecretsIn(found).filter((one) => !matchesKnownFinding(entries, one)));
   if (added.length === 0)
@@ -59,7 +68,30 @@ export async function acceptFindingsOfRun(request: AcceptFindingsRequest, io: Co
   if (added.some(({ faults }) => faults?.length === 0))
     lines.push("Review each finding without a fault: its entry accepts it under all conditions.\n");
   const next = request.reason === "" ? "Add a reason for each finding to the file, and commit it." : "Commit the file.";
-  return `Added ${plural(added.length, "known finding")} to ${shown}:\n${lines.join("")}${next}\n`;
+  const titles = defects.map((defect) => `Accepted ${escapeAndTruncate(formatDefectTitle(defect), 300)}.\n`);
+  return `Added ${plural(added.length, "known finding")} to ${shown}:\n${lines.join("")}${titles.join("")}${next}\n`;
+}
+
+/** @throws UsageError if the run has no defect with this number */
+function selectDefects(result: Result, number: number | undefined): Defect[] {
+  const all = listDefects(result);
+  const chosen = all.filter((defect) => defect.number === (number ?? defect.number));
+  if (number === undefined || chosen.length > 0) return chosen;
+  const titles = all.map((defect) => `\n  ${escapeAndTruncate(formatDefectTitle(defect), 300)}`).join("");
+  throw invalidOptionsError(
+    `--defect ${number}: ${result.id} has no such defect. ${titles ? `Choose one of these:${titles}` : "Pass a run that failed."}`,
+  );
+}
+
+/** Selects the findings that show a simulation's defect under further faults, unless another of the run's defects accounts for them. */
+function selectSameDefect(
+  found: readonly IdentifiedFinding[],
+  defect: Defect,
+  all: readonly Defect[],
+): IdentifiedFinding[] {
+  const ofOthers = all.flatMap(({ number, findings }) => (number === defect.number ? [] : findings));
+  const underAnyFault = defect.findings.map((one) => ({ ...one, faults: undefined }));
+  return found.filter((one) => matchesKnownFinding(underAnyFault, one) && !matchesKnownFinding(ofOthers, one));
 }
 
 const DEFAULT_TIME_MS = 20_000;

@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { causeOfDefect } from "../../../reports/documents/explore.ts";
+import { causeOfDefect } from "../../../reports/defects/lock.ts";
 import { awaitsCommand } from "../../contracts/fault.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { NO_BASELINE_MESSAGE } from "../../lock/result/status.ts";

@@ -289,7 +289,7 @@ function store(
   cwd: string,
 ): SimulationCounterexample {
   const { schedule, violation, timeline, foundAfter, needsExactTiming } = confirmed;
-  const { property, kind, message, place } = violation;
+  const { property, kind, message, fix, place } = violation;
   const known = { property, ...schedule };
   const test = mode === "real" ? undefined : nameTestFile("counterexample", findTestRunner(cwd));
   storeTimeline(timeline, run, folder, cwd);
@@ -302,6 +302,7 @@ function store(
     kind,
     alike: confirmed.alike,
     message,
+    fix,
     place: place && relative(cwd, place),
     schedule,
     ...explainViolation(violation, timeline, cwd),

@@ -2,6 +2,8 @@ import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schem
 import { NOT_REPEATABLE, TEMPORARY_REVERT } from "./registry.ts";
 
 export interface LikelyCause {
+  /** What was observed, if that is more specific than the oracle's title. */
+  title?: string | undefined;
   /** What the steps prove, in one sentence. */
   cause: string;
   /** Absent if the steps do not show what to change. */

@@ -10,15 +10,17 @@ test("JUnit has one case for each property: a violation fails, and what was not 
   expect(xml).toMatch(/name="mutual exclusion"[^>]*>\s*<failure type="violated"[^<]*worker 3/);
 });
 
-test("in the HTML report, a violated property's row expands to show its events", () => {
+test("in the HTML report, a violated property's row links to its defect, which comes first", () => {
   const rows = reported("html", failedLocks()).split("<li><details");
-  expect(rows.find((row) => row.includes("mutual exclusion <span"))).toContain('<ol class="events">');
+  expect(rows.find((row) => row.includes("mutual exclusion <span"))).toContain('<a href="#defect-1">');
+  expect(rows[0]).toMatch(/id="defect-1".*<ol class="events">/s);
 });
 
 test("the terminal groups locks that passed all their properties", () => {
   const text = reported("terminal", {
     ...failedLocks(),
     status: "interrupted",
+    findings: [],
     properties: [...tableOf("a"), ...tableOf("b")],
   });
   expect(text).toContain("a, b\n✓ mutual exclusion");

@@ -9,8 +9,10 @@ test("a search finds a bug, shrinks it, and writes a test that stays red until t
   const cwd = project(counter(false));
   const { exitCode, stdout } = await startHarness(["explore", "count.sim.mjs", "--seed", "1", "--cores", "1"], cwd);
   expect(exitCode).toBe(1);
-  expect(stdout).toContain("Fault: count-1 sent INCR hits at count.mjs:3, and was killed before the reply came.");
-  expect(stdout).toMatch(/✗ assert\.notEqual\(await redis\.ttl\("hits"\), -1\): violated\. the counter never expires/);
+  expect(stdout).toMatch(/count-1 +INCR hits.*count.mjs:3\n.*FAULT +count-1 was killed before the reply came/);
+  expect(stdout).toMatch(
+    /1\) "assert\.notEqual\(await redis\.ttl\("hits"\), -1\)" is violated.*the counter never expires/s,
+  );
   expect(readFileSync(join(latestRun(cwd), "timeline.txt"), "utf8")).toMatch(/0\.501 s +count-1 +INCR hits → 2/);
 
   copyFileSync(join(latestRun(cwd), "counterexample.regression.mjs"), join(cwd, "count.test.mjs"));

@@ -172,7 +172,7 @@ const other = "redis://admin:opensesame42@cache.example";`;
   const files = { "app.mjs": app, ".git/HEAD": "" };
   const reporters = ["--reporter", "github,html"];
   const { stdout, read } = await replay(files, [{ name: "lose-reply", at: at("INCR hits") }], [], ...reporters);
-  expect(stdout).toMatch(/^::error file=app\.mjs,line=4,title=.*::Fault: app-1 sent INCR hits, and /m);
+  expect(stdout).toMatch(/app-1 +INCR hits.* app\.mjs:4$/m);
   expect(stdout).toMatch(/^::error file=app\.sim\.mjs,line=7,/m);
   expect(read("report.html")).toMatch(/<mark>.*await redis\.incr.*&lt;script&gt;/);
   expect(read("report.html") + read("result.json")).not.toMatch(/hunter2|opensesame|<script>alert\(1\)<\/script>\n/);
@@ -189,7 +189,7 @@ test("a crash after a fault is a warning with its line, and has its stack in the
   const app = `${IOREDIS}\nawait fetch("http://shop.example/").catch(() => {\n  throw new Error("no shop");\n});`;
   const { stdout } = await replay({ "app.mjs": app }, [{ name: "reset", at: at("GET shop.example/") }]);
   expect(stdout).toContain("After a fault, app crashed: no shop (app.mjs:4)");
-  expect(stdout).toMatch(/^app-1 crashed: no shop\nat .*app\.mjs:4/m);
+  expect(stdout).toMatch(/^ +app-1 crashed: no shop\n +at .*app\.mjs:4/m);
 });
 
 test("the excerpt has the write that was done twice, once with its fault, and no idle poll", async () => {

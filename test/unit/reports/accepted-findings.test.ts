@@ -1,9 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { findingTag } from "../../../harness/results/causes.ts";
 import { applyAcceptedFindings, listNewFindings } from "../../../harness/results/known.ts";
-import { buildReportDocument } from "../../../reports/documents/registry.ts";
-import { pickFeaturedCounterexample } from "../../../reports/summary/converge.ts";
-import { verdictWordingOf } from "../../../reports/summary/verdict.ts";
+import { listDefects } from "../../../reports/defects/list.ts";
 import { reported } from "../../fixtures/results/context.ts";
 import { failedConvergeResult, lostUpdate } from "../../fixtures/results/converge-result.ts";
 import { exploreResult } from "../../fixtures/results/explore-result.ts";
@@ -28,9 +26,7 @@ describe.each([
     [0, "ownership"],
     [1, "exclusion"],
   ])("shows only the other finding with its verdict after finding %d is accepted", (place, check) => {
-    const { evidence, furtherCauses } = buildReportDocument(accepting(result, [place]));
-    expect(evidence).toMatchObject([{ causes: [{ findings: [{ check }] }] }]);
-    expect(furtherCauses).toEqual([]);
+    expect(listDefects(accepting(result, [place]))).toMatchObject([{ number: 1, types: [{ check }] }]);
   });
 
   test("prints no failure after both are accepted, and keeps their evidence in the report", () => {
@@ -56,11 +52,7 @@ test("a new cause is reported once, and does not bring back an accepted defect w
     properties: [{ ...violated("my-lock", symptom), incidents }],
   };
   const result = accepting(run, [0]);
-  expect(buildReportDocument(result)).toMatchObject({
-    evidence: [{ causes: [{ findings: [{ check: "ownership" }] }] }],
-    furtherCauses: [],
-  });
-  expect(verdictWordingOf(result).headline.match(/ownership: deleted/g)).toHaveLength(1);
+  expect(listDefects(result)).toMatchObject([{ findings: [{ cause: fresh }, { cause: fresh }] }]);
 });
 
 test.each([
@@ -75,7 +67,7 @@ test.each([
     properties: [violated("row-lww", "LOST-UPDATE: an update is missing")],
   };
   const judged = accepting(result, [accepted]);
-  expect(pickFeaturedCounterexample(judged).failure).toEqual(failures[shown]);
-  expect(reported("terminal", judged).match(/✗ row-lww:/g)).toHaveLength(1);
-  expect(reported("html", judged)).toContain("<summary>Known findings");
+  expect(listDefects(judged)).toMatchObject([{ findings: [{ faults: [failures[shown].needs[1]] }] }]);
+  expect(reported("terminal", judged).match(/^\d\) /gm)).toHaveLength(1);
+  expect(reported("html", judged)).toContain("Other findings");
 });

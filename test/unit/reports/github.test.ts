@@ -6,18 +6,15 @@ import { lockResult, overlapFinding } from "../../fixtures/results/lock-result.t
 import { matrixResult } from "../../fixtures/results/matrix-result.ts";
 
 describe("GitHub annotations", () => {
-  it("the GitHub reporter emits an error for each violated property, and none for a pass", () => {
+  it("the GitHub reporter emits an error for each defect, and none for a pass", () => {
     const other = { ...overlapFinding(), check: "hygiene", class: "leftovers" };
     const failed = lockResult({ status: "failed", findings: [overlapFinding(), other] });
     expect(reported("github", failed).split("\n")).toEqual([
-      expect.stringMatching(
-        /^::error title=Holdfast lock%3A failed::Two workers held the same lock, .* Renew the lock/,
-      ),
-      expect.stringMatching(/^::error title=exclusion violated::/),
-      expect.stringMatching(/^::error title=hygiene violated::/),
+      expect.stringMatching(/^::error title=1\) Two workers held the same lock.* Fix: Renew the lock/),
+      expect.stringMatching(/^::error title=2\) /),
       "",
     ]);
-    expect(githubReporter.onResult(lockResult(), context).stdout).toBe("");
+    expect(githubReporter.onResult({ ...lockResult(), warnings: ["Slow."] }, context).stdout).toBe("");
   });
 
   it("the GitHub reporter emits a warning for a run without a verdict", () => {
@@ -26,9 +23,9 @@ describe("GitHub annotations", () => {
 
   it("the GitHub reporter emits errors only for the lock scenarios that fail harness matrix", () => {
     const levels = (result: MatrixResult) => githubReporter.onResult(result, context).stdout?.match(/^::\w+/gm);
-    expect(levels(matrixResult())).toEqual(Array(4).fill("::warning"));
+    expect(levels(matrixResult())).toBeNull();
     const failing: MatrixResult = { ...matrixResult(), status: "failed", config: { failOn: "hung" } };
-    expect(levels(failing)).toEqual(["::error", "::error", "::warning", "::warning", "::warning"]);
+    expect(levels(failing)).toEqual(["::error"]);
   });
 
   it("GitHub annotations cannot be terminated or forged by untrusted text", () => {

@@ -7,7 +7,9 @@ describe("the Markdown report of a lock run", () => {
   it("the Markdown report is appended to GITHUB_STEP_SUMMARY if that is set", () => {
     const environment = { GITHUB_STEP_SUMMARY: "/runner/summary.md" };
     const inActions = markdownReporter.onResult(lockResult(), { ...context, environment });
-    expect(inActions?.append).toEqual({ "/runner/summary.md": `${inActions?.files?.["report.md"]}\n` });
+    const [head, rest] = inActions.append["/runner/summary.md"].split("<details><summary>Details</summary>\n\n");
+    expect(head.split("\n").length).toBeLessThan(20);
+    expect(head + rest).toBe(`${inActions.files["report.md"]}\n</details>\n\n`);
     expect(markdownReporter.onResult(lockResult(), context).append).toBeUndefined();
   });
 

@@ -65,7 +65,6 @@ test.each([
   ["markdown", /known violation/],
   ["html", /known violation/],
   ["junit", /name="exactly once".*\n\s*<skipped message="Known violation/],
-  ["github", /^::notice title=Known::"exactly once" \(duplicates\) with worker-stop/m],
 ])("the %s report lists a known finding with its reason, and does not claim that all checks passed", (name, shown) => {
   const context = { colour: false, width: 120, environment: {}, folder: "/run", cwd: "/" };
   const { stdout = "", files = {} } = findReporter(name)!.onResult(judge(), context as never);

@@ -177,8 +177,9 @@ describe("rounds of 20 requests", () => {
       looksWorse: true,
       note: "not tested: 20 samples per round, 50 needed",
     });
-    for (const reporter of ["terminal", "markdown", "html", "junit", "github"])
+    for (const reporter of ["terminal", "markdown", "html", "junit"])
       expect(reported(reporter, result), reporter).toMatch(/acquire p90/);
+    expect(reported("github", result)).toBe("");
     expect(compared(short(), slowTail(2), { strict: true }).status).toBe("unknown");
     // Better is no reason for doubt.
     expect(compared(slowTail(10), short()).verdict).toBe("unchanged");
@@ -321,7 +322,7 @@ describe("comparing correctness", () => {
     const comparison = compared(base, head, { paired: false });
     expect(comparison.findings.map(({ check }) => check)).toEqual(["LOST-UPDATE"]);
     const shown = reported("terminal", { ...comparison, status: "failed" });
-    expect(shown).toContain("✗ row-lww: An update was lost (12 times)");
+    expect(shown).toContain("row-lww: An update was lost (12 times)");
   });
 
   it("a comparison fails on a new divergence, and on a deliberately broken CRDT that is no longer detected", () => {

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { counterexampleBlocks, simulationVerdict } from "../../../../reports/documents/simulation.ts";
+import { listDefects } from "../../../../reports/defects/list.ts";
+import { simulationVerdict } from "../../../../reports/documents/simulation.ts";
 import { junitReporter } from "../../../../reports/junit.ts";
 import { markdownReporter } from "../../../../reports/markdown.ts";
 import { describeCoverage } from "../../../../reports/summary/coverage.ts";
@@ -60,7 +61,7 @@ test.each([
   expect(simulationVerdict(passed).reason).toBe(reason);
 });
 
-test("a report introduces each race condition with its symptom and database rows, and shows the SQL of the first three", () => {
+test("a report introduces each race condition with its symptom and database rows, and shows the SQL of the first two", () => {
   const { counterexample, ...result } = simulationResult();
   const race = (action, place) => ({
     ...counterexample,
@@ -73,10 +74,10 @@ test("a report introduces each race condition with its symptom and database rows
   const further = [race("second", "api.js:3"), race("third", "api.js:9"), race("fourth", "api.js:12")];
   const found = { ...result, isApp: true, counterexample: race("first", "api.js:3"), further };
   const { stdout } = terminalReporter.onResult(found, context);
-  expect(stdout).toContain("This failure needs no fault, only two concurrent requests.\nOrder: api-1 was held.");
-  for (const action of ["first", "fourth"]) expect(stdout).toContain(`${action} differs.\n\n- a: 1\n+ a: 2`);
-  expect(stdout).toContain("FAILED  first differs.");
-  expect(stdout.match(/GET \w+/g)).toEqual(["GET first", "GET second", "GET third"]);
+  expect(stdout).toContain("No fault is needed, only two concurrent requests. api-1 was held.");
+  expect(stdout).toMatch(/1\) first differs.*- a: 1\n +\+ a: 2.*4\) fourth differs/s);
+  expect(stdout).toContain("FAILED  4 defects");
+  expect(stdout.match(/GET \w+/g)).toEqual(["GET first", "GET second"]);
 });
 
 test("a simulation report writes the tested faults and the counterexample in the fault language", () => {
@@ -87,6 +88,9 @@ test("a simulation report writes the tested faults and the counterexample in the
     "The kinds of faults: redis-kill(emptied=no), lose-reply as reset-after-apply, of-tomorrow.",
   );
   const faults = [{ name: "redis-kill", ms: 30, at: counterexample.schedule.faults[0].at }];
-  const [{ list }] = counterexampleBlocks({ ...counterexample, schedule: { seed: 7, faults } });
-  expect(list.at(-1)).toBe("The schedule as a fault plan: redis-kill(emptied=no, for=30ms)");
+  const [{ details }] = listDefects({
+    ...result,
+    counterexample: { ...counterexample, schedule: { seed: 7, faults } },
+  });
+  expect(details).toContain("The schedule as a fault plan: redis-kill(emptied=no, for=30ms)");
 });

@@ -1,7 +1,7 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, it } from "vitest";
-import { groupFindingsByCause } from "../../../../reports/evidence/describe.ts";
-import { renderFailureCauses } from "../../../../reports/terminal/reporter.ts";
+import { describeFindings } from "../../../../reports/defects/history.ts";
+import { renderDefects } from "../../../../reports/terminal/defect.ts";
 import { createTerminalStyles, terminalWidthOf } from "../../../../reports/terminal/text.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { hostileLockResult, lockResult, overlapFinding } from "../../../fixtures/results/lock-result.ts";
@@ -17,15 +17,16 @@ describe("the terminal report of a lock run", () => {
       lockResult({ status: "failed", findings: [inherent, overlapFinding()] }),
       options,
     );
-    expect(text).toContain("FAILED  Two workers held the same lock");
+    expect(text).toContain("1) Two workers held the same lock");
     expect(text).not.toContain("after a crash");
   });
 
-  it("the terminal report shows ten failure causes, and says how many more there are", () => {
+  it("the terminal report shows two defects in full and twenty by title, and says how many more there are", () => {
     const findings = Array.from({ length: 30 }, (_, index) => ({ ...overlapFinding(), class: `kind ${index}` }));
-    const text = renderFailureCauses(groupFindingsByCause(findings), createTerminalStyles(false), options.width);
-    expect(text.match(/✗ set-nx/g)).toHaveLength(10);
-    expect(text).toContain("20 more findings are in the report");
+    const text = renderDefects(describeFindings(findings), createTerminalStyles(false), options.width);
+    expect(text.match(/^set-nx: /gm)).toHaveLength(22);
+    expect(text.match(/overlap begins/g)).toHaveLength(2);
+    expect(text).toContain("The report has 8 more defects");
   });
 
   it("a failed lock run's output ends with the failure, its cause, the fix and the report's path, within 80 columns and 24 lines", () => {
@@ -36,8 +37,8 @@ describe("the terminal report of a lock run", () => {
         .slice(-23)
         .join("\n");
     const text = window(failed);
-    expect(text).toContain("FAILED  Two workers held the same lock, because a lease had ended");
-    expect(text).toContain("The key expired while one worker was still working");
+    expect(text).toContain("✗ exclusion\nFAILED  1 defect.");
+    expect(text.replace(/\s+/g, " ")).toContain("The key expired while one worker was still working");
     expect(text).toMatch(/Fix: +Renew the lock while the job runs[\s\S]+Report: .*report\.html\n$/);
     expect(window(lockResult())).toMatch(/PASSED {2}No duplicates with set-nx[\s\S]+Report: /);
   });
@@ -60,7 +61,7 @@ describe("the terminal report of a lock run", () => {
     const failed = lockResult({ status: "failed", locks: ["set-nx", "my-lock"], findings: [overlapFinding()] });
     const lines = reported("terminal", failed, { ...options, width }).split("\n");
     const tooLong = lines.filter(
-      (line) => terminalWidthOf(line) > Math.max(width, 50) && !/^(Rerun|Report): /.test(line),
+      (line) => terminalWidthOf(line) > Math.max(width, 50) && !/^ *(Accept|Rerun|Report): /.test(line),
     );
     expect(tooLong).toEqual([]);
   });

@@ -16,7 +16,7 @@ describe("a lock", () => {
     expect(verdict).toBe("no");
     expect(message).toMatch(/did not hold/);
     expect(message).toContain("exclusion");
-    expect(message).toMatch(/\+\d+.* ms +worker/);
+    expect(message).toMatch(/\d s +worker/);
     expect(message).toContain("Rerun:   npx harness lock");
   });
 
@@ -68,7 +68,7 @@ describe("replicas", () => {
     const failure = result.crdts.flatMap(({ failures }) => failures)[0]!;
     expect(verdict).toBe("no");
     expect(message).toContain(failure.oracle);
-    expect(message).toContain(`Reproduce this finding: ${failure.replay}`);
+    expect(message).toContain(`Replay:  ${failure.replay}`);
     expect(message).toContain("Expected: ");
   });
 

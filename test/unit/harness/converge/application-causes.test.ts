@@ -1,11 +1,7 @@
 import { expect, test } from "vitest";
 import { diagnose } from "../../../../harness/converge/oracles/diagnosis.ts";
 import { shrink } from "../../../../harness/converge/search/shrink.ts";
-import {
-  convergeHeadline,
-  counterexamplesOf,
-  pickFeaturedCounterexample,
-} from "../../../../reports/summary/converge.ts";
+import { convergeHeadline, sortFailures } from "../../../../reports/summary/converge.ts";
 
 const failureOf = (needs, oracle = "SYNC-CHANGED") => ({ oracle, needs, steps: [], eventsAfter: needs.length });
 
@@ -57,7 +53,6 @@ test("a cause without a fault comes first, even if it is rarer and longer", () =
   const plain = failureOf(["add()", "move()", "set()"], "VIEW-CHECK");
   const failures = [failureOf(["add()", "loss"]), failureOf(["add()", "clock"], "VIEW-CHECK"), plain];
   const crdts = [{ name: "notes", schedules: 20, failed: { "SYNC-CHANGED": 9, "VIEW-CHECK": 2 }, failures }];
-  expect(pickFeaturedCounterexample({ crdts }).failure).toBe(plain);
-  expect(counterexamplesOf(crdts).first[0].failure).toBe(plain);
+  expect(sortFailures(crdts[0])[0]).toBe(plain);
   expect(convergeHeadline({ crdts })).toContain("failed its check (in 2 of");
 });

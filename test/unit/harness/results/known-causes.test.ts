@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { applyAcceptedFindings, listNewFindings, toKnownFindingEntries } from "../../../../harness/results/known.ts";
 import { mergePropertyResults } from "../../../../harness/verdict/verdict.ts";
 import { compareCorrectness } from "../../../../reports/compare/correctness.ts";
-import { verdictWordingOf } from "../../../../reports/summary/verdict.ts";
+import { listDefects } from "../../../../reports/defects/list.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
 import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
 
@@ -89,12 +89,15 @@ test.each([
   ["the accepted cause without a fault", overlap([]), false],
   ["another cause", overlap([DOWN], "ownership: deleted"), false],
 ])("the verdict on %s says whether its timeline may show the accepted case", (_, row, mayShow) => {
-  const { reason } = verdictWordingOf(applyAcceptedFindings(failingOpen(row), accept(failingOpen())));
-  expect(reason.includes("may show the accepted case")).toBe(mayShow);
+  const [{ notes }] = listDefects(applyAcceptedFindings(failingOpen(row), accept(failingOpen())));
+  expect(notes.join().includes("may show the accepted case")).toBe(mayShow);
 });
 
 test("the verdict begins with a new finding that needs no fault", () => {
   const run = failingOpen(overlap(["worker-exit"], "exclusion: broken promise"), overlap([]));
-  const { headline } = verdictWordingOf(applyAcceptedFindings(run, accept(failingOpen())));
-  expect(headline).toMatch(/without a fault and .* with worker-exit/);
+  const defects = listDefects(applyAcceptedFindings(run, accept(failingOpen())));
+  expect(defects).toMatchObject([
+    { notes: ["M", expect.stringContaining("without a fault")] },
+    { findings: [{ faults: ["worker-exit"] }] },
+  ]);
 });

@@ -1,27 +1,32 @@
 import { expect, test } from "vitest";
 import type { Evidence, Finding } from "../../../../harness/contracts/check.ts";
-import { causeOfDefect } from "../../../../reports/documents/explore.ts";
+import { listLockDefects } from "../../../../reports/defects/lock.ts";
+import { clipFaultsToEvidence } from "../../../../reports/evidence/lanes.ts";
 import { rootCauseOfSchedule } from "../../../../reports/evidence/schedule-cause.ts";
 import { builtInReporters } from "../../../../reports/registry.ts";
 import { context } from "../../../fixtures/results/context.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
 
+const describeDefect = (result, defect) => listLockDefects({ ...result, defects: [defect] }, [])[0];
+
 test.each([
-  [0, 1, "This happens without any fault."],
-  [1, 1, "No other fault is needed."],
-  [2, 2, "No other fault is needed."],
+  [0, 1, "No fault is needed."],
+  [1, 1, "A worker died. Found after"],
+  [2, 2, "A worker died. Found after"],
   [2, 3, "The search had injected 3 faults, and the failure needs 2 of them."],
 ])("if a lock defect needs %i of %i faults, the report says: %s", (needed, faultsBefore, sentence) => {
   const result = exploreResult();
   const defect = { ...result.defects[0]!, faultsBefore, steps: Array<string>(needed).fill("A worker died.") };
-  expect(causeOfDefect(result, defect).steps?.at(-1)).toContain(sentence);
+  const { trigger, details } = describeDefect(result, defect);
+  expect([trigger, ...details].join(" ")).toContain(sentence);
 });
 
 test("a defect's timeline shows its faults relative to the first event", () => {
   const result = exploreResult();
   const firstNs = result.findings[0]!.evidence[0]!.atNs;
   const faults = [{ name: "worker-stop", target: "worker:2", fromNs: firstNs + 1e6, toNs: firstNs + 3e6 }];
-  expect(causeOfDefect(result, { ...result.defects[0]!, faults }).faults).toEqual([
+  expect(describeDefect(result, { ...result.defects[0]!, faults }).diagram().text).toContain("worker-stop");
+  expect(clipFaultsToEvidence(faults, result.findings[0])).toEqual([
     { name: "worker-stop", target: "worker:2", worker: 2, fromMs: 1, toMs: 3 },
   ]);
 });
@@ -52,9 +57,9 @@ test("a failure that no lock can prevent has no suggested fix, with or without a
   const result = { ...exploreResult(), findings: [{ ...finding("exclusion", "expired hold"), evidence: [] }] };
   const limit = { ...result.defects[0]!, findings: [0], inherent: true };
   const faults = [{ name: "worker-stop", target: "worker:2", fromNs: 0, toNs: 1 }];
-  expect(causeOfDefect(result, { ...limit, faults }).fix).toBeUndefined();
-  expect(causeOfDefect(result, { ...limit, faults: [] }).fix).toBeUndefined();
-  expect(causeOfDefect(result, { ...limit, faults: [], inherent: false }).fix).toMatch(/^Renew the lock/);
+  expect(describeDefect(result, { ...limit, faults }).fix).toBeUndefined();
+  expect(describeDefect(result, { ...limit, faults: [] }).fix).toBeUndefined();
+  expect(describeDefect(result, { ...limit, faults: [], inherent: false }).fix).toMatch(/^Renew the lock/);
 });
 
 test.each([
@@ -113,11 +118,11 @@ test("a finding about two jobs of one worker does not speak of another worker", 
   }
 });
 
-test("the suggested fix for a lock's worst defect asks for a new search, because one defect can hide another", () => {
+test("the report on a lock's defect asks for a new search, because one defect can hide another", () => {
   const result = exploreResult();
-  expect(result.defects.map((defect) => /search again/.test(causeOfDefect(result, defect).fix ?? ""))).toEqual([
+  expect(result.defects.map((defect) => /search again/.test(describeDefect(result, defect).details[0]))).toEqual([
     true,
-    false,
+    true,
     false,
   ]);
 });
@@ -144,7 +149,7 @@ test.each(["terminal", "markdown", "html", "junit"])(
     };
     const { stdout = "", files = {} } = builtInReporters.find((one) => one.name === name).onResult(result, context);
     expect([stdout, ...Object.values(files)].join()).toMatch(
-      /Root cause: A worker deleted the lock.*Consequence: Two workers held the same lock.*Consequence in another schedule: The same job ran twice/s,
+      /Two workers held the same lock, because a worker deleted the lock.*Consequences: the same job ran twice/s,
     );
   },
 );

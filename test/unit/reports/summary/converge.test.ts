@@ -1,10 +1,11 @@
 import { describe, expect, it } from "vitest";
+import { groupFailuresByCause } from "../../../../harness/results/converge-causes.ts";
+import { listDefects } from "../../../../reports/defects/list.ts";
 import { buildConvergeReport } from "../../../../reports/documents/converge.ts";
 import {
   changesOfStep,
   collapseRepeatedSteps,
   convergeHeadline,
-  counterexamplesOf,
   describeConvergeSetup,
   describeCoverageGaps,
   describeFailingStep,
@@ -12,7 +13,6 @@ import {
   describeWriteWaits,
   diffReplicaValues,
   formatFailedOracleCounts,
-  pickFeaturedCounterexample,
 } from "../../../../reports/summary/converge.ts";
 import {
   convergeResult,
@@ -74,8 +74,8 @@ describe("counterexamples", () => {
     expect(describeFailingStep({ ...lostUpdate(), steps: exchanged, failedAt: 8 })).toContain(
       "After all replicas had exchanged everything. Expected",
     );
-    expect(pickFeaturedCounterexample(failedConvergeResult())?.failure.oracle).toBe("LOST-UPDATE");
-    expect(pickFeaturedCounterexample(zooResult())).toBeUndefined();
+    expect(listDefects(failedConvergeResult())[0].types[0].check).toBe("LOST-UPDATE");
+    expect(listDefects(zooResult())).toEqual([]);
   });
 
   it("a CRDT counterexample collapses many similar consecutive operations into one step", () => {
@@ -95,22 +95,15 @@ describe("counterexamples", () => {
     ]);
   });
 
-  it("a converge report shows one counterexample of each failed check before any repeats", () => {
-    const [crdt] = convergeResult().crdts;
-    if (crdt === undefined) throw new Error("the fixture has a data type");
+  it("a converge report shows one counterexample of each failed check", () => {
     const failures = ["A", "A", "B", "A", "C"].map((oracle, index) => ({ ...lostUpdate(), oracle, index }));
-    const { first, others } = counterexamplesOf([{ ...crdt, failures }]);
-    const namesOf = (examples: typeof first) => examples.map(({ failure }) => `${failure.oracle}${failure.index}`);
-    expect([namesOf(first), namesOf(others)]).toEqual([
-      ["A0", "B2", "C4"],
-      ["A1", "A3"],
-    ]);
+    const groups = groupFailuresByCause(failures).map((same) => same.map(({ oracle, index }) => oracle + index));
+    expect(groups).toEqual([["A0", "A1", "A3"], ["B2"], ["C4"]]);
   });
 
   it("a converge report shows two counterexamples of the same check if they affect different fields", () => {
     const failures = ["stock", "stock", "title"].map((about) => ({ ...lostUpdate(), about }));
-    const { first } = counterexamplesOf([{ ...convergeResult().crdts[0]!, failures }]);
-    expect(first.map(({ failure }) => failure.about)).toEqual(["stock", "title"]);
+    expect(groupFailuresByCause(failures).map(([{ about }]) => about)).toEqual(["stock", "title"]);
   });
 });
 

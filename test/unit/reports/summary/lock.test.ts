@@ -6,6 +6,7 @@ import {
   lockReportFootnotes,
   lockRunHeadline,
 } from "../../../../reports/summary/lock.ts";
+import { verdictWordingOf } from "../../../../reports/summary/verdict.ts";
 import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/lock-result.ts";
 
 describe("a lock report's headline", () => {
@@ -46,9 +47,9 @@ describe("the headline of a failure", () => {
   };
 
   it("a failed lock run's headline says N of M jobs only if no duplicate came from an extra failure scenario", () => {
-    expect(lockRunHeadline(failed(2))).toMatch(/ \(2 of \d+ jobs\)\.$/);
+    expect(verdictWordingOf(failed(2)).headline).toMatch(/ \(2 of \d+ jobs\)\.$/);
     // One of the three was seen in a trial.
-    expect(lockRunHeadline(failed(3))).toMatch(/ \(3 times\)\.$/);
+    expect(verdictWordingOf(failed(3)).headline).toMatch(/ \(3 times\)\.$/);
   });
 });
 

@@ -16,8 +16,7 @@ it.each(Object.keys(exampleResults))(
 );
 
 it("a verdict adds the reason if the headline lacks it", () => {
-  expect(spoken("lock-failed").reason).toContain("The key expired while one worker was still working");
-  expect(spoken("lock-failed").fix).toContain("Renew the lock while the job runs");
+  expect(spoken("lock-failed").reason).toBe("1 defect. 1 of 2 locks failed.");
   expect(spoken("lock-unknown").reason).toBeDefined();
   expect(spoken("compare-regressed").reason).toBeDefined();
 });

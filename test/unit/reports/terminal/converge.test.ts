@@ -8,20 +8,19 @@ function reportOf(failures: ReturnType<typeof lostUpdate>[]): string {
   return reported("terminal", { ...result, crdts: [document!, { ...broken!, failures }] }, { width: 110 });
 }
 
-it("harness converge prints one counterexample in full, and names one for each other kind of failure", () => {
+it("harness converge prints one counterexample for each kind of failure", () => {
   const kinds = ["LOST-UPDATE", "LOST-UPDATE", "CAUSALITY", "CAUSALITY", "LOST-UPDATE"];
   const text = reportOf(kinds.map((oracle, index) => ({ ...lostUpdate(), oracle, index })));
-  expect(text.match(/✗ row-lww: .*/g)).toEqual([
-    "✗ row-lww: An older write overrides a newer one (311 times)",
-    "✗ row-lww: An update was lost (7,204 times)",
+  expect(text.match(/^\d\) .*/gm)).toEqual([
+    "1) row-lww: An update was lost (LOST-UPDATE)",
+    "2) row-lww: An older write overrides a newer one (CAUSALITY)",
   ]);
-  expect(text.match(/fra {3}cai {3}tok/g)).toHaveLength(1);
 });
 
 it("harness converge prints the last steps of a long counterexample, including the one that failed", () => {
   const { steps, failedAt, ...failure } = lostUpdate();
   const before = Array.from({ length: 100 }, (_, at) => ({ kind: "send", region: at % 2, text: `message ${at}` }));
   const text = reportOf([{ ...failure, steps: [...before, ...steps], failedAt: 100 + failedAt }]);
-  expect(text).toContain("77 earlier steps are in the report");
-  expect(text).toMatch(/107 .*✗ .*cai receives the state of fra/);
+  expect(text).toContain("97 more steps in the report");
+  expect(text).toMatch(/107 +cai +receives the state of fra/);
 });

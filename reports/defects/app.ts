@@ -1,0 +1,38 @@
+// The defects of `harness app` on real processes.
+import { groupBy } from "../../harness/core/collections.ts";
+import type { AppResult, FaultTrialOutcome } from "../../harness/results/app-schema.ts";
+import { findingTag } from "../../harness/results/causes.ts";
+import { appFindingKey, formatProgramName } from "../../harness/results/tested.ts";
+import { escapeAndTruncate } from "../format.ts";
+import type { Defect } from "./defect.ts";
+import { describeFindings } from "./history.ts";
+import { listSimulationDefects } from "./simulation.ts";
+
+export const nameOfTrial = ({ fault, role }: FaultTrialOutcome): string =>
+  `${escapeAndTruncate(fault ?? "no fault", 40)}${role === undefined ? "" : `, ${escapeAndTruncate(role, 40)}`}`;
+
+/** Each kind of violation is one defect. It shows its first occurrence, and names all faults that caused it. */
+export function listAppDefects(result: AppResult): Defect[] {
+  const { findings, trials = [], redelivery, help, status, statusReason, known } = result;
+  const subject = formatProgramName(result.program, result.config.role);
+  const ofTrials = [...groupBy(findings, findingTag).values()].map((same, index): Defect => {
+    const [defect] = describeFindings(same.slice(0, 1)) as [Defect];
+    const faults = trials.flatMap((row) =>
+      same
+        .filter(({ trial }) => trial === row.id)
+        .map(({ isOfOverlap }) => (isOfOverlap ? "overlapping faults" : nameOfTrial(row))),
+    );
+    // The result's reason and advice describe its first finding, unless known findings have changed the order.
+    const isExplainedByStatus = index === 0 && status === "failed" && !known && !redelivery?.counterexample;
+    return {
+      ...defect,
+      title: faults.length === 0 ? defect.title : `${defect.title} (${[...new Set(faults)].join("; ")})`,
+      notes: isExplainedByStatus ? [statusReason] : defect.notes,
+      fix: (index === 0 && help) || defect.fix,
+      replay: same[0]!.replay,
+      findings: same.map((finding) => ({ ...appFindingKey(finding), subject, message: finding.message })),
+    };
+  });
+  const ofRedelivery = redelivery ? listSimulationDefects({ ...redelivery, simulation: subject }, "redeliver") : [];
+  return [...ofRedelivery, ...ofTrials];
+}

@@ -1,0 +1,112 @@
+// The defects of simulations, scenarios and `harness app --virtual`.
+import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../harness/contracts/app-scenario.ts";
+import { effectOf, NO_BUSY_LOOP, writeFault } from "../../harness/contracts/command-fault.ts";
+import type { SimulationCounterexample, SimulationResult } from "../../harness/results/simulation-schema.ts";
+import { identifyCounterexample } from "../../harness/results/tested.ts";
+import { formatStackFrame, isUserCode } from "../evidence/source.ts";
+import { formatNumber } from "../format.ts";
+import type { Defect, DefectStep } from "./defect.ts";
+import { describeTimelineSteps } from "./timeline-steps.ts";
+
+/** @param folder the result's subfolder, if it is part of a larger run */
+export function listSimulationDefects(result: SimulationResult, folder = ""): Defect[] {
+  const { simulations, counterexample, further = [] } = result;
+  if (simulations) return simulations.flatMap((member) => listSimulationDefects(member, member.folder));
+  return (counterexample ? [{ ...counterexample, folder: "" }, ...further] : []).map((one) => ({
+    ...describeCounterexample(one, result),
+    test: one.test && [folder, one.folder, one.test].filter(Boolean).join("/"),
+  }));
+}
+
+function describeCounterexample(counterexample: SimulationCounterexample, result: SimulationResult): Defect {
+  const { property, message, timeline, sources, fix, replay } = counterexample;
+  const steps = markDuplicate(describeTimelineSteps(timeline), counterexample);
+  // The message ends with the advice, for programs that read only the message.
+  const lines = (fix ? message.replace(fix, "") : message).split("\n").map((line) => line.trimEnd());
+  const [, summary = "", rest = ""] = /^(.*?)(?:\.$|\. (?=[A-Z])(.*)|$)/.exec(lines[0]!) ?? [];
+  const located = steps.filter(({ place }) => isUserCode(place));
+  const faulted = timeline.find(({ kind, fault, place }) => (fault || kind === "fault") && isUserCode(place));
+  const thrown = timeline.findLast(({ stack, place }) => stack && isUserCode(place));
+  return {
+    title: result.isApp ? summary + describeOnlyFault(counterexample, result) : `"${property}" is violated`,
+    subject: result.simulation,
+    place: counterexample.place ?? (thrown ?? faulted ?? located.at(-1))?.place,
+    sources,
+    steps,
+    notes: result.isApp ? [rest, ...lines.slice(1)].filter((line) => line !== "" && !findPrint(steps, line)) : [],
+    output: [...(result.isApp ? [] : lines.filter(Boolean)), ...listStacks(counterexample)],
+    trigger: describeTrigger(counterexample, result.isApp),
+    fix,
+    replay,
+    findings: identifyCounterexample(counterexample, result),
+    details: describeDiscovery(counterexample, result),
+  };
+}
+
+/** Finds the step that a message's line quotes, such as `worker-1 at 60 s: sent 3`. */
+const findPrint = (steps: readonly DefectStep[], line: string): DefectStep | undefined =>
+  steps.findLast(
+    ({ actor, text }) => line.startsWith(`${actor} at `) && text === `prints "${line.slice(line.indexOf(": ") + 2)}"`,
+  );
+
+function markDuplicate(steps: DefectStep[], { kind, message }: SimulationCounterexample): DefectStep[] {
+  const repeat = kind === "duplicates" && message.split("\n").findLast((line) => findPrint(steps, line));
+  return repeat
+    ? steps.map((one) => (one === findPrint(steps, repeat) ? { ...one, note: "the duplicate" } : one))
+    : steps;
+}
+
+/** Continues the title of a lost or repeated job with the one fault that hit its process. */
+function describeOnlyFault({ kind, schedule }: SimulationCounterexample, { isWarm }: SimulationResult): string {
+  const [fault, other] = schedule.faults;
+  if (isWarm || !kind || !fault || other) return "";
+  const effect = /^(was killed|was paused for [\d.]+ m?s|got SIGTERM)/.exec(effectOf(fault))?.[0];
+  return effect ? `, after ${fault.at.process} ${effect}` : "";
+}
+
+function describeTrigger(counterexample: SimulationCounterexample, isApp = false): string | undefined {
+  const { steps, timeline, schedule } = counterexample;
+  const { faults, trial, startMs } = schedule;
+  const property = isApp ? counterexample.property : undefined;
+  const areFaultsInSteps =
+    timeline.filter(({ kind, fault }) => fault || kind === "fault").length >= steps.length &&
+    faults.every(({ times }) => !times);
+  function describeSituation(): string | false {
+    // The messages of these two properties name their situation, such as a redelivery or a provider's error.
+    if (property === ATOMIC || property === IDEMPOTENT) return false;
+    if (trial?.[1] === "overtaken") return "No fault is needed, only a fast worker.";
+    // In a race condition, a delay only makes two requests interleave in a certain way.
+    if (property === SERIALIZABLE && faults.every(({ name }) => name === "delay-request"))
+      return "No fault is needed, only two concurrent requests.";
+    return steps.length === 0 && "No fault is needed.";
+  }
+  const start = startMs !== undefined && `The clocks began at ${new Date(startMs).toISOString()}.`;
+  return [describeSituation(), ...(areFaultsInSteps ? [] : steps), start].filter(Boolean).join(" ") || undefined;
+}
+
+/** Lists each distinct stack trace once, so that a crash loop does not repeat it. */
+function listStacks({ timeline }: SimulationCounterexample): string[] {
+  const crashes = new Map(timeline.map((entry) => [JSON.stringify(entry.stack ?? []), entry]));
+  return [...crashes.values()].flatMap(({ kind, process, text, stack = [] }) => {
+    const title = kind === "violation" ? "The stack of the error:" : `${process} ${text}`;
+    return stack.length === 0 ? [] : [title, ...stack.map((frame) => `  ${formatStackFrame(frame)}`)];
+  });
+}
+
+function describeDiscovery(
+  { property, steps, schedule: { faults }, foundAfter, needsExactTiming }: SimulationCounterexample,
+  { shards, isWarm, isApp, mode }: SimulationResult,
+): string[] {
+  const sentences = [
+    ...steps,
+    !isApp &&
+      faults.some((fault) => writeFault(fault) !== fault.name) &&
+      `The schedule as a fault plan: ${faults.map(writeFault).join(", ")}`,
+    foundAfter &&
+      `Found by schedule ${formatNumber(foundAfter)}${shards ? " of a shard" : ""}, and confirmed ${isWarm ? "by repeating it" : "in a fresh process"}.`,
+    needsExactTiming
+      ? "This failure needs exact timing, so a replay with --real may miss it."
+      : property !== NO_BUSY_LOOP && !isWarm && mode !== "real" && "Add --real to replay it on real servers.",
+  ];
+  return sentences.filter((sentence) => typeof sentence === "string");
+}

@@ -1,0 +1,57 @@
+// Turns the timeline of a simulation or a scenario into the steps of a defect.
+import type { TimelineEntry } from "../../harness/results/simulation-schema.ts";
+import { isUserCode } from "../evidence/source.ts";
+import { type DefectStep, foldRepeatedSteps } from "./defect.ts";
+
+/** What BullMQ's scripts do, by the comment that each script starts with. */
+const QUEUE_SCRIPTS: readonly [title: RegExp, describe: (reply: string | undefined) => string][] = [
+  [/^Adds a .*job/, (id) => (id ? `adds job ${id}` : "adds a job")],
+  [/^Move next job/, describeFetch],
+  [/^Move stalled jobs/, (ids = "") => (/\w/.test(ids) ? `requeues stalled jobs ${ids}` : "looks for stalled jobs")],
+  [/^Move job from active to a fin/, (code) => (code?.startsWith("-") ? "cannot finish the job" : "finishes the job")],
+  [/^Extend lock/, () => "renews the job's lock"],
+  [/^(Retries a failed job|Moves job from active to del)/, () => "requeues the job for another attempt"],
+];
+
+function describeFetch(reply: string | undefined): string {
+  if (reply === undefined || reply.startsWith("[0 ")) return "asks for a job";
+  return `takes the job ${/ data (\S+)/.exec(reply)?.[1]?.replace(/…]$/, "…") ?? ""}`.trimEnd();
+}
+
+function describeCommand({ text, reply }: TimelineEntry): string {
+  const title = /^EVAL "(.*)/.exec(text)?.[1] ?? "";
+  const describe = QUEUE_SCRIPTS.find(([pattern]) => pattern.test(title))?.[1];
+  if (!describe) return reply === undefined ? text : `${text} → ${reply}`;
+  const isError = /^[A-Z]{3,} /.test(reply ?? "");
+  return isError ? `${describe(undefined)} → ${reply}` : describe(reply);
+}
+
+function describeEntry(entry: TimelineEntry): DefectStep[] {
+  const { atMs, process: actor, kind, text, fault, place, isSentAgain } = entry;
+  const step = { atMs, actor, place };
+  if (kind === "violation") return [];
+  if (kind === "output") return [{ ...step, text: `prints "${text}"` }];
+  if (kind === "life") return [{ ...step, text: text.replace(/^worker-stop\(.*\) is over$/, "resumes") }];
+  if (kind === "fault") return [{ ...step, isFault: true, text: describeFaultEntry(entry) }];
+  const command = {
+    ...step,
+    text: `${kind === "reply" ? "gets the reply: " : ""}${describeCommand(entry)}`,
+    note: isSentAgain ? "sent again" : undefined,
+    isContext: place !== undefined && !isUserCode(place) && /^EVAL /.test(describeCommand(entry)) && !fault,
+  };
+  if (fault === undefined) return [command];
+  const delay = /^the command (arrived .* late)$/.exec(fault)?.[1];
+  return delay ? [{ ...command, note: delay }] : [command, { atMs, actor, isFault: true, text: fault }];
+}
+
+/** Describes a fault whose command never reached its server. The timeline has it as `SET a: was killed before the command was sent`. */
+function describeFaultEntry(entry: TimelineEntry): string {
+  const [, text, effect] = /^(.*): (.*)$/.exec(entry.fault ? `${entry.text}: ${entry.fault}` : entry.text) ?? [];
+  if (!text || !effect) return entry.text;
+  const command = describeCommand({ ...entry, text });
+  const named = /^[a-z]/.test(command) ? `"${command}"` : command;
+  return effect.includes("the command") ? effect.replace("the command", () => named) : `${effect}, at ${named}`;
+}
+
+export const describeTimelineSteps = (timeline: readonly TimelineEntry[]): DefectStep[] =>
+  foldRepeatedSteps(timeline.flatMap(describeEntry));
