@@ -76,6 +76,14 @@ const explanations: Record<DefaultFaultName, Explanation> = {
     effect: "[a job is delivered twice](app.md#redelivery), at each step and after it finishes",
     source: "[queue timeouts](https://docs.bullmq.io/guide/workers/stalled-jobs)",
   },
+  "provider-error": {
+    effect: "in the [worker test](app.md#the-worker-test), a stub answers 503 or SMTP 451 once",
+    source: "an overloaded provider",
+  },
+  "provider-reply-lost": {
+    effect: "in the worker test, a stub accepts a call and hangs up",
+    source: "a broken connection",
+  },
 };
 
 export function defaultFaultsSection(): string {

@@ -1,9 +1,10 @@
 import { Worker } from "bullmq";
-import { charge, redis, withLock } from "./shop.mjs";
+import { redis, sendReceipt, withLock } from "./shop.mjs";
 
-// BullMQ acknowledges the job after the lock is released. A redelivery then finds the lock free, and charges again.
+// BullMQ acknowledges the job after the lock is released. A redelivery then finds the lock free, and sends again.
 async function handle(job) {
-  if (!(await withLock(`lock:${job.id}`, () => charge(job.data)))) throw new Error("busy");
+  if (!(await withLock(`lock:${job.id}`, () => sendReceipt(job.data)))) throw new Error("busy");
 }
 
-new Worker("payments", handle, { connection: redis });
+const worker = new Worker("receipts", handle, { connection: redis });
+process.once("SIGTERM", () => worker.close().then(() => redis.quit()));

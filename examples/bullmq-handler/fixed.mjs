@@ -1,12 +1,12 @@
 import { DelayedError, Worker } from "bullmq";
-import { charge, redis, withLock } from "./shop.mjs";
+import { redis, sendReceipt, withLock } from "./shop.mjs";
 
 async function handle(job, token) {
   // Name the work. Job ids start at 1 in each queue, so they collide.
-  const key = `charge:${job.data.orderId}`;
+  const key = `receipt:${job.data.orderId}`;
   const wasFree = await withLock(`lock:${key}`, async () => {
     if (await redis.exists(`done:${key}`)) return;
-    await charge(job.data);
+    await sendReceipt(job.data);
     await redis.set(`done:${key}`, 1, "EX", 7 * 86_400);
   });
   if (wasFree) return;
@@ -15,5 +15,5 @@ async function handle(job, token) {
   throw new DelayedError();
 }
 
-const worker = new Worker("payments", handle, { connection: redis });
+const worker = new Worker("receipts", handle, { connection: redis });
 process.once("SIGTERM", () => worker.close().then(() => redis.quit()));

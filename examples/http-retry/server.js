@@ -5,12 +5,14 @@ const redis = new Redis(process.env.REDIS_URL, { maxRetriesPerRequest: null }).o
 
 async function charge(order) {
   if (await redis.exists(order)) return;
-  console.log(`charged ${order}`);
+  const response = await fetch(process.env.API + order, { method: "POST" });
+  if (!response.ok) throw new Error(`The payment API answered ${response.status}`);
   // Bug: after a crash here, the client's retry charges the order again.
-  await redis.set(order, "done");
+  await redis.set(order, "paid");
 }
 
-createServer(async ({ url }, response) => {
-  await charge(url);
+const server = createServer(async ({ url }, response) => {
+  await charge(url).catch(() => response.writeHead(503));
   response.end();
 }).listen(process.env.PORT);
+process.once("SIGTERM", () => server.close(() => redis.disconnect()));

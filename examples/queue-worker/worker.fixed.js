@@ -1,12 +1,11 @@
 import { Worker } from "bullmq";
-import { Redis } from "ioredis";
 
-const redis = new Redis(process.env.REDIS_URL, { maxRetriesPerRequest: null }).on("error", () => {});
-
-async function sendInvoice({ id }) {
-  // Claim the invoice before sending it, so that a redelivery finds the claim.
-  const isFirst = await redis.set(`invoice:${id}`, "claimed", "NX");
-  if (isFirst) console.log(`sent ${id}`);
+async function sendReceipt({ data }) {
+  const request = { method: "POST", body: JSON.stringify(data) };
+  request.headers = { "Idempotency-Key": `receipt-${data.id}` };
+  const response = await fetch("https://mail.example/send", request);
+  if (!response.ok) throw new Error(`The mail API answered ${response.status}`);
 }
 
-new Worker("invoices", sendInvoice, { connection: redis.duplicate() }).on("error", () => {});
+const worker = new Worker("receipts", sendReceipt, { connection: { url: process.env.REDIS_URL } });
+process.once("SIGTERM", () => worker.close());

@@ -1,13 +1,10 @@
 import { Worker } from "bullmq";
-import { Redis } from "ioredis";
 
-const redis = new Redis(process.env.REDIS_URL, { maxRetriesPerRequest: null }).on("error", () => {});
-
-async function sendInvoice({ id }) {
-  if (await redis.exists(`invoice:${id}`)) return;
-  console.log(`sent ${id}`);
-  // Bug: after a crash here, BullMQ redelivers the job, and the invoice is sent again.
-  await redis.set(`invoice:${id}`, "done");
+async function sendReceipt({ data }) {
+  const request = { method: "POST", body: JSON.stringify(data) };
+  const response = await fetch("https://mail.example/send", request);
+  if (!response.ok) throw new Error(`The mail API answered ${response.status}`);
 }
 
-new Worker("invoices", sendInvoice, { connection: redis.duplicate() }).on("error", () => {});
+const worker = new Worker("receipts", sendReceipt, { connection: { url: process.env.REDIS_URL } });
+process.once("SIGTERM", () => worker.close());

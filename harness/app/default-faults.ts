@@ -33,6 +33,9 @@ const SETTINGS_BY_FAULT = {
   "redis-pause": { isRedisOnly: true },
   // Delivering a job twice is tested by separate code in `scenario/`, so this entry only registers the fault's name.
   redeliver: {},
+  // Only the worker test has these, because they need its stubs.
+  "provider-error": {},
+  "provider-reply-lost": {},
 } satisfies Record<string, FaultSettings>;
 
 export type DefaultFaultName = keyof typeof SETTINGS_BY_FAULT;

@@ -181,10 +181,22 @@ export const appOptions = {
     summary: "The program's cron expression or interval. Each scheduled run must take effect exactly once",
   }),
   bullmq: option({ group: WORK_HELP_GROUP, type: stringParser("QUEUE"), summary: "Add jobs to this BullMQ queue" }),
+  jobName: option({
+    group: WORK_HELP_GROUP,
+    type: stringParser("NAME"),
+    whenAbsent: "the queue's name",
+    summary: "The name of the jobs that --bullmq adds",
+  }),
+  queuePrefix: option({
+    group: WORK_HELP_GROUP,
+    type: stringParser("PREFIX"),
+    whenAbsent: "bull; the worker test detects it",
+    summary: "The key prefix of the --bullmq queue",
+  }),
   jobOptions: option({
     group: WORK_HELP_GROUP,
     type: stringParser("JSON"),
-    whenAbsent: "BullMQ's defaults; with --effect-sql, 50 attempts 2 s apart",
+    whenAbsent: "BullMQ's defaults; in the worker test, 3 attempts; with --effect-sql, 50 attempts 2 s apart",
     examples: ['{"attempts":3,"backoff":1000}'],
     summary: "The options with which --bullmq adds each job",
   }),

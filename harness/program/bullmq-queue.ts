@@ -7,12 +7,13 @@ import { sleepUnlessAborted } from "../core/waiting.ts";
 import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import { clientOptions } from "../redis/topologies/external.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
+import type { Work } from "./plan.ts";
 
 /** The part of BullMQ that is used here. */
 interface Bullmq {
   Queue: new (
     name: string,
-    options: { connection: object },
+    options: { connection: object; prefix?: string },
   ) => {
     add(name: string, data: unknown, options?: object): Promise<unknown>;
     on(event: "error", listener: () => void): void;
@@ -64,11 +65,16 @@ export function connectToServers(
  * it sends a job again only if Redis has refused it. If the reply is lost, `add` resolves with false.
  * @throws UnavailableError if the package is not there
  */
-export function openQueue(name: string, access: QueueAccess, isFaultFree: () => boolean, signal: AbortSignal) {
+export function openQueue(
+  { queue: name, jobName = name, prefix }: Extract<Work, { from: "bullmq" }>,
+  access: QueueAccess,
+  isFaultFree: () => boolean,
+  signal: AbortSignal,
+) {
   const { Queue, ioredis } = loadBullmq(access);
   const connection = access.connect(ioredis);
   connection.on("error", () => {});
-  const queue = new Queue(name, { connection });
+  const queue = new Queue(name, { connection, ...(prefix && { prefix }) });
   queue.on("error", () => {});
   const givenUp = new Promise<never>((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
   givenUp.catch(() => {});
@@ -78,11 +84,13 @@ export function openQueue(name: string, access: QueueAccess, isFaultFree: () => 
       while (!signal.aborted) {
         try {
           if (connection.status === "ready" && needsSelect) {
-            await connection.select((await findWorkersDatabase(connection, name, signal)) ?? access.databases[0] ?? 0);
+            await connection.select(
+              (await findWorkersDatabase(connection, name, prefix ?? "bull", signal)) ?? access.databases[0] ?? 0,
+            );
             needsSelect = false;
           }
           if (connection.status === "ready")
-            return Boolean(await Promise.race([queue.add(name, data, access.jobOptions), givenUp]));
+            return Boolean(await Promise.race([queue.add(jobName, data, access.jobOptions), givenUp]));
         } catch (error) {
           if (isFaultFree() && !signal.aborted)
             throw new UsageError(`--bullmq ${name}: a job cannot be added: ${messageOf(error)}`, {
@@ -98,16 +106,17 @@ export function openQueue(name: string, access: QueueAccess, isFaultFree: () => 
   };
 }
 
-/** Finds the database in which a worker waits for this queue. BullMQ names that connection `bull:` plus the queue's name in Base64. */
+/** Finds the database in which a worker waits for this queue. BullMQ names that connection by the prefix and the queue's name in Base64. */
 async function findWorkersDatabase(
   connection: Redis | Cluster,
   queue: string,
+  prefix: string,
   signal: AbortSignal,
 ): Promise<number | undefined> {
-  const wanted = Buffer.from(queue).toString("base64");
+  const wanted = `${prefix}:${Buffer.from(queue).toString("base64")}:`;
   for (let waitedMs = 0; waitedMs < WORKER_CONNECTS_WITHIN_MS && !signal.aborted; waitedMs += RETRY_MS) {
-    const clients = String(await connection.client("LIST")).matchAll(/ name=bull:([^\s:]+).*? db=(\d+)/g);
-    const worker = [...clients].find(([, name]) => name === wanted);
+    const clients = String(await connection.client("LIST")).matchAll(/ name=(\S+).*? db=(\d+)/g);
+    const worker = [...clients].find(([, name]) => `${name}:`.startsWith(wanted));
     if (worker) return Number(worker[2]);
     await sleepUnlessAborted(RETRY_MS, signal);
   }

@@ -71,7 +71,7 @@ export function createLoad(options: LoadOptions): Load {
   setMaxListeners(0, signal);
   const running = new Set<Promise<unknown>>();
   const commands = new Set<Promise<unknown>>();
-  const queue = work.from === "bullmq" ? openQueue(work.queue, options.bullmq, isFaultFree, signal) : undefined;
+  const queue = work.from === "bullmq" ? openQueue(work, options.bullmq, isFaultFree, signal) : undefined;
   let calls = 0;
   const { broken, breakWith } = createFailureChannel();
 

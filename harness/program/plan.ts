@@ -21,6 +21,10 @@ const workSchema = z.discriminatedUnion("from", [
   z.object({
     from: z.literal("bullmq"),
     queue: z.string(),
+    /** Absent: the queue's name. */
+    jobName: z.string().optional(),
+    /** The prefix of the queue's keys. */
+    prefix: z.string().optional(),
     data: z.string(),
     jobOptions: z.record(z.string(), z.unknown()).optional(),
     ...addedOneByOne,
@@ -55,6 +59,10 @@ const effectSourceSchema = z.discriminatedUnion("in", [
 export type EffectSource = z.infer<typeof effectSourceSchema>;
 
 export const GUARANTEES = ["exactly-once", "at-least-once", "at-most-once"] as const;
+
+export const PROVIDER_FAULTS = ["provider-error", "provider-reply-lost"] as const;
+export const WORKER_FAULTS = ["redeliver", "worker-kill", "worker-terminate", ...PROVIDER_FAULTS] as const;
+export type WorkerFault = (typeof WORKER_FAULTS)[number];
 
 /** Job numbers are never reused in a run, because the program may remember a job in a place that the run cannot reset. */
 export const REDELIVERED_ID = 1;
@@ -96,6 +104,8 @@ export const appPlanSchema = z.object({
   redelivery: z.enum(["first", "alone"]).optional(),
   /** Whether `worker-kill` tries every step of one job. Absent in plans before 0.6, which have only timed kills. */
   killsAtEachStep: z.boolean().optional(),
+  /** The faults of the worker test, which finds one job's effects by itself and replaces the timed trials. Absent in any other run. */
+  workerFaults: z.array(z.enum(WORKER_FAULTS)).optional(),
   /** Patterns that no line of the output may match. */
   never: z.array(z.string()).optional(),
   /** True if each worker serves HTTP, behind a balancer. */

@@ -34,6 +34,8 @@ export interface Workers {
   restart(meanwhile?: () => Promise<void>): Promise<void>;
   /** Like `restart`, but with SIGKILL. */
   crash(meanwhile: () => Promise<void>): Promise<void>;
+  /** Stops all workers as a deployment does, but leaves it to `restart` or `crash` to start the next ones. */
+  shutDown(): Promise<unknown>;
   /** Stops all workers for good, as a deployment does. Resolves with false if one outlasted its grace. */
   stop(): Promise<boolean>;
   /** Clears the workers away when nothing is judged any more. One that needs longer than this is killed, and not blamed. */
@@ -165,6 +167,7 @@ export function startWorkers(options: WorkersOptions): Workers {
     lastLines: () => linesOf.get(lastWriter) ?? [],
     restart: (meanwhile) => replaceAll((one) => terminate(one, STOP_GRACE_MS), meanwhile),
     crash: (meanwhile) => replaceAll(kill, meanwhile),
+    shutDown: () => Promise.all([...processes.values()].map((one) => terminate(one, STOP_GRACE_MS))),
     async stop() {
       isOver = true;
       const ends = await Promise.all([...processes.values()].map((one) => terminate(one, STOP_GRACE_MS)));

@@ -1,7 +1,7 @@
 import { z } from "zod";
-import { commonResultFields, findingSchema } from "./common-schema.ts";
+import { commonResultFields, findingSchema, sourceExcerptSchema } from "./common-schema.ts";
 import { faultRecordSchema, seriesPointSchema } from "./lock-schema.ts";
-import { singleSimulationResultSchema } from "./simulation-schema.ts";
+import { singleSimulationResultSchema, timelineEntrySchema } from "./simulation-schema.ts";
 
 /** What the program did during one fault, and how soon it worked again. */
 const faultOutcomeSchema = z.object({
@@ -74,8 +74,15 @@ const crashStepSchema = z.object({
   redeliveryCommands: z.array(z.string()).optional(),
   /** The keys and tables that still hold data of the job. */
   storedIn: z.array(z.string()).optional(),
-  /** Why the outcome does not fail the run: `--guarantee` allows it, or the gap is inside the queue library. */
-  excuse: z.enum(["guarantee", "library"]).optional(),
+  /** Why the outcome does not fail the run: `--guarantee` allows it, the gap is inside the queue library, or the worker could not know that its call had arrived. */
+  excuse: z.enum(["guarantee", "library", "unrecorded call"]).optional(),
+  /** True if the outcome is unknown because the effect's log line follows the job's acknowledgement. */
+  isLoggedLate: z.boolean().optional(),
+  /** For a failure of the worker test: what the job did, and the user's code at the step that was hit. */
+  timeline: z.array(timelineEntrySchema).optional(),
+  source: sourceExcerptSchema.optional(),
+  /** How a Bull or BullMQ job ended. `retried`: it was completed after a failed attempt. */
+  ending: z.object({ state: z.enum(["completed", "retried", "failed"]), error: z.string().optional() }).optional(),
 });
 export type CrashStep = z.infer<typeof crashStepSchema>;
 
@@ -105,6 +112,24 @@ export const listCrashes = (crashes: CrashSteps | undefined): (CrashStep & Parti
   ...(crashes?.otherCrashes ?? []),
 ];
 
+const workerTestSchema = z.object({
+  /** What one job did without any fault. `uncountedCalls` are reads, token requests and telemetry. Absent if the job did not succeed. */
+  job: z
+    .object({ calls: z.array(z.string()), uncountedCalls: z.array(z.string()), data: z.array(z.string()) })
+    .optional(),
+  rows: z.array(
+    z.object({
+      /** The name for `--only-faults`. */
+      fault: z.string(),
+      situation: z.string(),
+      state: z.enum(["passed", "failed", "not guaranteed", "not tested", "not applicable"]),
+      /** What became of the job, such as `once` or `lost at step 3`. */
+      outcome: z.string(),
+    }),
+  ),
+});
+export type WorkerTest = z.infer<typeof workerTestSchema>;
+
 /** The result of `harness app`: what the program of a user did during the faults. */
 export const appResultSchema = z.object({
   ...commonResultFields,
@@ -131,6 +156,15 @@ export const appResultSchema = z.object({
        */
       isOfOverlap: z.boolean().optional(),
       replay: z.string().optional(),
+      /** The evidence for a finding of the worker test, whose `message` is a title. */
+      story: z
+        .object({
+          timeline: z.array(timelineEntrySchema),
+          source: sourceExcerptSchema.optional(),
+          notes: z.array(z.string()),
+          fix: z.string().optional(),
+        })
+        .optional(),
     }),
   ),
   jobs: z.object({
@@ -155,6 +189,8 @@ export const appResultSchema = z.object({
   redelivery: singleSimulationResultSchema.optional(),
   /** The results of killing a worker at each step of one job. They are also included in `findings` and `trials`. */
   crashSteps: crashStepsSchema.optional(),
+  /** Present only in the result of the worker test. */
+  worker: workerTestSchema.optional(),
   /** The suggested fix for the worst finding. */
   help: z.string().nullable(),
   /** The locks of the program, recognised by its Redis commands. */
@@ -193,3 +229,6 @@ export const appResultSchema = z.object({
 });
 
 export type AppResult = z.infer<typeof appResultSchema>;
+
+/** Whether an outside call, as the worker test names it, is an email over SMTP. */
+export const isMailCall = (name: string): boolean => name.startsWith("mail to ");

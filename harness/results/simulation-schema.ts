@@ -4,7 +4,7 @@ import { findingKeySchema } from "../verdict/finding-key.ts";
 import { commonResultFields, sourceExcerptSchema, stackFrameSchema } from "./common-schema.ts";
 import { mergedShardSchema, shardSchema } from "./shards.ts";
 
-const timelineEntrySchema = z.object({
+export const timelineEntrySchema = z.object({
   atMs: z.number(),
   /** The process that this timeline entry belongs to, or `test` for the simulation's own code. */
   process: z.string(),

@@ -6,7 +6,10 @@ import { findUserCodeLocation } from "../traffic/places/places.ts";
 import { findScenarioFile, scenarioError } from "./file.ts";
 import type { ScenarioOutline } from "./trial.ts";
 
-export type LoadedScenario = AppScenario<unknown>;
+export type LoadedScenario = AppScenario<unknown> & {
+  /** Whether every outside host that `services` omits gets a stub that answers with a success. */
+  hasDefaultStubs?: boolean;
+};
 
 const functionSchema = z.custom((value) => typeof value === "function", "must be a function");
 const stubOptionsSchema = z.strictObject({

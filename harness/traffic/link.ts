@@ -70,6 +70,8 @@ export interface ConnectionEndpoints<From extends ClientProcess = ClientProcess>
   isToPostgres?: boolean;
   isToItself?: boolean;
   isToReceiver?: boolean;
+  /** True if each email on this SMTP connection counts as a request. */
+  isToMail?: boolean;
 }
 
 /**
@@ -98,6 +100,9 @@ export interface ProxiedConnectionHooks<From extends ClientProcess = ClientProce
 }
 
 const HTTP_REQUEST = /^([A-Z]{3,7}) (\/[^ ?]*)\S* HTTP\/1\.[01]\r\n/;
+/** The last readable command before an email: after STARTTLS, the proxy sees only encrypted bytes. */
+const MAIL_START = /^(MAIL FROM:|STARTTLS\r)/i;
+export const MAIL_COMMAND = "MAIL over SMTP";
 export const isHttp = (bytes: Buffer): boolean => HTTP_REQUEST.test(bytes.toString("latin1", 0, 2_000));
 export const isResp = (bytes: Buffer): boolean => bytes[0] === 0x2a;
 
@@ -128,6 +133,7 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
   private readonly watcher: ProxiedConnectionHooks<From>;
   /** The host of an HTTP server. Undefined if the server is Redis. */
   private readonly host: string | undefined;
+  private readonly isToMail: boolean;
   private readonly parser = new RequestParser();
   private readonly batcher: Batcher | undefined;
   private readonly statements: StatementLog | undefined;
@@ -151,6 +157,7 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
     this.actor = to.actor;
     this.start = to.actor?.starts;
     this.host = to.host;
+    this.isToMail = to.isToMail === true;
     this.redisServer = to.server ?? 0;
     this.isToItself = to.isToItself === true;
     this.isToReceiver = to.isToReceiver === true;
@@ -268,6 +275,8 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
   }
 
   private requestsIn(bytes: Buffer): ProxiedRequest[] {
+    if (this.isToMail)
+      return [{ bytes, kind: MAIL_START.test(bytes.toString("latin1", 0, 10)) ? MAIL_COMMAND : undefined }];
     if (!this.batcher) return this.isToRedis ? this.commandsIn(bytes) : [this.httpRequestIn(bytes)];
     return this.batcher.push(bytes).map((batch) => ({
       bytes: Buffer.concat(batch.messages),
@@ -297,6 +306,7 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
   }
 
   private shownRequest(bytes: Buffer): string {
+    if (this.isToMail) return MAIL_COMMAND;
     const [method, path = ""] = bytes.toString("latin1", 0, 2_000).split(" ", 2);
     return `${method} ${this.host}${redactAndTruncate(path, 40)}`;
   }

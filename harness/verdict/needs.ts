@@ -61,6 +61,7 @@ export const REQUIRED_EVIDENCE = {
     probes: "No new job ran after a fault, so recovery was not tested. Give each job that you add a new id.",
   },
   "app: crash steps": { "crash points": "No worker crash was tested between the commands of a job." },
+  "app: worker": { faults: "Some faults never hit the job." },
   "app: check": { checks: "The --check command never ran." },
   "app: answers": { requests: "No request reached APP_URL." },
   "app: ownership": { locks: "No worker took a lock." },

@@ -1,4 +1,5 @@
 // The defects of `harness app` on real processes.
+
 import { groupBy } from "../../harness/core/collections.ts";
 import type { AppResult, FaultTrialOutcome } from "../../harness/results/app-schema.ts";
 import { findingTag } from "../../harness/results/causes.ts";
@@ -7,6 +8,7 @@ import { escapeAndTruncate } from "../format.ts";
 import type { Defect } from "./defect.ts";
 import { describeFindings } from "./history.ts";
 import { listSimulationDefects } from "./simulation.ts";
+import { listWorkerDefects } from "./worker.ts";
 
 export const nameOfTrial = ({ fault, role }: FaultTrialOutcome): string =>
   `${escapeAndTruncate(fault ?? "no fault", 40)}${role === undefined ? "" : `, ${escapeAndTruncate(role, 40)}`}`;
@@ -15,6 +17,8 @@ export const nameOfTrial = ({ fault, role }: FaultTrialOutcome): string =>
 export function listAppDefects(result: AppResult): Defect[] {
   const { findings, trials = [], redelivery, help, status, statusReason, known } = result;
   const subject = formatProgramName(result.program, result.config.role);
+  const ofRedelivery = redelivery ? listSimulationDefects({ ...redelivery, simulation: subject }, "redeliver") : [];
+  if (result.worker) return [...ofRedelivery, ...listWorkerDefects(result, subject)];
   const ofTrials = [...groupBy(findings, findingTag).values()].map((same, index): Defect => {
     const [defect] = describeFindings(same.slice(0, 1)) as [Defect];
     const faults = trials.flatMap((row) =>
@@ -33,6 +37,5 @@ export function listAppDefects(result: AppResult): Defect[] {
       findings: same.map((finding) => ({ ...appFindingKey(finding), subject, message: finding.message })),
     };
   });
-  const ofRedelivery = redelivery ? listSimulationDefects({ ...redelivery, simulation: subject }, "redeliver") : [];
   return [...ofRedelivery, ...ofTrials];
 }

@@ -8,6 +8,7 @@ import { listAppDefects } from "./app.ts";
 import { listConvergeDefects } from "./converge.ts";
 import type { Defect } from "./defect.ts";
 import { listLockDefects } from "./lock.ts";
+import { noteUnreachableGuarantee } from "./log-line.ts";
 import { listSimulationDefects } from "./simulation.ts";
 
 /** The defects that fail a run. Their numbers depend only on the stored result, so `harness accept` finds them again. */
@@ -17,7 +18,7 @@ export const listDefects = (result: Result): Defect[] => sortOutDefects(result).
 export function sortOutDefects(result: Result): { failing: Defect[]; others: Defect[] } {
   const { found = [], subjects = [] } = readFindingsAndCoverage(result) ?? {};
   const isNew = (one: IdentifiedFinding): boolean => !matchesKnownFinding(result.known ?? [], one);
-  const described = describeDefects(result, found);
+  const described = describeDefects(result, found).map((defect) => noteUnreachableGuarantee(defect, result));
   const all = [...described, ...(result.kind === "simulation" ? [] : describeUnexplained(found, described))].map(
     (defect) => (subjects.length > 1 ? defect : { ...defect, subject: undefined }),
   );

@@ -22,6 +22,7 @@ import { drawRunTimeChart } from "../html/charts/over-time.ts";
 import { html, type Markup } from "../html/markup.ts";
 import { listPropertyNamesInState } from "../summary/properties.ts";
 import { faultDetails } from "./lock.ts";
+import { addWorkerRows, workerHeadline } from "./worker.ts";
 
 /** The report of `harness app`. */
 export function buildAppReport(result: AppResult): ReportDocument {
@@ -34,7 +35,7 @@ export function buildAppReport(result: AppResult): ReportDocument {
       )
       .join(", ") ?? `${plural(workers, "worker", "workers")} of ${escapeAndTruncate(program.join(" "), 200)}`;
   const table = trials ? trialTable(result, trials) : outcomeTable(result);
-  return {
+  const document: ReportDocument = {
     kind: "app report",
     setting: `${processes}, seed ${seed}, ${formatRunDuration(durationMs)}.`,
     evidence: [],
@@ -68,6 +69,7 @@ export function buildAppReport(result: AppResult): ReportDocument {
       { id: "output", title: "Output", notInTerminal: status === "passed", blocks: outputLinks(result) },
     ],
   };
+  return result.worker ? addWorkerRows(document, result, result.worker) : document;
 }
 
 const MARKS = {
@@ -168,6 +170,7 @@ export function appHeadline(result: AppResult): string {
   const { expected, done, twice, lost } = jobs;
   if (status === "interrupted") return interruptedHeadline;
   if (status === "unknown") return `Not tested: ${listPropertyNamesInState("not tested", properties)}.`;
+  if (result.worker) return workerHeadline(result.worker);
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
     const crashPoints = listCrashes(result.crashSteps).length;

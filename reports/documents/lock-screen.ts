@@ -111,7 +111,7 @@ function listNotTested({ power, config, plan, leftOut = [] }: LockResult): strin
   return [
     ...lines,
     String(config.lock) === "set-nx"
-      ? "Next: test your own lock with `npx harness lock --lock FILE`, or your worker with `harness app`."
+      ? "Next: `npx harness app --bullmq QUEUE -- node worker.js` tests your worker; `--lock FILE`, a lock."
       : "Not tested: your own worker code. Use `harness app` for that.",
   ];
 }

@@ -57,7 +57,12 @@ function speakByKind(result: Result): VerdictWording {
   const { statusReason: reason } = result;
   switch (result.kind) {
     case "app":
-      return { word: undefined, headline: appHeadline(result), reason, fix: result.help ?? undefined };
+      return {
+        word: undefined,
+        headline: appHeadline(result),
+        reason: result.worker && result.status === "passed" ? undefined : reason,
+        fix: result.help ?? undefined,
+      };
     case "lock":
       return { word: undefined, headline: lockHeadline(result), reason: lockVerdictReason(result) };
     case "converge": {

@@ -148,6 +148,8 @@ function renderReportBlock(block: ReportBlock, paint: TerminalStyles, width: num
   return "picture" in block && block.instead ? renderReportBlock(block.instead, paint, width) : "";
 }
 
+const MAX_REASON_LINES = 20;
+
 /** Prints the status, the headline and the reason. */
 function renderVerdict(
   { status }: Result,
@@ -157,9 +159,11 @@ function renderVerdict(
 ) {
   const badge = word === undefined ? paint.status(status) : paint.strong(word.toUpperCase());
   const indent = " ".repeat(terminalWidthOf(badge) + 2);
+  // An indented line is a program's output or code to paste, so it is not wrapped.
+  const lines = reason?.split("\n", MAX_REASON_LINES).map((line) => escapeAndTruncate(line, 1000)) ?? [];
   return [
     wrapParagraph(paint.strong(headline), width, indent, `${badge}  `),
-    ...(reason === undefined ? [] : [wrapParagraph(escapeAndTruncate(reason, 1000), width, indent)]),
+    ...lines.map((line) => (line.startsWith("  ") ? indent + line : wrapParagraph(line, width, indent))),
   ].join("\n");
 }
 

@@ -28,7 +28,7 @@ import { simulations } from "./simulations.ts";
 import { startup } from "./startup.ts";
 import { testRedisReady } from "./test-redis.ts";
 import { recordingGitea, verdictOnGitea, warmProcesses } from "./warm.ts";
-import { crashVerdicts, workerKill } from "./worker-kill.ts";
+import { crashVerdicts, workerKill, workerTest } from "./worker-kill.ts";
 
 /** Every benchmark, in the order of the table: the main results come first. */
 export const benchmarks: readonly Benchmark[] = [
@@ -42,6 +42,7 @@ export const benchmarks: readonly Benchmark[] = [
   app,
   realRun,
   workerKill,
+  workerTest,
   crashVerdicts,
   redelivery,
   convergeRunner,

@@ -121,3 +121,39 @@ export const workerKill: Benchmark = {
     return figures;
   },
 };
+
+export const workerTest: Benchmark = {
+  name: "worker-test",
+  method:
+    "Wall time of the worker test on the fix in examples/queue-worker, against the `redeliver` and `worker-kill` runs of the built clone in HOLDFAST_BENCH_BASE",
+  installsPackages: true,
+  findMissing: crashVerdicts.findMissing,
+  async run() {
+    const example = resolve("examples/queue-worker");
+    const app = ["app", "--bullmq", "receipts", "--network", "private"];
+    const own = await harness(example, [...app, "--", "node", "worker.fixed.js"]);
+    ok(own.result.status === "passed", own.result.statusReason);
+    // The base has no default stubs, so a preloaded file sends the same call to its receiver.
+    const worker = [
+      "--effect-http",
+      "body:id",
+      "--",
+      "node",
+      "--import",
+      resolve(cwd, "fetch-effects.mjs"),
+      "worker.fixed.js",
+    ];
+    let baseSeconds = 0;
+    for (const fault of ["redeliver", "worker-kill"]) {
+      const { result, seconds } = await harness(example, [...app, "--only-faults", fault, ...worker], 0, BASE);
+      ok(result.status === "passed", result.statusReason);
+      baseSeconds += seconds;
+    }
+    return [
+      {
+        ...compare("a correct BullMQ worker", own.seconds, "base's two runs", baseSeconds, "s", 1),
+        isPeerEarlierBuild: true,
+      },
+    ];
+  },
+};

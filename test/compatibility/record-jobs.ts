@@ -6,7 +6,7 @@ import type { Recorder } from "./record-files.ts";
 /** Stores the counterexample of a job that is not idempotent. */
 export async function recordRedelivery({ work, find }: Recorder): Promise<void> {
   for (const name of ["add.js", "job.js"])
-    cpSync(join(thisPackage, "examples/redelivery", name), join(work, "jobs", name));
+    cpSync(join(thisPackage, "test/compatibility/programs/redelivery", name), join(work, "jobs", name));
   await find(REDELIVERY, [
     ...["app", "--seed", "7", "--only-faults", "redeliver"],
     ...["--start", "node jobs/add.js {id}", "--", "node", "jobs/job.js"],

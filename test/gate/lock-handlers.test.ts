@@ -52,7 +52,16 @@ test.runIf(hasRedis).each([
   ["broken.mjs", 1],
   ["fixed.mjs", 0],
 ])("redelivering a job to the BullMQ example's %s exits with %i", async (file, code) => {
-  const options = ["--only-faults", "redeliver", "--start", "node add-job.mjs {id}", "--out", folderForTest()];
+  const options = [
+    "--only-faults",
+    "redeliver",
+    "--bullmq",
+    "receipts",
+    "--data",
+    '{"orderId":"{id}"}',
+    "--out",
+    folderForTest(),
+  ];
   const { exitCode, stdout } = await startHarness(
     ["app", ...options, "--", "node", file],
     resolve("examples/bullmq-handler"),

@@ -1,5 +1,5 @@
-// Runs the example of each row of the README's table "you have", with the commands of the example's own page.
-import { cpSync, readFileSync } from "node:fs";
+// Runs the example of each row of the README's table "you have", with the row's own command.
+import { cpSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
@@ -10,24 +10,21 @@ const rows = [
   ...readFileSync("README.md", "utf8").matchAll(/^\| \[(.+?)\]\(.+?\| `(.+?)`(?:.*\((examples\/.+?)\))?/gm),
 ].map(([, subject, command, folder]) => ({ subject, command, folder }));
 
-/** For each row, the property that its broken program violates, and any options that shorten its run. */
+/** For each row, the property that its broken program violates, and any options that shorten its search. They change no fault or guarantee. */
 const RUNS = {
+  "a queue worker": { violated: "idempotent" },
   "a service with API tests": { violated: "serializable" },
   "two requests that may race": { violated: "serializable" },
-  "a request that must take effect once": { violated: "at most once" },
-  "a job that may be delivered twice": { violated: "idempotent" },
-  "a queue worker": { violated: "at most once" },
-  "a cron job on several servers": { violated: "at most once" },
+  "a request that must take effect once": { options: "--schedules 60 --bail", violated: "exactly once" },
+  "a cron job on several servers": { options: "--schedules 60 --bail", violated: "exactly once" },
   "a lock": { options: "--time 1ms", violated: "ownership" },
-  "an application that syncs": { violated: "convergence" },
+  "an application that syncs": { options: "--schedules 60 --threads 1", violated: "convergence" },
 };
 
-/** Finds the row's command on the example's page, where it may have more options. The next command tests the fix. */
+/** The fix gets the row's command with only the file's name changed. */
 function readCommands({ command, folder }) {
-  const commands = readFileSync(join(folder, "README.md"), "utf8").match(/(?<=^npx harness ).+/gm);
-  const index = commands.findIndex((line) => command.split(" -- ").every((part) => line.includes(part)));
-  expect(index, `${folder}/README.md lacks ${command}`).not.toBe(-1);
-  return { broken: commands[index], fixed: commands[index + 1] };
+  const fix = readdirSync(folder).find((name) => name.includes(".fixed."));
+  return { broken: command, fixed: command.replace(fix.replace(".fixed", ""), fix) };
 }
 
 async function run(folder, command, options = "") {
@@ -43,6 +40,11 @@ test("each row has its runs", () => {
 
 describe.each(rows)("$subject", (row) => {
   const { options, violated } = RUNS[row.subject] ?? {};
+
+  test("has the same commands on the example's page", () => {
+    const page = readFileSync(join(row.folder, "README.md"), "utf8");
+    for (const command of Object.values(readCommands(row))) expect(page).toContain(`npx harness ${command}\n`);
+  });
 
   test("fails the broken program", async () => {
     const { exitCode, all } = await run(row.folder, readCommands(row).broken, options);

@@ -11,3 +11,4 @@ export const findPythonWithCelery = () => findInterpreter("python3", "-c", "impo
 export const findRubyWithRedis = () => findInterpreter("ruby", "-e", 'require "redis"');
 export const findPhpWithSymfonyLock = () =>
   findInterpreter("php", "-r", 'require "Symfony/Component/Lock/autoload.php"; new Redis();');
+export const findSidekiq = () => findInterpreter("sidekiq", "--version");

@@ -33,15 +33,19 @@ interface ResultInput {
     RunMetaKey | "replayAll" | "faults" | "faultsReason" | "leftOut" | "redelivery" | "crashSteps"
   > & {
     interrupted?: string | undefined;
+    /** Why the first job failed without any fault. Nothing else is then tested. */
+    jobFailure?: string | undefined;
   };
 }
+
+export const FIRST_JOB_PROPERTY = "the job";
 
 const FAKE_CLOCK_LIMITATION_NOTE =
   "the time between cron ticks, and whether a process still works at its next tick (the run advanced the clocks, and started new workers for each tick)";
 
 /** Computes the result of `harness app` from the run's configuration and event log. This is a pure function. */
 export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppResult {
-  const { interrupted, ...envelope } = meta;
+  const { interrupted, jobFailure, ...envelope } = meta;
   const rounds = parseRounds(plan, armRounds);
   const record = readRecord(plan, rounds);
   const eventsOf = (trial: number) => record.trials[trial]!.events.events;
@@ -82,7 +86,10 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
     },
   );
   const ofRedelivery = meta.redelivery?.properties?.filter(({ name }) => name === IDEMPOTENT) ?? [];
-  const properties = [...ofTrials, ...ofRedelivery];
+  const properties: Property[] = [
+    ...(jobFailure ? [{ name: FIRST_JOB_PROPERTY, state: "not tested" as const, message: jobFailure }] : ofTrials),
+    ...ofRedelivery,
+  ];
   const excused = groupBy(
     harms.filter(({ excuse }) => excuse),
     ({ property, kind, excuse, trial }) => `${property} ${kind} ${excuse === "tolerated" ? trial.id : excuse}`,

@@ -16,7 +16,7 @@ import type { Limit, Property } from "../../verdict/property.ts";
 
 const MAX_SHOWN_DIFFERENCES = 4;
 const KILL_FAULT = "worker-kill";
-const FINDING_BY_OUTCOME = {
+export const FINDING_BY_OUTCOME = {
   lost: { check: "lost work", class: "never done", text: "is lost" },
   "half-done": { check: "lost work", class: "half-done", text: "is left half-done" },
   repeated: { check: "duplicates", class: "worker ended", text: "runs twice" },
@@ -77,10 +77,7 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
         { name },
         { claim: "app: crash steps", evidence: { "crash points": steps.length } },
       );
-    const message = !fixedClockReason
-      ? `After a kill that followed ${open.after}, the job was still stored at the end of the wait, and a run on a fast clock was inconclusive. To wait longer in real time, set --recover-within 15m.`
-      : `After a kill that followed ${open.after}, the job was still stored, and may be redelivered later. Holdfast could not advance the clocks to check, because ${fixedClockReason}. Set a deadline with --recover-within.`;
-    return { name, state: "not tested", message };
+    return { name, state: "not tested", message: explainUnknownStep(open, fixedClockReason) };
   });
   const countSteps = (...outcomes: string[]) => steps.filter(({ outcome }) => outcomes.includes(outcome)).length;
   const row: FaultTrialOutcome = {
@@ -90,6 +87,14 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
     harm: findings.length > 0 ? "violation" : limits.length > 0 ? "limit" : undefined,
   };
   return { findings, properties, limits, row, help: isPartial ? undefined : suggestFix(crashes) };
+}
+
+function explainUnknownStep({ after, isLoggedLate }: CrashStep, fixedClockReason: string | undefined): string {
+  if (isLoggedLate)
+    return "The --effect line is printed after the job's acknowledgement, so it cannot show whether a crash loses or repeats the work. Print it inside the handler, or count the work itself with --effect-command or --effect-sql.";
+  return fixedClockReason
+    ? `After a kill that followed ${after}, the job was still stored, and may be redelivered later. Holdfast could not advance the clocks to check, because ${fixedClockReason}. Set a deadline with --recover-within.`
+    : `After a kill that followed ${after}, the job was still stored at the end of the wait, and a run on a fast clock was inconclusive. To wait longer in real time, set --recover-within 15m.`;
 }
 
 /** Describes the crash that causes a failure, such as `its worker is killed between BLPOP jobs and ZADD reserved`. */
@@ -105,7 +110,7 @@ function describeCrash(steps: readonly CrashStep[], same: readonly (CrashStep & 
   return `its worker is killed ${end ? `between ${quote(first)} and ${quote(end)}` : `after ${quote(first)}`}`;
 }
 
-function showValues({ differences = [] }: CrashStep): string[] {
+export function showValues({ differences = [] }: CrashStep): string[] {
   const texts = [...new Set(differences.map(({ text }) => text))];
   const more = texts.length > MAX_SHOWN_DIFFERENCES ? `; and ${texts.length - MAX_SHOWN_DIFFERENCES} more` : "";
   return texts.length > 0 ? [`After recovery, ${texts.slice(0, MAX_SHOWN_DIFFERENCES).join("; ")}${more}.`] : [];
@@ -114,7 +119,7 @@ function showValues({ differences = [] }: CrashStep): string[] {
 const affectsOnlyData = ({ affected = [], differences = [] }: CrashStep): boolean =>
   differences.length > 0 && affected.every((subject) => subject.startsWith("the write"));
 
-function suggestIgnoring(step: CrashStep): string[] {
+export function suggestIgnoring(step: CrashStep): string[] {
   if (!affectsOnlyData(step)) return [];
   // A difference begins with the name of its field, or of its table if whole rows differ.
   const names = [...new Set(step.differences!.map(({ text }) => text.split(": ", 1)[0]))];
@@ -123,7 +128,7 @@ function suggestIgnoring(step: CrashStep): string[] {
   ];
 }
 
-function suggestFix(crashes: CrashSteps): string | undefined {
+export function suggestFix(crashes: CrashSteps): string | undefined {
   const step = listCrashes(crashes).find(isCrashFailure);
   if (step?.outcome === "lost" && step.kind === "child process")
     return `Make the parent requeue the job when its child dies${crashes.library === "Celery" ? ": set task_reject_on_worker_lost together with task_acks_late" : ", or give the job a retry"}.`;

@@ -5,6 +5,7 @@ import { UsageError } from "../../core/errors.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { waitUntil } from "../../program/clock.ts";
 import { quotedAnswers } from "../../program/http.ts";
+import { adviseOnJobName } from "../../program/job-options.ts";
 import { type AppPlan, findTimetable } from "../../program/plan.ts";
 import { listAnswers, listMarks } from "../../program/record/events.ts";
 import { quotedLines } from "../../program/shell.ts";
@@ -155,7 +156,7 @@ async function runBaseline(
   if (listWorkTimes().length === 0)
     throw usageError(
       service,
-      `Without any fault, ${plan.effects ? "no job had an effect" : "no work was accepted"}.${advice}`,
+      `Without any fault, ${plan.effects ? "no job had an effect" : "no work was accepted"}.${adviseOnJobName(plan)}${advice}`,
     );
   const acceptedMs = clock.nowMs();
   const untaken = await findUntaken();

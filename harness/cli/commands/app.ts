@@ -7,7 +7,7 @@ import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "app",
-  note: "Without --virtual, the program really does its jobs, so use test accounts. The run replaces Redis addresses (and, with --postgres, PostgreSQL addresses) in the environment and in .env files. A Node process that connects to another Redis or PostgreSQL address is stopped. For other languages, add --network private, which --tests and --scenario use by default.",
+  note: "--bullmq or --start alone stubs every outside host. In other runs without --virtual, the program really does its jobs, so use test accounts. The run replaces Redis addresses (and, with --postgres, PostgreSQL addresses) in the environment and in .env files. A Node process that connects to another Redis or PostgreSQL address is stopped. For other languages, add --network private, which --tests and --scenario use by default.",
   modes: APP_RUN_MODES.map((mode) => [mode.name, `${mode.summary} (${describeFlagsSelectingMode(mode)})`]),
   positionals: [
     {
@@ -33,12 +33,12 @@ export const command = defineCommand({
   ],
   examples: [
     {
-      command: "app --virtual --request 'POST /orders/{id}' --effect 'charged (\\S+)' -- node server.js",
-      does: "checks that a Node service processes each request once",
+      command: `app --bullmq invoices --data '{"invoice":"{id}"}' -- node worker.js`,
+      does: "tests a BullMQ worker with redelivery, crashes and provider errors",
     },
     {
-      command: `app --virtual --bullmq invoices --data '{"invoice":"{id}"}' --effect 'sent (\\S+)' -- node worker.js`,
-      does: "checks that a BullMQ worker does each job once",
+      command: "app --virtual --request 'POST /orders/{id}' --effect 'charged (\\S+)' -- node server.js",
+      does: "checks that a Node service processes each request once",
     },
     {
       command: "app --tests 'pytest tests/api' -- python server.py",
@@ -49,9 +49,8 @@ export const command = defineCommand({
       does: "checks that a cron job on several servers runs once for each tick",
     },
     {
-      command:
-        "app --only-faults redeliver --postgres schema.sql --start 'python enqueue.py {id}' -- celery -A jobs worker",
-      does: "checks that a job is safe if its queue delivers it twice, in any language",
+      command: "app --postgres schema.sql --start 'python enqueue.py {id}' -- celery -A jobs worker",
+      does: "tests a worker of any other queue or language",
     },
     {
       command: "app --start 'python enqueue.py' --effect 'sent (\\S+)' -- python worker.py",

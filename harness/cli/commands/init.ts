@@ -99,10 +99,8 @@ export const command = defineCommand({
       io.stdout(`\nNext: npx harness explore ${file}\nIts broken version: npx harness explore ${file}#broken\n`);
       return 0;
     }
+    if (application !== undefined) io.stdout(`\nTest whether your queue workers lose or repeat a job: ${application}`);
     io.stdout("\nNext: npx harness lock, and npx harness converge\n");
-    if (application !== undefined) {
-      io.stdout(`Your package has queue workers. To test whether they can run a job twice: ${application}\n`);
-    }
     return 0;
   },
 });
@@ -170,14 +168,14 @@ export function applicationCommand({ dependencies = {}, scripts = {} }: Manifest
   if (!("bullmq" in dependencies || "bull" in dependencies)) return undefined;
   const script = Object.keys(scripts).find((name) => /worker|consumer/i.test(name));
   const worker = script === undefined ? "node worker.js" : `npm run ${script}`;
-  return `npx harness app --effect 'sent invoice (\\S+)' --start 'node enqueue.js' -- ${worker}`;
+  return `npx harness app ${"bullmq" in dependencies ? "--bullmq QUEUE" : "--start 'node enqueue.js {id}'"} -- ${worker}`;
 }
 
 /** The templates. The workflow also has the command that tests the workers of the package. */
 export function filesFor(application: string | undefined): readonly Template[] {
   if (application === undefined) return templates;
   const step = `
-      # This tests your own workers. Say which line of the output shows that a job was done, and which command adds jobs
+      # This tests your own workers. Fill in your queue and a job's --data, or the command that adds a job
       # (node_modules/holdfast/docs/guides/queue-worker.md). Then remove the #.
       # - run: ${application}
       #   if: always()`;

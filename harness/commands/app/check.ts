@@ -9,7 +9,7 @@ import { rejectConflictingOptions, rejectUnusableEffectsPlaceholder } from "./co
 import { type AppRunMode, chooseAppRunMode, modeRejectsOption, REUSED_PROCESSES_MODE } from "./modes.ts";
 import { listUnmetModeRequirements, listUnsupportedOptions, rejectUnsupportedRun } from "./obstacles.ts";
 import { buildAppPlanFromOptions } from "./read-plan.ts";
-import { planRedelivery } from "./redelivery-plan.ts";
+import { planRedelivery, planWorkerTest } from "./redelivery-plan.ts";
 import type { AppOptions, ValidatedAppCommand } from "./request.ts";
 
 /**
@@ -29,7 +29,9 @@ export async function validateAppOptions(
   const mode = chooseAppRunMode(given);
   const options = applyDefaults(
     resolved,
-    planRedelivery(resolved.values, mode) === "alone" ? REUSED_PROCESSES_MODE : mode,
+    planRedelivery(resolved.values, mode) === "alone" || planWorkerTest(resolved.values, mode)
+      ? REUSED_PROCESSES_MODE
+      : mode,
   );
   const { values } = options;
   const seed = values.seed ?? randomInt(2 ** 32);

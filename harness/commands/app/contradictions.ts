@@ -35,6 +35,7 @@ const joinWithOr = (words: readonly string[]): string =>
 /** Rejects `harness app` options that conflict, or that lack an option on which they depend. @throws UsageError */
 export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan, mode: AppRunMode): void {
   const { effects, http } = plan;
+  const stepsThroughJob = plan.redelivery || plan.killsAtEachStep || plan.workerFaults;
   /** Suggests adding one of the `wanted` options, or removing the option that depends on them. */
   const advise = (wanted: readonly Key[], needy: Key) => {
     const addable = listCompatibleFlags(wanted, values, mode);
@@ -66,27 +67,35 @@ export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan,
       values.header.length > 0 && values.request === undefined,
       `--header applies only to --request. ${advise(["request"], "header")}`,
     ],
+    ...(["jobOptions", "jobName", "queuePrefix"] as const).map(
+      (key) =>
+        [
+          values[key] !== undefined && values.bullmq === undefined,
+          `--${flagName(key)} applies only to --bullmq. ${advise(["bullmq"], key)}`,
+        ] as const,
+    ),
     [
-      values.jobOptions !== undefined && values.bullmq === undefined,
-      `--job-options applies only to --bullmq. ${advise(["bullmq"], "jobOptions")}`,
+      plan.workerFaults && values.network === "host",
+      "With --network host, the worker test could reach your real providers. Leave out --network, or name the job's effect with --effect to run without stubs.",
     ],
     [
       values.http && values.request === undefined && values.start === undefined,
       `--http needs traffic, sent either by Holdfast or by your --start command to $APP_URL. ${advise(["request", "start"], "http")}`,
     ],
     [
-      !effects && mode.work === "jobs" && plan.redelivery !== "alone" && values.guarantee !== "exactly-once",
+      !effects &&
+        mode.work === "jobs" &&
+        plan.redelivery !== "alone" &&
+        !plan.workerFaults &&
+        values.guarantee !== "exactly-once",
       `--guarantee needs a way to see which jobs were done. ${advise(EFFECT_OPTIONS, "guarantee")}`,
     ],
     [
-      mode.work === "jobs" && values.scenario !== undefined && plan.redelivery === undefined && !plan.killsAtEachStep,
+      mode.work === "jobs" && values.scenario !== undefined && !stepsThroughJob,
       "In a test of jobs, --scenario applies only to the faults redeliver and worker-kill (at each step of a job). This run injects neither. Remove --scenario.",
     ],
     [
-      mode.work === "jobs" &&
-        values.backgroundWithin !== undefined &&
-        plan.redelivery === undefined &&
-        !plan.killsAtEachStep,
+      mode.work === "jobs" && values.backgroundWithin !== undefined && !stepsThroughJob,
       "In a test of jobs, --background-within applies only to the faults redeliver and worker-kill (at each step of a job). This run injects neither. Remove --background-within.",
     ],
   ];
@@ -97,7 +106,7 @@ export function rejectConflictingOptions(values: AppOptionValues, plan: AppPlan,
 function requireProperty(values: AppOptionValues, plan: AppPlan, mode: AppRunMode): void {
   const { effects, check, never = [], http, command, work } = plan;
   if (effects || check !== undefined || never.length > 0 || http || values.recoverWithin !== undefined) return;
-  if (plan.redelivery === "alone") return;
+  if (plan.redelivery === "alone" || plan.workerFaults) return;
   const misplaced = command.find((word) => /^--(effect|check|never|request)/.test(word));
   if (misplaced)
     throw new UsageError(

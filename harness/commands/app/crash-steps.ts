@@ -1,13 +1,21 @@
 // Kills the worker at each step of one job. This test starts its own servers, and runs before the timed fault trials.
+
 import { join } from "node:path";
 import { chooseExtraPort } from "../../app/real/servers.ts";
 import { HarnessError, invalidOptionsError } from "../../core/errors.ts";
 import { killUserPrograms } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { CrashSteps } from "../../results/app-schema.ts";
-import { killAtEachStep, type SaveSteps } from "../../scenario/crash/search.ts";
+import {
+  killAtEachStep,
+  type PreparedJob,
+  prepareJob,
+  type SaveSteps,
+  type ShowActivity,
+} from "../../scenario/crash/search.ts";
 import { CrashTestbed } from "../../scenario/crash/testbed.ts";
-import { JobSource } from "../../scenario/jobs/source.ts";
+import { FailingJob } from "../../scenario/jobs/first-run.ts";
+import { JobSource, type JobSummary } from "../../scenario/jobs/source.ts";
 import { Deployment } from "../../scenario/real/deployment.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
@@ -28,14 +36,32 @@ export async function testCrashAtEachJobStep(
   run: Run<"app">,
   io: CommandIo,
   save: SaveSteps,
-): Promise<{ crashSteps?: CrashSteps; leftOut: string[] }> {
+): Promise<{ crashSteps?: CrashSteps; leftOut: string[]; jobFailure?: string }> {
+  if ((await JobSource.open(request.plan, io.cwd)).hosts.length > 0)
+    throw invalidOptionsError(STUBS_UNSUPPORTED_MESSAGE);
+  const outcome = await withRecordedJob(request, redis, run, io, (prepared, show) =>
+    killAtEachStep(prepared, (activity) => show(`worker-kill: ${activity}`), save),
+  );
+  if (!(outcome instanceof HarnessError)) return outcome;
+  if (outcome instanceof FailingJob) return { leftOut: [], jobFailure: outcome.message };
+  const [reason] = outcome.message.split(/\.( |\n|$)/, 1);
+  io.progress.note(`worker-kill cannot try every step of a job, and uses timed kills instead. ${reason}.`);
+  return { leftOut: [`worker-kill at every step (${reason})`] };
+}
+
+/** Starts servers and workers, records one job, and runs `test` on it. Resolves with the error if the job cannot be tested that way. */
+export async function withRecordedJob<Outcome>(
+  request: AppTestEnvironmentOptions & { showOutput: boolean; job?: JobSummary },
+  redis: RedisInstallation,
+  run: Run<"app">,
+  io: CommandIo,
+  test: (prepared: PreparedJob, show: ShowActivity) => Promise<Outcome>,
+): Promise<Outcome | HarnessError> {
   const { cwd, signal, progress } = io;
   // Run only one process of each `--role`, so that the order of the job's database commands is deterministic.
   const roles = request.plan.roles?.map((role) => ({ ...role, processes: 1 }));
   const plan = { ...request.plan, roles, workers: roles?.length ?? 1 };
-  const source = await JobSource.open(plan, cwd);
-  if (source.hosts.length > 0) throw invalidOptionsError(STUBS_UNSUPPORTED_MESSAGE);
-  const { ignore = [] } = await source.load();
+  const scenario = await (await JobSource.open(plan, cwd, request.job !== undefined)).load();
   const surroundings = await openAppTestEnvironment({ ...request, plan, movesClock: true }, run, io);
   const redisEnv = await surroundings.clock?.makeRedisEnvironment(redis).catch(() => undefined);
   const deployment = await Deployment.open(
@@ -50,25 +76,25 @@ export async function testCrashAtEachJobStep(
       onUnstubbedHost() {},
       onLine: request.showOutput ? (name, line) => progress.note(`${name} | ${line}`) : undefined,
     },
-    { actions: {} },
+    scenario,
   );
-  const testbed = new CrashTestbed(deployment, surroundings.database);
+  const testbed = new CrashTestbed(deployment, surroundings.database, request.job);
   const startMs = performance.now();
   let phase = "worker-kill";
   const draw = () => progress.update({ phase, elapsedMs: performance.now() - startMs });
   // Redraw periodically: one step can take minutes, and a frozen progress line looks like a hang.
   const redrawing = setInterval(draw, REDRAW_INTERVAL_MS);
   function show(activity: string): void {
-    phase = `worker-kill: ${activity}`;
+    phase = activity;
     draw();
   }
   try {
-    return await deployment.runUntilAborted(() => killAtEachStep(testbed, ignore, show, save));
+    return await deployment.runUntilAborted(async () =>
+      test(await prepareJob(testbed, scenario.ignore ?? [], show), show),
+    );
   } catch (error) {
     if (!(error instanceof HarnessError) || surroundings.stopped.aborted) throw error;
-    const [reason] = error.message.split(/\.( |\n|$)/, 1);
-    progress.note(`worker-kill cannot try every step of a job, and uses timed kills instead. ${reason}.`);
-    return { leftOut: [`worker-kill at every step (${reason})`] };
+    return error;
   } finally {
     clearInterval(redrawing);
     await testbed.close();

@@ -66,7 +66,7 @@ export const ALWAYS_ACCEPTED_OPTION_VALUES: Partial<Record<AppOptionKey, string>
 
 export const JOB_ONLY_OPTIONS: UnsupportedOptionGroup = {
   options: [
-    ...(["start", "due", "bullmq", "jobOptions", "http", "request", "header"] as const),
+    ...(["start", "due", "bullmq", "jobName", "queuePrefix", "jobOptions", "http", "request", "header"] as const),
     ...(["effect", "effectFile", "effectCommand", "effectSql", "effectHttp"] as const),
     ...(["check", "never", "answerWithin"] as const),
   ],

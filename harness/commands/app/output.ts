@@ -4,15 +4,15 @@ import { HarnessError } from "../../core/errors.ts";
 import type { RunFolder } from "../../results/store.ts";
 
 /** Discards the run folder of an untestable program, but keeps its full output, because the error quotes only the last lines. */
-export function discardRunButKeepOutput(error: unknown, folder: RunFolder, cwd: string): void {
+export function discardRunButKeepOutput(error: unknown, folder: RunFolder, cwd: string, subfolder = ""): void {
   if (!(error instanceof HarnessError)) return;
-  const kept = moveOutput(folder.path);
+  const kept = moveOutput(folder.path, subfolder);
   if (kept) error.message += `\nThe whole output of the program is in ${relative(cwd, kept)}.`;
   folder.discard();
 }
 
-function moveOutput(folder: string): string | undefined {
-  const [from, to] = [join(folder, "output"), join(dirname(folder), "failed-start")];
+function moveOutput(folder: string, subfolder: string): string | undefined {
+  const [from, to] = [join(folder, subfolder, "output"), join(dirname(folder), "failed-start")];
   if (!existsSync(from)) return undefined;
   try {
     rmSync(to, { recursive: true, force: true });

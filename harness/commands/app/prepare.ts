@@ -1,4 +1,5 @@
 import { isSetByUser } from "../../core/config/option.ts";
+import { PROVIDER_FAULTS } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { serializePlan } from "../../results/store.ts";
@@ -21,6 +22,7 @@ export interface PreparedAppRun extends PreparedRun {
 const RUNNERS: Record<AppRunMode["runner"], (app: ValidatedAppCommand) => Promise<PreparedAppRun>> = {
   async trials(app) {
     if (app.plan.redelivery === "alone") return await RUNNERS.warmSearch(app);
+    if (app.plan.workerFaults) return await prepareWorkerTest(app);
     const request = await makeAppRequest(app);
     if (app.plan.redelivery) request.redelivery = await (await import("./warm-request.ts")).makeRedeliveryRequest(app);
     const { avoidRedisPortConflict } = await import("./shared-port.ts");
@@ -58,6 +60,21 @@ export async function prepareAppRun(
   return await RUNNERS[app.mode.runner](app);
 }
 
+async function prepareWorkerTest(app: ValidatedAppCommand): Promise<PreparedAppRun> {
+  const { makeWorkerRedeliveryRequest } = await import("./warm-request.ts");
+  const request = { ...(await makeAppRequest(app)), redelivery: await makeWorkerRedeliveryRequest(app) };
+  return {
+    request,
+    planText: () => formatPlan(app),
+    record: (io) =>
+      runWithOptionalNetworkIsolation("worker", request, io, {
+        ...readNeeds(app, true),
+        redis: request,
+        movesClock: true,
+      }),
+  };
+}
+
 const prepareSearch = (app: ValidatedAppCommand, request: SimulationRequest): PreparedAppRun => ({
   request,
   planText: () => formatPlan(app),
@@ -80,6 +97,7 @@ function formatPlan({ mode, options, plan }: ValidatedAppCommand, ofRunner: obje
   const { network, faults, onlyFaults, skipFaults } = options.values;
   const isWanted = (name: AppRunMode["faults"][number]) =>
     (name !== REDELIVER_FAULT || mode.work === "actions" || plan.redelivery !== undefined) &&
+    !PROVIDER_FAULTS.some((fault) => fault === name) &&
     faults.length === 0 &&
     !skipFaults.includes(name) &&
     (onlyFaults.length === 0 || onlyFaults.includes(name));
@@ -88,7 +106,7 @@ function formatPlan({ mode, options, plan }: ValidatedAppCommand, ofRunner: obje
     kind,
     mode: mode.name,
     network,
-    possibleFaults: mode.faults.filter(isWanted),
+    possibleFaults: plan.workerFaults ?? mode.faults.filter(isWanted),
     ignoredFlags: listIgnoredFlags(mode, options.origins),
     ...rest,
     ...ofRunner,

@@ -5,7 +5,7 @@ import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../program
 import { parseTimetable } from "../../program/timetable.ts";
 import { type AppOptionValues, listCompatibleFlags } from "./contradictions.ts";
 import type { AppRunMode } from "./modes.ts";
-import { planRedelivery, shouldKillAtEachJobStep } from "./redelivery-plan.ts";
+import { planRedelivery, planWorkerTest, shouldKillAtEachJobStep } from "./redelivery-plan.ts";
 
 /**
  * Parses the option values into a plan. `rejectConflictingOptions` validates their combination.
@@ -37,6 +37,7 @@ export function buildAppPlanFromOptions(
     http: values.http || values.request !== undefined || mode.work === "actions",
     redelivery: planRedelivery(values, mode),
     killsAtEachStep: mode.runner === "trials" ? shouldKillAtEachJobStep(values) : undefined,
+    workerFaults: planWorkerTest(values, mode),
     answerWithinMs: values.answerWithin,
     recoverWithinMs: values.recoverWithin,
     startWithinMs: values.startWithin,
@@ -103,7 +104,20 @@ function readDue(written: string, env: readonly string[]): Work {
   }
 }
 
-function readWork({ due, env, start, bullmq, request, header, data, jobOptions, jobs, rate }: AppOptionValues): Work {
+function readWork({
+  due,
+  env,
+  start,
+  bullmq,
+  request,
+  header,
+  data,
+  jobName,
+  queuePrefix,
+  jobOptions,
+  jobs,
+  rate,
+}: AppOptionValues): Work {
   const [one, other] = Object.entries({ start, bullmq, request, due }).flatMap(([flag, value]) =>
     value === undefined ? [] : [flag],
   );
@@ -127,7 +141,7 @@ function readWork({ due, env, start, bullmq, request, header, data, jobOptions, 
   if (bullmq !== undefined) {
     readJson("data", data, data.replaceAll("{id}", "1"));
     const options = jobOptions === undefined ? undefined : readJobOptions(jobOptions);
-    return { from: "bullmq", queue: bullmq, data, jobOptions: options, jobs, perSecond };
+    return { from: "bullmq", queue: bullmq, jobName, prefix: queuePrefix, data, jobOptions: options, jobs, perSecond };
   }
   if (start === undefined) return { from: "program" };
   if (!start.includes("{id}")) return { from: "command", command: start };

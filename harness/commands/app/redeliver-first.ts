@@ -1,8 +1,11 @@
 // Tests what happens when a job is delivered twice. This test runs before the other faults, and has its own results subfolder.
+
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import { makeRunSubfolder, type RunFolder } from "../../results/store.ts";
+import { FailingJob } from "../../scenario/jobs/first-run.ts";
+import type { JobSummary } from "../../scenario/jobs/source.ts";
 import type { CommandIo } from "../io.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import { recordSimulationRun } from "../simulation/run.ts";
@@ -17,11 +20,14 @@ export async function runRedeliveryTest(
   request: SimulationRequest,
   folder: RunFolder,
   io: CommandIo,
-): Promise<Pick<AppResult, "redelivery" | "leftOut">> {
+): Promise<Pick<AppResult, "redelivery" | "leftOut"> & { job?: JobSummary | undefined; jobFailure?: string }> {
+  const firstRun: { job?: JobSummary; error?: Error } = {};
+  const onFirstRun = (outcome: JobSummary | Error) =>
+    Object.assign(firstRun, outcome instanceof Error ? { error: outcome } : { job: outcome });
   const isNamed = request.warm?.namedFaults?.includes(REDELIVER_FAULT) === true;
   const leaveOut = (reason: string) => ({ leftOut: [`${REDELIVER_FAULT} (${reason.split(/\.( |\n|$)/, 1)[0]})`] });
   const { result, error } = await recordSimulationRun(
-    request,
+    { ...request, warm: { ...request.warm, onFirstRun } },
     { ...io, setRunFolder() {} },
     makeRunSubfolder(folder, REDELIVER_FAULT),
   );
@@ -29,13 +35,16 @@ export async function runRedeliveryTest(
     if (isNamed || !(error instanceof HarnessError) || error.message === STUBS_UNSUPPORTED_MESSAGE) throw error;
     return leaveOut(error.message);
   }
+  const { job } = firstRun;
+  if (firstRun.error instanceof FailingJob) return { leftOut: [], jobFailure: firstRun.error.message };
   const { properties = [] } = result;
   const own = properties.find(({ name }) => name === IDEMPOTENT);
-  if (own && (isNamed || own.state !== "not tested")) return { redelivery: result, leftOut: [] };
+  if (own && (isNamed || own.state !== "not tested")) return { job, redelivery: result, leftOut: [] };
   const other = own ?? properties.find(({ state }) => state !== "held");
   const reason = other && other.state !== "held" ? other.message : result.statusReason;
   if (!isNamed) return leaveOut(reason);
   return {
+    job,
     redelivery: { ...result, properties: [{ name: IDEMPOTENT, state: "not tested", message: reason }] },
     leftOut: [],
   };

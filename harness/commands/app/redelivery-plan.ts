@@ -2,7 +2,7 @@
 // faults.
 import type { DefaultFaultName } from "../../app/default-faults.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
-import type { AppPlan } from "../../program/plan.ts";
+import { type AppPlan, PROVIDER_FAULTS, WORKER_FAULTS } from "../../program/plan.ts";
 import type { AppOptionValues } from "./contradictions.ts";
 import type { AppRunMode } from "./modes.ts";
 
@@ -66,4 +66,34 @@ export function shouldKillAtEachJobStep(values: AppOptionValues): boolean {
   const hasEffects = (effect ?? effectFile ?? effectCommand ?? effectSql ?? effectHttp) !== undefined;
   const isWanted = isFaultRequested(values, "worker-kill") && !values.assume.includes(SKIP_PER_STEP_KILLS_ASSUMPTION);
   return hasEffects && isWanted && !explainWhyNoPerStepFaults(values, "worker-kill");
+}
+
+/**
+ * Plans the worker test, which runs if the user gave jobs but nothing to check. Undefined for any other run.
+ * @throws UsageError if `--only-faults` names a fault that only the worker test has, but other options rule that test out
+ */
+export function planWorkerTest(values: AppOptionValues, mode: AppRunMode): AppPlan["workerFaults"] {
+  if (mode.runner !== "trials") return undefined;
+  const { effect, effectFile, effectCommand, effectSql, effectHttp, check, never, recoverWithin, onlyFaults } = values;
+  const named = PROVIDER_FAULTS.find((fault) => onlyFaults.includes(fault));
+  // `--recover-within` is a check of its own in the timed trials, so it needs a fault that they lack to select the worker test.
+  const hasCheck =
+    (effect ??
+      effectFile ??
+      effectCommand ??
+      effectSql ??
+      effectHttp ??
+      check ??
+      never[0] ??
+      (named ? undefined : recoverWithin)) !== undefined;
+  const faults = WORKER_FAULTS.filter((fault) => isFaultRequested(values, fault));
+  const isPossible =
+    !hasCheck &&
+    !explainWhyNoPerStepFaults({ ...values, onlyFaults: ["worker-kill"] }, "worker-kill") &&
+    faults.length >= Math.max(1, new Set(onlyFaults).size);
+  if (named && !isPossible)
+    throw invalidOptionsError(
+      `--only-faults ${named} works only in the worker test, which takes its jobs from --start or --bullmq, has no effect option or other check, and has only the faults ${WORKER_FAULTS.join(", ")}. Change these options, or choose another fault.`,
+    );
+  return isPossible && planRedelivery(values, mode) !== "alone" ? faults : undefined;
 }

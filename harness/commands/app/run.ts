@@ -45,7 +45,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     const redis = externalServer === undefined ? await run.findRedis(request) : undefined;
     const { folder } = run;
     let decided: Pick<AppResult, "faultsReason" | "leftOut"> = { faultsReason: null };
-    let first: Pick<AppResult, "redelivery" | "crashSteps" | "leftOut"> = {};
+    let first: Pick<AppResult, "redelivery" | "crashSteps" | "leftOut"> & { jobFailure?: string | undefined } = {};
     const resultOf = (armRounds: readonly ArmRound[], interrupted: string | undefined) =>
       assembleAppResult({
         plan,
@@ -61,6 +61,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
           crashSteps: first.crashSteps,
           leftOut: [...request.leftOut, ...(first.leftOut ?? []), ...(decided.leftOut ?? [])],
           interrupted,
+          jobFailure: first.jobFailure,
         },
       });
     folder.writePlan(plan);
@@ -78,14 +79,15 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
       const shouldBail = () =>
         request.bail &&
         readFindingsAndCoverage(resultOf([], undefined))!.found.some((found) => !matchesKnownFinding(known, found));
-      if (plan.killsAtEachStep && redis && !shouldBail()) {
+      if (plan.killsAtEachStep && redis && !first.jobFailure && !shouldBail()) {
         const { testCrashAtEachJobStep } = await import("./crash-steps.ts");
-        const { crashSteps, leftOut } = await testCrashAtEachJobStep(request, redis, run, io, (steps) => {
+        const { crashSteps, leftOut, jobFailure } = await testCrashAtEachJobStep(request, redis, run, io, (steps) => {
           first.crashSteps = { steps, isPartial: true, sampledCommands: [] };
         });
-        first = { ...first, crashSteps, leftOut: [...(first.leftOut ?? []), ...leftOut] };
+        first = { ...first, crashSteps, jobFailure, leftOut: [...(first.leftOut ?? []), ...leftOut] };
         run.save(HISTORY_NOT_CHECKED_MESSAGE);
       }
+      if (first.jobFailure) return resultOf([], undefined);
       if (shouldBail()) {
         decided.leftOut = ["all trials (--bail)"];
         return resultOf([], undefined);

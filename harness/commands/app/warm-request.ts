@@ -1,3 +1,4 @@
+import { chooseJobOptions } from "../../program/job-options.ts";
 import { resolveOptionPath } from "../config/config-file.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import { isRedeliveryTestRequested, REDELIVER_FAULT } from "./redelivery-plan.ts";
@@ -33,5 +34,23 @@ export async function makeRedeliveryRequest(app: ValidatedAppCommand): Promise<S
     accepted: [],
     search: { ...request.search, ...(!isNamed && { timeMs: MAX_SEARCH_MS, isTimeGiven: true }) },
     warm: { ...request.warm, isBeforeTrials: true },
+  };
+}
+
+/** Builds the request for the worker test's first part, which runs one job and redelivers it. */
+export async function makeWorkerRedeliveryRequest(app: ValidatedAppCommand): Promise<SimulationRequest> {
+  const { given } = app.plan;
+  // Store the job's options, because a counterexample is replayed without the worker test's defaults.
+  const jobOptions = chooseJobOptions(app.plan);
+  const options = { ...given.options, ...(jobOptions && { jobOptions: [JSON.stringify(jobOptions)] }) };
+  const values: typeof app.options.values = { ...app.options.values, onlyFaults: [REDELIVER_FAULT] };
+  const request = await makeRedeliveryRequest({
+    ...app,
+    options: { ...app.options, values },
+    plan: { ...app.plan, given: { ...given, options } },
+  });
+  return {
+    ...request,
+    warm: { ...request.warm, isBeforeTrials: false, redelivers: isRedeliveryTestRequested(app.options.values) },
   };
 }

@@ -6,7 +6,9 @@ import { chooseExtraPort } from "../../app/real/servers.ts";
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { expandSecretPlaceholders } from "../../core/config/secret-variables.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
-import { JobSource, UntestableJob } from "../../scenario/jobs/source.ts";
+import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { UntestableJob } from "../../scenario/jobs/first-run.ts";
+import { JobSource, type JobSummary } from "../../scenario/jobs/source.ts";
 import { type ActionSource, RealTimeRunner } from "../../scenario/real/runner.ts";
 import { openScenarioFile } from "../../scenario/real/scenario-source.ts";
 import { RecordedRequestSource } from "../../scenario/recorded/source.ts";
@@ -27,7 +29,7 @@ import { parseServiceOptions } from "./virtual/read-options.ts";
 import { mustBlockExternalHosts } from "./warm-network.ts";
 
 export const STUBS_UNSUPPORTED_MESSAGE =
-  "The stubs in the --scenario file work only with the fault redeliver, so tests of other faults would call your real providers. Add --only-faults redeliver, or remove `services` from the file.";
+  "The stubs in the --scenario file do not work in the timed trials, which would call your real providers. Leave out the effect option and other checks to get the worker test, add --only-faults redeliver, or remove `services` from the file.";
 
 /** Options for a run on reused processes. Counterexample files do not store these options. */
 export interface ReusedProcessOptions extends JobRedeliveryOptions {
@@ -35,6 +37,8 @@ export interface ReusedProcessOptions extends JobRedeliveryOptions {
   showOutput?: boolean | undefined;
   /** True if other faults are tested after this redelivery search. Those tests do not support stubs of third-party services. */
   isBeforeTrials?: boolean | undefined;
+  /** Set if the search is part of a larger run, which owns the folder. Receives what the job did without any fault, or why it cannot be tested. */
+  onFirstRun?(outcome: JobSummary | UntestableJob): void;
 }
 
 export interface ReusedProcessContext extends ReusedProcessOptions {
@@ -54,7 +58,7 @@ export async function searchOnReusedProcesses(
   options: SimulationSearchOptions,
   live: { listRoutes?(): FaultSearchResult["routes"] },
 ): Promise<FaultSearchResult> {
-  const { namedFaults = [], redelivers } = context;
+  const { namedFaults = [], redelivers, deliveries, onFirstRun } = context;
   const own = {
     seed: options.seed,
 
@@ -64,34 +68,66 @@ export async function searchOnReusedProcesses(
       live.listRoutes = () => tests.listRecordedRoutes().map(createUntestedRouteRow);
     },
   };
-  return await withRunner(context, own, async (runner, source) => {
+  let followUps: string[] | undefined;
+  async function searchOn(runner: RealTimeRunner, source: ActionSource): Promise<FaultSearchResult> {
+    if (source instanceof JobSource && !followUps) {
+      followUps = redelivers ? source.followUps : [];
+      onFirstRun?.(source.summary!);
+      if (!redelivers) return NOTHING_SEARCHED;
+    }
     const unrecorded = source instanceof RecordedRequestSource ? source.unrecorded : undefined;
-    const search = new ScenarioSearch(runner, { ...options, namedFaults, redelivers, unrecorded });
+    const search = new ScenarioSearch(runner, { ...options, namedFaults, redelivers, deliveries, unrecorded });
     live.listRoutes = () => search.listRoutes();
     await search.run();
     const { result } = search;
     result.leftOut.push(...(source.leftOut ?? []));
     if (source instanceof RecordedRequestSource) result.warnings.push(...source.adaptations.assumptions);
     return result;
-  }).catch((error: unknown): FaultSearchResult => {
+  }
+  try {
+    let result = await withRunner(context, own, searchOn);
+    for (const scenario of followUps ?? []) {
+      if (result.confirmed || result.properties.some(({ state }) => state === "not tested")) break;
+      result = joinSearches(result, await withRunner(context, { ...own, scenario }, searchOn));
+    }
+    return result;
+  } catch (error) {
     if (!(error instanceof UntestableJob)) throw error;
+    if (!followUps) onFirstRun?.(error);
     const properties = [{ name: IDEMPOTENT, state: "not tested" as const, message: error.message }];
-    return { properties, leftOut: [], limits: [], warnings: [], schedules: 0 };
-  });
+    return { ...NOTHING_SEARCHED, properties };
+  }
 }
+
+const NOTHING_SEARCHED: FaultSearchResult = { properties: [], leftOut: [], limits: [], warnings: [], schedules: 0 };
+
+/** Adds the search of a follow-up job to that of its origin, which found nothing new. */
+const joinSearches = (origin: FaultSearchResult, next: FaultSearchResult): FaultSearchResult => ({
+  ...origin,
+  ...next,
+  properties: next.properties.map(
+    (own) => (own.state === "held" && origin.properties.find(({ name }) => name === own.name)) || own,
+  ),
+  leftOut: [...new Set([...origin.leftOut, ...next.leftOut])],
+  limits: [...origin.limits, ...next.limits],
+  warnings: [...new Set([...origin.warnings, ...next.warnings])],
+  passedOver: [...(origin.passedOver ?? []), ...(next.passedOver ?? [])],
+  schedules: origin.schedules + next.schedules,
+});
 
 export function replayOnReusedProcesses(
   context: ReusedProcessContext,
   schedule: FaultSchedule,
 ): Promise<ScheduleRunResult> {
-  const own = { seed: schedule.seed, killsSlowStarters: true, replayed: schedule };
+  const own = { seed: schedule.seed, killsSlowStarters: true, replayed: schedule, scenario: schedule.trial?.[0] };
   return withRunner(context, own, async (runner) => (await replayScenario(runner, schedule)).run);
 }
 
 async function withRunner<Result>(
-  { simulation, run, io, redisBin, showOutput, network, isBeforeTrials }: ReusedProcessContext,
+  { simulation, run, io, redisBin, showOutput, network, isBeforeTrials, onFirstRun }: ReusedProcessContext,
   {
     replayed,
+    scenario,
     onTestsOpened,
     ...own
   }: {
@@ -99,6 +135,8 @@ async function withRunner<Result>(
     onTestsOpened?(tests: RecordedRequestSource): void;
     killsSlowStarters: boolean;
     replayed?: FaultSchedule;
+    /** In a test of jobs, selects a follow-up job. */
+    scenario?: string | undefined;
   },
   work: (runner: RealTimeRunner, source: ActionSource) => Promise<Result>,
 ): Promise<Result> {
@@ -122,7 +160,8 @@ async function withRunner<Result>(
     plan.tests === undefined ? undefined : await RecordedRequestSource.open(plan.tests, plan.scenario, cwd, tell);
   if (tests) onTestsOpened?.(tests);
   if (replayed) tests?.stopAt(replayed);
-  const job = plan.redelivery && (await JobSource.open(plan, cwd));
+  const hasDefaultStubs = !isBeforeTrials && (refusesOutside || isInPrivateNetwork());
+  const job = plan.redelivery && (await JobSource.open(plan, cwd, hasDefaultStubs, scenario));
   if (job?.hosts.length && isBeforeTrials) throw invalidOptionsError(STUBS_UNSUPPORTED_MESSAGE);
   const source = tests ?? job ?? (await openScenarioFile(plan.scenario!, cwd));
   const runner = new RealTimeRunner(source, {
@@ -150,7 +189,7 @@ async function withRunner<Result>(
     }
     return await work(runner, source).finally(() => runner.stop());
   } catch (error) {
-    if (runner.spentMs === 0 && !signal.aborted && !(error instanceof UntestableJob) && !isBeforeTrials)
+    if (runner.spentMs === 0 && !signal.aborted && !(error instanceof UntestableJob) && !onFirstRun)
       discardRunButKeepOutput(error, run.folder, cwd);
     throw error;
   }

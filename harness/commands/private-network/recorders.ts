@@ -9,6 +9,8 @@ import type { SimulationRequest } from "../simulation/request.ts";
  */
 export const privateNetworkRunners = {
   app: async (request: AppRequest, io: CommandIo) => (await import("../app/run.ts")).recordAppRun(request, io),
+  worker: async (request: AppRequest, io: CommandIo) =>
+    (await import("../app/worker-test.ts")).recordWorkerTest(request, io),
   simulation: async (request: SimulationRequest, io: CommandIo) =>
     (await import("../simulation/run.ts")).recordSimulationRun(request, io),
   counterexample: async (request: ReplayRequest, io: CommandIo) =>

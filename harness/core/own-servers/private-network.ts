@@ -3,6 +3,9 @@ import { existsSync, readFileSync } from "node:fs";
 import { UnavailableError } from "../errors.ts";
 import { runCommand } from "../run-command.ts";
 
+/** The loopback address of a private network's name server, and of the default stubs to which it resolves every name. */
+export const STUB_ADDRESS = "127.78.0.1";
+
 let isInside = false;
 
 /** Whether this process runs in a private network. There, every port is free, and only the run can reach it. */
@@ -15,7 +18,7 @@ export function markProcessAsInPrivateNetwork(): void {
 
 /**
  * The namespace setup script. It enables loopback, and mounts over common database Unix sockets, which a network
- * namespace does not isolate.
+ * namespace does not isolate. Where it can, it also lets the run answer DNS queries and serve stubs on ports such as 443.
  */
 const PREPARE = `(
   set -e
@@ -27,6 +30,13 @@ const PREPARE = `(
   for path in /tmp/.s.PGSQL.* /tmp/redis* /tmp/valkey* /run/redis* /run/valkey*; do
     if [ -S "$path" ]; then mount -n --bind /dev/null "$path"; fi
   done
+  { echo 0 > /proc/sys/net/ipv4/ip_unprivileged_port_start; } 2> /dev/null || true
+  if resolver=$(mktemp 2> /dev/null); then
+    echo "nameserver ${STUB_ADDRESS}" > "$resolver"
+    chmod 644 "$resolver"
+    mount -n --bind "$resolver" /etc/resolv.conf 2> /dev/null || true
+    rm "$resolver"
+  fi
 )
 [ $? = 0 ] && exec "$@"`;
 

@@ -1,6 +1,6 @@
 // The control runs, which decide what a crash is not to blame for. Only the first always runs. The others run when there is a difference to explain.
 import { JUMPS_MS } from "../../program/clock-jumps.ts";
-import { UntestableJob } from "../jobs/source.ts";
+import { UntestableJob } from "../jobs/first-run.ts";
 import { FastClock } from "./fast-clock.ts";
 import { diffFields } from "./fields.ts";
 import { listFieldNames, type RecoveryChecker } from "./judge.ts";

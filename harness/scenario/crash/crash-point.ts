@@ -1,12 +1,14 @@
 // Tests one crash point: lets new workers recover, asks the control runs about any difference, and names the outcome.
-import type { AppPlan } from "../../program/plan.ts";
+
+import { type AppPlan, hasSelfReportedEffects } from "../../program/plan.ts";
 import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { ControlRuns } from "./controls.ts";
 import type { Difference, RecoveryChecker } from "./judge.ts";
 import type { CrashState } from "./record.ts";
 import { CrashRecovery, type Recovery } from "./recover.ts";
 import type { TimedJob } from "./run-workers.ts";
-import { listCrashLeftovers, listJobHolders } from "./stored-job.ts";
+import { isCompletedInBull, listCrashLeftovers, listJobHolders, readBullEnding } from "./stored-job.ts";
 
 const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
   "exactly-once": [],
@@ -22,7 +24,11 @@ export class CrashPointTester {
   private readonly recoverer: CrashRecovery;
   private readonly recoveries = new Map<CrashState, Recovery>();
 
-  constructor(job: TimedJob, judge: RecoveryChecker) {
+  private readonly isUnrecorded: (subject: string) => boolean;
+
+  /** @param isUnrecorded whether the fault kept the worker from recording an outside call, so that it cannot avoid repeating the call */
+  constructor(job: TimedJob, judge: RecoveryChecker, isUnrecorded: (subject: string) => boolean = () => true) {
+    this.isUnrecorded = isUnrecorded;
     this.job = job;
     this.judge = judge;
     this.plan = job.testbed.deployment.options.plan;
@@ -53,6 +59,12 @@ export class CrashPointTester {
     return this.buildRows(state, recovery);
   }
 
+  /** Judges a state in which the job has ended, so that there is nothing to recover. */
+  judgeEnded(state: CrashState): CrashStep[] {
+    const end = { ...state.snapshot, effects: this.job.testbed.hasEffectsInData ? state.snapshot.effects : [] };
+    return this.buildRows(state, { snapshots: [end], periods: [], timeline: [], writeKinds: [] });
+  }
+
   /** Lists each field that differed after some crash without being reported. */
   listIgnored(): { field: string; reason: string }[] {
     const all = [...this.recoveries].flatMap(([state, recovery]) => this.judge.listIgnored(state, recovery));
@@ -63,7 +75,8 @@ export class CrashPointTester {
   private buildRows(state: CrashState, recovery: Recovery): CrashStep[] {
     const { command, statement, changed, effectsBefore, effectsAfter } = state;
     const { guarantee = "exactly-once", recoverWithinMs } = this.plan;
-    const hasNoDeadline = this.job.testbed.fixedClockReason && recoverWithinMs === undefined;
+    const hasNoDeadline =
+      recovery.periods.length > 0 && this.job.testbed.fixedClockReason && recoverWithinMs === undefined;
     const isOpen =
       recovery.isUnconfirmed || (hasNoDeadline && (this.recoverer.isPending(state, recovery) || recovery.blocksQueue));
     return Array.from({ length: effectsAfter.length - effectsBefore.length + 1 }, (_, newEffects): CrashStep => {
@@ -81,8 +94,56 @@ export class CrashPointTester {
       };
       const mayChange = step.outcome !== "repeated" && (step.outcome !== "safe" || guarantee !== "at-least-once");
       if (isOpen && mayChange) return { ...step, outcome: "unknown" };
-      return ALLOWED_FAILURES_BY_GUARANTEE[guarantee].includes(step.outcome) ? { ...step, excuse: "guarantee" } : step;
+      if (step.outcome === "lost" && this.isLoggedLate(state))
+        return { ...step, outcome: "unknown", isLoggedLate: true };
+      const excuse = this.findExcuse(step);
+      if (excuse) return { ...step, excuse };
+      if (step.outcome === "safe" || !this.job.testbed.job) return step;
+      return {
+        ...step,
+        timeline: this.tell(state, newEffects, recovery),
+        ending: readBullEnding(recovery.snapshots.at(-1)!),
+      };
     });
+  }
+
+  /** Bull acknowledges a job after its handler has returned. A line that comes later, as from a `completed` listener, is not the job's work. */
+  private isLoggedLate(state: CrashState): boolean {
+    const { recording } = this.job;
+    const isInBull = ({ snapshot }: CrashState) => !isCompletedInBull(snapshot);
+    const last = recording.states.findLastIndex(isInBull);
+    return hasSelfReportedEffects(this.plan) && last >= 0 && recording.states.indexOf(state) > last;
+  }
+
+  private findExcuse({ outcome, affected = [], differences = [] }: CrashStep): CrashStep["excuse"] {
+    const { guarantee = "exactly-once", given, workerFaults } = this.plan;
+    if (ALLOWED_FAILURES_BY_GUARANTEE[guarantee].includes(outcome)) return "guarantee";
+    const isLenient = workerFaults && !given?.options.guarantee;
+    return isLenient && outcome === "repeated" && differences.length === 0 && affected.every(this.isUnrecorded)
+      ? "unrecorded call"
+      : undefined;
+  }
+
+  /** Joins the job's steps up to the crash with those of the recovery. */
+  private tell({ atMs, timeline, command }: CrashState, newEffects: number, recovery: Recovery): TimelineEntry[] {
+    const recorded = atMs === undefined ? [] : (this.job.recording.timeline ?? []);
+    const laterCalls = recorded.filter((entry) => entry.kind === "output" && entry.atMs > atMs!);
+    const crashMs = timeline?.at(-1)?.atMs ?? laterCalls[newEffects - 1]?.atMs ?? atMs ?? 0;
+    const text = atMs === undefined ? `is killed (${command})` : "is killed";
+    const before = timeline ?? [
+      ...recorded.filter((entry) => entry.atMs <= crashMs),
+      { atMs: crashMs, process: "worker 1", kind: "fault" as const, text },
+    ];
+    const all = [...before, ...recovery.timeline.map((entry) => ({ ...entry, atMs: crashMs + entry.atMs }))];
+    const taken: TimelineEntry = { atMs: 0, process: "worker 1", kind: "life", text: "takes the job" };
+    return [
+      taken,
+      ...all.map((entry) => ({
+        ...entry,
+        kind: entry.kind === "output" ? ("command" as const) : entry.kind,
+        atMs: entry.atMs - all[0]!.atMs,
+      })),
+    ];
   }
 
   private findOutcome(state: CrashState, recovery: Recovery, isLate: boolean): Omit<CrashStep, "after" | "changed"> {

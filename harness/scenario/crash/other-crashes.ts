@@ -1,7 +1,7 @@
 // Stages the two crashes that one job's snapshots cannot show: only the job's child process dies, and a worker dies with several jobs.
 import { ranOnProcessorMs } from "../../core/process-state.ts";
 import { signalProcess } from "../../core/supervisor/process-identity.ts";
-import { CRASH_IDS, isReadFromData } from "../../program/plan.ts";
+import { CRASH_IDS } from "../../program/plan.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { addJob } from "../jobs/producer.ts";
 import { diffFields, listRemoved, NO_CHANGE } from "./fields.ts";
@@ -37,23 +37,28 @@ for db = 0, 15 do
 end
 return count`;
 
-const toState = (command: string, snapshot: Snapshot, effects: JobEffect[], changed: string[] = []): CrashState => ({
+export const toState = (
+  command: string,
+  snapshot: Snapshot,
+  effects: JobEffect[],
+  changed: string[] = [],
+): CrashState => ({
   ...{ command, snapshot, changed },
   effectsBefore: effects,
   effectsAfter: effects,
 });
 
 /** Steps paused workers, and yields the state after each round trip or poll. It ends if they go too long without a side effect. */
-async function* stepWorkers({ testbed, recording, idleLimitMs }: TimedJob, from: Snapshot): AsyncGenerator<CrashState> {
+export async function* stepWorkers(
+  { testbed, recording, idleLimitMs }: TimedJob,
+  from: Snapshot,
+): AsyncGenerator<CrashState> {
   const passCommands = createCommandStepper(testbed.deployment);
   const measureIdleMs = testbed.createIdleMeter();
   const limitMs = DEQUEUE_TIMEOUT_MS + idleLimitMs * recording.states.length;
   for (let [idleMs, before] = [0, from]; idleMs < limitMs; idleMs += await measureIdleMs(5)) {
     const { command, effects } = await passCommands();
-    const isUnchanged =
-      command === undefined &&
-      effects.length <= before.effects.length &&
-      !isReadFromData(testbed.deployment.options.plan.effects);
+    const isUnchanged = command === undefined && effects.length <= before.effects.length && !testbed.hasEffectsInData;
     const snapshot = isUnchanged ? before : await testbed.takeSnapshot();
     yield toState(command ?? "", snapshot, effects, listChangedData(before, snapshot));
     if (snapshot.effects.length > before.effects.length) idleMs = 0;
@@ -115,6 +120,7 @@ export async function holdSeveralJobs(job: TimedJob, claim: CrashState | undefin
   const { deployment } = testbed;
   const dequeue = findDequeue(recording);
   if (deployment.options.plan.work.from === "command") return { obstacle: "--start has no {id}" };
+  if (testbed.hasOnlyData) return { obstacle: "the job makes no outside call" };
   if (!claim || !dequeue) return { obstacle: "no step reserves the job for redelivery" };
   testbed.watchForMixedOutput();
   // The producer runs on the real clock.
@@ -137,7 +143,7 @@ export async function holdSeveralJobs(job: TimedJob, claim: CrashState | undefin
   const states: CrashState[] = [];
   let held = 0;
   for await (const step of stepWorkers(job, queued)) {
-    const effects = isReadFromData(deployment.options.plan.effects) ? step.snapshot.effects : step.effectsBefore;
+    const effects = testbed.hasEffectsInData ? step.snapshot.effects : step.effectsBefore;
     if (effects.length > (held > 1 ? effectsPerJob : 0)) break;
     // The gap inside a claim of two commands has been tested with one job.
     if (step.changed.length === 0 || (resembles(step, dequeue, dequeue) && !resembles(step, claim, dequeue))) continue;

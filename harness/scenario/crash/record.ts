@@ -2,20 +2,24 @@
 
 import { groupBy } from "../../core/collections.ts";
 import { redactAndTruncate } from "../../core/secrets.ts";
-import { CRASH_IDS, isReadFromData } from "../../program/plan.ts";
+import { CRASH_IDS, REDELIVERED_ID } from "../../program/plan.ts";
 import { findLibrary, hasRole } from "../../program/queues.ts";
 import { keyPattern } from "../../redis/commands.ts";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { UntestableJob, watchFirstRun } from "../jobs/first-run.ts";
 import { addJob } from "../jobs/producer.ts";
-import { listFollowUpQueues, UntestableJob } from "../jobs/source.ts";
+import { listFollowUpQueues } from "../jobs/source.ts";
 import { listJobChildren } from "./job-children.ts";
 import { createCounter, type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
 import { createCommandStepper, type JobStep } from "./stepper.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
-export interface CrashState extends Pick<JobStep, "statement" | "writeKinds" | "isBackground"> {
+export interface CrashState extends Pick<JobStep, "statement" | "writeKinds" | "isBackground" | "atMs"> {
   /** A label for the worker's last database commands before this crash point, for the report. */
   command: string;
   changed: string[];
+  /** How this state came about, if it is not a step of the recorded job. */
+  timeline?: TimelineEntry[];
   /** Whether the workers kept repeating this write after the job. */
   isPeriodic?: boolean;
   /** Whether the job's first side effect had happened when this write was complete. */
@@ -27,6 +31,8 @@ export interface CrashState extends Pick<JobStep, "statement" | "writeKinds" | "
 }
 
 export interface JobRecording {
+  /** The job's own steps. Only the worker test records them. */
+  timeline?: TimelineEntry[] | undefined;
   /** The data before the job was enqueued, after it was enqueued, and after it had finished. */
   empty: Snapshot;
   queued: Snapshot;
@@ -57,17 +63,22 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const { deployment } = testbed;
   const { plan, backgroundWindowMs } = deployment.options;
   const empty = await testbed.takeSnapshot();
-  await addJob(deployment, CRASH_IDS.job);
+  // The worker test repeats the job whose effects it knows. Rows that the user has prepared may exist only for that id.
+  await addJob(deployment, testbed.job ? REDELIVERED_ID : CRASH_IDS.job);
   const queued = await testbed.takeSnapshot();
   if (listChangedData(empty, queued).length === 0)
     throw new UntestableJob("The producer stored nothing in this run's Redis or PostgreSQL.");
-  const recorder = new StateRecorder(queued, isReadFromData(plan.effects));
+  const recorder = new StateRecorder(queued, testbed.hasEffectsInData);
+  testbed.queued = queued;
+  const requireSuccess = watchFirstRun(deployment, empty.keys);
+  if (testbed.job) await deployment.places.begin();
   const passCommands = createCommandStepper(deployment);
   const measureIdleMs = testbed.createIdleMeter();
   let [idleMs, longestIdleMs] = [0, 0];
   let [workMs, hasChildren] = [0, false];
   const hasEffect = () => recorder.latest.effects.length > 0;
-  while (idleMs < (hasEffect() ? backgroundWindowMs : Math.max(EFFECT_TIMEOUT_MS, backgroundWindowMs))) {
+  const hasAllEffects = () => hasEffect() && recorder.latest.effects.length >= new Set(testbed.job?.calls).size;
+  while (idleMs < (hasAllEffects() ? backgroundWindowMs : Math.max(EFFECT_TIMEOUT_MS, backgroundWindowMs))) {
     idleMs += await measureIdleMs(10);
     const knownEffects = recorder.latest.effects.length;
     const step = await passCommands();
@@ -85,15 +96,22 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     if (hasNewEffect || hasNewState) [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
     if (recorder.states.length + step.effects.length > MAX_CRASH_STATES)
       throw new UntestableJob(`The job has more than ${MAX_CRASH_STATES} steps.`);
-    if (plan.work.from === "command" && new Set(recorder.latest.effects.map(({ identity }) => identity)).size > 1)
+    if (
+      plan.effects &&
+      plan.work.from === "command" &&
+      new Set(recorder.latest.effects.map(({ identity }) => identity)).size > 1
+    )
       throw new UntestableJob("--start adds several jobs; use {id} to add one at a time.");
   }
+  if (!testbed.job) await requireSuccess();
   if (!hasEffect()) throw new UntestableJob("The job had no effect.");
   const { states, latest: finished, sampledCommands } = recorder;
   const library = findLibrary(states.flatMap(({ snapshot }) => [...snapshot.items.values()].map(({ place }) => place)));
   // A job that this job enqueues is its own work, even though the library stores it.
   const followUps = await listFollowUpQueues(deployment.data.redis, queued.keys);
+  if (testbed.job) await testbed.timeline.learn(library?.owns);
   return {
+    timeline: testbed.job && testbed.timeline.read("worker 1"),
     empty,
     queued,
     finished,

@@ -1,4 +1,5 @@
 // Restores the data that a crash would leave, and starts new workers with the clock further and further ahead, until the job finishes or is clearly lost.
+
 import {
   JUMPS_MS,
   MAX_REAL_WAIT_MS,
@@ -7,7 +8,9 @@ import {
   type RecoveryPeriod,
   SWEEPER_WAIT_MS,
 } from "../../program/clock-jumps.ts";
-import { type AppPlan, CRASH_IDS, isReadFromData } from "../../program/plan.ts";
+import { type AppPlan, CRASH_IDS } from "../../program/plan.ts";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { hasJobIn } from "../jobs/bull-keys.ts";
 import { addJob } from "../jobs/producer.ts";
 import { FAST_WAIT_MS, FastClock } from "./fast-clock.ts";
 import { type Aftermath, hasResent, type RecoveryChecker } from "./judge.ts";
@@ -15,7 +18,14 @@ import type { CrashState, JobRecording } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import type { Snapshot } from "./snapshot.ts";
 import { listCommandsUpToEffect, listWriteKinds } from "./stepper.ts";
-import { hasOwnData, isHeldByRedeliveringLibrary, listCrashLeftovers, listJobLocations } from "./stored-job.ts";
+import {
+  hasOwnData,
+  isCompletedInBull,
+  isHeldByRedeliveringLibrary,
+  isRetryingInBull,
+  listCrashLeftovers,
+  listJobLocations,
+} from "./stored-job.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
 export interface PlayedPeriod extends RecoveryPeriod {
@@ -25,6 +35,8 @@ export interface PlayedPeriod extends RecoveryPeriod {
 export interface Recovery extends Aftermath {
   /** When the workers ran before each snapshot, so that a control run can do the same. */
   periods: PlayedPeriod[];
+  /** What the new workers did, in ms since the crash. */
+  timeline: TimelineEntry[];
   /** How long new workers ran in the wait for a sweeper, by their own clock. */
   waitedMs?: number;
   /** True if the job did not return during the full wait on the fast clock. */
@@ -58,6 +70,10 @@ const FULL_FAST_WAIT_MS = 4_200_000;
 const MAX_FAST_WAITS = 5;
 /** Additional points in time to which the clock is advanced when a failure is confirmed, in case one large jump skipped the moment of redelivery. */
 const EXTRA_CLOCK_JUMPS_MS = [15_000, 45_000, 360_000, 28_800_000];
+/** With its defaults, BullMQ redelivers a job at the second of two checks that are 30 s apart. A dead worker's own lock may outlast that. */
+const STALLED_CHECKS_MS = [32_000, 68_000];
+/** How long new workers may spend on a job's retries between two clock jumps. */
+const MAX_RETRY_WAIT_MS = 20_000;
 
 export class CrashRecovery {
   private readonly job: TimedJob;
@@ -95,14 +111,14 @@ export class CrashRecovery {
     const { testbed, plan, judge, job } = this;
     const { earlier, fastAttempt, onSweeperWait } = options;
     const crash = state.snapshot;
-    const recovery: Recovery = { snapshots: [], periods: [], writeKinds: [] };
+    const recovery: Recovery = { snapshots: [], periods: [], timeline: [], writeKinds: [] };
     const crashMs = testbed.fixedClockReason ? testbed.nowMs() : crash.timeMs;
     const elapsedMs = () => testbed.nowMs() - crashMs;
     const including = (now: Snapshot): Aftermath => ({
       snapshots: [...recovery.snapshots, now],
       writeKinds: [...recovery.writeKinds, ...listWriteKinds(testbed.deployment.traffic.log.commands)],
     });
-    const restored = { ...crash, effects: isReadFromData(plan.effects) ? crash.effects : [] };
+    const restored = { ...crash, effects: testbed.hasEffectsInData ? crash.effects : [] };
     const wasComplete = judge.compare(state, { snapshots: [restored], writeKinds: [] }).missing.length === 0;
     const hasReturned = (now: Snapshot) => {
       const { missing, repeated } = judge.compare(state, including(now));
@@ -111,13 +127,21 @@ export class CrashRecovery {
       return isBack;
     };
     const isResolved = (now: Snapshot) => (hasReturned(now) && wasComplete) || !this.isPending(state, including(now));
-    const isSettled = () => recovery.backAfterMs !== undefined && (wasComplete || !this.isPending(state, recovery));
+    // A job that had done all its work shows no sign of returning, except that its queue completes it.
+    const isClosed = () =>
+      wasComplete && recovery.snapshots.slice(-1).some(isCompletedInBull) && !this.isPending(state, recovery);
+    const isSettled = () =>
+      isClosed() || (recovery.backAfterMs !== undefined && (wasComplete || !this.isPending(state, recovery)));
     const noteDeadline = () => {
       recovery.isLate = !wasComplete && recovery.backAfterMs === undefined;
     };
     const notePeriod = (period: PlayedPeriod, end: Snapshot) => {
       Object.assign(recovery, including(end));
       recovery.periods.push(period);
+      if (testbed.job)
+        recovery.timeline.push(
+          ...testbed.timeline.read("worker 2", Math.max(0, elapsedMs() - testbed.deployment.traffic.nowMs())),
+        );
       recovery.redeliveryCommands ??= listCommandsUpToEffect(testbed.deployment);
     };
     const play = async (period: RecoveryPeriod, stopsWaiting = hasReturned) => {
@@ -126,7 +150,10 @@ export class CrashRecovery {
       });
       const run = await runWorkers(job, {
         idleLimitMs: job.idleLimitMs * (earlier ? 2 : 1),
-        mustWait: (now) => elapsedMs() < period.untilMs && !stopsWaiting(now),
+        mustWait: (now) =>
+          (elapsedMs() < period.untilMs ||
+            (isRetryingInBull(now) && testbed.deployment.traffic.nowMs() < MAX_RETRY_WAIT_MS)) &&
+          !stopsWaiting(now),
         isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once" && !judge.comparesWrites,
       });
       notePeriod({ ...period, untilMs: Math.min(period.untilMs, elapsedMs()) }, run.snapshot);
@@ -227,8 +254,9 @@ export class CrashRecovery {
     );
     const leadMs = 2 * (this.job.jobMs + this.job.idleLimitMs) + (this.sweeperMs ?? 0);
     const immediateMs = earlier || hasOwnData(recording, snapshot) ? [0] : [];
+    const checksMs = hasJobIn(["active"], snapshot.keys) && ttlsMs.some((ttlMs) => ttlMs > 0) ? STALLED_CHECKS_MS : [];
     const periods = planRecovery(
-      [...immediateMs, ...JUMPS_MS, ...(earlier ? EXTRA_CLOCK_JUMPS_MS : [])],
+      [...immediateMs, ...checksMs, ...JUMPS_MS, ...(earlier ? EXTRA_CLOCK_JUMPS_MS : [])],
       ttlsMs,
       leadMs,
     );
@@ -262,13 +290,22 @@ export class CrashRecovery {
     const before = await testbed.takeSnapshot();
     const leftovers = listCrashLeftovers(recording, crash, before).filter((place) => !recording.library?.owns(place));
     // Skip this check if the producer takes no `{id}`. It would enqueue the same job again, which the program may rightly ignore as a duplicate.
-    if (leftovers.length === 0 || this.plan.work.from === "command") return false;
+    if (leftovers.length === 0 || this.plan.work.from === "command" || testbed.hasOnlyData) return false;
+    if (await this.doesNewJob()) return false;
+    // A control run: the new job may have no effect even without a crash, because it repeats the first job's data.
+    await testbed.restartAt(before.timeMs, { snapshot: recording.finished });
+    return await this.doesNewJob();
+  }
+
+  private async doesNewJob(): Promise<boolean> {
+    const { testbed } = this;
+    const before = await testbed.takeSnapshot();
     await addJob(testbed.deployment, CRASH_IDS.probe);
     const isDone = ({ effects }: Snapshot) => effects.length > before.effects.length;
     // If the running workers do not take the job, restart them, because workers that rarely poll still look for jobs at start-up.
-    if (isDone((await runWorkers(this.job, { isDone })).snapshot)) return false;
+    if (isDone((await runWorkers(this.job, { isDone })).snapshot)) return true;
     await testbed.restartAt(testbed.nowMs() + RETRY_JUMP_MS);
-    return !isDone(
+    return isDone(
       (await runWorkers(this.job, { idleLimitMs: this.job.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone })).snapshot,
     );
   }

@@ -1,7 +1,6 @@
 // Tests a worker crash after every command of one job: records the job, checks recovery from each snapshot, and confirms the failures.
 
 import { HarnessError } from "../../core/errors.ts";
-import { isReadFromData } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
 import { type CrashStep, type CrashSteps, type ExtraCrashOutcome, isCrashFailure } from "../../results/app-schema.ts";
 import { rerunJob } from "./controls.ts";
@@ -14,7 +13,7 @@ import type { TimedJob } from "./run-workers.ts";
 import { hasOwnData, isLossCausedByQueueLibrary } from "./stored-job.ts";
 import { type CrashTestbed, MixedOutputError } from "./testbed.ts";
 
-type ShowActivity = (activity: string) => void;
+export type ShowActivity = (activity: string) => void;
 /** Receives the steps that have been tested so far. */
 export type SaveSteps = (steps: CrashStep[]) => void;
 
@@ -23,13 +22,18 @@ const OTHER_CRASHES = [
   { kind: "several jobs", name: "with several jobs in progress", stage: holdSeveralJobs },
 ] as const;
 
-/** Tests a worker crash after each command of one job. @throws UntestableJob if the job cannot be run one command at a time */
-export async function killAtEachStep(
+/** A recorded job, with the checker that knows its control runs. */
+export interface PreparedJob {
+  job: TimedJob;
+  judge: RecoveryChecker;
+}
+
+/** Starts the workers, and records one job. @throws UntestableJob if the job cannot be run one command at a time */
+export async function prepareJob(
   testbed: CrashTestbed,
   ignored: readonly string[],
   show: ShowActivity,
-  save: SaveSteps,
-): Promise<{ crashSteps: CrashSteps; leftOut: string[] }> {
+): Promise<PreparedJob> {
   show("recording one job");
   await testbed.start();
   const recording = await recordJob(testbed);
@@ -37,6 +41,16 @@ export async function killAtEachStep(
   const job = await rerunJob(testbed, recording, judge);
   removeHeartbeats(recording, judge);
   numberRepeatedCommands(recording.states);
+  return { job, judge };
+}
+
+/** Tests a worker crash after each command of one job. */
+export async function killAtEachStep(
+  { job, judge }: PreparedJob,
+  show: ShowActivity,
+  save: SaveSteps,
+): Promise<{ crashSteps: CrashSteps; leftOut: string[] }> {
+  const { testbed, recording } = job;
   const tester = new CrashPointTester(job, judge);
   await tester.controls.anticipateDates();
   const steps = await testSteps(job, tester, show, save);
@@ -104,7 +118,6 @@ async function testSteps(
   save: SaveSteps,
 ): Promise<CrashStep[]> {
   const { states, library } = recording;
-  const { plan } = testbed.deployment.options;
 
   /** Whether only the queue library's bookkeeping follows this state. */
   const isFinished = (state: CrashState) =>
@@ -122,7 +135,7 @@ async function testSteps(
     show(`${position}, after ${command}`);
     // Two crash points need no test: before the job is dequeued, which the control run has covered, and after the job has finished.
     const isKnownSafe =
-      (state === states[0] || (isFinished(state) && !isReadFromData(plan.effects) && library)) &&
+      (state === states[0] || (isFinished(state) && !testbed.hasEffectsInData && library)) &&
       state.effectsBefore.length === state.effectsAfter.length;
     if (isKnownSafe) return [{ after: command, statement, outcome: "safe", changed }];
     return await tester.test(state, (wait) => show(`${position}, ${wait}`));

@@ -18,6 +18,8 @@ export interface JobStep {
   /** The side effects that the job had produced before it sent this step's commands. */
   effects: JobEffect[];
   command?: string;
+  /** When the step was complete, by the traffic log's clock. */
+  atMs?: number;
   /** The commands with their values. A COMMIT comes with the writes of its transaction. */
   statement?: string;
   /** The same commands without their values, by which they are recognized in another run. */
@@ -105,6 +107,7 @@ export function createCommandStepper(deployment: Deployment): () => Promise<JobS
     const unrelated = listUnrelatedCommands(sent, (kind) => traffic.isBackgroundKind(kind));
     return {
       effects: step.effects,
+      atMs: traffic.nowMs(),
       command: describeCommands(texts.filter((text) => !unrelated.includes(text))),
       statement: redactAndTruncate([...new Set(statements)].join("; "), MAX_STATEMENT_LENGTH),
       writeKinds,

@@ -1,6 +1,10 @@
 // Tells where a crashed job may still be stored, and so whether it is worth waiting for. This module does no I/O.
+
 import { hasRole } from "../../program/queues.ts";
+import { quotable } from "../../program/shell.ts";
 import { keyPattern } from "../../redis/commands.ts";
+import type { CrashStep } from "../../results/app-schema.ts";
+import { hasJobIn, listBullQueues, OPEN_STATES } from "../jobs/bull-keys.ts";
 import { toKeyTableName } from "../outcome.ts";
 import { diffFields, listRemoved } from "./fields.ts";
 import { findDequeue, type JobRecording } from "./record.ts";
@@ -12,8 +16,13 @@ export function listJobLocations({ empty, finished, library, heartbeatPlaces }: 
     heartbeatPlaces?.includes(keyPattern(place)) ||
     (library?.owns(place) && (hasRole("noJobs", place) || isSameItem(id, now, finished)));
   const stored = [...now.items].filter(([id, { place }]) => !isSameItem(id, now, empty) && !isBookkeeping(id, place));
-  return [...new Set(stored.map(([, { place }]) => place))];
+  const places = [...new Set(stored.map(([, { place }]) => place))];
+  return isCompletedInBull(now) && places.every((place) => library?.owns(place)) ? [] : places;
 }
+
+/** Whether the program uses Bull or BullMQ, and all of its jobs there are completed or removed. */
+export const isCompletedInBull = ({ keys }: Snapshot): boolean =>
+  listBullQueues(keys).length > 0 && !hasJobIn([...OPEN_STATES, "failed"], keys);
 
 const listWords = (json: string): string[] => json.match(/[\p{L}\d]+/gu) ?? [];
 
@@ -74,3 +83,36 @@ export function isLossCausedByQueueLibrary(
 /** Whether a crash has left data besides the queue library's, such as a lock or a deduplication key. The job's fate may then depend on when it returns. */
 export const hasOwnData = (recording: JobRecording, crash: Snapshot): boolean =>
   listJobLocations(recording, crash).some((place) => !recording.library?.owns(place));
+
+/** Reads the hashes of the Bull jobs that have changed since the job was added. */
+function listBullJobs({ keys, tables }: Snapshot): Record<string, unknown>[] {
+  const queues = listBullQueues(keys);
+  return Object.values(tables)
+    .flatMap(({ source, rows }) => (source === "reads" ? rows : []))
+    .filter(
+      ({ key, value }) =>
+        queues.some(({ keyStart }) => String(key).startsWith(keyStart)) && "processedOn" in Object(value),
+    )
+    .map(({ value }) => Object(value));
+}
+
+/** A backoff up to this long is waited out, because a clock jump could carry the retry past a lock's expiry, which would hide a loss. */
+const MAX_AWAITED_BACKOFF_MS = 10_000;
+
+/** Whether a Bull job has failed an attempt, and its next attempt is running or due soon. */
+export const isRetryingInBull = (now: Snapshot): boolean =>
+  hasJobIn(OPEN_STATES, now.keys) &&
+  listBullJobs(now).some(
+    ({ failedReason, finishedOn, delay }) =>
+      failedReason !== undefined && !finishedOn && Number(delay ?? 0) <= MAX_AWAITED_BACKOFF_MS,
+  );
+
+/** How the Bull job ended. Undefined if it is still open, has been removed, or belongs to another queue library. */
+export function readBullEnding(now: Snapshot): CrashStep["ending"] {
+  const jobs = listBullJobs(now);
+  if (jobs.length === 0 || hasJobIn(OPEN_STATES, now.keys)) return undefined;
+  const reason = jobs.find((job) => "failedReason" in job)?.failedReason;
+  if (reason === undefined) return { state: "completed" };
+  const error = quotable(typeof reason === "string" ? reason : JSON.stringify(reason));
+  return { state: hasJobIn(["failed"], now.keys) ? "failed" : "retried", error };
+}

@@ -8,13 +8,18 @@ import { explainFixedProcesses } from "../../program/fixed-clock.ts";
 import type { MovedClock } from "../../program/moved-clock.ts";
 import { isReadFromData } from "../../program/plan.ts";
 import { listKeyCopies } from "../../redis/key-copies.ts";
-import { UntestableJob } from "../jobs/source.ts";
+import { isMailCall } from "../../results/app-schema.ts";
+import { UntestableJob } from "../jobs/first-run.ts";
+import type { JobSummary } from "../jobs/source.ts";
 import { subtractMultiset } from "../judge/compare.ts";
 import type { Tables } from "../outcome.ts";
+import type { OutsideEffect, ProviderFault } from "../play/stubs.ts";
 import type { Checkpoint } from "../real/data.ts";
 import type { Deployment } from "../real/deployment.ts";
 import { ANY_KEY } from "../search/access.ts";
+import { diffFields } from "./fields.ts";
 import { indexKeysAndRows, type JobEffect, type Snapshot } from "./snapshot.ts";
+import { JobTimeline, PROVIDER } from "./timeline.ts";
 
 const DISCONNECT_TIMEOUT_MS = 2_000;
 /** The fraction of busy time that counts as idle time. Without it, the wait for a worker that polls continuously would never end. */
@@ -31,6 +36,9 @@ interface RestartOptions {
   isPaused?: boolean;
 }
 
+/** Recipients differ between jobs, so all emails share one route. */
+const isSameRoute = (one: string, other: string): boolean => one === other || (isMailCall(one) && isMailCall(other));
+
 /** Thrown if the workers' output no longer tells which jobs were done. */
 export class MixedOutputError extends Error {}
 
@@ -38,6 +46,13 @@ export class CrashTestbed {
   readonly deployment: Deployment;
   /** The reason why this program's clock cannot be faked, for the report. Undefined if it can. */
   fixedClockReason: string | undefined;
+  /** In the worker test, what the job did in its first run. Its effects are then its outside calls or, if it has none, its first write. */
+  readonly job: JobSummary | undefined;
+  readonly timeline: JobTimeline;
+  /** The data before any worker took the job. */
+  queued: Snapshot | undefined;
+  /** Decides what a stub does with an outside call. */
+  onCall: ((call: OutsideEffect) => Promise<ProviderFault | undefined>) | undefined;
   private readonly database: Database | undefined;
   /** The query of `--effect-sql` or the command of `--effect-command`. */
   private effectList: EffectList | undefined;
@@ -47,9 +62,43 @@ export class CrashTestbed {
   private usualKeywordsPerLine = Number.POSITIVE_INFINITY;
   private checkpoint!: Checkpoint;
 
-  constructor(deployment: Deployment, database: Database | undefined) {
+  constructor(deployment: Deployment, database: Database | undefined, job?: JobSummary) {
     this.deployment = deployment;
     this.database = database;
+    this.job = job;
+    this.timeline = new JobTimeline(deployment);
+    if (job) deployment.player.stubs.onEffect = (call) => this.receiveCall(call);
+  }
+
+  private async receiveCall(call: OutsideEffect): Promise<ProviderFault | undefined> {
+    const { effects, traffic } = this.deployment;
+    // Calls that the job does not normally make, such as an alert about a failure, are not its effects.
+    if (!this.job!.calls.some((usual) => isSameRoute(usual, call.identity))) return undefined;
+    const entry = traffic.addTimelineEntry(PROVIDER, "output", call.identity);
+    const fault = await this.onCall?.(call);
+    entry.reply = fault !== "error" ? "accepted" : isMailCall(call.identity) ? "451" : "503";
+    entry.fault = fault && (fault === "error" ? "the provider fails" : "the reply is lost");
+    if (fault !== "error") effects.add({ ...call, text: call.identity }, PROVIDER, traffic);
+    return fault;
+  }
+
+  /** Whether the job has no effect but its data. Such an effect does not tell one job from another. */
+  get hasOnlyData(): boolean {
+    return this.job?.calls.length === 0;
+  }
+
+  /** Whether restoring the data restores the job's effects too. */
+  get hasEffectsInData(): boolean {
+    return this.hasOnlyData || isReadFromData(this.deployment.options.plan.effects);
+  }
+
+  private findFirstWrite(tables: Tables): JobEffect[] {
+    const { data, ignored } = this.job!;
+    const isOwn = (name: string) => !ignored.some((entry) => `${name}.`.startsWith(`${entry}.`));
+    const fields = this.queued ? [...diffFields(this.queued, { tables })] : [];
+    return fields.some(([name, { table }]) => data.includes(table) && isOwn(name))
+      ? [{ identity: `write to ${data.join(", ")}` }]
+      : [];
   }
 
   get clock(): MovedClock | undefined {
@@ -102,7 +151,14 @@ export class CrashTestbed {
     );
     const items = indexKeysAndRows(keys, [...journals.values()].flat());
     const tables = { ...(await this.readKeyTables()), ...(await data.readChanges()) };
-    return { timeMs: this.nowMs(), keys, journals, items, effects, tables };
+    return {
+      timeMs: this.nowMs(),
+      keys,
+      journals,
+      items,
+      effects: this.hasOnlyData ? this.findFirstWrite(tables) : effects,
+      tables,
+    };
   }
 
   /** Reads the changed Redis keys, with the values that they had before the job was enqueued. */

@@ -1,4 +1,5 @@
 // Enqueues one job, by running the user's `--start` command or by adding it to the `--bullmq` queue.
+
 import { UsageError } from "../../core/errors.ts";
 import { listRedisDatabases } from "../../core/own-servers/addresses.ts";
 import { openQueue, type QueueAccess, SENDS_ONCE } from "../../program/bullmq-queue.ts";
@@ -8,7 +9,11 @@ import { chooseJobOptions } from "../../program/job-options.ts";
 import { makeUuid, STAYS_AFTER_MS } from "../../program/load.ts";
 import { REDELIVERED_ID } from "../../program/plan.ts";
 import { quotedLines, runCommand } from "../../program/shell.ts";
+import { listKeyCopies } from "../../redis/key-copies.ts";
 import type { Deployment } from "../real/deployment.ts";
+import { listBullQueues } from "./bull-keys.ts";
+
+const ADD_TIMEOUT_MS = 60_000;
 
 /** Enqueues one job with the given id. @throws UsageError if the user's producer command fails */
 export async function addJob(deployment: Deployment, number = REDELIVERED_ID): Promise<void> {
@@ -17,12 +22,14 @@ export async function addJob(deployment: Deployment, number = REDELIVERED_ID): P
   const env = await deployment.makeTestEnvironment();
   const id = String(number);
   if (work.from === "bullmq") {
-    const connect: QueueAccess["connect"] = (ioredis) => new ioredis.default(env.REDIS_URL!, SENDS_ONCE);
+    const { port, host } = deployment.redis;
+    const connect: QueueAccess["connect"] = (ioredis) => new ioredis.default(port, host, SENDS_ONCE);
+    const served = listBullQueues(await listKeyCopies(deployment.data.redis)).find(({ name }) => name === work.queue);
     const queue = openQueue(
-      work.queue,
-      { cwd, jobOptions: chooseJobOptions(plan), databases: listRedisDatabases(env), connect },
+      { ...work, prefix: work.prefix ?? served?.prefix },
+      { cwd, jobOptions: chooseJobOptions(plan), databases: served ? [served.db] : listRedisDatabases(env), connect },
       () => true,
-      deployment.signal,
+      AbortSignal.any([deployment.signal, AbortSignal.timeout(ADD_TIMEOUT_MS)]),
     );
     await queue.add(JSON.parse(fillIds(work.data, { id, uuid: makeUuid(seed, id) }))).finally(queue.close);
   } else if ("command" in work) {

@@ -1,14 +1,16 @@
 // Lets the race search test a queue job instead of an HTTP request. The producer runs once, and each test run re-enqueues the data that it stored.
 
 import type { Redis } from "ioredis";
-import { UsageError } from "../../core/errors.ts";
+import type { UsageError } from "../../core/errors.ts";
 import { importTypeScript } from "../../core/load-module.ts";
 import { measureSlowdown } from "../../program/clock.ts";
+import { adviseOnJobName } from "../../program/job-options.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
 import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
-import { type LoadedScenario, loadStubsAndIgnores, type StubsAndIgnores } from "../load.ts";
+import { type LoadedScenario, loadStubsAndIgnores } from "../load.ts";
 import type { DequeuedJob } from "../outcome.ts";
+import { nameCall } from "../play/stubs.ts";
 import type { Checkpoint } from "../real/data.ts";
 import type { RecordedJob } from "../real/deliveries.ts";
 import type { Deployment } from "../real/deployment.ts";
@@ -16,10 +18,13 @@ import type { ActionSource } from "../real/runner.ts";
 import { toKeyId } from "../search/access.ts";
 import { describeQueueData, isQueueCommand, listNonQueueKeys, listQueueFields } from "../search/job.ts";
 import type { ScenarioOutline } from "../trial.ts";
+import { listBullQueues } from "./bull-keys.ts";
+import { explainRefusals, FailingJob, UntestableJob, watchFirstRun } from "./first-run.ts";
+import { captureFollowUp, listFinishedFollowUps } from "./follow-up.ts";
 import { classifyJobRow } from "./job-row.ts";
 import { addJob } from "./producer.ts";
 
-const JOB_SCENARIO_NAME = "default";
+export const JOB_SCENARIO_NAME = "default";
 const JOB_ACTION_NAME = "job";
 /** How long to wait for a worker to take the first job. Workers may start slowly, and poll rarely. */
 const FIRST_DEQUEUE_TIMEOUT_MS = 30_000;
@@ -27,23 +32,42 @@ const SLOW_JOB_IDLE_THRESHOLD_MS = 500;
 /** The idle time after which a job counts as finished: its longest observed gap, plus a margin for late timers and slow external servers. */
 const toIdleTimeoutMs = (longestIdleMs: number): number => 1.5 * longestIdleMs + 40;
 
-/** Thrown if the job cannot be tested. The message is ready to show to the user. */
-export class UntestableJob extends UsageError {}
+/** What the job did in its first run. */
+export interface JobSummary {
+  /** The outside calls and emails that count as effects, and those that do not, such as reads. */
+  calls: string[];
+  uncountedCalls: string[];
+  /** The tables and key patterns in which the job left its own data. */
+  data: string[];
+  /** The tables and columns that are not compared. */
+  ignored: readonly string[];
+}
 
 export class JobSource implements ActionSource {
   readonly backgroundWindowMs = 3_000;
   outlines: ScenarioOutline[] = [];
-  private readonly additions: StubsAndIgnores;
+  summary: JobSummary | undefined;
+  /** The scenarios that redeliver this job's follow-up jobs. Each is named by the start of its queue's keys. */
+  followUps: string[] = [];
+  private readonly name: string;
+  private readonly additions: Omit<LoadedScenario, "actions">;
   private facts: DequeuedJob | undefined;
   /** The longest idle gap between two steps of the job, measured on its first run. */
   private longestIdleMs: number | undefined;
 
   /** Loads the user's optional file with stubs and ignored fields. @throws UsageError if the file is invalid */
-  static async open({ scenario }: AppPlan, cwd: string): Promise<JobSource> {
-    return new JobSource(scenario === undefined ? {} : await loadStubsAndIgnores(scenario, cwd, importTypeScript));
+  static async open(
+    { scenario }: AppPlan,
+    cwd: string,
+    hasDefaultStubs = false,
+    name = JOB_SCENARIO_NAME,
+  ): Promise<JobSource> {
+    const given = scenario === undefined ? {} : await loadStubsAndIgnores(scenario, cwd, importTypeScript);
+    return new JobSource({ ...given, hasDefaultStubs }, name);
   }
 
-  private constructor(additions: StubsAndIgnores) {
+  private constructor(additions: JobSource["additions"], name: string) {
+    this.name = name;
     this.additions = additions;
   }
 
@@ -55,7 +79,9 @@ export class JobSource implements ActionSource {
   get leftOut(): string[] {
     return [
       ...(this.facts ? [describeQueueData(this.facts)] : []),
-      ...(this.hosts.length === 0 ? ["calls to external services, which need stubs (--scenario)"] : []),
+      ...(this.hosts.length === 0 && !this.additions.hasDefaultStubs
+        ? ["calls to external services, which need stubs (--scenario)"]
+        : []),
     ];
   }
 
@@ -73,13 +99,19 @@ export class JobSource implements ActionSource {
     const started = await data.makeCheckpoint();
     const readAdded = await deliveries.beginAdding();
     await addJob(deployment);
-    const added = await readAdded();
+    const dequeueTimeoutMs = options.plan.startWithinMs ?? FIRST_DEQUEUE_TIMEOUT_MS * measureSlowdown();
+    const added =
+      this.name === JOB_SCENARIO_NAME
+        ? await readAdded()
+        : await captureFollowUp(deployment, this.name, dequeueTimeoutMs);
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     if (added.names.length === 0)
       throw new UntestableJob(
         "The --start command stored nothing in this run's Redis or PostgreSQL. Make it use REDIS_URL or DATABASE_URL.",
       );
     const queued = await data.makeCheckpoint();
+    player.stubs.received.length = 0;
+    const requireSuccess = watchFirstRun(deployment, started.keys);
 
     // Commands that workers send before they receive the job count as background traffic.
     traffic.begin([], []);
@@ -87,16 +119,12 @@ export class JobSource implements ActionSource {
     traffic.isRecording = true;
     const startedAtMs = Date.now();
     const offeredMs = performance.now();
-    const sources = await deliveries.offer(
-      added,
-      "first",
-      options.plan.startWithinMs ?? FIRST_DEQUEUE_TIMEOUT_MS * measureSlowdown(),
-    );
+    const sources = await deliveries.offer(added, "first", dequeueTimeoutMs);
     const waitedMs = performance.now() - offeredMs;
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     if (sources.length === 0)
       throw new UntestableJob(
-        `No worker took the job, which is waiting in ${added.names.slice(0, 5).join(", ")}. Check the queue's name. For a slow worker, add --start-within.${processes.quoteOutput()}`,
+        `No worker took the job, which is waiting in ${added.names.slice(0, 5).join(", ")}. Check the queue's name${describeServedQueues(started.keys)}. For a slow worker, add --start-within.${processes.quoteOutput()}`,
       );
     const job = added.narrowTo(sources);
     const seemsBusy = deliveries.completion.trackWorker(job);
@@ -108,14 +136,22 @@ export class JobSource implements ActionSource {
       knownMs === undefined ? options.backgroundWindowMs : toIdleTimeoutMs(knownMs),
       seemsBusy,
     );
+    await requireSuccess();
     this.longestIdleMs ??= idleMs;
     facts.idleMs = toIdleTimeoutMs(this.longestIdleMs);
     const lastCommands = this.findLastCommands(deployment, facts);
     if (this.facts) facts.row = this.facts.row;
     else {
       const written = await listWrittenData(deployment, facts, queued);
+      this.followUps = listFinishedFollowUps(queued.keys, await listKeyCopies(data.redis));
       facts.row = await classifyJobRow(deployment, { job, facts, queued, startedAtMs });
       this.outlines = [await this.describeOutline(deployment, facts, written)];
+      const { ignore } = this.outlines[0]!;
+      this.summary = {
+        ...written.summary,
+        data: written.summary.data.filter((name) => !ignore.includes(name)),
+        ignored: ignore,
+      };
     }
     this.facts = facts;
     deliveries.recordedJob = { job, facts, ...lastCommands };
@@ -128,7 +164,13 @@ export class JobSource implements ActionSource {
     traffic.gate.open();
     // Do not reset the workers' heartbeat keys between test runs. They are recognized as the keys with a TTL that existed before any job.
     const spared = [...started.keys].flatMap(([id, { ttlMs }]) => (ttlMs > 0 && checkpoint.keys.has(id) ? id : []));
-    return new Map([[JOB_SCENARIO_NAME, { ...checkpoint, spared }]]);
+    return new Map([[this.name, { ...checkpoint, spared }]]);
+  }
+
+  /** A worker that cannot reach its store often exits or takes no job. The store is then the better explanation. */
+  explainError(deployment: Deployment, error: UsageError): UsageError {
+    const refusal = !(error instanceof FailingJob) && error.code !== "OWN_SERVER" && explainRefusals(deployment);
+    return refusal ? new FailingJob(refusal) : error;
   }
 
   /** Finds the commands that mark the end of the job, from the traffic of its first run. */
@@ -147,19 +189,16 @@ export class JobSource implements ActionSource {
 
   /** Decides which tables and keys to compare, from the effects of the job's first run. @throws UntestableJob */
   private async describeOutline(
-    { data, processes }: Deployment,
+    { data, processes, options }: Deployment,
     facts: DequeuedJob,
     { tables, keys }: WrittenData,
   ): Promise<ScenarioOutline> {
     const queueFields = listQueueFields(facts, await data.readCatalog());
     const changed = tables.filter((name) => !queueFields.includes(name));
-    if (changed.length + keys.length === 0)
-      throw new UntestableJob(
-        "The job changed no row and no key, and called no stub, so a duplicate run cannot be detected. " +
-          `Name its effect with --effect, or add --postgres, or stub its external calls with --scenario. If it sleeps before its work, add --background-within.${processes.quoteOutput()}`,
-      );
+    if (changed.length + keys.length === 0 && this.name === JOB_SCENARIO_NAME)
+      throw new UntestableJob(describeMissingEffect(options.plan) + processes.quoteOutput());
     return {
-      name: JOB_SCENARIO_NAME,
+      name: this.name,
       actions: [JOB_ACTION_NAME],
       idempotent: [],
       ignore: [...(this.additions.ignore ?? []), ...queueFields],
@@ -173,6 +212,16 @@ export class JobSource implements ActionSource {
 interface WrittenData {
   tables: string[];
   keys: string[];
+  summary: Omit<JobSummary, "ignored">;
+}
+
+export const describeMissingEffect = (plan: AppPlan): string =>
+  `The job changed no row and no key, and called no stub, so a duplicate run cannot be detected.${adviseOnJobName(plan)} ` +
+  "If it writes to PostgreSQL, add --postgres; for a file or another store, add --effect-command; for a log line, add --effect. If it sleeps before its work, add --background-within.";
+
+function describeServedQueues(keys: KeyCopies): string {
+  const names = listBullQueues(keys).map(({ name }) => name);
+  return names.length > 0 ? `: the workers serve ${names.join(", ")}` : "";
 }
 
 /** Lists the tables that the job's run has changed, and the Redis keys that its own code used. */
@@ -185,7 +234,12 @@ async function listWrittenData(
     .filter(({ kind }) => !traffic.isBackgroundKind(kind))
     .flatMap((command) => listNonQueueKeys(command, facts));
   keys.push(...(await listFollowUpQueues(data.redis, before.keys)));
-  return { tables: Object.keys(await player.readEffects()), keys };
+  const { stubs } = player;
+  const nameCalls = (areEffects: boolean) =>
+    stubs.received.filter((call) => stubs.isEffect(call) === areEffects).map(nameCall);
+  const stored = { ...(await data.readChanges()), ...(await data.readChangedKeys(before, keys.map(toKeyId), 0)) };
+  const summary = { calls: nameCalls(true), uncountedCalls: [...new Set(nameCalls(false))], data: Object.keys(stored) };
+  return { tables: Object.keys(await player.readEffects()), keys, summary };
 }
 
 /** Redis lists that the job created. They are assumed to be queues of follow-up jobs for workers outside this run. */

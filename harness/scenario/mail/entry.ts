@@ -10,12 +10,18 @@ import type { Mailbox } from "../play/stubs.ts";
 /** The maximum timer delay, so that the SMTP stub never closes an idle connection. */
 const IDLE_TIMEOUT_MS = 2 ** 31 - 1;
 
+/** Not an SMTP code: it tells the connection to close instead of replying. */
+const HANG_UP_CODE = 999;
+const TRY_LATER_CODE = 451;
+const toSmtpError = (responseCode: number): Error => Object.assign(new Error("try again later"), { responseCode });
+
 /** An SMTP connection without smtp-server's 100 ms greeting delay, during which the tested service would look idle. The delay would also break stored replays. */
 class NoDelayConnection extends SMTPConnection {
   /** Leaves AUTH out of the reply to EHLO. A login is still accepted. */
   hidesAuth = false;
 
   override send(...[code, lines, context]: Parameters<SMTPConnection["send"]>): void {
+    if (code === HANG_UP_CODE) return void this.close();
     const shown =
       this.hidesAuth && Array.isArray(lines) ? lines.filter((line) => !String(line).startsWith("AUTH ")) : lines;
     super.send(code, shown, context);
@@ -68,14 +74,19 @@ const makeSmtpOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox):
   authOptional: true,
   allowInsecureAuth: true,
   onAuth: (_login, _session, done) => done(null, { user: "anyone" }),
-  onMailFrom: (_sender, _session, done) =>
-    done(shouldInjectFailure() ? Object.assign(new Error("try again later"), { responseCode: 451 }) : null),
+  onMailFrom: (_sender, _session, done) => done(shouldInjectFailure() ? toSmtpError(TRY_LATER_CODE) : null),
   onData(stream, { envelope }, done) {
     const recipients = envelope.rcptTo.map(({ address }) => address);
     stream
       .toArray()
       .then(async (chunks) => add(await readMail(recipients, Buffer.concat(chunks))))
-      .then(() => done(), done);
+      .then(
+        (fault) =>
+          done(
+            fault === "error" ? toSmtpError(TRY_LATER_CODE) : fault === "lost reply" ? toSmtpError(HANG_UP_CODE) : null,
+          ),
+        done,
+      );
   },
 });
 

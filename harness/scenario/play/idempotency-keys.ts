@@ -47,6 +47,12 @@ export function findIdempotencyKey(call: ReceivedCall, stub: StubOptions): Idemp
   };
 }
 
+/** PUT and DELETE are idempotent by definition (RFC 9110), so their URL serves as a key. */
+export const findImplicitKey = ({ method, url }: ReceivedCall): IdempotencyKey | undefined =>
+  /^(PUT|DELETE)$/.test(method)
+    ? { id: `${method} ${url}`, isDeclared: true, rejectsChangedParameters: false, replays: async ({ ok }) => ok }
+    : undefined;
+
 export const haveSameParameters = (one: ReceivedCall, other: ReceivedCall): boolean =>
   isDeepStrictEqual(readParameters(one), readParameters(other));
 

@@ -4,8 +4,10 @@ import type { LoadedScenario } from "../load.ts";
 import { parseBody, type Tables } from "../outcome.ts";
 import type { ScenarioTrial } from "../trial.ts";
 import { createClient } from "./client.ts";
+import { ANY_MAIL_HOST, ANY_WEB_HOST, answerWithSuccess, isIncidental } from "./default-stub.ts";
 import {
   findIdempotencyKey,
+  findImplicitKey,
   formatRoute,
   haveSameParameters,
   type IdempotencyKey,
@@ -30,8 +32,24 @@ export interface Mailbox {
   offersStartTls: boolean;
   /** Returns true if the stub should reject the incoming email, as an injected fault. */
   shouldInjectFailure(): boolean;
-  add(mail: ReceivedCall): void;
+  /** Receives an email. A promise delays the reply, and can replace it with a fault. */
+  add(mail: ReceivedCall): unknown;
 }
+
+/** `error`: the provider refuses the call for now. `lost reply`: it carries the call out, but the connection breaks. */
+export type ProviderFault = "error" | "lost reply";
+
+/** A call or an email that changes something outside. */
+export interface OutsideEffect {
+  /** Such as `POST api.resend.com/emails` or `mail to ann@example.com`. */
+  identity: string;
+  key?: string | undefined;
+}
+
+export const nameCall = (call: ReceivedCall): string =>
+  call.method === "MAIL" ? `mail to ${new URL(call.url).pathname}` : formatRoute(call);
+
+const serviceUnavailable = (): Response => Response.json({ error: "Service Unavailable" }, { status: 503 });
 
 /** The delays after which a stub resends a callback (webhook) until it gets a 2xx status, as real providers do. */
 const WEBHOOK_RETRY_DELAYS_MS = [2_000, 10_000, 60_000];
@@ -52,6 +70,11 @@ export class Stubs {
   hasCallback = false;
   /** True while the user's tests run. Stubs then ignore idempotency keys, because unrelated tests often reuse the same key. */
   isRecordingTests = false;
+  /** If set, receives each effect before its reply. The listener then deduplicates by key, which lets it do so across restored snapshots. */
+  onEffect: ((effect: OutsideEffect) => Promise<ProviderFault | undefined>) | undefined;
+  private readonly ignored: readonly string[];
+  /** Whether hosts without a stub of their own get the default one. */
+  readonly hasDefaults: boolean;
   private readonly keyedCalls = new WeakMap<ReceivedCall, IdempotentCall>();
   private readonly testbed: Testbed;
   private readonly mailHosts = new WeakMap<ReceivedCall, string>();
@@ -60,7 +83,9 @@ export class Stubs {
   /** The webhooks that stubs will send once the service has answered the request that caused them. */
   private waiting: (() => Promise<void>)[] = [];
 
-  constructor({ services = {} }: LoadedScenario, testbed: Testbed) {
+  constructor({ services = {}, ignore = [], hasDefaultStubs = false }: LoadedScenario, testbed: Testbed) {
+    this.ignored = ignore;
+    this.hasDefaults = hasDefaultStubs;
     this.services = services;
     this.testbed = testbed;
   }
@@ -78,15 +103,23 @@ export class Stubs {
 
   /** Answers a request that the service sent to the stubbed external `host`, and records the call. */
   async answer(host: string, request: Request): Promise<Response> {
-    if (this.shouldInjectFailure(host)) return Response.json({ error: "Service Unavailable" }, { status: 503 });
+    if (this.shouldInjectFailure(host)) return serviceUnavailable();
     const { url, method, headers } = request;
     const call = { url, method, headers: Object.fromEntries(headers), body: await request.clone().text() };
-    const service = this.services[host] as StandIn | StubOptions;
+    const service = host === ANY_WEB_HOST ? answerWithSuccess : (this.services[host] as StandIn | StubOptions);
     const stub = typeof service === "function" ? { answer: service } : service;
     const callbacks: WebhookArguments[] = [];
     const execute = async () =>
       await stub.answer(request, { callBack: (...callback) => void callbacks.push(callback) });
-    const key = this.isRecordingTests ? undefined : findIdempotencyKey(call, stub);
+    const implicitKey = host === ANY_WEB_HOST ? findImplicitKey(call) : undefined;
+    const key = this.isRecordingTests ? undefined : (findIdempotencyKey(call, stub) ?? implicitKey);
+    if (this.onEffect && this.isEffect(call)) {
+      const fault = await this.onEffect({ identity: nameCall(call), key: key?.id });
+      if (fault === "error") return serviceUnavailable();
+      const response = await execute();
+      if (fault) throw new Error("The reply is lost.");
+      return response;
+    }
     this.received.push(call);
     const response = await (key ? this.executeOnce(call, key, execute) : execute());
     for (const callback of callbacks) await this.planCallback(callback);
@@ -138,7 +171,7 @@ export class Stubs {
   }
 
   isMailHost(host: string): boolean {
-    return typeof this.services[host] === "string";
+    return host === ANY_MAIL_HOST || typeof this.services[host] === "string";
   }
 
   openMailbox(host: string): Mailbox {
@@ -148,8 +181,21 @@ export class Stubs {
       add: (mail) => {
         this.mailHosts.set(mail, host.split(":", 1)[0]!);
         this.received.push(mail);
+        return this.isEffect(mail) ? this.onEffect?.({ identity: nameCall(mail) }) : undefined;
       },
     };
+  }
+
+  /** Whether the scenario's `ignore` lists this host or route. */
+  isIgnored(name: string): boolean {
+    return this.ignored.includes(name);
+  }
+
+  isEffect(call: ReceivedCall): boolean {
+    const { host, hostname, pathname } = new URL(call.url);
+    if (isReadOnly(call) || isTelemetryHost(pathname)) return false;
+    const names = call.method === "MAIL" ? ["mail"] : [host, hostname, formatRoute(call)];
+    return !this.hasDefaults || !(isIncidental(call) || names.some((name) => this.isIgnored(name)));
   }
 
   private shouldInjectFailure(host: string): boolean {
@@ -203,9 +249,8 @@ export class Stubs {
     for (const [index, call] of this.received.entries()) {
       const { url, method, headers, body } = call;
       const { hostname, pathname, search } = new URL(url);
-      const changesNothing = isReadOnly(call) || isTelemetryHost(pathname);
       const keyed = this.keyedCalls.get(call);
-      if (changesNothing || index < this.setupCallCount! || (keyed && keyed.state !== "executed")) continue;
+      if (!this.isEffect(call) || index < this.setupCallCount! || (keyed && keyed.state !== "executed")) continue;
       const isMail = method === "MAIL";
       const name = isMail ? "mail" : formatRoute(call);
       const row = isMail

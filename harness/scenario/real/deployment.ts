@@ -79,12 +79,14 @@ export class Deployment {
   /** Aborts when this instance of the service is shut down or has a fatal error. */
   readonly signal: AbortSignal;
   readonly options: DeploymentOptions;
+  /** Receives each line that the service prints. */
+  onOutput: ((line: string) => void) | undefined;
   private readonly id = randomUUID();
   private readonly owners = new ConnectionOwners(this.id);
   private readonly stop = new AbortController();
   private readonly surroundings: IsolatedEnvironment;
-  private readonly redis: RedisServer;
-  private readonly outside: StubRouter;
+  readonly redis: RedisServer;
+  readonly outside: StubRouter;
   private readonly logins = new Logins();
   private acceptFromTests: TestConnectionHandler = (connect) => connect(this.logins);
 
@@ -131,6 +133,7 @@ export class Deployment {
     this.signal = signal;
     const onLine = (name: string, line: string) => {
       effects.readLine(this.processes.members.find((member) => member.name === name)!.worker, line);
+      this.onOutput?.(line);
       options.onLine?.(name, line);
     };
     this.processes = new Processes({ ...options, traffic, signal, fail, onLine });
@@ -149,8 +152,10 @@ export class Deployment {
     const folder = makeSupervisedTempFolder(supervisor);
     chmodSync(folder, 0o755);
     const commands = listRoles(plan).map(({ command }) => command.join(" "));
+    const isNodeOnly = listUnisolatedPrograms({ commands, cwd }).length === 0;
     this.outside = new StubRouter({
-      usesNodemailer: isPackageInstalled("nodemailer", cwd) && listUnisolatedPrograms({ commands, cwd }).length === 0,
+      isNodeOnly,
+      usesNodemailer: isPackageInstalled("nodemailer", cwd) && isNodeOnly,
       ...{ stubs: this.player.stubs, traffic, ports, folder, onUnstubbedHost },
       fail: (error) => fail(toScenarioError("A stub failed", error, cwd)),
     });
@@ -171,9 +176,11 @@ export class Deployment {
         (client, from) => this.toPostgres(findMember(from, POSTGRES_PORT))(client),
         POSTGRES_PORT,
       );
-    await this.outside.start((socket) => findSender(socket) ?? members[0]!);
+    const findCaller = (socket: Socket) => findSender(socket) ?? members[0]!;
+    await this.outside.start(findCaller);
     await this.effects.start(this.options.plan, members, this.traffic);
     await this.processes.start((member) => this.prepare(member, variables));
+    await this.outside.serveKnownPorts(LOOPBACK, findCaller);
     this.traffic.isStarting = false;
     // Commands sent at start-up are ignored later as background traffic, but only those of workers. An HTTP server may send the same ones to handle a request.
     const { routineKinds } = this.traffic;
@@ -183,7 +190,7 @@ export class Deployment {
 
   private async prepare(member: ServiceProcess, variables: Environment) {
     const { plan, environment } = this.surroundings;
-    const { variables: stubVariables, redirects } = await this.outside.open(member, { ...environment, ...plan.env });
+    const { variables: stubVariables, ...routes } = await this.outside.open(member, { ...environment, ...plan.env });
     const placesPort = await this.ports.listen((socket) => this.places.add(member.name, socket));
     const own = {
       ...variables,
@@ -193,7 +200,7 @@ export class Deployment {
     };
     const { env, fill } = makeEnvironment(plan, member.worker, own, environment);
     const preload = {
-      [SETTINGS_VARIABLE]: JSON.stringify({ redirects, placesPort } satisfies PreloadSettings),
+      [SETTINGS_VARIABLE]: JSON.stringify({ ...routes, placesPort } satisfies PreloadSettings),
       NODE_OPTIONS: `${env.NODE_OPTIONS} --require ${JSON.stringify(resolveDistFile("harness/scenario/real/preload/entry.js"))}`,
       // Make the process trust the stubs' TLS certificates. That CA file also contains PostgreSQL's certificate, so it can replace the earlier setting.
       NODE_EXTRA_CA_CERTS: stubVariables.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,
@@ -271,6 +278,7 @@ export class Deployment {
     this.stop.abort();
     await this.processes.close();
     this.ports.close();
+    this.outside.close();
     this.data.close();
     await Promise.all([this.surroundings.close(), this.redis.stop(), this.effects.close()]);
   }

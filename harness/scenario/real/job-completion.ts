@@ -1,6 +1,9 @@
 // Detects when a worker has finished a job, telling the job's commands apart from periodic ones such as heartbeats.
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { hasRole } from "../../program/queues.ts";
+import { listKeyCopies } from "../../redis/key-copies.ts";
+import { hasJobIn } from "../jobs/bull-keys.ts";
 import type { DequeuedJob } from "../outcome.ts";
 import { isQueueCommand } from "../search/job.ts";
 import type { QueuedJob } from "./queued-job.ts";
@@ -65,7 +68,11 @@ export class JobCompletionDetector {
       job.isNotified ||
       workers.some((name) => traffic.isBlocked(name)) ||
       commands.slice(sentBefore).some(({ sender, kind }) => workers.includes(sender) && claims.includes(kind));
-    return async () => !hasAsked() || (await this.parts.data.listKeyNames()).some((key) => hasRole("running", key));
+    return async () => {
+      if (!hasAsked()) return true;
+      const keys = await listKeyCopies(this.parts.data.redis);
+      return hasJobIn(["active"], keys) || [...keys.values()].some(({ key }) => hasRole("running", String(key)));
+    };
   }
 
   /** Marks commands that followed an idle period as periodic background traffic, if several workers send them, or they are queue commands other than the job's ack. */

@@ -24,12 +24,16 @@ export class JobSideEffectLog {
       workers,
       onEffect: (effect, worker) => {
         const member = members.find((one) => one.worker === worker);
-        this.lastMs = traffic.addTimelineEntry(member?.name ?? "effects", "life", effect.text).atMs;
-        traffic.workCount += 1;
-        // Calls with the same idempotency key count once, since the receiver would deduplicate them.
-        if (effect.key === undefined || !this.seen.some(({ key }) => key === effect.key)) this.seen.push(effect);
+        this.add(effect, member?.name ?? "effects", traffic);
       },
     });
+  }
+
+  add(effect: SeenEffect, process: string, traffic: TrafficProxy): void {
+    this.lastMs = traffic.addTimelineEntry(process, "life", effect.text).atMs;
+    traffic.workCount += 1;
+    // Calls with the same idempotency key count once, since the receiver would deduplicate them.
+    if (effect.key === undefined || !this.seen.some(({ key }) => key === effect.key)) this.seen.push(effect);
   }
 
   findUrl(worker: number): string | undefined {

@@ -11,10 +11,10 @@ export class TcpListenerGroup {
   private readonly sockets = new Set<net.Socket>();
 
   /** Listens on `port`, or on a free port by default. @throws UnavailableError if the port is in use */
-  async listen(onSocket: (socket: net.Socket) => void, port = 0): Promise<number> {
+  async listen(onSocket: (socket: net.Socket) => void, port = 0, host = LOOPBACK): Promise<number> {
     const listener = net.createServer({ noDelay: true }, (socket) => onSocket(this.track(socket)));
     this.listeners.push(listener);
-    await once(listener.listen(port, LOOPBACK), "listening").catch((cause: unknown) => {
+    await once(listener.listen(port, host), "listening").catch((cause: unknown) => {
       throw new UnavailableError(`Port ${port} is in use. Stop the process that listens on it.`, {
         code: "PORT_TAKEN",
         cause,

@@ -116,6 +116,15 @@ export class QueuedJob {
     );
   }
 
+  narrowToPrefix(prefix: string): QueuedJob {
+    return new QueuedJob(
+      this.data,
+      this.keys.filter(({ name }) => name.startsWith(prefix)),
+      [],
+      this.notifications,
+    );
+  }
+
   /** The tables that a trigger on the queue's table (`sources`) filled when the job was enqueued. They log the queue's events, such as each delivery. */
   async listEventLogs(sources: readonly string[]): Promise<string[]> {
     const queues = this.tables.filter(({ name }) => sources.includes(name));

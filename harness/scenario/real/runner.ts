@@ -28,6 +28,8 @@ export interface ActionSource {
   readonly bookkeeping?: string[] | undefined;
   /** The limitations of these requests, for the report's "Not tested" list. */
   readonly leftOut?: readonly string[];
+  /** Replaces an error of `setUp` with one that names its cause. */
+  explainError?(deployment: Deployment, error: UsageError): UsageError;
   load(scenario: string | undefined): Promise<LoadedScenario>;
   /** Starts the service and runs the setup. Resolves with the checkpoint from which each scenario starts. */
   setUp(deployment: Deployment, scenario: string | undefined): Promise<Map<string, Checkpoint>>;
@@ -125,7 +127,8 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
         for (const restore of jars) restore();
       };
       this.running = { deployment, checkpoints, restoreCookies };
-    } catch (error) {
+    } catch (thrown) {
+      const error = (thrown instanceof UsageError && source.explainError?.(deployment, thrown)) || thrown;
       await deployment.close();
       if (!(error instanceof FixedPortError) || fixedPort) throw error;
       this.fixedPort = error.port;

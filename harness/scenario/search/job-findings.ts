@@ -1,6 +1,7 @@
 // Explains why a redelivered job did its work twice, and decides which such failures are tolerated.
 
 import type { SeenCommand } from "../../search/strategy.ts";
+import { MAIL_COMMAND } from "../../traffic/link.ts";
 import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 import type { RunVerdict } from "../judge/judge.ts";
 import { LONG_PAUSE, type Schedule } from "../trial.ts";
@@ -10,12 +11,15 @@ import type { Profiler } from "./profiler.ts";
 
 /** Suggests how to make a job idempotent, depending on what it did twice and on whether it uses PostgreSQL. */
 function suggestIdempotencyFix({ nearest }: RunVerdict, steps: readonly SeenCommand[]): string {
-  const claim = steps.some(({ sql }) => sql !== undefined)
-    ? "one statement, such as UPDATE … WHERE NOT done or an INSERT with a unique key"
-    : "SET NX";
+  const lockAndMark = 'check and set a "done" marker inside a lock, as in holdfast/examples/bullmq-handler.';
   if (nearest.data.some(({ source }) => source === "calls"))
-    return `Give the external call an idempotency key derived from the job. Or first claim the work with ${claim}, at the risk that a crash loses the call.`;
-  return `Claim the work with ${claim}, and continue only if that succeeded.`;
+    return steps.some(({ at }) => at.command === MAIL_COMMAND)
+      ? `SMTP has no idempotency key, so ${lockAndMark}`
+      : `Send an Idempotency-Key header that names the work. If the provider has no such keys, ${lockAndMark}`;
+  // A claim that is not atomic with the work would trade the duplicate for a lost job.
+  return steps.some(({ sql }) => sql !== undefined)
+    ? "In one transaction, claim the work with UPDATE … WHERE NOT done or an INSERT with a unique key, and do it only if that succeeded."
+    : 'Check a "done" marker, do the work and set the marker in one Lua script.';
 }
 
 export function explainDuplicateJob(profiler: Profiler, { schedule, run }: JudgedRun, ruling: RunVerdict): string {

@@ -19,8 +19,10 @@ export function listRedeliveryTests(profiler: Profiler, action: string): SearchT
   // Redelivering a finished job undoes the work that was committed with its acknowledgement, so only a pause can show that work twice.
   const undoesWork = row?.compared.some((column) => !row.kept.includes(column));
   const leaseAt = steps.findIndex(mayAcquireRedisLock);
-  // Plan to pause the first worker before each of the job's commands while a second worker runs the job. Before the first command, nothing else would overlap.
-  const before = sampleRepeats(undoesWork ? steps : steps.slice(1)).map((step) => pauseAt(step));
+  // Plan to pause the first worker before each of the job's commands while a second worker runs the job. Before the first command, nothing else would overlap, so that pause serves only a job that has no other.
+  const before = sampleRepeats(
+    undoesWork || (profiler.outline.isJob && steps.length === 1) ? steps : steps.slice(1),
+  ).map((step) => pauseAt(step));
   const inside = sampleRepeats(steps.filter(canPauseBeforeCommit)).map((step) => pauseAt(step, { isInside: true }));
   const underLease = leaseAt < 0 ? [] : sampleRepeats(steps.slice(leaseAt + 1).filter(({ isWrite }) => isWrite));
   return [

@@ -18,7 +18,12 @@ export interface JobRedeliveryOptions {
   redelivers?: boolean | undefined;
   /** The fault names that the user passed to `--only-faults`. Failures that are normally tolerated under these faults then fail the run. */
   namedFaults?: readonly string[] | undefined;
+  /** If given, the search records here which kinds of redelivery happened, and tries each kind even after the other has failed. */
+  deliveries?: DeliveryOutcomes | undefined;
 }
+
+/** For each kind of redelivery that happened without a further fault, whether it ever changed the job's outcome. */
+export type DeliveryOutcomes = Partial<Record<"afterwards" | "concurrently", { isHarmful: boolean }>>;
 
 /** The maximum number of worker kills to test per job. Each costs a process restart, and the first few find most bugs. */
 const MAX_KILLS_PER_JOB = 2;
@@ -42,16 +47,18 @@ export class JobRedeliveryTester {
   private readonly tally: SearchResultAggregator;
   private readonly namedFaults: readonly string[];
   private readonly redelivers: boolean;
+  private readonly deliveries: DeliveryOutcomes | undefined;
   /** For each job, the kinds of duplicate delivery under which it failed. The inner value is the report's message if that failure is tolerated. */
   private readonly harms = new Map<string, Map<string, string | undefined>>();
   private readonly kills = new Map<string, number>();
 
   constructor(
-    { redelivers = false, namedFaults = [] }: JobRedeliveryOptions,
+    { redelivers = false, namedFaults = [], deliveries }: JobRedeliveryOptions,
     coverage: Coverage,
     tally: SearchResultAggregator,
   ) {
     this.redelivers = redelivers;
+    this.deliveries = deliveries;
     this.namedFaults = namedFaults;
     this.coverage = coverage;
     this.tally = tally;
@@ -70,6 +77,25 @@ export class JobRedeliveryTester {
         this.coverage.untestedJobs.set(target, JOB_WROTE_NOTHING_MESSAGE);
       return [...earlyJobTasks, ...redeliveries];
     });
+  }
+
+  /** Whether this task must run although the job has already failed, because the outcome of concurrent deliveries is still open. */
+  decidesOutcome(task: SearchTask): boolean {
+    const { deliveries } = this;
+    return (
+      deliveries?.afterwards?.isHarmful === true &&
+      !deliveries.concurrently?.isHarmful &&
+      task.trial.mode === "redelivered" &&
+      classifyRedelivery(task) === "plain"
+    );
+  }
+
+  noteOutcome(task: SearchTask, { run }: JudgedRun, isHarmful: boolean): void {
+    const { deliveries } = this;
+    const redelivery = run.outcome?.redelivery ?? "not taken";
+    if (!deliveries || redelivery === "not taken" || classifyRedelivery(task) !== "plain") return;
+    const kind = task.trial.mode === "redelivered" ? "concurrently" : "afterwards";
+    if (!deliveries[kind]?.isHarmful) deliveries[kind] = { isHarmful };
   }
 
   /** Whether a duplicate-delivery test can be skipped. If the job already fails on a plain duplicate, adding lock expiry or a kill shows nothing new. */

@@ -3,6 +3,10 @@ import { recordSourceLines } from "./note-places.ts";
 import { redirectHosts } from "./redirect-hosts.ts";
 import { type PreloadSettings, SETTINGS_VARIABLE } from "./settings.ts";
 
-const { redirects = [], placesPort }: Partial<PreloadSettings> = JSON.parse(process.env[SETTINGS_VARIABLE] ?? "{}");
-if (redirects.length > 0) redirectHosts(redirects);
+const {
+  redirects = [],
+  defaults,
+  placesPort,
+}: Partial<PreloadSettings> = JSON.parse(process.env[SETTINGS_VARIABLE] ?? "{}");
+if (redirects.length > 0 || defaults) redirectHosts(redirects, defaults);
 if (placesPort !== undefined) recordSourceLines(placesPort);

@@ -1,10 +1,12 @@
 // Runs inside the tested Node process, and hooks socket writes to find the source line that sent each database command or HTTP request.
+import events from "node:events";
 import net from "node:net";
 import { createInterface } from "node:readline";
 import type { ByteConnection } from "../../../core/wire.ts";
 import { isPostgres } from "../../../postgres/protocol.ts";
-import { isHttp, isResp, Link, type ProxiedConnectionHooks } from "../../../traffic/link.ts";
+import { isHttp, isResp, Link, MAIL_COMMAND, type ProxiedConnectionHooks } from "../../../traffic/link.ts";
 import { CallSiteTracker } from "../../../traffic/places/calls.ts";
+import { findUserCodeLocation } from "../../../traffic/places/places.ts";
 import type { CommandSourceLine } from "./settings.ts";
 
 const NO_OP_CONNECTION: ByteConnection = { receive() {}, finished() {}, lost() {} };
@@ -58,6 +60,8 @@ export function recordSourceLines(port: number): void {
     return new Link(NO_OP_CONNECTION, () => NO_OP_CONNECTION, { ...ends, actor: undefined }, watcher);
   }
 
+  watchNodemailer(() => calls && placed.push({ kind: MAIL_COMMAND, place: findUserCodeLocation(new Error().stack) }));
+
   const { prototype } = net.Socket;
   const write = Reflect.get(prototype, "_writeGeneric");
   Reflect.set(prototype, "_writeGeneric", function (this: net.Socket, ...args: [boolean, never, BufferEncoding]) {
@@ -83,4 +87,19 @@ export function recordSourceLines(port: number): void {
     calls?.receiving(this);
     return push.apply(this, args);
   };
+}
+
+/** Reports each call of a transporter's `sendMail`. Nodemailer writes to its socket from callbacks, which have lost the caller's stack. */
+function watchNodemailer(onSend: () => void): void {
+  const init = Reflect.get(events, "init");
+  Reflect.set(events, "init", function (this: { sendMail?: unknown }, ...args: unknown[]) {
+    if ("getVersionString" in this && typeof this.sendMail === "function")
+      this.sendMail = new Proxy(this.sendMail, {
+        apply(sendMail, self, mail) {
+          onSend();
+          return Reflect.apply(sendMail, self, mail);
+        },
+      });
+    return init.apply(this, args);
+  });
 }

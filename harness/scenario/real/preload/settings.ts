@@ -9,7 +9,16 @@ export interface HostRedirect {
   tlsPort: number;
 }
 
+/** Where connections to all other outside hosts go. */
+export interface DefaultRedirects {
+  web: HostRedirect;
+  mail: HostRedirect;
+  /** The file to which the process appends the `HOST:PORT` of each connection that failed. */
+  refusalsFile: string;
+}
+
 export interface PreloadSettings {
+  defaults?: DefaultRedirects | undefined;
   redirects: HostRedirect[];
   /** Holdfast's control port for collecting source lines. The process answers each `begin` or `finish` line on it with a JSON array of `CommandSourceLine`. */
   placesPort?: number | undefined;

@@ -16,6 +16,7 @@ import { commonOptions } from "../../../../../harness/commands/config/common-opt
 import { prepareAppReplay } from "../../../../../harness/commands/replay/app.ts";
 import { flagName, optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
+import { PROVIDER_FAULTS, WORKER_FAULTS } from "../../../../../harness/program/plan.ts";
 
 const cwd = mkdtempSync(join(tmpdir(), "holdfast-modes-"));
 for (const file of ["worker.mjs", "shop.scenario.mjs"]) writeFileSync(join(cwd, file), "");
@@ -64,7 +65,7 @@ const SAMPLES = {
   ...{ header: "A: b", data: "{}", jobs: "5", rate: "5/s", faults: "worker-kill(at=1s)", skipFaults: "reset" },
   ...{ onlyFaults: "drop-idle", bail: "true", duration: "5s", seed: "1", topology: "cluster", sentinelName: "main" },
   ...{ redis: "redis://127.0.0.1:6390", listen: "0", redisBin: "redis-server", virtual, time: "5s", schedules: "3" },
-  ...{ cores: "1", shard: "1/2" },
+  ...{ cores: "1", shard: "1/2", jobName: "welcome", queuePrefix: "shop" },
 };
 const keyOf = (flag) => Object.keys(SAMPLES).find((key) => `--${flagName(key)}` === flag);
 
@@ -115,7 +116,7 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("%s", (name, mode)
       mode: name,
       workers: Number(mode.defaults.workers ?? 3),
       network: mode.defaults.network,
-      possibleFaults: mode.faults,
+      possibleFaults: mode.faults.filter((fault) => !PROVIDER_FAULTS.includes(fault)),
     });
     expect(await dryRun({ ...makeValid(mode), workers: "5" })).toMatchObject({ workers: 5 });
   });
@@ -129,7 +130,8 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("%s", (name, mode)
       expect((await dryRun({ ...makeValid(mode), [key]: SAMPLES[key] })).ignoredFlags).toEqual([`--${flagName(key)}`]);
     for (const onlyFaults of DEFAULT_FAULTS) {
       const isTaken = [...mode.faults, ...mode.ignoredFaults].includes(onlyFaults);
-      const refusal = await findRefusal({ ...withQueue(mode), onlyFaults });
+      const options = isTaken && PROVIDER_FAULTS.includes(onlyFaults) ? { bullmq: "q" } : withQueue(mode);
+      const refusal = await findRefusal({ ...options, onlyFaults });
       expect(refusal).toMatch(isTaken ? /^$/ : `--only-faults ${onlyFaults} does not work`);
     }
     expect(await findRefusal({ ...makeValid(mode), topology: "single", faults: "none", http: "false" })).toBe("");
@@ -261,4 +263,15 @@ test.each([
     const written = flags.map(([, flag, quoted, plain]) => [keyOf(flag), quoted ?? plain ?? "true"]);
     expect(await findRefusal(Object.fromEntries(written), command), line).toBe("");
   }
+});
+
+test.each([
+  [{}, WORKER_FAULTS],
+  [{ skipFaults: "redeliver" }, WORKER_FAULTS.slice(1)],
+  [{ onlyFaults: "provider-error", recoverWithin: "5s" }, ["provider-error"]],
+  [{ recoverWithin: "5s" }, undefined],
+  [{ onlyFaults: "redeliver,worker-kill" }, undefined],
+  [{ effect }, undefined],
+])("--bullmq with %j selects these faults of the worker test: %j", async (options, faults) => {
+  expect((await dryRun({ bullmq: "q", ...options })).workerFaults).toEqual(faults);
 });

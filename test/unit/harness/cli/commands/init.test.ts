@@ -15,9 +15,7 @@ test("a package with workers of BullMQ gets the command that tests them, started
     dependencies: { bullmq: "^5.0.0" },
     scripts: { "start:worker": "node dist/w.js" },
   });
-  expect(command).toBe(
-    "npx harness app --effect 'sent invoice (\\S+)' --start 'node enqueue.js' -- npm run start:worker",
-  );
+  expect(command).toBe("npx harness app --bullmq QUEUE -- npm run start:worker");
   const workflow = filesFor(command).find(({ path }) => path.endsWith(".yml"))?.contents ?? "";
   expect(workflow).toContain(`# - run: ${command}`);
   expect(parse(workflow)).toEqual(parse(templates.find(({ path }) => path.endsWith(".yml"))?.contents ?? ""));

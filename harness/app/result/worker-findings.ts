@@ -1,0 +1,93 @@
+// Words the failures of the worker test. test/long/worker-test.test.ts applies each fix to a worker that has the defect.
+import type { WorkerFault } from "../../program/plan.ts";
+import { type AppResult, type CrashStep, type ExtraCrashOutcome, isMailCall } from "../../results/app-schema.ts";
+import { FINDING_BY_OUTCOME, showValues, suggestFix, suggestIgnoring } from "./crash-steps.ts";
+
+export type StagedFault = Exclude<WorkerFault, "redeliver">;
+type FailedStep = CrashStep & Partial<ExtraCrashOutcome>;
+
+const MAX_STEPS = 40;
+
+const MARK_AFTERWARDS =
+  "Mark the job as done after its call, not before. To keep a second worker out, send an idempotency key, or take a lock that expires, as in holdfast/examples/bullmq-handler.";
+const POSTPONE =
+  "If the job's lock is busy, call job.moveToDelayed and throw DelayedError, which uses no attempt. See holdfast/examples/bullmq-handler.";
+
+function describeCause(fault: StagedFault, { after, kind }: FailedStep): string {
+  if (fault === "worker-terminate") return "its worker gets SIGTERM";
+  if (fault === "provider-error")
+    return isMailCall(after) ? "the mail server answers 451 once" : "the provider answers 503 once";
+  if (fault === "provider-reply-lost") return "the provider's reply is lost";
+  return kind === "child process"
+    ? "the child process that runs it is killed"
+    : `its worker crashes${kind ? " with several jobs" : ""}`;
+}
+
+function adviseOnRetries({ ending }: FailedStep, library = ""): string {
+  if (ending?.state === "retried") return MARK_AFTERWARDS;
+  if (ending?.state === "failed")
+    return "Add the job with `attempts` and `backoff`, and release its lock or claim when the call fails.";
+  if (library === "Celery") return "Raise an exception when the call fails, and list it in the task's autoretry_for.";
+  return "Throw when the call fails, so that the queue retries the job. fetch and some SDKs only return the error.";
+}
+
+function adviseOnLoss(step: FailedStep, library = ""): string | undefined {
+  const { ending, timeline = [] } = step;
+  const isRedelivered = timeline.some(({ process }) => process !== timeline[0]!.process);
+  if (isRedelivered && ending?.state === "failed") return POSTPONE;
+  if (isRedelivered) return MARK_AFTERWARDS;
+  if (library === "Celery") return "Set task_acks_late and task_reject_on_worker_lost.";
+  if (library.startsWith("Bull"))
+    return ending?.state === "completed" ? "Await the call before the handler returns." : undefined;
+  if (library === "Sidekiq")
+    return "Sidekiq's basic fetch removes a job before it runs. If you accept this loss, add --skip-faults worker-kill.";
+  return undefined;
+}
+
+function chooseFix(fault: StagedFault, step: FailedStep, library: string | undefined): string | undefined {
+  const { outcome, affected = [], after, kind } = step;
+  const isMissing = outcome === "lost" || outcome === "half-done";
+  if (fault === "worker-terminate")
+    return library?.startsWith("Bull")
+      ? 'Finish the job before you exit: process.once("SIGTERM", () => worker.close()).'
+      : undefined;
+  if (fault !== "worker-kill" && isMissing) return adviseOnRetries(step, library);
+  if (fault !== "worker-kill" && (fault === "provider-error" || !affected.join().includes(after)))
+    return 'Give each call its own idempotency key or "done" marker, so that a retry skips the calls that succeeded.';
+  const general = suggestFix({ steps: [step], library, sampledCommands: [] });
+  if (kind || affected.every((subject) => subject.startsWith("the write"))) return general;
+  if (isMissing) return adviseOnLoss(step, library) ?? general;
+  if (outcome !== "repeated" || step.differences?.length)
+    return suggestFix({ steps: [{ ...step, affected: [] }], sampledCommands: [] });
+  return affected.join().includes('"mail to ')
+    ? "SMTP has no idempotency key, so no worker can prevent this. Leave out --guarantee, or use a mail API that has one."
+    : "Send an Idempotency-Key header that names the work, such as the order.";
+}
+
+function describeEnding({ ending }: FailedStep): string[] {
+  if (!ending) return [];
+  if (ending.state === "failed") return [`The job has no attempts left. Its last error: ${ending.error}`];
+  return [`The queue lists the job as completed${ending.state === "retried" ? ", after a retry" : ""}.`];
+}
+
+export function explainWorkerFailure(
+  fault: StagedFault,
+  step: FailedStep,
+  library: string | undefined,
+): Pick<AppResult["findings"][number], "check" | "class" | "message" | "story"> {
+  const { outcome, affected = [], timeline = [], source } = step;
+  const { text, ...kind } = FINDING_BY_OUTCOME[outcome as keyof typeof FINDING_BY_OUTCOME];
+  const effects = affected.flatMap((subject) => /^the effect "(.*)"$/.exec(subject)?.[1] ?? []).join(", ");
+  const notes = [
+    ...(effects ? [`${outcome === "repeated" ? "Repeated" : "Missing"}: ${effects}.`] : []),
+    ...(outcome === "repeated" ? [] : describeEnding(step)),
+    ...(outcome === "lost" ? [] : showValues(step)),
+    ...(outcome === "blocks the queue" ? [`The dead worker left ${step.storedIn?.join(", ")} behind.`] : []),
+    ...suggestIgnoring(step),
+  ];
+  return {
+    ...kind,
+    message: `A job ${text} if ${describeCause(fault, step)}.`,
+    story: { timeline: timeline.slice(0, MAX_STEPS), source, notes, fix: chooseFix(fault, step, library) },
+  };
+}

@@ -1,0 +1,61 @@
+// Tells a job's own steps for a finding: its commands and outside calls with their source lines, without polls or the queue's bookkeeping.
+import { findKeys } from "../../redis/commands.ts";
+import { isMailCall } from "../../results/app-schema.ts";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { MAIL_COMMAND } from "../../traffic/link.ts";
+import { withLuaScriptTitles } from "../../traffic/timeline.ts";
+import type { Deployment } from "../real/deployment.ts";
+import type { ProxiedCommand } from "../real/traffic.ts";
+
+/** The name under which the traffic log has the calls that stubs received. */
+export const PROVIDER = "provider";
+
+export class JobTimeline {
+  private readonly deployment: Deployment;
+  /** The source line of each kind of command, from the recorded job. Later workers are killed before they could report theirs. */
+  private readonly places = new Map<string, string>();
+  private isQueueData: (name: string) => boolean = () => false;
+
+  constructor(deployment: Deployment) {
+    this.deployment = deployment;
+  }
+
+  /** Call this at the end of the recorded job. */
+  async learn(isQueueData = this.isQueueData): Promise<void> {
+    const { places, traffic, options } = this.deployment;
+    this.isQueueData = isQueueData;
+    await places.finish(traffic.log.commands, options.cwd);
+    for (const { plainKind, entries } of traffic.log.commands)
+      if (entries[0]?.place) this.places.set(plainKind, entries[0].place);
+  }
+
+  /** Lists what the workers have done since they started. Calls have the kind `output`. */
+  read(process: string, offsetMs = 0): TimelineEntry[] {
+    const { commands, entries } = this.deployment.traffic.log;
+    const own = new Map(
+      commands.filter((command) => this.isOwn(command)).map(({ entries: [entry], plainKind }) => [entry, plainKind]),
+    );
+    return entries.flatMap((entry, index): TimelineEntry | [] => {
+      const { kind, text } = entry;
+      const step = { atMs: entry.atMs + offsetMs, process, kind, text };
+      if (kind === "fault") return step;
+      if (kind === "output" && entry.process === PROVIDER)
+        return {
+          ...step,
+          reply: entry.reply,
+          fault: entry.fault,
+          place: this.places.get(isMailCall(text) ? MAIL_COMMAND : text.replace(/:\d+\//, "/")),
+        };
+      if (!own.has(entry)) return [];
+      const { reply } = entries.find((other, at) => at > index && other.kind === "reply" && other.text === text) ?? {};
+      return { ...step, text: withLuaScriptTitles(text), reply, place: this.places.get(own.get(entry)!) };
+    });
+  }
+
+  private isOwn({ kind, words, sql = "" }: ProxiedCommand): boolean {
+    const names = words
+      ? findKeys(words[0]!.toUpperCase(), words.slice(1))
+      : (sql.replaceAll('"', "").match(/[\w.]+/g) ?? []);
+    return names.length > 0 && !names.some(this.isQueueData) && !this.deployment.traffic.isBackgroundKind(kind);
+  }
+}

@@ -1,0 +1,62 @@
+// Reads the state of Bull and BullMQ queues from their keys, whatever their prefix.
+import type { Redis } from "ioredis";
+import type { KeyCopies } from "../../redis/key-copies.ts";
+
+export interface BullQueue {
+  db: number;
+  prefix: string;
+  name: string;
+  /** What all of the queue's keys start with, such as `bull:mail:`. */
+  keyStart: string;
+}
+
+const listNames = (keys: KeyCopies): string[] => [...keys.values()].map(({ key }) => String(key));
+
+/** A queue shows itself by its worker's check for stalled jobs or, once it has had a job, by its counter and its events. */
+export function listBullQueues(keys: KeyCopies): BullQueue[] {
+  const names = listNames(keys);
+  const queues = new Map<string, BullQueue>();
+  for (const { db, key } of keys.values()) {
+    const [, prefix = "", name, role] = /^(.+):([^:]+):(stalled-check|id)$/.exec(String(key)) ?? [];
+    const keyStart = `${prefix}:${name}:`;
+    if (name && (role !== "id" || prefix === "bull" || names.includes(`${keyStart}events`)))
+      queues.set(keyStart, { db, prefix, name, keyStart });
+  }
+  return [...queues.values()];
+}
+
+export const READY_STATES = ["wait", "prioritized"];
+export const OPEN_STATES = [...READY_STATES, "active", "paused", "delayed", "waiting-children"];
+
+/** Whether one of the queues has a job in one of these states. Redis deletes a state's key with its last job. */
+export function hasJobIn(states: readonly string[], keys: KeyCopies, queues = listBullQueues(keys)): boolean {
+  const names = listNames(keys);
+  return queues.some(({ keyStart }) => states.some((state) => names.includes(keyStart + state)));
+}
+
+/** Finds a job whose last attempt failed. With `removeOnFail`, only the queue's events still show that. */
+export async function findFailedJob(
+  redis: Redis,
+  keys: KeyCopies,
+  queues = listBullQueues(keys),
+): Promise<{ queue: string; reason: string } | undefined> {
+  for (const { db, name: queue, keyStart } of queues) {
+    await redis.select(db);
+    for (const key of listNames(keys).filter((name) => name.startsWith(keyStart))) {
+      const reason = await readFailure(redis, key);
+      if (reason !== undefined) return { queue, reason };
+    }
+  }
+  return undefined;
+}
+
+async function readFailure(redis: Redis, key: string): Promise<string | undefined> {
+  const type = await redis.type(key);
+  if (type === "hash") {
+    const { failedReason, returnvalue } = await redis.hgetall(key);
+    return returnvalue === undefined ? failedReason : undefined;
+  }
+  if (type !== "stream") return undefined;
+  const [, fields] = (await redis.xrange(key, "-", "+")).find(([, [, event]]) => event === "failed") ?? [];
+  return fields?.[fields.indexOf("failedReason") + 1];
+}

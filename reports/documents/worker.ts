@@ -1,0 +1,72 @@
+// The parts of a report that only the worker test has: what one job did, and a row for each situation.
+import { groupBy } from "../../harness/core/collections.ts";
+import type { AppResult, WorkerTest } from "../../harness/results/app-schema.ts";
+import type { ReportDocument, ReportTable, TableCell } from "../document.ts";
+import { escapeAndTruncate, joinWithAnd, plural } from "../format.ts";
+
+const MAX_NAMES = 4;
+
+function listNames(all: readonly string[]): string {
+  const names = [...groupBy(all, (name) => name)].map(
+    ([name, { length }]) => `${escapeAndTruncate(name, 100)}${length > 1 ? ` (${length} times)` : ""}`,
+  );
+  return joinWithAnd(
+    names.length > MAX_NAMES ? [...names.slice(0, MAX_NAMES), `${names.length - MAX_NAMES} more`] : names,
+  );
+}
+
+function describeJob({ calls, uncountedCalls, data }: NonNullable<WorkerTest["job"]>): string {
+  const sends = calls.length > 0 ? `sends ${listNames(calls)} (stubbed)` : "sends nothing";
+  return [
+    `One job ${sends}${data.length > 0 ? `, and writes ${listNames(data)}` : ""}.`,
+    ...(uncountedCalls.length > 0 ? [`Not counted: ${listNames(uncountedCalls)}.`] : []),
+    ...(new Set(calls).size > 1
+      ? ['To ignore a host, pass --scenario a file with `export default { ignore: ["HOST"] }`.']
+      : []),
+  ].join(" ");
+}
+
+function showOutcome({ state, outcome }: WorkerTest["rows"][number]): TableCell {
+  const text = escapeAndTruncate(outcome);
+  if (state === "passed") return { text: `✓ ${text}`, tone: "good" };
+  if (state === "failed") return { text: `✗ ${text}`, tone: "bad" };
+  return text === "" ? state : `${state}: ${text}`;
+}
+
+/** Replaces the tables of trials and steps with the rows. The steps remain in the report. */
+export function addWorkerRows(
+  document: ReportDocument,
+  { limits = [], status }: AppResult,
+  { job, rows }: WorkerTest,
+): ReportDocument {
+  const table: ReportTable = {
+    head: ["Situation", "The job's effect"],
+    align: "ll",
+    rows: rows.map((row) => [escapeAndTruncate(row.situation), showOutcome(row)]),
+  };
+  const notes = [
+    ...limits.map(({ message }) => `Not guaranteed: ${message}`),
+    "Not tested: outages of Redis or PostgreSQL, and effects in files. The report lists the rest.",
+  ];
+  return {
+    ...document,
+    setting: job ? describeJob(job) : document.setting,
+    figures: job && table,
+    sections: document.sections
+      .filter(({ id }) => id === "steps")
+      .map((section) => ({ ...section, explainsDefects: false, notInTerminal: true })),
+    terminalSummary: {
+      figures: job ? [{ table }] : [],
+      notes: status === "passed" ? notes : [],
+      isForEveryVerdict: true,
+    },
+  };
+}
+
+/** The verdict of a worker test that passed or failed. */
+export function workerHeadline({ rows }: WorkerTest): string {
+  const count = (state: string) => rows.filter((row) => row.state === state).length;
+  const all = plural(count("passed") + count("failed") + count("not guaranteed"), "situation");
+  if (count("failed") > 0) return `The job went wrong in ${count("failed")} of ${all}.`;
+  return `The job took effect once in ${count("passed")} of ${all}.`;
+}

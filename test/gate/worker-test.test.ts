@@ -1,0 +1,52 @@
+// test/gate/promises.test.ts runs the whole worker test on the example. test/long/worker-test.test.ts has each defect with its fix.
+import { expect, test } from "vitest";
+import { runMailer } from "../support/run-worker-test.ts";
+
+const QUICK = ["--background-within", "500ms"];
+
+test("a worker that ignores the provider's status loses the job, and the finding shows its line", async () => {
+  const { exitCode, rows, text } = await runMailer(
+    "named unchecked prefix",
+    "--job-name",
+    "welcome",
+    "--only-faults",
+    "provider-error",
+    ...QUICK,
+  );
+  expect([exitCode, rows], text).toEqual([1, ["failed: lost"]]);
+  expect(text).toContain("One job sends POST mail.example/send (stubbed).");
+  expect(text).toMatch(/1\) A job is lost if the provider answers 503 once mailer\.mjs:\d+/);
+  expect(text).toContain("POST mail.example/send → 503");
+  expect(text).toContain("Fix: Throw when the call fails");
+});
+
+test("a mail that is repeated after a lost reply is not guaranteed, and passes", async () => {
+  const { exitCode, rows, text } = await runMailer(
+    "postpones smtps",
+    "--only-faults",
+    "provider-error,provider-reply-lost",
+    ...QUICK,
+  );
+  expect([exitCode, rows], text).toEqual([0, ["passed: once", "not guaranteed: repeated"]]);
+  expect(text).toContain("SMTP has no idempotency key");
+});
+
+test.each([
+  ["plain picky", /failed without any fault: Cannot read.*services: \{ "mail\.example"/],
+  ["plain mongo", /uses MongoDB.*--effect-command/],
+  ["named http", /named "mail".*--job-name.* completed 1/],
+])("the first job of the worker %s does not succeed, so the verdict is UNKNOWN", async (traits, reason) => {
+  const { result, text } = await runMailer(traits, ...QUICK);
+  expect(result.status, text).toBe("unknown");
+  expect(text).toMatch(reason);
+  expect(text).not.toContain("\\n");
+});
+
+test.each([
+  [["--network", "host"], "could reach your real providers"],
+  [["--only-faults", "provider-error", "--effect", "sent (.)"], "works only in the worker test"],
+])("%j is refused", async (options, reason) => {
+  const { exitCode, text } = await runMailer("plain", ...options);
+  expect(text).toContain(reason);
+  expect(exitCode).toBe(64);
+});

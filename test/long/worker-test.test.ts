@@ -1,0 +1,124 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test, vi } from "vitest";
+import { findPythonWithCelery, findSidekiq } from "../support/interpreters.ts";
+import { folderForTest } from "../support/run-harness.ts";
+import { runMailer, runWorkerTest } from "../support/run-worker-test.ts";
+
+vi.setConfig({ testTimeout: 900_000 });
+
+const ONCE = "passed: once";
+const UNRECORDED = "not guaranteed: repeated";
+
+function saveScenario(source: string): string[] {
+  const file = join(folderForTest(), "stubs.mjs");
+  writeFileSync(file, source);
+  return ["--scenario", file];
+}
+
+test.each([
+  ["postpones smtp", [ONCE, ONCE, UNRECORDED, ONCE, ONCE, UNRECORDED]],
+  ["logsAttempts twoKeys prefix abrupt", Array(6).fill(ONCE)],
+])("the correct worker %s passes", async (traits, expected) => {
+  const { exitCode, rows, text } = await runMailer(traits);
+  expect([exitCode, rows], text).toEqual([0, expected]);
+});
+
+// The correct workers above have each of these fixes.
+test.each([
+  ["throwsIfBusy http", "worker-kill", "lost", "job.moveToDelayed"],
+  ["claim http", "worker-kill", "lost", "Mark the job as done after its call"],
+  ["claim http", "provider-error", "lost", "Mark the job as done after its call"],
+  ["detached key", "worker-kill", "lost", "Await the call"],
+  ["postpones smtp abrupt", "worker-terminate", "repeated", "worker.close()"],
+  ["postpones two", "provider-error", "repeated", "Give each call its own idempotency key"],
+  ["plain count", "worker-kill", "repeated", "one MULTI or Lua script"],
+])("the defect of %s shows under %s", async (traits, fault, outcome, fix) => {
+  const { exitCode, rows, text } = await runMailer(traits, "--only-faults", fault);
+  expect([exitCode, rows], text).toEqual([1, [`failed: ${outcome}`]]);
+  expect(text).toContain(fix);
+});
+
+test.each([
+  // BullMQ redelivers the job only after this lock has expired.
+  [20_000, "passed"],
+  [3_000_000, "failed"],
+])("throwing on a busy lock with a TTL of %i ms has %s", async (ttlMs, status) => {
+  const { result, text } = await runMailer(
+    "throwsIfBusy key",
+    "--only-faults",
+    "worker-kill",
+    "--env",
+    `LOCK_TTL_MS=${ttlMs}`,
+  );
+  expect(result.status, text).toBe(status);
+});
+
+test.each([
+  ["plain key", ["--only-faults", "provider-error", "--job-options", "{}"], "`attempts` and `backoff`"],
+  ["plain smtp", ["--only-faults", "provider-reply-lost", "--guarantee", "exactly-once"], "no worker can prevent this"],
+  ["plain count", ["--only-faults", "redeliver", "--env", "REDIS_URL=localhost"], "total"],
+  ["relay http", ["--only-faults", "redeliver"], "mail.example/send"],
+])("%s fails with %j", async (traits, options, shown) => {
+  const { exitCode, text } = await runMailer(traits, ...options);
+  expect(exitCode, text).toBe(1);
+  expect(text).toContain(shown);
+});
+
+test.each([
+  ["relay picky", [], 'the queue "second" failed'],
+  ["plain local", ["--only-faults", "redeliver"], '"localhost:4010": () =>'],
+  ["plain unconfigured", [], "MAIL_KEY is missing"],
+  ["plain http", ["--network", "private", "--effect", "completed (.+)"], "fetch failed"],
+  [
+    "plain nothing",
+    ["--network", "private", "--only-faults", "worker-kill", "--effect", "completed (.+)"],
+    "after the job's acknowledgement",
+  ],
+])("%s is UNKNOWN with %j", async (traits, options, reason) => {
+  const { result, text } = await runMailer(traits, ...options);
+  expect(result?.status, text).toBe("unknown");
+  expect(text).toContain(reason);
+});
+
+test("a scenario's stub overrides the default one", async () => {
+  const stubs = saveScenario('export default { services: { "mail.example": () => Response.json({ message: {} }) } };');
+  const { rows, text } = await runMailer("plain picky", "--only-faults", "provider-error", ...stubs);
+  expect(rows, text).toEqual([ONCE]);
+});
+
+test("reads, token requests and ignored hosts are not effects, and a PUT may be repeated", async () => {
+  const ignore = saveScenario('export default { ignore: ["stats.example"] };');
+  const { result, rows, text } = await runMailer(
+    "plain chatty",
+    "--only-faults",
+    "redeliver,provider-reply-lost",
+    ...ignore,
+  );
+  expect(rows, text).toEqual([ONCE, ONCE, ONCE]);
+  expect(result.worker.job.calls).toEqual(["PUT files.example/*"]);
+  expect(result.worker.job.uncountedCalls).toHaveLength(3);
+});
+
+const python = findPythonWithCelery();
+const runCelery = (...options: string[]) =>
+  runWorkerTest(
+    ["--start", `${python} mail_tasks.py {id}`, ...options],
+    `${python} -m celery -A mail_tasks worker -c 1`,
+  );
+
+test.runIf(python)("Celery's defaults lose a mail if the SMTP server refuses it once", async () => {
+  const { rows, text } = await runCelery("--env", "SMTP=1", "--only-faults", "provider-error");
+  expect(rows, text).toEqual(["failed: lost"]);
+  expect(text).toContain("autoretry_for");
+});
+
+test.runIf(python)("Celery passes with late acknowledgements, retries and an idempotency key", async () => {
+  const { exitCode, text } = await runCelery("--env", "FIXED=1");
+  expect(exitCode, text).toBe(0);
+});
+
+test.runIf(findSidekiq())("Sidekiq with an idempotency key loses its job only in a crash", async () => {
+  const { rows, text } = await runWorkerTest(["--start", "ruby mail_job.rb {id}"], "sidekiq -r ./mail_job.rb");
+  expect(rows, text).toEqual([ONCE, ONCE, "failed: lost", ONCE, ONCE, ONCE]);
+});
