@@ -9,7 +9,7 @@ import { type FindRedisOptions, findRedis } from "../redis/find.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import { withFullStop } from "../results/causes.ts";
 import type { Status } from "../results/common-schema.ts";
-import { type AcceptedFinding, applyAcceptedFindings } from "../results/known.ts";
+import { type AcceptedFinding, appliesTo, applyAcceptedFindings } from "../results/known.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { Result, ResultOf } from "../results/result-schema.ts";
 import { createRunFolder, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
@@ -135,8 +135,12 @@ export class Run<Kind extends Result["kind"]> {
   }
 
   hasKnownFindings(subject: string): boolean {
+    return this.listKnownFindings(subject).length > 0;
+  }
+
+  listKnownFindings(subject: string): AcceptedFinding[] {
     const { kind, request } = this.#options;
-    return (request.accepted ?? []).some((entry) => entry.command === kind && entry.subject === subject);
+    return (request.accepted ?? []).filter((entry) => appliesTo(entry, kind) && entry.subject === subject);
   }
 
   /** The run's folder. It is created at the first use, so that a refused request leaves no folder. */

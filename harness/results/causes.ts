@@ -47,6 +47,9 @@ export const KEYLESS_GRANT_TAGS: readonly string[] = [
   "validity: another's key",
 ];
 
+/** The root cause of all calls that hang because Redis did not answer. Only the fault's timing decides which call is hit. */
+export const MISSING_TIMEOUT = "hang: no timeout";
+
 /** The tag under which a root cause is accepted and compared. Findings that describe one defect share it. */
 export const nameRootCause = (tag: string): string => (KEYLESS_GRANT_TAGS.includes(tag) ? GRANT_WITHOUT_KEY : tag);
 

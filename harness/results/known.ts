@@ -4,13 +4,12 @@ import { COUNT_REGRESSION_THRESHOLD, rateRatio95 } from "../statistics/intervals
 import { coversFinding, describeFindingKey, type KnownFinding } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
-import { findingTag } from "./causes.ts";
+import { findingTag, MISSING_TIMEOUT } from "./causes.ts";
 import type { Result } from "./result-schema.ts";
 import {
   appFindingKey,
   type CommandWithKnownFindings,
   type FindingIdentity,
-  type FindingsAndCoverage,
   type IdentifiedFinding,
   readFindingsAndCoverage,
 } from "./tested.ts";
@@ -30,7 +29,13 @@ export const selectAcceptedFindings = (
   command: CommandWithKnownFindings,
   subjects: readonly string[],
 ): AcceptedFinding[] =>
-  accepted.filter((entry) => entry.command === command && redactSecretsIn(subjects).includes(entry.subject));
+  accepted.filter((entry) => appliesTo(entry, command) && redactSecretsIn(subjects).includes(entry.subject));
+
+const LOCK_COMMANDS: readonly string[] = ["lock", "explore"];
+
+/** An entry applies to its own command. A lock's root cause applies to both commands that test locks, because they share their checks. */
+export const appliesTo = ({ command: own, cause }: AcceptedFinding, command: string): boolean =>
+  own === command || (cause !== undefined && LOCK_COMMANDS.includes(own) && LOCK_COMMANDS.includes(command));
 
 /** Recovers the accepted findings from a stored result, so that merging or rechecking needs no known-findings file. */
 export function acceptedFindingsOfResult(result: Result): AcceptedFinding[] {
@@ -61,8 +66,7 @@ export function applyAcceptedFindings<Judged extends Result>(
   const result = redactSecretsIn(given);
   const tested = readFindingsAndCoverage(result);
   const entries = tested ? selectAcceptedFindings(accepted, tested.command, tested.subjects) : [];
-  if (!tested) return given;
-  if (entries.length === 0) return warnOfOtherCommand(given, accepted, tested);
+  if (!tested || entries.length === 0) return given;
   const known = entries.map((entry): KnownFinding => {
     const hasOccurred = tested.found.some((found) => matchesKnownFinding([{ ...entry, size: undefined }], found));
     const outcome = hasOccurred ? "occurred" : tested.hasTried(entry) ? "no harm" : "not tested";
@@ -102,18 +106,6 @@ export function applyAcceptedFindings<Judged extends Result>(
   return { ...marked, status, statusReason: explainAllViolationsKnown(marked) };
 }
 
-/** Explains why a lock fails `harness lock` for a cause that the user has accepted in `harness explore`, or the reverse. */
-function warnOfOtherCommand<Judged extends Result>(
-  result: Judged,
-  accepted: readonly AcceptedFinding[],
-  { command, found }: FindingsAndCoverage,
-): Judged {
-  const entry = accepted.find((one) => one.cause && found.some((finding) => matchesKnownFinding([one], finding)));
-  if (!entry) return result;
-  const warning = `${describeFindingKey(entry)} is accepted only for \`harness ${entry.command}\`. To accept it for \`harness ${command}\` too, run \`npx harness accept\` on this run.`;
-  return { ...result, warnings: [...new Set([...result.warnings, warning])] };
-}
-
 /** Warns if a known finding without a `faults` list hides a fault-free violation. The entry may have been meant for a rare fault. */
 function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly IdentifiedFinding[]): string[] {
   const narrow = entries.filter(({ faults }) => faults !== undefined);
@@ -133,7 +125,8 @@ export function toKnownFindingEntries(found: readonly IdentifiedFinding[]): Iden
   const isCause = ({ kind, cause }: IdentifiedFinding): number => Number(kind === cause);
   const all = found
     .toSorted((a, b) => (a.cause && b.cause ? isCause(b) - isCause(a) : 0))
-    .map((one) => (one.cause === undefined ? one : { ...one, kind: undefined, causes: undefined }));
+    .map((one) => (one.cause === undefined ? one : { ...one, kind: undefined, causes: undefined }))
+    .map((one) => (one.cause === MISSING_TIMEOUT ? { ...one, faults: ["redis-unavailable"] } : one));
   // Keep the first of several equivalent entries.
   return all.filter(
     (one, index) =>

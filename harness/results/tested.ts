@@ -13,7 +13,7 @@ import type { LockResult } from "./lock-schema.ts";
 import type { Result } from "./result-schema.ts";
 import type { SimulationCounterexample, SimulationResult } from "./simulation-schema.ts";
 
-/** The commands whose findings can be matched across runs. Each injects different faults, so findings never match across commands. */
+/** The commands whose findings can be matched across runs. */
 export const COMMANDS_WITH_KNOWN_FINDINGS = ["app", "app --virtual", "explore", "lock", "converge"] as const;
 export type CommandWithKnownFindings = (typeof COMMANDS_WITH_KNOWN_FINDINGS)[number];
 

@@ -15,7 +15,7 @@ export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<O
 export type SearchBudget = { timeMs: number } | { schedules: number };
 
 export interface SearchProgress {
-  phase: "searching" | "measuring margins" | "running sequential baselines" | "confirming";
+  phase: "searching" | "shrinking" | "measuring margins" | "running sequential baselines" | "confirming";
   /** The number of schedules searched so far. Excludes reruns that minimize a failure or measure how much delay a lock tolerates. */
   schedules: number;
   cpuMs: number;

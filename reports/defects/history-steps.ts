@@ -66,19 +66,38 @@ const listNotes = ({ note }: Evidence): string[] =>
     .filter((part) => !RESTATES_EVENT.test(part))
     .map((part) => part.replace(/^.* is granted \S+ too, /, ""));
 
+/** The note on an event that only marks the time until which a call was observed. */
+const LAST_EVENT = "the last event of the round";
+
+/** Finds the commands that a worker repeated directly after a fault had taken their reply. */
+function findResentCommands(evidence: readonly Evidence[]): Evidence[] {
+  return evidence.flatMap(({ op, outcome, detail }, at) => {
+    if (op !== "fault" || outcome !== "hit" || !/-reply$|after-apply$/.test(String(detail?.name)) || detail?.reply)
+      return [];
+    const [hit, next] = evidence
+      .slice(at)
+      .filter((event) => readCommand(event)?.worker === detail?.worker && event.detail?.client !== "lua");
+    return next && commandText(readCommand(next)!) === commandText(readCommand(hit)!) ? next : [];
+  });
+}
+
 export function describeHistorySteps(evidence: readonly Evidence[]): DefectStep[] {
   const [shortenKeys, nameTokens] = [makeKeyShortener(evidence), makeTokenNamer()];
   const countDistinct = (read: (event: Evidence) => unknown): number =>
     new Set(evidence.flatMap((event) => read(event) ?? [])).size;
   const hasSeveralServers = countDistinct(({ op, detail }) => (op === "trace" ? detail?.node : undefined)) > 1;
   const hasSeveralJobs = countDistinct(({ job }) => job) > 1;
+  const resent = findResentCommands(evidence);
   const steps = groupScripts(evidence).map((group): DefectStep => {
     const event = group[0]!;
     const { op, phase, job, fencingToken, error, detail } = event;
     const command = readCommand(event);
     const server = hasSeveralServers ? `Redis ${detail?.node}` : "Redis";
     const sender = command?.worker && nameActor({ ...event, op: "worker", worker: command.worker });
-    const note = group.flatMap(listNotes).join("; ");
+    const notes = [...(resent.includes(event) ? ["sent again"] : []), ...group.flatMap(listNotes)];
+    const note = notes.filter((part) => part !== LAST_EVENT).join("; ");
+    const atMs = (event.atNs - evidence[0]!.atNs) / 1e6;
+    if (notes.includes(LAST_EVENT)) return { atMs, actor: "", text: "the test ends", note };
     const text = [
       command ? describeCommands(group) : describeEvent(event).replace(/ is expired$/, " expires"),
       command && hasSeveralServers && ` on ${server}`,
@@ -87,7 +106,7 @@ export function describeHistorySteps(evidence: readonly Evidence[]): DefectStep[
       error !== undefined && `: ${error}`,
     ];
     return {
-      atMs: (event.atNs - evidence[0]!.atNs) / 1e6,
+      atMs,
       actor: op === "fault" ? "" : op === "trace" ? (sender ?? server) || "producer" : nameActor(event),
       text: nameTokens(shortenKeys(text.filter(Boolean).join(""))),
       isFault: op === "fault",

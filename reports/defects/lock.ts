@@ -1,4 +1,5 @@
 // The defects of `harness lock` and `harness explore --lock`. Both show a search's shrunk schedules, if there are any.
+
 import type { Finding } from "../../harness/contracts/check.ts";
 import { type FailureCause, findingTag, nameRootCause, type ShownFinding } from "../../harness/results/causes.ts";
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
@@ -7,6 +8,7 @@ import type { IdentifiedFinding } from "../../harness/results/tested.ts";
 import { groupFindingsByCause } from "../evidence/describe.ts";
 import { clipFaultsToEvidence, faultsDuringFinding } from "../evidence/lanes.ts";
 import { rootCauseOfSchedule } from "../evidence/schedule-cause.ts";
+import { isUserCode } from "../evidence/source.ts";
 import { formatDuration, formatNumber, plural } from "../format.ts";
 import type { Defect } from "./defect.ts";
 import { describeCause } from "./history.ts";
@@ -23,7 +25,9 @@ export const causeOfDefect = ({ findings }: Pick<ExploreResult, "findings">, def
 
 export function listLockDefects(result: LockResult | ExploreResult, found: readonly IdentifiedFinding[]): Defect[] {
   const bugs = listBugs(result);
-  const owners = found.map(({ subject, cause, kind }) => findBug(bugs, subject, cause) ?? findBug(bugs, subject, kind));
+  const owners = found.map(({ subject, kind, causes = [] }) =>
+    [kind, ...causes].map((tag) => findBug(bugs, subject, tag)).findLast(Boolean),
+  );
   return bugs.map((bug) => ({
     ...(bug.searched ? describeSearched(bug, bug.searched) : describeObserved(bug, result)),
     findings: found.filter((_, index) => owners[index] === bug),
@@ -64,8 +68,10 @@ function findBug(bugs: readonly LockBug[], arm: string, tag = ""): LockBug | und
 
 function describeSearched({ cause, consequences }: LockBug, searched: ExploredDefect): Defect {
   const { steps, faults, sources, inherent, replay, test } = searched;
+  const defect = describeCause(cause, { consequences, faults: clipFaultsToEvidence(faults ?? [], cause.findings[0]) });
   return {
-    ...describeCause(cause, { consequences, faults: clipFaultsToEvidence(faults ?? [], cause.findings[0]) }),
+    ...defect,
+    place: defect.place ?? sources?.find(({ place }) => isUserCode(place))?.place,
     sources,
     trigger: [...((faults ?? steps).length === 0 ? ["No fault is needed."] : []), ...steps].join(" "),
     replay,

@@ -1,3 +1,4 @@
+import { findingTag, USUAL_WARNING } from "../../harness/results/causes.ts";
 import { collectLockMeasurements, lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, FaultRecord, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import type { ReportBlock, ReportDocument } from "../document.ts";
@@ -44,14 +45,18 @@ export function buildLockReport(result: LockResult): ReportDocument {
           terminalSummary: result.sweep ? undefined : summariseForTerminal(result),
         }),
     warnings: [
-      // Skip warnings about a check that also failed the run, for example in a trial or the search.
-      ...groupFindingsByCause(
+      // Skip warnings about a property that also failed the run, for example in a trial or the search.
+      ...describeWarnings(
         suspicions.filter(
-          (warning) =>
-            !findings.some(({ arm, check, inherent }) => !inherent && arm === warning.arm && check === warning.check),
+          ({ property, ...warning }) =>
+            findingTag(warning) !== USUAL_WARNING &&
+            !findings.some(
+              (one) =>
+                !one.inherent &&
+                one.arm === warning.arm &&
+                (property ? one.property === property : one.check === warning.check),
+            ),
         ),
-      ).map(
-        ({ arm, title, root }) => `${arm}: ${appendKeyBlockedDuration(title, root)}. This alone does not fail the run.`,
       ),
       ...warnOfFailedCalls(result),
       ...warnOfStalls(result),
@@ -87,7 +92,14 @@ export function buildLockReport(result: LockResult): ReportDocument {
         title: "Trials",
         lead: "Harder cases for the lock. They count for the verdict, but not in the figures. To test your own worker, use `harness app`.",
         notInTerminal: true,
-        blocks: [{ list: describeFailureTrials(result) }],
+        blocks: [
+          {
+            list: [
+              ...describeFailureTrials(result),
+              ...describeWarnings(suspicions.filter((one) => findingTag(one) === USUAL_WARNING)),
+            ],
+          },
+        ],
       },
       {
         id: "pause",
@@ -111,6 +123,11 @@ export function buildLockReport(result: LockResult): ReportDocument {
     ],
   };
 }
+
+const describeWarnings = (suspicions: LockResult["findings"]): string[] =>
+  groupFindingsByCause(suspicions).map(
+    ({ arm, title, root }) => `${arm}: ${appendKeyBlockedDuration(title, root)}. This alone does not fail the run.`,
+  );
 
 /**
  * Builds the report's recommendations, such as a suitable TTL. They appear only in HTML and Markdown, because the terminal has no

@@ -60,7 +60,7 @@ function renderFailure(result: Result, document: ReportDocument, { paint, width,
   const remarks = [
     ...assumptions.map((text) => `Assumed: ${text}`),
     ...known.map(({ label, text }) => `${label}: ${text}`),
-    ...result.warnings.map((text) => `Warning: ${escapeAndTruncate(text, 600)}`),
+    ...[...result.warnings, ...(document.warnings ?? [])].map((text) => `Warning: ${escapeAndTruncate(text, 600)}`),
   ];
   return [
     figures ? `${paint.quiet(wrapParagraph(setting, width))}\n${renderTable(figures, paint, width)}` : "",

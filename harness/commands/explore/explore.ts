@@ -1,14 +1,11 @@
 import { randomInt } from "node:crypto";
-import { join, relative, sep } from "node:path";
+import { relative, sep } from "node:path";
 import { rootCauseOfSchedule } from "../../../reports/evidence/schedule-cause.ts";
 import { plural } from "../../../reports/format.ts";
 import type { Finding } from "../../contracts/check.ts";
 import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
-import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { isSetByUser, type ResolvedOptions } from "../../core/config/option.ts";
-import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
-import { sortBySeverity } from "../../lock/checks/registry.ts";
 import type { Defect } from "../../lock/explore/defects.ts";
 import { type ExploreOptions, exploreLock, type LockExploration } from "../../lock/explore/explore.ts";
 import { type LockUnderSearch, planOfSchedule } from "../../lock/explore/play.ts";
@@ -21,11 +18,11 @@ import {
   serializeSchedule,
   TTL_MS,
 } from "../../lock/explore/schedule.ts";
+import { propertiesOfAbortedSearch } from "../../lock/explore/table.ts";
 import { listNotGuaranteed } from "../../lock/judge.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { resolveCustomCheckFiles } from "../../lock/own-checks.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
-import { defectPlanFileName, serializePlan } from "../../results/store.ts";
 import type { SearchBudget } from "../../search/pool.ts";
 import type { Limit } from "../../verdict/property.ts";
 import { exploreOptions } from "../config/command-options.ts";
@@ -51,7 +48,8 @@ import {
   matrixWorkloads,
   refuseUnusedRenews,
 } from "../workloads.ts";
-import { explainDefect, withRelativeSourceLocations } from "./defect-source.ts";
+import { withRelativeSourceLocations } from "./defect-source.ts";
+import { announceDefects, sortDefectsBySeverity, storeDefect, storePlan } from "./found-defects.ts";
 import { statusOfSearch, toStoredFinding } from "./status.ts";
 
 export const exploreOptionTable = { ...exploreOptions, ...knownFindingsOptions, ...commonOptions } as const;
@@ -186,7 +184,12 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     margins: [],
     warnings: [],
   });
-  run.begin(unfinished);
+  run.begin((reason) => ({
+    ...unfinished(reason),
+    ...(defects.some(({ inherent }) => !inherent) && {
+      properties: propertiesOfAbortedSearch(subject.lock.name, defects, reason),
+    }),
+  }));
   const startedMs = performance.now();
   const explored = await exploreLock(subject, {
     seed,
@@ -199,15 +202,10 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     signal: io.signal,
     supervisor: await run.supervisor(),
     onDefects(all) {
-      const defect = all[defects.length];
+      announceDefects(all.slice(defects.length), run.listKnownFindings(subject.lock.name), io);
       defects = all;
       // Store the defects as they are found, so that they survive an interrupted search.
       stored = storeDefects(defects, request, run, io.cwd);
-      // Whether a defect is an accepted one is decided only after the search.
-      if (!defect || defect.inherent || run.hasKnownFindings(subject.lock.name)) return;
-      io.progress.announce(
-        `Found: ${rootCauseOfSchedule(defect.findings).title}. ${describeScheduleSteps(defect.schedule).join(" ")}`.trim(),
-      );
     },
     onProgress: (progress) =>
       run.showAndSave({
@@ -259,26 +257,6 @@ function withMargin(finding: Finding, margins: LockExploration["margins"]): Limi
   );
 }
 
-/** Whether the injected fault may be incidental to the defect, in which case the fix suggested for that fault would not help. */
-const isUncertain = ({ needsExactTiming, schedule, findings }: Defect): boolean =>
-  schedule.faults.length > 0 && (needsExactTiming || findings[0]!.diagnosis?.isObservation === true);
-
-/**
- * Sorts defects: diagnosed ones first, and those inherent to all TTL locks last. Within a group, fault-free ones come first and
- * uncertain ones last.
- */
-export function sortDefectsBySeverity(defects: readonly Defect[]): Defect[] {
-  const ranked = sortBySeverity(defects.map(({ findings }) => findings[0]!));
-  const group = ({ inherent, findings }: Defect) =>
-    inherent ? 2 : findings.some(({ diagnosis }) => diagnosis) ? 0 : 1;
-  const setup = (defect: Defect) =>
-    Math.sign(describeScheduleSteps(defect.schedule).length) +
-    Math.sign(defect.schedule.faults.length) +
-    Number(isUncertain(defect));
-  const rank = ({ findings }: Defect) => ranked.indexOf(findings[0]!);
-  return defects.toSorted((a, b) => group(a) - group(b) || setup(a) - setup(b) || rank(a) - rank(b));
-}
-
 /** Writes each defect's plan and test. Defect 1 is the one that a regression test asked for, or else the most severe. */
 function storeDefects(
   defects: readonly Defect[],
@@ -297,7 +275,7 @@ function storeDefects(
 
 /** Writes a lock defect's files to the run folder: the plan of its smallest failing schedule, and a regression test that replays it. */
 function store(
-  { findings, consequences, schedule, faultCalls, ...defect }: Defect,
+  defect: Defect,
   {
     number,
     findings: all,
@@ -312,7 +290,7 @@ function store(
     cwd: string;
   },
 ): ExploredDefect {
-  const file = defectPlanFileName(number);
+  const { findings, schedule } = defect;
   const test = makeLockRegressionTest({
     lock: lockInTests,
     check: subject.checks?.map((path) => relative(cwd, path).replaceAll(sep, "/")),
@@ -326,21 +304,7 @@ function store(
   // A failure inherent to all TTL locks is tolerated, so a regression test for it could never fail.
   const testFiles = defect.inherent ? [] : runners.map((runner) => nameTestFile(`defect-${number}`, runner));
   for (const each of testFiles) run.storing(() => run.folder.writeFile(each.name, formatTestFile(each, [test])));
-  return {
-    ...defect,
-    file,
-    test: testFiles[0]?.name,
-    findings: findings.map((finding) => all.indexOf(finding)),
-    consequences: consequences.map((finding) => all.indexOf(finding)),
-    ...explainDefect({ schedule, findings, faultCalls }, cwd),
-    replay: storePlan(file, planOfSchedule(schedule, subject), run, cwd),
-  };
-}
-
-/** Writes a plan into the run folder, and returns the command that replays it. */
-function storePlan(file: string, plan: LockPlan, run: Run<"explore">, cwd: string): string {
-  run.storing(() => run.folder.writeFile(file, serializePlan(plan)));
-  return formatReplayCommand(relative(cwd, join(run.folder.path, file)), { virtual: true });
+  return { ...storeDefect(defect, { number, findings: all, subject, run, cwd }), test: testFiles[0]?.name };
 }
 
 interface TestedDefect {

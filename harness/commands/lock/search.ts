@@ -11,16 +11,13 @@ import { describeScheduleSteps } from "../../lock/explore/schedule.ts";
 import { explainRealProcessFallback } from "../../lock/explore/unsimulated.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { listArmRounds } from "../../lock/run/planned-rounds.ts";
+import { USUAL_WARNING } from "../../results/causes.ts";
 import type { LockResult, LockSearchSummary } from "../../results/lock-schema.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { withRelativeSourceLocations } from "../explore/defect-source.ts";
-import {
-  formatLockArgument,
-  makeRealProcessCrossCheck,
-  prepareLockForSearch,
-  sortDefectsBySeverity,
-} from "../explore/explore.ts";
+import { formatLockArgument, makeRealProcessCrossCheck, prepareLockForSearch } from "../explore/explore.ts";
+import { announceDefects, sortDefectsBySeverity, storeDefect } from "../explore/found-defects.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { isUnusableLockError, planFallbackLockTrials } from "./unsearched.ts";
@@ -84,27 +81,43 @@ export function searchLocksForDefects(
       hasKnownFindings: run.hasKnownFindings(lock.name),
       failsOnRealProcesses: makeRealProcessCrossCheck(subject, run, { ...io, signal }),
     };
-    const explored = await exploreLock(subject, { ...options, signal, supervisor: await run.supervisor() });
+    let announced = 0;
+    const explored = await exploreLock(subject, {
+      ...options,
+      signal,
+      supervisor: await run.supervisor(),
+      keepsDefectsOnAbort: true,
+      onDefects(all) {
+        announceDefects(all.slice(announced), run.listKnownFindings(lock.name), io);
+        announced = all.length;
+      },
+    });
     if (explored.gap && explored.defects.length === 0) throw new Error(explored.gap);
     const defects = sortDefectsBySeverity(explored.defects);
     const titles = defects.map(({ findings }) => rootCauseOfSchedule(findings).title);
-    const harmless = describeHarmless(explored);
+    const harmless = describeHarmless(explored.suspicions);
+    const unusual = describeHarmless(explored.suspicions.filter(({ tag }) => tag !== USUAL_WARNING));
     // Warn about harmless oddities only in the user's own lock. Users cannot fix a built-in lock, so only the report
     // lists its oddities.
-    const warnings = [...explored.warnings, ...(harmless && !isBuiltInWorkload(lock.module) ? [harmless] : [])];
+    const warnings = [...explored.warnings, ...(unusual && !isBuiltInWorkload(lock.module) ? [unusual] : [])];
+    const findings = [...defects.flatMap((one) => one.findings), ...defects.flatMap((one) => one.consequences)];
+    const earlier = found.explored.flatMap((one) => one.defects ?? []).length;
     found.explored.push({
       arm: lock.name,
       schedules: explored.tried.schedules,
       mistakes: [...new Set(titles)],
       harmless,
       ...tableOf({ ...explored, defects }, io.cwd),
+      defects: defects.map((one, at) =>
+        storeDefect(one, { number: earlier + at + 1, findings, subject, run, cwd: io.cwd }),
+      ),
       command: writeCommand(lock, seed, io, plan.checks),
     });
     found.warnings.push(...warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
     if (explored.doubt) found.doubts.push(explored.doubt);
     // Skip replaying the defects on real processes if the plan has no extra failure rounds (trials), because replays need the same
     // local servers and proxy.
-    if (!plan.trials) return;
+    if (!plan.trials || signal.aborted) return;
     const replays = defects
       .map(({ tag, schedule }, index) => ({
         plan: planOfSchedule(schedule, subject),
@@ -150,7 +163,7 @@ export function searchLocksForDefects(
 }
 
 /** Summarizes suspicious lock behavior that violated no check. */
-function describeHarmless({ suspicions }: LockExploration): string | undefined {
+function describeHarmless(suspicions: LockExploration["suspicions"]): string | undefined {
   if (suspicions.length === 0) return undefined;
   const titles = new Set(
     suspicions.map(({ findings }) => appendKeyBlockedDuration(rootCauseOfSchedule(findings).title, findings[0]!)),

@@ -17,13 +17,16 @@ interface FoundDefect {
   inherent: boolean;
 }
 
-/** Looks up the lock defect that a stored plan file reproduces. Undefined if `harness explore` did not write the file. */
+/** Looks up the lock defect that a stored plan file reproduces. Undefined if no search wrote the file. */
 export function findDefectOfPlanFile(path: string): FoundDefect | undefined {
   if (!/^defect-\d+\.json$/.test(basename(path)) || !existsSync(join(dirname(path), RESULT_FILE))) return undefined;
   const result = readResult(dirname(path));
-  if (result.kind !== "explore") return undefined;
-  const defect = result.defects.find(({ file }) => file === basename(path));
-  return defect && { tag: defect.tag, title: causeOfDefect(result, defect).title, inherent: defect.inherent };
+  const searches = result.kind === "explore" ? [result] : result.kind === "lock" ? (result.explored ?? []) : [];
+  for (const { defects = [], findings = [] } of searches) {
+    const defect = defects.find(({ file }) => file === basename(path));
+    if (defect) return { tag: defect.tag, title: causeOfDefect({ findings }, defect).title, inherent: defect.inherent };
+  }
+  return undefined;
 }
 
 /** Moves the replayed defect to the top of the findings, for the headline, and rewords the note about the missing baseline. */

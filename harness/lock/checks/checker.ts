@@ -29,6 +29,8 @@ export interface LockPropertyChecker {
 
 /** One occurrence of wrong or suspicious lock behavior. All occurrences with the same tag are merged into one finding. */
 export interface Anomaly {
+  /** True for a call that hung only because it kept waiting for a command that Redis had not answered. */
+  lacksTimeout?: boolean;
   tag: string;
   atNs: number;
   /** The job executions involved. Shared executions link a cause to its consequences. */

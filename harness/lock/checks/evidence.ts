@@ -1,16 +1,18 @@
 import type { Evidence, Finding } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { groupBy } from "../../core/collections.ts";
 import type { TimeSpan } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import { type CommandEvent, isCommandEvent } from "../../history/trace-events.ts";
+import { isScript } from "../../redis/commands.ts";
 import type { Anomaly } from "./checker.ts";
 import { listCommandsHitByFault } from "./fault-hits.ts";
 import type { LockRound } from "./round.ts";
 
-/** The most Redis commands and fault events that a timeline shows besides its annotated events. The latest are kept. */
-const MAX_COMMANDS = 8;
+/** The most Redis commands that a timeline shows besides its annotated events. A violation gets more, to show every write. */
+const MAX_COMMANDS = { violation: 48, other: 8 };
 const MAX_FAULT_EVENTS = 4;
+/** A fault hits a command on its way, up to this long before Redis runs it. */
+const TRANSIT_NS = 2e6;
 
 /** Builds a finding's timeline: its annotated events, plus the involved workers' commands and faults, in time order. */
 export function buildFindingTimeline(
@@ -31,10 +33,12 @@ export function buildFindingTimeline(
     .filter((event) => noted.has(event) || workers.includes(event.detail.worker ?? 0))
     // For a Lua script, show the call and its writes, but not its reads.
     .filter(({ detail }) => detail.client !== "lua" || keyChangeOf(detail).kind !== "read");
-  const commands = (kind === "violation" ? withoutRepeats(round, sent) : sent)
-    .filter((event) => !noted.has(event))
-    .slice(-MAX_COMMANDS);
-  const faults = kind === "violation" ? faultEventsIn(round, span, workers).slice(-MAX_FAULT_EVENTS) : [];
+  const unnoted = (kind === "violation" ? withoutRepeats(round, sent) : sent).filter((event) => !noted.has(event));
+  const half = MAX_COMMANDS.violation / 2;
+  const commands =
+    kind === "violation" ? [...unnoted.slice(0, half), ...unnoted.slice(-half)] : unnoted.slice(-MAX_COMMANDS.other);
+  const sentSpan = { ...span, startNs: span.startNs - TRANSIT_NS };
+  const faults = kind === "violation" ? faultEventsIn(round, sentSpan, workers).slice(-MAX_FAULT_EVENTS) : [];
   // Order Redis commands by when the server ran them. Their recorded time is when the trace was read, which may be after the reply.
   const timeOf = (event: HistoryEvent) => (event.op === "trace" ? round.timeOf(event as CommandEvent) : event.atNs);
   return [...new Set([...commands, ...noted.keys(), ...faults])]
@@ -72,16 +76,24 @@ export function stderrOf({ index, capabilities }: LockRound, { executions, atNs 
   return {};
 }
 
-/** Keeps only the first of the commands that a polling or renewing worker repeats with the same result. */
+/** Keeps only the first of the commands that a polling worker repeats with the same result. Every write stays, and the read before it. */
 function withoutRepeats(round: LockRound, commands: readonly CommandEvent[]): CommandEvent[] {
-  const identify = (event: CommandEvent) => {
-    const { worker, node, command, args, physicalKey } = event.detail;
-    const reply = (event as HistoryEvent).detail?.reply ?? replayedReply(round, event);
+  const replies = commands.map((event) => (event as HistoryEvent).detail?.reply ?? replayedReply(round, event));
+  const isRefused = (at: number): boolean => replies[at] === "nil" || replies[at] === "0";
+  const kinds = commands.map(({ detail }) => keyChangeOf(detail).kind);
+  const isWrite = (at: number): boolean =>
+    at < commands.length &&
+    !isRefused(at) &&
+    !isScript(commands[at]!.detail.command) &&
+    !["read", "none"].includes(kinds[at]!);
+  const seen = new Set<string>();
+  return commands.filter(({ detail: { worker, node, command, args, physicalKey } }, at) => {
+    const next = commands[at + 1]?.detail;
+    const leadsToWrite = isWrite(at + 1) && next?.worker === worker && (next?.client === "lua" || kinds[at] === "read");
     // Ignore the token when comparing refused commands, because each retry of an acquire may use a new one.
-    const words = reply === "nil" || reply === "0" ? [physicalKey, args[0]] : args;
-    return `${worker} ${node} ${command} ${words} ${reply}`;
-  };
-  return [...groupBy(commands, identify).values()].map(([first]) => first!);
+    const id = `${worker} ${node} ${command} ${isRefused(at) ? [physicalKey, args[0]] : args} ${replies[at]}`;
+    return isWrite(at) || leadsToWrite || (!seen.has(id) && seen.add(id));
+  });
 }
 
 /**

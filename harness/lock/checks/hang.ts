@@ -1,7 +1,7 @@
 import { formatNanoseconds } from "../../core/words.ts";
 import { type FaultWindow, type TimeSpan, totalOverlapNs, workerPauses } from "../../history/fault-windows.ts";
 import type { JobExecution, RecordedCall } from "../../history/round-index.ts";
-import { isDirectClientCommand } from "../../history/trace-events.ts";
+import { type CommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
 import { type Anomaly, provenCause, workerName } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 import { isBlockedByOwnKey, lockedPeriodsOf, processEndNs, processOrRoundEndNs } from "./taken-times.ts";
@@ -53,8 +53,9 @@ export function detectHang(
   const before = round
     .holdsNamed(execution.key ?? "")
     .findLast((hold) => hold.startNs < pending.endNs && hold.execution !== execution);
+  const attempts = invoke.op === "acquire" ? 0 : listRequests(round, execution, pending).length;
+  const breaking = end ? undefined : findFaultBeforeSilence(round, execution, pending);
   const diagnosis = () => {
-    const attempts = invoke.op === "acquire" ? 0 : countRequests(round, execution, pending);
     if (attempts >= MANY_REQUESTS)
       return provenCause(
         `The lock keeps retrying: it sent ${attempts} commands for this key during the call.`,
@@ -63,12 +64,17 @@ export function detectHang(
     if (fault)
       return provenCause(
         `The call kept waiting while the fault ${fault.name} kept Redis from answering.`,
-        "Give each Redis command and the whole call a timeout, and return an error when it expires.",
+        TIMEOUT_ADVICE,
+      );
+    if (breaking)
+      return provenCause(
+        `The call was waiting during the fault ${breaking.name}. The Redis client never sent a command for it again, and the call did not fail either.`,
+        TIMEOUT_ADVICE,
       );
     if (invoke.op !== "acquire" || !before || before.endedBy === "release") return undefined;
     const key = round.decidingKeyOf(before);
     const free = { startNs: key?.endNs ?? 0, endNs: (key?.endNs ?? 0) + budgetNs };
-    if (key?.end?.how !== "expired" || key.endNs < pending.startNs || countRequests(round, execution, free) > 0)
+    if (key?.end?.how !== "expired" || key.endNs < pending.startNs || listRequests(round, execution, free).length > 0)
       return undefined;
     // The waiter's silence proves nothing if the call or the round ended soon after the key's expiry.
     if (pending.endNs - key.endNs < round.ttlMs * 1e6) return undefined;
@@ -84,11 +90,12 @@ export function detectHang(
     executions: [execution],
     weight: countedNs,
     isHarmless,
+    lacksTimeout: attempts < MANY_REQUESTS && (fault ?? breaking) !== undefined,
     diagnosis,
     message: () =>
       `The ${invoke.op} call by ${workerName(execution)} on ${execution.key} ${ending} ${formatNanoseconds(countedNs)}; its time limit is ${formatNanoseconds(budgetNs)}.${excuse}`,
     notes: () => [
-      [fault?.injected, "a fault begins"],
+      [(fault ?? breaking)?.injected, "a fault begins"],
       [invoke, `the call of ${invoke.op}`],
       end
         ? [end, "the call returns only now"]
@@ -100,6 +107,20 @@ export function detectHang(
   };
 }
 
+const TIMEOUT_ADVICE = "Give each Redis command and the whole call a timeout, and return an error when it expires.";
+
+/** A command that is sent this long before a fault may still be unanswered when the fault begins. */
+const IN_FLIGHT_NS = 20e6;
+
+/** Finds a Redis or network fault at the time of a call's last command, or at the call's start if no command arrived. */
+function findFaultBeforeSilence(round: LockRound, execution: JobExecution, pending: TimeSpan): FaultWindow | undefined {
+  const last = listRequests(round, execution, pending).at(-1);
+  const sentNs = last ? round.timeOf(last) : pending.startNs;
+  return round
+    .faultsDuring({ startNs: sentNs - IN_FLIGHT_NS, endNs: sentNs + IN_FLIGHT_NS }, execution.worker)
+    .find((fault) => holdsCommands(fault) && fault.params.error === undefined);
+}
+
 /**
  * A renewal or release that sends this many commands is diagnosed as a retry loop. It normally needs fewer, even if it must load a
  * script.
@@ -107,11 +128,11 @@ export function detectHang(
 const MANY_REQUESTS = 6;
 
 /** The commands that a worker sent for a job's key, while none of its other jobs was calling the lock. */
-const countRequests = (round: LockRound, execution: JobExecution, during: TimeSpan): number =>
+const listRequests = (round: LockRound, execution: JobExecution, during: TimeSpan): CommandEvent[] =>
   round
     .commandsOn(execution.key ?? "", during)
     .filter((event) => isDirectClientCommand(event) && event.detail.worker === execution.worker)
-    .filter((event) => !round.hasOtherCall(execution, round.timeOf(event))).length;
+    .filter((event) => !round.hasOtherCall(execution, round.timeOf(event)));
 
 const holdsCommands = ({ effects }: FaultWindow): boolean => (effects.server ?? effects.link) !== undefined;
 

@@ -5,7 +5,7 @@ import type { FaultEffects } from "../../contracts/fault.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
-import { GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
+import { GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS, MISSING_TIMEOUT, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
 import { deduplicateViolationIncidents, type ViolationIncident } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { type ClassifiedAnomaly, findCausalLink } from "./findings.ts";
@@ -54,12 +54,27 @@ export function attachViolationCauses(rows: readonly Property[], cases: readonly
 
 function toIncident(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): ViolationIncident {
   const incident = { kind: found.tag, causes: [findCause(found, cases)] };
+  if (followsFromMissingTimeout(found, cases))
+    return {
+      ...incident,
+      causes: [...incident.causes, MISSING_TIMEOUT],
+      faults: listFaultKinds(found),
+      message: found.message(),
+    };
   const healthyNs = KEYLESS_GRANT_TAGS.includes(found.tag) ? measureTimeSinceOutageNs(found) : 0;
   if (healthyNs <= MAX_RECOVERY_MS * 1e6)
     return { ...incident, faults: listFaultKinds(found), message: found.message() };
   const message = `${found.message()} Redis had been working again for ${formatNanoseconds(healthyNs)}.`;
   return { ...incident, faults: ["redis-recovered"], message };
 }
+
+const STALL_TAGS = ["lost work: never executed", "liveness: no grant", "liveness: wedged worker"];
+
+/** True for a call that hung for lack of a timeout, and for the work that stalled in the same round. */
+const followsFromMissingTimeout = (found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): boolean =>
+  found.lacksTimeout ??
+  (STALL_TAGS.includes(found.tag) &&
+    cases.some(({ round, kind, lacksTimeout }) => round === found.round && kind === "violation" && lacksTimeout));
 
 /** The time from the end of the last Redis failure to the start of a violation's acquire. Zero if there was no such failure. */
 function measureTimeSinceOutageNs({ round, atNs, executions }: ClassifiedAnomaly): number {

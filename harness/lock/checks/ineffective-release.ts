@@ -1,7 +1,9 @@
 // Explains why a release returned without deleting its key.
+
 import type { Diagnosis } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { KeyLifetime } from "../../history/keys.ts";
+import { findLastLeaseChange } from "../../history/keys.ts";
 import { type CommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
 import { formatCommand, observation, provenCause } from "./checker.ts";
 import type { LockHold } from "./holds.ts";
@@ -20,8 +22,25 @@ function listReleaseCommands(round: LockRound, { key, execution }: LockHold): Co
     .filter((event) => isDirectClientCommand(event) && event.detail.worker === execution.worker);
 }
 
+/**
+ * The commands with which a holder may have tried to release outside its release call, for example because the lock does not await
+ * them. Those that look like the holder's acquire belong to the worker's next job.
+ */
+function listUnawaitedCommands(round: LockRound, hold: LockHold, entry: KeyLifetime): CommandEvent[] {
+  const listSent = (startNs: number, endNs: number): CommandEvent[] =>
+    round
+      .commandsOn(hold.key, { startNs, endNs })
+      .filter((event) => isDirectClientCommand(event) && event.detail.worker === hold.execution.worker);
+  const shapeOf = ({ detail }: CommandEvent): string =>
+    `${detail.command.replace("EVALSHA", "EVAL")} ${detail.args.length}`;
+  const leasedNs = Math.max(hold.startNs + round.errorNs, findLastLeaseChange(entry).atNs);
+  const known = new Set(listSent(hold.acquire.invoke?.atNs ?? hold.startNs, leasedNs).map(shapeOf));
+  return listSent(leasedNs, entry.endNs).filter((event) => !known.has(shapeOf(event)));
+}
+
 export function diagnoseIneffectiveRelease(round: LockRound, hold: LockHold, entry: KeyLifetime): Diagnosis {
-  const sent = listReleaseCommands(round, hold);
+  const during = listReleaseCommands(round, hold);
+  const sent = during.length > 0 ? during : listUnawaitedCommands(round, hold, entry);
   const last = sent.at(-1);
   if (last && sent.every(({ detail }) => detail.command === "GET" && detail.physicalKey === entry.physicalKey))
     return observation(

@@ -53,7 +53,7 @@ export const jobsChecker: LockPropertyChecker = {
       why: "The queue had accepted the job, but no worker completed it before the round ended.",
       followsFrom: [
         "liveness",
-        "hang: acquire",
+        "hang",
         "orphan lock",
         "hygiene: forgotten script",
         "renewal: given up",

@@ -348,8 +348,9 @@ export class LockRound {
     const own = [...groupBy(written, ({ node }) => String(node)).values()].flatMap((onNode) => {
       // Prefer conditional writes, because a lock writes its metadata keys unconditionally.
       const lockKeys = preferring(onNode, (entry) => entry.written.isChecked);
+      const outsideRelease = lockKeys.filter((entry) => hasToken(entry) || !this.isOfRelease(key, entry.written));
       const taken = preferring(
-        lockKeys.filter((entry) => hasToken(entry) || !this.isOfRelease(key, entry.written)),
+        outsideRelease.length > 0 ? outsideRelease : lockKeys.filter(isPlainAcquire),
         (entry) => entry.startNs <= startNs + errorNs,
       );
       const kept = preferring(taken, (entry) => !isTakenBack(entry));
@@ -393,6 +394,12 @@ export class LockRound {
     );
     return given.length === 0 ? undefined : given.reduce((longest, ttlMs) => Math.max(longest, ttlMs));
   }
+}
+
+/** True if a client's own SET NX wrote the entry. That is an acquire, even while another job of the worker is releasing the lock. */
+function isPlainAcquire({ written: { event } }: KeyLifetime): boolean {
+  const change = keyChangeOf(event.detail);
+  return isDirectClientCommand(event) && change.kind === "write" && change.onlyIf === "absent";
 }
 
 /** Redis commands within this time after a lock call are attributed to that call. */

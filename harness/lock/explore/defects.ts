@@ -9,7 +9,9 @@ import type { ScheduleOutcome } from "./observe.ts";
 import { followUpSchedules } from "./random-schedules.ts";
 import {
   type FindingGroup,
+  hasProvenCause,
   hasSameFix,
+  hasSameHarm,
   isCausedByExpiredLease,
   isSymptomOfSameBug,
   mayBeSymptomOfOtherBug,
@@ -22,6 +24,7 @@ import {
   reproducesReliably,
   shrinkForReplay,
   shrinkSchedule,
+  withoutEachFault,
 } from "./shrink.ts";
 
 /** A violation or a non-guaranteed property that the search found, with the smallest schedule that reproduces it. */
@@ -45,6 +48,8 @@ export interface Defect extends FindingExample {
    * process.
    */
   consequences: readonly Finding[];
+  /** The tags that the checks gave this defect in schedules with a needless fault. */
+  mistakenTags?: readonly string[] | undefined;
 }
 
 /** The findings that share a root cause, with a schedule that reproduces them. */
@@ -179,6 +184,9 @@ export class DefectCollector {
     const dropsFaults = known !== undefined && isFaultFree(seen) && !isFaultFree(known);
     if ((known && (inherent || !(dropsFaults || isWeak(known)))) || this.unconfirmed.has(seen.tag) || joinOther(seen))
       return;
+    const found = { foundAfter, foundAfterMs };
+    const wasMistaken = this.all.some(({ mistakenTags }) => mistakenTags?.includes(seen.tag));
+    if (wasMistaken && (await this.renameAfterControl({ ...seen, ...found }))) return;
     const findAgain = this.finderOf(seen);
     if (known && !dropsFaults) {
       const tries = this.candidates.get(name) ?? 0;
@@ -203,6 +211,7 @@ export class DefectCollector {
       shrunkInMs: cpuMs() - startedMs,
     };
     if (known ? !(dropsFaults || isBetter(defect, known)) : joinOther(defect)) return;
+    if (!known && (await this.renameAfterControl({ ...small, ...found, kind: seen.kind }))) return;
     const confirmed = inherent ? defect : await this.finderOf(seen, this.options.confirm)(defect.schedule);
     if (!confirmed) {
       this.unconfirmed.add(seen.tag);
@@ -214,6 +223,32 @@ export class DefectCollector {
     const shrunk = { ...defect, consequences: defect.consequences.filter((one) => !isShown(one)) };
     this.reported.set(name, inherent ? shrunk : withConsequences(shrunk, seen));
     onDefects?.(this.all);
+  }
+
+  /**
+   * Shrinking keeps a violation's tag, so it cannot remove a fault that the tag merely names. This runs the schedule without each
+   * fault. If the same jobs are harmed in the same way, it reports that run's cause instead, and returns true.
+   */
+  private async renameAfterControl(seen: Found): Promise<boolean> {
+    const { play, keepsSchedules, accepts } = this.options;
+    if (seen.kind !== "violation" || keepsSchedules || accepts || hasProvenCause(seen)) return false;
+    for (const schedule of withoutEachFault(seen.schedule)) {
+      const outcome = await play(schedule);
+      const control =
+        outcome &&
+        causesOf(schedule, outcome).find(
+          (one) => one.kind === "violation" && one.tag !== seen.tag && hasSameHarm(seen, one),
+        );
+      if (!control) continue;
+      await this.report({ ...seen, ...control });
+      const defect =
+        this.reported.get(nameOf(control)) ?? this.all.find((one) => !one.inherent && isSymptomOfSameBug(control, one));
+      if (!defect) continue;
+      const mistakenTags = [...new Set([...(defect.mistakenTags ?? []), seen.tag])];
+      this.reported.set(nameOf({ kind: "violation", tag: defect.tag }), { ...defect, mistakenTags });
+      return true;
+    }
+    return false;
   }
 
   /** Merges findings into a known defect with the same underlying bug. Returns false if there is none. */

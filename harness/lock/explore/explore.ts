@@ -27,6 +27,8 @@ export interface ExploreOptions
     > {
   /** How many processes run schedules. Default: one for each core, if the search is long enough to pay for their start. */
   cores?: number | undefined;
+  /** True to resolve with the confirmed defects, if there are any, when the signal ends the search. */
+  keepsDefectsOnAbort?: boolean | undefined;
   /** The defect that an emitted regression test looks for, and the schedule that once reproduced it. */
   known?: { schedule: Schedule; defect: KnownDefect } | undefined;
   /**
@@ -75,9 +77,10 @@ export async function exploreLock(
       },
     });
   } catch (error) {
-    if (!isSimulatorLimitation(error)) throw error;
     const hasDefect = sofar.defects.some(({ inherent }) => !inherent);
-    const { message } = error;
+    if (!isSimulatorLimitation(error) && !(hasDefect && options.keepsDefectsOnAbort && options.signal.aborted))
+      throw error;
+    const message = messageOf(error);
     if (isStuck(error) && !hasDefect) throw error;
     const properties = propertiesOfAbortedSearch(subject.lock.name, sofar.defects, message);
     const nothing = { leftOut: [], further: [], limits: [], suspicions: [], margins: [], warnings: [] };

@@ -18,12 +18,12 @@ import { loadCustomChecks } from "../own-checks.ts";
 import { type LoadWorkloads, loadModulesPerSimulatedProcess } from "../virtual/load-copies.ts";
 import { simulateRounds } from "../virtual/simulate.ts";
 import type { LoadWorkerModules } from "../virtual/worker.ts";
-import { type Fault, serializeFault } from "./faults.ts";
+import type { Fault } from "./faults.ts";
 import { KeyspaceMonitor, removeRedisItem } from "./keyspace-monitor.ts";
 import { type LeftoverRedisItem, listLeftoverRedisItems } from "./leftovers.ts";
 import type { FaultedCallSite, LockCallSiteRecorder } from "./lock-calls.ts";
 import { type LockTimer, TimerMonitor } from "./own-timers.ts";
-import { MAX_WORKERS, type Schedule, scheduleToScenario } from "./schedule.ts";
+import { MAX_WORKERS, needsProxy, type Schedule, scheduleToScenario } from "./schedule.ts";
 
 /** The lock under test, with the queue, jobs and checks that a search needs to run it. */
 export interface LockUnderSearch {
@@ -40,11 +40,9 @@ export interface LockUnderSearch {
  * @throws UsageError if its faults conflict
  */
 export function planOfSchedule(schedule: Schedule, subject: LockUnderSearch): LockPlan {
-  // Use the fault proxy only if a fault needs it, because it doubles the time to simulate a schedule.
-  const proxied = schedule.faults.some((fault) => /client:|on=command|failover/.test(serializeFault(fault).plan));
   return {
     ...planMatrixCell(cellOf(schedule, subject), workloadsOf(subject)),
-    proxied,
+    proxied: needsProxy(schedule),
     slowsFloods: !schedule.isMeasured,
     excusesLimits: true,
     hasOwnHosts: schedule.hasOwnHosts,

@@ -35,6 +35,15 @@ export function hasSameFix(seen: FindingGroup, known: FindingGroup): boolean {
   return isProvenCause(one) && isProvenCause(other) && one?.fix !== undefined && one.fix === other?.fix;
 }
 
+export const hasProvenCause = (seen: FindingGroup): boolean => isProvenCause(rootOf(seen).diagnosis);
+
+/** True if `other` violates the check that `seen` does, for the same jobs. */
+export function hasSameHarm(seen: FindingGroup, other: FindingGroup): boolean {
+  const identify = ({ check, evidence }: Finding): string =>
+    `${check} ${[...new Set(evidence.flatMap(({ job }) => job ?? []))].sort()}`;
+  return other.findings.some((finding) => identify(finding) === identify(rootOf(seen)));
+}
+
 function isConsequence(seen: FindingGroup, known: FindingGroup): boolean {
   // Mutual exclusion can fail for several independent reasons, so such a finding is not assumed to be a consequence.
   if (hasRoot(seen, "exclusion")) return false;
@@ -76,8 +85,9 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
       // Attribute two holders after a DEL to the known early release, because the checks cannot always tell who deleted the key.
       (hasRoot(seen, "exclusion: broken promise") && showsDeletion(seen)) ||
       // A lock that does not await the job also crashes on the job's error. If Redis returned errors, those could be the cause
-      // instead.
-      (hasRoot(seen, "hygiene: unplanned exit") && !hasErrors(seen)),
+      // instead, unless the crash quotes the job's error.
+      (hasRoot(seen, "hygiene: unplanned exit") &&
+        (!hasErrors(seen) || rootOf(seen).message.includes("the job was not done"))),
   },
   {
     tags: ["renewal: ran out"],

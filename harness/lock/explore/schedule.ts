@@ -48,6 +48,8 @@ const scheduleSchema = z.strictObject({
   visibilityMs: z.number().positive().optional(),
   /** Each worker has a host name of its own. Default: all are on one host. */
   hasOwnHosts: z.literal(true).optional(),
+  /** True to use the fault proxy although no fault needs it. A proxy accepts connections even while Redis is down. */
+  isProxied: z.literal(true).optional(),
   /**
    * The length of a timer in the lock's code, such as a retry delay, that this schedule waits for. The checks' time limits are
    * extended by it.
@@ -153,11 +155,16 @@ export const jobAt = (atMs: number, forMs: number, key = "k1"): ScenarioJob => (
 export const sortJobsByArrival = (jobs: readonly ScenarioJob[]): ScenarioJob[] =>
   jobs.toSorted((a, b) => a.atMs - b.atMs);
 
+/** The fault proxy is used only if needed, because it doubles the time to simulate a schedule. */
+export const needsProxy = ({ faults, isProxied }: Schedule): boolean =>
+  isProxied ?? faults.some((fault) => /client:|on=command|failover/.test(serializeFault(fault).plan));
+
 export const outlivesLease = ({ forMs }: ScenarioJob): boolean => forMs >= TTL_MS;
 
 /** Describes each of a schedule's faults and unusual conditions in a sentence. */
 export const describeScheduleSteps = ({
   hasOwnHosts,
+  isProxied,
   ttlMs,
   commandTimeoutMs,
   concurrency,
@@ -166,6 +173,7 @@ export const describeScheduleSteps = ({
   faults,
 }: Schedule): string[] => [
   ...(hasOwnHosts ? ["Each worker ran on a host of its own."] : []),
+  ...(isProxied ? ["The workers reached Redis through a TCP proxy."] : []),
   ...(ttlMs ? [`The lease was ${formatMsAsSeconds(ttlMs)} long.`] : []),
   ...(commandTimeoutMs ? [`Each command had a timeout of ${formatMsAsSeconds(commandTimeoutMs)}.`] : []),
   ...(concurrency ? [`Each worker did up to ${concurrency} jobs at the same time.`] : []),

@@ -183,7 +183,7 @@ class Search {
       const runner = await options.runners[0]!;
       const { outcome, cpuMs = 0 } = (await runner(schedule).catch(this.noteFailure)) ?? {};
       this.cpuMs += cpuMs;
-      this.showProgress();
+      this.showProgress("shrinking");
       if (outcome) this.table.addIncidents(schedule, outcome);
       return outcome;
     };
@@ -250,9 +250,9 @@ class Search {
     }).catch(this.noteFailure);
   }
 
-  private showProgress(): void {
+  private showProgress(phase: SearchProgress["phase"] = "searching"): void {
     const { onProgress, budget } = this.options;
-    onProgress?.({ phase: "searching", schedules: this.tried.schedules, cpuMs: this.cpuMs, budget });
+    onProgress?.({ phase, schedules: this.tried.schedules, cpuMs: this.cpuMs, budget });
   }
 
   private async learn({ schedule, role }: PlannedSchedule, outcome: ScheduleOutcome): Promise<void> {

@@ -1,7 +1,7 @@
 import { randomStream } from "../../core/random-stream.ts";
 import { memoizeBySchedule, shrinkCounterexample } from "../../search/shrink.ts";
 import { type Fault, faultStartAt } from "./faults.ts";
-import { describeScheduleSteps, outlivesLease, type Schedule } from "./schedule.ts";
+import { describeScheduleSteps, needsProxy, outlivesLease, type Schedule } from "./schedule.ts";
 
 /** Any result that carries the schedule which produced it. */
 interface HasSchedule {
@@ -106,11 +106,19 @@ function* smallerThan(schedule: Schedule): Generator<Schedule> {
     for (const variant of [1, 2, 3]) yield* shorter.map((one) => ({ ...one, seed: one.seed + variant }));
 }
 
+export const withoutEachFault = (schedule: Schedule): Schedule[] =>
+  schedule.faults.map((_, index) => ({ ...schedule, faults: schedule.faults.toSpliced(index, 1) }));
+
 function* withFewerSteps(schedule: Schedule): Generator<Schedule> {
   const { faults, jobs, concurrency } = schedule;
-  for (const index of faults.keys()) yield { ...schedule, faults: faults.toSpliced(index, 1) };
+  for (const without of withoutEachFault(schedule)) {
+    yield without;
+    // A fault may matter only because it puts the proxy between the workers and a server that fails.
+    if (faults.length > 1 && needsProxy(schedule) && !needsProxy(without)) yield { ...without, isProxied: true };
+  }
   for (const name of [
     "hasOwnHosts",
+    "isProxied",
     "commandTimeoutMs",
     "renewEveryMs",
     "jobsThrow",

@@ -1,6 +1,6 @@
 import type { Finding } from "../../contracts/check.ts";
 import { getOrCompute } from "../../core/remembered.ts";
-import { findingTag, GRANT_WITHOUT_KEY, isProvenCause, KEYLESS_GRANT_TAGS } from "../../results/causes.ts";
+import { findingTag, GRANT_WITHOUT_KEY, isProvenCause, nameRootCause } from "../../results/causes.ts";
 import { deduplicateViolationIncidents, type ViolationIncident } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergePropertyResults } from "../../verdict/verdict.ts";
@@ -47,12 +47,15 @@ export class PropertyResultAggregator {
   private withIncidents(row: Property, defects: readonly Defect[]): Property {
     const incidents = this.incidents.get(row.name)?.map(({ seen, ...incident }): ViolationIncident => {
       if (!seen || isProvenCause(seen.findings[0]!.diagnosis) || seen.tag === GRANT_WITHOUT_KEY) return incident;
+      if (incident.causes.length > 1) return incident;
       const mistakes = defects.filter(({ inherent }) => !inherent);
       const { tag } =
-        mistakes.find((one) => one.tag === seen.tag) ?? mistakes.find((one) => isSymptomOfSameBug(seen, one)) ?? seen;
+        mistakes.find((one) => one.tag === seen.tag) ??
+        mistakes.find((one) => one.mistakenTags?.includes(seen.tag) || isSymptomOfSameBug(seen, one)) ??
+        seen;
       return {
         ...incident,
-        causes: [...new Set([seen.tag, KEYLESS_GRANT_TAGS.includes(tag) ? GRANT_WITHOUT_KEY : tag])],
+        causes: [...new Set([seen.tag, nameRootCause(tag)])],
       };
     });
     return row.state === "violated" && incidents ? { ...row, incidents } : row;
