@@ -1,7 +1,8 @@
 // Groups counterexamples by defect. Every step of a shrunk counterexample is necessary, so its faults and actions indicate the
 // cause.
+
 import type { FindingKey } from "../verdict/finding-key.ts";
-import { type ConvergeFailure, type ConvergeStep, failureCauseKey } from "./converge-schema.ts";
+import { type ConvergeFailure, type ConvergeStep, failureCauseKey, type HarmedValue } from "./converge-schema.ts";
 
 const FAULT_STEPS: ReadonlySet<string> = new Set([
   "clock",
@@ -27,6 +28,17 @@ const isAction = (need: string): boolean => need.endsWith("()");
 export const failsWithoutFaults = ({ needs, shrinkingCutShort }: ConvergeFailure): boolean =>
   needs !== undefined && !shrinkingCutShort && needs.every(isAction);
 
+const STAGES: Partial<Record<HarmedValue["fate"], FindingKey["stage"]>> = {
+  unsent: "upload",
+  "upload lost": "upload",
+  "not forwarded": "download",
+  ignored: "download",
+  tie: "download",
+};
+
+/** Whether the harmed value got stuck before or after its upload. That tells two bugs with one symptom apart. Undefined if the messages do not show it. */
+const findStage = ({ harm }: Pick<ConvergeFailure, "harm">): FindingKey["stage"] => harm && STAGES[harm.fate];
+
 /**
  * Builds the key that matches a failure to a known finding: the faults involved, plus the application's actions or the
  * CRDT field's type.
@@ -35,8 +47,14 @@ export function findingKeyOfFailure({
   needs,
   steps,
   fieldType,
-}: ConvergeFailure): Pick<FindingKey, "faults" | "causes"> {
-  if (needs) return { faults: needs.filter((need) => !isAction(need)), causes: needs.filter(isAction) };
+  harm,
+}: ConvergeFailure): Pick<FindingKey, "faults" | "causes" | "stage"> {
+  if (needs)
+    return {
+      faults: needs.filter((need) => !isAction(need)),
+      causes: needs.filter(isAction),
+      stage: findStage({ harm }),
+    };
   const faults = steps.flatMap(nameNeed).filter((need) => need === "overlap" || FAULT_STEPS.has(need));
   return {
     faults: [...new Set(faults)].map((name) => (name === "again" ? "duplicate" : name)).sort(),
@@ -66,6 +84,8 @@ function nameSubject(failure: ConvergeFailure, all: readonly ConvergeFailure[]):
 function repeats(failure: ConvergeFailure, other: ConvergeFailure): boolean {
   if (failure.oracle === other.oracle && (failure.oracle === "CRASH" || !failure.needs || failure.shrinkingCutShort))
     return true;
+  const [stage, otherStage] = [findStage(failure), findStage(other)];
+  if (stage && otherStage) return stage === otherStage && needsAllOf(failure, other);
   return needsAllOf(failure, other) && (failure.oracle === other.oracle || needsAllOf(other, failure));
 }
 

@@ -53,7 +53,39 @@ export const convergeStepSchema = z.object({
   acknowledges: z.int().optional(),
   /** True if the step's message explains the failure, so that an abridged timeline keeps it even if it changes no view. */
   isEvidence: z.boolean().optional(),
+  /** True if the step shows what happened to the failure's harmed value. */
+  isOnTrace: z.boolean().optional(),
 });
+
+/** Matches the source location in a step's text. */
+export const STEP_PLACE = / \(([^()]+:\d+)\)/;
+
+/** What happened to a value that `writer` wrote or removed, and that is wrong at `reader`. Both are region numbers. */
+const harmedValueSchema = z.object({
+  value: z.string(),
+  writer: z.int(),
+  reader: z.int(),
+  fate: z.enum([
+    "unsent",
+    "upload lost",
+    "overwritten",
+    "not forwarded",
+    "ignored",
+    "reverted",
+    "tie",
+    "resurrected",
+    "removal missed",
+  ]),
+  /** True if the writer was waiting for a reply when it made the change. */
+  isDuringSync: z.boolean().optional(),
+  /** For a tie: the competing value, and the timestamp fields that both writes share. */
+  rival: z.string().optional(),
+  stamp: z.string().optional(),
+});
+export type HarmedValue = z.infer<typeof harmedValueSchema>;
+
+/** The fates that the older field `undelivered` can express, by its `stuckAt`. */
+export const FATE_BY_HOP = { writer: "upload lost", server: "not forwarded", reader: "ignored" } as const;
 
 const convergeFailureSchema = z.object({
   oracle: z.string(),
@@ -96,6 +128,9 @@ const convergeFailureSchema = z.object({
   undelivered: z
     .object({ value: z.string(), writer: z.int(), reader: z.int(), stuckAt: z.enum(["writer", "server", "reader"]) })
     .optional(),
+  harm: harmedValueSchema.optional(),
+  /** A replica whose requests in the final sync were all refused, and the last refusal's reason. */
+  lockedOut: z.object({ region: z.int(), reason: z.string() }).optional(),
   /** The initial value of a new replica, as text. */
   valueAtStart: z.string().optional(),
   /** Each replica's value at the time of the failure, as text. */

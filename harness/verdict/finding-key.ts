@@ -17,6 +17,8 @@ export const findingKeySchema = z.object({
    * cause, in any property.
    */
   cause: z.string().optional(),
+  /** For replicas: whether the harmed value got stuck before it had left its device, or afterwards. Absent if that is not known. */
+  stage: z.enum(["upload", "download"]).optional(),
 });
 
 export type FindingKey = z.infer<typeof findingKeySchema>;
@@ -42,6 +44,7 @@ export const coversFinding = (known: FindingKey, found: FindingKey): boolean =>
     ? known.property === found.property
     : [found.cause, ...(found.causes ?? [])].includes(known.cause)) &&
   (known.kind === undefined || known.kind === found.kind) &&
+  (known.stage ?? found.stage) === (found.stage ?? known.stage) &&
   (known.faults ?? []).every((name) => found.faults?.includes(name)) &&
   (known.causes ?? []).every((cause) => found.causes?.includes(cause));
 

@@ -1,4 +1,5 @@
 // The defects of `harness converge`.
+
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { groupBy } from "../../harness/core/collections.ts";
 import { capitalizeFirstWord } from "../../harness/results/causes.ts";
@@ -19,7 +20,7 @@ import {
   sortFailures,
 } from "../summary/converge.ts";
 import type { Defect } from "./defect.ts";
-import { describeReplicaSteps } from "./replica-steps.ts";
+import { describeReplicaSteps, makeTimeShortener } from "./replica-steps.ts";
 
 export function listConvergeDefects(result: ConvergeResult): Defect[] {
   return result.crdts.flatMap((crdt) => {
@@ -52,7 +53,7 @@ export function describeCounterexample({ crdt, failure }: CrdtCounterexample): D
     place: sources?.[0]?.place ?? failure.place,
     sources,
     steps,
-    notes: [describeOutcome(failure, crdt.regionIds), cause ?? []].flat(),
+    notes: [describeOutcome(failure, crdt.regionIds), cause ?? []].flat().map(makeTimeShortener(failure)),
     fix,
     replay,
     findings: [],
@@ -72,7 +73,7 @@ function describeOutcome(failure: ConvergeFailure, regionIds: readonly string[])
   const differences = describeDifferences(failure, regionIds).slice(0, MAX_DIFFERENCES);
   if (differences.length === 0 || failure.failedAt < failure.steps.length)
     return describeFailingStep(failure, regionIds);
-  return `${describeFinalStateFailure(failure, regionIds)}. ${differences.join("; ")}.`;
+  return `${describeFinalStateFailure(failure, regionIds)}: ${differences.join("; ").replace(/^view: /, "")}.`;
 }
 
 export const anchorOfCounterexample = ({ name }: ConvergeCrdt, index: number): string =>

@@ -30,6 +30,10 @@ const entrySchema = z.strictObject({
     .array(z.string().min(1))
     .optional()
     .describe("For replicas: the actions, or the type of field, that the violation must involve"),
+  stage: z
+    .enum(["upload", "download"])
+    .optional()
+    .describe("For replicas: whether the value gets stuck before or after it has left its device"),
   faults: z
     .array(
       z
@@ -126,11 +130,11 @@ export function addToKnownFindingsFile(
   const old = document.get("findings", true);
   const list = isSeq(old) ? old : document.createNode([]);
   if (list.items.length === 0) list.flow = false;
-  const alike = groupBy(redactSecretsIn(findings), ({ subject, property, kind, cause, causes }) =>
-    JSON.stringify([subject, property, kind, cause, causes]),
+  const alike = groupBy(redactSecretsIn(findings), ({ subject, property, kind, cause, causes, stage }) =>
+    JSON.stringify([subject, property, kind, cause, causes, stage]),
   );
   for (const same of alike.values()) {
-    const { subject, property, kind, cause, causes, message } = same[0]!;
+    const { subject, property, kind, cause, causes, stage, message } = same[0]!;
     const example = message.split("\n")[0]!.slice(0, EXAMPLE_LENGTH);
     const texts = same.flatMap((one) => (one.faults ? one.faults.join(" + ") || NO_FAULT : []));
     const faults = texts.length > 0 ? texts : undefined;
@@ -141,6 +145,7 @@ export function addToKnownFindingsFile(
       kind,
       cause,
       involves: causes?.length ? causes : undefined,
+      stage,
       faults,
       size: describeAffectedJobCount(same[0]!),
       example,

@@ -1,4 +1,6 @@
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
+import { FATE_BY_HOP } from "../../results/converge-schema.ts";
+import { describeHarm } from "./harm-texts.ts";
 import { NOT_REPEATABLE, TEMPORARY_REVERT } from "./registry.ts";
 
 export interface LikelyCause {
@@ -228,7 +230,33 @@ export const LOST_UPDATE_FIX =
 
 /** Joins what shrinking has shown with what the messages show. */
 function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly string[]): LikelyCause | undefined {
-  return joinCauses([diagnoseByNeeds(failure, regionIds[0] === "server"), diagnoseByMessages(failure, regionIds)]);
+  const { about, lockedOut, undelivered, needs = [] } = failure;
+  if (lockedOut) return diagnoseLockout(lockedOut, failure, regionIds);
+  const byNeeds = diagnoseByNeeds(failure, regionIds[0] === "server");
+  const { harm = undelivered && { ...undelivered, fate: FATE_BY_HOP[undelivered.stuckAt] } } = failure;
+  const byMessages = diagnoseByMessages(failure);
+  if (!harm || about === TEMPORARY_REVERT) return joinCauses([byNeeds, byMessages]);
+  const traced = describeHarm(harm, regionIds);
+  if (byMessages && harm.fate === "upload lost") return joinCauses([byNeeds, byMessages]);
+  // Advice that follows from the value's fate replaces the general advice for a failure without faults.
+  const isReplaced = traced.fix !== undefined && needs.every((need) => need.endsWith("()"));
+  return { ...joinCauses([isReplaced ? undefined : byNeeds, traced, byMessages])!, title: traced.title };
+}
+
+function diagnoseLockout(
+  { region, reason }: NonNullable<ConvergeFailure["lockedOut"]>,
+  { steps }: ConvergeFailure,
+  regionIds: readonly string[],
+): LikelyCause {
+  const absence = steps.find(({ kind }) => kind === "absence")?.text.split(" for ")[1];
+  return {
+    title: `The server refused every request of a device${absence ? ` after ${absence}` : ""}`,
+    cause: `Even in the final exchange, each request of ${regionIds[region]} is refused (${reason}).`,
+    fix:
+      absence && reason === "Unauthorized"
+        ? "If the session has expired, make sync() sign in again. If you support only shorter absences, declare the longest as `maxOfflineMs`."
+        : undefined,
+  };
 }
 
 function joinCauses(causes: readonly (LikelyCause | undefined)[]): LikelyCause | undefined {
@@ -236,10 +264,7 @@ function joinCauses(causes: readonly (LikelyCause | undefined)[]): LikelyCause |
   return join("cause") ? { cause: join("cause"), fix: join("fix") || undefined } : undefined;
 }
 
-function diagnoseByMessages(
-  { oracle, about, steps, undelivered }: ConvergeFailure,
-  regionIds: readonly string[],
-): LikelyCause | undefined {
+function diagnoseByMessages({ oracle, about, steps }: ConvergeFailure): LikelyCause | undefined {
   if (about === TEMPORARY_REVERT)
     return {
       cause: "No data is lost in this counterexample.",
@@ -247,23 +272,7 @@ function diagnoseByMessages(
     };
   if (oracle === "DIVERGED" && steps.some(({ kind, refused }) => kind === "exchange" && refused))
     return { cause: "A message is refused even in the final exchange." };
-  if (undelivered === undefined) return undefined;
-  const [value, writer, reader] = [
-    `"${undelivered.value}"`,
-    regionIds[undelivered.writer],
-    regionIds[undelivered.reader],
-  ];
-  switch (undelivered.stuckAt) {
-    case "writer":
-      return {
-        cause: `The upload of ${value} is lost, and ${writer} does not send it again.`,
-        fix: "Retry an upload until the server has acknowledged it.",
-      };
-    case "server":
-      return { cause: `The server receives ${value}, but no message that reaches ${reader} contains it.` };
-    case "reader":
-      return { cause: `${reader} receives ${value}, but never shows it.` };
-  }
+  return undefined;
 }
 
 /** What to look at in a member that Holdfast has called with a change, if the replica did not change. */

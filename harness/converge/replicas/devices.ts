@@ -378,7 +378,7 @@ export class DeviceCluster implements DeviceObserver {
     );
     if (logged && kind === "answer" && request!.http && (body as HttpResponse).status >= 400)
       logged.refused = STATUS_CODES[(body as HttpResponse).status] ?? "error";
-    this.stepLog?.noteMessage(network.listValues(message), place >= 0 ? request : undefined);
+    this.stepLog?.noteMessage(network, message, place >= 0 ? request : undefined);
     if (place >= 0) world.mail.takeOut(place);
     network.noteArrival(message);
     this.latency?.beforeArrival(message);

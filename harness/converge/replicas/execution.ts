@@ -36,6 +36,9 @@ export class ScheduleExecution {
   readonly history = new ActionHistory();
   /** The names of the actions and faults that have occurred so far in this test case. */
   readonly used = new Set<string>();
+  /** The regions that have run an action, and whether any action began during another call. */
+  readonly writers = new Set<number>();
+  hasActedWhileBusy = false;
   /** The step that is being executed, in the form that is stored for replay. */
   step: RecordedStep | undefined;
   actions = 0;
@@ -315,6 +318,8 @@ export class ScheduleExecution {
     const lastTimer = devices.time.listTimers().at(-1)?.order ?? 0;
 
     this.used.add(`${step.name}()`);
+    this.writers.add(device.index);
+    this.hasActedWhileBusy ||= device.isBusy || step.beside !== undefined;
     singleWriter.beginAction(act);
     this.startWithOverlap(device, prepare, step.beside);
     await this.settle();
@@ -475,7 +480,7 @@ export class ScheduleExecution {
       received: { number: message, from: from.index, to: to.index },
       content: devices.network.describe(message),
     });
-    devices.stepLog?.noteMessage(devices.network.listValues(message));
+    devices.stepLog?.noteMessage(devices.network, message);
     this.used.add("loss");
     if (gets503) this.used.add("gateway error");
     this.history.noteLoss();

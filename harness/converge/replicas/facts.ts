@@ -43,8 +43,14 @@ function explainNoRestarts({ definition }: Application): string {
 
 const COMMON_FAULT_NAMES = ["clock", "loss", "duplicate", "reordering", "overlap", "restart"];
 
-/** Lists the actions and faults that did not occur in a schedule, and so cannot have caused its failure. */
-export function listUnusedActionsAndFaults({ used, devices, world }: ScheduleExecution): string[] {
+/** Lists the actions, faults and races that did not occur in a schedule, and so cannot have caused its failure. */
+export function listUnusedActionsAndFaults({
+  used,
+  writers,
+  hasActedWhileBusy,
+  devices,
+  world,
+}: ScheduleExecution): string[] {
   const { actions, definition } = devices.application;
   const declared = [
     world.rules.hasAbsences && "absence",
@@ -52,6 +58,8 @@ export function listUnusedActionsAndFaults({ used, devices, world }: ScheduleExe
     definition.saveServer && "server restart",
     definition.restoreServer && "restore",
     definition.network?.repeatsRequests && "repeated request",
+    writers.size < 2 && "a second writer",
+    !hasActedWhileBusy && "an action during a sync",
   ].filter((name) => typeof name === "string");
   return [...COMMON_FAULT_NAMES, ...declared, ...actions.map((name) => `${name}()`)].filter((name) => !used.has(name));
 }

@@ -26,18 +26,21 @@ export function joinRoundTrips<Line extends RequestLine>(lines: readonly Line[])
   return lines.flatMap((line, at) => {
     if (isRoundTrip(line, lines[at + 1])) return [];
     if (!isRoundTrip(lines[at - 1], line)) return [line];
-    const [sent, received] = [lines[at - 1]!.step.content, line.step.content];
-    const content = [sent && `sent ${sent}`, received && `got ${received}`].filter(Boolean).join(", ") || undefined;
+    const [sent, received] = [lines[at - 1]!.step, line.step];
+    const join = (request: string | undefined, response: string | undefined): string | undefined =>
+      [request && `sent ${request}`, response && `got ${response}`].filter(Boolean).join(", ") || undefined;
     const values = [lines[at - 1]!.values ?? [], line.values ?? []].flat();
     return [
       {
         ...line,
         values,
         step: {
-          ...(lines[at - 1]!.step.isEvidence && { isEvidence: true }),
+          ...(sent.isEvidence && { isEvidence: true }),
+          ...(sent.note && { note: sent.note }),
           ...line.step,
           text: line.step.text.replace(" receives ", ": "),
-          content,
+          content: join(sent.content, received.content),
+          brief: join(sent.brief ?? sent.content, received.brief ?? received.content),
         },
       },
     ];

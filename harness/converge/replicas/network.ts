@@ -58,7 +58,8 @@ function decodeText(data: string | Uint8Array): string | undefined {
 }
 
 /** Cuts each UUID to its first group of digits, which is enough to recognize it in a counterexample. */
-const shortenUuids = (text: string): string => text.replaceAll(/\b([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}\b/gi, "$1…");
+export const shortenUuids = (text: string): string =>
+  text.replaceAll(/\b([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}\b/gi, "$1…");
 
 /** Formats an HTTP body or a frame. A long one is cut to the row with the last value that an action wrote. */
 function formatBytes(data: string | Uint8Array): string {
@@ -228,6 +229,15 @@ export class Network {
     return kind === "answer"
       ? `${method}() returned${body === undefined ? "" : ` ${formatBody(body)}`}`
       : formatBody(body);
+  }
+
+  /** Returns a message's data, with JSON text parsed. Undefined if it has none. */
+  readData(message: number): unknown {
+    const { kind, body, request } = this.open(message);
+    if (kind !== "frame" && !request?.http) return (typeof body === "string" && tryParseJson(body)) || body;
+    const { data = "", body: bytes = data } = Object(body);
+    const text = decodeText(bytes);
+    return text ? (tryParseJson(text) ?? text) : undefined;
   }
 
   /** Lists the values of `pick.fresh()` in a message. Returns undefined if its body is binary. */

@@ -45,6 +45,7 @@ export function selectLines(
     ...withoutRepeats(lines.filter(({ step }) => step.refused !== undefined)).slice(0, MAX_REFUSALS_SHOWN),
     ...changes.slice(0, MAX_CHANGES_SHOWN),
     ...futile,
+    ...lines.filter(({ step }) => step.isOnTrace),
     ...(isIdle ? [] : lines.slice(-1)),
   ]);
   const requests = new Set([...kept].map(({ request }) => request));

@@ -1,22 +1,39 @@
 // Builds the readable steps of a counterexample. One schedule step can produce several lines, such as a sync and its messages.
+
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
+import { FATE_BY_HOP } from "../../results/converge-schema.ts";
 import { show } from "../values.ts";
 import type { Failure } from "../world/world.ts";
+import { copyMessage, listWrittenValues } from "./copy.ts";
 import { foldIdleRequests, joinRoundTrips } from "./fold-requests.ts";
+import { abridgeMessage } from "./message-brief.ts";
 import type { ApiRequest } from "./network.ts";
+import { type Network, shortenUuids } from "./network.ts";
 import { selectLines, type TimelineLine } from "./select-lines.ts";
-import { findUndeliveredValue } from "./trace-value.ts";
+import { type TracedLine, traceHarmedValue } from "./trace-value.ts";
 import { listDifferences } from "./view-differences.ts";
 
-interface StepLogLine extends TimelineLine {
+interface StepLogLine extends TimelineLine, TracedLine {
   /** Produces the text lazily, because an action's arguments are known only after it has run. */
   write(): string;
+}
+
+type Explanation = Pick<ConvergeFailure, "harm" | "undelivered" | "lockedOut">;
+
+/** The oracles that compare a view with another one. The others, such as a crash, harm no particular value. */
+const COMPARING_ORACLES = ["DIVERGED", "LATE-JOINER", "SYNC-CHANGED", "CALM-RUN", "CONCURRENT-LOSS"];
+
+function listExtraValues(view: unknown, other: unknown): string[] {
+  const known = new Set(listWrittenValues(other));
+  return [...new Set(listWrittenValues(view))].filter((value) => !known.has(value));
 }
 
 export class StepLog {
   isFinal = false;
   isExchanging = false;
   valueAtStart: string | undefined;
+  /** What the messages show about the failure. `conclude` sets it. */
+  explanation: Explanation = {};
   private readonly lines: StepLogLine[] = [];
   /** The views that each replica has shown, in order. */
   private readonly views = new Map<number, unknown[]>();
@@ -49,8 +66,16 @@ export class StepLog {
    * Records what the latest step's message carries.
    * @param request set if the step is the first delivery of this request, or the delivery of its response
    */
-  noteMessage(values: readonly string[] | undefined, request?: ApiRequest): void {
-    Object.assign(this.lines.at(-1)!, { values, request });
+  noteMessage(network: Network, message: number, request?: ApiRequest): void {
+    const line = this.lines.at(-1)!;
+    const data = copyMessage(network.readData(message));
+    Object.assign(line, { values: network.listValues(message), data, request });
+    if (typeof data !== "object" || !line.step.content) return;
+    const { kind, request: call } = network.open(message);
+    const brief = shortenUuids(abridgeMessage(data));
+    if (call?.http || kind === "frame" || kind === "message") line.step.brief = brief;
+    else if (kind === "request") line.step.brief = `${call!.path.join(".")}(${brief.slice(1, -1)})`;
+    else if (kind === "answer") line.step.brief = `${call!.path.join(".")}() returned ${brief}`;
   }
 
   noteSent(number: number, from: number, to: number): void {
@@ -72,21 +97,55 @@ export class StepLog {
     line.step.value = value;
     line.step.changes = [...(line.step.changes ?? []), ...changes];
     line.hadEffect ||= hasChanged;
+    if (!hasChanged) return;
+    line.gained = [...(line.gained ?? []), ...listExtraValues(view, earlier.at(-1))];
+    line.lost = [...(line.lost ?? []), ...listExtraValues(earlier.at(-1), view)];
   }
 
   /** Returns the counterexample's steps and the index of the failing one. `isIdle` is true if the failure came after the last step, in the final checks. */
-  conclude(failure: Failure | undefined, isIdle: boolean): { steps: ConvergeStep[]; failedAt: number } {
+  conclude(
+    failure: Failure | undefined,
+    isIdle: boolean,
+    hasServer = false,
+  ): { steps: ConvergeStep[]; failedAt: number } {
     for (const line of this.lines) line.step.text = line.write();
+    if (failure) this.explanation = this.explain(failure, hasServer);
     const steps = foldIdleRequests(joinRoundTrips(selectLines(this.lines, failure, isIdle)));
     this.hideOmittedMessages(steps);
     return { steps, failedAt: isIdle ? steps.length : Math.max(0, steps.length - 1) };
   }
 
-  /** For two clients that differ, finds where a written value got stuck. Call it after `conclude`. */
-  traceValue({ region, comparedWith }: Failure): Pick<ConvergeFailure, "undelivered"> {
-    const readers = comparedWith === undefined ? [] : [region, comparedWith];
-    const [undelivered] = readers.flatMap((reader) => findUndeliveredValue(this.lines, this.views, reader) ?? []);
-    return undelivered ? { undelivered } : {};
+  /** Traces the value that the failure harmed, and marks the steps that show its fate. */
+  private explain(failure: Failure, hasServer: boolean): Explanation {
+    const { oracle, region, comparedWith, expectedViews, expected } = failure;
+    if (!COMPARING_ORACLES.includes(oracle)) return {};
+    const lockedOut = this.findLockout(comparedWith) ?? this.findLockout(region);
+    if (lockedOut) return { lockedOut };
+    const [wrong, right] = [this.views.get(region)?.at(-1), expectedViews?.[0] ?? expected];
+    const differences = [
+      ...listExtraValues(right, wrong).map((value) => ({ value, shownBy: comparedWith, lackedBy: region })),
+      ...listExtraValues(wrong, right).map((value) => ({ value, shownBy: region, lackedBy: comparedWith })),
+    ];
+    const trace = traceHarmedValue(this.lines, differences, hasServer);
+    if (!trace) return {};
+    for (const [line, note] of trace.evidence) {
+      // A response means little without its request.
+      const marked = this.lines.filter((other) => other === line || (other.request && other.request === line?.request));
+      for (const { step } of marked) Object.assign(step, { isEvidence: true, isOnTrace: true });
+      if (line && note) line.step.note = note;
+    }
+    const { value, writer, reader, fate } = trace.harm;
+    const stuckAt = (["writer", "server", "reader"] as const).find((hop) => FATE_BY_HOP[hop] === fate);
+    const isUndelivered = stuckAt && hasServer && comparedWith !== undefined;
+    return { harm: trace.harm, ...(isUndelivered && { undelivered: { value, writer, reader, stuckAt } }) };
+  }
+
+  private findLockout(region: number | undefined): ConvergeFailure["lockedOut"] {
+    const replies = this.lines.filter(
+      ({ step, request }) => request && step.kind === "exchange" && step.region === region,
+    );
+    const reason = replies.at(-1)?.step.refused;
+    return region && reason && replies.every(({ step }) => step.refused) ? { region, reason } : undefined;
   }
 
   /** A diagram would draw a message whose arrival is omitted as still in flight. */

@@ -133,7 +133,7 @@ function* describe(runner: Runner, run: Run, described: Described): Task<Counter
       needs: [...runner.scene.used].sort(),
       lacks: failure?.lacks,
       syncsBy: listDefinedSyncOptions(runner.scene.devices.application),
-      ...(failure && runner.world.hasServer && runner.scene.devices.stepLog!.traceValue(failure)),
+      ...runner.scene.devices.stepLog!.explanation,
       ...(failure?.expectedViews && {
         differences: listDifferences(failure.expectedViews, runner.scene.devices.all[failure.region]!.view),
       }),
@@ -391,7 +391,13 @@ function* traceApplication(runner: Runner, run: Run): Task<Trace> {
   const failure = yield* wait(run(runner, { stepLog, recorded }));
   const { isIdle, devices } = runner.scene!;
   const values = devices.all.map(({ view, hasView }) => (hasView ? show(view) : ""));
-  return { ...stepLog.conclude(failure, isIdle), recorded, failure, values, valueAtStart: stepLog.valueAtStart };
+  return {
+    ...stepLog.conclude(failure, isIdle, runner.world.hasServer),
+    recorded,
+    failure,
+    values,
+    valueAtStart: stepLog.valueAtStart,
+  };
 }
 
 /** Appends the step in `world.action`. Undefined: this step or an earlier step cannot be stored. */
