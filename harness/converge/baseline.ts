@@ -1,12 +1,13 @@
 // Shows what a CRDT is for: the same short schedules run on it and on last-writer-wins rows, with one kind of fault at a time.
+
 import { Random } from "../core/random-stream.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
 import { loadAdapter } from "./adapter/load-adapter.ts";
 import { prepareAdapter } from "./adapter/prepare-adapter.ts";
 import type { ConvergePlan, CrdtRef } from "./plan.ts";
 import { CLOCK_STEPS_MS, HEAD, HEADER, KIND, NEWEST_MESSAGE } from "./schedule/schedule.ts";
-import { shrinkAndDescribe } from "./search/counterexample.ts";
-import { runTask } from "./task.ts";
+import { replayRecording } from "./search/counterexample.ts";
+import type { Recording } from "./world/recorded-steps.ts";
 import { Runner } from "./world/runner.ts";
 
 type Baseline = NonNullable<ConvergeResult["baseline"]>;
@@ -36,24 +37,45 @@ export async function compareWithBaseline(
     for (let index = 0; index < SCHEDULES; index++) {
       const schedule = makeSchedule(new Random().seed(seed, index), regions, fault);
       if (await subject.run(schedule, false)) counts.subject++;
-      const failure = await rows.run(schedule, false);
-      if (failure) counts.baseline++;
-      if (result.example || failure?.oracle !== "LOST-UPDATE") continue;
-      const {
-        recording: _,
-        steps,
-        ...example
-      } = await runTask(shrinkAndDescribe(rows, schedule, failure.oracle, false));
-      result.example = {
-        ...example,
-        seed,
-        index,
-        replay: "",
-        steps: steps.map(({ content: _content, ...step }) => step),
-      };
+      if (await rows.run(schedule, false)) counts.baseline++;
     }
   }
-  return result;
+  return { ...result, example: await describeLostPrice(rows, seed) };
+}
+
+/** The story of `harness lab`: one region changes a product's price, while another changes its stock. */
+const LOST_PRICE: Recording = {
+  regions: 2,
+  deep: false,
+  all: false,
+  encodings: ["state"],
+  finish: 0,
+  random: 0,
+  cells: [
+    ["fields", "a", ""],
+    ["counters", "a", ""],
+  ],
+  steps: [
+    { event: "operation", region: "cai", kind: "set", field: "fields", key: "a", value: 120 },
+    { event: "operation", region: "fra", kind: "increment", field: "counters", key: "a", amount: 5 },
+    { event: "send", region: "fra", to: "cai", encoding: "state", message: 0 },
+    { event: "deliver", message: 0 },
+  ],
+};
+
+/** Runs that story on the baseline, and names the row's two fields. Undefined if the baseline loses nothing. */
+async function describeLostPrice({ world }: Runner, seed: number): Promise<Baseline["example"]> {
+  const { recording: _, values: __, ...example } = await replayRecording(world.adapter, LOST_PRICE);
+  if (example.oracle === "") return undefined;
+  const rename = (text: string): string => text.replace("fields.a", "price").replace("counters.a", "stock");
+  const toRow = (value: string): string =>
+    `{${[...value.matchAll(/(\w+): Map\{"a": (\d+)\}/g)].map(([, field, number]) => `${rename(`${field}.a`)}: ${number}`).join(", ")}}`;
+  const steps = example.steps.map(({ content: _content, clock: _clock, text, value, ...step }) => ({
+    ...step,
+    text: rename(text).replace(" (state)", " (its row)"),
+    value: value && toRow(value),
+  }));
+  return { ...example, seed, index: 0, replay: "", steps, expected: rename(example.expected), valueAtStart: "{}" };
 }
 
 /** Without a fault, each write reaches all regions before the next one, which comes 10 ms later. All faults get the same writes. */

@@ -5,6 +5,7 @@ import type { ConvergeCrdt, ConvergeResult } from "../results/converge-schema.ts
 import type { DecidedPlan } from "./plan.ts";
 import { GARBAGE_COLLECTION, LATE_JOINER } from "./properties.ts";
 import type { CounterexampleFile, ReplayContent } from "./replay-file.ts";
+import type { Counterexample } from "./search/counterexample.ts";
 import type { StartThread } from "./threads/replica-thread.ts";
 import type { AdapterFacts } from "./threads/replica-worker.ts";
 import type { Coverage } from "./world/coverage.ts";
@@ -87,4 +88,6 @@ export interface ConvergeProgress {
   schedulesInAll?: number | undefined;
   schedulesPerSecond: number;
   failed: number;
+  /** A counterexample that has just been shrunk and confirmed. */
+  found?: Counterexample | undefined;
 }

@@ -42,13 +42,16 @@ export function listConvergeDefects(result: ConvergeResult): Defect[] {
   });
 }
 
+export const nameFailure = (failure: ConvergeFailure): string =>
+  diagnose(failure)?.title ?? capitalizeFirstWord(oracleTitle(failure.oracle));
+
 export function describeCounterexample({ crdt, failure }: CrdtCounterexample): Defect {
   const { oracle, index, seed, replay, sources } = failure;
   const regionIds = regionIdsOf(crdt, failure);
   const steps = describeReplicaSteps(failure, crdt.regionIds);
-  const { title, cause, fix } = diagnose(failure, crdt.regionIds) ?? {};
+  const { cause, fix } = diagnose(failure, crdt.regionIds) ?? {};
   return {
-    title: `${title ?? capitalizeFirstWord(oracleTitle(oracle))}${oracleTitle(oracle) === oracle ? "" : ` (${oracle})`}`,
+    title: `${nameFailure(failure)}${oracleTitle(oracle) === oracle ? "" : ` (${oracle})`}`,
     subject: crdt.name,
     place: sources?.[0]?.place ?? failure.place,
     sources,

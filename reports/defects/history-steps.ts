@@ -6,21 +6,18 @@ import { type DefectStep, foldRepeatedSteps } from "./defect.ts";
 
 const LONG_KEY = 24;
 
-/** Returns a function that cuts the evidence's long lock names to their last segment. */
-export function makeKeyShortener(evidence: readonly Evidence[]): (text: string) => string {
+/** Returns a function that cuts long lock names to their last segment, and replaces random tokens with `<token 1>` and so on. */
+export function makeShortener(evidence: readonly Evidence[]): (text: string) => string {
   const keys = [...new Set(evidence.flatMap(({ key = "" }) => (key.length > LONG_KEY ? key : [])))];
-  const shorten = (key: string): string => key.replace(/^.*:(?=[^:]*\d)/, "");
-  return (text) => keys.reduce((short, key) => short.split(key).join(shorten(key)), withoutRunPrefix(text));
-}
-
-/** Returns a function that replaces each truncated random token with `<token 1>`, `<token 2>` and so on. */
-function makeTokenNamer(): (text: string) => string {
-  const seen: string[] = [];
+  const tokens: string[] = [];
+  function nameToken(_: string, start: string): string {
+    if (!tokens.includes(start)) tokens.push(start);
+    return `<token ${tokens.indexOf(start) + 1}>`;
+  }
   return (text) =>
-    text.replace(/(?<= )(?=\d*[a-f])([\da-f]{6})[\da-f]{0,2}…/g, (_, start: string) => {
-      if (!seen.includes(start)) seen.push(start);
-      return `<token ${seen.indexOf(start) + 1}>`;
-    });
+    keys
+      .reduce((short, key) => short.split(key).join(key.replace(/^.*:(?=[^:]*\d)/, "")), withoutRunPrefix(text))
+      .replace(/(?<= )(?=\d*[a-f])([\da-f]{6})[\da-f]{0,2}…/g, nameToken);
 }
 
 const readCommand = (event: Evidence | undefined): CommandDetail | undefined =>
@@ -59,36 +56,49 @@ function describeCommands(group: readonly Evidence[]): string {
 
 /** Matches the notes that only restate their event. They label the HTML timeline, but are redundant in a list. */
 const RESTATES_EVENT =
-  /^worker \d+( \(process \d+\))?( (asks for|is granted) \S+| ends its hold \(release\)| holds the lock from here|'s key is expired)$|^(a fault begins|its own key has expired|job \S+ holds the lock from here|and it is granted|the key (is written|of worker \d+)|this (writes|gives the key to) worker \d+('s key)?|the call of \w+|it relies on its lease)$/;
+  /^worker \d+( \(process \d+\))?( (asks for|is granted) \S+| ends its hold \(release\)| holds the lock from here|'s key is expired)$|^(a fault begins|its own key has expired|job \S+ holds the lock from here|and it is granted|the key (is written|of worker \d+)|this (writes|gives the key to) (worker|job) .*|the call of \w+|it relies on its lease)$/;
 
 const listNotes = ({ note }: Evidence): string[] =>
   (note?.split("; ") ?? [])
     .filter((part) => !RESTATES_EVENT.test(part))
-    .map((part) => part.replace(/^.* is granted \S+ too, /, ""));
+    .map((part) =>
+      part
+        .replace(/^.* is granted \S+ too, /, "")
+        .replace(/^this is the last command that sets.*/, "the last change of the TTL"),
+    );
 
 /** The note on an event that only marks the time until which a call was observed. */
 const LAST_EVENT = "the last event of the round";
 
+const isHit = ({ op, outcome }: Evidence): boolean => op === "fault" && outcome === "hit";
+
 /** Finds the commands that a worker repeated directly after a fault had taken their reply. */
-function findResentCommands(evidence: readonly Evidence[]): Evidence[] {
-  return evidence.flatMap(({ op, outcome, detail }, at) => {
-    if (op !== "fault" || outcome !== "hit" || !/-reply$|after-apply$/.test(String(detail?.name)) || detail?.reply)
-      return [];
-    const [hit, next] = evidence
-      .slice(at)
-      .filter((event) => readCommand(event)?.worker === detail?.worker && event.detail?.client !== "lua");
-    return next && commandText(readCommand(next)!) === commandText(readCommand(hit)!) ? next : [];
+function findResentCommands(groups: readonly Evidence[][]): Evidence[] {
+  const identify = (group: readonly Evidence[]): string => describeCommands(group).split(" → ")[0]!;
+  return groups.flatMap(([event], at) => {
+    const { name, worker } = event!.detail ?? {};
+    if (!isHit(event!) || (name !== "lose-reply" && name !== "reset-after-apply")) return [];
+    const [hit, next] = groups.slice(at).filter(([first]) => readCommand(first)?.worker === worker);
+    return next && identify(next) === identify(hit!) ? next[0]! : [];
   });
 }
 
-export function describeHistorySteps(evidence: readonly Evidence[]): DefectStep[] {
-  const [shortenKeys, nameTokens] = [makeKeyShortener(evidence), makeTokenNamer()];
+function describeOtherEvent(event: Evidence): string {
+  if (event.note?.endsWith("ends its hold (release)")) return "finishes its work";
+  return describeEvent(event).replace(/ is expired$/, " expires");
+}
+
+export function describeHistorySteps(all: readonly Evidence[], shorten: (text: string) => string): DefectStep[] {
+  // A fault that hits single commands is shown at those, and not also at its start.
+  const hits = new Set(all.filter(isHit).map(({ detail }) => detail?.id));
+  const evidence = all.filter((event) => event.op !== "fault" || isHit(event) || !hits.has(event.detail?.id));
   const countDistinct = (read: (event: Evidence) => unknown): number =>
     new Set(evidence.flatMap((event) => read(event) ?? [])).size;
   const hasSeveralServers = countDistinct(({ op, detail }) => (op === "trace" ? detail?.node : undefined)) > 1;
   const hasSeveralJobs = countDistinct(({ job }) => job) > 1;
-  const resent = findResentCommands(evidence);
-  const steps = groupScripts(evidence).map((group): DefectStep => {
+  const groups = groupScripts(evidence);
+  const resent = findResentCommands(groups);
+  const steps = groups.map((group): DefectStep => {
     const event = group[0]!;
     const { op, phase, job, fencingToken, error, detail } = event;
     const command = readCommand(event);
@@ -99,7 +109,7 @@ export function describeHistorySteps(evidence: readonly Evidence[]): DefectStep[
     const atMs = (event.atNs - evidence[0]!.atNs) / 1e6;
     if (notes.includes(LAST_EVENT)) return { atMs, actor: "", text: "the test ends", note };
     const text = [
-      command ? describeCommands(group) : describeEvent(event).replace(/ is expired$/, " expires"),
+      command ? describeCommands(group) : describeOtherEvent(event),
       command && hasSeveralServers && ` on ${server}`,
       hasSeveralJobs && job !== undefined && ` (job ${job})`,
       fencingToken !== undefined && `, fence ${fencingToken}`,
@@ -108,9 +118,9 @@ export function describeHistorySteps(evidence: readonly Evidence[]): DefectStep[
     return {
       atMs,
       actor: op === "fault" ? "" : op === "trace" ? (sender ?? server) || "producer" : nameActor(event),
-      text: nameTokens(shortenKeys(text.filter(Boolean).join(""))),
+      text: shorten(text.filter(Boolean).join("")),
       isFault: op === "fault",
-      note: shortenKeys(note) || undefined,
+      note: shorten(note) || undefined,
       place: typeof detail?.place === "string" ? detail.place : undefined,
       isContext: note === "" && (command ? detail?.reply === "nil" : op === "acquire" && phase === "invoke"),
     };

@@ -14,7 +14,7 @@ import { isUserCode } from "../evidence/source.ts";
 import { lowerFirstWord } from "../format.ts";
 import { drawHistory } from "../html/history.ts";
 import type { Defect } from "./defect.ts";
-import { describeHistorySteps, makeKeyShortener } from "./history-steps.ts";
+import { describeHistorySteps, makeShortener } from "./history-steps.ts";
 
 interface CauseContext {
   /** The faults to draw in the HTML timeline. */
@@ -26,7 +26,8 @@ interface CauseContext {
 export function describeCause(cause: FailureCause, { faults, consequences = [] }: CauseContext = {}): Defect {
   const { arm, title, why, fix, inherent, findings } = cause;
   const evidence = findings[0].evidence as readonly Evidence[];
-  const steps = describeHistorySteps(evidence);
+  const shorten = makeShortener(evidence);
+  const steps = describeHistorySteps(evidence, shorten);
   const located = steps.filter(({ place, isFault }) => isUserCode(place) && !isFault);
   const [message = "", ...origin] = findings[0].message.split(/ (?=Found (?:in virtual time|by the trial))/);
   const explanation = includesIgnoringCase(why, message) ? why : `${capitalizeFirstWord(message)} ${why}`;
@@ -36,7 +37,7 @@ export function describeCause(cause: FailureCause, { faults, consequences = [] }
     place: (located.findLast(({ note }) => note) ?? located.at(-1))?.place,
     steps,
     notes: [
-      makeKeyShortener(evidence)(explanation),
+      shorten(explanation),
       ...describeConsequences(cause, consequences),
       ...(inherent ? ["No lock with a TTL can prevent this, so it does not fail the run."] : []),
     ],

@@ -69,11 +69,17 @@ function findBug(bugs: readonly LockBug[], arm: string, tag = ""): LockBug | und
 function describeSearched({ cause, consequences }: LockBug, searched: ExploredDefect): Defect {
   const { steps, faults, sources, inherent, replay, test } = searched;
   const defect = describeCause(cause, { consequences, faults: clipFaultsToEvidence(faults ?? [], cause.findings[0]) });
+  // Omit a faulted command's line if a step already shows it.
+  const conditions = steps.map((step) =>
+    step.replace(/ That \w+ is sent at (\S+)\.$/, (whole, at) =>
+      defect.steps.some(({ place }) => place === at) ? "" : whole,
+    ),
+  );
   return {
     ...defect,
     place: defect.place ?? sources?.find(({ place }) => isUserCode(place))?.place,
     sources,
-    trigger: [...((faults ?? steps).length === 0 ? ["No fault is needed."] : []), ...steps].join(" "),
+    trigger: [...((faults ?? steps).length === 0 ? ["No fault is needed."] : []), ...conditions].join(" "),
     replay,
     isTolerated: inherent,
     details: [describeDiscovery(searched)],

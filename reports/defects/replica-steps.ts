@@ -20,7 +20,8 @@ export function describeReplicaSteps(failure: ConvergeFailure, regionIds: readon
     const isContext =
       isRoutine && !isFailing && (failure.harm ? !step.isOnTrace && !step.refused : !step.isEvidence && !note);
     // Once the harmed value is traced, the rest of the final sync explains nothing.
-    if (failure.harm && isContext && step.kind === "exchange" && !note) return [];
+    if (failure.harm && isContext && step.kind === "exchange" && (!note || step.region !== failure.harm.reader))
+      return [];
     const text = shortenTimes(step.text.slice(subject.length).replace(STEP_PLACE, ""));
     const content = shortenTimes(step.brief ?? step.content ?? "");
     const texts = isOfApplication

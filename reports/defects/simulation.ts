@@ -12,10 +12,16 @@ import { describeTimelineSteps } from "./timeline-steps.ts";
 export function listSimulationDefects(result: SimulationResult, folder = ""): Defect[] {
   const { simulations, counterexample, further = [] } = result;
   if (simulations) return simulations.flatMap((member) => listSimulationDefects(member, member.folder));
-  return (counterexample ? [{ ...counterexample, folder: "" }, ...further] : []).map((one) => ({
-    ...describeCounterexample(one, result),
-    test: one.test && [folder, one.folder, one.test].filter(Boolean).join("/"),
-  }));
+  const all = counterexample ? [{ ...counterexample, folder: "" }, ...further] : [];
+  // A delay only orders commands, so it is milder than any other fault.
+  const countFaults = ({ schedule }: SimulationCounterexample): number =>
+    schedule.faults.filter(({ name }) => !name.startsWith("delay-")).length;
+  return all
+    .sort((a, b) => countFaults(a) - countFaults(b))
+    .map((one) => ({
+      ...describeCounterexample(one, result),
+      test: one.test && [folder, one.folder, one.test].filter(Boolean).join("/"),
+    }));
 }
 
 function describeCounterexample(counterexample: SimulationCounterexample, result: SimulationResult): Defect {

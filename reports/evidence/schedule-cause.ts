@@ -39,6 +39,12 @@ export function rootCauseOfSchedule(findings: readonly Finding[]): FailureCause 
   if (mistake === undefined || root.check === "exclusion") return cause;
   if (told === root) return { ...cause, title: mistake };
   const isLinkUnproven = told.diagnosis?.isObservation && !root.diagnosis?.isObservation;
+  // A violation that merely came before the other findings is shown by itself, because they may be due to another defect.
+  if (isLinkUnproven && root.kind === "violation")
+    return {
+      ...rootCauseOfSchedule([root as Finding]),
+      findings: [root, ...cause.findings.filter((one) => one !== root)],
+    };
   if (told.check !== "exclusion" || isLinkUnproven) return cause;
   // Say "Too many workers" for a semaphore, which allows several holders. Only a semaphore's mutual exclusion finding has a custom
   // title.

@@ -72,7 +72,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     for (let presses = 0; presses < 3; presses++) await page.keyboard.press("ArrowRight");
     expect(await note.textContent()).toContain("worker 1 is granted the lock");
     expect(await mark.getAttribute("class")).toContain("lit");
-    expect(await page.locator(".picture .events > li.lit .n").textContent()).toBe("3");
+    expect(await page.locator("#defect-1 .events > li.lit .n").textContent()).toBe("3");
     for (let presses = 0; presses < 4; presses++) await page.keyboard.press("+");
     const wide = await timeline.locator(".tick").allTextContents();
     for (let presses = 0; presses < 8; presses++) await page.keyboard.press("ArrowRight");

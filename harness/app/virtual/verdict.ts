@@ -26,6 +26,7 @@ import {
   describeInconclusiveBaseline,
   describeToleratedFailure,
   listJobIdentifiers,
+  suggestFix,
 } from "./messages.ts";
 import type { Baseline } from "./testbed.ts";
 import { listDowntimes } from "./tick-faults.ts";
@@ -222,6 +223,7 @@ function reportVerdict(service: Service, readRecord: (plan: AppPlan) => VirtualR
     const { property, kind } = harm;
     if (property !== "recovery" || wasStruck || (hasErrors && SEVERITY_RANK[kind] === 0))
       violate(property, kind, describeFailure(service, record, harm), {
+        fix: suggestFix(record, harm, service),
         jobs: listJobIdentifiers(service, record, harm),
         span: findFailureTimeRange(service, harm),
         causes: findCauses(service, harm),

@@ -22,6 +22,7 @@ import { moduleHashes, openRemoteAgentQueue } from "../other-machines.ts";
 import type { ResolvedCommandOptions } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import type { ProgressState } from "../terminal.ts";
+import { makeDefectAnnouncer, withSourceExcerpts } from "./defects.ts";
 import { userModulePath, writeRegressionTests } from "./emit-test.ts";
 
 /** The checked options of `harness converge`. */
@@ -56,6 +57,7 @@ export async function recordConvergeRun(
     const begin = () => {
       if (!run.hasBegun) beginConvergeRun(request, run, io, done);
     };
+    const announce = makeDefectAnnouncer(io);
     const found = await runConverge({
       ...plan,
       unguarded: ownsProcess ? "worker" : "caller",
@@ -63,6 +65,9 @@ export async function recordConvergeRun(
       hasKnownFindings: (crdt) => run.hasKnownFindings(crdt),
       onProgress(progress) {
         begin();
+        // Whether a defect is an accepted one is decided only after the search.
+        if (progress.found && !plan.zoo && !run.hasKnownFindings(progress.crdt))
+          announce(progress.crdt, progress.found);
         run.showAndSave(progressOf(progress, performance.now() - startedMs));
       },
       onDone(one) {
@@ -146,7 +151,7 @@ function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"conver
     mode,
     threads,
     oracles: ORACLES.map(({ name }) => name),
-    crdts: found.crdts.map((crdt) => withRerunCommands(crdt, request, run.folder, io)),
+    crdts: found.crdts.map((crdt) => withRerunCommands(withSourceExcerpts(crdt, io.cwd), request, run.folder, io)),
     warnings,
   };
 }

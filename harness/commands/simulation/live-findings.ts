@@ -1,4 +1,4 @@
-// Prints findings as they occur, because a search on real processes can take many minutes.
+// Prints findings as they occur, because a search can take many minutes.
 import { relative } from "node:path";
 import { escapeAndTruncate } from "../../../reports/format.ts";
 import type { ConfirmedViolation } from "../../search/explored.ts";

@@ -66,7 +66,7 @@ export function recordSimulationRun(
       `Try it without --virtual. Real processes can run any code, and are not reloaded for each schedule: ${request.warmCommand}`;
     let [violations, hasAdvised] = [0, false];
     let shownMs = startedMs;
-    const live = warm && new LiveFindings(io);
+    const live = new LiveFindings(io);
     const options: SimulationSearchOptions = {
       ...search,
       ...owner,
@@ -88,8 +88,9 @@ export function recordSimulationRun(
       },
       onConfirmed(findings) {
         violations = findings.length;
+        delete soFar.found;
         soFar.save(findings);
-        live?.printNew(findings);
+        live.printNew(findings);
       },
       onProgress(progress) {
         shownMs = performance.now();
@@ -99,7 +100,7 @@ export function recordSimulationRun(
           io.progress.note(`This search may take minutes. ${advice}`);
         }
         const { remainingMs, cpuMs } = progress;
-        if (remainingMs && !search.isTimeGiven) live?.suggestTimeLimit(remainingMs);
+        if (warm && remainingMs && !search.isTimeGiven) live.suggestTimeLimit(remainingMs);
         const budgetLeftMs = search.isTimeGiven ? search.timeMs - cpuMs : Number.POSITIVE_INFINITY;
         run.showAndSave({
           totalMs: remainingMs && shownMs - startedMs + Math.min(remainingMs, budgetLeftMs),

@@ -31,7 +31,7 @@ export function describeHarm(
       };
     case "tie":
       return {
-        title: "Devices chose different winners among two writes with equal timestamps",
+        title: "Devices disagree on two writes with equal timestamps",
         cause: `${value} and "${rival}" both have ${stamp}.`,
         fix: "Break ties in the same way everywhere, for example by the writer's id.",
       };

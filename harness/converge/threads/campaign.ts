@@ -2,6 +2,7 @@ import { schedulerTimesMs } from "../../core/process-state.ts";
 import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import { addCountsByName, sum } from "../../statistics/sums.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
+import type { Counterexample } from "../search/counterexample.ts";
 import { addFailures, countFailures, crashOf, type FoundFailure, MAX_BROKEN } from "../search/found-failures.ts";
 import { Coverage } from "../world/coverage.ts";
 import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../world/heartbeat.ts";
@@ -27,6 +28,7 @@ interface CampaignProgress {
   schedulesPerSecond: number;
   /** Schedules that failed so far. */
   failed: number;
+  found?: Counterexample | undefined;
 }
 
 export interface CampaignReport {
@@ -119,7 +121,7 @@ export class Campaign {
         signal,
         hasKnownFindings: this.options.hasKnownFindings,
         untilMs: this.untilMs === undefined ? undefined : this.untilMs + shrinkTimeMs(timeMs!),
-        onReported: () => this.noteProgress("shrink"),
+        onProgress: (found) => this.noteProgress("shrink", found),
       }),
     };
     if (!facts.actions || signal?.aborted || broken.length > 0) return report;
@@ -208,7 +210,7 @@ export class Campaign {
     this.noteProgress("fuzz");
   }
 
-  private noteProgress(phase: CampaignProgress["phase"]): void {
+  private noteProgress(phase: CampaignProgress["phase"], found?: Counterexample): void {
     const elapsedMs = performance.now() - this.startedMs;
     this.options.onProgress?.({
       phase,
@@ -216,6 +218,7 @@ export class Campaign {
       schedules: this.coverage.schedules,
       schedulesPerSecond: Math.round((this.coverage.schedules / elapsedMs) * 1_000),
       failed: this.failed,
+      found,
     });
   }
 

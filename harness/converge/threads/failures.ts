@@ -27,8 +27,8 @@ interface ReportOptions {
   signal?: AbortSignal | undefined;
   /** True if the user has accepted findings. The first failure may then not decide the verdict, so no time limit may drop another cause. */
   hasKnownFindings?: boolean | undefined;
-  /** Called after each failure. */
-  onReported?: () => void;
+  /** Called every second, and with each counterexample once it is shrunk. */
+  onProgress?: (found?: Counterexample) => void;
 }
 
 const AFTER_SIGNAL_MS = 1_000;
@@ -44,7 +44,7 @@ const MIN_RUNS = 400;
 export async function reportFailures(
   pool: ThreadPool,
   failures: readonly FoundFailure[],
-  { untilMs, signal, hasKnownFindings, onReported }: ReportOptions = {},
+  { untilMs, signal, hasKnownFindings, onProgress }: ReportOptions = {},
 ): Promise<ReportedFailure[]> {
   const waiting = bestOfEachCause(failures).sort((a, b) => a.rank - b.rank);
   const wasAborted = signal?.aborted ?? false;
@@ -69,13 +69,15 @@ export async function reportFailures(
       const isChecked = rank === 0 && !signal?.aborted;
       const counterexample = isChecked ? await onNewThread(pool, failure, described) : described;
       reported.push({ index: failure.index, counterexample, cause: failureCauseKey(failure) });
-      onReported?.();
+      onProgress?.(counterexample.shrinkingCutShort && rank > 0 ? undefined : counterexample);
     }
   };
   signal?.addEventListener("abort", onAbort);
+  const ticker = setInterval(() => onProgress?.(), 1_000);
   try {
     await Promise.all(pool.threads.map(work));
   } finally {
+    clearInterval(ticker);
     signal?.removeEventListener("abort", onAbort);
   }
   // If a failure cannot be repeated, the other failures of the same cause are not reliable.

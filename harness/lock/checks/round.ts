@@ -350,7 +350,7 @@ export class LockRound {
       const lockKeys = preferring(onNode, (entry) => entry.written.isChecked);
       const outsideRelease = lockKeys.filter((entry) => hasToken(entry) || !this.isOfRelease(key, entry.written));
       const taken = preferring(
-        outsideRelease.length > 0 ? outsideRelease : lockKeys.filter(isPlainAcquire),
+        outsideRelease.length > 0 ? outsideRelease : lockKeys.filter((entry) => this.isPlainAcquire(entry)),
         (entry) => entry.startNs <= startNs + errorNs,
       );
       const kept = preferring(taken, (entry) => !isTakenBack(entry));
@@ -365,6 +365,16 @@ export class LockRound {
     });
     this.entriesByHold.set(hold, own);
     for (const entry of own) this.holders.set(entry, hold);
+  }
+
+  /** True for a SET NX of a key that earlier holders had. That is an acquire, even while another job of the worker is releasing. */
+  private isPlainAcquire(entry: KeyLifetime): boolean {
+    const { event } = entry.written;
+    const change = keyChangeOf(event.detail);
+    const isLockKey = this.entriesNamed(lockNameOf(entry)).some(
+      (other) => other.physicalKey === entry.physicalKey && this.holders.has(other),
+    );
+    return isLockKey && isDirectClientCommand(event) && change.kind === "write" && change.onlyIf === "absent";
   }
 
   /**
@@ -394,12 +404,6 @@ export class LockRound {
     );
     return given.length === 0 ? undefined : given.reduce((longest, ttlMs) => Math.max(longest, ttlMs));
   }
-}
-
-/** True if a client's own SET NX wrote the entry. That is an acquire, even while another job of the worker is releasing the lock. */
-function isPlainAcquire({ written: { event } }: KeyLifetime): boolean {
-  const change = keyChangeOf(event.detail);
-  return isDirectClientCommand(event) && change.kind === "write" && change.onlyIf === "absent";
 }
 
 /** Redis commands within this time after a lock call are attributed to that call. */

@@ -139,6 +139,9 @@ function sortByJob(
   for (const entry of entries) {
     if (entry.kind !== "command" && entry.kind !== "reply" && entry.kind !== "output") continue;
     const texts = [entry.text, entry.reply?.replace(/^(INSERT|UPDATE|DELETE)[ \d]+$/, "").replace(/\]$/, "") ?? ""];
+    // BullMQ replies with the id of an added job, and names a finished job only among its script's keys.
+    if (isOfLibrary(entry))
+      texts.push(...(entry.touches ?? []), entry.text.startsWith('EVAL "Adds') ? `:${entry.reply}` : "");
     if (texts.some((text) => own!.test(text))) sorted.set(entry, "own");
     else if (texts.some((text) => other!.test(text))) sorted.set(entry, "other");
   }
@@ -195,6 +198,8 @@ function chooseEntries(entries: readonly RecordedTimelineEntry[], jobs: Violatio
     if (surplus.has(entry) || isForeignFrame(entry)) return undefined;
     if (isFault(entry) || entry.isSentAgain) return WEIGHT.fault;
     if (ofJob.get(entry) === "other") return undefined;
+    const isBookkeeping = ofJob.size > 0 && !ofJob.has(entry) && isOfLibrary(entry) && /^EVAL "/.test(entry.text);
+    if (isBookkeeping && !struck.has(entry.text)) return undefined;
     const isOnSubject = entry.touches?.some((key) => subjects.has(key)) && !isOfLibrary(entry);
     if (idle.has(entry) && !(isOnSubject && decisive.has(entry))) return undefined;
     if (index < setUpRows && entry.reply !== undefined && !isOnSubject) return undefined;

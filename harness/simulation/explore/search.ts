@@ -317,6 +317,8 @@ class Search {
     this.hasFound = true;
     const confirmed = await this.confirm(found);
     if (confirmed) this.findings.push(confirmed);
+    // A failure of the first run still has to be compared with real processes.
+    if (confirmed && this.tally.schedules > 1) this.options.onConfirmed?.(this.findings.toSorted(compareGravity));
     // Each run of a busy loop is slow, and so is a run that never ends.
     if (!confirmed || !this.options.goesOn || [NO_BUSY_LOOP, RUNS_TO_END_PROPERTY].includes(found.violation.property)) {
       if (confirmed && this.options.goesOn) this.leftOut.push(`the schedules after number ${this.tally.schedules}`);
@@ -403,6 +405,8 @@ class Search {
 
   private shrunk(found: Found, smallerThan = (one: FaultSchedule) => this.smallerSchedules(one)): Promise<Found> {
     const findAgain = memoizeBySchedule(async (schedule: FaultSchedule): Promise<Found | undefined> => {
+      const { onProgress, timeMs } = this.options;
+      onProgress?.({ phase: "shrinking", schedules: this.tally.schedules, cpuMs: 0, budget: { timeMs } });
       const { violation, struck, hasLoopEnded } = await this.runIn(this.first, schedule);
       // A loop that goes on must not shrink to one that ends.
       const isSame =

@@ -11,5 +11,9 @@ test("rows lose updates under the faults that make writes concurrent or misorder
   });
   expect(faults.filter(({ baseline }) => baseline === 0).map(({ fault }) => fault)).toEqual(["none", "duplicates"]);
   expect(faults.map(({ subject }) => subject)).toEqual([0, 0, 0, 0, 0]);
-  expect(example.steps.filter(({ kind }) => kind === "operation")).toHaveLength(2);
+  expect(example.steps.filter(({ kind }) => kind === "operation")).toMatchObject([
+    { text: "cai sets price to 120", value: "{price: 120}" },
+    { text: "fra adds 5 to stock" },
+  ]);
+  expect(example).toMatchObject({ oracle: "LOST-UPDATE", expected: "price is 120", failedAt: 3 });
 });

@@ -77,11 +77,11 @@ test("accepting a service's finding that has no HTTP route covers only the fault
 });
 
 test.each([
-  [[DOWN], [expect.stringContaining("is accepted only for `harness lock`")]],
-  [["clock"], []],
-])("another command's entry with the faults %j is mentioned only if it would cover the failure", (faults, warnings) => {
+  [[DOWN], "passed"],
+  [["clock"], "failed"],
+])("a cause that `lock` accepted under the faults %j applies to a search, which has %s", (faults, status) => {
   const entries = accept(failingOpen(), "lock").map((entry) => ({ ...entry, faults }));
-  expect(applyAcceptedFindings(failingOpen(), entries)).toMatchObject({ status: "failed", warnings });
+  expect(applyAcceptedFindings(failingOpen(), entries)).toMatchObject({ status });
 });
 
 test.each([

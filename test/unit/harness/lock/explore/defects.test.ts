@@ -38,7 +38,7 @@ test("a defect records when it was found, and its shrinking statistics", async (
       foundAfter: 2,
       foundAfterMs: 2,
       faultsBefore: 2,
-      shrunkInMs: seen.played - 3,
+      shrunkInMs: seen.played - 4,
       schedule: scheduleWith(1),
     },
   ]);
@@ -195,3 +195,18 @@ test("findings with the same proven fix are one defect, and those with another f
   ]);
   expect(await defects.suspicions()).toEqual([]);
 });
+
+test.each([
+  ["j1", [["exclusion: broken promise", 0]]],
+  ["j2", [["exclusion: worker's clock", 1]]],
+])(
+  "a defect is named after its fault only if the run without that fault harms other jobs: %s",
+  async (job, expected) => {
+    const harming = (kind, harmed) => ({ ...finding("exclusion", kind), evidence: [{ job: harmed }] });
+    const { defects, see } = collection(({ faults }) => ({
+      findings: [faults.length > 0 ? harming("worker's clock", "j1") : harming("broken promise", job)],
+    }));
+    await see(scheduleWith(1));
+    expect(defects.all.map(({ tag, schedule }) => [tag, schedule.faults.length])).toEqual(expected);
+  },
+);

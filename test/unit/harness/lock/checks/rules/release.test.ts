@@ -241,8 +241,9 @@ describe("a key that a release leaves", () => {
     [wrong(1, 200), has("observed: DELEX k1 IFEQ other did not delete")],
     [sent(1, 200, "GET k1"), has("and sent nothing to delete it")],
     [[sent(1, 200, "GET k1"), wrong(1, 200)], has("DELEX k1 IFEQ other did not delete")],
-    [wrong(1, 201), NONE],
-    [wrong(1, 199), NONE],
+    [wrong(1, 201), has("DELEX k1 IFEQ other did not delete")],
+    [sent(1, 201, "SET k1 next NX PX 1000"), NONE],
+    [wrong(1, 199), has("DELEX k1 IFEQ other did not delete")],
     [wrong(2, 200), NONE],
     [skip("boom"), has("proven: After the job had thrown")],
     [

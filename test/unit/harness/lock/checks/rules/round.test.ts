@@ -75,6 +75,12 @@ describe("matching a holder to its Redis key", () => {
     [[2, [140, 160]], "a"],
   );
   rule(
+    "a SET NX during another job's release is an acquire if earlier holders had that key",
+    (earlier) => claimed([earlier, hold(1, 10, 0, { job: "j0", nodes: [], release: [140, 160] }), set(150)]),
+    [hold(2, 3, 5, { job: "j9" }), "a"],
+    [[], ""],
+  );
+  rule(
     "a metadata key is not mistaken for the lock's key, even if that key was written during another job's release",
     (release) => claimed([hold(1, 10, 0, { job: "j0", nodes: [], release }), set(150), sent(1, 170, "SET note b")]),
     [[140, 149], "a"],
