@@ -11,6 +11,7 @@ const MAX_ROUND_TRIP_LENGTH = 78;
 export function describeReplicaSteps(failure: ConvergeFailure, regionIds: readonly string[]): DefectStep[] {
   const isOfApplication = failure.needs !== undefined;
   const shortenTimes = makeTimeShortener(failure);
+  const firstEventAt = failure.steps.findIndex(({ kind }) => !MESSAGE_KINDS.has(kind));
   return collapseRepeatedSteps(failure).flatMap(({ step, index }) => {
     const id = regionIds[step.region] ?? "";
     const subject = [`${id}: `, `${id} `].find((start) => step.text.startsWith(start)) ?? "";
@@ -19,9 +20,10 @@ export function describeReplicaSteps(failure: ConvergeFailure, regionIds: readon
     const isRoutine = MESSAGE_KINDS.has(step.kind) || (step.kind === "send" && !isOfApplication);
     const isContext =
       isRoutine && !isFailing && (failure.harm ? !step.isOnTrace && !step.refused : !step.isEvidence && !note);
-    // Once the harmed value is traced, the rest of the final sync explains nothing.
+    // Once the harmed value is traced, the start-up and the rest of the final sync explain nothing.
     if (failure.harm && isContext && step.kind === "exchange" && (!note || step.region !== failure.harm.reader))
       return [];
+    if (failure.harm && isContext && index < firstEventAt) return [];
     const text = shortenTimes(step.text.slice(subject.length).replace(STEP_PLACE, ""));
     const content = shortenTimes(step.brief ?? step.content ?? "");
     const texts = isOfApplication

@@ -21,7 +21,14 @@ interface StepLogLine extends TimelineLine, TracedLine {
 type Explanation = Pick<ConvergeFailure, "harm" | "undelivered" | "lockedOut">;
 
 /** The oracles that compare a view with another one. The others, such as a crash, harm no particular value. */
-const COMPARING_ORACLES = ["DIVERGED", "LATE-JOINER", "SYNC-CHANGED", "CALM-RUN", "CONCURRENT-LOSS"];
+const COMPARING_ORACLES = [
+  "DIVERGED",
+  "LATE-JOINER",
+  "SYNC-CHANGED",
+  "CALM-RUN",
+  "CONCURRENT-LOSS",
+  "LOST-DURING-SYNC",
+];
 
 function listExtraValues(view: unknown, other: unknown): string[] {
   const known = new Set(listWrittenValues(other));

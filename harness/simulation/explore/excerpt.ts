@@ -139,9 +139,9 @@ function sortByJob(
   for (const entry of entries) {
     if (entry.kind !== "command" && entry.kind !== "reply" && entry.kind !== "output") continue;
     const texts = [entry.text, entry.reply?.replace(/^(INSERT|UPDATE|DELETE)[ \d]+$/, "").replace(/\]$/, "") ?? ""];
-    // BullMQ replies with the id of an added job, and names a finished job only among its script's keys.
-    if (isOfLibrary(entry))
-      texts.push(...(entry.touches ?? []), entry.text.startsWith('EVAL "Adds') ? `:${entry.reply}` : "");
+    // BullMQ replies with the ids of added and stalled jobs, and names a finished job only among its script's keys.
+    if (/^EVAL "(Adds|Move stalled)/.test(entry.text)) texts.push((entry.reply ?? "").replace(/\w+/g, ":$&"));
+    if (isOfLibrary(entry)) texts.push(...(entry.touches ?? []));
     if (texts.some((text) => own!.test(text))) sorted.set(entry, "own");
     else if (texts.some((text) => other!.test(text))) sorted.set(entry, "other");
   }
