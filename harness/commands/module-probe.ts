@@ -8,7 +8,7 @@ import { killProcessGroup, listUserProcesses, signalProcess } from "../core/supe
 import type { LockDescription } from "./module-probe/describe-lock.ts";
 import type { LockProbeResult } from "./module-probe/make-lock.ts";
 
-/** CPU and wait time limits for loading a user's module. Machine load does not count against either. */
+/** How long a user's module may compute after reading its last source file, and how long it may wait. Machine load does not count against either. */
 const LIMITS = { processorS: 15, waitMs: 60_000 };
 /** The wall-clock limit for a module that blocks without using the CPU, for example in a synchronous child process. */
 const BLOCKED_MS = 600_000;
@@ -69,8 +69,6 @@ interface ProbeOptions {
 const LEADER = `
 exec 4<&0
 ulimit -c 0
-ulimit -S -t "$1"
-shift
 (read -r _ <&4; kill -KILL 0) &
 "$@" </dev/null >/dev/null 4<&-
 echo $?
@@ -116,9 +114,16 @@ function startProbe(
 ): Promise<ModuleProbe> {
   return new Promise((resolve, reject) => {
     const mark = randomUUID();
-    const args = [resolveDistFile("harness/commands/module-probe/entry.js"), path, mark, String(waitMs), isolation];
+    const args = [
+      resolveDistFile("harness/commands/module-probe/entry.js"),
+      path,
+      mark,
+      String(processorS),
+      String(waitMs),
+      isolation,
+    ];
     if (lockOptions !== undefined) args.push(JSON.stringify(lockOptions), commandToAdvise);
-    const child = spawn("/bin/sh", ["-c", LEADER, "sh", String(processorS), process.execPath, ...args], {
+    const child = spawn("/bin/sh", ["-c", LEADER, "sh", process.execPath, ...args], {
       stdio: ["pipe", "pipe", "ignore", "ipc"],
       // A separate process group, so that processes that the module starts are ended too.
       detached: true,

@@ -25,6 +25,15 @@ test("a module's load limit counts CPU time, not wall-clock time", async () => {
   ]);
 });
 
+test.each(["mjs", "cjs"])("a module that keeps loading %s files may exceed the CPU time limit", async (ending) => {
+  const parts = Array.from({ length: 6 }, (_, index) => `./part${index}.${ending}`);
+  const path = moduleOf(parts.map((part) => `await import("${part}");`).join("\n"));
+  const computes =
+    "for (const start = process.cpuUsage(); Object.values(process.cpuUsage(start)).reduce((a, b) => a + b) < 300_000; );";
+  for (const part of parts) writeFileSync(join(path, "..", part), computes);
+  expect(await probeModule(path, { limits: { ...limits, processorS: 1 } })).toEqual({});
+});
+
 test("an infinite loop in createLock hits the CPU time limit", async () => {
   const path = moduleOf("export function createLock() { for (;;) {} }");
   expect(await probeModule(path, { limits, lockOptions: {} })).toEqual({

@@ -1,5 +1,6 @@
 // Loads one module, and reports when loading has ended, even with an error. For the module of a lock, it also reports
 // what the module declares, and what createLock returns.
+
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { type ConfiguredModule, isBridged } from "../../contracts/module-ref.ts";
 import { HarnessError, messageOf } from "../../core/errors.ts";
@@ -12,6 +13,7 @@ import { loadWorkload } from "../../lock/call/project.ts";
 import { redirectLockConnections } from "../../lock/call/redirect-real.ts";
 import type { ModuleProbeMessage } from "../module-probe.ts";
 import { appendEnvFileHint, describeLock, type LockDescription, probeLockCallExpression } from "./describe-lock.ts";
+import { startLoopWatchdog } from "./loop-watchdog.ts";
 import { tryMakingLock } from "./make-lock.ts";
 import { startStubRedis } from "./stub-redis.ts";
 import { suggestMissingRedisVariables, watchUnsetVariables } from "./unset-variables.ts";
@@ -19,7 +21,7 @@ import { suggestMissingRedisVariables, watchUnsetVariables } from "./unset-varia
 /** How long to wait for the lock's Redis client to connect, because acquire may return before the connection opens. */
 const CONNECT_WAIT_MS = 1_000;
 
-const [path = "", mark = "", waitMs, isolation, lockOptions, commandToAdvise] = process.argv.slice(2);
+const [path = "", mark = "", processorS, waitMs, isolation, lockOptions, commandToAdvise] = process.argv.slice(2);
 const options: ConfiguredModule["options"] = lockOptions === undefined ? undefined : JSON.parse(lockOptions);
 const call = options && readCallOption(options);
 const say = (message: ModuleProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
@@ -37,6 +39,7 @@ if (options && isBridged({ path, options })) {
   await say(await (await import("./try-bridge.ts")).probeNonJavaScriptLock({ path, options }, Number(waitMs)));
   process.exit(0);
 }
+startLoopWatchdog(Number(processorS));
 const given: { host: string; port: number }[] = [];
 let connections = 0;
 const stubPort = options ? await startStubRedis(() => connections++) : 0;

@@ -1,13 +1,17 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
+import type { Lock } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
 import { createLockAdapterFromCallOption, hasFixedLockKey } from "../../lock/call/call.ts";
 import type { ModuleExports } from "../../lock/call/project.ts";
 import type { CallAttemptResult, LockCallTester } from "../../lock/call/suggest/suggest-call.ts";
+import { TTL_MS as SEARCH_TTL_MS } from "../../lock/explore/schedule.ts";
 
 /** An unusual TTL. Finding it on a key proves that the call passes the TTL, and in the right unit. */
 const TTL_MS = 47_000;
+/** The TTL of the search, and the shortest TTL of the trials. A suggested call must work with both. */
+const SHORT_TTLS_MS = [SEARCH_TTL_MS, 1_000];
 /** The allowed difference between a key's TTL and the requested one. A lock may add a margin, and a busy machine reads the TTL late. */
 const TTL_TOLERANCE_MS = 11_000;
 /** The timeout for each step of trying a candidate `--call` expression: setup, acquire and release. */
@@ -25,6 +29,20 @@ async function inTime<Value>(step: Value | Promise<Value>): Promise<Value> {
   const value = await awaitWithIdleTimeout(WAIT_MS, Promise.resolve(step));
   if (value === TIMED_OUT) throw new Hang();
   return value;
+}
+
+async function acceptsShortTtls(lock: Lock, name: string): Promise<boolean> {
+  try {
+    for (const ttlMs of SHORT_TTLS_MS) {
+      const grant = await inTime(lock.acquire(name + ttlMs, ttlMs, { signal: new AbortController().signal }));
+      if (grant.outcome !== "granted" || "error" in (await inTime(lock.release(name + ttlMs, grant.token))))
+        return false;
+      await sleep(SETTLE_MS);
+    }
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /** Returns a function that runs a `--call` expression against the Redis stub on `port`, and inspects the keys written. */
@@ -67,6 +85,7 @@ export function createLockCallTester(module: ModuleExports, path: string, port: 
     await sleep(SETTLE_MS);
     const left = await readTtls();
     trial.isReleased = held.some(([key]) => !left.has(key));
+    if (trial.isReleased && lock.capabilities.keepsTtl) trial.rejectsShortTtl = !(await acceptsShortTtls(lock, name));
     return undefined;
   }
 

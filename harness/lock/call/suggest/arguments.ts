@@ -60,7 +60,9 @@ export function guessParameterRole({ name, isCalled, members }: FunctionParamete
 
 const NOTHING = "undefined";
 const SOME_TEXT = '"test"';
+const EMPTY_FUNCTIONS = ["() => {}", "async () => {}"];
 const MAX_GUESSES = 24;
+const MAX_GUESSES_WITH_LABEL = 4;
 
 /** Picks one item of each list. The combinations with the earliest items come first. */
 function combine(lists: readonly string[][]): string[][] {
@@ -85,6 +87,16 @@ export const flattenParameters = (parameters: readonly FunctionParameter[]): Fun
 
 /** Guesses argument lists for a lock function, such as `redis, name, ttlMs, work`, the likeliest first. */
 export function guessArguments(given: readonly FunctionParameter[], situation: ArgumentGuessContext): string[] {
+  const withLabel = guessArgumentLists(given, situation, true).slice(0, MAX_GUESSES_WITH_LABEL);
+  return [...new Set([...guessArgumentLists(given, situation, false), ...withLabel])];
+}
+
+/** @param isNameALabel true to pass a constant instead of the lock's name, as a lock with a fixed key needs */
+function guessArgumentLists(
+  given: readonly FunctionParameter[],
+  situation: ArgumentGuessContext,
+  isNameALabel: boolean,
+): string[] {
   const { source, offers, tokens, dependencies, grantFields = [] } = situation;
   const parameters = given.map((parameter) => withDeclaredMembers(parameter, source));
   const all = flattenParameters(parameters);
@@ -92,8 +104,9 @@ export function guessArguments(given: readonly FunctionParameter[], situation: A
     hasDefault || new RegExp(String.raw`\b${name}\?:`).test(source);
   const find = (meaning: Meaning | undefined) =>
     all.find((one) => guessParameterRole(one) === meaning && !grantFields.includes(one.name));
-  const work =
-    offers.includes("work") && (all.find((one) => one.isCalled && guessParameterRole(one) === "work") ?? find("work"));
+  const callbacks = all.filter((one) => one.isCalled && guessParameterRole(one) === "work");
+  const isNamedLikeWork = (one: FunctionParameter): boolean => guessParameterRole(parameterNamed(one.name)) === "work";
+  const work = offers.includes("work") && (callbacks.find(isNamedLikeWork) ?? callbacks[0] ?? find("work"));
   // A parameter named `job` or `task` that is not the work callback is taken to be the lock name.
   const job = all.find((one) => guessParameterRole(one) === "work" && one !== work && !one.isCalled);
   const name = offers.includes("name") && (find("name") ?? find(undefined) ?? job ?? find("prefix") ?? find("token"));
@@ -103,10 +116,16 @@ export function guessArguments(given: readonly FunctionParameter[], situation: A
 
   function guess(parameter: FunctionParameter): string[] {
     if (parameter === work) return ["work"];
+    // Whatever its name suggests, a parameter that the function calls may be a hook that has nothing to do in a test.
+    return [...guessByRole(parameter), ...(parameter.isCalled ? EMPTY_FUNCTIONS : [])];
+  }
+
+  function guessByRole(parameter: FunctionParameter): string[] {
     if (grantFields.includes(parameter.name)) return [`lock.${parameter.name}`, "name"];
     const meaning = guessParameterRole(parameter);
     const shapes = /[^s]s$/.test(parameter.name) ? ["[name]", "name"] : ["name", "[name]"];
     if (parameter === name) {
+      if (isNameALabel) return [findLiteralOfType(parameter.name, source) ?? SOME_TEXT];
       const fields = [...parameter.members.map((member) => member.name), "id", "path"].map(
         (field) => `{ ${field}: name }`,
       );
@@ -154,7 +173,8 @@ export function guessArguments(given: readonly FunctionParameter[], situation: A
         // resources, work)`.
         return [...built, required(SOME_TEXT)[0]!, ...(name ? shapes : []), ...handles];
       case "work":
-        return [NOTHING, SOME_TEXT];
+        // A required callback may be called only if the lock is busy, so a trial run without it would prove nothing.
+        return parameter.isCalled && !isOptional(parameter) ? EMPTY_FUNCTIONS : [NOTHING, SOME_TEXT];
       case "stub":
         return required("stub");
       default: {
@@ -198,13 +218,20 @@ function withDeclaredMembers(parameter: FunctionParameter, source: string): Func
 export const findTypeName = (variable: string, source: string): string | undefined =>
   new RegExp(String.raw`\b${variable}[?!]?: *(?:Partial<|Readonly<)?([A-Z]\w*)`).exec(source)?.[1];
 
+/** Finds the first string of a variable's union type, such as `"dump" | "restore"`, whether it is written in place or has a name. */
+function findLiteralOfType(variable: string, source: string): string | undefined {
+  const declaration = String.raw`(?:\b${variable}\??:|\btype ${findTypeName(variable, source)} =)`;
+  const literal = new RegExp(String.raw`${declaration}[\s|]*["']([\w .:/-]+)["']`).exec(source)?.[1];
+  return literal && JSON.stringify(literal);
+}
+
 /** Guesses values for a duration parameter, which may be the TTL in seconds or milliseconds, or an acquire timeout. */
 function guessTime(name: string, mayBeTtl: boolean, isOptional: boolean): string[] {
   if (/min(ute)?s$/i.test(name)) return [isOptional ? NOTHING : "1"];
   const isInSeconds = /sec(ond)?s?$/i.test(name);
   const ttls = isInSeconds ? ["ttlSeconds", "ttlMs"] : ["ttlMs", "ttlSeconds"];
-  const fixed = isInSeconds ? "30" : "30000";
-  return [...(mayBeTtl && !/wait|acqui/i.test(name) ? ttls : []), ...(isOptional ? [NOTHING] : []), fixed];
+  const fixed = isInSeconds ? ["30", "300"] : ["30000", "300000"];
+  return [...(mayBeTtl && !/wait|acqui/i.test(name) ? ttls : []), ...(isOptional ? [NOTHING] : []), ...fixed];
 }
 
 /**

@@ -11,6 +11,8 @@ export interface CallAttemptResult {
   /** Why the call held no key with the right name and TTL during the work. Undefined on success. */
   problem?: string | undefined;
   isReleased?: boolean;
+  /** True if the call works with a long TTL, but not with the short ones that the tests pass. */
+  rejectsShortTtl?: boolean;
   /** A value captured from the tried expression through its `$inspect` helper, such as what acquire returned. */
   inspected?: unknown;
 }
@@ -68,8 +70,7 @@ export async function suggestLockCall(
   for await (const owner of listCandidateLockObjects({ file, module, project: projectImporterFor(file), evaluate })) {
     for await (const [method, ...statements] of guessStatements(owner, readSource(file), tryCall, isSettled)) {
       if (isSettled(method)) continue;
-      const call = [...owner.setup, ...statements].join("; ");
-      const { problem, isReleased } = await tryCall(call);
+      const { call, problem, isReleased } = await tryWithUsableTtl([...owner.setup, ...statements].join("; "), tryCall);
       if (problem === undefined && isReleased) working.set(method.id, call);
       else if (working.size > 0) failuresLeft -= 1;
       else if (!takesName(call)) continue;
@@ -83,6 +84,29 @@ export async function suggestLockCall(
   if (call === undefined) return unreleased ?? likeliest;
   return others.length > 0 ? { call, others } : { call };
 }
+
+/** The constant TTLs for a lock that has a minimum. Shorter ones make the tests faster. */
+const CONSTANT_TTLS_S = [5, 10, 30, 60];
+
+/** Tries a call. If the lock rejects the tests' short TTLs, replaces the TTL placeholder with the first constant that works. */
+async function tryWithUsableTtl(call: string, tryCall: LockCallTester): Promise<CallAttemptResult & { call: string }> {
+  const result = await tryCall(call);
+  if (!result.rejectsShortTtl) return { ...result, call };
+  for (const ttlS of CONSTANT_TTLS_S) {
+    const constant = withConstantTtl(call, ttlS);
+    const retried = await tryCall(constant);
+    if (retried.problem === undefined) return { ...retried, call: constant };
+  }
+  return { call, problem: "it rejected a TTL of about one second" };
+}
+
+const withConstantTtl = (call: string, ttlS: number): string =>
+  call.replace(/(?<!\.)\bttl(Ms|Seconds)\b(?!:)/g, (placeholder, unit: string, index: number) => {
+    const value = unit === "Ms" ? 1_000 * ttlS : ttlS;
+    const before = call.slice(0, index);
+    const isShorthandProperty = before.split("{").length > before.split("}").length && !before.endsWith(": ");
+    return isShorthandProperty ? `${placeholder}: ${value}` : String(value);
+  });
 
 /** Yields a function that may acquire the lock, with the statements that use it. */
 async function* guessStatements(

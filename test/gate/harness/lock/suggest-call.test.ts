@@ -20,7 +20,29 @@ async function suggest(source: string) {
   return await suggestLockCall(module, file, createLockCallTester(module, file, await startStubRedis()));
 }
 
+const atLeast = (ms, ttl = "ttl") => `if (${ttl} < ${ms}) throw new RangeError("TTL too short");`;
+
 test.each([
+  ...[
+    [2_000, 5_000],
+    [20_000, 30_000],
+    [200_000, 300_000],
+  ].map(([minimumMs, ttlMs]) => [
+    `withLock(redis, name, ${ttlMs}, work)`,
+    `export function withLock(redis, key, ttl, fn) { ${atLeast(minimumMs)} return hold(redis, key, ttl, fn); }`,
+  ]),
+  [
+    "withLock(redis, name, { ttlSeconds: 10 }, work)",
+    `export function withLock(redis, key, { ttlSeconds }, fn) { ${atLeast(10, "ttlSeconds")} return hold(redis, key, ttlSeconds * 1000, fn); }`,
+  ],
+  [
+    'withLock(redis, "import", work)',
+    'type Reason = "import" | "export"; export const withLock = (redis, reason: Reason, fn) => hold(redis, "one", 9000, fn);',
+  ],
+  [
+    "withLock(redis, name, () => {}, work)",
+    "export const withLock = (redis, key, lookUp, fn) => hold(redis, key, 9000, async () => (await lookUp()) ?? fn());",
+  ],
   ["withLock(redis, name, ttlMs, work)", "export const withLock = (redis, key, ttl, fn) => hold(redis, key, ttl, fn);"],
   [
     "withLock(redis, name, ttlSeconds, work)",
