@@ -3,7 +3,7 @@
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import type { BenchmarkAudit } from "../../results/lock-schema.ts";
-import { sum } from "../../statistics/sums.ts";
+import { LOCK_NAME_ID } from "../plan/lock-name.ts";
 import type { LockCallCounts } from "./count-calls.ts";
 
 export interface KeyspaceCounts {
@@ -84,12 +84,20 @@ export async function startKeyspaceAudit(system: AuditedSystem): Promise<FinishK
 
 const isMismatch = ({ missingWrites, leftoverKeys }: BenchmarkAudit): boolean => missingWrites + leftoverKeys > 0;
 
+const COUNT_KEYS = 'redis.call("SELECT", ARGV[1]) return #redis.call("KEYS", ARGV[2])';
+
 /**
- * Reads the servers' total writes and keys. Snapshots are off, so `rdb_changes_since_last_save` is never reset. Expirations do not
- * count as writes.
+ * Reads the servers' total writes, and counts the keys that are named after a lock. Other keys, such as a counter for each second, block
+ * nobody. A lock that hashes its names and skips a release still lacks that write. Snapshots are off, so `rdb_changes_since_last_save`
+ * is never reset. Expirations do not count as writes.
  */
 export async function readKeyspace(nodes: readonly RedisNodeHandle[]): Promise<KeyspaceCounts> {
-  const info = (await Promise.all(nodes.map(({ admin }) => admin.call("INFO")))).join("\n");
-  const total = (pattern: RegExp): number => sum([...info.matchAll(pattern)], ([, value]) => Number(value));
-  return { writes: total(/^rdb_changes_since_last_save:(\d+)/gm), keys: total(/^db\d+:keys=(\d+)/gm) };
+  const counts: KeyspaceCounts = { writes: 0, keys: 0 };
+  for (const { admin } of nodes) {
+    const info = String(await admin.call("INFO"));
+    counts.writes += Number(/^rdb_changes_since_last_save:(\d+)/m.exec(info)?.[1] ?? 0);
+    for (const [, db = ""] of info.matchAll(/^db(\d+):keys=/gm))
+      counts.keys += Number(await admin.call("EVAL", COUNT_KEYS, "0", db, `*${LOCK_NAME_ID}*`));
+  }
+  return counts;
 }

@@ -1,10 +1,12 @@
 // Answers a lock's REST calls from ordinary Redis connections of its own process, so that every fault and check applies to them.
 // As with HTTP/1.1, a connection carries one request at a time and never resends it. Retries are left to the client under test,
 // which retries if `fetch` rejects, but not after an error response.
+
 import { Redis } from "ioredis";
 import { getOrCompute } from "../../../core/remembered.ts";
 import { REDIS_ADDRESS } from "../../../redis/default-address.ts";
 import { type RedisRestCall, readRedisRestCall, writeRestResponse } from "./protocol.ts";
+import { toRedisScriptCommand } from "./scripts.ts";
 
 /**
  * Patches `fetch` to answer Redis REST calls, and returns a function that restores it. The caller must redirect connections to the
@@ -14,6 +16,7 @@ import { type RedisRestCall, readRedisRestCall, writeRestResponse } from "./prot
 export function emulateRedisRestApi(findProcess: () => object | undefined): () => void {
   const original = globalThis.fetch;
   const idleByProcess = new WeakMap<object, Map<string, Redis[]>>();
+  const digestsByProcess = new WeakMap<object, Map<string, string>>();
   globalThis.fetch = async (input, init) => {
     const owner = findProcess();
     const request = input instanceof Request ? input : undefined;
@@ -34,7 +37,9 @@ export function emulateRedisRestApi(findProcess: () => object | undefined): () =
     );
     const redis = takeIdle(idle) ?? connect(url);
     if (call.kind === "subscription") return await asRequest(redis, signal, subscribe(redis, call, signal));
-    const reply = await asRequest(redis, signal, send(redis, call));
+    const digests = getOrCompute(digestsByProcess, owner, () => new Map<string, string>());
+    const commands = call.commands.map((command) => toRedisScriptCommand(command, digests));
+    const reply = await asRequest(redis, signal, send(redis, { ...call, commands }));
     // Unref the idle Redis connection, because the idle HTTP connection that it emulates would not keep the process alive.
     redis.stream.unref();
     idle.push(redis);

@@ -96,3 +96,12 @@ test.each([
 ])("an HTTP request for %s of another service is not mistaken for a Redis REST command", (path, body) => {
   expect(readRedisRestCall(new URL(path, "https://shop.invalid"), new Headers(), body)).toBeUndefined();
 });
+
+test("a script with Upstash's key-locking flag runs by its text and by its own hash, and keeps its other flags", async () => {
+  const redis = clientOf(await startStubRedis());
+  const withFlags = (flags) => `#!lua flags=${flags}\nreturn redis.call("INCR", KEYS[1])`;
+  const script = redis.createScript(withFlags("allow-key-locking"));
+  expect([await script.eval(["a"], []), await script.evalsha(["a"], [])]).toEqual([1, 2]);
+  await expect(redis.eval(withFlags("no-writes,allow-key-locking"), ["a"], [])).rejects.toThrow(/read-only/);
+  await expect(redis.eval(withFlags("allow-anything"), ["a"], [])).rejects.toThrow("Unexpected flag");
+});
