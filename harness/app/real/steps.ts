@@ -1,4 +1,5 @@
 // Defines the fault tests for real processes. All warm up, inject a fault and check recovery, and they differ in how the fault is timed.
+
 import { setMaxListeners } from "node:events";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -6,6 +7,7 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import { GIVEN_STEP, jobsOf } from "../../program/plan.ts";
 import type { Usage } from "../../program/record/events.ts";
 import { quotedLines } from "../../program/shell.ts";
+import type { ClusterGroup } from "../../redis/topologies/topology.ts";
 import type { TrialKind } from "../judge/record.ts";
 import { areWorkersIdle, MISSING_JOB_WAIT_MS, readQueueSizes } from "../trial/progress.ts";
 import { playTrial } from "../trial/trial.ts";
@@ -13,6 +15,7 @@ import { armTargetedFaults, type TargetedFault } from "./aim.ts";
 import { withBacklog } from "./backlog.ts";
 import { measureWorkerResourceUsage } from "./machine.ts";
 import type { TickRunner } from "./moved-ticks.ts";
+import { listFaultsOnSubscribers } from "./subscriber-nodes.ts";
 import {
   createFaultDriver,
   type InjectedFault,
@@ -229,6 +232,23 @@ async function freezeRedisPrimary(
   return await hanging;
 }
 
+/** Fails over a cluster, and hits the nodes on which the program has subscribed. Killed replicas stay down until `release` aborts. */
+async function failOverCluster(
+  testbed: ProfiledTestbed,
+  cluster: ClusterGroup,
+  release: AbortSignal,
+): Promise<InjectedFault[]> {
+  const failing = untilJobsRun(testbed).then(async () => {
+    const { kills, failovers } = await listFaultsOnSubscribers(cluster);
+    for (const text of failovers) await inject(testbed, parseFault(testbed, text)).over;
+    const killed = kills.map((text) => inject(testbed, parseFault(testbed, text), release));
+    await Promise.all(killed.map(({ begun }) => begun));
+    return killed;
+  });
+  await addJobsUntil(testbed, failing);
+  return await failing;
+}
+
 /** Injects a fault that need not hit a particular point in a job, such as a Redis or connection fault. */
 async function injectUntargetedFault(testbed: ProfiledTestbed, { text = "", timing }: PlannedTrial): Promise<void> {
   if (timing === "amid" || (timing === "after" && testbed.load.isClient())) {
@@ -271,13 +291,16 @@ export const makeFaultRound = (trial: PlannedTrial): RoundSpec => ({
     const testbed = round as ProfiledTestbed;
     const release = new AbortController();
     let missed: readonly TargetedFault[] = [];
-    let lasting: InjectedFault | undefined;
+    let lasting: InjectedFault[] = [];
+    const { cluster } = testbed.servers.topology;
     const isHealthy = await runTrials(testbed, [trial], async () => {
       if (trial.aims) missed = await injectTargetedFaults(testbed, trial);
-      else if (trial.timing === "until replaced") lasting = await freezeRedisPrimary(testbed, trial.text!, release);
+      else if (trial.timing === "until replaced") lasting = [await freezeRedisPrimary(testbed, trial.text!, release)];
+      else if (cluster && trial.fault === "redis-failover")
+        lasting = await failOverCluster(testbed, cluster, release.signal);
       else await injectUntargetedFault(testbed, trial);
     }).finally(() => release.abort());
-    await lasting?.over;
+    await Promise.all(lasting.map(({ over }) => over));
     return { isHealthy, again: missed.length > 0 ? makeFaultRound({ ...trial, aims: missed }) : undefined };
   },
 });
