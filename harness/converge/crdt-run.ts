@@ -38,6 +38,11 @@ export interface CrdtRun {
 /** The fields of a result that say what was tested. */
 export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
   const skipsJoiners = coverage.evidence.has("skipped joiners") && !coverage.evidence.has("late joiners");
+  const skipsCollection = facts.offers.includes(GARBAGE_COLLECTION) && coverage.deepSchedules === 0;
+  const skipped = [
+    ...(skipsJoiners ? ["a replica that joins late (add sync)"] : []),
+    ...(skipsCollection ? [`${GARBAGE_COLLECTION}: no schedule counted tombstones`] : []),
+  ];
   return {
     events: coverage.total,
     histogram: coverage.histogram(),
@@ -48,7 +53,7 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
     switchedOff: [...facts.switchedOff],
     // Only deep schedules count tombstones, and a single schedule or an exhaustive search may have none.
     offers: facts.offers.filter(
-      (name) => (name !== GARBAGE_COLLECTION || coverage.deepSchedules > 0) && (name !== LATE_JOINER || !skipsJoiners),
+      (name) => (name !== GARBAGE_COLLECTION || !skipsCollection) && (name !== LATE_JOINER || !skipsJoiners),
     ),
     evidence: {
       ...Object.fromEntries([...coverage.evidence].sort()),
@@ -59,7 +64,7 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
     reached: coverage.reached,
     limits: coverage.limits.length > 0 ? coverage.limits : undefined,
     agreement: coverage.agreement,
-    leftOut: facts.leftOut && [...facts.leftOut, ...(skipsJoiners ? ["a replica that joins late (add sync)"] : [])],
+    leftOut: skipped.length > 0 ? [...(facts.leftOut ?? []), ...skipped] : facts.leftOut && [...facts.leftOut],
     writesLate: facts.writesLate || undefined,
   } satisfies Partial<ConvergeCrdt>;
 }

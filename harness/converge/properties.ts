@@ -3,10 +3,11 @@ import { findingTag, toSentence } from "../results/causes.ts";
 import type { ConvergeCrdt, ConvergeFailure } from "../results/converge-schema.ts";
 import { sum } from "../statistics/sums.ts";
 import { decidePassedOrUntested, type PropertyEvidence } from "../verdict/evidence.ts";
-import { type PropertyKind, REQUIRED_EVIDENCE } from "../verdict/needs.ts";
+import { type MISSING_SITUATIONS, type PropertyKind, REQUIRED_EVIDENCE } from "../verdict/needs.ts";
 import type { Property } from "../verdict/property.ts";
 import type { Oracle } from "./oracles/oracle.ts";
 import { ORACLES } from "./oracles/registry.ts";
+import { SOMETIMES } from "./world/coverage.ts";
 import type { World } from "./world/world.ts";
 
 export const RIGHT_VALUES = "right values";
@@ -159,6 +160,24 @@ export const classOfOracle = (oracle: string): string =>
 export const showsWritesLate = ({ evidence = {}, offers = [] }: ConvergeCrdt): boolean =>
   offers.includes(OWN_WRITES) && "calm runs" in evidence && !("synced changes of an only writer" in evidence);
 
+/** For each property, the situations of which at least one must occur for it to pass. */
+const BREAKING_SITUATIONS = [
+  [RIGHT_VALUES, [SOMETIMES.concurrentWrites, SOMETIMES.concurrentRemove]],
+  ["clock", [SOMETIMES.clockBack]],
+] as const;
+
+/** Lists the properties that nothing in the run could have broken. `sometimes` has only the situations that are possible with the type. */
+export const listUnchallengedProperties = ({
+  sometimes,
+  failed,
+  offers = COMMON,
+}: ConvergeCrdt): (keyof typeof MISSING_SITUATIONS)[] =>
+  BREAKING_SITUATIONS.flatMap(([name, situations]) => {
+    const counts = situations.flatMap((situation) => sometimes[situation] ?? []);
+    const isMissing = counts.length > 0 && counts.every((count) => count === 0);
+    return isMissing && offers.includes(name) && Object.keys(failed).length === 0 ? name : [];
+  });
+
 const isAcknowledged = ({ steps }: ConvergeFailure) => steps.some(({ acknowledges }) => acknowledges !== undefined);
 
 /**
@@ -167,7 +186,8 @@ const isAcknowledged = ({ steps }: ConvergeFailure) => steps.some(({ acknowledge
  */
 export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string) => string | undefined): Property[] {
   const { name: arm, failed, failures, schedules } = crdt;
-  const offers = (crdt.offers ?? COMMON).filter((name) => name !== OWN_WRITES || !showsWritesLate(crdt));
+  const untestable: string[] = [...listUnchallengedProperties(crdt), ...(showsWritesLate(crdt) ? [OWN_WRITES] : [])];
+  const offers = (crdt.offers ?? COMMON).filter((name) => !untestable.includes(name));
   const violations = Object.keys(failed).flatMap((oracle) => {
     const own = failures.filter((failure) => failure.oracle === oracle);
     const names = own.map((each) => (isAcknowledged(each) ? CONFIRMED_WRITES : propertyOfOracle(oracle)));

@@ -2,13 +2,20 @@ import type { Status } from "../results/common-schema.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
 import { describeShallowSearch, MIN_SCHEDULES } from "../search/minimum-depth.ts";
 import { sum } from "../statistics/sums.ts";
+import { MISSING_SITUATIONS } from "../verdict/needs.ts";
 import type { Limit } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import { listAssumptions } from "./assumptions.ts";
 import type { ConvergeRun, CrdtRun } from "./crdt-run.ts";
 import { LOST_UPDATE_FIX } from "./oracles/diagnosis.ts";
 import type { DecidedPlan } from "./plan.ts";
-import { classOfOracle, propertiesOf, RIGHT_VALUES, showsWritesLate } from "./properties.ts";
+import {
+  classOfOracle,
+  listUnchallengedProperties,
+  propertiesOf,
+  RIGHT_VALUES,
+  showsWritesLate,
+} from "./properties.ts";
 
 type Outcome = Pick<ConvergeRun, "status" | "statusReason" | "properties" | "leftOut" | "limits" | "assumptions">;
 
@@ -78,6 +85,7 @@ const SWITCHED_OFF = {
 } as const;
 
 const leftOutOf = ({ crdt, crdt: { name, untested = [], switchedOff = [], leftOut = [] } }: CrdtRun): string[] => [
+  ...listUnchallengedProperties(crdt).map((property) => `${property}: ${MISSING_SITUATIONS[property]}`),
   ...leftOut,
   ...(showsWritesLate(crdt)
     ? ["whether a replica sees its own writes between syncs (no action is visible before a sync)"]

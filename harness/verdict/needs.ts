@@ -4,12 +4,14 @@ export type RequiredEvidence = Readonly<Record<string, string>>;
 export const LOCK_NEVER_GRANTED_MESSAGE = "The lock was never granted.";
 
 /**
- * Why a check has no row in the table of properties: the history lacks the only situation that could break it. Ordinary load rarely
- * creates these situations, so a run without them names the check as not tested, and takes its verdict from the other checks.
+ * Why a check has no row in the table of properties: the history lacks the only situation that could break it. Short or reduced runs often
+ * lack these situations, so such a run names the check as not tested, and takes its verdict from the other checks.
  */
 export const MISSING_SITUATIONS = {
   ownership: "no worker released a lock while another holder had its key",
   fencing: "no key was granted twice",
+  "right values": "no two replicas wrote the same data concurrently",
+  clock: "no clock stepped back behind a timestamp",
 } as const;
 
 /** Whether a line of a result's `leftOut` gives one of the `MISSING_SITUATIONS`. */

@@ -212,11 +212,9 @@ export function listPropertiesNotPassedInHead(
   return [...changed, ...gone.map((old) => ({ ...describe(old, old), ...untested }))];
 }
 
-/** Whether the head merely lacks a situation that occurred in the base's rounds, although no trial or search aimed at it. */
+/** Whether the head merely lacks a situation that occurred in the base by chance. A lock's trials and search always create theirs. */
 const wasTestedByChance = ({ name }: Property, base: RunResult, { leftOut = [] }: RunResult): boolean =>
-  base.kind === "lock" &&
-  !base.trials &&
-  !base.explored &&
+  !(base.kind === "lock" && (base.trials ?? base.explored)) &&
   leftOut.some((line) => line.startsWith(`${name}: `) && isMissingSituation(line));
 
 export const isSameHoldfastBuild = ({ tool: one }: RunResult, { tool: other }: RunResult): boolean =>

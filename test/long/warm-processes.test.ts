@@ -156,7 +156,7 @@ describe("--tests", () => {
       "POST /login: held",
       "POST /upload: held",
     ]);
-    expect(result.leftOut.at(-1)).toContain("(tokens.uses)");
+    expect(result.leftOut.join()).toContain("(tokens.uses)");
     const files = readdirSync(join(cwd, "harness-results"), { recursive: true, withFileTypes: true }).filter((file) =>
       file.isFile(),
     );

@@ -82,8 +82,6 @@ export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTri
     leftOut: [
       ...(profile.ticks ? listSkippedCronFaults(profile) : []),
       ...(!profile.ticks && isWanted("worker-kill") ? listSkippedKills(profile) : []),
-      ...(skipped.length > 0 ? [`${skipped.join(", ")} (--skip-faults)`] : []),
-      ...(only.length > 0 ? ["the other default faults (--only-faults)"] : []),
       ...(profile.usesOnlyPostgres ? ["Redis faults (no worker connected to this run's Redis)"] : []),
       ...(isWanted("worker-clock") ? [...reasons].map((reason) => `worker-clock (${reason})`) : []),
     ],

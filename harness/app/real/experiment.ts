@@ -126,8 +126,7 @@ async function runBaseline(
     isLastRound ? step : { ...step, play: playWithFootprint },
   );
   if (!signal.aborted) options.afterBaseline?.();
-  if (isLastRound)
-    return { leftOut: [hasNoFaults ? "recovery (--faults none)" : "the other default faults (--only-faults)"] };
+  if (isLastRound) return { leftOut: hasNoFaults ? ["recovery (--faults none)"] : [] };
   if (signal.aborted) return { leftOut: [] };
   const { hasBaselineFailed, isBaselineInconclusive, violations, newViolations, baselineEvents } = await judgeRound(
     options,

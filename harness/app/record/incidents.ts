@@ -1,4 +1,5 @@
 // Finds the single events that violate a property, such as a crash. Real and virtual runs share these rules.
+
 import type { Evidence } from "../../contracts/check.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import type { AppPlan } from "../../program/plan.ts";
@@ -14,6 +15,7 @@ import {
 import { capitalizeFirstWord } from "../../results/causes.ts";
 import type { PropertyEvidence } from "../../verdict/evidence.ts";
 import type { Guess } from "../infer/guess.ts";
+import type { LockHold } from "../infer/locks.ts";
 import { blameCrashOnCpuLoad, blameDelayOnCpuLoad, createStallDelayEstimator } from "../infer/stalls.ts";
 import type { AppRecord, ViolationEvent } from "../judge/record.ts";
 import { readExpiredLeases } from "./ended-leases.ts";
@@ -177,6 +179,9 @@ function checkLockOwnership({ assume }: AppPlan, rounds: Rounds): PropertyCheck 
     .filter(({ cause }) => cause === "program")
     .map(({ event, text, evidence }) => ({ event, text, evidence, class: "lock too short" }));
   const inconclusive = ended.find(({ cause }) => cause === "machine");
+  const contested = rounds.flatMap(({ holds }) => holds).filter(hasContestedRelease).length;
+  // Without a contested release, ownership cannot pass. The result then names it as not tested.
+  if (contested + stolen.length + ended.length === 0) return undefined;
   return {
     name: "ownership",
     check: "locks",
@@ -186,8 +191,16 @@ function checkLockOwnership({ assume }: AppPlan, rounds: Rounds): PropertyCheck 
       inconclusive &&
       `${capitalizeFirstWord(inconclusive.text)}. Load on this machine may have delayed the lock holder. Rerun the test on a less busy machine.`,
     guesses: ended.map(({ guess }) => guess),
-    support: { claim: "app: ownership", evidence: { locks } },
+    support: { claim: "app: ownership", evidence: { locks, "contested releases": contested } },
   };
+}
+
+/** Whether a holder began to release its expired lock while a later holder had the key. */
+function hasContestedRelease({ lateRead, lateRelease, next }: LockHold): boolean {
+  const attempt = lateRelease ?? lateRead;
+  for (let rival = next; attempt && rival && rival.grant.atNs < attempt.atNs; rival = rival.next)
+    if (attempt.atNs < (rival.release?.atNs ?? rival.leaseEndNs)) return true;
+  return false;
 }
 
 function checkCrashes({ assume }: AppPlan, rounds: Rounds): PropertyCheck {

@@ -8,6 +8,7 @@ import { type AppPlan, GIVEN_STEP } from "../../program/plan.ts";
 import { listAnswers, sentNs } from "../../program/record/events.ts";
 import type { AppResult, FaultTrialOutcome } from "../../results/app-schema.ts";
 import { findingTag, toSentence } from "../../results/causes.ts";
+import { MISSING_SITUATIONS } from "../../verdict/needs.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { appliedEffects, interruptedNoJob, isMissing, isRepeated } from "../judge/guarantee.ts";
@@ -101,6 +102,8 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
   const missed = interrupted === undefined ? meta.faults.filter(({ error }) => error !== undefined) : [];
   const hasMovedClocks = record.rounds.some(({ marks }) => marks("tick-over").length > 0);
   const notTested = hasMovedClocks ? [FAKE_CLOCK_LIMITATION_NOTE] : listFaultsOutsideJobs(record);
+  if (record.rounds.some(({ holds }) => holds.length > 0) && !properties.some(({ name }) => name === "ownership"))
+    notTested.push(`ownership: ${MISSING_SITUATIONS.ownership}`);
   const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
   const untested = properties.flatMap((one) => (one.state === "not tested" ? one.message : []));
   const inconclusiveReasons = [...new Set(untested), ...(refusals ? quoteRejectedRequests(record.rounds[0]!) : [])];

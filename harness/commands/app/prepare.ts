@@ -13,6 +13,7 @@ import { listIgnoredFlags } from "./describe-modes.ts";
 import type { AppRunMode } from "./modes.ts";
 import { REDELIVER_FAULT } from "./redelivery-plan.ts";
 import { type AppOptions, makeAppRequest, type ValidatedAppCommand } from "./request.ts";
+import { listSkippedAppTests } from "./skipped-tests.ts";
 
 export interface PreparedAppRun extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<AppResult | SimulationResult>>;
@@ -75,15 +76,19 @@ async function prepareWorkerTest(app: ValidatedAppCommand): Promise<PreparedAppR
   };
 }
 
-const prepareSearch = (app: ValidatedAppCommand, request: SimulationRequest): PreparedAppRun => ({
-  request,
-  planText: () => formatPlan(app),
-  record: (io) =>
-    runWithOptionalNetworkIsolation("simulation", request, io, {
-      ...readNeeds(app, request.warm !== undefined),
-      redis: request.warm,
-    }),
-});
+function prepareSearch(app: ValidatedAppCommand, search: SimulationRequest): PreparedAppRun {
+  const leftOut = [...listSkippedAppTests(app.options.values, app.mode), ...(search.leftOut ?? [])];
+  const request = { ...search, leftOut };
+  return {
+    request,
+    planText: () => formatPlan(app),
+    record: (io) =>
+      runWithOptionalNetworkIsolation("simulation", request, io, {
+        ...readNeeds(app, request.warm !== undefined),
+        redis: request.warm,
+      }),
+  };
+}
 
 const readNeeds = ({ options: { values, origins } }: ValidatedAppCommand, isWarm = false): NetworkIsolationOptions => ({
   isPrivate: values.network === "private",
@@ -91,7 +96,7 @@ const readNeeds = ({ options: { values, origins } }: ValidatedAppCommand, isWarm
   hasPostgres: values.postgres !== undefined,
 });
 
-/** Formats the `--dry-run` output: the plan, plus the mode's name, network, possible faults and ignored flags. */
+/** Formats the `--dry-run` output: the plan, plus the mode's name, network, possible faults, ignored flags and skipped tests. */
 function formatPlan({ mode, options, plan }: ValidatedAppCommand, ofRunner: object = {}): string {
   const { schema, kind, ...rest } = plan;
   const { network, faults, onlyFaults, skipFaults } = options.values;
@@ -108,6 +113,7 @@ function formatPlan({ mode, options, plan }: ValidatedAppCommand, ofRunner: obje
     network,
     possibleFaults: plan.workerFaults ?? mode.faults.filter(isWanted),
     ignoredFlags: listIgnoredFlags(mode, options.origins),
+    skippedTests: listSkippedAppTests(options.values, mode),
     ...rest,
     ...ofRunner,
   });

@@ -1,4 +1,3 @@
-import type { DefaultFaultName } from "../../app/default-faults.ts";
 import { appOptions } from "../../app/options.ts";
 import { expandAppFaults, makeFaultContext } from "../../app/real/fault-language.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
@@ -12,8 +11,9 @@ import { baseFolderOfOption, resolveOptionPath } from "../config/config-file.ts"
 import { readFaultOptions } from "../lock/request.ts";
 import { type CommandRequestContext, resolveCommandOptions } from "../request.ts";
 import type { AppRunMode } from "./modes.ts";
-import { explainWhyNoPerStepFaults, isFaultRequested, REDELIVER_FAULT } from "./redelivery-plan.ts";
+import { REDELIVER_FAULT } from "./redelivery-plan.ts";
 import type { AppRequest } from "./run.ts";
+import { listSkippedAppTests } from "./skipped-tests.ts";
 import type { StoredAppArguments } from "./stored-options.ts";
 
 export const appOptionTable = { ...appOptions, ...virtualOptions, ...knownFindingsOptions, ...commonOptions } as const;
@@ -38,7 +38,13 @@ export const formatProgramArguments = (command: readonly string[]): string =>
  * Builds the request for a `harness app` run that injects faults into jobs on real processes, without starting it.
  * @throws UsageError
  */
-export async function makeAppRequest({ options, command, context, plan }: ValidatedAppCommand): Promise<AppRequest> {
+export async function makeAppRequest({
+  mode,
+  options,
+  command,
+  context,
+  plan,
+}: ValidatedAppCommand): Promise<AppRequest> {
   const { values, origins } = options;
   const { seed } = plan;
   if (values.redis?.tls) {
@@ -59,11 +65,6 @@ export async function makeAppRequest({ options, command, context, plan }: Valida
     (await readFaultOptions(faultTexts, baseFolderOfOption(origins.faults, context), planContext, context.cwd));
   const request = await resolveCommandOptions("app", appOptionTable, options, context, { seed });
   const program = formatProgramArguments(command);
-  const hasQueue = (values.start ?? values.bullmq) !== undefined && !values.http;
-  const describeSkipped = (fault: DefaultFaultName, name: string = fault) => {
-    const obstacle = hasQueue && isFaultRequested(values, fault) && explainWhyNoPerStepFaults(values, fault);
-    return obstacle ? [`${name} (${obstacle})`] : [];
-  };
   const { skipFaults: _, onlyFaults: __, bail: ___, ...ofAllFaults } = appOptionTable;
   return {
     ...request,
@@ -79,7 +80,7 @@ export async function makeAppRequest({ options, command, context, plan }: Valida
       : undefined,
     skipped: values.skipFaults,
     only: values.onlyFaults.filter((name) => name !== REDELIVER_FAULT),
-    leftOut: [...describeSkipped(REDELIVER_FAULT), ...describeSkipped("worker-kill", "worker-kill at every step")],
+    leftOut: listSkippedAppTests(values, mode),
     bail: values.bail,
     topology,
     primaryName: values.sentinelName,

@@ -8,7 +8,7 @@ import {
 import { EVENT_KINDS } from "../schedule/schedule.ts";
 
 /** Situations that should occur at least once in a campaign, by their names in results. */
-const SOMETIMES = {
+export const SOMETIMES = {
   vanished: "something vanished while messages were missing",
   duplicateLate: "a duplicate was delivered after later messages",
   outOfOrder: "a message overtook an earlier one",

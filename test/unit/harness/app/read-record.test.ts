@@ -191,9 +191,16 @@ describe("incidents", () => {
     };
   };
 
+  test.each([
+    ["30 2 unlocks-late lock:7;; 40 1 unlocks lock:7", 1],
+    ["30 1 unlocks lock:7;; 40 2 unlocks-late lock:7", undefined],
+  ])("ownership is judged only if a late release finds another holder: %s", (releases, contested) => {
+    const { incidentProperties } = watch(`1 2 locks lock:7 10;; 20 1 locks lock:7 1000;; ${releases}`);
+    expect(incidentProperties.find(({ name }) => name === "ownership")?.tested["contested releases"]).toBe(contested);
+  });
+
   test("a run watches only what it was asked for, or has seen", () => {
     expect(watch("").incidentProperties).toEqual([
-      { name: "ownership", claim: "app: ownership", tested: { locks: 1 } },
       { name: "no crash", claim: "app: no incident", tested: { "signs of work": true } },
     ]);
     expect(read([], {}, "1 1 does a").incidentProperties).toHaveLength(1);
