@@ -10,6 +10,8 @@ import type { ProgressDisplay, ProgressState } from "../terminal.ts";
 const EVERY_MS = 500;
 /** The typical time that a round needs beyond its load, to connect its workers and to drain its queue. */
 const BEYOND_LOAD_MS = 4_000;
+/** The typical time to start the servers and the first workers, and to merge the journals. */
+const START_MS = 5_000;
 
 export interface LockProgressLine {
   at(progress: LockRunProgress): void;
@@ -27,7 +29,8 @@ export function showLockProgress(
   const plannedRounds = orderArmRounds(plan, isConcurrent);
   const concurrentRounds = isConcurrent ? 3 : Math.min(2, plan.arms.length);
   const roundsMs = sum(plannedRounds, (armRound) => armRound.plan.roundMs + BEYOND_LOAD_MS) / concurrentRounds;
-  const totalMs = roundsMs + (hasBenchmarks ? expectedBenchmarksMs(plan) : 0);
+  const benchmarksMs = hasBenchmarks ? expectedBenchmarksMs(plan) : 0;
+  let totalMs = START_MS + roundsMs + benchmarksMs;
   const rounds = { done: 0, total: plannedRounds.length };
   let benchmark: string | undefined;
   let hasBegun = false;
@@ -39,7 +42,13 @@ export function showLockProgress(
     return { phase: "running workers", done: `${rounds.done} of ${plural(rounds.total, "round")} done` };
   }
 
-  const draw = (): void => progress.update({ ...describeStep(), elapsedMs: performance.now() - startedMs, totalMs });
+  function draw(): void {
+    const elapsedMs = performance.now() - startedMs;
+    // If the rounds overrun their estimate, the benchmarks are still to come.
+    if (benchmark === undefined && hasBenchmarks) totalMs = Math.max(totalMs, elapsedMs + benchmarksMs);
+    progress.update({ ...describeStep(), elapsedMs, totalMs });
+  }
+
   const timer = setInterval(draw, EVERY_MS);
   draw();
   return {

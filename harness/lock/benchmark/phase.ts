@@ -24,7 +24,7 @@ export const benchmarkDurationFactor = ({ roundMs, rounds }: LockPlan): number =
   // Add 1 ms to each round, because round lengths were rounded down and would otherwise sum to less than `--duration`.
   Math.min(1, ((roundMs + 1) * rounds.length) / FULL_BENCHMARK_FROM_MS);
 
-const TYPICAL_MS_PER_LOCK = 16_000;
+const TYPICAL_MS_PER_LOCK = 24_000;
 
 /** Estimates the benchmarks' total duration, for the progress line. */
 export const expectedBenchmarksMs = (plan: LockPlan): number =>
