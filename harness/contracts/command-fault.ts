@@ -227,6 +227,10 @@ export const commandPlaceSchema = z.strictObject({
   nth: z.int().positive(),
 });
 
+/** The events that are no faults, but can race with a worker's step. Each has the clause that describes it. */
+export const ORDINARY_EVENTS = { "add-job": "a job was added", "start-worker": "another worker started" };
+export type OrdinaryEvent = keyof typeof ORDINARY_EVENTS;
+
 export const commandFaultSchema = z.strictObject({
   name: z.enum(COMMAND_FAULTS),
   at: commandPlaceSchema,
@@ -238,6 +242,8 @@ export const commandFaultSchema = z.strictObject({
   isInside: z.boolean().optional(),
   /** For `delay-request` in a scenario: the statement is paused after it has locked this many rows. */
   afterRows: z.int().positive().optional(),
+  /** For `delay-request` and `delay-reply`: the step is held until this event has happened, and for `ms` after it. */
+  meanwhile: z.enum(Object.keys(ORDINARY_EVENTS) as OrdinaryEvent[]).optional(),
   /** How often it strikes: at this command, and at the next ones of its kind in the same process. Default: once. */
   times: z.int().min(2).optional(),
   /** For `postgres-restart`. True: the port is closed for the first half of the time. Without it, each login is answered with 57P03. */
@@ -253,7 +259,16 @@ export type FaultVariant = Omit<CommandFault, "at">;
 const lengthOf = (ms: number): string => (ms < 1_000 ? `${Math.round(ms)} ms` : `${Number((ms / 1_000).toFixed(2))} s`);
 
 /** What happens to the sender of the command, as the rest of a sentence: `was paused for 2 s`. */
-export function effectOf({ name, ms = 0, isBefore = false, isInside = false, afterRows }: FaultVariant): string {
+export function effectOf({
+  name,
+  ms = 0,
+  isBefore = false,
+  isInside = false,
+  afterRows,
+  meanwhile,
+}: FaultVariant): string {
+  if (meanwhile)
+    return `${ORDINARY_EVENTS[meanwhile]} before the ${name === "delay-reply" ? "reply" : "command"} arrived`;
   if (afterRows !== undefined) return `the statement was paused after row ${afterRows}`;
   return SEARCH_FAULTS[name].effect({ length: lengthOf(Math.abs(ms)), isBack: ms < 0, isBefore, isInside });
 }

@@ -94,6 +94,8 @@ export interface Scenario {
   summary: string;
   /** What happens with a correct lock. One sentence, without a full stop at the end. */
   correctLock: string;
+  /** True if the scenario tests jobs that share a process. `harness lock --concurrency 1` skips it. */
+  needsConcurrentJobs?: boolean;
   /** Why the scenario cannot test this lock: `it needs a lock that renews itself`. Undefined: it can. */
   notApplicable?(lock: ScenarioLock): string | undefined;
   plan(lock: ScenarioLock): ScenarioPlan;

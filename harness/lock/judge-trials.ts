@@ -132,12 +132,15 @@ export function roundsOfPlan(armRounds: readonly ArmRound[], plan: LockPlan): Ar
 const BEYOND_TRIALS = `outages longer than ${LONGEST_OUTAGE_MS / 1_000} s and calls that hang after a connection fault`;
 
 /** Describes the failure cases that went untested because a lock could not be searched in virtual time. */
-export function listUntestedFailureCases({ arms, trials = [] }: LockPlan): string[] {
+export function listUntestedFailureCases({ arms, concurrency, trials = [] }: LockPlan): string[] {
   return [
     ...(arms.some(({ lock }) => isBridged(lock))
       ? [
           `clock offsets, fencing tokens, lost-lock signals, multiple Redis servers, ${BEYOND_TRIALS}, because the lock is not in JavaScript`,
         ]
+      : []),
+    ...(concurrency === 1 && arms.some(({ lock }) => isBridged(lock))
+      ? ["races between the jobs of one process (--concurrency 1)"]
       : []),
     ...(trials.some(({ replacesSearch }) => replacesSearch)
       ? [`Redis restarts and failovers, ${BEYOND_TRIALS}, because the lock could not be simulated`]

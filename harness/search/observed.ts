@@ -1,4 +1,4 @@
-import type { CommandFault, CommandPlace } from "../contracts/command-fault.ts";
+import type { CommandFault, CommandPlace, OrdinaryEvent } from "../contracts/command-fault.ts";
 import type { Breakpoint } from "../traffic/places/origins.ts";
 import type { InjectedRequestFault } from "../traffic/request-log.ts";
 import type { RecordedTimelineEntry } from "../traffic/timeline.ts";
@@ -66,7 +66,9 @@ export interface VerdictCaveats {
 export interface AlternativeWorkload {
   name: string;
   /** Where to inject faults: at the kinds of commands that the default workload never sends, or at an SQL statement mid-workload. */
-  aimsAt: "new kinds" | "statements";
+  aimsAt: "new kinds" | "statements" | "steps";
+  /** With `steps`, no fault is injected. Each step is held instead, while one of these events happens. */
+  events?: readonly OrdinaryEvent[];
 }
 
 /** The result of running a simulation under one fault schedule: any violation, the faults injected, and the commands sent. */

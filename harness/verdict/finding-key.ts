@@ -48,9 +48,9 @@ export const coversFinding = (known: FindingKey, found: FindingKey): boolean =>
   (known.faults ?? []).every((name) => found.faults?.includes(name)) &&
   (known.causes ?? []).every((cause) => found.causes?.includes(cause));
 
-/** The distinct fault names, sorted. */
-export const uniqueFaultNames = (faults: readonly { name: string }[]): string[] =>
-  [...new Set(faults.map(({ name }) => name))].sort();
+/** The distinct fault names, sorted. A held step is named after its ordinary event, so that accepting a delay does not accept a race. */
+export const uniqueFaultNames = (faults: readonly { name: string; meanwhile?: string | undefined }[]): string[] =>
+  [...new Set(faults.map(({ name, meanwhile = name }) => meanwhile))].sort();
 
 export const pickFindingKey = ({ property, kind, faults }: FindingKey): FindingKey => ({ property, kind, faults });
 

@@ -1,4 +1,5 @@
 // Turns the timeline of a simulation or a scenario into the steps of a defect.
+import { ORDINARY_EVENTS } from "../../harness/contracts/command-fault.ts";
 import type { TimelineEntry } from "../../harness/results/simulation-schema.ts";
 import { isUserCode } from "../evidence/source.ts";
 import { type DefectStep, foldRepeatedSteps } from "./defect.ts";
@@ -32,7 +33,8 @@ function describeEntry(entry: TimelineEntry): DefectStep[] {
   if (kind === "violation") return [];
   if (kind === "output") return [{ ...step, text: `prints "${text}"` }];
   if (kind === "life") return [{ ...step, text: text.replace(/^worker-stop\(.*\) is over$/, "resumes") }];
-  if (kind === "fault") return [{ ...step, isFault: true, text: describeFaultEntry(entry) }];
+  const event = Object.values(ORDINARY_EVENTS).find((clause) => (fault ?? text).includes(`${clause} before`));
+  if (kind === "fault") return [{ ...step, isFault: event === undefined, text: describeFaultEntry(entry) }];
   const command = {
     ...step,
     text: `${kind === "reply" ? "gets the reply: " : ""}${describeCommand(entry)}`,
@@ -40,6 +42,7 @@ function describeEntry(entry: TimelineEntry): DefectStep[] {
     isContext: place !== undefined && !isUserCode(place) && /^EVAL /.test(describeCommand(entry)) && !fault,
   };
   if (fault === undefined) return [command];
+  if (event) return [{ ...command, note: fault.replace(" before the command arrived", " just before") }];
   const delay = /^the command (arrived .* late)$/.exec(fault)?.[1];
   return delay ? [{ ...command, note: delay }] : [command, { atMs, actor, isFault: true, text: fault }];
 }

@@ -12,6 +12,7 @@ import {
 } from "./converge/campaigns.ts";
 import { convergeApplication, convergeLibraries, convergeRunner } from "./converge/runner.ts";
 import { due } from "./due.ts";
+import { exampleSearches } from "./example-searches.ts";
 import type { Benchmark } from "./figure.ts";
 import { largeService } from "./large-service.ts";
 import { loadGenerator } from "./load-generator.ts";
@@ -53,6 +54,7 @@ export const benchmarks: readonly Benchmark[] = [
   checks,
   simulation,
   ownLock,
+  exampleSearches,
   simulations,
   postgres,
   due,

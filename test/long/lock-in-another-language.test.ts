@@ -59,3 +59,14 @@ test.skipIf(python === undefined).each([
   const broken = result.trials.filter(({ verdict }) => verdict === "broke").map(({ scenario }) => scenario);
   expect(broken).toEqual(expect.arrayContaining(trials));
 });
+
+test.skipIf(python === undefined).each([
+  ["", "broke"],
+  ["1", "held"],
+])("with LOCAL_TOKEN=%j, a thread that acquires during another's release gives: %s", async (isLocal, verdict) => {
+  vi.stubEnv("LOCAL_TOKEN", isLocal);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const lock = `${resolve("test/fixtures/locks/bridged/shared-token.py")}(interpreter=${python})`;
+  const { result } = await runLock(["--lock", lock, "--duration", "5s", "--skip-tests", "benchmarks", "--seed", "1"]);
+  expect(result.trials.findLast(({ scenario }) => scenario === "interleaved-release").verdict).toBe(verdict);
+});

@@ -9,6 +9,7 @@ import {
   scriptFlushScenarios,
 } from "./commands.ts";
 import { connectionTrials } from "./connections.ts";
+import { interleavedTrials } from "./interleaved.ts";
 import {
   blockedLoop,
   clientClockStep,
@@ -75,7 +76,7 @@ const unlessSearched = (scenario: Scenario): Scenario => ({
 
 /** The scenarios that `harness lock` runs as trials. */
 export const trialScenarios: readonly Scenario[] = [
-  ...connectionTrials.map(unlessSearched),
+  ...[...connectionTrials, ...interleavedTrials].map(unlessSearched),
   contention,
   shortLease,
   jobThrows,

@@ -18,7 +18,9 @@ const ROUNDING_TOLERANCE_MS = 0.001;
 export function findCauses(service: Service, { kind, property, trial }: Failure): string[] {
   const { scene } = service.place;
   const { struck } = scene.traffic;
+  const events = struck.flatMap(({ meanwhile }) => meanwhile ?? []);
   if (property === "no crash" && scene.firstCrash?.line) return [scene.firstCrash.line];
+  if (events.length > 0) return events;
   if (kind === "twice" && trial.fault === "worker-terminate") return ["SIGTERM"];
   if (kind === "lost" || kind === "twice")
     return [...new Set(struck.map(({ name }) => (name === "worker-terminate" ? "SIGTERM" : "failure")))];

@@ -24,6 +24,7 @@ import { listFaultedServers } from "./causes.ts";
 import { findShutdownBeforeDuplicate } from "./deploys.ts";
 import { describeExpiredLease } from "./expired-lease.ts";
 import { isColdStart } from "./loads.ts";
+import { SINGLE_WORKER_NOTE, SINGLE_WORKER_WORKLOAD } from "./ordinary-events.ts";
 import { describeInactivity } from "./residue.ts";
 
 const LOG_LINE_MAY_BE_LOST_HINT =
@@ -44,6 +45,7 @@ const USE_FULL_TIMESTAMP_IN_KEY_HINT =
 const MAX_SHOWN_ITEMS = 4;
 
 const WORKLOAD_NOTES: Record<string, string> = {
+  [SINGLE_WORKER_WORKLOAD]: SINGLE_WORKER_NOTE,
   "clocks forward": "The clocks had gone forward for daylight saving time.",
   "clocks back": "The clocks had gone back at the end of daylight saving time.",
   burst: "There were more concurrent jobs than a default-sized pool has connections.",
@@ -221,7 +223,9 @@ function describeLoss(service: Service, record: AppRecord, harm: Failure): strin
   return [
     lost,
     ...(findJobName(service, harm) === undefined ? [ADD_JOB_ID_HINT] : []),
-    ...(hasSelfReportedEffects(plan) && harm.trial.startNs !== undefined ? [LOG_LINE_MAY_BE_LOST_HINT] : []),
+    ...(hasSelfReportedEffects(plan) && harm.trial.startNs !== undefined && service.loadName !== SINGLE_WORKER_WORKLOAD
+      ? [LOG_LINE_MAY_BE_LOST_HINT]
+      : []),
     ...waited,
   ];
 }

@@ -3,6 +3,7 @@ import { waitUntil } from "../../program/clock.ts";
 import { listRoles, listWorkers } from "../../program/plan.ts";
 import type { Inventory } from "../../program/virtual/inventory.ts";
 import type { Service } from "../../program/virtual/service.ts";
+import type { Actor } from "../../simulation/scene/actor.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
 import type { JobIdFormat } from "../infer/job-names.ts";
 import { inspectQueues, type QueueInspector } from "../infer/stored-work.ts";
@@ -49,7 +50,7 @@ export async function stopWorkers(service: Service, numbers: readonly number[], 
   await waitUntil(clock, () => !ending.some(({ isExpected }) => isExpected));
 }
 
-export function startWorkers({ workers }: Service): void {
+export function startWorkers({ workers }: { workers: readonly Actor[] }): void {
   for (const actor of workers) {
     actor.restarts = true;
     actor.start();

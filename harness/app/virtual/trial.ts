@@ -24,6 +24,7 @@ import { trackJobsInterruptedByShutdown } from "./deploys.ts";
 import { recordExecutedCommands } from "./expired-lease.ts";
 import { waitForLateJobs } from "./late-work.ts";
 import { listWorkloads, runWorkload } from "./loads.ts";
+import { listSingleWorkerWorkload, runSingleWorker, SINGLE_WORKER_WORKLOAD } from "./ordinary-events.ts";
 import { describeLeaks, findLeaks, type Leak } from "./residue.ts";
 import { type Baseline, makeTestbed, NO_PROGRESS_TIMEOUT_MS, openQueueInspector } from "./testbed.ts";
 import { CronWorkload } from "./tick-load.ts";
@@ -51,7 +52,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
     const limit = formatNanoseconds(msToNs(plan.startWithinMs ?? START_WITHIN_MS));
     throw usageError(service, `No process listened within ${limit}. Try --start-within.`);
   }
-  place.scene.loads = listWorkloads(service);
+  place.scene.loads = [...listWorkloads(service), ...listSingleWorkerWorkload(service)];
   const timetable = findTimetable(plan);
   service.ticker = timetable && new Ticker(timetable, service.recorder);
   const ticks = service.ticker && new CronWorkload(service, service.ticker);
@@ -60,11 +61,13 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   if (!(ticks && service.hasHadFaults) && judgeBaseline(service, baseline) === "over") return;
   service.isInBaseline = false;
   const testbed = makeTestbed(service, stored, baseline, ticks?.passUntil);
+  const hasSingleWorker = service.loadName === SINGLE_WORKER_WORKLOAD;
+  if (hasSingleWorker && !(await runSingleWorker(service, testbed))) return;
   let left: Leak[] = [];
   const outcome = await playTrial(testbed, {
     usualMs: 2 * service.paceMs,
     async inject() {
-      await (ticks ? ticks.play() : sim.run(() => runWorkload(service, testbed, stored)));
+      if (!hasSingleWorker) await (ticks ? ticks.play() : sim.run(() => runWorkload(service, testbed, stored)));
       await sim.settle();
     },
     async awaitLateWork() {

@@ -1,10 +1,12 @@
 // Announces, orders and stores the defects of a lock search, for `harness explore` and `harness lock` alike.
+
 import { join, relative } from "node:path";
 import { rootCauseOfSchedule } from "../../../reports/evidence/schedule-cause.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { sortBySeverity } from "../../lock/checks/registry.ts";
 import type { Defect } from "../../lock/explore/defects.ts";
+import { isRealFault } from "../../lock/explore/faults.ts";
 import { type LockUnderSearch, planOfSchedule } from "../../lock/explore/play.ts";
 import { describeScheduleSteps } from "../../lock/explore/schedule.ts";
 import type { ExploredDefect } from "../../results/explore-schema.ts";
@@ -64,10 +66,10 @@ export function sortDefectsBySeverity(defects: readonly Defect[]): Defect[] {
   const group = ({ inherent, schedule, findings }: Defect) =>
     inherent
       ? Number.MAX_SAFE_INTEGER
-      : 2 * schedule.faults.length + Number(!findings.some(({ diagnosis }) => diagnosis));
+      : 2 * schedule.faults.filter(isRealFault).length + Number(!findings.some(({ diagnosis }) => diagnosis));
   const setup = (defect: Defect) =>
     Math.sign(describeScheduleSteps(defect.schedule).length) +
-    Math.sign(defect.schedule.faults.length) +
+    Number(defect.schedule.faults.some(isRealFault)) +
     Number(isUncertain(defect));
   const rank = ({ findings }: Defect) => ranked.indexOf(findings[0]!);
   return defects.toSorted((a, b) => group(a) - group(b) || setup(a) - setup(b) || rank(a) - rank(b));

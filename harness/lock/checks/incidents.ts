@@ -9,6 +9,7 @@ import { GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS, MISSING_TIMEOUT, OVERLAP_SYMPTOM
 import { deduplicateViolationIncidents, type ViolationIncident } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { type ClassifiedAnomaly, findCausalLink } from "./findings.ts";
+import { onlyReordered } from "./held-replies.ts";
 import type { LockHold } from "./holds.ts";
 
 /** How long after a Redis failure a lock may still fail open because of it, for example until its circuit breaker closes. */
@@ -141,7 +142,7 @@ function hasHolderWithoutKey(found: ClassifiedAnomaly): boolean {
 /** Lists the kinds of fault that began before the affected jobs ended. Healed faults are included, because harm can show much later. */
 function listFaultKinds({ round, atNs, executions }: ClassifiedAnomaly): string[] {
   const endNs = executions.reduce((latestNs, { last }) => Math.max(latestNs, last.atNs), atNs);
-  const begun = faultWindows(round.index).filter(({ startNs }) => startNs <= endNs);
+  const begun = faultWindows(round.index).filter((fault) => fault.startNs <= endNs && !onlyReordered(round, fault));
   const { arrivals = [] } = round.plan.rounds.find((one) => one.round === round.index.armRound.round) ?? {};
   return [
     ...(arrivals.some(({ durationUs }) => durationUs >= 1_000 * round.plan.ttlMs) ? ["long-job"] : []),

@@ -14,7 +14,7 @@ export const findJobError = ({ execution }: LockHold): HistoryEvent | undefined 
   execution.skips.find(({ error, outcome }) => error !== undefined || outcome === "stale");
 
 /** The commands that a holder's worker sent for the lock's keys during the release call. */
-function listReleaseCommands(round: LockRound, { key, execution }: LockHold): CommandEvent[] {
+export function listReleaseCommands(round: LockRound, { key, execution }: LockHold): CommandEvent[] {
   const { invoke, end } = execution.releases[0] ?? {};
   if (!invoke || !end) return [];
   return round
@@ -38,10 +38,30 @@ function listUnawaitedCommands(round: LockRound, hold: LockHold, entry: KeyLifet
   return listSent(leasedNs, entry.endNs).filter((event) => !known.has(shapeOf(event)));
 }
 
+/** Finds the same process's previous hold of this lock, if its release freed the key but returned only after this acquire had begun. */
+function findUnfinishedRelease(round: LockRound, hold: LockHold): LockHold | undefined {
+  const askedNs = hold.acquire.invoke?.atNs ?? hold.startNs;
+  return round
+    .holdsNamed(hold.key)
+    .find(
+      (other) =>
+        other.execution.worker === hold.execution.worker &&
+        other.endNs <= askedNs &&
+        round.decidingKeyOf(other)?.end?.how === "deleted" &&
+        other.execution.releases.some(({ end }) => end !== undefined && end.atNs > askedNs),
+    );
+}
+
 export function diagnoseIneffectiveRelease(round: LockRound, hold: LockHold, entry: KeyLifetime): Diagnosis {
   const during = listReleaseCommands(round, hold);
   const sent = during.length > 0 ? during : listUnawaitedCommands(round, hold, entry);
   const last = sent.at(-1);
+  const previous = findUnfinishedRelease(round, hold);
+  if (previous)
+    return provenCause(
+      `Job ${hold.execution.job} requested the lock while job ${previous.execution.job} of the same process was still releasing it. Its own release then ${last ? "did not delete" : "sent no command for"} the key.`,
+      "Keep each acquisition's token in a local variable, not in an object that jobs share.",
+    );
   if (last && sent.every(({ detail }) => detail.command === "GET" && detail.physicalKey === entry.physicalKey))
     return observation(
       `The release read the key with ${formatCommand(last)} while it still had this holder's value, and sent nothing to delete it.`,

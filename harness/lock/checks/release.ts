@@ -13,8 +13,9 @@ import {
   observation,
   workerName,
 } from "./checker.ts";
+import { onlyReordered } from "./held-replies.ts";
 import type { LockHold } from "./holds.ts";
-import { diagnoseIneffectiveRelease, findJobError } from "./ineffective-release.ts";
+import { diagnoseIneffectiveRelease, findJobError, listReleaseCommands } from "./ineffective-release.ts";
 import { detectKeyLeftByAcquire } from "./left-by-acquire.ts";
 import { LONG_LEASE_FACTOR, type LockRound, lockNameOf } from "./round.ts";
 import { type AcquireSpan, acquiresDuring } from "./trace.ts";
@@ -220,9 +221,14 @@ function leftByRelease(round: LockRound, entry: KeyLifetime): Anomaly | undefine
   if (!hold || !invoke || !end || entry.end?.how !== "expired" || entry !== round.decidingKeyOf(hold)) return undefined;
   const left = { startNs: findOrphanedKeyPeriod(round, entry).startNs, endNs: entry.endNs };
   const isLong = left.endNs - Math.max(left.startNs, end.atNs) > Math.min(round.ttlMs * 1e6, 2e9) / 2;
-  const isDisturbed = () =>
-    faultWindows(round.index).some((fault) => fault.startNs <= entry.endNs && fault.endNs >= hold.startNs);
-  if (!isLong || end.error !== undefined || isDisturbed() || isKeyKeptByRelease(round, entry)) return undefined;
+  const hasFaultSince = (sinceNs: number): boolean =>
+    faultWindows(round.index).some(
+      (fault) => fault.startNs <= entry.endNs && fault.endNs >= sinceNs && !onlyReordered(round, fault),
+    );
+  // A release's error is the lock's own if it sent no command, and no earlier fault can have left its client offline.
+  const mayBeRedisError = (): boolean =>
+    end.error !== undefined && (listReleaseCommands(round, hold).length > 0 || hasFaultSince(0));
+  if (!isLong || mayBeRedisError() || hasFaultSince(hold.startNs) || isKeyKeptByRelease(round, entry)) return undefined;
   const blocked = findBlockedAcquire(round, hold.key, { ...left, startNs: Math.max(left.startNs, end.atNs) });
   return {
     tag: "liveness: left by a release",
@@ -236,7 +242,7 @@ function leftByRelease(round: LockRound, entry: KeyLifetime): Anomaly | undefine
     notes: () => [
       [entry.written.event, "the key is written"],
       [findJobError(hold), "the job throws"],
-      [end, "the release returns, and the key stays"],
+      [end, `the release ${end.error === undefined ? "returns" : "throws"}, and the key stays`],
       ...annotateBlockedAcquire(blocked),
     ],
   };

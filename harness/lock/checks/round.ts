@@ -345,12 +345,27 @@ export class LockRound {
         (call) => call.execution !== execution && call.execution.worker === execution.worker && call.name === key,
       );
     const isTakenBack = ({ end, endNs }: KeyLifetime) => end?.by?.worker === execution.worker && endNs <= startNs;
+    // Another job's release may still await its reply. If it had deleted the key before this acquire began, it did not write the new one.
+    const tookFreedKey = (entry: KeyLifetime): boolean => {
+      const previous = this.entriesNamed(key).findLast(
+        ({ node, physicalKey, startNs }) =>
+          node === entry.node && physicalKey === entry.physicalKey && startNs < entry.startNs,
+      );
+      return (
+        entry.written.isChecked &&
+        entry.endNs > startNs &&
+        previous?.end?.how === "deleted" &&
+        previous.endNs < calledNs
+      );
+    };
     const own = [...groupBy(written, ({ node }) => String(node)).values()].flatMap((onNode) => {
       // Prefer conditional writes, because a lock writes its metadata keys unconditionally.
       const lockKeys = preferring(onNode, (entry) => entry.written.isChecked);
       const outsideRelease = lockKeys.filter((entry) => hasToken(entry) || !this.isOfRelease(key, entry.written));
       const taken = preferring(
-        outsideRelease.length > 0 ? outsideRelease : lockKeys.filter((entry) => this.isPlainAcquire(entry)),
+        outsideRelease.length > 0
+          ? outsideRelease
+          : lockKeys.filter((entry) => this.isPlainAcquire(entry) || tookFreedKey(entry)),
         (entry) => entry.startNs <= startNs + errorNs,
       );
       const kept = preferring(taken, (entry) => !isTakenBack(entry));

@@ -2,6 +2,7 @@ import { endOfRoundNs, findServerClockJump, type TimeSpan } from "../../history/
 import { type AppliedKeyChange, findLastKeyChange, type KeyLifetime } from "../../history/keys.ts";
 import { isUnsuccessfulAcquire, type JobExecution } from "../../history/round-index.ts";
 import { type AnnotatedEvent, workerName } from "./checker.ts";
+import { onlyReordered } from "./held-replies.ts";
 import { type LockRound, lockNameOf } from "./round.ts";
 import { type AcquireSpan, acquiresDuring } from "./trace.ts";
 
@@ -57,7 +58,7 @@ export function findBlockedAcquire(round: LockRound, name: string, span: TimeSpa
       !isHeld &&
       !round
         .faultsDuring(during, execution.worker)
-        .some(({ effects }) => !effects.hitsOneCommand || acquire?.end?.error)
+        .some((fault) => acquire?.end?.error || !(fault.effects.hitsOneCommand || onlyReordered(round, fault)))
     );
   });
 }

@@ -38,10 +38,15 @@ export type Fault =
   | { name: (typeof PROXY_FAULTS)[number]; worker: number; command: FaultTargetCommand; forMs: number }
   | { name: "redis-pause" | "redis-oom" | "redis-kill"; when: FaultStart; forMs: number; servers?: ServerRange }
   | { name: "redis-restart"; when: FaultStart; keepsKeys: boolean; servers?: ServerRange }
+  /** Holds one reply until `forMs` after `command.fromMs`. This is too brief to be a fault, and only orders two jobs. */
+  | { name: "pause-between"; worker: number; command: FaultTargetCommand; forMs: number }
   | { name: "redis-script-flush"; when: FaultStart }
   /** The replica misses the writes of the first `lagMs`. Then it takes the place of the primary. */
   | { name: "redis-failover"; when: FaultStart; lagMs: number }
   | ({ name: "written" } & SerializedFault);
+
+/** False for a held reply, which only chooses one of the orders that also occur without a fault. */
+export const isRealFault = ({ name }: Fault): boolean => name !== "pause-between";
 
 export const faultStartAt = (atMs: number): FaultStart => ({ atMs });
 
@@ -55,7 +60,7 @@ export const COMMAND_FAULT_WINDOW_MS = 3_000;
 /** How long a fault must stay active, including the time that it waits for the Redis command it targets. */
 function measureLengthMs(fault: Exclude<Fault, { name: "written" }>): number {
   // Keep the fault active for longer than the delay that it injects, because ending the fault releases the delayed message.
-  if ("command" in fault)
+  if ("command" in fault && fault.name !== "pause-between")
     return fault.forMs < COMMAND_FAULT_WINDOW_MS ? COMMAND_FAULT_WINDOW_MS : COMMAND_FAULT_WINDOW_MS + fault.forMs;
   if (fault.name === "redis-failover") return fault.lagMs + 100;
   return "forMs" in fault ? fault.forMs : 0;
@@ -121,6 +126,8 @@ function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: stri
       return [[`a=client:${worker}`, `b=${nodes}`, lasts], `worker ${worker} could not reach ${redis} for ${seconds}`];
     case "delay-reply":
       return [[`base=${forMs}ms`], `got the reply ${seconds} late`];
+    case "pause-between":
+      return [[], "another of its jobs ran before the reply came, which needs no fault"];
     case "delay-request":
       return [[`delay=${forMs}ms`], `it reached Redis ${seconds} late`];
     case "error-reply":

@@ -14,12 +14,12 @@ import type { Property } from "../../verdict/property.ts";
 import { contentionSchedule, targetedSchedules } from "./aimed-schedules.ts";
 import { acquireTimeoutSchedules } from "./deadlines.ts";
 import { type Defect, DefectCollector, type DefectCollectorOptions, type FindingExample } from "./defects.ts";
-import type { Fault } from "./faults.ts";
+import { type Fault, isRealFault } from "./faults.ts";
 import type { FirstLockHolder } from "./faults-at-commands.ts";
 import type { ScheduleOutcome } from "./observe.ts";
 import { LongTimerTestPlanner } from "./own-timers.ts";
 import { extendForJobRetry, type LockTimings, listUntestedWaits, schedulesForLockTimings } from "./own-times.ts";
-import { raceSchedules } from "./races.ts";
+import { raceSchedules, sameProcessSchedules } from "./races.ts";
 import { drawRandomSchedule, mutateSchedule } from "./random-schedules.ts";
 import { recoverySchedules } from "./recovery.ts";
 import { LeftoverStateTestPlanner } from "./reuse.ts";
@@ -94,11 +94,12 @@ export async function searchForLockDefects(
   const aimed = [
     faultFree,
     ...(holder ? [...targetedSchedules(holder, faultFree, lock), ...raceSchedules(holder, faultFree)] : []),
+    ...(holder ? sameProcessSchedules(holder, faultFree) : []),
     ...long,
     ...(options.hasKnownFindings ? recoverySchedules(holder, faultFree) : []),
   ]
     .filter(({ faults }) => faults.every(run.isWanted))
-    .sort((a, b) => Math.sign(a.faults.length) - Math.sign(b.faults.length));
+    .sort((a, b) => Number(a.faults.some(isRealFault)) - Number(b.faults.some(isRealFault)));
   const ofWarning = () => run.provocation("aimed") ?? run.provocation("warnings");
   await run.all(() => (aimed.length > 0 ? { schedule: aimed.shift()!, role: "aimed" } : ofWarning()));
   await defects.reportWaiting();
@@ -190,7 +191,7 @@ class Search {
     this.defects = new DefectCollector({ ...options, ...rules, play, cpuMs: () => this.cpuMs });
   }
 
-  readonly isWanted = ({ name }: Fault): boolean => name === "written" || !this.options.skipFaults?.includes(name);
+  readonly isWanted = ({ name }: Fault): boolean => !this.options.skipFaults?.some((skipped) => skipped === name);
 
   private readonly noteFailure = (error: unknown): undefined => {
     if (!isSimulatorLimitation(error)) throw error;

@@ -125,7 +125,8 @@ export function planFailureTrials(
   { scenarios, locks, seed, rounds, maxConcurrency = Number.POSITIVE_INFINITY }: TrialsToPlan,
   workloads: MatrixWorkloads,
 ): PlannedTrial[] {
-  const cells = scenarios.flatMap((scenario) =>
+  const possible = scenarios.filter(({ needsConcurrentJobs }) => !needsConcurrentJobs || maxConcurrency > 1);
+  const cells = possible.flatMap((scenario) =>
     locks.filter((lock) => whyNotApplicable(lock, scenario) === undefined).map((lock) => ({ scenario, lock })),
   );
   return cells.map(({ scenario, lock }, index) => {

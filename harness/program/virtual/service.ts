@@ -97,11 +97,12 @@ export class Service {
     return this.place.scene.order.schedule.trial?.[0];
   }
 
-  /** Waits until each worker listens or has reached Redis. Resolves with false if none listens, though one must. */
+  /** Waits until each worker listens, has reached Redis or was stopped. Resolves with false if none listens, though one must. */
   async awaitStart(): Promise<boolean> {
     const { plan, clock, workers } = this;
     const listens = () => workers.some(({ ports }) => ports.size > 0);
-    const hasSettled = () => workers.every(({ ports, hasReachedRedis }) => ports.size > 0 || hasReachedRedis);
+    const hasSettled = () =>
+      workers.every(({ ports, hasReachedRedis, restarts }) => ports.size > 0 || hasReachedRedis || !restarts);
     await waitUntil(
       clock,
       () => hasSettled() && (listens() || !servesHttp(plan)),

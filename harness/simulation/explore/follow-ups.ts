@@ -1,7 +1,9 @@
 // The schedules that a simulation asks for beside those of the strategy: faults under its other loads, and a fault that strikes again and again.
-import type { CommandFault, CommandFaultName, FaultVariant } from "../../contracts/command-fault.ts";
+
+import type { CommandFault, CommandFaultName, FaultVariant, OrdinaryEvent } from "../../contracts/command-fault.ts";
 import { groupBy } from "../../core/collections.ts";
 import type { Shard } from "../../results/shards.ts";
+import { listHeldSteps } from "../../search/held-steps.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
 import { selectForShard } from "../../search/split.ts";
 import { type FaultSchedule, faultAppliesTo, type SeenCommand } from "../../search/strategy.ts";
@@ -20,6 +22,8 @@ const BREAKING: readonly CommandFaultName[] = [
   "postgres-close",
   "postgres-cancel",
 ];
+
+const ORDINARY_EVENTS_TEST = "adding a job or starting a worker at each step";
 
 /** Something that a schedule has left behind. */
 export interface Residue {
@@ -40,6 +44,8 @@ export class FollowUps {
   private readonly shard: Shard;
   /** How many have still to run. */
   left = 0;
+  /** The tests that cannot run, each with its reason. */
+  readonly skipped: string[] = [];
 
   /** @param plain the run without faults */
   constructor(seed: number, plain: ScheduleRunResult, variants: readonly FaultVariant[], shard: Shard) {
@@ -47,7 +53,11 @@ export class FollowUps {
     this.variants = variants;
     this.shard = shard;
     if (!plain.loads || variants.length === 0) return;
-    for (const { name } of plain.loads) this.add(this.urgent, [{ seed, trial: [name], faults: [] }]);
+    const holdsSteps = variants.some(({ name }) => name === "delay-request");
+    for (const { name, events } of plain.loads) {
+      if (events && !holdsSteps) this.skipped.push(`${ORDINARY_EVENTS_TEST} (delay-request was skipped)`);
+      else this.add(this.urgent, [{ seed, trial: [name], faults: [] }]);
+    }
     const isWanted = (fault: CommandFault) => variants.some(({ name }) => name === fault.name);
     const asked = (plain.schedules ?? []).filter(({ faults }) => faults.every(isWanted));
     this.add(
@@ -85,16 +95,22 @@ export class FollowUps {
   }
 
   private aimAtLoad(faultFree: FaultSchedule, commands: readonly SeenCommand[]): void {
-    const aimsAt = this.plain.loads!.find(({ name }) => name === faultFree.trial![0])?.aimsAt;
+    const { aimsAt, events = [] } = this.plain.loads!.find(({ name }) => name === faultFree.trial![0]) ?? {};
     if (!aimsAt) return;
     const usual = new Set(this.plain.commands.map(({ kind }) => kind));
     const unusual = commands.filter(({ kind }) => !usual.has(kind));
-    const faults =
-      aimsAt === "new kinds"
-        ? this.aim(unusual, ({ name }) => BREAKING.includes(name), 0)
-        : this.aim(commands, ({ name }) => name === "postgres-cancel", 0.5);
+    const faults = {
+      "new kinds": () => this.aim(unusual, ({ name }) => BREAKING.includes(name), 0),
+      statements: () => this.aim(commands, ({ name }) => name === "postgres-cancel", 0.5),
+      steps: () => this.holdSteps(commands, events),
+    }[aimsAt]();
     const schedules = faults.map((fault) => ({ ...faultFree, faults: [fault] }));
     this.add(this.later, selectForShard(this.shard, schedules));
+  }
+
+  private holdSteps(commands: readonly SeenCommand[], events: readonly OrdinaryEvent[]): CommandFault[] {
+    if (commands.length === 0) this.skipped.push(`${ORDINARY_EVENTS_TEST} (a single worker did not do each job once)`);
+    return listHeldSteps(commands, events);
   }
 
   /** The wanted faults at one command of each kind. @param share 0: the first of its kind. 0.5: one in the middle */
@@ -135,5 +151,6 @@ export class FollowUps {
   }
 }
 
-/** How often the faults of a schedule strike. */
-export const weigh = ({ faults }: FaultSchedule): number => faults.reduce((sum, { times = 1 }) => sum + times, 0);
+/** How often the faults of a schedule strike. An ordinary event is no fault. */
+export const weigh = ({ faults }: FaultSchedule): number =>
+  faults.reduce((sum, { times = 1, meanwhile }) => sum + (meanwhile ? 0 : times), 0);

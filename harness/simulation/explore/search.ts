@@ -250,8 +250,9 @@ class Search {
     });
     if (!this.hasFound && isFirstPassOver() && isTimeOver(cpuMs) && tally.schedules < minimum)
       this.warnings.push(describeShallowSearch("this simulation", { schedules: tally.schedules, ms: cpuMs }, minimum));
+    this.leftOut.push(...followUps.skipped);
     if (isEnded || isFirstPassOver()) return;
-    const ofFollowUps = `${followUps.left} schedules with a restart, a burst or a repeated fault`;
+    const ofFollowUps = `${followUps.left} schedules with a restart, a burst, an added job or worker, or a repeated fault`;
     const left = strategy.leftOfFirstPass + followUps.left;
     if (tally.schedules !== schedules) {
       const missed = strategy.isFirstPassOver
@@ -502,9 +503,11 @@ const KEEPS_STATE =
 const findOrder = ({ trial, faults }: FaultSchedule): Pick<ScheduleRunRequest, "keeps"> | undefined =>
   trial && faults.length === 0 ? { keeps: "commands" } : undefined;
 
-/** Of equally grave violations, that with fewer faults is the likelier to happen. */
+/** A violation that needs no fault comes first. Of equally grave violations, that with fewer faults is the likelier to happen. */
 const compareGravity = (one: ConfirmedViolation, other: ConfirmedViolation): number =>
-  (one.violation.rank ?? 0) - (other.violation.rank ?? 0) || weigh(one.schedule) - weigh(other.schedule);
+  Math.sign(weigh(one.schedule)) - Math.sign(weigh(other.schedule)) ||
+  (one.violation.rank ?? 0) - (other.violation.rank ?? 0) ||
+  weigh(one.schedule) - weigh(other.schedule);
 
 /** Of the faults that `harness app` wants, a program gets none of a server that it never uses, unless it wants no others. */
 function listDefaultFaults(

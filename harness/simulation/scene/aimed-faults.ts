@@ -1,4 +1,4 @@
-import { type CommandFault, DOWN_MS } from "../../contracts/command-fault.ts";
+import { type CommandFault, DOWN_MS, type OrdinaryEvent } from "../../contracts/command-fault.ts";
 import { ERRORS } from "../../postgres/errors.ts";
 import { canFail, makeFailingQuery } from "../../postgres/faults.ts";
 import { encodeError, type SqlError } from "../../postgres/protocol.ts";
@@ -11,6 +11,9 @@ import type { SimulationStage } from "./stage.ts";
 import type { Switchboard } from "./switchboard.ts";
 import { TEST } from "./traffic.ts";
 
+/** The time for a command whose reply is held to reach its server, before an ordinary event begins. */
+const EVENT_DELAY_MS = 1;
+
 interface FaultEvents {
   fail(error: unknown): void;
   /** A fault has a later effect, which belongs into the timeline. */
@@ -22,6 +25,9 @@ interface FaultEvents {
  * the processes, so that the connections of the simulation stay open.
  */
 export class AimedFaults {
+  /** Causes an ordinary event while a step is held, and resolves once it has happened. Set by the workload that offers the event. */
+  onEvent: ((event: OrdinaryEvent) => Promise<void>) | undefined;
+  isHoldingStep = false;
   private readonly heals = new Set<() => void>();
   /** What the present faults do to a new connection. */
   private readonly onLink = new Set<(link: Link<Actor>) => void>();
@@ -42,7 +48,7 @@ export class AimedFaults {
 
   /** @param healed is called when a fault that lasts is over */
   strike(
-    { name, ms = 0, closesPort, isInside, afterRows }: CommandFault,
+    { name, ms = 0, closesPort, isInside, afterRows, meanwhile }: CommandFault,
     link: Link<Actor>,
     actor: Actor,
     healed: () => void,
@@ -101,7 +107,19 @@ export class AimedFaults {
         this.once(begins, link.up.hold(), lasting);
       },
     };
-    strikes[name]();
+    if (meanwhile) this.holdDuring(meanwhile, ms, (name === "delay-reply" ? link.down : link.up).hold());
+    else strikes[name]();
+  }
+
+  private holdDuring(event: OrdinaryEvent, afterMs: number, release: () => void): void {
+    this.isHoldingStep = true;
+    const endHold = (): void => {
+      this.isHoldingStep = false;
+      release();
+    };
+    this.stage.inTest(EVENT_DELAY_MS, () => {
+      Promise.resolve(this.onEvent?.(event)).then(() => this.until(afterMs, endHold), this.fail);
+    });
   }
 
   /** Carries out a fault that needs no command. A wrong clock stays wrong, because to set it right would be a further fault. */

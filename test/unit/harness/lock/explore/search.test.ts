@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import type { Finding } from "../../../../../harness/contracts/check.ts";
 import { HarnessError } from "../../../../../harness/core/errors.ts";
-import { serializeFault } from "../../../../../harness/lock/explore/faults.ts";
+import { isRealFault, serializeFault } from "../../../../../harness/lock/explore/faults.ts";
 import { describeScheduleSteps, parseSchedule, type Schedule } from "../../../../../harness/lock/explore/schedule.ts";
 import { searchForKnownDefect, searchForLockDefects } from "../../../../../harness/lock/explore/search.ts";
 import { finding, holder, lock, outcomeWith } from "./fake-outcomes.ts";
@@ -312,8 +312,8 @@ test("before any random schedule, each of the holder's commands is hit by each k
   const between = ["paused for 1.3 s.", "died."].map(
     (way) => `Between its first SET and the next DEL, worker 2 ${way}`,
   );
-  const withFaults = played.slice(played.findIndex(({ faults }) => faults.length > 0));
-  expect(withFaults.filter(({ faults }) => faults.length === 0)).toEqual([]);
+  const withFaults = played.slice(played.findIndex(({ faults }) => faults.some(isRealFault)));
+  expect(withFaults.filter(({ faults }) => !faults.some(isRealFault))).toEqual([]);
   expect(withFaults.slice(0, 12).flatMap(describeScheduleSteps)).toEqual([...each("DEL"), ...between, ...each("SET")]);
   expect(withFaults.slice(14, 23).flatMap(describeScheduleSteps)).toEqual([
     "After 0.28 s, worker 2 could not reach server 1 for 1.3 s.",

@@ -184,5 +184,6 @@ rule(
   [[fenced(1, 100, 1), {}], "left out: the lock has no tokens"],
   [[fenced(1, 100, 1), { ...declares, holders: 2 }], has("left out")],
   [[hold(2, 300, 400), declares], has("not tested: The lock declares fencing tokens")],
+  [[fenced(1, 100, 1), declares], "left out: no key was granted twice"],
   [[[], declares], "left out: no key was granted twice"],
 );

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { attempt, during, hold, script, sent, worker } from "../hand-written.ts";
-import { about, has, rule } from "./rule.ts";
+import { about, has, row, rule } from "./rule.ts";
 
 const { said, cause, story, found } = about(/^ownership:/);
 const UNGUARDED = "warning: unguarded";
@@ -267,3 +267,11 @@ describe("the late release of another job", () => {
     [3, undefined],
   );
 });
+
+rule(
+  "ownership passes only after a release while another holder has the key",
+  (releaseMs) => row("ownership", [hold(1, 100, releaseMs, { keeps: true }), hold(2, 2_000, 2_900)]),
+  [1_900, has("left out: no worker released a lock while another holder had its key")],
+  [2_500, 2],
+  [3_000, has("left out")],
+);

@@ -202,6 +202,17 @@ describe("a key that a release leaves", () => {
     [[[200]], ""],
   );
   rule(
+    "a held reply excuses a leftover key only if it was held for long, or a call gave up waiting for it",
+    ([untilMs, release]) => {
+      const [inject, heal] = during("pause-between", "client:1", 150, untilMs);
+      const hit = { ...heal, detail: { ...heal.detail, hits: [{ source: "client:1", atNs: 201e6 }] } };
+      return said([keeps(0, { release }), inject, hit]);
+    },
+    [[450, [200, 450]], LEFT],
+    [[451, [200, 451]], ""],
+    [[450, [200, 400]], ""],
+  );
+  rule(
     "a key that a release leaves in Redis is a violation if it causes a refusal after release returns",
     (fromMs) => said([keeps(0, { release: [200, 300] }), refused(fromMs)]),
     [300, BLOCKS],
@@ -216,9 +227,11 @@ describe("a key that a release leaves", () => {
     [[1_101, 1_200], LEFT],
   );
   rule(
-    "a key that a release leaves in Redis is not reported if release threw, kept it on purpose, or it was deleted before expiring",
+    "a key that a release leaves in Redis is not reported if release threw after a command or a fault, kept it on purpose, or it was deleted before expiring",
     (events) => said(events),
-    [answered(keeps(200), "release", { error: "boom" }), ""],
+    [[answered(keeps(200), "release", { error: "boom" }), sent(1, 200, "GET k1")], ""],
+    [[answered(keeps(200), "release", { error: "boom" }), during("reset", "client:1", 10, 20)], ""],
+    [answered(keeps(200), "release", { error: "boom" }), LEFT],
     [[keeps(200), sent(1, 200, "PEXPIRE k1 900")], ""],
     [[keeps(200), sent(3, 1_000, "DEL k1")], ""],
     [keeps(200), LEFT],

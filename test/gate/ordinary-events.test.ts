@@ -1,0 +1,67 @@
+import { resolve } from "node:path";
+import { expect, test } from "vitest";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
+import { project } from "./virtual-project.ts";
+
+function searchQueue({ harness }, variables) {
+  const env = `${variables} WORKER={worker}`.split(" ").flatMap((variable) => ["--env", variable]);
+  const queue = ["--start", "node racing-queue.mjs {id}", "--effect", "sent (\\S+)"];
+  const search = ["--only-faults", "delay-request", "--schedules", "90", "--cores", "1"];
+  return harness([
+    "app",
+    "--virtual",
+    "--json",
+    "--seed",
+    "1",
+    "--bail",
+    ...env,
+    ...queue,
+    ...search,
+    "--",
+    "node",
+    "racing-queue.mjs",
+  ]);
+}
+
+test.each([
+  ["RACE=cleanup EVERY_MS=50000", "add-job", /had no effect/, /DEL jobs.*a job was added before the command/],
+  ["RACE=wakeUp", "add-job", /ran only when the next job arrived/, /LPOP jobs.*a job was added before the reply/],
+  ["RACE=requeue", "start-worker", /twice/, /LREM running.*another worker started before the command/],
+])(
+  "the queue with %s fails through %s alone, also in a replay, and its fix passes",
+  async (race, event, harm, step) => {
+    const folder = project();
+    const { result, stderr } = await searchQueue(folder, race);
+    expect(result?.counterexample, stderr).toMatchObject({
+      schedule: { faults: [{ meanwhile: event }] },
+      message: expect.stringMatching(harm),
+      steps: [expect.stringMatching(step)],
+    });
+    const replay = await folder.harness(["replay"]);
+    expect(replay).toMatchObject({ exitCode: 1, stdout: expect.not.stringContaining("FAULT") });
+    const fixed = await searchQueue(folder, `${race} FIXED=1`);
+    expect(fixed.result).toMatchObject({ status: "passed", struck: expect.arrayContaining([[event]]) });
+    expect(fixed.result.leftOut.join()).not.toContain("added job");
+  },
+);
+
+test("a queue that needs all of its workers passes, and the result names the skipped test", async () => {
+  const { result } = await searchQueue(project(), "RACE=sharded");
+  expect(result.status).toBe("passed");
+  expect(result.leftOut).toContainEqual(expect.stringContaining("a single worker did not do each job once"));
+});
+
+async function searchLock(options) {
+  const lock = ["--lock", resolve("test/fixtures/locks/shares-its-token.mjs")];
+  const call = ["--call", `withLock(name, ttlMs, work, ${options})`];
+  const { stdout } = await startHarness(["explore", ...lock, ...call, "--time", "1ms", "--json"], folderForTest());
+  return JSON.parse(stdout);
+}
+
+test("a release that wipes the next job's token fails without a fault, and the advised local token passes", async () => {
+  const { defects, properties, findings } = await searchLock("{}");
+  expect(defects[0].steps.at(-1)).toContain("another of its jobs ran before the reply came");
+  expect(properties.find(({ name }) => name === "release").incidents[0].faults).toEqual([]);
+  expect(findings[0].diagnosis.fix).toContain("in a local variable");
+  expect((await searchLock("{ hasLocalToken: true }")).status).toBe("passed");
+});

@@ -1,0 +1,64 @@
+// Races between two jobs of one process, for locks that cannot be searched in virtual time. They need no fault: the proxy only holds one
+// reply, to keep open a gap that a thread switch opens for microseconds.
+import type { ReachCondition, Scenario, ScenarioJob } from "../../harness/contracts/scenario.ts";
+import { callsOf, windowsOf } from "./reach.ts";
+
+type Operation = "acquire" | "release";
+
+const TTL_MS = 3_000;
+/** How many commands of a call are held, one after the other. A release with WATCH, GET and a transaction has the most. */
+const STEPS = [1, 2, 3];
+const STEP_MS = 2_500;
+/** The times within one step. The first job's call starts during the hold, and the second job outlasts both. */
+const HOLD = { atMs: 400, forMs: 750 };
+const FIRST_JOB = { acquire: { atMs: 550, forMs: 50 }, release: { atMs: 0, forMs: 550 } };
+const SECOND_JOB = { atMs: 850, forMs: 700 };
+/** The third job must be refused if the second holds the lock. The fourth shows whether a key was left behind. */
+const LATER_JOBS = [
+  { atMs: 1_350, forMs: 20 },
+  { atMs: 2_100, forMs: 20 },
+];
+
+const startOfStepMs = (step: number): number => (step - 1) * STEP_MS;
+
+const listJobs = (operation: Operation, step: number): ScenarioJob[] =>
+  [FIRST_JOB[operation], SECOND_JOB, ...LATER_JOBS].map(({ atMs, forMs }) => ({
+    key: `k${step}`,
+    atMs: startOfStepMs(step) + atMs,
+    forMs,
+  }));
+
+const secondJobAsked = (operation: Operation): ReachCondition => ({
+  name: `another job requested the lock while each reply of the first job's ${operation} was held`,
+  reached(round) {
+    const [calls, acquires] = [callsOf(round, operation), callsOf(round, "acquire")];
+    const reached = windowsOf(round, "pause-between").filter(({ startNs, endNs }) => {
+      const first = calls.find((call) => call.startNs >= startNs);
+      return first && acquires.some((second) => second.startNs > first.startNs && second.startNs < endNs);
+    });
+    return reached.length === STEPS.length;
+  },
+});
+
+const interleaved = (operation: Operation): Scenario => ({
+  name: `interleaved-${operation}`,
+  summary: `Without any fault, another job of the same process requests the lock before each reply of the ${operation}`,
+  correctLock: "Jobs share no token or other state, so each releases its own key",
+  needsConcurrentJobs: true,
+  plan: () => ({
+    workers: 1,
+    concurrency: 4,
+    ttlMs: TTL_MS,
+    visibilityMs: 2 * TTL_MS,
+    onSkip: "drop",
+    load: { jobs: STEPS.flatMap((step) => listJobs(operation, step)) },
+    faults: STEPS.map(
+      (step) => `pause-between(key='*', nth=${step}, at=${startOfStepMs(step) + HOLD.atMs}ms, for=${HOLD.forMs}ms)`,
+    ).join(", "),
+    // A key that the last step leaves behind must expire within the round.
+    roundMs: STEPS.length * STEP_MS + TTL_MS,
+  }),
+  reach: [secondJobAsked(operation)],
+});
+
+export const interleavedTrials: readonly Scenario[] = [interleaved("acquire"), interleaved("release")];
