@@ -62,7 +62,7 @@ const DEATH = '"idempotent" breaks if a worker dies after another has skipped it
 
 describe("a job of --start", () => {
   test.each([
-    ["QUEUE=list STYLE=lock-only", /^When the job was redelivered after it had finished.*not a later redelivery/s],
+    ["QUEUE=list STYLE=lock-only", /^Redelivered after it finished, the job.*not a later redelivery/s],
     [
       "QUEUE=stream STYLE=unlock-early",
       /^Two workers ran the job concurrently.*released its lock .* before its COMMIT/s,

@@ -68,6 +68,7 @@ test.each([
 test.each([
   ["relay picky", [], 'the queue "second" failed'],
   ["plain local", ["--only-faults", "redeliver"], '"localhost:4010": () =>'],
+  ["plain picky", ["--job-options", '{"removeOnFail":true}'], "Cannot read properties"],
   ["plain unconfigured", [], "MAIL_KEY is missing"],
   ["plain http", ["--network", "private", "--effect", "completed (.+)"], "fetch failed"],
   [

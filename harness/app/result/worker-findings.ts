@@ -23,8 +23,13 @@ function describeCause(fault: StagedFault, { after, kind }: FailedStep): string 
     : `its worker crashes${kind ? " with several jobs" : ""}`;
 }
 
-function adviseOnRetries({ ending }: FailedStep, library = ""): string {
-  if (ending?.state === "retried") return MARK_AFTERWARDS;
+function adviseOnRetries({ ending, timeline = [] }: FailedStep, library = ""): string {
+  // A job that is removed on completion has no ending, but a retry sends its first command again.
+  const [first, ...later] = timeline
+    .filter(({ kind }) => kind === "command")
+    .map(({ text }) => text.split(" ", 2).join(" "));
+  if (ending ? ending.state === "retried" : /^(SET|SADD|HSETNX|INSERT)/.test(first ?? "") && later.includes(first!))
+    return MARK_AFTERWARDS;
   if (ending?.state === "failed")
     return "Add the job with `attempts` and `backoff`, and release its lock or claim when the call fails.";
   if (library === "Celery") return "Raise an exception when the call fails, and list it in the task's autoretry_for.";
@@ -38,7 +43,9 @@ function adviseOnLoss(step: FailedStep, library = ""): string | undefined {
   if (isRedelivered) return MARK_AFTERWARDS;
   if (library === "Celery") return "Set task_acks_late and task_reject_on_worker_lost.";
   if (library.startsWith("Bull"))
-    return ending?.state === "completed" ? "Await the call before the handler returns." : undefined;
+    return ending?.state !== "failed" && !step.storedIn?.some((key) => key.endsWith(":active"))
+      ? "Await the call before the handler returns."
+      : undefined;
   if (library === "Sidekiq")
     return "Sidekiq's basic fetch removes a job before it runs. If you accept this loss, add --skip-faults worker-kill.";
   return undefined;
@@ -49,7 +56,7 @@ function chooseFix(fault: StagedFault, step: FailedStep, library: string | undef
   const isMissing = outcome === "lost" || outcome === "half-done";
   if (fault === "worker-terminate")
     return library?.startsWith("Bull")
-      ? 'Finish the job before you exit: process.once("SIGTERM", () => worker.close()).'
+      ? 'Finish the job before you exit: process.once("SIGTERM", () => worker.close()). In NestJS, call app.enableShutdownHooks().'
       : undefined;
   if (fault !== "worker-kill" && isMissing) return adviseOnRetries(step, library);
   if (fault !== "worker-kill" && (fault === "provider-error" || !affected.join().includes(after)))

@@ -205,6 +205,7 @@ export function addWorkerTest(empty: AppResult, plan: AppPlan, seen: WorkerObser
     leftOut: job && [
       ...WORKER_FAULTS.filter((fault) => !planned.includes(fault)),
       "outages of Redis and PostgreSQL (an effect option tests them)",
+      "different jobs that share an idempotency key or a marker",
       ...seen.leftOut,
       ...(redelivery?.leftOut ?? []),
     ],

@@ -132,10 +132,10 @@ export class CrashPointTester {
     const text = atMs === undefined ? `is killed (${command})` : "is killed";
     const before = timeline ?? [
       ...recorded.filter((entry) => entry.atMs <= crashMs),
-      { atMs: crashMs, process: "worker 1", kind: "fault" as const, text },
+      { atMs: crashMs, process: "worker-1", kind: "fault" as const, text },
     ];
     const all = [...before, ...recovery.timeline.map((entry) => ({ ...entry, atMs: crashMs + entry.atMs }))];
-    const taken: TimelineEntry = { atMs: 0, process: "worker 1", kind: "life", text: "takes the job" };
+    const taken: TimelineEntry = { atMs: 0, process: "worker-1", kind: "life", text: "takes the job" };
     return [
       taken,
       ...all.map((entry) => ({

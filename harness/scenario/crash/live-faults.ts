@@ -55,7 +55,7 @@ async function judgeOutcome(
   const state: CrashState = {
     ...toState(label, snapshot, await testbed.deployment.effects.list()),
     followsEffect: true,
-    timeline: testbed.timeline.read("worker 1"),
+    timeline: testbed.timeline.read("worker-1"),
   };
   const steps = tester.judgeEnded(state);
   // A repeated call is a fact. A missing effect or different data needs the recovery and its control runs.

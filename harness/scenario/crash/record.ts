@@ -9,6 +9,7 @@ import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { UntestableJob, watchFirstRun } from "../jobs/first-run.ts";
 import { addJob } from "../jobs/producer.ts";
 import { listFollowUpQueues } from "../jobs/source.ts";
+import { toKeyTableName } from "../outcome.ts";
 import { listJobChildren } from "./job-children.ts";
 import { createCounter, type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
 import { createCommandStepper, type JobStep } from "./stepper.ts";
@@ -109,9 +110,13 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const library = findLibrary(states.flatMap(({ snapshot }) => [...snapshot.items.values()].map(({ place }) => place)));
   // A job that this job enqueues is its own work, even though the library stores it.
   const followUps = await listFollowUpQueues(deployment.data.redis, queued.keys);
-  if (testbed.job) await testbed.timeline.learn(library?.owns);
+  const queues = listChangedData(empty, queued);
+  const written = states
+    .flatMap(({ changed }) => changed)
+    .filter((place) => !queues.includes(place) || testbed.job?.data.includes(toKeyTableName(place)));
+  if (testbed.job) await testbed.timeline.learn(written, library?.owns);
   return {
-    timeline: testbed.job && testbed.timeline.read("worker 1"),
+    timeline: testbed.job && testbed.timeline.read("worker-1"),
     empty,
     queued,
     finished,

@@ -140,7 +140,7 @@ export class CrashRecovery {
       recovery.periods.push(period);
       if (testbed.job)
         recovery.timeline.push(
-          ...testbed.timeline.read("worker 2", Math.max(0, elapsedMs() - testbed.deployment.traffic.nowMs())),
+          ...testbed.timeline.read("worker-2", Math.max(0, elapsedMs() - testbed.deployment.traffic.nowMs())),
         );
       recovery.redeliveryCommands ??= listCommandsUpToEffect(testbed.deployment);
     };

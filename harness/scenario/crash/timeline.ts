@@ -1,5 +1,5 @@
 // Tells a job's own steps for a finding: its commands and outside calls with their source lines, without polls or the queue's bookkeeping.
-import { findKeys } from "../../redis/commands.ts";
+import { findKeys, keyPattern } from "../../redis/commands.ts";
 import { isMailCall } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { MAIL_COMMAND } from "../../traffic/link.ts";
@@ -14,15 +14,17 @@ export class JobTimeline {
   private readonly deployment: Deployment;
   /** The source line of each kind of command, from the recorded job. Later workers are killed before they could report theirs. */
   private readonly places = new Map<string, string>();
+  private writtenPatterns: string[] = [];
   private isQueueData: (name: string) => boolean = () => false;
 
   constructor(deployment: Deployment) {
     this.deployment = deployment;
   }
 
-  /** Call this at the end of the recorded job. */
-  async learn(isQueueData = this.isQueueData): Promise<void> {
+  /** Call this at the end of the recorded job. @param written the keys that it changed, apart from its queue */
+  async learn(written: readonly string[], isQueueData = this.isQueueData): Promise<void> {
     const { places, traffic, options } = this.deployment;
+    this.writtenPatterns = written.map(keyPattern);
     this.isQueueData = isQueueData;
     await places.finish(traffic.log.commands, options.cwd);
     for (const { plainKind, entries } of traffic.log.commands)
@@ -56,6 +58,7 @@ export class JobTimeline {
     const names = words
       ? findKeys(words[0]!.toUpperCase(), words.slice(1))
       : (sql.replaceAll('"', "").match(/[\w.]+/g) ?? []);
+    if (words && !names.some((key) => this.writtenPatterns.includes(keyPattern(key)))) return false;
     return names.length > 0 && !names.some(this.isQueueData) && !this.deployment.traffic.isBackgroundKind(kind);
   }
 }

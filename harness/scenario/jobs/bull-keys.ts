@@ -34,29 +34,23 @@ export function hasJobIn(states: readonly string[], keys: KeyCopies, queues = li
   return queues.some(({ keyStart }) => states.some((state) => names.includes(keyStart + state)));
 }
 
-/** Finds a job whose last attempt failed. With `removeOnFail`, only the queue's events still show that. */
-export async function findFailedJob(
+/**
+ * Reads the error of a job in this queue whose last attempt failed.
+ * @param sent the workers' commands, which show a final failure even if the job was then removed
+ */
+export async function readFailure(
   redis: Redis,
   keys: KeyCopies,
-  queues = listBullQueues(keys),
-): Promise<{ queue: string; reason: string } | undefined> {
-  for (const { db, name: queue, keyStart } of queues) {
-    await redis.select(db);
-    for (const key of listNames(keys).filter((name) => name.startsWith(keyStart))) {
-      const reason = await readFailure(redis, key);
-      if (reason !== undefined) return { queue, reason };
-    }
+  { db, keyStart }: BullQueue,
+  sent: readonly (readonly string[])[],
+): Promise<string | undefined> {
+  const words = sent.find((command) => command.includes(`${keyStart}failed`) && command.includes("failedReason"));
+  if (words) return Buffer.from(words[words.indexOf("failedReason") + 1] ?? "", "latin1").toString();
+  await redis.select(db);
+  for (const key of listNames(keys).filter((name) => name.startsWith(keyStart))) {
+    if ((await redis.type(key)) !== "hash") continue;
+    const { failedReason, returnvalue } = await redis.hgetall(key);
+    if (failedReason !== undefined && returnvalue === undefined) return failedReason;
   }
   return undefined;
-}
-
-async function readFailure(redis: Redis, key: string): Promise<string | undefined> {
-  const type = await redis.type(key);
-  if (type === "hash") {
-    const { failedReason, returnvalue } = await redis.hgetall(key);
-    return returnvalue === undefined ? failedReason : undefined;
-  }
-  if (type !== "stream") return undefined;
-  const [, fields] = (await redis.xrange(key, "-", "+")).find(([, [, event]]) => event === "failed") ?? [];
-  return fields?.[fields.indexOf("failedReason") + 1];
 }

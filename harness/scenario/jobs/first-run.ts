@@ -9,7 +9,7 @@ import { quotable } from "../../program/shell.ts";
 import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
 import type { Deployment } from "../real/deployment.ts";
 import { OWN_STORES, UNSEEN_STORES } from "../real/known-ports.ts";
-import { findFailedJob, hasJobIn, listBullQueues } from "./bull-keys.ts";
+import { hasJobIn, listBullQueues, readFailure } from "./bull-keys.ts";
 
 /** Thrown if the job cannot be tested. The message is ready to show to the user. */
 export class UntestableJob extends UsageError {}
@@ -80,8 +80,11 @@ export function watchFirstRun(deployment: Deployment, before: KeyCopies): () => 
       before.get(id)?.dump.equals(keys.get(id)!.dump) ? [] : String(key),
     );
     const fed = listBullQueues(keys).filter(({ keyStart }) => created.includes(`${keyStart}id`));
-    const failed = await findFailedJob(data.redis, keys, fed);
-    if (failed) return [`A job in the queue "${failed.queue}" failed`, failed.reason];
+    const sent = deployment.traffic.log.commands.map(({ words = [] }) => words);
+    for (const queue of fed) {
+      const error = await readFailure(data.redis, keys, queue, sent);
+      if (error !== undefined) return [`A job in the queue "${queue.name}" failed`, error];
+    }
     if (stubs.hasDefaults && hasJobIn(["active"], keys, fed)) return ["The job did not finish, even", undefined];
     const isGivenUp = created.some(
       (key) => hasRole("owns", key) && (hasRole("givenUp", key) || key === "retry") && !fed.length,

@@ -58,6 +58,15 @@ export function explainViolation(
       ? (describeSuccessWithoutRows(isRedelivered(trial) ? [] : seen.answers, changes, additions) ??
         summariseChanges(changes))
       : `got ${formatStatuses(seen.answers)}. Sequentially, they get ${formatStatuses(nearest.baseline.answers)}`;
+  const calls = Object.values(seen.tables).filter(({ source }) => source === "calls");
+  // If a job repeats its only call, the first sentence and the steps already show the whole difference.
+  const isSelfEvident =
+    isRedelivered(trial) &&
+    calls.length === 1 &&
+    !calls[0]!.hasIdempotencyKeys &&
+    changes.length > 0 &&
+    changes.every(({ row, expected }) => !expected && isDuplicateExternalCall(row));
+  if (isSelfEvident) return [`${subject} ${harm}.`];
   return [
     `${subject} ${harm}.`,
     ...(testsClientRetry(trial) ? [describeRetries(seen.answers, ruling)] : []),
@@ -91,7 +100,7 @@ function describeTestedSituation({ mode, actions: [first, second], failingHost }
   if (mode === "redelivered") return `Two workers ran ${job} concurrently, and`;
   if (mode === "redelivered-and-killed")
     return `One worker skipped ${job}, and the worker that was running it died. That`;
-  if (isRedelivered({ mode })) return `When ${job} was redelivered after it had finished, it`;
+  if (isRedelivered({ mode })) return `Redelivered after it finished, ${job}`;
   if (mode === "overtaken") return `When its job ran before the request had finished, ${first}`;
   if (mode === "retried") return `After a fault, ${first}`;
   if (mode === "refused") return `After an error from ${failingHost}, ${first}`;

@@ -179,7 +179,7 @@ export class Stubs {
       offersStartTls: this.services[host] === "smtp-starttls",
       shouldInjectFailure: () => this.shouldInjectFailure(host),
       add: (mail) => {
-        this.mailHosts.set(mail, host.split(":", 1)[0]!);
+        this.mailHosts.set(mail, host === ANY_MAIL_HOST ? "mail" : host.split(":", 1)[0]!);
         this.received.push(mail);
         return this.isEffect(mail) ? this.onEffect?.({ identity: nameCall(mail) }) : undefined;
       },

@@ -54,8 +54,9 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     written: unprefix(writes.flatMap((command) => command.writes)),
   };
   const pattern = trial.actions.length === 2 ? describeRacePattern(run.timeline?.entries ?? []) : undefined;
-  const ofJob = isRedelivered(trial)
-    ? explainDuplicateJob(profiler, judged, ruling)
+  const duplicate = isRedelivered(trial) ? explainDuplicateJob(profiler, judged, ruling) : undefined;
+  const ofJob = duplicate
+    ? `${duplicate.cause} ${duplicate.fix}`
     : trial.mode === "overtaken" && ENQUEUE_AFTER_COMMIT_ADVICE;
   const job = formatJobLabel(trial.actions[0]!, profiler.outline);
   const additions = Object.fromEntries([...profiler.profiles].map(([action, profile]) => [action, profile.additions]));
@@ -71,6 +72,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     ]
       .filter(Boolean)
       .join("\n"),
+    fix: duplicate?.fix,
     atMs: run.endMs,
     rank: ruling.grade === "wrong answers" ? 1 : 0,
     causes: causes.length > 0 ? [...new Set(causes)] : [kind],

@@ -22,30 +22,53 @@ function suggestIdempotencyFix({ nearest }: RunVerdict, steps: readonly SeenComm
     : 'Check a "done" marker, do the work and set the marker in one Lua script.';
 }
 
-export function explainDuplicateJob(profiler: Profiler, { schedule, run }: JudgedRun, ruling: RunVerdict): string {
+export function explainDuplicateJob(
+  profiler: Profiler,
+  { schedule, run }: JudgedRun,
+  ruling: RunVerdict,
+): { cause: string; fix: string } {
   const { mode, actions } = schedule.trial;
   const [pause] = schedule.faults;
   const { steps } = profiler.profiles.get(actions[0]!)!;
   const lock = findLock(steps);
   const fix = suggestIdempotencyFix(ruling, steps);
   if (mode === "redelivered-and-killed")
-    return "The second worker skipped the job but acknowledged it. Make the worker fail or retry later, unless the work is really complete.";
+    return {
+      cause: "The second worker skipped the job but acknowledged it.",
+      fix: "Make the worker fail or retry later, unless the work is really complete.",
+    };
   if (!pause) {
-    if (!lock) return `The job is not idempotent, and a lock alone would not prevent a later redelivery. ${fix}`;
+    if (!lock)
+      return { cause: "The job is not idempotent, and a lock alone would not prevent a later redelivery.", fix };
     const freed = mode === "redelivered-late" ? "has expired" : "is free again";
-    return `By then, ${lock.name} ${freed}. A lock prevents concurrent duplicates, but not a later redelivery. While holding the lock, check whether the job is already done.`;
+    return {
+      cause: `By then, ${lock.name} ${freed}. A lock prevents concurrent duplicates, but not a later redelivery.`,
+      fix: "While holding the lock, check whether the job is already done.",
+    };
   }
   const pausedAt = steps.findIndex(({ at }) => at.command === pause.at.command && at.nth === pause.at.nth);
   const step = withLuaScriptTitles(pause.at.command).replace(/ after .*| #\w+$/, "");
-  if (!lock) return `No lock keeps the second worker out while the first is about to send its ${step}. ${fix}`;
-  if (pause.name === LONG_PAUSE) return `The first worker continued after ${lock.name} had expired. ${fix}`;
+  if (!lock) return { cause: `No lock keeps the second worker out while the first is about to send its ${step}.`, fix };
+  if (pause.name === LONG_PAUSE) return { cause: `The first worker continued after ${lock.name} had expired.`, fix };
   if (pausedAt <= lock.takenAt)
-    return `The first worker had not yet taken ${lock.name}, and did not repeat its check afterwards. Check whether the job is done after you acquire the lock.`;
+    return {
+      cause: `The first worker had not yet taken ${lock.name}, and did not repeat its check afterwards.`,
+      fix: "Check whether the job is done after you acquire the lock.",
+    };
   if (pausedAt > lock.releasedAt)
-    return `The first worker had released ${lock.name} before its ${step}, so the second took it. Release the lock last.`;
+    return {
+      cause: `The first worker had released ${lock.name} before its ${step}, so the second took it.`,
+      fix: "Release the lock last.",
+    };
   if (run.outcome?.redelivery === "waited")
-    return `The second worker waited while the first held ${lock.name}, and then did the work again. Check whether the job is done after you acquire the lock, with a read that sees what the first worker committed.`;
-  return `The first worker held ${lock.name}, and that did not keep the second out. Check that both use the same lock name, and what the job does if it cannot acquire the lock.`;
+    return {
+      cause: `The second worker waited while the first held ${lock.name}, and then did the work again.`,
+      fix: "Check whether the job is done after you acquire the lock, with a read that sees what the first worker committed.",
+    };
+  return {
+    cause: `The first worker held ${lock.name}, and that did not keep the second out.`,
+    fix: "Check that both use the same lock name, and what the job does if it cannot acquire the lock.",
+  };
 }
 
 export interface ToleratedFailure {
