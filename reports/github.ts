@@ -2,8 +2,8 @@ import type { CompareResult } from "../harness/results/compare-schema.ts";
 import type { MatrixResult } from "../harness/results/matrix-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import { findMarkedSource, formatDefectTitle } from "./defects/defect.ts";
+import { listComparedDefects, listDefects } from "./defects/list.ts";
 import type { BuiltInReporter } from "./document.ts";
-import { buildReportDocument } from "./documents/registry.ts";
 import { readLineNumber } from "./evidence/source.ts";
 import { escapeAndTruncate } from "./format.ts";
 import { formatMetricWithChange } from "./summary/compare.ts";
@@ -23,7 +23,7 @@ export const githubReporter: BuiltInReporter = {
 
 /** Annotates each new defect at the source line where it was observed. */
 function annotateDefects(result: Result): Annotation[] {
-  return (buildReportDocument(result).defects ?? []).map((defect) => {
+  return (result.kind === "compare" ? listComparedDefects(result) : listDefects(result)).map((defect) => {
     const { notes, output = [], trigger, fix, replay = result.replay } = defect;
     const source = findMarkedSource(defect);
     const file = source?.pathInRepository;
@@ -56,8 +56,9 @@ function matrixAnnotations(result: MatrixResult): Annotation[] {
 }
 
 function compareAnnotations(result: CompareResult): Annotation[] {
+  const hasDefects = listComparedDefects(result).length > 0;
   const broken = result.correctness
-    .filter(({ fails }) => fails)
+    .filter(({ fails, change }) => fails && !(hasDefects && change === "appeared"))
     .map(
       ({ group, what, base, head }): Annotation => ({
         level: "error",

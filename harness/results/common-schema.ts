@@ -7,6 +7,18 @@ import { verdictSchemaFields } from "../verdict/property.ts";
 
 export const statusSchema = z.enum(["passed", "failed", "unknown", "interrupted"]);
 
+/** The source lines around a reported location. */
+export const sourceExcerptSchema = z.object({
+  /** `file:line`, relative to the run's working directory. */
+  place: z.string(),
+  /** The source file's path relative to the Git repository. Absent if it is outside the repository, or in a dependency. */
+  pathInRepository: z.string().optional(),
+  /** The faults and the violation at this line, one sentence each. */
+  notes: z.array(z.string()),
+  firstLine: z.int(),
+  lines: z.array(z.string()),
+});
+
 export const findingSchema = z.object({
   check: z.string(),
   class: z.string(),
@@ -29,6 +41,8 @@ export const findingSchema = z.object({
   title: z.string().optional(),
   blockedMs: z.number().optional(),
   stderr: z.string().optional(),
+  /** In the replay of a lock's defect: the source of the commands in `evidence`. */
+  sources: z.array(sourceExcerptSchema).optional(),
   evidence: z.array(
     historyEventSchema.extend({
       note: z.string().optional(),
@@ -39,18 +53,6 @@ export const findingSchema = z.object({
 });
 
 export const stackFrameSchema = z.object({ name: z.string().optional(), place: z.string() });
-
-/** The source lines around a reported location. */
-export const sourceExcerptSchema = z.object({
-  /** `file:line`, relative to the run's working directory. */
-  place: z.string(),
-  /** The source file's path relative to the Git repository. Absent if it is outside the repository, or in a dependency. */
-  pathInRepository: z.string().optional(),
-  /** The faults and the violation at this line, one sentence each. */
-  notes: z.array(z.string()),
-  firstLine: z.int(),
-  lines: z.array(z.string()),
-});
 
 export const holdfastVersionSchema = z.object({
   version: z.string(),

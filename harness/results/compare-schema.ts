@@ -4,6 +4,7 @@ import {
   environmentSchema,
   findingSchema,
   holdfastVersionSchema,
+  sourceExcerptSchema,
   statusSchema,
 } from "./common-schema.ts";
 import { latencySchema, peakThroughputSchema, referenceLatencySchema, sweepSchema } from "./lock-schema.ts";
@@ -116,6 +117,32 @@ const lockCardSchema = z.object({
 
 const comparedLockSchema = z.object({ base: lockCardSchema, head: lockCardSchema });
 
+const optionalText = z.string().optional();
+
+/** The part of a report's `Defect` that a comparison stores, because it does not contain the compared results. */
+export const newDefectSchema = z.object({
+  title: z.string(),
+  subject: optionalText,
+  place: optionalText,
+  sources: z.array(sourceExcerptSchema).optional(),
+  steps: z.array(
+    z.object({
+      atMs: z.number().optional(),
+      actor: z.string(),
+      text: z.string(),
+      note: optionalText,
+      place: optionalText,
+      isFault: z.boolean().optional(),
+      isContext: z.boolean().optional(),
+    }),
+  ),
+  notes: z.array(z.string()),
+  output: z.array(z.string()).optional(),
+  trigger: optionalText,
+  fix: optionalText,
+  replay: optionalText,
+});
+
 /** A correctness item that is compared without statistics: a finding, lost job, divergence or changed safety margin. */
 const correctnessSchema = z.object({
   /** How the failure changed from base to head. `unknown`: the run without the failure could not have detected it. */
@@ -150,6 +177,8 @@ export const compareResultSchema = z.object({
   confirmed: z.boolean().nullable(),
   metrics: z.array(comparedMetricSchema),
   correctness: z.array(correctnessSchema),
+  /** The defects that only the head run has, as its own report shows them. Absent before 0.9. */
+  defects: z.array(newDefectSchema).optional(),
   spectra: z.array(z.object({ name: z.string(), base: latencySchema, head: latencySchema })),
   /** Each lock's headline figures in base and head. Present only when comparing lock runs, since 0.5. */
   locks: z.array(comparedLockSchema).optional(),

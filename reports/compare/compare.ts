@@ -11,6 +11,7 @@ import { coversFinding } from "../../harness/verdict/finding-key.ts";
 import { escapeAndTruncate, joinWithAnd, plural } from "../format.ts";
 import { listComparedLockMetrics } from "./cards.ts";
 import { compareCorrectness, indexLockSearchFailures, listFailuresNotRetested } from "./correctness.ts";
+import { listNewDefects } from "./findings.ts";
 import {
   type BaseAndHeadMetric,
   type CompareOptions,
@@ -87,6 +88,7 @@ export function compareResults(
       : []),
   ];
   const notRun = listSubjectsMissingInHead(base, head);
+  const hasNewFailure = correctness.some(({ fails }) => fails);
   const conclusion = decideComparisonVerdict({ metrics, correctness, rounds, of: head.kind, head }, options);
   return {
     schema: "harness.result/1",
@@ -95,6 +97,7 @@ export function compareResults(
     seed: head.seed,
     ...conclusion,
     findings: appearedFindings(base, head),
+    defects: hasNewFailure ? listNewDefects(base, head) : [],
     of: head.kind,
     base: sideOf(base, labels.base),
     head: sideOf(head, labels.head),

@@ -7,11 +7,13 @@ import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { readFindingsAndCoverage } from "../../harness/results/tested.ts";
+import type { Defect } from "../defects/defect.ts";
+import { sortOutDefects } from "../defects/list.ts";
 import { causeOfDefect } from "../defects/lock.ts";
 import { textOfFinding } from "../evidence/describe.ts";
 import { formatNumber } from "../format.ts";
 import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
-import { compareFailureCauses, compareFindings, NOT_TESTED } from "./findings.ts";
+import { ACCEPTED, compareFailureCauses, compareFindings, isAcceptedInBoth, NOT_TESTED } from "./findings.ts";
 import { compareFaultTolerances } from "./searches.ts";
 import { locksToCompare } from "./series.ts";
 
@@ -19,6 +21,8 @@ interface Failure<Result> {
   group: string;
   what: string;
   shown: string;
+  /** The defect of which this failure is a symptom, if that is known. */
+  defect?: Defect | undefined;
   /** Whether the other run tested enough to have detected this failure. */
   isReachedBy(other: Result): boolean;
 }
@@ -29,7 +33,7 @@ interface Failure<Result> {
  */
 export function compareCorrectness(base: RunResult, head: RunResult): CorrectnessChange[] {
   // Compare by root cause, because an accepted defect's symptoms vary between runs, and a new bug can have the same symptoms.
-  if (head.known?.some(({ cause }) => cause) && hasCauses(base))
+  if (head.known?.some(({ cause }) => cause) && (hasCauses(base) || base.known?.some(({ cause }) => cause)))
     return [
       ...compareFailureCauses(base, head),
       ...compareByKind(base, head).filter(({ change }) => change === "worsened" || change === "improved"),
@@ -63,13 +67,41 @@ function compareFailures<Result extends RunResult>(
 ): CorrectnessChange[] {
   const [ofBase, ofHead] = [failuresOf(base), failuresOf(head)];
   const hasVerdict = head.status === "passed" || head.status === "failed";
-  return [...new Map([...ofBase, ...ofHead])].map(([key, { group, what, shown, isReachedBy }]) => {
-    const row = { group, what, base: ofBase.get(key)?.shown ?? "none", head: shown, fails: false };
-    if (!ofBase.has(key)) return { ...row, change: "appeared", fails: true };
-    if (ofHead.has(key)) return { ...row, change: "remained" };
-    if (hasVerdict && isReachedBy(head)) return { ...row, change: "vanished", head: "none" };
-    return { ...row, change: "unknown", head: NOT_TESTED };
+  const rows = [...new Map([...ofBase, ...ofHead])].map(([key, failure]) => ({ failure, row: judge(key, failure) }));
+  // The symptoms of one defect share a row.
+  return rows.flatMap(({ failure: { defect }, row }) => {
+    const [first, second] = rows.filter(
+      (one) => defect && one.failure.defect === defect && one.row.change === row.change,
+    );
+    if (!second) return row;
+    return first!.row === row ? { ...row, what: defect!.title.replace(/ \([^()]*\)$/, "") } : [];
   });
+
+  function judge(key: string, { group, what, shown, defect, isReachedBy }: Failure<Result>): CorrectnessChange {
+    const row = { group, what, base: ofBase.get(key)?.shown ?? "none", head: shown, fails: false };
+    if (ofBase.has(key) && ofHead.has(key)) return { ...row, change: "remained" };
+    if (!ofHead.has(key) && hasVerdict && isReachedBy(head)) return { ...row, change: "vanished", head: "none" };
+    const { findings = [] } = defect ?? {};
+    if (findings.length > 0 && findings.every((found) => isAcceptedInBoth(found, base, head)))
+      return { ...row, ...ACCEPTED };
+    return ofHead.has(key)
+      ? { ...row, change: "appeared", fails: true }
+      : { ...row, change: "unknown", head: NOT_TESTED };
+  }
+}
+
+/** Returns a function that finds the defect behind a finding's tag or an oracle, preferring one that fails the run. */
+function makeDefectFinder(result: RunResult): (subject: string, tag: string) => Defect | undefined {
+  if (!readFindingsAndCoverage(result)?.found.length) return () => undefined;
+  const { failing, others } = sortOutDefects(result);
+  return (subject, tag) =>
+    [...failing, ...others].find(
+      ({ findings, types = [] }) =>
+        findings.some((one) => one.subject === subject) &&
+        [...findings.map(({ kind }) => kind), ...types.map(findingTag)].some((kind) =>
+          `${kind}: `.startsWith(`${tag}: `),
+        ),
+    );
 }
 
 /**
@@ -78,6 +110,7 @@ function compareFailures<Result extends RunResult>(
  */
 function lockFailures(result: LockResult, names: LockResult): Map<string, Failure<LockResult>> {
   const found = new Map<string, Failure<LockResult>>();
+  const findDefect = makeDefectFinder(result);
   const arms = locksToCompare(result);
   const nameIn = (other: LockResult, arm: string) => {
     const sole = arms.length === 1 && locksToCompare(other).length === 1;
@@ -92,6 +125,7 @@ function lockFailures(result: LockResult, names: LockResult): Map<string, Failur
       group: arm,
       what: textOfFinding({ check, class: kind })?.title ?? `${check}: ${kind}`,
       shown: count === 1 ? "once" : `${formatNumber(count)} times`,
+      defect: findDefect(arm, `${check}: ${kind}`),
       isReachedBy: ranAsLong(arm),
     });
   }
@@ -176,7 +210,9 @@ export function indexLockSearchFailures(result: ExploreResult): Map<string, Fail
   );
 }
 
-function convergeFailures({ crdts, seed }: ConvergeResult): Map<string, Failure<ConvergeResult>> {
+function convergeFailures(result: ConvergeResult): Map<string, Failure<ConvergeResult>> {
+  const { crdts, seed } = result;
+  const findDefect = makeDefectFinder(result);
   const found = new Map<string, Failure<ConvergeResult>>();
   for (const crdt of crdts) {
     const { name, failed, failures, mutant } = crdt;
@@ -201,6 +237,7 @@ function convergeFailures({ crdts, seed }: ConvergeResult): Map<string, Failure<
       found.set(`${name}\n${oracle}`, {
         group: name,
         what: oracleTitle(oracle),
+        defect: findDefect(name, oracle),
         shown: count === undefined ? "found" : `${formatNumber(count)} schedules`,
         isReachedBy: played(Math.min(crdt.schedules, ...foundAfter)),
       });

@@ -1,17 +1,37 @@
 import { groupBy } from "../../harness/core/collections.ts";
 import type { AppResult } from "../../harness/results/app-schema.ts";
 import type { CorrectnessChange } from "../../harness/results/compare-schema.ts";
+import { type CompareResult, newDefectSchema } from "../../harness/results/compare-schema.ts";
 import { matchesKnownFinding, toKnownFindingEntries } from "../../harness/results/known.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
 import { type IdentifiedFinding, readFindingsAndCoverage } from "../../harness/results/tested.ts";
 import { coversFinding, describeFindingKey } from "../../harness/verdict/finding-key.ts";
+import { listDefects } from "../defects/list.ts";
 
 export const NOT_TESTED = "not tested there";
 
 /** Whether a failure that needed a fault in the base now occurs without one, which makes it a new finding. */
 const needsNoFaultNow = (found: IdentifiedFinding, old: IdentifiedFinding): boolean =>
   found.faults?.length === 0 && (old.faults?.length ?? 0) > 0;
+
+/** Whether an accepted defect occurs in a run may be chance, so its occurrence in only one of two runs is no change. */
+export const ACCEPTED = { change: "remained", base: "accepted", head: "accepted", fails: false } as const;
+
+export const isAcceptedInBoth = (found: IdentifiedFinding, ...runs: [RunResult, RunResult]): boolean =>
+  runs.every(({ known = [] }) => matchesKnownFinding(known, found));
+
+/** The head run's defects that the base run's findings do not account for. */
+export function listNewDefects(base: RunResult, head: RunResult): CompareResult["defects"] {
+  const old = toKnownFindingEntries(readFindingsAndCoverage(base)?.found ?? []);
+  const isSole = readFindingsAndCoverage(head)?.subjects.length === 1;
+  const isOld = (found: IdentifiedFinding): boolean =>
+    old.some((one) => (isSole || one.subject === found.subject) && coversFinding(one, found));
+  const news = listDefects(head).filter(({ findings }) => !findings.every(isOld));
+  return news.length === 0 ? undefined : news.slice(0, MAX_DEFECTS).map((defect) => newDefectSchema.parse(defect));
+}
+
+const MAX_DEFECTS = 10;
 
 /** Matches two runs' findings by property and fault. A finding counts as absent only if its faults were injected without causing it. */
 export function compareFindings<Result extends AppResult | SimulationResult>(
@@ -33,13 +53,14 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
     if (after.found.some((other) => isSame(found, other))) return { ...row, change: "remained", head: "violated" };
     return after.hasTried(sole ? { ...found, subject: after.subjects[0]! } : found, base)
       ? { ...row, change: "vanished", head: "none" }
-      : { ...row, change: "unknown", head: NOT_TESTED };
+      : { ...row, change: "unknown", head: NOT_TESTED, ...(isAcceptedInBoth(found, base, head) && ACCEPTED) };
   });
   const ofHead = after.found
     .filter((found) => !before.found.some((other) => isSame(found, other) && !needsNoFaultNow(found, other)))
     .map((found): CorrectnessChange => {
       const wasTried = before.hasTried(sole ? { ...found, subject: before.subjects[0]! } : found, head);
       const row = { ...name(found), base: wasTried ? "none" : NOT_TESTED, head: "violated" };
+      if (isAcceptedInBoth(found, base, head)) return { ...row, ...ACCEPTED };
       // An accepted finding is not new if the base never tested it. The base's search may have stopped at an earlier violation.
       const isExcused = !wasTried && matchesKnownFinding(head.known ?? [], found);
       return { ...row, change: isExcused ? "unknown" : "appeared", fails: !isExcused };
@@ -56,22 +77,32 @@ export function compareFailureCauses(base: RunResult, head: RunResult): Correctn
     (sole || old.subject === found.subject) && coversFinding(old, found);
   const ofBase = toKnownFindingEntries(before.found);
   const name = (found: IdentifiedFinding) => ({ group: found.subject, what: describeFindingKey(found) });
+  const news = toKnownFindingEntries(
+    after.found.filter((found) => !ofBase.some((old) => explains(old, found)) && !isAcceptedInBoth(found, base, head)),
+  );
   return [
     ...ofBase.map((old): CorrectnessChange => {
       const row = { ...name(old), base: "violated", fails: false };
       if (after.found.some((found) => explains(old, found))) return { ...row, change: "remained", head: "violated" };
+      if (before.found.every((one) => !explains(old, one) || isAcceptedInBoth(one, base, head)))
+        return { ...row, ...ACCEPTED };
       return base.seed === head.seed && after.hasTried(old)
         ? { ...row, change: "vanished", head: "none" }
         : { ...row, change: "unknown", head: NOT_TESTED };
     }),
-    ...toKnownFindingEntries(after.found.filter((found) => !ofBase.some((old) => explains(old, found)))).map(
-      (found): CorrectnessChange => ({
-        ...name(found),
-        change: "appeared",
-        base: "none",
-        head: "violated",
-        fails: true,
-      }),
-    ),
+    ...news
+      .filter(
+        ({ subject, cause }, at) =>
+          !cause || at === news.findIndex((one) => one.subject === subject && one.cause === cause),
+      )
+      .map(
+        (found): CorrectnessChange => ({
+          ...name(found),
+          change: "appeared",
+          base: "none",
+          head: "violated",
+          fails: true,
+        }),
+      ),
   ];
 }

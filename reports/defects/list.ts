@@ -1,5 +1,6 @@
 import { groupBy } from "../../harness/core/collections.ts";
 import { capitalizeFirstWord, GRANT_WITHOUT_KEY } from "../../harness/results/causes.ts";
+import type { CompareResult } from "../../harness/results/compare-schema.ts";
 import { matchesKnownFinding } from "../../harness/results/known.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { type IdentifiedFinding, readFindingsAndCoverage } from "../../harness/results/tested.ts";
@@ -7,12 +8,17 @@ import { describeFindingKey } from "../../harness/verdict/finding-key.ts";
 import { listAppDefects } from "./app.ts";
 import { listConvergeDefects } from "./converge.ts";
 import type { Defect } from "./defect.ts";
+import { describeFindings } from "./history.ts";
 import { listLockDefects } from "./lock.ts";
 import { noteUnreachableGuarantee } from "./log-line.ts";
 import { listSimulationDefects } from "./simulation.ts";
 
 /** The defects that fail a run. Their numbers depend only on the stored result, so `harness accept` finds them again. */
 export const listDefects = (result: Result): Defect[] => sortOutDefects(result).failing;
+
+/** The defects that a comparison found only in its head run. Older comparisons store only their findings. */
+export const listComparedDefects = ({ defects, findings }: CompareResult): Defect[] =>
+  (defects ?? describeFindings(findings)).map((defect, index) => ({ ...defect, findings: [], number: index + 1 }));
 
 /** Splits a run's defects into those that fail it, and those that are accepted or tolerated. */
 export function sortOutDefects(result: Result): { failing: Defect[]; others: Defect[] } {

@@ -104,7 +104,13 @@ function describeDiscovery(defect: ExploredDefect): string {
 function describeObserved({ cause }: LockBug, result: LockResult | ExploreResult): Defect {
   if (result.kind === "explore") return describeCause(cause);
   const defect = describeCause(cause, { faults: faultsDuringFinding(result, cause.findings[0]) });
-  return { ...defect, title: defect.title + describeFrequency(cause, result), ...adviseOnTtl(defect, cause, result) };
+  const { sources } = result.findings.find((finding) => finding === cause.root) ?? {};
+  return {
+    ...defect,
+    sources,
+    title: defect.title + describeFrequency(cause, result),
+    ...adviseOnTtl(defect, cause, result),
+  };
 }
 
 function describeFrequency({ arm, told: { check, count } }: FailureCause, { arms }: LockResult): string {

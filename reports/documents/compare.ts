@@ -2,6 +2,7 @@ import { scaleLinear } from "d3-scale";
 import type { ComparedMetric, ComparedRunSummary, CompareResult } from "../../harness/results/compare-schema.ts";
 import { isAdjustedForMachineSpeed } from "../compare/verdict.ts";
 import { describeFindings } from "../defects/history.ts";
+import { listComparedDefects } from "../defects/list.ts";
 import type { ReportBlock, ReportDocument, ReportSection, ReportTable, TableCell } from "../document.ts";
 import { escapeAndTruncate, formatChange, formatInstant, formatNumber, formatPercent, plural } from "../format.ts";
 import { areaSwatch, type ChartSize, chartSvg, renderChartFigure } from "../html/charts/figure.ts";
@@ -29,7 +30,7 @@ import { sweepChartSection } from "./sweep.ts";
 
 /** The report of `harness compare`: the headline figures of base and head, the changes (worst first), and then the details. */
 export function buildCompareReport(result: CompareResult): ReportDocument {
-  const { findings, base, head, calibration = [] } = result;
+  const { base, head, calibration = [] } = result;
   return {
     kind: "comparison",
     about: baseAndHeadLabels(result)
@@ -54,7 +55,7 @@ export function buildCompareReport(result: CompareResult): ReportDocument {
         id: "failures",
         title: "Failures",
         lead: "A new correctness failure always fails the comparison.",
-        blocks: [{ defects: describeFindings(findings) }, ...findingsOf(base), ...findingsOf(head)],
+        blocks: [{ defects: listComparedDefects(result) }, ...findingsOf(base), ...findingsOf(head)],
       },
       {
         id: "metrics",

@@ -286,7 +286,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     for (const { run } of steps) {
       const line = run.replaceAll("npx --no-install harness", `node ${bin}`);
       const { exitCode, stdout } = await execa("bash", ["-ec", line], { cwd, env: secrets, reject: false });
-      expect([exitCode, stdout]).toEqual([1, expect.stringContaining('"answer within 2 s" is violated')]);
+      expect([exitCode, stdout]).toEqual([1, expect.stringContaining("✗ answer within 2 s")]);
     }
     expect(existsSync(join(cwd, "harness.config.ts"))).toBe(false);
   });

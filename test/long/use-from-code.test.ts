@@ -103,7 +103,7 @@ test("a counter converges", async () => {
   const result = await converge({ crdt: ["pn-counter", "row-lww"], schedules: 300, seed: 5, threads: 1 });
   expect(result).toConverge("pn-counter");
   expect(result).not.toConverge("row-lww");
-  expect(() => expect(result).toConverge()).toThrow(/row-lww did not converge[^]*Expected: [^]*Reproduce this finding: npx harness converge .*--index \\d+/);
+  expect(() => expect(result).toConverge()).toThrow(/row-lww did not converge[^]*Expected: [^]*Replay:  npx harness converge .*--index \\d+/);
 });
 
 test("a matrix", async () => {

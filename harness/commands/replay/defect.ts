@@ -1,12 +1,18 @@
 import { existsSync } from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { causeOfDefect } from "../../../reports/defects/lock.ts";
+import type { Finding } from "../../contracts/check.ts";
 import { awaitsCommand } from "../../contracts/fault.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { withSourceLinesFrom } from "../../lock/checks/places.ts";
 import { NO_BASELINE_MESSAGE } from "../../lock/result/status.ts";
 import { findingTag } from "../../results/causes.ts";
+import type { SourceExcerpt } from "../../results/common-schema.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { RESULT_FILE, readResult } from "../../results/store.ts";
+import { quoteSource } from "../../traffic/places/quote-source.ts";
+import { toStoredFinding } from "../explore/status.ts";
 import { listPlannedFaults } from "./stored-plan.ts";
 
 /** A defect that `harness explore` found. */
@@ -15,6 +21,8 @@ interface FoundDefect {
   title: string;
   /** True: no lock with a TTL can prevent this failure. */
   inherent: boolean;
+  /** The search's findings, whose commands have source lines, and those lines. Absent if the lines have changed since. */
+  located?: { findings: readonly Finding[]; sources: SourceExcerpt[] } | undefined;
 }
 
 /** Looks up the lock defect that a stored plan file reproduces. Undefined if no search wrote the file. */
@@ -24,16 +32,27 @@ export function findDefectOfPlanFile(path: string): FoundDefect | undefined {
   const searches = result.kind === "explore" ? [result] : result.kind === "lock" ? (result.explored ?? []) : [];
   for (const { defects = [], findings = [] } of searches) {
     const defect = defects.find(({ file }) => file === basename(path));
-    if (defect) return { tag: defect.tag, title: causeOfDefect({ findings }, defect).title, inherent: defect.inherent };
+    if (!defect) continue;
+    const { tag, inherent, sources = [] } = defect;
+    const located = sources.every(isUnchanged) ? { findings: findings as Finding[], sources } : undefined;
+    return { tag, title: causeOfDefect({ findings }, defect).title, inherent, located };
   }
   return undefined;
 }
 
-/** Moves the replayed defect to the top of the findings, for the headline, and rewords the note about the missing baseline. */
-export function putReplayedDefectFirst(result: LockResult, { tag }: FoundDefect): LockResult {
+const isUnchanged = ({ place, lines }: SourceExcerpt): boolean =>
+  isDeepStrictEqual(quoteSource([{ place: resolve(place) }], ".")[0]?.lines, lines);
+
+/** Moves the replayed defect to the top of the findings, adds its source lines, and rewords the note about the missing baseline. */
+export function putReplayedDefectFirst(result: LockResult, { tag, located }: FoundDefect): LockResult {
+  const findings = result.findings.map((finding) =>
+    located
+      ? { ...toStoredFinding(withSourceLinesFrom(located.findings, finding as Finding)), sources: located.sources }
+      : finding,
+  );
   return {
     ...result,
-    findings: result.findings.toSorted((a, b) => Number(findingTag(b) === tag) - Number(findingTag(a) === tag)),
+    findings: findings.toSorted((a, b) => Number(findingTag(b) === tag) - Number(findingTag(a) === tag)),
     statusReason: result.statusReason.replace(
       NO_BASELINE_MESSAGE,
       "A replay runs only one schedule, so it cannot show that the lock is correct.",

@@ -53,7 +53,8 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     harmed: unprefix(harmed),
     written: unprefix(writes.flatMap((command) => command.writes)),
   };
-  const pattern = trial.actions.length === 2 ? describeRacePattern(run.timeline?.entries ?? []) : undefined;
+  const entries = run.timeline?.entries ?? [];
+  const pattern = describeDeadlock(entries) ?? (trial.actions.length === 2 ? describeRacePattern(entries) : undefined);
   const duplicate = isRedelivered(trial) ? explainDuplicateJob(profiler, judged, ruling) : undefined;
   const ofJob = duplicate
     ? `${duplicate.cause} ${duplicate.fix}`
@@ -66,13 +67,13 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     message: [
       ...explainViolation(trial, run.outcome!, ruling, { additions, job }),
       ...(run.outcome!.reusedKeys ?? []).map(describeReusedKey),
-      describeDeadlock(run.timeline?.entries ?? []) ?? pattern,
+      pattern,
       ofJob,
       profiler.outline.recorded?.origin,
     ]
       .filter(Boolean)
       .join("\n"),
-    fix: duplicate?.fix,
+    fix: duplicate?.fix ?? Object.values(RACE_FIX_BY_SQL_VERB).find((fix) => pattern?.endsWith(fix)),
     atMs: run.endMs,
     rank: ruling.grade === "wrong answers" ? 1 : 0,
     causes: causes.length > 0 ? [...new Set(causes)] : [kind],
@@ -104,9 +105,9 @@ export const affectsOtherTables = ({ subjects }: Violation, other: Violation): b
 
 const RACE_FIX_BY_SQL_VERB: Readonly<Record<string, string>> = {
   INSERT:
-    "a unique index with ON CONFLICT. To enforce a maximum count, lock a shared row with FOR UPDATE before the read",
-  UPDATE: "a single conditional UPDATE, or SELECT … FOR UPDATE in a transaction",
-  DELETE: "to continue only if the DELETE has removed a row",
+    "Use a unique index with ON CONFLICT. To enforce a maximum count, lock a shared row with FOR UPDATE before the read.",
+  UPDATE: "Use a single conditional UPDATE, or SELECT … FOR UPDATE in a transaction.",
+  DELETE: "Continue only if the DELETE has removed a row.",
 };
 
 /** Describes a read-then-write race and its usual fix, if the statements show that both requests read a table before either wrote it. */
@@ -120,7 +121,7 @@ function describeRacePattern(entries: readonly RecordedTimelineEntry[]): string 
   const writes = statements.filter(({ text }) => text.startsWith(verb));
   const isByBoth = (own: readonly RecordedTimelineEntry[]) => new Set(own.map(({ process }) => process)).size > 1;
   if (!RACE_FIX_BY_SQL_VERB[verb] || !isByBoth(reads) || !isByBoth(writes)) return undefined;
-  return `Read, then ${verb.toLowerCase()}: both requests read ${table}${formatSourceLine(reads[0]!)} before either wrote it${formatSourceLine(writes[0]!)}. The usual fix is ${RACE_FIX_BY_SQL_VERB[verb]}.`;
+  return `Read, then ${verb.toLowerCase()}: both requests read ${table}${formatSourceLine(reads[0]!)} before either wrote it${formatSourceLine(writes[0]!)}. ${RACE_FIX_BY_SQL_VERB[verb]}`;
 }
 
 const formatSourceLine = ({ place }: RecordedTimelineEntry): string => (place ? ` (${basename(place)})` : "");

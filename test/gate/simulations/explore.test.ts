@@ -19,5 +19,5 @@ test("a search finds a bug, shrinks it, and writes a test that stays red until t
   // The same bug with another command, so that the stored fault misses.
   writeFileSync(join(cwd, "count.mjs"), counter(false)["count.mjs"].replace('incr("hits")', 'incrby("hits", 1)'));
   const red = await execa(process.execPath, ["count.test.mjs"], { cwd, reject: false });
-  expect([red.exitCode, red.stdout]).toEqual([1, expect.stringContaining("count-1 sent INCRBY hits")]);
+  expect([red.exitCode, red.stdout]).toEqual([1, expect.stringContaining("count-1  INCRBY hits")]);
 });

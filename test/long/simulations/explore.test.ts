@@ -112,6 +112,6 @@ test("toHold shows the counterexample in vitest", async () => {
   await import("../../../harness/api/vitest.ts");
   const result = await explore({ simulation: "./count.sim.mjs", seed: 1, cwd: project(counter(false)) });
   expect(() => expect(result).toHold()).toThrow(
-    /count\.sim\.mjs did not hold.*Fault: count-1 sent INCR hits.*starts again/s,
+    /count\.sim\.mjs did not hold.*count-1 +INCR hits.*FAULT.*starts again/s,
   );
 });

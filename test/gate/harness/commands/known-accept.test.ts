@@ -47,6 +47,15 @@ test.each([
   expect(readFaults()).toEqual(expected);
 });
 
+test("harness accept takes one defect by its number, and lists the defects after a wrong number", async () => {
+  const result = withFaults("reset", "refuse");
+  Object.assign(result.findings[1], { check: "lost work", class: "gone" });
+  const { accept, readFaults } = storedRun(result);
+  await expect(accept({ defect: 3 })).rejects.toThrow(/--defect 3: .* no such defect.*1\) .*2\) /s);
+  expect((await accept({ defect: 2 })).match(/^Accepted \d/gm)).toEqual(["Accepted 2"]);
+  expect(readFaults()).toEqual([["refuse"]]);
+});
+
 test("harness accept adds no entries for a run without findings", async () => {
   const { accept, readFaults } = storedRun(withFaults());
   expect(await accept()).toContain("has no finding");

@@ -321,7 +321,7 @@ describe("comparing correctness", () => {
     const head = result([found("CAUSALITY", "an older write shows"), found("LOST-UPDATE", "an update was lost")]);
     const comparison = compared(base, head, { paired: false });
     expect(comparison.findings.map(({ check }) => check)).toEqual(["LOST-UPDATE"]);
-    const shown = reported("terminal", { ...comparison, status: "failed" });
+    const shown = reported("terminal", { ...comparison, status: "failed", defects: undefined });
     expect(shown).toContain("row-lww: An update was lost (12 times)");
   });
 

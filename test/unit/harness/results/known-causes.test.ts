@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { applyAcceptedFindings, listNewFindings, toKnownFindingEntries } from "../../../../harness/results/known.ts";
 import { mergePropertyResults } from "../../../../harness/verdict/verdict.ts";
 import { compareCorrectness } from "../../../../reports/compare/correctness.ts";
+import { listPropertiesNotPassedInHead } from "../../../../reports/compare/losses.ts";
 import { listDefects } from "../../../../reports/defects/list.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
 import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
@@ -100,4 +101,41 @@ test("the verdict begins with a new finding that needs no fault", () => {
     { notes: ["M", expect.stringContaining("without a fault")] },
     { findings: [{ faults: ["worker-exit"] }] },
   ]);
+});
+
+test("a defect that both runs accept is no change, even if only one of them shows it", () => {
+  const entries = accept(failingOpen());
+  const held = failingOpen().properties.map(({ name, arm }) => ({
+    name,
+    arm,
+    state: "held",
+    tested: { schedules: 1 },
+  }));
+  const [shown, quiet] = [
+    failingOpen(),
+    { ...failingOpen(), status: "passed", properties: held, findings: [], defects: [] },
+  ].map((run) => applyAcceptedFindings(run, entries));
+  for (const [base, head] of [
+    [shown, quiet],
+    [quiet, shown],
+  ]) {
+    const found = compareCorrectness(base, head);
+    expect(
+      [...found, ...listPropertiesNotPassedInHead(base, head, found, [])].filter(({ change }) => change !== "remained"),
+    ).toEqual([]);
+  }
+});
+
+test.each([
+  ["tie", "passed"],
+  ["reverted", "passed"],
+  ["unsent", "failed"],
+])("after a tie is accepted, a divergence whose value's fate is %j has %s", (fate, status) => {
+  const diverged = (harm) => ({
+    ...failingOpen(),
+    kind: "converge",
+    properties: [violated("convergence", "DIVERGED: they differ")],
+    crdts: [{ name: "a", failures: [{ oracle: "DIVERGED", needs: ["edit()"], harm }] }],
+  });
+  expect(applyAcceptedFindings(diverged({ fate }), accept(diverged({ fate: "tie" }))).status).toBe(status);
 });

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import type { MatrixCell } from "../../../../harness/results/matrix-schema.ts";
+import { addMissingPropertyResults } from "../../../../harness/results/older-table.ts";
 import type { RunResult } from "../../../../harness/results/result-schema.ts";
 import { compareCorrectness } from "../../../../reports/compare/correctness.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
@@ -199,4 +200,12 @@ test.each([
   const base = { ...matrixResult(), ...cells(false, "broke", "held", ...Array(count).fill("broke")) };
   const head = { ...matrixResult(), ...cells(false, "broke") };
   expect(compared(base as never, head as never).warnings).toEqual([warning]);
+});
+
+test("a new bug with two symptoms is one failure, which the comparison stores with its steps", () => {
+  const findings = [overlapFinding(), { ...overlapFinding(), check: "duplicates", class: "concurrent" }];
+  const head = addMissingPropertyResults(lockResult({ status: "failed", findings }));
+  const { correctness, defects } = compared(addMissingPropertyResults(lock), head, { paired: false });
+  expect(correctness.filter(({ fails }) => fails)).toHaveLength(1);
+  expect(defects).toMatchObject([{ steps: expect.arrayContaining([expect.objectContaining({ isFault: true })]) }]);
 });
