@@ -230,6 +230,7 @@ export const commandPlaceSchema = z.strictObject({
 /** The events that are no faults, but can race with a worker's step. Each has the clause that describes it. */
 export const ORDINARY_EVENTS = { "add-job": "a job was added", "start-worker": "another worker started" };
 export type OrdinaryEvent = keyof typeof ORDINARY_EVENTS;
+export const ORDINARY_EVENTS_TEST = "adding a job or starting a worker at each step";
 
 export const commandFaultSchema = z.strictObject({
   name: z.enum(COMMAND_FAULTS),

@@ -8,7 +8,7 @@ const HANDSHAKE = /^(AUTH|CLIENT|HELLO|INFO|PING|SELECT$|SELECT [\d*]+$|SCRIPT)/
 /** A process that sends nothing for this long is waiting for a timer or a notification. */
 const WAITING_MS = 5;
 /** How many commands of one kind are held. A polling loop sends the same command in many situations. */
-const MAX_STEPS_OF_A_KIND = { "add-job": 3, "start-worker": 2 } as const satisfies Record<OrdinaryEvent, number>;
+const MAX_STEPS_OF_A_KIND = 3;
 
 interface Step extends SeenCommand {
   /** The command, with the one before it and the one after it. The next command shows what the worker made of the reply. */
@@ -27,11 +27,10 @@ export function listHeldSteps(commands: readonly SeenCommand[], events: readonly
   return events.flatMap((meanwhile) => {
     const hold = (name: CommandFault["name"], chosen: readonly Step[]): CommandFault[] =>
       chosen.map(({ at }) => ({ name, at, ms: SHORT_FAULT_MS, meanwhile }));
-    const beforeWaits = meanwhile === "add-job" ? steps.filter(({ isLast }) => isLast) : [];
-    return [
-      ...hold("delay-request", sampleSteps(steps, MAX_STEPS_OF_A_KIND[meanwhile])),
-      ...hold("delay-reply", sampleSteps(beforeWaits, MAX_STEPS_OF_A_KIND[meanwhile])),
-    ];
+    if (meanwhile === "start-worker") return hold("delay-request", sampleSteps(steps, 1));
+    // Whether an added job collides with a step can depend on the time and on earlier jobs, so each request gets a second try.
+    const beforeWaits = steps.filter(({ isLast }) => isLast);
+    return [...hold("delay-request", sampleSteps(steps, 2)), ...hold("delay-reply", sampleSteps(beforeWaits, 1))];
   });
 }
 
@@ -46,10 +45,12 @@ function listSteps(commands: readonly SeenCommand[]): Step[] {
   );
 }
 
-/** Picks up to `count` steps of each kind. Steps in a new context come first, and no context is picked more than twice. */
-function sampleSteps(steps: readonly Step[], count: number): Step[] {
-  const [first = [], second = []] = groupByOccurrence(steps, ({ context }) => context);
-  return groupByOccurrence([...first, ...second], ({ kind }) => kind)
-    .slice(0, count)
+/** Picks a few steps of each kind. Steps in a new context come first. */
+function sampleSteps(steps: readonly Step[], maxPerContext: number): Step[] {
+  const candidates = groupByOccurrence(steps, ({ context }) => context)
+    .slice(0, maxPerContext)
+    .flat();
+  return groupByOccurrence(candidates, ({ kind }) => kind)
+    .slice(0, MAX_STEPS_OF_A_KIND)
     .flat();
 }

@@ -7,13 +7,13 @@ const LOCK = ["--lock", "./lock.ts", "--call", "withLock(name, ttlMs, work)"];
 const QUEUE = ["--virtual", "--bullmq", "invoices", "--effect", "sent (\\S+)"];
 const BUDGET = ["--cores", "1", ...sized([], ["--schedules", "30"])];
 
-/** Both builds search this checkout's broken examples. */
+/** Both builds search this checkout's broken programs. */
 const SEARCHES = [
   { name: "the lock example", folder: "examples/lock", args: ["explore", ...BUDGET, ...LOCK] },
   {
-    name: "the queue example",
-    folder: "examples/queue-worker",
-    args: ["app", ...BUDGET, ...QUEUE, "--", "node", "worker.js"],
+    name: "a BullMQ worker",
+    folder: "test/bench/programs",
+    args: ["app", ...BUDGET, ...QUEUE, "--", "node", "invoice-worker.mjs"],
   },
 ];
 

@@ -85,6 +85,11 @@ describe("harness app", () => {
       expect(skippedTests.join().replace("default faults", name)).toContain(name);
     expect(leftOut).toEqual(expect.arrayContaining(skippedTests));
   });
+
+  test("an effect option replaces the worker test, and names the faults that go with it", async () => {
+    expect((await plan({ effect: "" })).tests).toContain("provider-error");
+    expect((await plan({})).skippedTests).toContainEqual(expect.stringMatching(/^provider faults /));
+  });
 });
 
 describe("harness converge", () => {

@@ -202,7 +202,7 @@ describe("a real run", () => {
   test("begins with it, and fails on a queue that can deliver a job again", async () => {
     const flags = [...EFFECT, "--bail", "--bullmq", "parcels", "--", "node", "depot.mjs"];
     const { kind, exitCode, said, redelivery, leftOut } = await run("QUEUE=bullmq STYLE=print-a-line", flags);
-    expect([kind, exitCode, leftOut], said).toEqual(["app", 1, ["all trials (--bail)"]]);
+    expect([kind, exitCode, leftOut.at(-1)], said).toEqual(["app", 1, "all trials (--bail)"]);
     expect(redelivery.counterexample.message).toContain("its effect once too often");
   });
 

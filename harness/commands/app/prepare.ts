@@ -77,7 +77,7 @@ async function prepareWorkerTest(app: ValidatedAppCommand): Promise<PreparedAppR
 }
 
 function prepareSearch(app: ValidatedAppCommand, search: SimulationRequest): PreparedAppRun {
-  const leftOut = [...listSkippedAppTests(app.options.values, app.mode), ...(search.leftOut ?? [])];
+  const leftOut = [...listSkippedAppTests(app.options.values, app.mode, app.plan), ...(search.leftOut ?? [])];
   const request = { ...search, leftOut };
   return {
     request,
@@ -113,7 +113,7 @@ function formatPlan({ mode, options, plan }: ValidatedAppCommand, ofRunner: obje
     network,
     possibleFaults: plan.workerFaults ?? mode.faults.filter(isWanted),
     ignoredFlags: listIgnoredFlags(mode, options.origins),
-    skippedTests: listSkippedAppTests(options.values, mode),
+    skippedTests: listSkippedAppTests(options.values, mode, plan),
     ...rest,
     ...ofRunner,
   });

@@ -80,7 +80,7 @@ export async function makeAppRequest({
       : undefined,
     skipped: values.skipFaults,
     only: values.onlyFaults.filter((name) => name !== REDELIVER_FAULT),
-    leftOut: listSkippedAppTests(values, mode),
+    leftOut: listSkippedAppTests(values, mode, plan),
     bail: values.bail,
     topology,
     primaryName: values.sentinelName,

@@ -29,7 +29,7 @@ const LIVE_FAULTS = {
 export async function recordWorkerTest(request: AppRequest, io: CommandIo): Promise<RecordedRun<AppResult>> {
   return await recordRun({ kind: "app", request, io }, async (run) => {
     const { plan, config, replay, replayAll } = request;
-    const seen: WorkerObservations = { deliveries: {}, outcomes: {}, keyedCalls: [], leftOut: [] };
+    const seen: WorkerObservations = { deliveries: {}, outcomes: {}, keyedCalls: [], leftOut: [...request.leftOut] };
     const resultOf = (interrupted?: string) => {
       const meta = { ...run.envelope(), config, replay, replayAll, faults: [], faultsReason: null, interrupted };
       return addWorkerTest(assembleAppResult({ plan, armRounds: [], meta }), plan, seen);

@@ -1,6 +1,12 @@
 // The schedules that a simulation asks for beside those of the strategy: faults under its other loads, and a fault that strikes again and again.
 
-import type { CommandFault, CommandFaultName, FaultVariant, OrdinaryEvent } from "../../contracts/command-fault.ts";
+import {
+  type CommandFault,
+  type CommandFaultName,
+  type FaultVariant,
+  ORDINARY_EVENTS_TEST,
+  type OrdinaryEvent,
+} from "../../contracts/command-fault.ts";
 import { groupBy } from "../../core/collections.ts";
 import type { Shard } from "../../results/shards.ts";
 import { listHeldSteps } from "../../search/held-steps.ts";
@@ -22,8 +28,6 @@ const BREAKING: readonly CommandFaultName[] = [
   "postgres-close",
   "postgres-cancel",
 ];
-
-const ORDINARY_EVENTS_TEST = "adding a job or starting a worker at each step";
 
 /** Something that a schedule has left behind. */
 export interface Residue {
