@@ -5,6 +5,7 @@ import type { ReportDocument, ReportTable, TableCell } from "../document.ts";
 import { escapeAndTruncate, joinWithAnd, plural } from "../format.ts";
 
 const MAX_NAMES = 4;
+const ALL_ROWS = 6;
 
 function listNames(all: readonly string[]): string {
   const names = [...groupBy(all, (name) => name)].map(
@@ -46,7 +47,7 @@ export function addWorkerRows(
   };
   const notes = [
     ...limits.map(({ message }) => `Not guaranteed: ${message}`),
-    "Not tested: outages of Redis or PostgreSQL, and effects in files. The report lists the rest.",
+    `Not tested: ${rows.length < ALL_ROWS ? "the faults that you skipped, " : ""}server outages, and effects in files. The report lists the rest.`,
   ];
   return {
     ...document,

@@ -47,7 +47,7 @@ function adviseOnLoss(step: FailedStep, library = ""): string | undefined {
       ? "Await the call before the handler returns."
       : undefined;
   if (library === "Sidekiq")
-    return "Sidekiq's basic fetch removes a job before it runs. If you accept this loss, add --skip-faults worker-kill.";
+    return "Sidekiq's default fetch removes a job before it runs, so no job code can prevent this. Use a reliable fetch, or accept this defect.";
   return undefined;
 }
 

@@ -87,8 +87,9 @@ export async function searchOnReusedProcesses(
   try {
     let result = await withRunner(context, own, searchOn);
     for (const scenario of followUps ?? []) {
-      if (result.confirmed || result.properties.some(({ state }) => state === "not tested")) break;
-      result = joinSearches(result, await withRunner(context, { ...own, scenario }, searchOn));
+      if (result.confirmed || result.properties.some(({ state }) => state === "not tested"))
+        result.leftOut.push(`redelivery of the follow-up job in ${scenario}* (its origin did not pass)`);
+      else result = joinSearches(result, await withRunner(context, { ...own, scenario }, searchOn));
     }
     return result;
   } catch (error) {

@@ -75,7 +75,10 @@ export class Findings {
         );
         if (kinds.length === 0) return confirmed;
         const more = kinds.length > MAX_LISTED_DUPLICATES ? `; and ${kinds.length - MAX_LISTED_DUPLICATES} more` : "";
-        const also = `The same statements also fail for: ${kinds.slice(0, MAX_LISTED_DUPLICATES).join("; ")}${more}.`;
+        const also =
+          kinds.join() === "the job at the same time"
+            ? "Concurrent deliveries fail too."
+            : `The same statements also fail for: ${kinds.slice(0, MAX_LISTED_DUPLICATES).join("; ")}${more}.`;
         return {
           ...confirmed,
           alike: kinds.map(String),

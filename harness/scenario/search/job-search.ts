@@ -18,7 +18,7 @@ export interface JobRedeliveryOptions {
   redelivers?: boolean | undefined;
   /** The fault names that the user passed to `--only-faults`. Failures that are normally tolerated under these faults then fail the run. */
   namedFaults?: readonly string[] | undefined;
-  /** If given, the search records here which kinds of redelivery happened, and tries each kind even after the other has failed. */
+  /** If given, the search records here which kinds of redelivery happened. */
   deliveries?: DeliveryOutcomes | undefined;
 }
 
@@ -77,17 +77,6 @@ export class JobRedeliveryTester {
         this.coverage.untestedJobs.set(target, JOB_WROTE_NOTHING_MESSAGE);
       return [...earlyJobTasks, ...redeliveries];
     });
-  }
-
-  /** Whether this task must run although the job has already failed, because the outcome of concurrent deliveries is still open. */
-  decidesOutcome(task: SearchTask): boolean {
-    const { deliveries } = this;
-    return (
-      deliveries?.afterwards?.isHarmful === true &&
-      !deliveries.concurrently?.isHarmful &&
-      task.trial.mode === "redelivered" &&
-      classifyRedelivery(task) === "plain"
-    );
   }
 
   noteOutcome(task: SearchTask, { run }: JudgedRun, isHarmful: boolean): void {

@@ -248,7 +248,6 @@ export class ScenarioSearch {
       this.toleratedTargets.has(formatActionNames(task))
     )
       return true;
-    if (this.jobs.decidesOutcome(task)) return false;
     if (this.jobs.isRedundant(task)) return true;
     return (
       this.coverage.findReason(profiler, trial.actions) !== undefined || this.findings.isAlreadyReported(profiler, task)
@@ -296,10 +295,9 @@ export class ScenarioSearch {
     this.isEnded ||= run.isOutOfTime === true;
     if (ruling?.grade === "only an error")
       this.errors.set(profiler, run.outcome!.answers.map(({ status }) => status || "no answer").join(" and "));
-    const isOnlyForOutcome = this.jobs.decidesOutcome(task);
     this.jobs.noteOutcome(task, judged, violation !== undefined);
     if (violation) {
-      if (!isOnlyForOutcome && !this.jobs.tolerate(task, judged, violation)) await this.report(task, judged, violation);
+      if (!this.jobs.tolerate(task, judged, violation)) await this.report(task, judged, violation);
       return;
     }
     const seconds = run.struck.length > 0 ? listTwoPauseSchedules(task, run.commands) : [];
