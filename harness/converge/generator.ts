@@ -1,7 +1,7 @@
 import { UsageError } from "../core/errors.ts";
 
 /** The version of the generator, which turns a seed and an index into a schedule. Increase it whenever that mapping changes. */
-export const GENERATOR = 8;
+export const GENERATOR = 9;
 export const OLDEST_GENERATOR = 2;
 
 /** Every difference between generators: each rule, and the first generator that follows it. Stored seeds and counterexamples name their generator. */
@@ -34,6 +34,18 @@ const FIRST_GENERATOR_BY_RULE = {
   repeatsFirstSync: 8,
   /** Shrinking an application's failure has a time limit. */
   limitsShrinking: 8,
+  /** A device's requests have a browser's headers, such as `Origin`. */
+  sendsBrowserHeaders: 9,
+  /** A browser answers requests from its HTTP cache. */
+  hasHttpCache: 9,
+  /** A response's headers and chunks are separate messages, unless the server writes them all at the same instant. */
+  streamsResponses: 9,
+  /** A failure is not reported if a caught exception shows that the device lacked a browser API. */
+  rulesOutMissingApis: 9,
+  /** An edit during a sync is compared with the same edit just before and just after that sync. */
+  checksEditsDuringSync: 9,
+  /** A timer that has nothing to do with syncing neither excuses an action nor ends the wait for a sync. */
+  ignoresIdleTimers: 9,
 } as const;
 
 export type GeneratorRules = Readonly<Record<keyof typeof FIRST_GENERATOR_BY_RULE, boolean>>;

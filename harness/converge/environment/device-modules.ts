@@ -117,7 +117,7 @@ function refuseAddon(file: string): object {
   const name = packageNameOf(file.split(/node_modules[/\\]/).at(-1)!) || file;
   function refuse(): never {
     return refuseRun(
-      `${name} is a native module, which cannot be simulated. Replace it: mocks: { "${name}": "./stub.js" }`,
+      `${name} is a native module, which cannot be simulated. Replace it: mocks: { "${name}": "./in-memory.js" }`,
     );
   }
   return new Proxy({}, { get: (_, key) => (key === "then" || key === "__esModule" ? undefined : refuse) });

@@ -1,18 +1,23 @@
 // One device from its start until it stops: its globals, its modules, its sockets, and its copy of the definition.
+import dns from "node:dns";
 import { EventEmitter } from "node:events";
 import type http from "node:http";
 import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
 import type { ReplicasDefinition } from "../../contracts/replicas.ts";
+import { replace } from "../../simulation/node/escapes.ts";
 import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "../../simulation/node/native-work.ts";
 import type { Connection, Frame, HttpRequest, HttpResponse, Sandbox, Uplink } from "../replicas/sandbox.ts";
 import { runningReplica } from "../replicas/time.ts";
+import { createBroadcastChannel, MessageChannel, MessagePort } from "./channels.ts";
 import { type Role, SETUP_GLOBAL, type SETUP_MEMBERS } from "./definition-source.ts";
 import { DeviceModules } from "./device-modules.ts";
 import { Disk } from "./disk.ts";
+import { createEventSourceClass } from "./event-source.ts";
+import { BrowserEventTarget } from "./events.ts";
 import { createRequestClass, fetchFromServer } from "./fetch.ts";
 import { type GlobalScope, GlobalsTemplate } from "./global-scope.ts";
-import { BrowserEventTarget, createBroadcastChannel, PAGE_GLOBALS, unloadPage } from "./page.ts";
+import { PAGE_GLOBALS, unloadPage } from "./page.ts";
 import type { Project } from "./project.ts";
 import { WebServer } from "./web-server.ts";
 import { createWebSocketClass, SocketEnd } from "./web-socket.ts";
@@ -54,6 +59,10 @@ export class DeviceSandbox implements Sandbox {
     this.modules = new DeviceModules(project, role, this);
   }
 
+  get printsLogs(): boolean {
+    return this.project.printsLogs;
+  }
+
   get events(): EventTarget {
     this.windowEvents ??= new BrowserEventTarget(this.scope.global);
     return this.windowEvents;
@@ -82,7 +91,7 @@ export class DeviceSandbox implements Sandbox {
   }
 
   serve(request: HttpRequest): Promise<HttpResponse> {
-    return this.server.serve(request);
+    return this.server.serve(request, this.uplink.rules.streamsResponses);
   }
 
   receiveFrame(connection: Connection, frame: Frame): void {
@@ -129,8 +138,11 @@ const COMMON_GLOBALS: Readonly<Record<string, (sandbox: DeviceSandbox) => unknow
   process: createProcess,
   console: createConsole,
   fetch: (sandbox) => fetchFromServer.bind(undefined, sandbox),
-  WebSocket: (sandbox) => createWebSocketClass(sandbox, "blob"),
+  WebSocket: (sandbox) => createWebSocketClass(sandbox, "standard"),
+  EventSource: createEventSourceClass,
   BroadcastChannel: createBroadcastChannel,
+  MessageChannel: () => MessageChannel,
+  MessagePort: () => MessagePort,
 };
 const BROWSER_GLOBALS = {
   ...COMMON_GLOBALS,
@@ -160,5 +172,11 @@ function confineDevices(): void {
     sandbox.server.listen(this as http.Server, args);
     return this;
   };
+  // Fastify looks up `localhost` before it listens. The network guard refuses all other names.
+  replace(dns, "lookup", (args, guarded) => {
+    if (args[0] !== "localhost" || !runningSandbox()) return guarded();
+    const found = Object(args[1]).all ? [[{ address: "127.0.0.1", family: 4 }]] : ["127.0.0.1", 4];
+    return process.nextTick(args.at(-1) as () => void, null, ...found);
+  });
   syncBuiltinESMExports();
 }

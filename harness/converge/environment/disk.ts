@@ -1,6 +1,8 @@
 // The storage of one device. It is in memory, and survives the device's restarts.
-import { CookieJar } from "tough-cookie";
+
+import { Cookie, CookieJar } from "tough-cookie";
 import type { FileSpace } from "../../simulation/virtual/files.ts";
+import { HttpCache } from "./http-cache.ts";
 import { loadIndexedDb } from "./indexed-db.ts";
 
 /** The internals of fake-indexeddb, which has no public way to end a page's connections. */
@@ -15,6 +17,7 @@ export class Disk {
   readonly localStorage = new Map<string, string>();
   readonly files: FileSpace = { overlay: undefined, changed: new Set() };
   readonly sqliteDatabases = new Map<string, object>();
+  readonly httpCache = new HttpCache();
   private factory: object | undefined;
   private jar: CookieJar | undefined;
 
@@ -29,13 +32,18 @@ export class Disk {
     );
   }
 
-  readCookies(url: string): string {
-    return this.jar?.getCookieStringSync(url) ?? "";
+  /** @param http false for `document.cookie`, which cannot access `HttpOnly` cookies */
+  readCookies(url: string, http = true): string {
+    return this.jar?.getCookieStringSync(url, { http }) ?? "";
   }
 
-  storeCookie(cookie: string, url: string): void {
+  storeCookie(text: string, url: string, http = true): void {
+    const cookie = Cookie.parse(text);
+    if (!cookie) return;
+    // tough-cookie counts `Max-Age` from the last access, but a browser counts it from now.
+    if (cookie.maxAge !== null) Object.assign(cookie, { expires: cookie.expiryDate(new Date()), maxAge: null });
     this.jar ??= new CookieJar();
-    this.jar.setCookieSync(cookie, url, { ignoreError: true });
+    this.jar.setCookieSync(cookie, url, { ignoreError: true, http });
   }
 
   /** Rolls back unfinished IndexedDB transactions and closes all connections, as a browser does when a page goes away. */
@@ -53,35 +61,4 @@ export class Disk {
   private get rawDatabases(): Map<string, RawDatabase> {
     return Object(this.factory)._databases ?? new Map();
   }
-}
-
-/** Implements Web Storage on `items`, including access by property, as in `localStorage.token`. */
-export function createWebStorage(items: Map<string, string>): object {
-  const setItem = (key: unknown, value: unknown): void => {
-    items.set(String(key), String(value));
-  };
-  const storage = {
-    getItem: (key: unknown) => items.get(String(key)) ?? null,
-    setItem,
-    removeItem: (key: unknown) => void items.delete(String(key)),
-    clear: () => items.clear(),
-    key: (index: number) => [...items.keys()][index] ?? null,
-    get length(): number {
-      return items.size;
-    },
-  };
-  return new Proxy(storage, {
-    get: (_, key: string) => (key in storage ? Reflect.get(storage, key) : items.get(key)),
-    // Some applications wrap `setItem` to notice their own writes.
-    set(_, key: string, value) {
-      if (key in storage) return Reflect.set(storage, key, value);
-      setItem(key, value);
-      return true;
-    },
-    has: (_, key: string) => key in storage || items.has(key),
-    deleteProperty: (_, key: string) => items.delete(key) || true,
-    ownKeys: () => [...items.keys()],
-    getOwnPropertyDescriptor: (_, key: string) =>
-      items.has(key) ? { value: items.get(key), enumerable: true, configurable: true, writable: true } : undefined,
-  });
 }

@@ -1,9 +1,9 @@
 // A device's `fetch`. Every address leads to the definition's server.
 import { STATUS_CODES } from "node:http";
-import { type HttpRequest, type HttpResponse, NetworkError, type Uplink } from "../replicas/sandbox.ts";
+import type { BodyStream } from "../replicas/body-stream.ts";
+import { findHeader, type HttpRequest, type HttpResponse, NetworkError, type Uplink } from "../replicas/sandbox.ts";
 import type { Disk } from "./disk.ts";
 import type { GlobalScope } from "./global-scope.ts";
-import { PAGE_URL } from "./page.ts";
 
 export interface HttpClient {
   readonly uplink: Uplink;
@@ -19,6 +19,10 @@ const NO_BODY = new Uint8Array();
 const STATUSES_WITHOUT_BODY = [204, 205, 304];
 const REDIRECT_STATUSES = [301, 302, 303, 307, 308];
 const MAX_REDIRECTS = 20;
+/** The Fetch standard's limit for the body of a request that may outlive its page. */
+const MAX_KEEPALIVE_BYTES = 65_536;
+export const PAGE_URL = "http://localhost/";
+export const USER_AGENT = "Holdfast";
 
 export const resolveUrl = ({ scope }: HttpClient, url: unknown): URL =>
   new URL(String(url), Object(scope.global.location).href ?? PAGE_URL);
@@ -46,22 +50,23 @@ export async function fetchFromServer(client: HttpClient, input: RequestInput, i
   // A text body is sent without an `await`, which keeps the caller's line on the stack, and avoids a slow stream.
   const text = typeof init?.body === "string" ? init.body : undefined;
   const given = new NodeRequest(target, { ...init, signal: null, ...(text !== undefined && { body: null }) });
+  if (text !== undefined && isRead(given)) throw new TypeError("Request with GET/HEAD method cannot have body.");
   if (text !== undefined && !given.headers.has("content-type"))
     given.headers.set("content-type", "text/plain;charset=UTF-8");
   const body = text === undefined && given.body ? new Uint8Array(await given.arrayBuffer()) : Buffer.from(text ?? "");
+  if (client.isBrowser && given.keepalive && body.length > MAX_KEEPALIVE_BYTES)
+    throw failFetch(client, "the body is too large for keepalive");
   let request: HttpRequest = { method: given.method, url: given.url, headers: [...given.headers], body };
   for (let redirects = 0; redirects <= MAX_REDIRECTS; redirects++) {
-    const { status, headers, body: content } = await exchange(client, request, signal);
-    const location = headers.find(([name]) => name === "location")?.[1];
-    if (location === undefined || !REDIRECT_STATUSES.includes(status) || given.redirect === "manual") {
-      const hasBody = !STATUSES_WITHOUT_BODY.includes(status) && request.method !== "HEAD";
-      const response = new Response(hasBody ? content : null, {
-        status,
-        statusText: STATUS_CODES[status] ?? "",
-        headers,
-      });
+    const received = await exchange(client, request, given, signal);
+    const { status } = received;
+    const location = REDIRECT_STATUSES.includes(status) ? findHeader(received, "location") : undefined;
+    if (location === undefined || given.redirect === "manual") {
+      const response = toWebResponse(client, request, received, signal);
       return Object.defineProperties(response, { url: { value: request.url }, redirected: { value: redirects > 0 } });
     }
+    received.rest?.cancel();
+    if (given.redirect === "error") throw failFetch(client, "the request was redirected");
     const becomesGet = status === 303 || (status < 303 && request.method === "POST");
     request = {
       ...request,
@@ -72,22 +77,108 @@ export async function fetchFromServer(client: HttpClient, input: RequestInput, i
   throw new TypeError("fetch was redirected too often");
 }
 
-/** Sends one request, with a browser's cookies. */
+const isRead = ({ method }: { method: string }): boolean => method === "GET" || method === "HEAD";
+
+/** Applications recognize a network failure by the messages of Chrome and Node. */
+const failFetch = ({ isBrowser }: HttpClient, reason: string): TypeError =>
+  new TypeError(isBrowser ? "Failed to fetch" : "fetch failed", { cause: new NetworkError(reason) });
+
+/** Adds the headers that the application has left to its browser or to Node. */
+function withDefaultHeaders(client: HttpClient, request: HttpRequest): HttpRequest {
+  if (!client.uplink.rules.sendsBrowserHeaders) return request;
+  const { host, origin } = new URL(request.url);
+  const defaults: Record<string, string> = {
+    host,
+    accept: "*/*",
+    "user-agent": client.isBrowser ? USER_AGENT : "node",
+  };
+  if (client.isBrowser) {
+    const page = resolveUrl(client, "");
+    defaults.referer = origin === page.origin ? page.href : `${page.origin}/`;
+    if (!isRead(request) || origin !== page.origin) defaults.origin = page.origin;
+  }
+  return { ...request, headers: Object.entries({ ...defaults, ...Object.fromEntries(request.headers) }) };
+}
+
+/** Sends one request, with a browser's cookies and cache. */
 async function exchange(
   client: HttpClient,
-  request: HttpRequest,
+  bare: HttpRequest,
+  { cache: cacheMode, credentials }: Request,
   signal: AbortSignal | undefined,
 ): Promise<HttpResponse> {
   signal?.throwIfAborted();
-  try {
-    const response = await client.uplink.request(withCookies(client, request), signal);
-    for (const [name, value] of response.headers)
-      if (name === "set-cookie" && client.isBrowser) client.disk.storeCookie(value, request.url);
-    return response;
-  } catch (cause) {
-    // Applications recognize a network failure by the messages of Chrome and Node.
-    if (cause instanceof NetworkError)
-      throw new TypeError(client.isBrowser ? "Failed to fetch" : "fetch failed", { cause });
-    throw cause;
+  const { uplink, disk, isBrowser } = client;
+  const usesCookies = isBrowser && credentials !== "omit";
+  const request = withDefaultHeaders(client, usesCookies ? withCookies(client, bare) : bare);
+  const cache = isBrowser && uplink.rules.hasHttpCache ? disk.httpCache : undefined;
+  const cached = cache?.find(request, cacheMode);
+  if (cached) {
+    uplink.noteCacheHit(request, cached);
+    // Without a delay, a polling loop would never let time pass.
+    await new Promise((resolve) => setTimeout(resolve));
+    signal?.throwIfAborted();
+    return cached;
   }
+  try {
+    const response = await uplink.request(request, signal);
+    for (const [name, value] of response.headers)
+      if (name === "set-cookie" && usesCookies) disk.storeCookie(value, request.url);
+    cache?.update(request, response, cacheMode);
+    return response;
+  } catch (error) {
+    throw error instanceof NetworkError ? failFetch(client, error.message) : error;
+  }
+}
+
+function toWebResponse(
+  client: HttpClient,
+  { method }: HttpRequest,
+  { status, headers, body, rest }: HttpResponse,
+  signal: AbortSignal | undefined,
+): Response {
+  const init = { status, statusText: STATUS_CODES[status] ?? "", headers };
+  if (STATUSES_WITHOUT_BODY.includes(status) || method === "HEAD") return new Response(null, init);
+  return new Response(rest ? toReadableStream(client, body, rest, signal) : body, init);
+}
+
+function toReadableStream(
+  client: HttpClient,
+  first: Uint8Array,
+  rest: BodyStream,
+  signal: AbortSignal | undefined,
+): ReadableStream<Uint8Array> {
+  const start = (controller: ReadableStreamDefaultController<Uint8Array>): void => {
+    const write = (chunk: Uint8Array): void => {
+      if (chunk.length > 0) controller.enqueue(new Uint8Array(chunk));
+    };
+    const abort = (): void => {
+      client.uplink.noteDisconnect();
+      rest.cancel();
+      controller.error(signal!.reason);
+    };
+    const end = (isComplete: boolean): void => {
+      signal?.removeEventListener("abort", abort);
+      if (isComplete) controller.close();
+      else
+        controller.error(
+          new TypeError(client.isBrowser ? "network error" : "terminated", {
+            cause: new NetworkError("the response broke off"),
+          }),
+        );
+    };
+    signal?.addEventListener("abort", abort);
+    write(first);
+    rest.pipeTo({ write, end });
+    if (signal?.aborted) abort();
+  };
+  return new ReadableStream({ start, cancel: () => rest.cancel() });
+}
+
+/** `navigator.sendBeacon`. Like every request of a device, a beacon stays in flight when its page closes. */
+export function sendBeacon(client: HttpClient, url: string, body: RequestInit["body"] = null): boolean {
+  const size = Object(body).byteLength ?? (body instanceof Blob ? body.size : Buffer.byteLength(String(body)));
+  if (size > MAX_KEEPALIVE_BYTES) return false;
+  fetchFromServer(client, url, { method: "POST", body, keepalive: true }).catch(() => {});
+  return true;
 }

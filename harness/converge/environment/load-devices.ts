@@ -1,10 +1,12 @@
 // Loads a definition whose file is evaluated once for each device. The search gets one definition, whose functions call the running device's copy.
+
 import { realpathSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 import type { AppContext, ReplicasDefinition } from "../../contracts/replicas.ts";
 import { HarnessError, messageOf } from "../../core/errors.ts";
 import { Loader, prepareLoader, translate } from "../../simulation/scene/loader.ts";
 import { IN_PACKAGE } from "../../simulation/scene/workspace-sources.ts";
+import { rulesOf } from "../generator.ts";
 import type { CrdtRef } from "../plan.ts";
 import { checkDefinition, checkSetup, createAdapterFromDefinition, definitionError } from "../replicas/definition.ts";
 import { NetworkError, type Uplink } from "../replicas/sandbox.ts";
@@ -15,7 +17,7 @@ import type { LoadedAdapter } from "../world/replica.ts";
 import { DefinitionSource, SETUP_MEMBERS } from "./definition-source.ts";
 import { PROVIDED_MODULES } from "./device-modules.ts";
 import { DeviceSandbox, runningSandbox } from "./device-sandbox.ts";
-import { adviseOnMissingGlobal } from "./missing-globals.ts";
+import { adviseOnMissingGlobal, listMissingApis } from "./missing-globals.ts";
 import { type Declaration, Project } from "./project.ts";
 
 type Member = (...args: unknown[]) => unknown;
@@ -85,11 +87,14 @@ export async function loadDevices(
     hideLogs() {
       project.printsLogs = false;
     },
+    listMissingApis,
     adviseOn: (error) => adviseOnMissingGlobal(error, project),
   });
 }
 
 const OFFLINE: Uplink = {
+  rules: rulesOf(),
+  noteCacheHit() {},
   request: () => Promise.reject(new NetworkError("the server has not started")),
   connect: () => ({ client: 1 }),
   sendFrame() {},

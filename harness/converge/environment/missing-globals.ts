@@ -1,39 +1,108 @@
-// Recognizes exceptions that come from what a device lacks, and not from a bug. They end the run with the line to add, instead of a verdict.
+// Recognizes exceptions that come from what a device lacks, and not from a bug. They end the run with advice, instead of a verdict.
 import { readFileSync } from "node:fs";
+import type { Runtime } from "node:inspector";
+import { withRealFileSystem } from "../../core/disk.ts";
 import { listUserStackFrames } from "../../core/load-module.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { suggestBrowser } from "../replicas/definition.ts";
+import type { MissingApi } from "../replicas/sandbox.ts";
+import { runningReplica } from "../replicas/time.ts";
+import { locateError } from "../world/exception.ts";
 import { SETUP_MEMBERS } from "./definition-source.ts";
 import type { Project } from "./project.ts";
+
+const OBSERVER_STUB = "class { observe() {} unobserve() {} disconnect() {} }";
+/** The only APIs for which a stub is advised, because no application data passes through them. */
+const HARMLESS_STUBS: ReadonlyMap<string, string> = new Map([
+  ["alert", "() => {}"],
+  ["confirm", "() => true"],
+  ["scrollTo", "() => {}"],
+  ["matchMedia", "() => Object.assign(new EventTarget(), { matches: false })"],
+  ["ResizeObserver", OBSERVER_STUB],
+  ["navigator.storage.persist", "async () => true"],
+  ["navigator.storage.persisted", "async () => true"],
+  ["navigator.vibrate", "() => true"],
+]);
+
+/** Chromium's globals that devices lack. Libraries also probe for names that no browser has, such as `Deno`, and those are no gap. */
+const BROWSER_API = new RegExp(
+  `^(${[
+    "document navigator location history screen caches cookieStore scheduler customElements origin parent top",
+    "alert confirm prompt open postMessage reportError scrollTo matchMedia getComputedStyle getSelection createImageBitmap fetchLater",
+    String.raw`(Shared|Service)?Worker WebTransport WebSocketStream RTC\w+ Cache(Storage)? (Push|Sync|Storage)Manager Notification`,
+    String.raw`FileSystem\w+ FileList show\w+Picker DataTransfer DOM\w+ XMLSerializer Document\w* Node Range Window CSS\w* Temporal`,
+    String.raw`Image(Data)? Audio(Context)? OffscreenCanvas Media\w+ URLPattern \w*Element [A-Z]\w+Observer [A-Z]\w+Event`,
+  ]
+    .join(" ")
+    .replaceAll(" ", "|")})(\\.|$)`,
+);
 
 export function adviseOnMissingGlobal(error: unknown, { isBrowser, hasQueriedDom }: Project): string | undefined {
   if (!(error instanceof ReferenceError || error instanceof TypeError)) return undefined;
   const { message, stack = "" } = error;
   if (hasQueriedDom && /^Cannot (read|set) properties of null/.test(message))
-    return `${message}. The application looks up elements, but there is no DOM. Replace that module in \`mocks\`, or add stubs: globals: { document: { getElementById: () => ({ style: {} }), querySelector: () => ({ style: {} }) } }`;
-  const missing = findUndefinedMember(error);
-  if (missing) return `${message}. Add it to the definition: globals: { ${missing} }`;
-  const [, owner, method] =
-    /^(document|navigator|location)\.(\w+) is not a function$/.exec(message.replace(/^window\./, "")) ?? [];
-  if (owner) return `${message}. Add it to the definition: globals: { ${owner}: { ${method}: () => ({}) } }`;
-  const name = (/^([\w$]+) is not defined$/.exec(message) ??
-    /^(?:window|self)\.([\w$]+) is not a (?:function|constructor)$/.exec(message))?.[1];
+    return `${message}. The application looks up elements, but there is no DOM. Replace that module in \`mocks\`, or put happy-dom's \`document\` in \`globals\`.`;
+  const name = findMissingName(message, stack);
   if (name === undefined) return undefined;
   if (/^.*\n +at \$setup /.test(stack))
     return `${message}. ${SETUP_MEMBERS.join(", ")} are evaluated first, so they can use only the file's top-level declarations.`;
   if (suggestBrowser(error) && !isBrowser) return `${message}${suggestBrowser(error)}.`;
-  const stub = /^[A-Z][a-z]/.test(name) ? "class extends EventTarget {}" : "() => {}";
-  return `${message}. If it is a global, add it to the definition: globals: { ${name}: ${stub} }`;
+  return `${message}. ${BROWSER_API.test(name) ? `Devices have no ${name}.` : "It may be a global from another script."} ${adviseOn(name)}`;
 }
 
-/** For an access such as `navigator.storage.persist`, returns the entry that `globals` needs. V8's message names only the last property, so this reads the line. */
-function findUndefinedMember({ message, stack = "" }: Error): string | undefined {
+function adviseOn(name: string): string {
+  const stub = HARMLESS_STUBS.get(name);
+  const entry = name.split(".").reduceRight((value, key) => `{ ${key}: ${value} }`, stub ?? "...");
+  return stub
+    ? `Add it to the definition: globals: ${entry}`
+    : `Add a working implementation (globals: ${entry}), or replace the calling module in \`mocks\`. An empty stub would drop any data that passes through it.`;
+}
+
+/** Returns the global or member whose absence an exception shows, such as `Worker` or `navigator.storage.persist`. */
+function findMissingName(message: string, stack: string): string | undefined {
+  const [, name = findUndefinedMember(message, stack)] =
+    /^([\w$]+) is not defined$/.exec(message) ??
+    /^((?:window|self|globalThis|(?:window\.)?(?:document|navigator|location))\.[\w$]+) is not a (?:function|constructor)$/.exec(
+      message,
+    ) ??
+    [];
+  return name?.replace(/^(window|self|globalThis)\./, "");
+}
+
+/** For an access such as `navigator.storage.persist`, V8's message names only the last property, so this reads the line. */
+function findUndefinedMember(message: string, stack: string): string | undefined {
   const property = /^Cannot (?:read|set) properties of undefined \(\w+ '(\w+)'\)$/.exec(message)?.[1];
   const [frame] = property ? listUserStackFrames(stack) : [];
   if (frame === undefined) return undefined;
-  const line = tryOr(() => readFileSync(frame.file, "utf8"), "").split("\n")[Number(frame.line) - 1] ?? "";
-  const [, owner, member] =
-    new RegExp(String.raw`\b(window|document|navigator)\.(\w+)\.${property}\b`).exec(line) ?? [];
-  const entry = `${member}: { ${property}: () => {} }`;
-  return owner && (owner === "window" ? entry : `${owner}: { ${entry} }`);
+  const source = tryOr(() => withRealFileSystem(() => readFileSync(frame.file, "utf8")), "");
+  // A formatter may have moved the last property to a line of its own.
+  const lines = source.split("\n").slice(0, Number(frame.line)).slice(-2).join("");
+  const access = new RegExp(String.raw`\b(window|globalThis|document|navigator)\.\w+\s*\.${property}\b`);
+  return access.exec(lines)?.[0].replaceAll(/\s/g, "");
+}
+
+/**
+ * Lists the browser APIs that devices failed to use during `work`. Sync code often treats every exception as "offline", so only a debugger
+ * sees them. A `typeof` check throws nothing, and is not listed. The debugger is too slow to stay on during a search.
+ */
+export async function listMissingApis(work: () => Promise<unknown>): Promise<MissingApi[]> {
+  const stacks = new Set<string>();
+  const inspector = process.features.inspector ? await import("node:inspector") : undefined;
+  // If the user's debugger is attached, it would stop at each of these exceptions too.
+  const session = inspector && inspector.url() === undefined ? new inspector.Session() : undefined;
+  session?.connect();
+  session?.on("Debugger.paused", ({ params }) => {
+    const { description } = (params.data ?? {}) as Partial<Runtime.RemoteObject>;
+    if (description && Object(runningReplica()?.sandbox).isBrowser) stacks.add(description);
+  });
+  session?.post("Debugger.enable");
+  session?.post("Debugger.setPauseOnExceptions", { state: "all" });
+  await work().finally(() => session?.disconnect());
+  const missing = new Map<string, MissingApi>();
+  for (const stack of stacks) {
+    const name = findMissingName(/^(?:Reference|Type)Error: (.*)/.exec(stack)?.[1] ?? "", stack);
+    if (name && BROWSER_API.test(name))
+      missing.set(name, { name, place: locateError({ stack }), advice: adviseOn(name) });
+  }
+  return [...missing.values()];
 }

@@ -15,7 +15,10 @@ import { type DefinitionSource, listTopLevelNames, type Role } from "./definitio
 
 /** All devices share these packages, like those of SLOW_TO_LOAD. They take long to evaluate, and keep their state in the objects that they create. */
 const SHARED_PACKAGES =
-  /[/\\]node_modules[/\\](yjs|@automerge[/\\]automerge|loro-crdt|sql\.js|better-sqlite3|pg-mem|happy-dom|jsdom|linkedom|hono|body-parser|lodash-es)[/\\](?!.*node_modules)/;
+  /[/\\]node_modules[/\\](yjs|@automerge[/\\]automerge|loro-crdt|sql\.js|better-sqlite3|pg-mem|happy-dom|jsdom|linkedom|hono|body-parser)[/\\](?!.*node_modules)/;
+/** These packages of SLOW_TO_LOAD have module-level state, such as an id counter, a task queue or a registry. Each device needs its own copy. */
+const STATEFUL_PACKAGES =
+  /[/\\]node_modules[/\\](lodash|rxjs|zod|luxon|date-fns|bson|mongodb|typeorm|core-js-pure)[/\\](?!.*node_modules)/;
 /** Files that a bundler turns into a URL or a style sheet. */
 const ASSET = /\.(css|s[ac]ss|less|svg|png|jpe?g|gif|webp|avif|ico|woff2?|mp3|wav)(\?.*)?$|\?url$/;
 
@@ -73,7 +76,9 @@ export class Project {
 
   isShared(file: string): boolean {
     if (!IN_PACKAGE.test(file)) return file.startsWith(LIBRARY_FOLDER);
-    return !this.declaration || SHARED_PACKAGES.test(file) || SLOW_TO_LOAD.test(file);
+    return (
+      !this.declaration || SHARED_PACKAGES.test(file) || (SLOW_TO_LOAD.test(file) && !STATEFUL_PACKAGES.test(file))
+    );
   }
 
   /** @param mocks undefined until the device has evaluated them. All devices have the same keys and paths, so the result is cached */
@@ -117,7 +122,7 @@ export class Project {
     const install = /^[./]|:/.test(name) ? "Replace it" : `Run \`npm install ${packageNameOf(name)}\`, or replace it`;
     const advice = alias
       ? `No tsconfig.json maps this alias. Add it: mocks: { "${alias}*": "./src/*" }`
-      : `${install}: mocks: { "${name}": {} }. For a path alias, write mocks: { "PREFIX/*": "./src/*" }`;
+      : `${install}: mocks: { "${name}": "./in-memory.js" }. For a path alias, write mocks: { "PREFIX/*": "./src/*" }`;
     const error = new UsageError(
       `Cannot find module '${name}', which ${relative(process.cwd(), from)} imports. ${advice}`,
     );

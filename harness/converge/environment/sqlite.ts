@@ -1,16 +1,19 @@
 // SQLite for devices. They share one copy of each library, but never a database.
+
 import { getOrCompute } from "../../core/remembered.ts";
 import { outsideReplicas, runningReplica } from "../replicas/time.ts";
 import type { Disk } from "./disk.ts";
+import { type NativeDatabaseClass, useDeviceClock } from "./sqlite-clock.ts";
 
 type DatabaseClass = new (source: unknown, options?: object) => { close(): void };
 type InitSqlJs = () => Promise<{ Database: DatabaseClass }>;
 
 /** Wraps a native SQLite class, so that a database file is kept in memory. Native code would otherwise write to the real disk. */
-export function wrapNativeSqlite(Database: DatabaseClass, { sqliteDatabases }: Disk): DatabaseClass {
+export function wrapNativeSqlite(Database: NativeDatabaseClass, { sqliteDatabases }: Disk): NativeDatabaseClass {
+  const create = (source: unknown, options: object): object => useDeviceClock(new Database(source, options), Database);
   const open = ([path, options = {}]: unknown[]): object => {
-    if (typeof path !== "string" || path === ":memory:") return new Database(path, Object(options));
-    return getOrCompute(sqliteDatabases, path, () => Object.assign(new Database(":memory:"), { close() {} }));
+    if (typeof path !== "string" || path === ":memory:") return create(path, Object(options));
+    return getOrCompute(sqliteDatabases, path, () => Object.assign(create(":memory:", {}), { close() {} }));
   };
   return new Proxy(Database, {
     construct: (_, args, { prototype }) => Object.setPrototypeOf(open(args), prototype),

@@ -1,11 +1,16 @@
 // Passes requests and new sockets to what the definition's `server()` returned, or to a Node server on which it called `listen`.
+
 import http from "node:http";
 import https from "node:https";
 import type { AddressInfo, Socket } from "node:net";
-import { Duplex } from "node:stream";
+import { brotliDecompressSync, gunzipSync, inflateSync } from "node:zlib";
 import { messageOf } from "../../core/errors.ts";
+import { tryOr } from "../../core/try-or.ts";
+import { BodyStream } from "../replicas/body-stream.ts";
 import { refuseRun } from "../replicas/network-guard.ts";
-import type { HttpRequest, HttpResponse } from "../replicas/sandbox.ts";
+import { findHeader, HANG_UP, type HttpRequest, type HttpResponse } from "../replicas/sandbox.ts";
+import { runningReplica } from "../replicas/time.ts";
+import { MemorySocket } from "./memory-socket.ts";
 import type { SocketEnd } from "./web-socket.ts";
 import { chooseProtocol, emitUpgrade } from "./ws-package.ts";
 
@@ -32,6 +37,7 @@ export class WebServer {
   listen(server: http.Server, args: unknown[]): void {
     const port = Number(Object(args[0]).port ?? args[0]);
     server.address = () => ({ address: "127.0.0.1", family: "IPv4", port });
+    Object.defineProperty(server, "listening", { configurable: true, value: true });
     this.nodeServers.push(server);
     // This listener of Node starts a real interval, which would keep the server in memory.
     for (const listener of server.listeners("listening"))
@@ -41,22 +47,15 @@ export class WebServer {
     process.nextTick(() => server.emit("listening"));
   }
 
-  async serve(request: HttpRequest): Promise<HttpResponse> {
+  async serve(request: HttpRequest, mayStream: boolean): Promise<HttpResponse> {
     const { app } = this;
     const handler: unknown = Object(app).fetch ?? (Object(app).length < 2 ? app : undefined);
-    if (typeof handler !== "function")
-      return await callNodeServer(this.findNodeServer("request", request) ?? refuseRun(NO_HTTP_HANDLER), request);
-    const response: unknown = await handler.call(app, toWebRequest(request));
-    if (!(response instanceof Response)) {
-      const route = `${request.method} ${new URL(request.url).pathname}`;
-      refuseRun(`The server's fetch() must return a Response, but returned ${messageOf(response)} for ${route}.`);
-    }
-    refuseEventStream(response.headers.get("content-type"));
-    return {
-      status: response.status,
-      headers: [...response.headers],
-      body: new Uint8Array(await response.arrayBuffer()),
-    };
+    const started = await (typeof handler === "function"
+      ? callWebHandler(handler.bind(app), request)
+      : callNodeServer(this.findNodeServer("request", request) ?? refuseRun(NO_HTTP_HANDLER), request));
+    if (!started) return HANG_UP;
+    const isEventStream = findHeader(started, "content-type")?.startsWith("text/event-stream") === true;
+    return await collectResponse(started, mayStream || isEventStream);
   }
 
   accept(socket: SocketEnd, request: HttpRequest): void {
@@ -75,60 +74,75 @@ export class WebServer {
   }
 }
 
-/** A response is delivered when it is complete, so a client would never see these events, and might fail through no fault of its own. */
-function refuseEventStream(contentType: string | null | undefined): void {
-  if (contentType?.startsWith("text/event-stream"))
-    refuseRun(
-      "Server-sent events cannot be simulated. Replace the module that subscribes to them in `mocks`, and pull in `sync`.",
-    );
+/** A response whose headers are known. */
+interface StartedResponse extends Omit<HttpResponse, "body" | "rest"> {
+  content: BodyStream;
+}
+
+/** Waits for the whole body. With `mayStream`, it waits only for what the server writes at this instant, and returns the rest as a stream. */
+function collectResponse({ content, ...head }: StartedResponse, mayStream: boolean): Promise<HttpResponse> {
+  const { time } = runningReplica()!;
+  const chunks: Uint8Array[] = [];
+  const decode = DECODERS[findHeader(head, "content-encoding") ?? ""];
+  return new Promise((resolve) => {
+    const beginStream = (): void => {
+      const rest = new BodyStream(() => content.cancel());
+      content.pipeTo(rest);
+      resolve({ ...head, body: Buffer.concat(chunks), rest });
+    };
+    const event = mayStream && !decode ? time.afterMicrotasks(beginStream) : undefined;
+    content.pipeTo({
+      write: (chunk) => chunks.push(chunk),
+      end(isComplete) {
+        if (event) time.cancel(event);
+        const body = Buffer.concat(chunks);
+        // On Cloudflare Workers, the header asks the platform to compress a plain body.
+        resolve(isComplete ? { ...head, body: decode ? tryOr(() => decode(body), body) : body } : HANG_UP);
+      },
+    });
+  });
+}
+
+/** A compressed body is decoded before it is sent, so that counterexamples can show its content. */
+const DECODERS: Readonly<Record<string, (body: Buffer) => Buffer>> = {
+  gzip: gunzipSync,
+  deflate: inflateSync,
+  br: brotliDecompressSync,
+};
+
+/** Calls a handler that takes a `Request` and returns a `Response`. */
+async function callWebHandler(handle: (request: Request) => unknown, request: HttpRequest): Promise<StartedResponse> {
+  const disconnect = new AbortController();
+  // Passing the signal to the constructor would be slower than the rest of a request.
+  const response = await handle(
+    Object.defineProperty(toWebRequest(request), "signal", { get: () => disconnect.signal }),
+  );
+  if (!(response instanceof Response)) {
+    const route = `${request.method} ${new URL(request.url).pathname}`;
+    refuseRun(`The server's fetch() must return a Response, but returned ${messageOf(response)} for ${route}.`);
+  }
+  const reader = response.body?.getReader();
+  const content = new BodyStream(() => {
+    disconnect.abort();
+    reader?.cancel().catch(() => {});
+  });
+  const copyBody = async (): Promise<void> => {
+    for (let next = await reader?.read(); next?.done === false; next = await reader?.read())
+      content.write(Buffer.from(next.value));
+    content.end(true);
+  };
+  copyBody().catch(() => content.end(false));
+  return { status: response.status, headers: [...response.headers], content };
 }
 
 const toWebRequest = ({ url, method, headers, body }: HttpRequest): Request =>
   new Request(url, { method, headers, body: body.length > 0 ? body : null });
 
-/** One end of an in-memory connection, with the members of a socket that HTTP frameworks use. */
-class MemorySocket extends Duplex {
-  peer!: MemorySocket;
-  readonly remoteAddress = "127.0.0.1";
-  private idleTimer: NodeJS.Timeout | undefined;
-
-  override _read(): void {}
-
-  override _write(chunk: Buffer, _encoding: string, done: () => void): void {
-    this.idleTimer?.refresh();
-    process.nextTick(() => this.peer.push(chunk));
-    done();
-  }
-
-  override _final(done: () => void): void {
-    this.setTimeout(0);
-    process.nextTick(() => this.peer.push(null));
-    done();
-  }
-
-  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
-    this._final(() => done(error));
-  }
-
-  /** A server may end a long poll through `response.setTimeout()`. */
-  setTimeout(ms: number, onTimeout?: () => void): this {
-    clearTimeout(this.idleTimer);
-    this.idleTimer = ms > 0 ? setTimeout(() => this.emit("timeout"), ms) : undefined;
-    if (onTimeout) this.once("timeout", onTimeout);
-    return this;
-  }
-
-  setNoDelay(): this {
-    return this;
-  }
-
-  setKeepAlive(): this {
-    return this;
-  }
-}
-
-/** Uses Node's own HTTP client and server, so that frameworks get real request and response objects. */
-function callNodeServer(server: http.Server, { url, method, headers, body }: HttpRequest): Promise<HttpResponse> {
+/** Uses Node's own HTTP client and server, so that frameworks get real request and response objects. Returns undefined if the server hangs up. */
+function callNodeServer(
+  server: http.Server,
+  { url, method, headers, body }: HttpRequest,
+): Promise<StartedResponse | undefined> {
   const [near, far] = [new MemorySocket(), new MemorySocket()];
   near.peer = far;
   far.peer = near;
@@ -142,16 +156,19 @@ function callNodeServer(server: http.Server, { url, method, headers, body }: Htt
     headers: { host, ...Object.fromEntries(headers), ...(body.length > 0 && { "content-length": body.length }) },
     createConnection: () => near as unknown as Socket,
   };
-  return new Promise((resolve, reject) => {
+  return new Promise((resolve) => {
     const onResponse = (response: http.IncomingMessage): void => {
-      refuseEventStream(response.headers["content-type"]);
-      const chunks: Buffer[] = [];
+      const content = new BodyStream(() => near.destroy());
       // Node takes the `Date` header from the real clock.
       const received = Object.entries({ ...response.headersDistinct, date: [new Date().toUTCString()] });
       const pairs = received.flatMap(([name, values]) => values.map((value): [string, string] => [name, value]));
-      response.on("data", (chunk: Buffer) => chunks.push(chunk)).on("error", reject);
-      response.on("end", () => resolve({ status: response.statusCode!, headers: pairs, body: Buffer.concat(chunks) }));
+      response.on("data", (chunk: Buffer) => content.write(chunk)).on("error", () => content.end(false));
+      response.on("end", () => content.end(true));
+      resolve({ status: response.statusCode!, headers: pairs, content });
     };
-    http.request(options, onResponse).on("error", reject).end(body);
+    http
+      .request(options, onResponse)
+      .on("error", () => resolve(undefined))
+      .end(body);
   });
 }

@@ -1,17 +1,28 @@
 // WebSockets on the simulated network. One class serves browsers and the `ws` package, whose sockets have both interfaces too.
+
 import { randomBytes } from "node:crypto";
 import { EventEmitter } from "node:events";
+import { getOrCompute } from "../../core/remembered.ts";
 import { ABNORMAL_CLOSE, type Connection, type Frame } from "../replicas/sandbox.ts";
+import { EventWithFields } from "./events.ts";
 import { type HttpClient, resolveUrl, withCookies } from "./fetch.ts";
 
 const STATES = { CONNECTING: 0, OPEN: 1, CLOSING: 2, CLOSED: 3 };
 const NO_STATUS_CODE = 1005;
+const TOO_BIG_CODE = 1009;
 
 export interface SocketOwner extends HttpClient {
   readonly sockets: Map<Connection, SocketEnd>;
 }
 
-type Listener = (event: object) => void;
+type Handler = (event: Event) => void;
+type Listener = Handler | { handleEvent: Handler };
+
+const handlersOfObjects = new WeakMap<object, Handler>();
+const toHandler = (listener: Listener): Handler =>
+  typeof listener === "function"
+    ? listener
+    : getOrCompute(handlersOfObjects, listener, () => (event: Event) => listener.handleEvent(event));
 
 /** The client's or the server's end of a connection. */
 export class SocketEnd extends EventEmitter {
@@ -20,6 +31,9 @@ export class SocketEnd extends EventEmitter {
   protocol = "";
   url = "";
   readonly bufferedAmount = 0;
+  /** The `maxPayload` option of a `ws` server. */
+  maxPayloadBytes = Number.POSITIVE_INFINITY;
+  #hasOpened = false;
   readonly #owner: SocketOwner;
   readonly #connection: Connection;
   /** Settles when the frames that wait for a Blob to be read have been sent. */
@@ -35,12 +49,20 @@ export class SocketEnd extends EventEmitter {
 
   addEventListener(type: string, listener: Listener, options?: { once?: boolean; signal?: AbortSignal }): void {
     this.removeEventListener(type, listener);
-    this[options?.once ? "once" : "on"](`event:${type}`, listener);
+    this[options?.once ? "once" : "on"](`event:${type}`, toHandler(listener));
     options?.signal?.addEventListener("abort", () => this.removeEventListener(type, listener));
   }
 
   removeEventListener(type: string, listener: Listener): void {
-    if (listener) this.off(`event:${type}`, listener);
+    if (listener) this.off(`event:${type}`, toHandler(listener));
+  }
+
+  dispatchEvent(event: Event): boolean {
+    const self = { value: this, configurable: true };
+    Object.defineProperties(event, { target: self, currentTarget: self });
+    (Reflect.get(this, `on${event.type}`) as Handler | null)?.call(this, event);
+    this.emit(`event:${event.type}`, event);
+    return !event.defaultPrevented;
   }
 
   /** `ws` also takes options and a callback. */
@@ -67,7 +89,7 @@ export class SocketEnd extends EventEmitter {
 
   /** Closes this end without waiting for the other. */
   terminate(): void {
-    this.close(ABNORMAL_CLOSE.code);
+    SocketEnd.prototype.close.call(this, ABNORMAL_CLOSE.code);
     setImmediate(() => this.receiveFrame(ABNORMAL_CLOSE));
   }
 
@@ -75,6 +97,7 @@ export class SocketEnd extends EventEmitter {
   acceptHandshake(protocol: string): void {
     if (this.readyState !== STATES.CONNECTING) return;
     this.readyState = STATES.OPEN;
+    this.#hasOpened = true;
     this.protocol = protocol;
     this.#post({ type: "accept", protocol });
   }
@@ -83,27 +106,39 @@ export class SocketEnd extends EventEmitter {
     if (frame.type === "close") this.#receiveClose(frame);
     else if (frame.type === "accept" && this.readyState === STATES.CONNECTING) {
       this.readyState = STATES.OPEN;
+      this.#hasOpened = true;
       this.protocol = frame.protocol;
       this.#fire("open", {}, []);
     } else if (this.readyState !== STATES.OPEN) return;
-    else if (frame.type === "message") {
-      const { data } = frame;
-      this.#fire("message", { data: this.#toBinaryType(data) }, [Buffer.from(data), typeof data !== "string"]);
-    } else {
+    else if (frame.type === "message") this.#receiveMessage(frame.data);
+    else {
       if (frame.type === "ping") this.#post({ type: "pong" });
       this.emit(frame.type, Buffer.alloc(0));
     }
   }
 
+  #receiveMessage(data: string | Uint8Array): void {
+    const bytes = Buffer.from(data);
+    if (bytes.length <= this.maxPayloadBytes) {
+      this.#fire("message", { data: this.#toBinaryType(data) }, [bytes, typeof data !== "string"]);
+      return;
+    }
+    const error = Object.assign(new RangeError("Max payload size exceeded"), {
+      code: "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH",
+    });
+    this.close(TOO_BIG_CODE);
+    this.#fire("error", { error, message: error.message }, [error]);
+  }
+
   #receiveClose(frame: Extract<Frame, { type: "close" }>): void {
-    const { code, reason } = frame;
+    const { code, reason } = this.#hasOpened ? frame : ABNORMAL_CLOSE;
     const stateBefore = this.readyState;
     if (stateBefore === STATES.CLOSED) return;
     if (stateBefore !== STATES.CLOSING) this.#post(frame);
     this.readyState = STATES.CLOSED;
     this.#owner.sockets.delete(this.#connection);
     this.#owner.uplink.noteDisconnect();
-    if (stateBefore === STATES.CONNECTING) {
+    if (!this.#hasOpened) {
       const error = new Error("The WebSocket could not connect");
       this.#fire("error", { error, message: error.message }, [error]);
     }
@@ -118,9 +153,11 @@ export class SocketEnd extends EventEmitter {
 
   /** Calls a browser's listeners with an event that has `fields`, and the listeners of `ws` with `args`. */
   #fire(type: string, fields: object, args: unknown[]): void {
-    const event = { type, target: this, currentTarget: this, ...fields };
-    (Reflect.get(this, `on${type}`) as Listener | null)?.call(this, event);
-    this.emit(`event:${type}`, event);
+    // A subclass may override `dispatchEvent`, which a browser does not call for its own events.
+    SocketEnd.prototype.dispatchEvent.call(
+      this,
+      type === "message" ? new MessageEvent(type, fields) : new EventWithFields(type, fields),
+    );
     if (this.listenerCount(type) > 0) this.emit(type, ...args);
   }
 
@@ -138,15 +175,15 @@ function copyData(data: unknown, isBinary: boolean | undefined): string | Uint8A
   return isBinary === false ? bytes.toString() : new Uint8Array(bytes);
 }
 
-/** @param binaryType how binary messages are delivered by default: `blob` in the standard, and `nodebuffer` in `ws` */
-export function createWebSocketClass(owner: SocketOwner, binaryType: string): object {
+/** @param flavor whether the class is the global one, or that of the `ws` package */
+export function createWebSocketClass(owner: SocketOwner, flavor: "standard" | "ws"): object {
   class WebSocket extends SocketEnd {
     constructor(address: unknown, ...rest: unknown[]) {
       const url = resolveUrl(owner, address).href;
       const connection = owner.uplink.connect();
       super(owner, connection);
       this.url = url.replace(/^http/, "ws");
-      this.binaryType = binaryType;
+      this.binaryType = flavor === "ws" ? "nodebuffer" : "blob";
       const headers = new Headers({ ...Object(rest.at(-1)).headers, connection: "Upgrade", upgrade: "websocket" });
       // Some servers identify a client by this key.
       headers.set("sec-websocket-key", randomBytes(16).toString("base64"));
@@ -156,6 +193,16 @@ export function createWebSocketClass(owner: SocketOwner, binaryType: string): ob
         if (typeof protocol === "string") headers.append("sec-websocket-protocol", protocol);
       const request = { method: "GET", url: url.replace(/^ws/, "http"), headers: [...headers], body: new Uint8Array() };
       owner.uplink.sendFrame(connection, { type: "open", request: withCookies(owner, request) });
+    }
+
+    override close(code?: number, reason?: string): void {
+      const isAllowed = code === undefined || code === 1000 || (code >= 3000 && code <= 4999);
+      if (flavor === "standard" && !isAllowed)
+        throw new DOMException(
+          `The close code must be 1000, or between 3000 and 4999, but is ${code}`,
+          "InvalidAccessError",
+        );
+      super.close(code, reason);
     }
   }
   return Object.assign(WebSocket, STATES);

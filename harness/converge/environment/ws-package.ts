@@ -10,6 +10,8 @@ interface ServerOptions {
   server?: http.Server;
   port?: number;
   path?: string;
+  maxPayload?: number;
+  handleProtocols?(offered: Set<string>, request: http.IncomingMessage): string | false;
   verifyClient?(info: object, decide?: (isAllowed: boolean) => void): boolean;
 }
 
@@ -61,7 +63,8 @@ class WebSocketServer extends EventEmitter {
     const socket = upgrading.get(stream)!;
     const decide = (isAllowed: boolean): void => {
       if (isAllowed && this.shouldHandle(request)) {
-        socket.acceptHandshake(chooseProtocol(request.headers["sec-websocket-protocol"]));
+        socket.maxPayloadBytes = this.options.maxPayload || Number.POSITIVE_INFINITY;
+        socket.acceptHandshake(this.#chooseProtocol(request));
         this.clients.add(socket.on("close", () => this.clients.delete(socket)));
         onAccepted(socket, request);
       } else socket.terminate();
@@ -70,6 +73,12 @@ class WebSocketServer extends EventEmitter {
     const info = { req: request, origin: request.headers.origin, secure: false };
     if (verifyClient?.length === 2) verifyClient(info, decide);
     else decide(verifyClient ? verifyClient(info) : true);
+  }
+
+  #chooseProtocol(request: http.IncomingMessage): string {
+    const offered = request.headers["sec-websocket-protocol"];
+    if (!offered || !this.options.handleProtocols) return chooseProtocol(offered);
+    return this.options.handleProtocols(new Set(offered.split(/\s*,\s*/)), request) || "";
   }
 
   address(): object {
@@ -83,6 +92,6 @@ class WebSocketServer extends EventEmitter {
 }
 
 export function createWsPackage(owner: SocketOwner): object {
-  const WebSocket = createWebSocketClass(owner, "nodebuffer");
+  const WebSocket = createWebSocketClass(owner, "ws");
   return Object.assign(WebSocket, { WebSocket, WebSocketServer, Server: WebSocketServer });
 }

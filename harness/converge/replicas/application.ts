@@ -1,5 +1,5 @@
 import type { ReplicasDefinition } from "../../contracts/replicas.ts";
-import type { Environment } from "./sandbox.ts";
+import type { Environment, MissingApi } from "./sandbox.ts";
 
 /** How Holdfast copies state between replicas, for applications that send no messages themselves. */
 export interface StateTransfer {
@@ -53,4 +53,6 @@ export interface ObservedAppBehavior {
   persistsData: boolean;
   /** The number of requests, responses and other messages in a typical sync. 0 if Holdfast transfers the state itself. */
   messagesPerSync: number;
+  /** The browser APIs that devices lack, and without which the application synced anyway. */
+  missingApis: readonly MissingApi[];
 }

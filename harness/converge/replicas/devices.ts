@@ -16,7 +16,7 @@ import { definitionError } from "./definition.ts";
 import { type ApplicationCall, Device, type DeviceObserver } from "./device.ts";
 import { Latency } from "./latency.ts";
 import { type ApiRequest, type MessagePayload, Network } from "./network.ts";
-import { type Frame, GATEWAY_ERROR, type HttpResponse, isNetworkError, NetworkError } from "./sandbox.ts";
+import { type Frame, GATEWAY_ERROR, HANG_UP, type HttpResponse, isNetworkError, NetworkError } from "./sandbox.ts";
 import type { StepLog } from "./step-log.ts";
 import { ReplicaProcess, ReplicaVirtualTime } from "./time.ts";
 import { WebTraffic } from "./web-traffic.ts";
@@ -74,7 +74,7 @@ export class DeviceCluster implements DeviceObserver {
   readonly stepLog: StepLog | undefined;
   readonly time = new ReplicaVirtualTime();
   readonly network: Network;
-  readonly web: WebTraffic = new WebTraffic(this);
+  readonly web: WebTraffic;
   /** Undefined without `environment`, where messages take no time. */
   readonly latency: Latency | undefined;
   readonly all: Device[] = [];
@@ -98,11 +98,13 @@ export class DeviceCluster implements DeviceObserver {
   private readonly number = ++scheduleCount;
   private isClosing = false;
 
-  constructor(world: World, stepLog: StepLog | undefined) {
+  constructor(world: World, stepLog: StepLog | undefined, role: "judged" | "baseline") {
     this.world = world;
     this.application = world.adapter.application!;
     this.stepLog = stepLog;
     this.network = new Network(world);
+    // A baseline shows the intended result, so it has no stale responses. With its stopped clocks, they would never expire.
+    this.web = new WebTraffic(this, role === "baseline" ? { ...world.rules, hasHttpCache: false } : world.rules);
     this.latency = this.application.definition.environment && new Latency(world);
   }
 
@@ -475,7 +477,10 @@ export class DeviceCluster implements DeviceObserver {
       name: http ? "fetch" : request.path.join("."),
       role: "receive",
       run,
-      onResult: (result) => answer("answer", copyMessage(result)),
+      onResult: (result) =>
+        http
+          ? this.web.respond(client, isCopy ? undefined : request, result as HttpResponse)
+          : answer("answer", copyMessage(result)),
       isExpectedError: (error) => {
         this.noteCaughtError(error);
         request.wasRejected = true;
@@ -538,9 +543,10 @@ export class DeviceCluster implements DeviceObserver {
       const body = copyMessage(content);
       request.settle = (isError, result) => {
         request.settle = undefined;
-        if (!(result instanceof NetworkError) && result !== GATEWAY_ERROR && !request.isAborted)
+        if (!(result instanceof NetworkError) && result !== GATEWAY_ERROR && result !== HANG_UP && !request.isAborted)
           device.answeredRequests++;
         device.requests.splice(device.requests.indexOf(request), 1);
+        if (isError || result === GATEWAY_ERROR) request.stream?.atClient.cancel();
         (isError ? reject : resolve)(result);
       };
       request.message = this.world.mail.count;

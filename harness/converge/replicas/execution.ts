@@ -69,7 +69,7 @@ export class ScheduleExecution {
     this.world = world;
     this.role = role;
     this.earliestMs = world.startMs;
-    this.devices = new DeviceCluster(world, stepLog);
+    this.devices = new DeviceCluster(world, stepLog, role);
     this.singleWriter = new SingleWriterCheck(world, !world.rules.hasSequentialBaseline);
     this.devices.onConnectionFault = () => this.history.noteLoss();
     if (role === "baseline") this.singleWriter.disable();

@@ -4,9 +4,10 @@ import type { World } from "../world/world.ts";
 import { type Application, canRestartReplicas } from "./application.ts";
 import { getReplicaId } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
+import { warnOfMissingApi } from "./missing-apis.ts";
 
 export function summarizeAppForReport({ adapter, hasServer, fifo, causal, survivesDuplicates }: World) {
-  const { definition, actions, losesMessages } = adapter.application!;
+  const { definition, actions, losesMessages, profile } = adapter.application!;
   const { check, checkAtRest, saveServer, restoreServer, receive, maxClockSkewMs, syncChangesView, network } =
     definition;
   const sometimes: (SometimesKey | false)[] = [
@@ -31,6 +32,7 @@ export function summarizeAppForReport({ adapter, hasServer, fifo, causal, surviv
     sometimes: sometimes.filter((key) => key !== false),
     leftOut: leftOut.filter((text) => typeof text === "string"),
     switchedOff: [],
+    warnings: profile?.missingApis.map(warnOfMissingApi) ?? [],
   };
 }
 

@@ -42,7 +42,11 @@ export function installFileGuard(): void {
 export const findFileInMemory = (): string | undefined => [...(sharedFiles?.changed ?? [])][0];
 
 function routeFileCall(name: string, args: unknown[], real: (...args: unknown[]) => unknown): unknown {
-  const deviceFiles = runningReplica()?.sandbox?.disk.files;
+  const sandbox = runningReplica()?.sandbox;
+  // Loggers such as pino bypass `console`, and write to the descriptor of stdout or stderr.
+  if (name === "write" && sandbox?.printsLogs === false && (args[0] === 1 || args[0] === 2))
+    return Buffer.byteLength(args[1] as string);
+  const deviceFiles = sandbox?.disk.files;
   if (!deviceFiles && name === "mkdtemp") {
     const folder = real(...args);
     realFolders.add(resolve(String(folder)));

@@ -1,4 +1,5 @@
 // The simulated network for an application's messages, requests and responses. It stores them in `World.mail`.
+
 import { tryParseJson } from "../../core/try-or.ts";
 import { show } from "../values.ts";
 import { canArrive } from "../world/messages.ts";
@@ -7,6 +8,7 @@ import type { World } from "../world/world.ts";
 import { listWrittenValues, WRITTEN_VALUE } from "./copy.ts";
 import type { Connection, Frame, HttpRequest, HttpResponse } from "./sandbox.ts";
 import type { MessageId } from "./steps.ts";
+import type { StreamedResponse } from "./streamed-response.ts";
 
 /** A client's call to a server method through the `api` proxy, or its HTTP request. */
 export interface ApiRequest {
@@ -21,6 +23,8 @@ export interface ApiRequest {
   /** True if the server threw, or responded with an error status. */
   wasRejected?: boolean;
   http?: HttpRequest;
+  /** Set once the server has begun to stream its response. */
+  stream?: StreamedResponse;
   /** The file and line that made the request. Only a run that is described for the report has it. */
   place?: string | undefined;
 }
@@ -137,7 +141,9 @@ export class Network {
     if (!canArrive(this.world, message)) return false;
     const { causes, connection } = this.open(message);
     const isEarlierFrame = (other: number) =>
-      other < message && mail.to[other] === mail.to[message] && this.open(other).connection === connection;
+      other < message &&
+      mail.to[other] === mail.to[message] &&
+      (this.open(other).connection ?? this.open(other).request?.stream) === connection;
     if (connection && this.listInFlight().some(isEarlierFrame)) return false;
     const isCause = (other: number) =>
       other < message &&
@@ -193,9 +199,15 @@ export class Network {
 
   /** Describes what happens to a message in a counterexample. @param fate how it arrives, or "lost" */
   describeStep(message: number, from: string, to: string, fate: "" | " again" | " late" | "lost"): string {
-    const { kind, body, request, place = request?.place } = this.open(message);
+    const { kind, body, request, connection, place = request?.place } = this.open(message);
     const where = place ? ` (${place})` : "";
     const isLost = fate === "lost";
+    if (connection?.streamOf) {
+      const part = `${(body as Frame).type === "message" ? "a chunk" : "the end"} of ${describeRequestLine(connection.streamOf)}`;
+      return isLost
+        ? `${part} to ${to} is lost, and the response breaks off${where}`
+        : `${to} receives ${part}${where}`;
+    }
     if (kind === "frame")
       return isLost
         ? `a frame from ${from} to ${to} is lost, and its socket closes${where}`
@@ -209,7 +221,7 @@ export class Network {
     const line = describeRequestLine(request.http);
     if (kind === "request")
       return isLost ? `${from}: ${line} is lost${where}` : `${to} receives ${line} from ${from}${fate}${where}`;
-    const response = `${line} → ${(body as HttpResponse).status}`;
+    const response = `${line} → ${(body as HttpResponse).status || "the server hangs up"}`;
     return isLost || !request.settle
       ? `${to} never gets the response ${response}${where}`
       : `${to} receives ${response}${where}`;
@@ -217,7 +229,8 @@ export class Network {
 
   /** Describes a message's content for a counterexample, such as `pull(17)`. */
   describe(message: number): string | undefined {
-    const { kind, body, request, shown } = this.open(message);
+    const { kind, body, request, shown, connection } = this.open(message);
+    if (connection?.streamOf && (body as Frame).type === "close") return undefined;
     if (kind === "frame") return describeFrame(body as Frame);
     if (request?.http) return formatBytes((body as HttpRequest | HttpResponse).body) || undefined;
     const method = request?.path.join(".");

@@ -15,6 +15,7 @@ import { canRestartReplicas, type ObservedAppBehavior } from "./application.ts";
 import { definitionError, suggestBrowser } from "./definition.ts";
 import { ScheduleExecution } from "./execution.ts";
 import { checkFinalState, syncUntilIdle, syncUntilViewsAgree } from "./full-sync.ts";
+import { ruleOutMissingApis } from "./missing-apis.ts";
 import { OpeningPlanner } from "./opening.ts";
 import { performStep, runWithReplicas } from "./run-schedule.ts";
 import { makeWaitStep } from "./steps.ts";
@@ -54,7 +55,10 @@ export async function profileApplication(
   };
   const idle = await play(checkFinalState);
   // The first run may load modules from disk, so only the second run is checked for real I/O.
-  await play(runEveryAction);
+  const missingApis = await ruleOutMissingApis(adapter.application, async () => {
+    await play(runEveryAction);
+    return world.failure !== undefined && world.rules.rulesOutMissingApis;
+  });
   let real: { what: string; place: string | undefined } | undefined;
   const hook = createHook({
     init(_, type) {
@@ -94,6 +98,7 @@ export async function profileApplication(
     });
   }
   return {
+    missingApis,
     messagesPerSync,
     hasExpiringData,
     persistsData,

@@ -1,5 +1,8 @@
 // The boundary between the search and `../environment/`, which gives each replica its own modules, globals and storage.
+
 import type { FileSpace } from "../../simulation/virtual/files.ts";
+import type { GeneratorRules } from "../generator.ts";
+import type { BodyStream } from "./body-stream.ts";
 
 export interface HttpMessage {
   headers: [name: string, value: string][];
@@ -13,6 +16,14 @@ export interface HttpRequest extends HttpMessage {
 
 export interface HttpResponse extends HttpMessage {
   status: number;
+  /** The part of the body after `body`, if the server had not finished the response when it sent the headers. */
+  rest?: BodyStream | undefined;
+}
+
+/** @param name in lower case */
+export function findHeader({ headers }: Pick<HttpMessage, "headers">, name: string): string | undefined {
+  const values = headers.filter(([each]) => each === name).map(([, value]) => value);
+  return values.length > 0 ? values.join(", ") : undefined;
 }
 
 export type Frame =
@@ -22,16 +33,20 @@ export type Frame =
   | { type: "ping" | "pong" }
   | { type: "close"; code: number; reason: string };
 
-/** A WebSocket connection between a replica and the server. Its frames arrive in order, and at most once. */
+/** A WebSocket or a streamed response between a replica and the server. Its frames arrive in order, and at most once. */
 export interface Connection {
   /** The index of the replica that opened it. */
   readonly client: number;
+  /** The request whose response it carries. Undefined for a WebSocket. */
+  readonly streamOf?: HttpRequest;
 }
 
 /** A sandbox's access to the simulated network. */
 export interface Uplink {
+  readonly rules: Pick<GeneratorRules, "sendsBrowserHeaders" | "hasHttpCache" | "streamsResponses">;
   /** Rejects with `NetworkError` if the request or its response is lost. */
   request(request: HttpRequest, signal: AbortSignal | undefined): Promise<HttpResponse>;
+  noteCacheHit(request: HttpRequest, response: HttpResponse): void;
   connect(): Connection;
   sendFrame(connection: Connection, frame: Frame): void;
   /** Reports that a socket has closed, after which a correct application may throw. */
@@ -48,8 +63,16 @@ export interface Sandbox {
   setOnline(isOnline: boolean): void;
   /** Fires the events with which a browser announces that a page closes. */
   unload(): void;
+  readonly printsLogs: boolean;
   /** The storage that survives a restart. */
   readonly disk: { readonly isEmpty: boolean; readonly files: FileSpace };
+}
+
+/** A browser API that the application has used, but that devices do not have. */
+export interface MissingApi {
+  name: string;
+  place: string | undefined;
+  advice: string;
 }
 
 export interface Environment {
@@ -57,6 +80,7 @@ export interface Environment {
   createSandbox(role: "client" | "server", uplink: Uplink, previous: Sandbox | undefined): Sandbox;
   /** Returns the line to add to the definition, if an exception shows that a global or a module is missing. */
   adviseOn(error: unknown): string | undefined;
+  listMissingApis(work: () => Promise<unknown>): Promise<MissingApi[]>;
   /** Silences the devices' `console` from now on. */
   hideLogs(): void;
 }
@@ -79,3 +103,6 @@ export const GATEWAY_ERROR: HttpResponse = {
   headers: [["content-type", "text/plain"]],
   body: Buffer.from("Service Unavailable"),
 };
+
+/** Stands for a connection that the server closed instead of responding. The Fetch standard also gives a network error the status 0. */
+export const HANG_UP: HttpResponse = { status: 0, headers: [], body: new Uint8Array() };

@@ -11,7 +11,7 @@ export interface TimelineLine extends RequestLine {
 /** The limits for the full sync in which the failure shows. */
 const MAX_CHANGES_SHOWN = 20;
 const MAX_FUTILE_MESSAGES_PER_REPLICA = 4;
-/** A refused message changes no view, but can be the cause of the failure. */
+/** A refused message or a cached response changes no view, but can be the cause of the failure. */
 const MAX_REFUSALS_SHOWN = 3;
 
 const FAILURES_WITHOUT_DIVERGENCE: ReadonlySet<unknown> = new Set(["CONCURRENT-LOSS", "REST-CHECK"]);
@@ -43,6 +43,7 @@ export function selectLines(
     ...lines.filter(({ isInExchange, step }) => !isInExchange || ["lose", "settle", "join"].includes(step.kind)),
     ...lines.slice(0, failingFrom).filter(({ hadEffect }) => hadEffect),
     ...withoutRepeats(lines.filter(({ step }) => step.refused !== undefined)).slice(0, MAX_REFUSALS_SHOWN),
+    ...withoutRepeats(failingSync.filter(({ step }) => step.kind === "cache")).slice(0, MAX_REFUSALS_SHOWN),
     ...changes.slice(0, MAX_CHANGES_SHOWN),
     ...futile,
     ...lines.filter(({ step }) => step.isOnTrace),

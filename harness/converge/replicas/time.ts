@@ -50,6 +50,16 @@ export class ReplicaVirtualTime extends VirtualTime {
     return event;
   }
 
+  /** Like `setImmediate`, for Holdfast's own code on a device. Unless it fires, the application does not count as one that uses timers. */
+  afterMicrotasks(run: () => void): VirtualEvent {
+    const event = super.at(this.nowNs, () => {
+      this.hadTimers = true;
+      run();
+    });
+    this.timers.push(event);
+    return event;
+  }
+
   /** Lists the pending timers and immediates of the replicas that are not suspended. */
   listTimers(): readonly VirtualEvent[] {
     if (this.timers.length > 0)

@@ -1,4 +1,5 @@
 // Carries the HTTP requests and WebSocket frames of devices over the simulated network.
+
 import { locateError } from "../world/exception.ts";
 import { placeInFlight } from "../world/messages.ts";
 import type { World } from "../world/world.ts";
@@ -9,12 +10,16 @@ import {
   ABNORMAL_CLOSE,
   type Connection,
   type Frame,
+  findHeader,
+  GATEWAY_ERROR,
+  HANG_UP,
   type HttpRequest,
   type HttpResponse,
   NetworkError,
   type Uplink,
 } from "./sandbox.ts";
 import type { StepLog } from "./step-log.ts";
+import { StreamedResponse } from "./streamed-response.ts";
 
 interface Cluster {
   readonly world: World;
@@ -34,14 +39,18 @@ export class WebTraffic {
   hasAcceptedUpload = false;
   private readonly cluster: Cluster;
   private readonly connections = new Set<Connection>();
+  private readonly rules: Uplink["rules"];
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: Cluster, rules: Uplink["rules"]) {
+    this.rules = rules;
     this.cluster = cluster;
   }
 
   createUplink(device: Device): Uplink {
     const { cluster, connections } = this;
     return {
+      rules: this.rules,
+      noteCacheHit: (request, response) => this.noteCacheHit(device, request, response),
       request: (request, signal) => this.request(device, request, signal),
       connect: () => {
         const connection = { client: device.index };
@@ -57,15 +66,36 @@ export class WebTraffic {
           return;
         }
         this.hasAcceptedUpload ||= body.type === "accept";
-        const to = device.index === 0 ? connection.client : 0;
-        cluster.post(device.index, to, { kind: "frame", body, connection, place: this.locateCaller() });
+        this.postFrame(device.index, connection, body);
       },
       noteDisconnect: () => cluster.noteConnectionFault(device),
       noteCaughtError: (error) => cluster.noteCaughtError(error),
     };
   }
 
-  prepareFrame({ process }: Device, connection: Connection, frame: Frame): ApplicationCall {
+  /** Sends the server's response, if its client still waits for it. @param request undefined for a duplicate of a request */
+  respond(client: Device, request: ApiRequest | undefined, response: HttpResponse): void {
+    const { rest, ...head } = response;
+    if (!request?.settle) {
+      rest?.cancel();
+      return;
+    }
+    this.cluster.post(0, client.index, { kind: "answer", body: rest ? head : response, request });
+    if (!rest) return;
+    request.stream = new StreamedResponse(client.index, request.http!, rest, (from, frame) =>
+      this.postFrame(from, request.stream!, frame),
+    );
+    this.connections.add(request.stream);
+    request.stream.start();
+  }
+
+  prepareFrame(device: Device, connection: Connection, frame: Frame): ApplicationCall {
+    const { process, index } = device;
+    if (connection instanceof StreamedResponse) {
+      if (frame.type === "close") this.connections.delete(connection);
+      if (frame === ABNORMAL_CLOSE && index > 0 && connection.atClient.isOpen) this.cluster.noteConnectionFault(device);
+      return { name: "fetch", role: "receive", run: () => connection.receiveFrame(index, frame) };
+    }
     return { name: "WebSocket", role: "receive", run: () => process.sandbox!.receiveFrame(connection, frame) };
   }
 
@@ -85,6 +115,18 @@ export class WebTraffic {
       if (index === 0 || connection.client === index) this.breakConnection(connection);
   }
 
+  private postFrame(from: number, connection: Connection, body: Frame): void {
+    if (!this.connections.has(connection)) return;
+    const to = from === 0 ? connection.client : 0;
+    this.cluster.post(from, to, { kind: "frame", body, connection, place: this.locateCaller() });
+  }
+
+  private noteCacheHit({ index, id }: Device, request: HttpRequest, response: HttpResponse): void {
+    const header = ["cache-control", "expires", "last-modified"].find((name) => findHeader(response, name))!;
+    const text = `${id}: ${describeRequestLine(request)} is answered from the HTTP cache (${header}: ${findHeader(response, header)})`;
+    this.cluster.stepLog?.addStep("cache", index, text, { isEvidence: true });
+  }
+
   private async request(device: Device, http: HttpRequest, signal: AbortSignal | undefined): Promise<HttpResponse> {
     if (!this.reachesServer(device, `calls fetch() for ${new URL(http.url).origin}`))
       return await new Promise(() => {});
@@ -101,12 +143,17 @@ export class WebTraffic {
     const response = (await this.cluster
       .sendRequest(device, request, http)
       .finally(() => signal?.removeEventListener("abort", abort))) as HttpResponse;
+    if (response === HANG_UP) {
+      request.wasRejected = true;
+      this.cluster.noteConnectionFault(device);
+      throw new NetworkError("the server closed the connection");
+    }
     if (response.status >= 400) {
       request.wasRejected = true;
       device.hadConnectionFault = true;
       this.lastErrorResponse = `${describeRequestLine(http)} → ${response.status}`;
     } else this.hasAcceptedUpload ||= http.method !== "GET";
-    return response;
+    return request.stream && response !== GATEWAY_ERROR ? { ...response, rest: request.stream.atClient } : response;
   }
 
   private async failOffline(device: Device, http: HttpRequest): Promise<never> {

@@ -12,6 +12,7 @@ import { rulesOf } from "../generator.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { offeredProperties } from "../properties.ts";
 import { summarizeAppForReport } from "../replicas/facts.ts";
+import { ruleOutMissingApis } from "../replicas/missing-apis.ts";
 import { countOpeningSchedules } from "../replicas/opening.ts";
 import { profileApplication } from "../replicas/profile.ts";
 import { listEventKinds } from "../replicas/step-generator.ts";
@@ -215,8 +216,15 @@ export class ReplicaWorker {
     return replayRecording(this.adapter!, recording, { heartbeat: this.heartbeat, generator: this.plan!.generator });
   }
 
-  failingOracle(recording: Recording): Promise<string> {
-    return failingOracle(this.adapter!, recording, { heartbeat: this.heartbeat, generator: this.plan!.generator });
+  /** Confirms a counterexample. @throws UsageError if it may fail only because devices lack a browser API */
+  async failingOracle(recording: Recording): Promise<string> {
+    const { generator } = this.plan!;
+    let oracle = "";
+    await ruleOutMissingApis(this.adapter!.application, async () => {
+      oracle = await failingOracle(this.adapter!, recording, { heartbeat: this.heartbeat, generator });
+      return oracle !== "" && rulesOf(generator).rulesOutMissingApis;
+    });
+    return oracle;
   }
 
   close(): void {

@@ -1,0 +1,66 @@
+// A browser's private HTTP cache (RFC 9111). It only answers from fresh responses. Revalidating a stale one would give the application the same
+// content as a new request, so stale responses are dropped.
+import { findHeader, type HttpRequest, type HttpResponse } from "../replicas/sandbox.ts";
+
+/** Without an explicit lifetime, a response stays fresh for this share of the time since its `Last-Modified`. */
+const HEURISTIC_SHARE = 0.1;
+const CACHED_STATUSES = [200, 203];
+/** The application validates or slices the response itself if it sends one of these headers. */
+const BYPASSING_HEADER = /^(if-|range$)/;
+
+interface CacheEntry {
+  request: HttpRequest;
+  response: HttpResponse;
+  storedAtMs: number;
+  lifetimeMs: number;
+}
+
+export class HttpCache {
+  private readonly entries = new Map<string, CacheEntry>();
+
+  /** @param mode the `cache` option of `fetch` */
+  find(request: HttpRequest, mode: string): HttpResponse | undefined {
+    const entry = this.entries.get(request.url);
+    if (!entry || request.method !== "GET" || bypassesCache(request, mode)) return undefined;
+    const ageMs = Date.now() - entry.storedAtMs;
+    const varied =
+      findHeader(entry.response, "vary")
+        ?.toLowerCase()
+        .split(/\s*,\s*/) ?? [];
+    const matches = varied.every(
+      (name) => name !== "*" && findHeader(request, name) === findHeader(entry.request, name),
+    );
+    return matches && ageMs >= 0 && ageMs < entry.lifetimeMs ? entry.response : undefined;
+  }
+
+  /** Stores a response to a GET. A successful write to the same URL removes it. */
+  update(request: HttpRequest, response: HttpResponse, mode: string): void {
+    const isGet = request.method === "GET";
+    if (isGet && mode === "no-store") return;
+    this.entries.delete(request.url);
+    const lifetimeMs =
+      isGet && !response.rest && CACHED_STATUSES.includes(response.status) ? readLifetimeMs(response) : 0;
+    if (lifetimeMs > 0) this.entries.set(request.url, { request, response, storedAtMs: Date.now(), lifetimeMs });
+  }
+}
+
+function bypassesCache(request: HttpRequest, mode: string): boolean {
+  const directives = `${findHeader(request, "cache-control")} ${findHeader(request, "pragma")}`;
+  return (
+    ["no-store", "no-cache", "reload"].includes(mode) ||
+    /no-cache|max-age=0\b/i.test(directives) ||
+    request.headers.some(([name]) => BYPASSING_HEADER.test(name))
+  );
+}
+
+function readLifetimeMs(response: HttpResponse): number {
+  const directives = `${findHeader(response, "cache-control")} ${findHeader(response, "pragma")}`;
+  if (/no-(store|cache)/i.test(directives)) return 0;
+  const maxAgeS = /\bmax-age=(\d+)/i.exec(directives)?.[1];
+  if (maxAgeS !== undefined) return 1_000 * (Number(maxAgeS) - Number(findHeader(response, "age") ?? 0));
+  const [date, expires, lastModified] = ["date", "expires", "last-modified"].map((name) => findHeader(response, name));
+  // The device's clock is read only if needed, because a read makes the search try clock faults.
+  const msAfterResponse = (time: string): number => Date.parse(time) - (date ? Date.parse(date) : Date.now());
+  if (expires !== undefined) return msAfterResponse(expires);
+  return lastModified && !/must-revalidate/i.test(directives) ? -HEURISTIC_SHARE * msAfterResponse(lastModified) : 0;
+}
