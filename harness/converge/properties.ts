@@ -98,7 +98,7 @@ const PROPERTIES: readonly ConvergeProperty[] = [
   {
     name: OWN_WRITES,
     claim: "replicas: own writes",
-    oracles: ["SYNC-CHANGED"],
+    oracles: ["SYNC-CHANGED", "LOST-DURING-SYNC"],
     isOffered: ({ adapter: { application } }) => application !== undefined && !application.definition.syncChangesView,
   },
   {

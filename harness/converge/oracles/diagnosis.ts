@@ -298,6 +298,19 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
       fix: "If an edit arrives for a deleted row, either ignore the edit or restore the whole row.",
     };
   }
+  if (oracle === "LOST-DURING-SYNC") {
+    return {
+      cause:
+        "The edit was made while a sync was waiting for the server. Just before or just after that sync, it survives.",
+      fix: "When a response arrives, merge it with the current local data, and keep every edit that the request did not contain.",
+    };
+  }
+  if (steps.some(({ kind }) => kind === "cache")) {
+    return {
+      cause: "The browser answered a request from its HTTP cache, so that request never reached the server.",
+      fix: 'Respond with `Cache-Control: no-cache`, or pass `cache: "no-store"` to fetch().',
+    };
+  }
   if (oracle === "CONCURRENT-LOSS")
     return { cause: "Two actions were concurrent, and one of them was lost.", fix: LOST_UPDATE_FIX };
   if (shrinkingCutShort) return undefined;

@@ -12,6 +12,7 @@ type Tier = "step" | "end" | "deep";
 export type AppOracleName =
   | "LATE-JOINER"
   | "SYNC-CHANGED"
+  | "LOST-DURING-SYNC"
   | "VIEW-CHECK"
   | "CALM-RUN"
   | "CONCURRENT-LOSS"

@@ -109,6 +109,12 @@ const APP_ORACLES: readonly Oracle[] = [
     summary: "With defineReplicas: only one replica made changes, and a sync or a restart reverted them",
   },
   {
+    name: "LOST-DURING-SYNC",
+    title: "an edit during a sync is lost",
+    tier: "end",
+    summary: "With defineReplicas: an edit is lost during a sync, but survives just before and just after it",
+  },
+  {
     name: "CALM-RUN",
     title: "faults changed the result of non-concurrent actions",
     tier: "end",

@@ -97,6 +97,7 @@ async function firePunctually(execution: ScheduleExecution, endNs: number, spent
     const { process } = time.listTimers().find((timer) => timer.atNs === atNs)!;
     const firstMessage = world.mail.count;
     world.heartbeat[HEARTBEAT.progress]!++;
+    execution.abortIfOverdue();
     await time.advanceTo(atNs);
     charge(
       all.findIndex((device) => device.process === process),

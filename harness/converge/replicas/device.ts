@@ -66,6 +66,11 @@ export class Device {
     return this.process.state !== "stopped";
   }
 
+  /** True while `sync()` is running, or a request waits for its response. */
+  get isSyncing(): boolean {
+    return this.requests.length > 0 || this.hasPendingCall("sync");
+  }
+
   hasPendingCall(role: ApplicationCall["role"]): boolean {
     return this.calls.some((call) => call.role === role);
   }

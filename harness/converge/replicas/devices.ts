@@ -124,6 +124,12 @@ export class DeviceCluster implements DeviceObserver {
     return this.network.listInFlight().find((message) => isOnline(message) && this.network.canArrive(message));
   }
 
+  /** Returns the oldest message in flight from or to a replica. */
+  findMessageOf({ index }: Device): number | undefined {
+    const { from, to } = this.world.mail;
+    return this.network.listInFlight().find((message) => from[message] === index || to[message] === index);
+  }
+
   async boot(index: number, from?: { saved: unknown; member: LoadFunctionName }): Promise<Device> {
     const { world, incarnations } = this;
     const { definition, transfer, path, environment } = this.application;

@@ -11,7 +11,7 @@ import type { World } from "../world/world.ts";
 import { copyMessage, copyView } from "./copy.ts";
 import type { ApplicationCall, Device } from "./device.ts";
 import { ABORT_SCHEDULE_ERROR, DeviceCluster, type LoadFunctionName, SHORT_TIMER_NS } from "./devices.ts";
-import { ActionHistory } from "./history.ts";
+import { ActionHistory, type ActionRecord, hasChangedLocalView } from "./history.ts";
 import { moveWallClocks } from "./latency.ts";
 import { ArgumentPicker, NOTHING_TO_PICK_ERROR } from "./pick.ts";
 import { SingleWriterCheck } from "./single-writer.ts";
@@ -21,6 +21,8 @@ import { andThen } from "./transfers.ts";
 
 /** A step that lets time pass stops after firing this many timers, so that a short `setInterval` cannot use up the time budget. */
 const MAX_TIMERS_FIRED_PER_WAIT = 100;
+/** The limit for a wait until a replica syncs. It allows a minute of animation frames on each of five devices. */
+const MAX_TIMERS_BEFORE_MESSAGE = 20_000;
 /** To race two messages, the second is delivered while the first one's handler awaits a timer. Timers further away than this are not used. */
 const MAX_HANDLER_WAIT_NS = 1e9;
 
@@ -42,8 +44,8 @@ export class ScheduleExecution {
   /** The step that is being executed, in the form that is stored for replay. */
   step: RecordedStep | undefined;
   actions = 0;
-  /** The number of steps that have done something. */
-  performedSteps = 0;
+  /** The steps that have done something, each with the replicas that were in the middle of a sync when it began. */
+  readonly trail: { step: RecordedStep; syncing: readonly Device[] }[] = [];
   /** How long a replica has been offline in this test case. */
   absenceMs = 0;
   /** Whether timers fired on time during the last day of that absence. */
@@ -54,8 +56,8 @@ export class ScheduleExecution {
   changedAtMs = 0;
   /** True while the final state is checked, after all replicas have synced. A failure at that point is not attributed to any step. */
   isIdle = false;
-  /** True if the search ran out of time in the middle of this test case. An unfinished test case is not checked for failures. */
-  wasCutShort = false;
+  /** When to abandon this schedule, as a time of `performance.now()`. Its control runs share the object. An abandoned schedule does not count. */
+  deadline: { atMs: number; wasMissed: boolean } | undefined;
   private readonly role: "judged" | "baseline";
   /** The earliest time to which any replica's wall clock has been set, including by injected clock jumps. */
   private earliestMs: number;
@@ -111,6 +113,28 @@ export class ScheduleExecution {
     await this.settle();
   }
 
+  abortIfOverdue(): void {
+    if (this.deadline === undefined || performance.now() < this.deadline.atMs) return;
+    this.deadline.wasMissed = true;
+    throw ABORT_SCHEDULE_ERROR;
+  }
+
+  /** Records that all replicas have synced. */
+  recordFullSync(): void {
+    const { time, replicas } = this.devices;
+    this.history.recordFullSync(replicas[0]!.view, (act) => time.listTimers().length > 0 && !this.isSettledNoOp(act));
+  }
+
+  /**
+   * Whether an action without effect has nothing left to do, although timers are pending. It must have been seen to work immediately, and have
+   * started no timer. A timer could still upload an invisible change, such as a new timestamp, unless Holdfast starts the syncs.
+   */
+  private isSettledNoOp({ step, hasStartedTimer }: ActionRecord): boolean {
+    const { definition, transfer } = this.devices.application;
+    const isImmediate = this.history.records.some((act) => act.step.name === step.name && hasChangedLocalView(act));
+    return this.world.rules.ignoresIdleTimers && isImmediate && !hasStartedTimer && !!(definition.sync ?? transfer);
+  }
+
   beginStep(step: RecordedStep): void {
     this.step = step;
     if ("id" in step) this.devices.time.stepId = step.id;
@@ -162,7 +186,7 @@ export class ScheduleExecution {
       case "restore":
         return this.restoreServer();
       case "wait":
-        return this.wait(step.ms);
+        return this.wait(step.ms, step.endsAtMessage ? this.find(step.region) : undefined);
       case "clock":
         return this.stepClock(this.find(step.region), step.ms);
       case "cut":
@@ -179,6 +203,7 @@ export class ScheduleExecution {
   async settle(): Promise<true> {
     const { devices, world } = this;
     const { definition } = devices.application;
+    this.abortIfOverdue();
     await (this.timersLeft === undefined ? devices.settle() : devices.time.advanceTo(devices.time.nowNs));
     for (const device of devices.onlineReplicas) {
       if (world.failure) throw ABORT_SCHEDULE_ERROR;
@@ -328,8 +353,8 @@ export class ScheduleExecution {
     if (device.hadConnectionFault) history.noteLoss();
     // An action that left a timer pending, such as a debounced write, may change the view later. A later change then cannot be blamed on a sync.
     const mayBeIncomplete = this.changes === changesBefore || this.timersLeft !== undefined;
-    if (mayBeIncomplete && !device.isBusy && (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer)
-      singleWriter.disable();
+    act.hasStartedTimer = (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer;
+    if (mayBeIncomplete && !device.isBusy && act.hasStartedTimer) singleWriter.disable();
     return true;
   }
 
@@ -490,13 +515,16 @@ export class ScheduleExecution {
     return this.settle();
   }
 
-  private async wait(ms: number): Promise<boolean> {
+  /** @param sender if set, the wait ends as soon as this replica sends a message */
+  private async wait(ms: number, sender?: Device): Promise<boolean> {
     const { time, stepLog, replicas } = this.devices;
     const startNs = time.nowNs;
     const endNs = startNs + ms * 1e6;
     let passedMs = 0;
     stepLog?.addStep("wait", replicas[0]!.index, () => `${formatDurationMs(passedMs)} pass`);
-    for (let timers = 0; timers < MAX_TIMERS_FIRED_PER_WAIT && time.nowNs < endNs; timers++) {
+    const maxTimers = sender ? MAX_TIMERS_BEFORE_MESSAGE : MAX_TIMERS_FIRED_PER_WAIT;
+    for (let timers = 0; timers < maxTimers && time.nowNs < endNs; timers++) {
+      if (sender && this.devices.findMessageOf(sender) !== undefined) break;
       await time.advanceTo(Math.min(endNs, time.nextTimerNs()));
       passedMs = Math.round((time.nowNs - startNs) / 1e6);
     }

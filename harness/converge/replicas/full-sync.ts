@@ -70,7 +70,7 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
   } else world.coverage.count("skipped joiners");
   execution.isIdle = true;
   execution.singleWriter.checkFinalState(devices.all);
-  execution.history.recordFullSync(devices.replicas[0]!.view, devices.time.listTimers().length > 0);
+  execution.recordFullSync();
   if (world.hasChanged) world.coverage.count("synced changes");
   world.coverage.reach("rows", maxCollectionSize(devices.replicas[0]!.view));
   // Restoring a backup can legitimately lose acknowledged actions, so the user's final check is skipped after a restore.
@@ -108,12 +108,12 @@ function abortIfStillReverted(execution: ScheduleExecution): void {
 
 /** Executes a step in which all replicas sync without faults until nothing changes. */
 export async function performFullSync(execution: ScheduleExecution, step: RecordedStep): Promise<true> {
-  const { stepLog, time, replicas } = execution.devices;
+  const { stepLog } = execution.devices;
   execution.beginStep(step);
   stepLog?.beginExchange(FULL_SYNC_TEXT);
   const hasAgreed = await syncUntilIdle(execution);
   if (stepLog) stepLog.isExchanging = false;
-  if (hasAgreed) execution.history.recordFullSync(replicas[0]!.view, time.listTimers().length > 0);
+  if (hasAgreed) execution.recordFullSync();
   execution.moveClocks(CLOCK_STEP_AFTER_SYNC_MS);
   return true;
 }
@@ -325,6 +325,7 @@ class FullSync {
         Number.POSITIVE_INFINITY,
       );
       if (this.isDone() || fired >= timers || dueNs > Math.min(startNs + withinNs, deadlineNs)) break;
+      this.execution.abortIfOverdue();
       const isDistant = dueNs > time.nowNs + TIMER_LIMITS_WHEN_CONVERGED.withinNs;
       const skips = isDistant && fired >= TIMERS_BEFORE_SKIPPING && world.rules.hasAbsences;
       // Fire the next timer without reading any view, because calling `view()` may start another timer.

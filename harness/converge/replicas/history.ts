@@ -32,6 +32,8 @@ export interface ActionRecord {
   isIndeterminate: boolean;
   /** True if a full sync showed no effect of the action, but a timer was still pending, as after a debounced write. */
   mayBeDeferred?: boolean;
+  /** True if a timer that began during the action was still pending after it. */
+  hasStartedTimer?: boolean;
 }
 
 export const hasChangedLocalView = ({ after, viewBefore }: ActionRecord): boolean =>
@@ -106,9 +108,9 @@ export class ActionHistory {
   }
 
   /** Records that all replicas have synced. If nothing changed and a timer is pending, the last action may be debounced, so its outcome is marked unknown. */
-  recordFullSync(view: unknown, hasTimers: boolean): void {
+  recordFullSync(view: unknown, mayWaitForTimer: (act: ActionRecord) => boolean): void {
     const [first, last] = [this.unsynced[0], this.unsynced.at(-1)];
-    if (last && hasTimers && same(view, this.lastFullSync ? this.lastFullSync.view : first!.viewBefore))
+    if (last && mayWaitForTimer(last) && same(view, this.lastFullSync ? this.lastFullSync.view : first!.viewBefore))
       last.mayBeDeferred = true;
     this.unsynced = this.unsynced.filter(hasUnknownOutcome);
     this.lastFullSync = { view };

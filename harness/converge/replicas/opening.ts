@@ -1,6 +1,8 @@
 // The opening: the first schedules of a search, which try the usual causes of sync bugs systematically. Real applications run only a few schedules per
 // second, and random steps rarely hit, say, the tenth request of a sync.
+
 import type { Random } from "../../core/random-stream.ts";
+import type { GeneratorRules } from "../generator.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 import { ABSENCE_CHOICES_MS, HOUR_MS } from "./absence-length.ts";
@@ -16,6 +18,7 @@ type Interruption = "loss" | "gateway error" | "edit" | "rival" | "restart";
 
 type Experiment =
   | { kind: Interruption; message: number }
+  | { kind: "edit during pull"; message: number; action: string }
   | { kind: "lagging clock" | "absence" | "offline edits" | "tie" | "outage" | "edit after restart"; action: string };
 
 /** The experiments repeat with other actions and data, until either limit is reached. Each runs at least once. */
@@ -29,7 +32,7 @@ const OUTAGE_WAITS_MS = [300_000, 300_000, 300_000];
 
 const canGoOffline = ({ definition }: Application): boolean => !!definition.environment && !!definition.server;
 
-function listExperiments(application: Application): Experiment[] {
+function listExperiments(application: Application, rules: GeneratorRules): Experiment[] {
   const { actions, definition, profile } = application;
   const atEachMessage = (kind: Interruption): Experiment[] =>
     Array.from({ length: profile?.messagesPerSync ?? 0 }, (_, message) => ({ kind, message }));
@@ -37,6 +40,12 @@ function listExperiments(application: Application): Experiment[] {
     limitMs !== 0 && (profile?.readsClock || profile?.hasTimers) ? actions.map((action) => ({ kind, action })) : [];
   const withFirstAction = (kind: "outage" | "edit after restart", applies: boolean): Experiment[] =>
     applies ? [{ kind, action: actions[0]! }] : [];
+  const beforeEachResponse = (action: string): Experiment[] =>
+    Array.from({ length: Math.floor((profile?.messagesPerSync ?? 0) / 2) }, (_, request) => ({
+      kind: "edit during pull",
+      message: 2 * request + 1,
+      action,
+    }));
   return [
     ...atEachMessage("loss"),
     ...withEachAction("lagging clock", definition.maxClockSkewMs),
@@ -52,11 +61,12 @@ function listExperiments(application: Application): Experiment[] {
     ...(canGoOffline(application) ? atEachMessage("gateway error").filter((_, message) => message % 2 === 0) : []),
     ...withFirstAction("outage", canGoOffline(application) && (definition.maxOfflineMs ?? HOUR_MS) >= HOUR_MS),
     ...withFirstAction("edit after restart", !!definition.environment && canRestartReplicas(application)),
+    ...(rules.checksEditsDuringSync && definition.server ? actions.flatMap(beforeEachResponse) : []),
   ];
 }
 
-export function countOpeningSchedules(application: Application): number {
-  const { length } = listExperiments(application);
+export function countOpeningSchedules(application: Application, rules: GeneratorRules): number {
+  const { length } = listExperiments(application, rules);
   return Math.max(length, Math.min(MAX_OPENING_SCHEDULES, MAX_REPETITIONS * length));
 }
 
@@ -83,11 +93,13 @@ export class OpeningPlanner {
 
   /** @param number the schedule's position in the opening */
   *plan(number: number): Generator<RecordedStep, void> {
-    const experiments = listExperiments(this.execution.devices.application);
+    const experiments = listExperiments(this.execution.devices.application, this.execution.world.rules);
     const experiment = experiments[number % experiments.length]!;
     const repetition = Math.floor(number / experiments.length);
     yield* this.createSharedData();
-    if ("message" in experiment) yield* this.interruptSync(experiment.kind, experiment.message, repetition);
+    if (experiment.kind === "edit during pull")
+      yield* this.editDuringPull(experiment.action, experiment.message, repetition);
+    else if ("message" in experiment) yield* this.interruptSync(experiment.kind, experiment.message, repetition);
     else if (experiment.kind === "absence") yield* this.stayOffline(experiment.action, repetition);
     else if (experiment.kind === "offline edits") yield* this.editTwiceOffline(experiment.action, repetition);
     else if (experiment.kind === "tie") yield* this.editInSameMillisecond(experiment.action, repetition);
@@ -131,7 +143,7 @@ export class OpeningPlanner {
     }
     yield* edit(actions[repetition % actions.length]!);
     yield* this.sync(subject, message);
-    const inFlight = this.findMessageOf(subject);
+    const inFlight = this.execution.devices.findMessageOf(subject);
     if (kind === "edit") yield* edit(drawAction());
     else if (kind === "rival") {
       yield { ...this.act(other, drawAction()), ...(repetition % 2 === 1 && { seed: random.below(2 ** 25) }) };
@@ -148,11 +160,35 @@ export class OpeningPlanner {
     }
   }
 
+  /** Edits an item while a sync brings another replica's change to the same item. */
+  private *editDuringPull(action: string, message: number, repetition: number): Generator<RecordedStep, void> {
+    const { actions } = this.execution.devices.application;
+    yield this.actWithNewValue(
+      this.other,
+      actions[(actions.indexOf(action) + repetition) % actions.length]!,
+      repetition,
+    );
+    yield* this.sync(this.other, DELIVER_ALL_MESSAGES);
+    yield* this.sync(this.subject, message);
+    yield this.actWithNewValue(this.subject, action, repetition);
+  }
+
+  /** Like `act`, but does not write the same value as the previous action, which would change nothing. */
+  private actWithNewValue(device: Device, name: string, repetition: number): ActionStep {
+    const previous = this.execution.history.records.at(-1);
+    return {
+      ...this.act(device, name),
+      picks: previous?.step.name === name ? pickAnotherValue(previous.choices, repetition) : [],
+    };
+  }
+
   private *overwriteWithLaggingClock(action: string, repetition: number): Generator<RecordedStep, void> {
     const { subject, other, execution } = this;
     const { maxClockSkewMs = Number.POSITIVE_INFINITY } = execution.devices.application.definition;
     const lagMs = CLOCK_LAG_CHOICES_MS.at(-1 - (repetition % CLOCK_LAG_CHOICES_MS.length))!;
-    yield this.act(other, action);
+    yield execution.world.rules.ignoresIdleTimers
+      ? this.actWithNewValue(other, action, repetition)
+      : this.act(other, action);
     yield makeFullSyncStep(++this.lastId);
     yield { event: "clock", region: REGION_IDS[subject.index]!, ms: -Math.floor(Math.min(lagMs, maxClockSkewMs)) };
     yield {
@@ -193,7 +229,7 @@ export class OpeningPlanner {
     const steps = this.actOffline([action]);
     const heal = steps.pop()!;
     yield* steps;
-    const inFlight = this.findMessageOf(this.subject);
+    const inFlight = this.execution.devices.findMessageOf(this.subject);
     if (inFlight !== undefined)
       yield { event: "drop", id: ++this.lastId, ...this.execution.devices.network.name(inFlight) };
     for (const ms of OUTAGE_WAITS_MS) yield makeWaitStep(++this.lastId, ms);
@@ -225,19 +261,24 @@ export class OpeningPlanner {
     const syncsItself = !application.definition.sync && !application.transfer;
     for (
       let left = MAX_TIMERS_BEFORE_SYNC;
-      syncsItself && left > 0 && this.findMessageOf(device) === undefined;
+      syncsItself && left > 0 && this.execution.devices.findMessageOf(device) === undefined;
       left--
     ) {
       const waitMs = Math.ceil(((device.findNextTimer()?.atNs ?? Number.POSITIVE_INFINITY) - time.nowNs) / 1e6);
       if (waitMs <= MAX_WAIT_FOR_SYNC_MS) yield makeWaitStep(++this.lastId, Math.max(1, waitMs));
     }
+    // A faster timer that sends nothing may have used up those waits.
+    const isSilent = syncsItself && this.execution.devices.findMessageOf(device) === undefined;
+    if (isSilent && world.rules.ignoresIdleTimers && device.findNextTimer())
+      yield {
+        event: "wait",
+        id: ++this.lastId,
+        region: REGION_IDS[device.index]!,
+        ms: MAX_WAIT_FOR_SYNC_MS,
+        endsAtMessage: true,
+      };
     const peer = world.hasServer ? 0 : (device === this.subject ? this.other : this.subject).index;
     yield { event: "sync", id: ++this.lastId, region: REGION_IDS[device.index]!, to: REGION_IDS[peer]!, deliveries };
-  }
-
-  private findMessageOf({ index }: Device): number | undefined {
-    const { network, world } = this.execution.devices;
-    return network.listInFlight().find((each) => world.mail.from[each] === index || world.mail.to[each] === index);
   }
 }
 

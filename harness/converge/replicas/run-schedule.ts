@@ -30,9 +30,10 @@ export function runAppSchedule(
   world: World,
   source: Int32Array | readonly RecordedStep[],
   hooks: AppRunHooks = {},
-  endMs = Number.POSITIVE_INFINITY,
+  endMs?: number,
 ): Promise<ScheduleExecution> {
   return runWithReplicas(new ScheduleExecution(world, hooks.stepLog), async (execution) => {
+    if (endMs !== undefined) execution.deadline = { atMs: endMs, wasMissed: false };
     const stepGenerator = source instanceof Int32Array ? new StepGenerator(execution, source) : undefined;
     const events = stepGenerator ? (source.length - HEADER) / STRIDE : source.length;
     const enter = (event: number) => {
@@ -42,10 +43,8 @@ export function runAppSchedule(
     };
     for (let event = 0; event < events; event++) {
       const isSearchStopped = stepGenerator && !hooks.stepLog && world.heartbeat[HEARTBEAT.stop] === 1;
-      if (isSearchStopped || (Number.isFinite(endMs) && performance.now() >= endMs)) {
-        execution.wasCutShort = true;
-        return;
-      }
+      if (isSearchStopped) execution.deadline = { atMs: 0, wasMissed: false };
+      execution.abortIfOverdue();
       enter(event);
       const step = stepGenerator ? stepGenerator.choose(event) : (source[event] as RecordedStep);
       if (event === hooks.stopsAt) {
@@ -54,11 +53,12 @@ export function runAppSchedule(
       }
       // Whether the step did anything, and so must be saved for replay. It starts as true, so that a step that throws is saved too.
       let did = true;
+      const syncing = execution.devices.all.filter(({ isSyncing }) => isSyncing);
       try {
         if (step && execution.singleWriter.mustSettleRevertBefore(step)) await syncAfterRevert(execution, step);
         did = step !== undefined && (await performStep(execution, step));
       } finally {
-        execution.performedSteps += Number(did);
+        if (did) execution.trail.push({ step: execution.step!, syncing });
         if (did) hooks.recorded?.push(execution.step!);
       }
       if (!did) world.coverage.skipped++;

@@ -14,7 +14,11 @@ const MAX_FUTILE_MESSAGES_PER_REPLICA = 4;
 /** A refused message or a cached response changes no view, but can be the cause of the failure. */
 const MAX_REFUSALS_SHOWN = 3;
 
-const FAILURES_WITHOUT_DIVERGENCE: ReadonlySet<unknown> = new Set(["CONCURRENT-LOSS", "REST-CHECK"]);
+const FAILURES_WITHOUT_DIVERGENCE: ReadonlySet<unknown> = new Set([
+  "CONCURRENT-LOSS",
+  "LOST-DURING-SYNC",
+  "REST-CHECK",
+]);
 const FAILURES_WITHOUT_JOINER: ReadonlySet<unknown> = new Set([
   ...FAILURES_WITHOUT_DIVERGENCE,
   "CALM-RUN",

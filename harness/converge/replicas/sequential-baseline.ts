@@ -17,8 +17,7 @@ export interface BaselineRun {
 }
 
 /** The settings that differ between reruns of the same actions. Fields that then differ too are random ids or timestamps, and are not compared. */
-interface SeedAndTiming {
-  seedOffset: number;
+interface RerunTiming {
   startOffsetMs: number;
   /** If true, the run lets as little time pass as possible, so that data with a TTL does not expire. Clocks then advance only between actions. */
   minimisesElapsedTime: boolean;
@@ -62,13 +61,8 @@ export class SequentialBaseline {
 
   /** Runs the actions sequentially once more. Returns false if that run failed or never became idle; the main search reports such failures. */
   async addRun(): Promise<boolean> {
-    const { world } = this.execution;
     const variation = this.vary(this.runs.length);
-    const baseline = getBaselineWorld(world);
-    const randomSeed = world.randomSeed + variation.seedOffset;
-    const startMs = world.startMs + variation.startOffsetMs;
-    baseline.begin({ pool: baseline.poolNumber(0), finishBits: world.finishBits, randomSeed, startMs }, 0, false);
-    const execution = new ScheduleExecution(baseline, undefined, "baseline");
+    const execution = beginControlRun(this.execution, this.runs.length, variation.startOffsetMs);
     const { time } = execution.devices;
     execution.hadPunctualDay = this.execution.hadPunctualDay;
     time.stopsWallClocks = variation.minimisesElapsedTime;
@@ -76,7 +70,7 @@ export class SequentialBaseline {
     await runWithReplicas(execution, async () => {
       run = await runSequentially(execution, this.records, variation);
     });
-    if (run === undefined || baseline.failure) return false;
+    if (run === undefined || execution.world.failure) return false;
     const needed = time.hadRandom
       ? BASELINE_RUNS_NEEDED.withRandom
       : time.hadClockReads || time.hadTimers
@@ -87,27 +81,38 @@ export class SequentialBaseline {
     return true;
   }
 
-  /** Chooses a rerun's seed and timing. Run 0 keeps the test case's seed, run 1 waits out its clock skew, and run 2 keeps its delays between actions. */
-  private vary(number: number): SeedAndTiming {
+  /** Chooses a rerun's timing. Run 1 waits out the test case's clock skew, and run 2 keeps its delays between actions. */
+  private vary(number: number): RerunTiming {
     const { records, execution } = this;
     const longMs = LONG_ACTION_GAP_MS + 2 * execution.clockSpanMs;
     const random = new Random().seed(number, 0);
     const { absenceMs } = execution;
     const endMs = absenceMs > 0 ? execution.devices.all[0]!.process.wallMs() : 0;
-    const gaps: SeedAndTiming["gapMs"][] = [
+    const gaps: RerunTiming["gapMs"][] = [
       () => SHORT_ACTION_GAP_MS,
       () => longMs,
       (turn) => Math.max(SHORT_ACTION_GAP_MS, (records[turn + 1]?.wallMs ?? endMs) - records[turn]!.wallMs),
     ];
     return {
-      // Give each rerun a different random seed. The offset starts at bit 26, because the lower bits already encode the replica's index and restart count.
-      seedOffset: 2 ** 26 * number,
       startOffsetMs: number === 2 ? 0 : CLOCK_START_OFFSET_MS * (number % 7),
       absenceMs,
       minimisesElapsedTime: number !== 1,
       gapMs: gaps[number] ?? (() => (random.below(2) === 0 ? SHORT_ACTION_GAP_MS : longMs)),
     };
   }
+}
+
+/** Prepares a run whose results are only compared with those of `original`. Rerun 0 keeps the original's random numbers. */
+export function beginControlRun(original: ScheduleExecution, rerun: number, startOffsetMs: number): ScheduleExecution {
+  const { world } = original;
+  const baseline = getBaselineWorld(world);
+  // The offset starts at bit 26, because the lower bits already encode the replica's index and restart count.
+  const randomSeed = world.randomSeed + 2 ** 26 * rerun;
+  const startMs = world.startMs + startOffsetMs;
+  baseline.begin({ pool: baseline.poolNumber(0), finishBits: world.finishBits, randomSeed, startMs }, 0, false);
+  const execution = new ScheduleExecution(baseline, undefined, "baseline");
+  execution.deadline = original.deadline;
+  return execution;
 }
 
 function getBaselineWorld(world: World): World {
@@ -123,7 +128,7 @@ function getBaselineWorld(world: World): World {
 async function runSequentially(
   execution: ScheduleExecution,
   records: readonly ActionRecord[],
-  { minimisesElapsedTime, gapMs, absenceMs }: SeedAndTiming,
+  { minimisesElapsedTime, gapMs, absenceMs }: RerunTiming,
 ): Promise<BaselineRun> {
   const { devices, history } = execution;
   const turns: BaselineRun["turns"] = [];

@@ -68,8 +68,15 @@ export const appStepSchemas = [
   }),
   // A full sync: partitions heal, and all replicas sync until nothing changes. Clock skew remains.
   z.strictObject({ event: z.literal("rest"), id, region }),
-  // Lets time pass on all replicas. `region` (a replica id) is unused here, but code that reads stored steps requires either that or a message.
-  z.strictObject({ event: z.literal("wait"), id, region, ms: wholeNumber, maxTimers }),
+  // Lets time pass on all replicas. With `endsAtMessage`, the wait ends as soon as the replica `region` sends a message.
+  z.strictObject({
+    event: z.literal("wait"),
+    id,
+    region,
+    ms: wholeNumber,
+    maxTimers,
+    endsAtMessage: z.boolean().optional(),
+  }),
   // One replica is offline for a long time, while the others sync. With `hasPunctualDay`, their timers fire on time during its last day.
   z.strictObject({ event: z.literal("absence"), id, region, ms: wholeNumber, hasPunctualDay: z.boolean().optional() }),
 ] as const;

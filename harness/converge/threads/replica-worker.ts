@@ -366,7 +366,9 @@ export class ChunkRunner {
       declaredKeys: countDeclaredKeys(adapter),
       kinds,
       openingSchedules:
-        adapter.application && this.runner.world.rules.hasOpening ? countOpeningSchedules(adapter.application) : 0,
+        adapter.application && this.runner.world.rules.hasOpening
+          ? countOpeningSchedules(adapter.application, this.runner.world.rules)
+          : 0,
       regions: regions === undefined ? VARIED_REGIONS : [regions],
       hasServer: this.runner.world.hasServer,
       writesLate: this.runner.world.writesLate,

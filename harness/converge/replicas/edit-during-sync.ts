@@ -1,0 +1,121 @@
+// The LOST-DURING-SYNC check: an edit that survives both just before and just after a sync must also survive during it. Reruns of the schedule
+// decide this, so a design in which the server wins a conflict passes: it also drops the edit that comes just before the sync.
+import { same, showBeside } from "../values.ts";
+import type { RecordedStep } from "../world/recorded-steps.ts";
+import { REGION_IDS } from "../world/region.ts";
+import { listGeneratedStrings } from "./copy.ts";
+import type { ScheduleExecution } from "./execution.ts";
+import { syncUntilIdle } from "./full-sync.ts";
+import { type ActionRecord, hasChangedLocalView } from "./history.ts";
+import { performStep, runWithReplicas } from "./run-schedule.ts";
+import { beginControlRun } from "./sequential-baseline.ts";
+import { type ActionStep, DELIVER_ALL_MESSAGES } from "./steps.ts";
+
+/** Longer schedules are not checked, because each control run repeats all their steps. */
+const MAX_ACTIONS = 6;
+/**
+ * A conflict's winner may depend on a random id or on a hash of the time. By chance, it then differs between "before" and "during" in one
+ * trial of four. So the difference must show in this many trials, each with other random numbers and clocks.
+ */
+const TRIALS = { plain: 2, withTimeOrRandom: 10 };
+/** The syncs that end each control run have this step id, which no generated step has. */
+const CONTROL_STEP_ID = 2 ** 19;
+
+type Timing = "before" | "during" | "after" | "never";
+
+export async function checkEditDuringSync(execution: ScheduleExecution): Promise<void> {
+  const { world, devices, history, used } = execution;
+  const edit = history.records.at(-1);
+  if (!world.hasServer || devices.application.definition.syncChangesView || used.has("restore")) return;
+  if (
+    !edit ||
+    history.records.length > MAX_ACTIONS ||
+    !hasChangedLocalView(edit) ||
+    edit.outcome !== "returned" ||
+    edit.isIndeterminate
+  )
+    return;
+  const { view } = devices.replicas[0]!;
+  if (same(view, edit.after!.view) || showsWrittenValue(view, edit)) return;
+  const variants = planVariants(execution, edit);
+  if (!variants) return;
+
+  const { hadRandom, hadClockReads } = devices.time;
+  const expectedViews: unknown[] = [];
+  for (let trial = 0; trial < TRIALS[hadRandom || hadClockReads ? "withTimeOrRandom" : "plain"]; trial++) {
+    const survived = await findLossOnlyDuringSync(edit, (timing) => runControl(execution, variants[timing], trial));
+    if (!survived || same(survived.view, view)) return;
+    expectedViews.push(survived.view);
+  }
+  const expected = `${edit.device.id}'s ${edit.choices.describe()} survives, as it does just before and just after that sync: ${showBeside(expectedViews[0], view)}`;
+  world.fail("LOST-DURING-SYNC", edit.device.index, expected, showBeside(view, expectedViews[0]));
+  world.failure!.expectedViews = expectedViews;
+}
+
+/** A value in a conflict copy counts too, because the user can still see it. */
+const showsWrittenValue = (view: unknown, { choices }: ActionRecord): boolean =>
+  listGeneratedStrings(view).some((value) => choices.fresh.includes(value));
+
+/** The final view of a control run. Undefined if the run failed or did not converge. */
+type Outcome = { view: unknown } | undefined;
+
+/** If the edit is lost during the sync, but neither before nor after it, returns the outcome of the edit after the sync. */
+async function findLossOnlyDuringSync(edit: ActionRecord, run: (timing: Timing) => Promise<Outcome>): Promise<Outcome> {
+  const isTraceable = showsWrittenValue(edit.after!.view, edit);
+  const before = await run("before");
+  if (!before || (isTraceable && !showsWrittenValue(before.view, edit))) return undefined;
+  const during = await run("during");
+  if (!during || same(during.view, before.view) || showsWrittenValue(during.view, edit)) return undefined;
+  const after = await run("after");
+  if (!after) return undefined;
+  if (isTraceable) return showsWrittenValue(after.view, edit) ? after : undefined;
+  // An edit without a unique value, such as a deletion, is lost if the result is the same as without it.
+  const never = same(before.view, after.view) ? await run("never") : undefined;
+  return never && same(never.view, during.view) ? after : undefined;
+}
+
+/**
+ * Returns the schedule with its last edit at each timing. Undefined if no sync was running, or if anything else happened during that sync:
+ * another replica's write could then win against the later edit for a good reason.
+ */
+function planVariants({ trail }: ScheduleExecution, edit: ActionRecord): Record<Timing, RecordedStep[]> | undefined {
+  const { region, id } = edit.step;
+  const editAt = trail.findLastIndex(({ step }) => step.event === "action" && step.id === id);
+  const syncAt = trail.findLastIndex(({ syncing }, at) => at <= editAt && !syncing.includes(edit.device));
+  if (edit.step.beside || syncAt < 0 || syncAt === editAt) return undefined;
+  const steps = trail.map(({ step }) => step);
+  const [earlier, start] = [steps.slice(0, syncAt), steps.slice(syncAt, editAt)];
+  const belongsToSync = (step: RecordedStep): boolean =>
+    step.event === "wait" ||
+    ((step.event === "sync" || step.event === "arrive") && [step.region, step.to].includes(region));
+  if (!start.every(belongsToSync)) return undefined;
+  const action: ActionStep = { ...edit.step, picks: edit.choices.made };
+  // The first of these steps finishes the sync, and the second uploads the edit before any other replica syncs.
+  const sync: RecordedStep = {
+    event: "sync",
+    id: CONTROL_STEP_ID,
+    region,
+    to: REGION_IDS[0]!,
+    deliveries: DELIVER_ALL_MESSAGES,
+  };
+  return {
+    before: [...earlier, action, ...start, sync, sync],
+    during: [...earlier, ...start, action, sync, sync],
+    after: [...earlier, ...start, sync, action, sync],
+    never: [...earlier, ...start, sync, sync],
+  };
+}
+
+async function runControl(
+  original: ScheduleExecution,
+  steps: readonly RecordedStep[],
+  trial: number,
+): Promise<Outcome> {
+  const control = beginControlRun(original, trial, trial * 1_001);
+  let outcome: Outcome;
+  await runWithReplicas(control, async () => {
+    for (const step of steps) await performStep(control, step);
+    if (await syncUntilIdle(control)) outcome = { view: control.devices.replicas[0]!.view };
+  });
+  return control.world.failure ? undefined : outcome;
+}
