@@ -150,7 +150,7 @@ function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): Crd
     },
     files,
     warnings: [
-      ...report.facts.warnings.map((warning) => `${ref.name}: ${warning}`),
+      ...[...report.facts.warnings, ...(report.warnings ?? [])].map((warning) => `${ref.name}: ${warning}`),
       ...warningsOf(ref, report),
       ...cutShortWarnings(ref, failures),
     ],

@@ -74,9 +74,9 @@ async function admitUndeclaredAdapter({ path }: CrdtRef): Promise<void> {
 const importFileGuard = (): Promise<typeof import("../replicas/file-guard.ts")> => import("../replicas/file-guard.ts");
 
 /** Loads a definition without `environment`, but gives each replica its own copy of the user's modules. */
-export async function loadWithSeparateModules(ref: CrdtRef): Promise<LoadedAdapter> {
+export async function loadWithSeparateModules(ref: CrdtRef, separatesPackages: boolean): Promise<LoadedAdapter> {
   const { loadDevices } = await importDeviceLoader();
-  return withRegionNames(await loadDevices(ref, { declaration: undefined, printsLogs: false }), ref);
+  return withRegionNames(await loadDevices(ref, { declaration: undefined, printsLogs: false, separatesPackages }), ref);
 }
 
 const withRegionNames = (adapter: LoadedAdapter, { regionNames }: CrdtRef): LoadedAdapter =>

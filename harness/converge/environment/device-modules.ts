@@ -9,7 +9,7 @@ import { packageNameOf } from "../../simulation/scene/workspace-sources.ts";
 import { refuseRun } from "../replicas/network-guard.ts";
 import { outsideReplicas } from "../replicas/time.ts";
 import type { Role } from "./definition-source.ts";
-import { asClassicScript, type Mocks, type Project } from "./project.ts";
+import { asClassicScript, type Mocks, type Project, packageNameOfFile } from "./project.ts";
 import { wrapNativeSqlite, wrapSqlJs } from "./sqlite.ts";
 import type { SocketOwner } from "./web-socket.ts";
 import { createWsPackage } from "./ws-package.ts";
@@ -114,7 +114,7 @@ export class DeviceModules implements LoaderHost {
 
 /** Exports whose functions end the run, because native code could use real files and sockets. Packages often import an addon that they never call. */
 function refuseAddon(file: string): object {
-  const name = packageNameOf(file.split(/node_modules[/\\]/).at(-1)!) || file;
+  const name = packageNameOfFile(file);
   function refuse(): never {
     return refuseRun(
       `${name} is a native module, which cannot be simulated. Replace it: mocks: { "${name}": "./in-memory.js" }`,

@@ -54,6 +54,8 @@ export interface DeviceOptions {
   /** Undefined: the definition has no `environment`, and its replicas only get separate copies of its modules. */
   declaration: Declaration | undefined;
   printsLogs: boolean;
+  /** Default: true. */
+  separatesPackages?: boolean;
   /** Gets the argument of `defineReplicas`, and throws if it does not take the options of `--crdt`. */
   checkOptions?(given: unknown): void;
 }
@@ -61,10 +63,10 @@ export interface DeviceOptions {
 /** @throws UsageError if the file cannot be loaded, or its definition is invalid */
 export async function loadDevices(
   ref: CrdtRef,
-  { declaration, printsLogs, checkOptions }: DeviceOptions,
+  { declaration, printsLogs, separatesPackages = true, checkOptions }: DeviceOptions,
 ): Promise<LoadedAdapter> {
   await prepareLoader();
-  const project = new Project(realpathSync(ref.path), declaration, printsLogs);
+  const project = new Project(realpathSync(ref.path), declaration, printsLogs, separatesPackages);
   const evaluate = async (sandbox: DeviceSandbox, check?: (given: unknown) => void): Promise<ReplicasDefinition> => {
     const given = await sandbox.load();
     if (given === undefined)
@@ -88,6 +90,7 @@ export async function loadDevices(
       project.printsLogs = false;
     },
     listMissingApis,
+    sharedPackages: project.sharedPackages,
     adviseOn: (error) => adviseOnMissingGlobal(error, project),
   });
 }

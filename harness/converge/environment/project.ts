@@ -34,18 +34,22 @@ export interface Declaration {
 
 export class Project {
   readonly path: string;
-  /** Undefined for a definition without `environment`. Its copies only separate the user's own modules. */
+  /** Undefined for a definition without `environment`. */
   readonly declaration: Declaration | undefined;
   /** Whether the devices' `console` prints. A search would repeat the same lines thousands of times. */
   printsLogs: boolean;
   readonly env: Readonly<Record<string, unknown>> = { ...process.env };
   /** True once a device has looked up an element, and got null. */
   hasQueriedDom = false;
+  /** The imported packages that are shared only because `separatesPackages` is false. */
+  readonly sharedPackages = new Set<string>();
+  private readonly separatesPackages: boolean;
   private readonly browserRoles: readonly Role[];
   private readonly rewrites: Readonly<Record<Role, Rewrite>>;
   private readonly targets = new Map<string, ImportTarget>();
 
-  constructor(path: string, declaration: Declaration | undefined, printsLogs: boolean) {
+  constructor(path: string, declaration: Declaration | undefined, printsLogs: boolean, separatesPackages: boolean) {
+    this.separatesPackages = separatesPackages;
     this.path = path;
     this.declaration = declaration;
     this.printsLogs = printsLogs;
@@ -76,9 +80,9 @@ export class Project {
 
   isShared(file: string): boolean {
     if (!IN_PACKAGE.test(file)) return file.startsWith(LIBRARY_FOLDER);
-    return (
-      !this.declaration || SHARED_PACKAGES.test(file) || (SLOW_TO_LOAD.test(file) && !STATEFUL_PACKAGES.test(file))
-    );
+    if (SHARED_PACKAGES.test(file) || (SLOW_TO_LOAD.test(file) && !STATEFUL_PACKAGES.test(file))) return true;
+    if (!this.separatesPackages) this.sharedPackages.add(packageNameOfFile(file));
+    return !this.separatesPackages;
   }
 
   /** @param mocks undefined until the device has evaluated them. All devices have the same keys and paths, so the result is cached */
@@ -129,6 +133,9 @@ export class Project {
     return Object.assign(error, { code: way === "import" ? "ERR_MODULE_NOT_FOUND" : "MODULE_NOT_FOUND" });
   }
 }
+
+export const packageNameOfFile = (file: string): string =>
+  packageNameOf(file.split(/node_modules[/\\]/).at(-1)!) || file;
 
 const LIBRARY_FOLDER = dirname(resolveDistFile("harness"));
 

@@ -162,15 +162,15 @@ export class OpeningPlanner {
 
   /** Edits an item while a sync brings another replica's change to the same item. */
   private *editDuringPull(action: string, message: number, repetition: number): Generator<RecordedStep, void> {
-    const { actions } = this.execution.devices.application;
-    yield this.actWithNewValue(
-      this.other,
-      actions[(actions.indexOf(action) + repetition) % actions.length]!,
-      repetition,
-    );
-    yield* this.sync(this.other, DELIVER_ALL_MESSAGES);
-    yield* this.sync(this.subject, message);
-    yield this.actWithNewValue(this.subject, action, repetition);
+    const { replicas, application } = this.execution.devices;
+    const { actions } = application;
+    // The replicas swap roles in each repetition, because their ids may decide which of them wins a conflict.
+    const [editor, rival] = [replicas[(repetition + 1) % replicas.length]!, replicas[repetition % replicas.length]!];
+    const rivalAction = actions[(actions.indexOf(action) + Math.floor(repetition / 2)) % actions.length]!;
+    yield this.actWithNewValue(rival, rivalAction, Math.floor(repetition / 2));
+    yield* this.sync(rival, DELIVER_ALL_MESSAGES);
+    yield* this.sync(editor, message);
+    yield this.actWithNewValue(editor, action, Math.floor(repetition / 2));
   }
 
   /** Like `act`, but does not write the same value as the previous action, which would change nothing. */

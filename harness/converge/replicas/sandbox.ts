@@ -81,6 +81,8 @@ export interface Environment {
   /** Returns the line to add to the definition, if an exception shows that a global or a module is missing. */
   adviseOn(error: unknown): string | undefined;
   listMissingApis(work: () => Promise<unknown>): Promise<MissingApi[]>;
+  /** For a definition without `environment`: the packages whose state its replicas share. */
+  readonly sharedPackages: ReadonlySet<string>;
   /** Silences the devices' `console` from now on. */
   hideLogs(): void;
 }

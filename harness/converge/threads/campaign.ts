@@ -11,6 +11,7 @@ import { runModuleControl } from "./module-control.ts";
 import { withOpenPool } from "./open-pool.ts";
 import type { PooledThread, StartThread, ThreadPool } from "./replica-thread.ts";
 import type { AdapterFacts, Chunk, ChunkReport } from "./replica-worker.ts";
+import { warnOfOverrun } from "./time-limit.ts";
 
 interface CampaignOptions {
   startThread: StartThread;
@@ -50,6 +51,7 @@ export interface CampaignReport {
   failures: readonly ReportedFailure[];
   /** The outcome of a control in which replicas share no modules, if it differs from the search's. */
   withSeparateModules?: "passed" | "failed" | undefined;
+  warnings?: readonly string[];
 }
 
 /** The time that a chunk should take. It is long compared with the wait for the next chunk: 1 to 2 ms if all cores are busy. */
@@ -78,6 +80,7 @@ export class Campaign {
   private handedOut = 0;
   private stopped = false;
   private readsClock = false;
+  private readonly createdMs = performance.now();
   private startedMs = 0;
   private untilMs: number | undefined;
   private speed = 0;
@@ -107,6 +110,7 @@ export class Campaign {
     const wasStarved = await this.workLongEnough(pool.threads);
     const elapsedMs = performance.now() - this.startedMs;
     const broken = this.brokenSchedules.toSorted((a, b) => a.index - b.index);
+    if (facts.actions && this.failed > 0) this.noteProgress("shrink");
     const report: CampaignReport = {
       facts,
       coverage: this.coverage,
@@ -125,8 +129,11 @@ export class Campaign {
       }),
     };
     if (!facts.actions || signal?.aborted || broken.length > 0) return report;
-    const search = { schedules: this.coverage.schedules, elapsedMs, failed: this.found.best.map(({ index }) => index) };
-    return { ...report, withSeparateModules: await runModuleControl(pool.threads[0]!, this.ref, this.plan, search) };
+    const search = { schedules: this.coverage.schedules, elapsedMs, failed: this.found.best };
+    const { outcome, warning } = await runModuleControl(pool.threads[0]!, this.ref, this.plan, search);
+    const afterMs = performance.now() - this.startedMs - elapsedMs;
+    const overrun = warnOfOverrun(this.plan, { loadMs: this.startedMs - this.createdMs, searchMs: elapsedMs, afterMs });
+    return { ...report, withSeparateModules: outcome, warnings: [...(warning ? [warning] : []), ...overrun] };
   }
 
   /** Works until a limit is reached. Returns true if the machine was too busy for a verdict. */

@@ -1,5 +1,7 @@
 // A control for definitions without `environment`, whose replicas share module-level variables. Sharing a clock or an id counter can hide a bug, or cause one.
+
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
+import type { FoundFailure } from "../search/found-failures.ts";
 import { absoluteNowMs } from "../world/heartbeat.ts";
 import type { PooledThread } from "./replica-thread.ts";
 
@@ -12,29 +14,55 @@ const SHARE_OF_SEARCH_TIME = 0.03;
 interface Search {
   schedules: number;
   elapsedMs: number;
-  /** The numbers of some schedules that failed. */
-  failed: readonly number[];
+  /** Some schedules that failed. */
+  failed: readonly FoundFailure[];
 }
 
-/** Repeats a few schedules with separate copies of the user's modules. Returns their outcome if it differs from the search's. */
+export interface ModuleControl {
+  /** The outcome of the schedules with separate modules, if it differs from the search's. */
+  outcome?: "passed" | "failed";
+  /** Set if state in a package caused the search's failures, or if the control could not rule that out. */
+  warning?: string;
+}
+
+const ADVICE = 'Add `environment: "node"` or "browser" to give each replica its own copy.';
+
+/** Repeats a few schedules with separate copies of the user's modules. If failed schedules still fail, it separates the packages too. */
 export async function runModuleControl(
   thread: PooledThread,
   ref: CrdtRef,
   { shard }: DecidedPlan,
   { schedules, elapsedMs, failed }: Search,
-): Promise<"passed" | "failed" | undefined> {
-  const fails = async (first: number, count: number, untilMs?: number): Promise<boolean> =>
-    (await thread.call("runChunk", { first, stride: shard.count, count, untilMs })).found.best.length > 0;
-  try {
-    if (!(await thread.call("separateModules", ref))) return undefined;
-    for (const index of failed) if (await fails(index, 1)) return undefined;
-    if (failed.length > 0) return "passed";
-    if (await fails(shard.index, Math.min(schedules, MIN_CONTROL_SCHEDULES))) return "failed";
-    const rest = Math.min(schedules, MAX_CONTROL_SCHEDULES) - MIN_CONTROL_SCHEDULES;
-    const untilMs = absoluteNowMs() + SHARE_OF_SEARCH_TIME * elapsedMs;
-    return (await fails(shard.index + MIN_CONTROL_SCHEDULES * shard.count, rest, untilMs)) ? "failed" : undefined;
-  } catch {
-    // A file that was not written for devices may not load on them, for example because it starts a thread. The control then shows nothing.
+): Promise<ModuleControl> {
+  const run = async (first: number, count: number, untilMs?: number): Promise<readonly FoundFailure[]> =>
+    (await thread.call("runChunk", { first, stride: shard.count, count, untilMs })).found.best;
+  const findRemainingFailure = async (): Promise<FoundFailure | undefined> => {
+    for (const { index } of failed) for (const failure of await run(index, 1)) return failure;
     return undefined;
+  };
+  let shared = "modules and packages";
+  const doubt = (): ModuleControl => ({
+    warning: `the replicas share the state of their ${shared}, which may cause this failure. ${ADVICE}`,
+  });
+  try {
+    if (!(await thread.call("separateModules", ref, false))) return {};
+    if (failed.length === 0) {
+      if ((await run(shard.index, Math.min(schedules, MIN_CONTROL_SCHEDULES))).length > 0) return { outcome: "failed" };
+      const rest = Math.min(schedules, MAX_CONTROL_SCHEDULES) - MIN_CONTROL_SCHEDULES;
+      const untilMs = absoluteNowMs() + SHARE_OF_SEARCH_TIME * elapsedMs;
+      const failures = await run(shard.index + MIN_CONTROL_SCHEDULES * shard.count, rest, untilMs);
+      return failures.length > 0 ? { outcome: "failed" } : {};
+    }
+    if (!(await findRemainingFailure())) return { outcome: "passed" };
+    const packages = await thread.call("listSharedPackages");
+    if (packages.length === 0) return {};
+    shared = `packages (${packages.join(", ")})`;
+    await thread.call("separateModules", ref, true);
+    const remaining = await findRemainingFailure();
+    if (!remaining) return { outcome: "passed", warning: `the shared state is in the replicas' ${shared}.` };
+    return failed.some(({ oracle, index }) => oracle === remaining.oracle && index === remaining.index) ? {} : doubt();
+  } catch {
+    // A file that was not written for devices may not load on them, for example because it starts a thread.
+    return failed.length > 0 ? doubt() : {};
   }
 }

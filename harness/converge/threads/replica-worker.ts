@@ -44,6 +44,7 @@ import type { Recording } from "../world/recorded-steps.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
 import { type RunHooks, Runner } from "../world/runner.ts";
 import type { Traits, World } from "../world/world.ts";
+import { graceMsOf } from "./time-limit.ts";
 
 /** What the main thread needs to know about an adapter that only another thread has loaded. */
 export interface AdapterFacts {
@@ -85,6 +86,7 @@ export class ReplicaWorker {
   private search: Search | undefined;
   /** When this thread stops shrinking an application's failures, as a time of `nowWithoutCpuWaitMs`. */
   private shrinkBudgetEndsMs: number | undefined;
+  private shrinkGraceEndsMs: number | undefined;
 
   /** @param clockReads how often the code of this thread has asked for the time of the machine so far */
   constructor(heartbeat: Int32Array, clockReads: () => number = () => 0, ownsThread = false) {
@@ -113,17 +115,22 @@ export class ReplicaWorker {
     return this.narrow(probed);
   }
 
-  /** From now on, each replica has its own copy of the application's modules. Returns false if that does not apply. */
-  async separateModules(ref: CrdtRef): Promise<boolean> {
-    const { profile, environment } = this.adapter!.application ?? {};
-    // Devices replace parts of `node:fs`, which the caller's thread has not asked for.
-    if (!profile || environment || !this.ownsThread) return false;
-    const loaded = await loadWithSeparateModules(ref);
+  /** From now on, each replica has its own copy of the application's modules, and optionally of its packages. Returns false if that does not apply. */
+  async separateModules(ref: CrdtRef, separatesPackages: boolean): Promise<boolean> {
+    const { profile, definition } = this.adapter!.application ?? {};
+    // Devices replace globals, which the caller's thread has not asked for.
+    if (!profile || definition!.environment || !this.ownsThread) return false;
+    const loaded = await loadWithSeparateModules(ref, separatesPackages);
     // With the same profile, each number gives the same schedule.
     loaded.application!.profile = profile;
     this.close();
     this.adapter = loaded as PreparedAdapter;
     return true;
+  }
+
+  /** After `separateModules`: the packages that the replicas still share, although devices would not. */
+  listSharedPackages(): string[] {
+    return [...(this.adapter!.application?.environment?.sharedPackages ?? [])];
   }
 
   probe(): Promise<Probed> {
@@ -155,7 +162,7 @@ export class ReplicaWorker {
 
   async runChunk(chunk: Chunk): Promise<ChunkReport> {
     const before = this.clockReads();
-    const report = await this.opened.run(chunk, this.beat, this.journal);
+    const report = await this.opened.run({ ...chunk, graceMs: this.graceMs }, this.beat, this.journal);
     // Shrinking would print the same logs hundreds of times.
     this.adapter!.application?.environment?.hideLogs();
     return { ...report, readsClock: this.clockReads() > before };
@@ -234,6 +241,10 @@ export class ReplicaWorker {
     this.search = undefined;
   }
 
+  private get graceMs(): number | undefined {
+    return this.adapter!.application && graceMsOf(this.plan!);
+  }
+
   private get opened(): ChunkRunner {
     const { unsupported: _, isAsync, ...seen } = this.probed;
     const traits: Traits = { ...seen, overlaps: (isAsync && this.plan!.overlap) || undefined };
@@ -250,6 +261,11 @@ export class ReplicaWorker {
     return (runs) => {
       if (!this.isOver(untilMs) && !this.hasSpentShrinkBudget()) return false;
       if (runs >= minRuns || this.heartbeat[HEARTBEAT.stop] === 1) return true;
+      // With `--time`, all of an application's failures share one grace period.
+      if (this.graceMs !== undefined && this.isOver(untilMs)) {
+        this.shrinkGraceEndsMs ??= nowWithoutCpuWaitMs() + this.graceMs;
+        if (nowWithoutCpuWaitMs() >= this.shrinkGraceEndsMs) return true;
+      }
       extraEndsMs ??= nowWithoutCpuWaitMs() + MIN_RUNS_WITHIN_MS;
       return nowWithoutCpuWaitMs() >= extraEndsMs;
     };
@@ -297,6 +313,8 @@ export interface Chunk {
   count: number;
   /** Stop at this time, in ms of `absoluteNowMs`. */
   untilMs?: number | undefined;
+  /** Abandon a schedule that is still running this long after `untilMs`. */
+  graceMs?: number | undefined;
   /** Stop at the first failure by one of these oracles. */
   stopAt?: readonly string[] | undefined;
 }
@@ -383,7 +401,7 @@ export class ChunkRunner {
   }
 
   private *runAll(
-    { first, stride, count, untilMs, stopAt }: Chunk,
+    { first, stride, count, untilMs, graceMs, stopAt }: Chunk,
     onSchedule?: OnSchedule,
     hooks?: RunHooks,
   ): Task<ChunkReport> {
@@ -394,6 +412,7 @@ export class ChunkRunner {
     coverage.reset();
     let ran = 0;
     let isSlow = true;
+    const abandonMs = untilMs && graceMs && untilMs + graceMs - performance.timeOrigin;
     for (; ran < count; ran++) {
       const index = first + ran * stride;
       const schedule = generator.generate(index);
@@ -401,7 +420,9 @@ export class ChunkRunner {
       const runner = this.runnerOf(schedule);
       const isLong = untilMs !== undefined && eventCount(schedule) > this.maxEvents;
       const beforeMs = isLong ? performance.now() : 0;
-      const endMs = isLong ? beforeMs + this.longTimeLeftMs(beforeMs - startedMs) : undefined;
+      const endMs = isLong
+        ? Math.min(beforeMs + this.longTimeLeftMs(beforeMs - startedMs), abandonMs ?? Number.POSITIVE_INFINITY)
+        : abandonMs;
       let failure = runner.run(schedule, this.isDeep(schedule), hooks, endMs);
       if (isPromise(failure)) failure = yield* wait(failure);
       if (isLong) this.longMs += performance.now() - beforeMs;

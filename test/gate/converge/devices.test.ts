@@ -186,7 +186,11 @@ test("a definition without environment can import TypeScript through an alias, b
 test.each([
   ['environment: "browser"', "matchMedia();", /:2: matchMedia is not defined.*globals: \{ matchMedia/],
   ['environment: "browser", check() { try { toast(); } catch (error) { console.error(error); } }', "", /:3: toast is/],
-  ['environment: "browser"', 'import "expo-sqlite";', /npm install expo-sqlite.*mocks: \{ "expo-sqlite"/],
+  [
+    'environment: "browser"',
+    'import "expo-sqlite";',
+    /npm install expo-sqlite.*mocks: \{ "expo-sqlite": ".\/in-memory/,
+  ],
   ['environment: "browser", check: () => document.getElementById("a").hidden', "", /there is no DOM/],
   ['environment: "browser", check: () => navigator.storage.persist()', "", /navigator: \{ storage: \{ persist/],
   ["", "localStorage.clear();", /Add `environment: "browser"`/],

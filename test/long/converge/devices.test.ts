@@ -57,3 +57,41 @@ test("after SIGTERM, a slow application's run describes one failure of each kind
   expect([status, crdts[0].failures.length]).toEqual(["failed", 1]);
   expect(crdts[0].failures[0].steps.length).toBeGreaterThanOrEqual(8);
 }, 180_000);
+
+test("--time abandons a schedule that would take many times as long, and does not count it", async () => {
+  const text = defineTags(
+    `environment: "node", restarts: false,
+    actions: { tag(app, pick) { app[pick.fresh()] = 1; } },
+    view(app) { if (Object.keys(app).length > 2) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500); return app; }`,
+  );
+  const { crdt } = await searchFiles({ "replicas.mjs": text }, { schedules: undefined, timeMs: 2_000, ops: 600 });
+  expect(crdt.elapsedMs).toBeLessThan(10_000);
+  expect(crdt.reached.operations).toBeLessThan(20);
+}, 180_000);
+
+test("a run whose loading and shrinking exceed --time says where the time went", async () => {
+  const { warnings } = await searchFiles(
+    { "replicas.mjs": SLOW_APPLICATION },
+    { schedules: undefined, timeMs: 3_000, ops: 90 },
+  );
+  expect(warnings).toContainEqual(expect.stringMatching(/--time is 3 ?s, but the run took/));
+}, 180_000);
+
+test.runIf(process.getBuiltinModule("node:sqlite"))(
+  "SQLite reads its device's clock, even in a column's default",
+  async () => {
+    const text = defineTags(
+      `environment: "node", check() {
+      const { at, ms, type } = insert.get();
+      assert.deepEqual([at, ms, type], [new Date().toISOString().slice(0, 19).replace("T", " "), Date.now(), "integer"]);
+    }`,
+      `import { DatabaseSync } from "node:sqlite"; const db = new DatabaseSync("app.db");
+    db.exec("CREATE TABLE IF NOT EXISTS log (at DEFAULT CURRENT_TIMESTAMP); CREATE INDEX IF NOT EXISTS days ON log (date(at))");
+    const insert = db.prepare("INSERT INTO log DEFAULT VALUES RETURNING at, round(unixepoch('subsec') * 1000) AS ms, typeof(unixepoch()) AS type");`,
+    );
+    expect(await searchFiles({ "replicas.mjs": text }, { schedules: 20 })).toMatchObject({
+      causes: [],
+      status: "passed",
+    });
+  },
+);

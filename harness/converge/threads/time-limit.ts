@@ -1,0 +1,31 @@
+// How far a search of an application may exceed `--time`. One schedule, or one attempt to shrink it, can take seconds.
+import { formatDurationMs } from "../../core/config/units.ts";
+import type { DecidedPlan } from "../plan.ts";
+
+const GRACE_SHARE = 1 / 4;
+const MIN_GRACE_MS = 1_000;
+/** A run says where its time went if it took this many times as long as `--time`, and at least this much longer. */
+const ANNOUNCED_OVERRUN = { factor: 1.5, ms: 2_000 };
+
+/** The extra time for the schedules that are still running at the limit, and again for finishing the shrinking. Undefined without `--time`. */
+export const graceMsOf = ({ timeMs, waitsForProcessor }: DecidedPlan): number | undefined =>
+  timeMs === undefined || waitsForProcessor ? undefined : Math.max(MIN_GRACE_MS, GRACE_SHARE * timeMs);
+
+export interface PhaseTimes {
+  loadMs: number;
+  searchMs: number;
+  afterMs: number;
+}
+
+export function warnOfOverrun(plan: DecidedPlan, { loadMs, searchMs, afterMs }: PhaseTimes): string[] {
+  const { timeMs = 0 } = plan;
+  const totalMs = loadMs + searchMs + afterMs;
+  const toleratedMs = Math.max(ANNOUNCED_OVERRUN.factor * timeMs, timeMs + ANNOUNCED_OVERRUN.ms);
+  if (graceMsOf(plan) === undefined || totalMs < toleratedMs) return [];
+  const [limit, total, load, search, after] = [timeMs, totalMs, loadMs, searchMs, afterMs].map((ms) =>
+    formatDurationMs(Math.round(ms)),
+  );
+  return [
+    `--time is ${limit}, but the run took ${total}: ${load} to load the application, ${search} to search, and ${after} to shrink and confirm the result.`,
+  ];
+}

@@ -1,0 +1,126 @@
+// A difference between a device and a browser must neither accuse a correct application nor hide a bug.
+import { expect, test } from "vitest";
+import { defineTags, searchFiles } from "../../fixtures/converge/search-files.ts";
+import { findTool } from "../../tools/find-tool.ts";
+
+const PASSED = { causes: [], status: "passed" };
+const SERVER = "server: (_, all = {}) => async (request) => Response.json(Object.assign(all, await request.json()))";
+const POST = 'const post = async (tags) => (await fetch("/", { method: "POST", body: JSON.stringify(tags) })).json();';
+const searchBrowser = (members, plan = {}, files = {}, head = "") =>
+  searchFiles(
+    { ...files, "replicas.mjs": defineTags(`environment: "browser", maxOfflineMs: 0, ${members}`, POST + head) },
+    { schedules: 8, ...plan },
+  );
+
+const defineEvents = (onConnect) => `sync: undefined,
+  server(_, all = {}, listeners = new Set()) {
+    return async (request) => {
+      if (request.method === "POST") {
+        Object.assign(all, await request.json());
+        for (const tell of listeners) tell();
+        return Response.json({});
+      }
+      const start = (controller) => {
+        const tell = () => controller.enqueue(Buffer.from("data: " + JSON.stringify(all) + "\\n\\n"));
+        request.signal.onabort = () => listeners.delete(tell);
+        listeners.add(tell);
+        ${onConnect};
+      };
+      return new Response(new ReadableStream({ start }), { headers: { "content-type": "text/event-stream" } });
+    };
+  },
+  create(_, app = {}) {
+    new EventSource("/events").onmessage = ({ data }) => Object.assign(app, JSON.parse(data));
+    (window.push = () => void post(app).catch(() => setTimeout(push, 1000)))();
+    return app;
+  },
+  actions: { tag(app, pick) { app[pick.fresh()] = 1; push(); } }`;
+
+test("server-sent events pass, unless a client that reconnects is not told what it missed", async () => {
+  expect(await searchBrowser(defineEvents("tell()"), { schedules: 24 })).toMatchObject(PASSED);
+  const { causes } = await searchBrowser(defineEvents(""), { schedules: 60, ops: 16 });
+  expect(causes.flatMap(({ steps }) => steps.map(({ text }) => text)).join()).toMatch(
+    /a chunk of GET \/events to \w+ is lost/,
+  );
+}, 120_000);
+
+test("Fastify listens on localhost, and sees a browser's Origin", async () => {
+  const server = `const all = {};
+    exports.listening = require(${JSON.stringify(findTool("fastify"))})({ logger: true })
+      .post("/tags", async ({ headers, body }) => headers.origin === "http://" + headers.host ? Object.assign(all, JSON.parse(body)) : {})
+      .listen({ port: 8123 });`;
+  const members = 'server: async () => (await import("./server.cjs")).listening';
+  expect(await searchBrowser(members, { schedules: 3 }, { "server.cjs": server })).toMatchObject(PASSED);
+});
+
+test("a pull that the HTTP cache answers for a year fails, and a short lifetime passes", async () => {
+  const define = (
+    seconds,
+  ) => `sync: async (app) => { await post(app); Object.assign(app, await (await fetch("/all")).json()); },
+    server: (_, all = {}) => async (request) => Response.json(Object.assign(all, request.body && await request.json()), { headers: { "cache-control": "max-age=${seconds}" } })`;
+  const { causes } = await searchBrowser(define(31_536_000), { index: 0 });
+  expect(JSON.stringify(causes[0].steps)).toContain("GET /all is answered from the HTTP cache");
+  expect(await searchBrowser(define(5), { schedules: 20 })).toMatchObject(PASSED);
+});
+
+test.each([
+  [
+    "in every sync",
+    'sync: (app) => post(app).then((all) => new Worker("a.js").postMessage(all)).catch(() => {})',
+    "Worker",
+  ],
+  [
+    "only after a lost request",
+    "sync: async (app) => Object.assign(app, await post({})), actions: { tag(app, pick) { app[pick.fresh()] = 1; post(app).catch(async () => { try { await navigator.serviceWorker.ready; } catch {} }); } }",
+    "navigator.serviceWorker.ready",
+  ],
+])("a missing API whose exception is caught %s is named instead of a verdict", async (_, members, name) => {
+  const error = await searchBrowser(`${members}, ${SERVER}`, { index: 0 }).catch((thrown) => thrown);
+  expect(error).toMatchObject({ exitCode: 64, message: expect.stringContaining(`:3: The application uses ${name},`) });
+  expect(error.message).toContain("Add a working implementation");
+});
+
+test("a missing API with a working fallback is a warning, and feature detection is not", async () => {
+  const run = await searchBrowser(
+    SERVER,
+    {},
+    {},
+    "try { caches.open('a'); } catch {} try { Deno.env; } catch {} typeof Worker;",
+  );
+  expect(run).toMatchObject({ ...PASSED, warnings: [expect.stringContaining(":2 uses caches,")] });
+});
+
+const COUNTER = "let count = 0; exports.uniqueId = () => ++count;";
+
+test("each device has its own lodash", async () => {
+  const head = 'import { uniqueId } from "lodash"; assert.equal(uniqueId(), 1);';
+  expect(await searchBrowser(SERVER, {}, { "node_modules/lodash/index.js": COUNTER }, head)).toMatchObject(PASSED);
+});
+
+test.each([
+  [
+    "is told if a package's state causes its failure",
+    "",
+    "owners.get() === app",
+    "passed",
+    [/in the replicas' packages \(owners\)/],
+  ],
+  ["gets no such hint for a bug of its own", "", "false", undefined, []],
+  [
+    "is warned if its packages cannot be separated",
+    'require("child_process").execSync("true");',
+    "false",
+    undefined,
+    [/packages \(owners\), which may cause/],
+  ],
+])("a definition without environment %s", async (_, onLoad, check, outcome, warnings) => {
+  const run = await searchFiles({
+    "node_modules/owners/index.js": `${onLoad} let owner; module.exports = { set: (app) => (owner = app), get: () => owner };`,
+    "replicas.mjs": defineTags(
+      `create: () => owners.set({}), check: (tags, app) => Object.keys(tags).length < 1 || ${check}`,
+      'import owners from "owners";',
+    ),
+  });
+  expect(run).toMatchObject({ status: "failed", crdt: { withSeparateModules: outcome } });
+  expect(run.warnings).toEqual(warnings.map((pattern) => expect.stringMatching(pattern)));
+});
