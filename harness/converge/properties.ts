@@ -81,13 +81,14 @@ const PROPERTIES: readonly ConvergeProperty[] = [
     name: "clock",
     claim: "replicas: right values",
     oracles: ["HLC-DRIFT", "HLC-RECEIVE", "HLC-REGRESSED"],
-    isOffered: ({ hasStamps }) => hasStamps,
+    isOffered: ({ capabilities: { hasStamps } }) => hasStamps,
   },
   {
     name: GARBAGE_COLLECTION,
     claim: "replicas: garbage collection",
     oracles: ["GROWTH"],
-    isOffered: ({ collects, countsTombstones, writesLate }) => collects && countsTombstones && !writesLate,
+    isOffered: ({ capabilities: { collects, countsTombstones, writesLate } }) =>
+      collects && countsTombstones && !writesLate,
   },
   {
     name: LATE_JOINER,

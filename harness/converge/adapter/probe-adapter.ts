@@ -2,12 +2,13 @@ import { DEFAULT_ELEMENTS, DEFAULT_VALUES, type Field, type SetField } from "../
 import { START_MS } from "../schedule/schedule.ts";
 import { isPromise } from "../task.ts";
 import { show, storeValue, UnstorableValue, valueNumber } from "../values.ts";
+import type { Traits } from "../world/capabilities.ts";
 import { NEW_VALUE } from "../world/operation.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 import { type PreparedAdapter, withChanges } from "../world/replica.ts";
 import { Runner } from "../world/runner.ts";
-import type { Failure, Traits } from "../world/world.ts";
+import type { Failure } from "../world/world.ts";
 
 /** What a few fixed steps before the search have shown. It is plain data, so that one thread can find it for all. */
 export interface Probed extends Traits {
@@ -337,7 +338,7 @@ class Probe {
       refusal: world.action.refusal,
       hadEffect,
       waited: isPromise(replayed),
-      wasProlonged: world.wasProlonged,
+      wasProlonged: world.finalExchange.wasProlonged,
     };
   }
 }

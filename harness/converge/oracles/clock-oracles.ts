@@ -31,7 +31,7 @@ export function checkClock(
   const { hlc } = world.adapter;
   const after = region.replica.stamp?.();
   if (hlc === undefined || after === undefined) return true;
-  if (world.isOverlapping || isPlainlyRight(region, act, mustAdvance, remote, refusal, after, hlc.maxDriftMs)) {
+  if (world.checks.isOverlapping || isPlainlyRight(region, act, mustAdvance, remote, refusal, after, hlc.maxDriftMs)) {
     region.stampL = after.l;
     region.stampC = after.c;
     return true;
@@ -86,7 +86,7 @@ export const CLOCK_DRIFT = "CLOCK_DRIFT";
  * @throws the error, at any other time
  */
 export function refusalOfGuard(error: unknown, world: World, region: Region, remote: Stamp | undefined): string {
-  const ownMs = world.hasStamps ? region.stampL : world.latestMs;
+  const ownMs = world.capabilities.hasStamps ? region.stampL : world.latestMs;
   const aheadMs = Math.max(ownMs, remote?.l ?? 0) - region.clock.ms;
   if (aheadMs > (world.adapter.hlc?.maxDriftMs ?? Number.POSITIVE_INFINITY)) return CLOCK_DRIFT;
   throw error;

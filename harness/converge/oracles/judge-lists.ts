@@ -2,7 +2,8 @@ import type { Operation } from "../../contracts/crdt-fields.ts";
 import type { Cell } from "../schedule/pool.ts";
 import { same, show } from "../values.ts";
 import type { Region } from "../world/region.ts";
-import type { Typed, World } from "../world/world.ts";
+import type { Typed } from "../world/schedule-state.ts";
+import type { World } from "../world/world.ts";
 import { mismatch } from "./value-oracles.ts";
 import { asItems, readView } from "./views.ts";
 
@@ -10,7 +11,7 @@ import { asItems, readView } from "./views.ts";
 export function judgeList(world: World, region: number, cell: Cell, shown: unknown): boolean {
   const items = asItems(shown);
   if (items === undefined) return mismatch(world, region, cell, shown, ["an array or a string"]);
-  const { written } = world;
+  const { written } = world.operationLog;
   const { field } = cell.group;
   const inserts = liveOperations(world, region, cell);
   if (items.length === 0 && inserts.length === 0) return true;
@@ -66,7 +67,7 @@ function judgeMovable(
   items: readonly unknown[],
   placed: readonly number[],
 ): boolean {
-  const values = placed.map((operation) => world.written[operation]);
+  const values = placed.map((operation) => world.operationLog.written[operation]);
   const distinct = values.filter((value, at) => placeOf(values, value) === at);
   const repeated = items.some((item, at) => placeOf(items, item) !== at);
   const isRight =
@@ -84,12 +85,13 @@ function placeOf(items: readonly unknown[], wanted: unknown): number {
 
 /** Whether an erase of the item was concurrent with its moves. */
 function isErasedMeanwhile(
-  { truth, written }: World,
+  { truth, operationLog }: World,
   region: number,
   cell: Cell,
   value: unknown,
   placed: readonly number[],
 ): boolean {
+  const { written } = operationLog;
   const moves = placed.filter((operation) => same(written[operation], value));
   return truth.mayKnow(
     region,
@@ -106,7 +108,7 @@ export function judgePlace(world: World, region: Region, cell: Cell, { kind, ind
   const shown = readView(region.view, cell.group);
   if (typeof shown === "string" && shown[index] === value) return true;
   const item = asItems(shown)?.[index];
-  const canonical = world.written[world.truth.count - 1];
+  const canonical = world.operationLog.written[world.truth.count - 1];
   if (same(item, canonical)) return true;
   const { label, field } = cell.group;
   const what = `${show(canonical)} is at index ${index} of ${label}, where it was ${kind === "move" ? "moved" : "inserted"}`;
@@ -129,7 +131,14 @@ export function liveOperations({ truth }: World, region: number, cell: Cell): nu
 }
 
 /** Notes where a region has just typed an item. */
-export function noteTyped({ truth, typed }: World, region: Region, cell: Cell, insert: number, index: number): void {
+export function noteTyped(
+  { truth, operationLog }: World,
+  region: Region,
+  cell: Cell,
+  insert: number,
+  index: number,
+): void {
+  const { typed } = operationLog;
   const items = asItems(readView(region.view, cell.group)) ?? [];
   typed.push({
     cell,
@@ -150,7 +159,7 @@ const FEWEST_ITEMS = 4;
  * between them. Source: Weidner and Kleppmann, "The Art of the Fugue: Minimizing Interleaving in Collaborative Text Editing", 2023.
  */
 export function judgePassages(world: World): boolean {
-  if (world.typed.length < FEWEST_ITEMS) return true;
+  if (world.operationLog.typed.length < FEWEST_ITEMS) return true;
   for (const { cells, field } of world.pool.groups) {
     if (field.type !== "list" || field.moves || field.mayInterleave === "always") continue;
     if (!judgeCell(world, cells[0]!, field.mayInterleave === "never")) return false;
@@ -163,7 +172,7 @@ function judgeCell(world: World, cell: Cell, alsoBackwards: boolean): boolean {
   const items = asItems(shown) ?? [];
   const places = new Map(items.map((item, at) => [item, at]));
   if (places.size < FEWEST_ITEMS) return true;
-  const typed = world.typed.filter((each) => each.cell === cell);
+  const typed = world.operationLog.typed.filter((each) => each.cell === cell);
   const byItem = new Map(typed.map((each) => [each.item, each]));
   const behind = counts(typed.map(({ left }) => left));
   const before = counts(typed.map(({ right }) => right));

@@ -16,7 +16,7 @@ export function judge(world: World, region: Region): boolean {
   const view = region.replica.value();
   const learnt = truth.learnt[index]!;
   // If an immutable view is the same object as at the last check, and the region has learnt nothing, the view is still right.
-  const trusting = world.immutable && !world.deep;
+  const trusting = world.capabilities.immutable && !world.checks.deep;
   if (trusting && view === region.view && learnt === region.judgedAt) return true;
   const before = region.view;
   region.view = refusePromise(view, "value", world.adapter);
@@ -25,7 +25,7 @@ export function judge(world: World, region: Region): boolean {
     world.fail("CRASH", index, "value() returns an object with a property per field", `value() returned ${show(view)}`);
     return false;
   }
-  if (world.partial && !truth.isCertain(index)) {
+  if (world.capabilities.partial && !truth.isCertain(index)) {
     region.judgeAnew();
     return before === undefined || before === view || judgeKept(world, region, before);
   }
@@ -74,7 +74,8 @@ function judgeKept(world: World, { index, view }: Region, before: unknown): bool
 }
 
 function vanishedFrom(world: World, region: number, group: Group, before: unknown, shown: unknown): unknown {
-  const { truth, written } = world;
+  const { truth } = world;
+  const { written } = world.operationLog;
   const { type } = group.field;
   if (type === "register" || type === "map") {
     const isNone = (value: unknown) => value === ABSENT || world.isDefault(group.field, value);
@@ -97,17 +98,17 @@ function vanishedFrom(world: World, region: number, group: Group, before: unknow
 }
 
 function isRight(world: World, region: number, group: Group, shown: unknown): boolean {
-  if (world.undos > 0 && isOpenAfterUndo(world, group)) return true;
-  if (!world.hasGaps || world.partial) return judgeGroup(world, region, group, shown);
+  if (world.operationLog.undos > 0 && isOpenAfterUndo(world, group)) return true;
+  if (!world.capabilities.hasGaps || world.capabilities.partial) return judgeGroup(world, region, group, shown);
   return judgeWithOpen(world, region, group, shown);
 }
 
 function judgeWithOpen(world: World, region: number, group: Group, shown: unknown): boolean {
-  world.supposes = true;
+  world.checks.supposes = true;
   try {
     if (judgeGroup(world, region, group, shown) || followsFromMore(world, region, group, shown)) return true;
   } finally {
-    world.supposes = false;
+    world.checks.supposes = false;
   }
   return judgeGroup(world, region, group, shown);
 }
@@ -147,7 +148,7 @@ function followsFromMore(world: World, region: number, group: Group, shown: unkn
 
 function judgeGroup(world: World, region: number, group: Group, shown: unknown): boolean {
   const cell = group.cells[0]!;
-  if (world.partial && isSomeUnsure(world, region, group)) return true;
+  if (world.capabilities.partial && isSomeUnsure(world, region, group)) return true;
   switch (group.field.type) {
     case "register":
     case "map":
@@ -172,7 +173,8 @@ function isSomeUnsure({ truth }: World, region: number, { cells }: Group): boole
 }
 
 function judgeRegister(world: World, region: number, cell: Cell, shown: unknown): boolean {
-  const { truth, written } = world;
+  const { truth } = world;
+  const { written } = world.operationLog;
   const { field } = cell.group;
   const multi = (field.type === "register" || field.type === "map") && field.conflict === "multi-value";
   let found = -1;
@@ -211,7 +213,7 @@ function judgeMultiValue(world: World, region: number, cell: Cell, shown: unknow
 }
 
 const maximalValues = (world: World, region: number, cell: Cell): unknown[] =>
-  liveOperations(world, region, cell).map((operation) => world.written[operation]);
+  liveOperations(world, region, cell).map((operation) => world.operationLog.written[operation]);
 
 /** @param first one of the maximal writes, of which there are several */
 function noteConcurrent({ truth, coverage }: World, region: number, cell: Cell, first: number): void {
@@ -267,7 +269,7 @@ function judgeSet(world: World, region: number, group: Group, shown: unknown): b
     }
     const expected = adds !== 0 && removals === 0;
     if (expected) present++;
-    if (world.deep && adds !== 0) noteConcurrentRemove(world, region, cell);
+    if (world.checks.deep && adds !== 0) noteConcurrentRemove(world, region, cell);
     if (items.includes(cell.element) !== expected) return mismatch(world, region, cell, !expected, [expected]);
   }
   return items.length === present || judgeUnexpectedItems(world, region, group, items);
@@ -311,7 +313,7 @@ function judgeCounter(world: World, region: number, cell: Cell, shown: unknown):
 }
 
 function judgeUnique(world: World, region: number, cell: Cell, shown: unknown): boolean {
-  const claims = liveOperations(world, region, cell).map((operation) => world.written[operation]);
+  const claims = liveOperations(world, region, cell).map((operation) => world.operationLog.written[operation]);
   if (claims.length === 0 ? shown === ABSENT : claims.some((claim) => same(claim, shown))) return true;
   return mismatch(world, region, cell, shown, claims.length === 0 ? [ABSENT] : claims);
 }
@@ -358,7 +360,8 @@ class KnownTree {
   private readonly erased = new Set<string>();
   private areMovesInOrder = true;
 
-  constructor({ truth, operations }: World, region: number, cell: Cell) {
+  constructor({ truth, operationLog }: World, region: number, cell: Cell) {
+    const { operations } = operationLog;
     let lastMove = -1;
     for (let number = 0; number < truth.count; number++) {
       if (truth.cell[number] !== cell.index || !truth.knows(region, number)) continue;

@@ -27,8 +27,8 @@ export class ReplicaCopies {
     this.onAllRegions = onAllRegions;
     this.world = world;
     this.ids = world.regions.map(({ id }) => id);
-    this.encodings = this.neighbours(world.encodings.map(({ name }) => name));
-    this.survivesDuplicates = world.survivesDuplicates;
+    this.encodings = this.neighbours(world.capabilities.encodings.map(({ name }) => name));
+    this.survivesDuplicates = world.capabilities.survivesDuplicates;
   }
 
   /** Two of the names that are neighbours, chosen by the schedule. With `onAllRegions`, all names. */
@@ -64,7 +64,8 @@ export class ReplicaCopies {
 
   /** Whether what this region shows is settled: no operation waits for its causes. */
   isSettled(region: number): boolean {
-    const { truth, buffered, partial } = this.world;
+    const { truth } = this.world;
+    const { buffered, partial } = this.world.capabilities;
     if (partial) return truth.isCertain(region);
     if (!truth.covers(region, truth.possible, region * truth.words)) return false;
     return !buffered || truth.covers(region, truth.received, region * truth.words);
@@ -72,7 +73,7 @@ export class ReplicaCopies {
 
   /** Whether the saved state of this region has all operations that the region has received. */
   savesAll(region: number): boolean {
-    if (this.world.writesLate && region === 0) return false;
+    if (this.world.capabilities.writesLate && region === 0) return false;
     return this.world.adapter.persistsPending !== false || this.isSettled(region);
   }
 
@@ -124,7 +125,7 @@ export class ReplicaCopies {
   }
 
   private *exportFull(replica: PreparedReplica): Task<unknown> {
-    const { encodings } = this.world;
+    const { encodings } = this.world.capabilities;
     const encoding = encodings.find(({ kind }) => kind === "full") ?? encodings.find(({ kind }) => kind === "delta");
     return encoding && (yield* wait(replica.export(encoding.name, { peer: "", since: undefined, from: 0, to: 0 })));
   }
@@ -142,7 +143,8 @@ export class ReplicaCopies {
   }
 
   private *exportMessage(encoding: string, from: number, to: number): Task<unknown> {
-    const { encodings, regions } = this.world;
+    const { regions } = this.world;
+    const { encodings } = this.world.capabilities;
     const { kind } = encodings.find(({ name }) => name === encoding)!;
     const { replica } = regions[from]!;
     const peer = regions[to]!;

@@ -17,7 +17,8 @@ export function checkRights(world: World, touched: Region): boolean {
 }
 
 function checkRightsOf(world: World, touched: Region, group: Group): boolean {
-  const { truth, regions, operations } = world;
+  const { truth, regions } = world;
+  const { operations } = world.operationLog;
   const cell = group.cells[0]!.index;
   let value = group.field.type === "bounded-counter" ? (group.field.initial ?? 0) : 0;
   let inFlight = 0;
@@ -49,7 +50,8 @@ function checkRightsOf(world: World, touched: Region, group: Group): boolean {
 
 /** UNIQUENESS: fails if another owner already has an accepted claim of the same key. */
 export function checkClaims(world: World, region: Region, cell: Cell, claim: number): void {
-  const { truth, written, regions, operations } = world;
+  const { truth, regions } = world;
+  const { written, operations } = world.operationLog;
   for (let number = 0; number < claim; number++) {
     if (truth.cell[number] !== cell.index || same(written[number], written[claim])) continue;
     if (!isCarried(world, number)) continue;

@@ -17,7 +17,7 @@ export function mismatch(
   expected: readonly unknown[],
   { repeated = false } = {},
 ): false {
-  if (world.supposes) return false;
+  if (world.checks.supposes) return false;
   const facts: Mismatch = {
     shown,
     expected,
@@ -38,7 +38,8 @@ export function mismatch(
   return false;
 }
 
-function knownOperations({ truth, written }: World, region: number, cell: Cell): KnownOperation[] {
+function knownOperations({ truth, operationLog }: World, region: number, cell: Cell): KnownOperation[] {
+  const { written } = operationLog;
   const known: KnownOperation[] = [];
   for (let operation = 0; operation < truth.count; operation++) {
     if (truth.cell[operation] !== cell.index || !truth.knows(region, operation)) continue;

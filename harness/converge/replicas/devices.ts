@@ -177,7 +177,7 @@ export class DeviceCluster implements DeviceObserver {
   announceLinks(): void {
     if (!this.application.definition.environment || !this.world.hasServer) return;
     for (const device of this.onlineReplicas)
-      this.setConnected(device, this.world.cuts === 0 || this.world.reaches(device.index, 0));
+      this.setConnected(device, this.world.links.cutCount === 0 || this.world.reaches(device.index, 0));
   }
 
   setConnected(device: Device, isConnected: boolean): void {

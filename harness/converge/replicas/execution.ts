@@ -106,8 +106,7 @@ export class ScheduleExecution {
 
   async healLinks(): Promise<void> {
     const { world, devices } = this;
-    world.cut.fill(0);
-    world.cuts = 0;
+    world.links.healAll();
     if (devices.replicas.every(({ isConnected }) => isConnected)) return;
     devices.announceLinks();
     await this.settle();
@@ -478,7 +477,8 @@ export class ScheduleExecution {
 
   /** Delivers a duplicate, or a message that was considered lost. Requests are duplicated only with `repeatsRequests`. Responses never arrive late. */
   private repeat(message: number): boolean | Promise<boolean> {
-    const { mail, fifo, causal, coverage } = this.world;
+    const { mail, coverage } = this.world;
+    const { fifo, causal } = this.world.capabilities;
     const { kind, request } = this.devices.network.open(message);
     if (kind === "frame") return false;
     const isDuplicate = mail.arrivals[message]! > 0;
@@ -496,7 +496,7 @@ export class ScheduleExecution {
     const place = placeInFlight(world, message);
     if (place < 0) return false;
     const { kind, request, connection } = devices.network.open(message);
-    if (!(kind === "message" ? devices.application.losesMessages : world.survivesLoss)) return false;
+    if (!(kind === "message" ? devices.application.losesMessages : world.capabilities.survivesLoss)) return false;
     const [from, to] = [devices.all[world.mail.from[message]!]!, devices.receiverOf(message)];
     const affected = kind === "request" ? from : to;
     const gets503 = hasGatewayError && request?.http !== undefined;

@@ -6,7 +6,8 @@ import { getReplicaId } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import { warnOfMissingApi } from "./missing-apis.ts";
 
-export function summarizeAppForReport({ adapter, hasServer, fifo, causal, survivesDuplicates }: World) {
+export function summarizeAppForReport({ adapter, hasServer, capabilities }: World) {
+  const { fifo, causal, survivesDuplicates } = capabilities;
   const { definition, actions, losesMessages, profile } = adapter.application!;
   const { check, checkAtRest, saveServer, restoreServer, receive, maxClockSkewMs, syncChangesView, network } =
     definition;

@@ -108,7 +108,8 @@ export class Network {
 
   post(from: number, to: number, payload: MessagePayload, sentIn: number): number {
     const { kind, body, request, shown, connection, place } = payload;
-    const { mail, causal } = this.world;
+    const { mail } = this.world;
+    const { causal } = this.world.capabilities;
     // A broadcast posts the same payload once per receiver. Advance the sender's vector clock only for the first copy.
     if (causal && payload !== this.lastPayload) this.causesAt(from)[from] = mail.count;
     this.lastPayload = payload;
@@ -137,7 +138,8 @@ export class Network {
   }
 
   canArrive(message: number): boolean {
-    const { mail, causal } = this.world;
+    const { mail } = this.world;
+    const { causal } = this.world.capabilities;
     if (!canArrive(this.world, message)) return false;
     const { causes, connection } = this.open(message);
     const isEarlierFrame = (other: number) =>
@@ -155,7 +157,7 @@ export class Network {
   /** Whether the application's `network` options allow the test to deliver this kind of message twice. */
   mayRepeat(kind: MessagePayload["kind"]): boolean {
     if (kind === "request") return this.world.adapter.application!.definition.network?.repeatsRequests === true;
-    return (kind === "message" || kind === "state") && this.world.survivesDuplicates;
+    return (kind === "message" || kind === "state") && this.world.capabilities.survivesDuplicates;
   }
 
   /** Rules out late copies of all messages sent so far, because no network holds a stray packet for days. */
@@ -168,7 +170,8 @@ export class Network {
   }
 
   noteArrival(message: number): void {
-    const { mail, causal } = this.world;
+    const { mail } = this.world;
+    const { causal } = this.world.capabilities;
     mail.arrivals[message]!++;
     if (!causal) return;
     const known = this.causesAt(mail.to[message]!);

@@ -59,7 +59,7 @@ export class WebTraffic {
       },
       sendFrame: (connection, body) => {
         if (!connections.has(connection)) return;
-        if (body.type === "open" && !device.isConnected && cluster.world.survivesLoss) {
+        if (body.type === "open" && !device.isConnected && cluster.world.capabilities.survivesLoss) {
           // An offline device cannot connect. Without the delay, an immediate retry would loop forever.
           connections.delete(connection);
           setTimeout(() => device.process.sandbox!.receiveFrame(connection, ABNORMAL_CLOSE));
@@ -130,7 +130,8 @@ export class WebTraffic {
   private async request(device: Device, http: HttpRequest, signal: AbortSignal | undefined): Promise<HttpResponse> {
     if (!this.reachesServer(device, `calls fetch() for ${new URL(http.url).origin}`))
       return await new Promise(() => {});
-    if (!device.isConnected && this.cluster.world.survivesLoss) return await this.failOffline(device, http);
+    if (!device.isConnected && this.cluster.world.capabilities.survivesLoss)
+      return await this.failOffline(device, http);
     const request: ApiRequest = { path: [], http, settle: undefined };
     const abort = () => {
       if (request.settle === undefined) return;

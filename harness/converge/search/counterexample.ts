@@ -159,7 +159,7 @@ function recordingOf({ world, allOracles }: Runner, { ending }: Described): Omit
     deep: ending.deep,
     all: allOracles,
     cells: cellNames(world.pool).map((cell) => [...cell]),
-    encodings: world.encodings.map(({ name }) => name),
+    encodings: world.capabilities.encodings.map(({ name }) => name),
     finish: ending.finish,
     random: ending.random,
     startMs: world.startMs === START_IN_1970_MS ? undefined : world.startMs,
@@ -371,7 +371,7 @@ function* trace(runner: Runner, run: Run, { events, kindOf }: Described): Task<T
     run(runner, {
       before(event) {
         if (event === 0) valueAtStart = shownBy(world.regions[0]!.replica);
-        if (event === events) final.begin(world.cuts > 0 || steps.some(({ kind }) => kind === "clock"));
+        if (event === events) final.begin(world.links.cutCount > 0 || steps.some(({ kind }) => kind === "clock"));
       },
       after: note,
       finish: final,

@@ -4,12 +4,13 @@ import { Random } from "../../core/random-stream.ts";
 import { failureCauseKey } from "../../results/converge-schema.ts";
 import { HEAD, HEADER, KIND, STRIDE } from "../schedule/schedule.ts";
 import { runTask, type Task, wait } from "../task.ts";
+import type { Traits } from "../world/capabilities.ts";
 import type { CoverageNumbers } from "../world/coverage.ts";
 import { possibleKinds } from "../world/events.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
 import { Runner } from "../world/runner.ts";
-import type { Failure, Traits, World } from "../world/world.ts";
+import type { Failure, World } from "../world/world.ts";
 import {
   type Alphabet,
   type AlphabetSize,
@@ -123,7 +124,7 @@ export class Search {
       yield* wait(runner.run(Int32Array.from([...buffer.subarray(0, HEADER), ...event]), false, { skipsFinish: true }));
     }
     world.coverage.reset();
-    alphabet.coordinates = world.wasEverCoordinated;
+    alphabet.coordinates = world.coordination.wasEverUsed;
     this.own = ownEvents(world.adapter, pool, alphabet);
   }
 
@@ -306,7 +307,7 @@ function snapshotOf(world: World): Snapshot {
     to: Array.from(mail.to.subarray(0, count)),
     arrivals: Array.from(mail.arrivals.subarray(0, count)),
     count,
-    cuts: world.cuts === 0 ? [] : cutsOf(world),
+    cuts: world.links.cutCount === 0 ? [] : cutsOf(world),
   };
 }
 

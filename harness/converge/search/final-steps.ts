@@ -3,7 +3,8 @@ import { REFUSED } from "../oracles/registry.ts";
 import { type Task, wait } from "../task.ts";
 import { receiveMessage } from "../world/messages.ts";
 import type { Region } from "../world/region.ts";
-import type { Failure, FinalExchangeHooks, World } from "../world/world.ts";
+import type { FinalExchangeHooks } from "../world/schedule-state.ts";
+import type { Failure, World } from "../world/world.ts";
 import { showMessage, shownBy, stateOf } from "./step-texts.ts";
 
 interface Noted {
@@ -65,7 +66,8 @@ export class FinalSteps implements FinalExchangeHooks {
   }
 
   private noteSends(): void {
-    const { mail, regions, encodings } = this.world;
+    const { mail, regions } = this.world;
+    const { encodings } = this.world.capabilities;
     for (; this.described < mail.count; this.described++) {
       const number = this.described;
       const from = mail.from[number]!;

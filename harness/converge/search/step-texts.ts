@@ -128,7 +128,8 @@ function describeOverlap({ action: { overlap }, mail, regions }: World): string 
     : `, and receives ${message} before that call has ended`;
 }
 
-function describeSend({ regions, mail, encodings, action }: World): string {
+function describeSend({ regions, mail, action, capabilities }: World): string {
+  const { encodings } = capabilities;
   const { region, message, sent, throughCodec, peer } = action;
   const { id } = regions[region]!;
   const { name, kind } = encodings[action.encoding]!;

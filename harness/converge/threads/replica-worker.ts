@@ -37,13 +37,14 @@ import {
 import { countFailures, type FailureCounts, type FoundFailure } from "../search/found-failures.ts";
 import type { IsOver } from "../search/shrink.ts";
 import { isPromise, runTask, type Task, wait } from "../task.ts";
+import type { Traits } from "../world/capabilities.ts";
 import { Coverage, type CoverageNumbers, SOMETIMES_KEYS, type SometimesKey } from "../world/coverage.ts";
 import { possibleKinds } from "../world/events.ts";
 import { absoluteNowMs, HEARTBEAT } from "../world/heartbeat.ts";
 import type { Recording } from "../world/recorded-steps.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
 import { type RunHooks, Runner } from "../world/runner.ts";
-import type { Traits, World } from "../world/world.ts";
+import type { World } from "../world/world.ts";
 import { graceMsOf } from "./time-limit.ts";
 
 /** What the main thread needs to know about an adapter that only another thread has loaded. */
@@ -149,12 +150,12 @@ export class ReplicaWorker {
       writesWaitFor,
       untested: untestedBy(world.adapter),
       switchedOff: [
-        ...(world.sendsState && !this.plan!.copies ? (["copies"] as const) : []),
+        ...(world.capabilities.sendsState && !this.plan!.copies ? (["copies"] as const) : []),
         ...(probed.isAsync && !this.plan!.overlap ? (["overlap"] as const) : []),
       ],
       offers: offeredProperties(world),
-      writesLate: world.writesLate,
-      warnings: [...probeWarnings(probed), ...(hlc !== undefined && !world.hasStamps ? [NO_STAMP] : [])],
+      writesLate: world.capabilities.writesLate,
+      warnings: [...probeWarnings(probed), ...(hlc !== undefined && !world.capabilities.hasStamps ? [NO_STAMP] : [])],
       knownRefusals: probed.unsupported.filter(({ isRefused }) => isRefused).map(({ kind }) => kind),
       ...(world.adapter.application && summarizeAppForReport(world)),
     };
@@ -389,7 +390,7 @@ export class ChunkRunner {
           : 0,
       regions: regions === undefined ? VARIED_REGIONS : [regions],
       hasServer: this.runner.world.hasServer,
-      writesLate: this.runner.world.writesLate,
+      writesLate: this.runner.world.capabilities.writesLate,
       long: long.events > maxEvents ? long : undefined,
     });
     // In the zoo the deep oracles are asked every time.
@@ -577,21 +578,22 @@ export class Journal implements RunHooks {
  * expected only of types with bounded counters or unique keys.
  */
 export function possibleSometimes(world: World): SometimesKey[] {
-  const { adapter, encodings, causal, fifo, regions, sendsState, collects } = world;
+  const { adapter, regions } = world;
+  const { encodings, causal, fifo, sendsState, collects } = world.capabilities;
   const has = (...types: readonly string[]) => adapter.fields.some(({ type }) => types.includes(type));
   const onlyWhole = encodings.every(({ kind }) => kind === "full");
   const losesPending = adapter.persistsPending === false || (adapter.survives ?? []).includes("buffer");
-  const hasClock = world.hasStamps;
+  const hasClock = world.capabilities.hasStamps;
   const possible: Readonly<Record<SometimesKey, boolean>> = {
     vanished: false,
-    duplicateLate: world.survivesDuplicates,
+    duplicateLate: world.capabilities.survivesDuplicates,
     outOfOrder: !causal && !fifo,
     toFormerLife: sendsState && !world.hasServer,
     gap: !onlyWhole && !causal,
     concurrentWrites: has("register", "map"),
     tie: has("register", "map") && hasClock,
     concurrentRemove: has("set"),
-    rolledBack: world.restores,
+    rolledBack: world.capabilities.restores,
     restartBetween: has("set"),
     pendingLost: losesPending,
     forgotten: sendsState,

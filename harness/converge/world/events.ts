@@ -37,7 +37,7 @@ const asTask = (event: (world: World) => Task<boolean>) => (world: World) => run
 const mayOverlap = (event: "operation" | "deliver", { choose, perform }: EventType): EventType => ({
   choose(world, a, b, c) {
     const isPossible = choose(world, a, b, c);
-    if (isPossible && world.overlaps) chooseOverlap(world, event, event === "operation" ? a : b);
+    if (isPossible && world.capabilities.overlaps) chooseOverlap(world, event, event === "operation" ? a : b);
     return isPossible;
   },
   perform(world) {
@@ -81,11 +81,12 @@ export const THROUGH_CODEC = 7;
  * schedules, one message in eight goes through the codec.
  */
 function chooseMessage(world: World, a: number, b: number, c: number): boolean {
-  const { regions, encodings, adapter, action } = world;
+  const { regions, adapter, action } = world;
+  const { encodings } = world.capabilities;
   const region = regions[a % regions.length]!;
   action.region = region.index;
   action.encoding = c % encodings.length;
-  const mayUseCodec = adapter.codec !== undefined && (world.deep || world.options.arguments === "unit");
+  const mayUseCodec = adapter.codec !== undefined && (world.checks.deep || world.options.arguments === "unit");
   action.throughCodec = mayUseCodec && b >>> 5 === THROUGH_CODEC;
   if (encodings[action.encoding]!.kind !== "operations") {
     action.peer = peerOf(world, region.index, b);
@@ -103,7 +104,8 @@ function peerOf({ regions, hasServer }: World, region: number, b: number): numbe
 }
 
 function send(world: World): Awaitable<boolean> {
-  const { regions, encodings, action, mail } = world;
+  const { regions, action, mail } = world;
+  const { encodings } = world.capabilities;
   const region = regions[action.region]!;
   action.message = mail.count;
   if (encodings[action.encoding]!.kind === "operations") return runTask(sendOperations(world, region));
@@ -153,7 +155,7 @@ function deliver(world: World): Awaitable<boolean> {
 function delivered(_: unknown, world: World, region: Region, place: number): true {
   if (world.failure !== undefined || world.action.refusal !== undefined) return true;
   if (place >= 0) world.mail.takeOut(place);
-  if (world.reportsRights) checkRights(world, region);
+  if (world.capabilities.reportsRights) checkRights(world, region);
   return true;
 }
 
@@ -171,7 +173,7 @@ function choosePast(world: World, a: number): boolean {
   const { mail, action } = world;
   if (mail.pastCount === 0) return false;
   action.message = mail.past[world.choose(a, mail.pastCount)]!;
-  return !world.fifo || !world.rules.keepsLateMessagesInOrder || keepsOrder(world, action.message);
+  return !world.capabilities.fifo || !world.rules.keepsLateMessagesInOrder || keepsOrder(world, action.message);
 }
 
 /** In FIFO order, a lost message keeps its place. Between peers a duplicate can come at any time, but requests and answers stay in order. */
@@ -193,7 +195,7 @@ function deliverAgain(world: World): Awaitable<boolean> {
   if (placeInFlight(world, message) >= 0) return deliver(world);
   const to = mail.to[message]!;
   if (message < world.regions[to]!.firstMessage || !world.reaches(mail.via[message]!, to)) return false;
-  if (world.causal && !truth.covers(to, mail.needs, message * truth.words)) return false;
+  if (world.capabilities.causal && !truth.covers(to, mail.needs, message * truth.words)) return false;
   const region = world.regions[to]!;
   action.region = to;
   if (mail.arrivals[message]! > 0 && truth.known[to * truth.words] === 0) world.coverage.met(SITUATION.toFormerLife);
@@ -230,7 +232,7 @@ function* forward(world: World): Task<boolean> {
   const payload = mail.payload[original];
   const passed = replica.forward === undefined ? payload : yield* wait(replica.forward(payload));
   const copy = mail.copy(original, via, peer, passed);
-  if (world.checksFingerprints) mail.fingerprint[copy] = fingerprint(mail.payload[copy]);
+  if (world.checks.checksFingerprints) mail.fingerprint[copy] = fingerprint(mail.payload[copy]);
   return true;
 }
 
@@ -262,10 +264,10 @@ function chooseLink(world: World, a: number, b: number): boolean {
 
 /** The a-th of the links that are cut. */
 function chooseCutLink(world: World, a: number): boolean {
-  if (world.cuts === 0) return false;
+  if (world.links.cutCount === 0) return false;
   const { action } = world;
   const count = world.regions.length;
-  let nth = a % world.cuts;
+  let nth = a % world.links.cutCount;
   for (let one = 0; one < count; one++) {
     for (let other = one + 1; other < count; other++) {
       if (world.reaches(one, other) || nth-- > 0) continue;
@@ -289,10 +291,10 @@ function heal(world: World): boolean {
 function setLink(world: World, state: 0 | 1): boolean {
   const { region, peer } = world.action;
   const count = world.regions.length;
-  if (world.cut[region * count + peer] === state) return false;
-  world.cut[region * count + peer] = state;
-  world.cut[peer * count + region] = state;
-  world.cuts += state === 1 ? 1 : -1;
+  if (world.links.cut[region * count + peer] === state) return false;
+  world.links.cut[region * count + peer] = state;
+  world.links.cut[peer * count + region] = state;
+  world.links.cutCount += state === 1 ? 1 : -1;
   return true;
 }
 
@@ -337,14 +339,14 @@ function* restart(world: World): Task<boolean> {
   region.restartedAt = truth.count;
   region.mayForgetUndo();
   region.judgeAnew();
-  if (world.writesLate && region.index === 0) {
+  if (world.capabilities.writesLate && region.index === 0) {
     region.view = undefined;
     region.stampL = -1;
   }
   if (adapter.persistsPending === false || action.lost === "buffer") {
-    const forgot = world.buffered
+    const forgot = world.capabilities.buffered
       ? truth.forgetPending(region.index)
-      : world.partial && truth.keepOnlyClosed(region.index);
+      : world.capabilities.partial && truth.keepOnlyClosed(region.index);
     if (forgot) {
       coverage.met(SITUATION.pendingLost);
       region.view = undefined;
@@ -391,8 +393,8 @@ function canRestore(world: World, region: Region): boolean {
   const { backup, sent, ownCount } = region;
   if (backup === undefined || backup.collections !== world.collections) return false;
   if (world.hasServer && region.index === 0) return canServerForget(world, backup.knowledge);
-  if (!world.forgivesGaps) return false;
-  return ownCount <= backup.ownCount || (sent <= backup.sent && !world.isCoordinated);
+  if (!world.capabilities.forgivesGaps) return false;
+  return ownCount <= backup.ownCount || (sent <= backup.sent && !world.coordination.isUsed);
 }
 
 /** Whether the server can go back to this backup. The author of each forgotten operation must still have it, to send it again. */
@@ -407,7 +409,7 @@ function canServerForget(world: World, { known }: Knowledge): boolean {
   return true;
 }
 
-const hasReachedServer = ({ truth, writesLate, sendsInParts }: World, operation: number): boolean =>
+const hasReachedServer = ({ truth, capabilities: { writesLate, sendsInParts } }: World, operation: number): boolean =>
   writesLate || sendsInParts ? truth.mayHave(0, operation) : truth.knows(0, operation);
 
 /** A region comes back from its backup and has forgotten what it received since. Afterwards, the other regions ask it what it has. */
@@ -419,7 +421,7 @@ function* restore(world: World): Task<boolean> {
   region.ownCount = backup.ownCount;
   region.replica = yield* wait(adapter.load(backup.saved as never, region.context, undefined));
   if (truth.restore(region.index, backup.knowledge)) coverage.met(SITUATION.rolledBack);
-  region.stampL = world.writesLate && region.index === 0 ? -1 : backup.stampL;
+  region.stampL = world.capabilities.writesLate && region.index === 0 ? -1 : backup.stampL;
   region.stampC = backup.stampC;
   region.session++;
   region.view = undefined;
@@ -487,7 +489,7 @@ function* openCopy(world: World): Task<boolean> {
   original.sent++;
   noteForgotten(world, region);
   truth.restore(region.index, truth.knowledgeOf(original.index, adapter.persistsPending !== false));
-  if (world.partial && adapter.persistsPending === false) truth.keepOnlyClosed(region.index);
+  if (world.capabilities.partial && adapter.persistsPending === false) truth.keepOnlyClosed(region.index);
   region.forget();
   takeNewId(world, region);
   region.replica = yield* wait(adapter.load(saved, world.renew(region), undefined));
@@ -519,9 +521,9 @@ function forgetLinks(world: World, region: number): void {
 /** @param pair index of [region, peer]: what the region knows of the peer */
 export function forgetPeerVersion(world: World, pair: number): void {
   const { words } = world.truth;
-  world.peerVersion[pair] = undefined;
-  world.peerSequence[pair] = -1;
-  world.peerKnown.fill(0, pair * words, (pair + 1) * words);
+  world.peerVersions.version[pair] = undefined;
+  world.peerVersions.sequence[pair] = -1;
+  world.peerVersions.known.fill(0, pair * words, (pair + 1) * words);
 }
 
 function noteForgotten({ truth, regions, coverage }: World, region: Region): void {
@@ -537,7 +539,7 @@ function noteForgotten({ truth, regions, coverage }: World, region: Region): voi
 function* collectGarbage(world: World): Task<boolean> {
   const region = world.regions[world.action.region]!;
   world.collections++;
-  if (world.cuts > 0) world.coverage.met(SITUATION.collectedInPartition);
+  if (world.links.cutCount > 0) world.coverage.met(SITUATION.collectedInPartition);
   const before = tombstones(world, region);
   yield* wait(collect(world, region));
   if (tombstones(world, region) < before) world.coverage.met(SITUATION.collectedSome);
@@ -554,7 +556,7 @@ export function collect(world: World, region: Region): Awaitable<unknown> {
   const versions = regions.map((_, peer) =>
     peer === region.index
       ? refusePromise(region.replica.version?.(), "version", world.adapter)
-      : world.peerVersion[region.index * regions.length + peer],
+      : world.peerVersions.version[region.index * regions.length + peer],
   );
   return region.replica.collect!({
     regions: regions.map(({ id }) => id),
@@ -565,7 +567,8 @@ export function collect(world: World, region: Region): Awaitable<unknown> {
 
 /** The kinds of events that make sense for what the adapter declared and can do. */
 export function possibleKinds(world: World, withCopies = false): ReadonlySet<EventKind> {
-  const { survivesLoss, survivesDuplicates, sendsState, collects, causal, fifo, regions, restores, hasServer } = world;
+  const { regions, hasServer } = world;
+  const { survivesLoss, survivesDuplicates, sendsState, collects, causal, fifo, restores } = world.capabilities;
   const impossible: Readonly<Partial<Record<EventKind, boolean>>> = {
     // The type needs a network that resends lost messages.
     lose: !survivesLoss,

@@ -13,7 +13,8 @@ export function detectValueChange(world: World, { replica }: Region): void {
 
 /** Counts a schedule that has ended. The oracles have seen the effect of each operation of a field, so each write is a changed value. */
 export function countEvidence(world: World): void {
-  const { coverage, truth, operations, pool } = world;
+  const { coverage, truth, pool } = world;
+  const { operations } = world.operationLog;
   if (world.failure !== undefined) return;
   let changed = Number(world.hasChanged);
   let placed = 0;
@@ -30,7 +31,7 @@ export function countEvidence(world: World): void {
   coverage.count("synced changes", changed);
   coverage.count("placed items", placed);
   coverage.count("guarded operations", guarded);
-  coverage.count("undos", world.undos);
+  coverage.count("undos", world.operationLog.undos);
   coverage.reach("operations", truth.count);
   if (pool.cells.length - pool.fields.length >= coverage.reached.rows) coverage.reach("rows", countUsedCells(world));
 }

@@ -31,12 +31,12 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
   for (const region of world.regions) region.view ??= refusePromise(region.replica.value(), "value", world.adapter);
   heal(world);
   setClocksRight(world);
-  if (!world.survivesLoss) yield* deliverAllInFlight(world);
+  if (!world.capabilities.survivesLoss) yield* deliverAllInFlight(world);
   if (world.failure !== undefined) return;
   if (!stepTierOnly && !judgeEnd(world, "before the exchange")) return;
-  if ((world.deep && !(yield* judgeLaws(world))) || skipsExchange) return;
+  if ((world.checks.deep && !(yield* judgeLaws(world))) || skipsExchange) return;
   yield* exchange(world, 1);
-  if (world.hasServer || world.buffered) yield* exchangeUntilAllKnow(world);
+  if (world.hasServer || world.capabilities.buffered) yield* exchangeUntilAllKnow(world);
   if (world.failure !== undefined || !(judgeResult(world) || (yield* checkFinalState(world)))) return;
   if (world.blankValue !== undefined) detectValueChange(world, world.regions[world.action.author]!);
   if (
@@ -46,20 +46,26 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
     (world.adapter.oracles !== undefined && !(yield* judgeOwn(world)))
   )
     return;
-  if (!world.deep && world.finishBits >= SECOND_ROUND_BELOW) return;
+  if (!world.checks.deep && world.finishBits >= SECOND_ROUND_BELOW) return;
   remember(world);
   yield* exchange(world, 2);
   if (world.failure !== undefined || !(judgeChanges(world) || (yield* judgeChangesWhenIdle(world))) || !judgeAll(world))
     return;
-  if (world.deep && world.collects && world.countsTombstones && !world.writesLate) yield* collectAll(world);
+  if (
+    world.checks.deep &&
+    world.capabilities.collects &&
+    world.capabilities.countsTombstones &&
+    !world.capabilities.writesLate
+  )
+    yield* collectAll(world);
 }
 
 const judgeResult = (world: World): boolean => judgeAll(world) && judgeEnd(world, "after the exchange");
 
 /** A merge can itself write, and a server can answer in pages. So what is wrong after the usual rounds counts only if it stays wrong. */
 function* checkFinalState(world: World): Task<boolean> {
-  if (!world.sendsState) return false;
-  world.wasProlonged = true;
+  if (!world.capabilities.sendsState) return false;
+  world.finalExchange.wasProlonged = true;
   world.failure = undefined;
   yield* exchangeUntilIdle(world);
   for (const region of world.regions) region.judgeAnew();
@@ -75,8 +81,7 @@ function* judgeChangesWhenIdle(world: World): Task<boolean> {
 }
 
 function heal(world: World): void {
-  if (world.cuts > 0) world.cut.fill(0);
-  world.cuts = 0;
+  world.links.healAll();
 }
 
 /** Sets every wall clock to the greatest stamp, or to the latest time that a stamp can have. Otherwise a correct drift guard would refuse messages. */
@@ -92,14 +97,16 @@ const LATE_ROUND_MS = 60_000;
 /** The rounds that a server which writes late needs at least: one more to write, and one more to say so. */
 const MIN_LATE_ROUNDS = SERVER_ROUNDS + 2;
 
-function needsLateRound({ writesLate, regions }: World, round: number): boolean {
+function needsLateRound({ regions, capabilities }: World, round: number): boolean {
+  const { writesLate } = capabilities;
   if (!writesLate || round >= MAX_LATE_ROUNDS) return false;
   for (const region of regions) region.view = region.replica.value();
   return round < MIN_LATE_ROUNDS || !isAllEqual(regions);
 }
 
 function merge(world: World, region: Region, message: number): Awaitable<void> {
-  const { finalExchangeHooks, action } = world;
+  const { action } = world;
+  const { hooks: finalExchangeHooks } = world.finalExchange;
   action.region = region.index;
   return finalExchangeHooks === undefined
     ? receiveMessage(world, region, message)
@@ -112,15 +119,15 @@ function merge(world: World, region: Region, message: number): Awaitable<void> {
  */
 function* exchangeUntilAllKnow(world: World): Task<void> {
   for (let round = 1; world.hasServer && round < SERVER_ROUNDS && world.failure === undefined; round++) {
-    world.isServerComplete = true;
+    world.finalExchange.isServerComplete = true;
     yield* exchange(world, 1);
   }
   for (let round = SERVER_ROUNDS; world.failure === undefined && needsLateRound(world, round); round++) {
     for (const { clock } of world.regions) clock.ms += LATE_ROUND_MS;
     yield* exchange(world, 1);
   }
-  if (world.sendsInParts) yield* exchangeUntilIdle(world);
-  if (!world.buffered || !world.sendsState) return;
+  if (world.capabilities.sendsInParts) yield* exchangeUntilIdle(world);
+  if (!world.capabilities.buffered || !world.capabilities.sendsState) return;
   for (let more = world.regions.length - 1; more > 0 && world.failure === undefined; more--) {
     if (world.truth.isKnownAlike()) return;
     yield* exchange(world, 1);
@@ -148,8 +155,10 @@ function* exchangeUntilIdle(world: World): Task<void> {
 
 function judgeAll(world: World): boolean {
   // `needsLateRound` has replaced the views without judging them.
-  if (world.writesLate) for (const region of world.regions) region.judgeAnew();
-  const { regions, truth, immutable, hasGaps, deep } = world;
+  if (world.capabilities.writesLate) for (const region of world.regions) region.judgeAnew();
+  const { regions, truth } = world;
+  const { immutable, hasGaps } = world.capabilities;
+  const { deep } = world.checks;
   const first = regions[0]!;
   // A replica that knows and shows the same as the first one is right too. Sharing its view spares the comparison at the end.
   const isAlike = immutable && !hasGaps && !deep && truth.isKnownAlike();
@@ -180,7 +189,8 @@ function judgeUnexpectedKeys(world: World): boolean {
   return true;
 }
 
-function remember({ regions, valuesBefore, statesBefore, adapter }: World): void {
+function remember({ regions, adapter, finalExchange }: World): void {
+  const { valuesBefore, statesBefore } = finalExchange;
   for (const { index, view, replica } of regions) {
     valuesBefore[index] = view;
     statesBefore[index] = refusePromise(replica.state?.(), "state", adapter);
@@ -202,7 +212,7 @@ function judgeEnd(world: World, moment: EndFacts["moment"]): boolean {
 
 /** A quick check of the usual case: all is right. Then the facts for the oracles are not needed. */
 function isAllTheSame(world: World, moment: EndFacts["moment"]): boolean {
-  if (moment === "before the exchange") return !world.usesVersions || !isSomeInSync(world.regions);
+  if (moment === "before the exchange") return !world.capabilities.usesVersions || !isSomeInSync(world.regions);
   if (moment === "after the exchange") return isAllEqual(world.regions);
   return moment === "after the second round" && isNothingNew(world);
 }
@@ -216,7 +226,8 @@ function isAllEqual(regions: World["regions"]): boolean {
   return true;
 }
 
-function isNothingNew({ regions, valuesBefore, statesBefore }: World): boolean {
+function isNothingNew({ regions, finalExchange }: World): boolean {
+  const { valuesBefore, statesBefore } = finalExchange;
   for (let index = 0; index < regions.length; index++) {
     const { view, replica } = regions[index]!;
     if (view !== valuesBefore[index] && !same(view, valuesBefore[index])) return false;
@@ -239,7 +250,9 @@ function isSomeInSync(regions: World["regions"]): boolean {
   return false;
 }
 
-function endReplica({ regions, valuesBefore, statesBefore, adapter, writesLate }: World, index: number): EndReplica {
+function endReplica({ regions, adapter, finalExchange, capabilities }: World, index: number): EndReplica {
+  const { valuesBefore, statesBefore } = finalExchange;
+  const { writesLate } = capabilities;
   const { id, view, replica } = regions[index]!;
   return {
     id,
@@ -254,7 +267,7 @@ function endReplica({ regions, valuesBefore, statesBefore, adapter, writesLate }
 }
 
 function* judgeLaws(world: World): Task<boolean> {
-  const copies = new ReplicaCopies(world, world.allOracles);
+  const copies = new ReplicaCopies(world, world.checks.allOracles);
   for (const law of LAW_ORACLES) {
     // The other laws merge any two replicas, but clients exchange messages only with their server.
     if (world.hasServer && law.name !== "LIVE-RELOAD") continue;
@@ -281,7 +294,7 @@ function* judgeOwn(world: World): Task<boolean> {
 function* collectAll(world: World): Task<void> {
   for (const region of world.regions) {
     yield* wait(collect(world, region));
-    world.finalExchangeHooks?.collected(region);
+    world.finalExchange.hooks?.collected(region);
     if (!judge(world, region)) return;
   }
   world.coverage.count("collections");
@@ -294,20 +307,21 @@ function* collectAll(world: World): Task<void> {
  */
 function* exchange(world: World, round: 1 | 2): Task<void> {
   const { mail, regions } = world;
-  world.judgesEachMessage = false;
-  if (world.sendsState) {
+  world.checks.judgesEachMessage = false;
+  if (world.capabilities.sendsState) {
     mail.inFlightCount = 0;
-    const encoding = world.stateEncodings[round === 1 ? world.finishBits % world.stateEncodings.length : 0]!;
+    const encoding =
+      world.capabilities.stateEncodings[round === 1 ? world.finishBits % world.capabilities.stateEncodings.length : 0]!;
     // Here each fingerprint is checked only once: at the end of the first round.
-    world.checksFingerprints = world.deep && round === 1;
-    world.remembersVersions = needsVersions(world, round);
+    world.checks.checksFingerprints = world.checks.deep && round === 1;
+    world.peerVersions.areSent = needsVersions(world, round);
     const first = mail.count;
     yield* makeFinalMessages(world, encoding);
     const end = mail.count;
-    world.checksFingerprints = false;
+    world.checks.checksFingerprints = false;
     yield* takeAll(world, encoding);
     if (world.failure === undefined) requireAll(world);
-    if (!world.deep || round === 2) return;
+    if (!world.checks.deep || round === 2) return;
     for (let message = first; message < end && world.failure === undefined; message++) {
       isUnchanged(world, message, mail.from[message]!);
     }
@@ -318,14 +332,18 @@ function* exchange(world: World, round: 1 | 2): Task<void> {
 }
 
 /** Whether the regions must remember the versions of their peers: for deltas in the second round, or for a garbage collection. */
-function needsVersions({ encodings, stateEncodings, collects, deep }: World, round: 1 | 2): boolean {
+function needsVersions({ capabilities, checks }: World, round: 1 | 2): boolean {
+  const { encodings, stateEncodings, collects } = capabilities;
+  const { deep } = checks;
   const isDelta = encodings[stateEncodings[0]!]!.kind === "delta";
   return (round === 1 && isDelta) || (collects && deep);
 }
 
 /** Makes the messages of the final exchange: one for each pair, or one for all peers if the encoding does not depend on the peer. */
 function* makeFinalMessages(world: World, encoding: number): Task<void> {
-  const { regions, finalMessages, encodings } = world;
+  const { regions } = world;
+  const { messages: finalMessages } = world.finalExchange;
+  const { encodings } = world.capabilities;
   const count = regions.length;
   const isFull = encodings[encoding]!.kind === "full";
   // A server answers each client by itself.
@@ -354,14 +372,16 @@ function* makeFinalMessages(world: World, encoding: number): Task<void> {
  * Whether a region may be unable to make a delta for a peer. It may, if the peer has operations that the region never saw. Otherwise it
  * must send something. If it does not, the replicas stay different, and DIVERGED reports it.
  */
-function lacksDelta({ truth, peerKnown, regions }: World, from: number, to: number): boolean {
+function lacksDelta({ truth, regions, peerVersions }: World, from: number, to: number): boolean {
+  const { known: peerKnown } = peerVersions;
   const pair = from * regions.length + to;
   return !truth.covers(from, peerKnown, pair * truth.words) && !truth.covers(to, truth.known, from * truth.words);
 }
 
 /** Sends everything that a region knows: in a full encoding, or, where there is none, as the delta for an unknown peer. */
 function postWhole(world: World, from: Region, to: number): Awaitable<number> {
-  const { encodings, regions, stateEncodings } = world;
+  const { regions } = world;
+  const { encodings, stateEncodings } = world.capabilities;
   const full = encodings.findIndex(({ kind }) => kind === "full");
   if (full >= 0) return sendMessage(world, from, to, full, false);
   forgetPeerVersion(world, from.index * regions.length + to);
@@ -369,7 +389,8 @@ function postWhole(world: World, from: Region, to: number): Awaitable<number> {
 }
 
 function* takeAll(world: World, encoding: number): Task<void> {
-  const { finalMessages, regions } = world;
+  const { regions } = world;
+  const { messages: finalMessages } = world.finalExchange;
   const count = regions.length;
   const bits = world.finishBits >>> 4;
   for (let to = 0; to < count; to++) {
@@ -388,13 +409,14 @@ function* takeAll(world: World, encoding: number): Task<void> {
       else finalMessages[from * count + to] = -1;
     }
     for (let turn = 1; turn < count && refused > 0; turn++) refused = yield* takeRefused(world, region);
-    if (refused > 0 && world.encodings[encoding]!.kind === "delta") yield* takeWholes(world, region);
+    if (refused > 0 && world.capabilities.encodings[encoding]!.kind === "delta") yield* takeWholes(world, region);
     if (world.failure !== undefined) return;
   }
 }
 
 function* takeRefused(world: World, region: Region): Task<number> {
-  const { finalMessages, regions } = world;
+  const { regions } = world;
+  const { messages: finalMessages } = world.finalExchange;
   const count = regions.length;
   let refused = 0;
   for (let from = 0; from < count; from++) {
@@ -405,7 +427,7 @@ function* takeRefused(world: World, region: Region): Task<number> {
     if (world.action.refusal === undefined) finalMessages[from * count + region.index] = -1;
     else {
       refused++;
-      world.finalRefusals[from * count + region.index] = world.action.refusal;
+      world.finalExchange.refusals[from * count + region.index] = world.action.refusal;
     }
   }
   return refused;
@@ -413,7 +435,8 @@ function* takeRefused(world: World, region: Region): Task<number> {
 
 /** After a refused delta, the sender sends everything that it knows, as any protocol does. */
 function* takeWholes(world: World, region: Region): Task<void> {
-  const { finalMessages, regions } = world;
+  const { regions } = world;
+  const { messages: finalMessages } = world.finalExchange;
   const count = regions.length;
   for (let from = 0; from < count; from++) {
     if (from === region.index || finalMessages[from * count + region.index]! < 0) continue;
@@ -426,7 +449,8 @@ function* takeWholes(world: World, region: Region): Task<void> {
 }
 
 function requireAll(world: World): void {
-  const { finalMessages, regions } = world;
+  const { regions } = world;
+  const { messages: finalMessages } = world.finalExchange;
   const count = regions.length;
   for (let pair = 0; pair < count * count; pair++) {
     const message = finalMessages[pair]!;
@@ -434,15 +458,15 @@ function requireAll(world: World): void {
     if (from === pair % count || message < 0) continue;
     const { id } = regions[pair % count]!;
     const sender = regions[from]!.id;
-    const code = world.finalRefusals[pair];
+    const code = world.finalExchange.refusals[pair];
     world.fail("REFUSED", pair % count, `${id} takes what ${sender} sends`, `${id} refuses it: ${code}`);
     return;
   }
 }
 
 function* broadcastRemaining(world: World, region: Region, round: 1 | 2): Task<void> {
-  const encoding = world.encodings.findIndex(({ kind }) => kind === "operations");
-  const again = world.survivesDuplicates && (round === 2 || world.survivesLoss);
+  const encoding = world.capabilities.encodings.findIndex(({ kind }) => kind === "operations");
+  const again = world.capabilities.survivesDuplicates && (round === 2 || world.capabilities.survivesLoss);
   const first = again ? 0 : region.broadcast;
   if (first < region.ownCount) yield* broadcast(world, region, encoding, first, region.ownCount, false);
   region.broadcast = region.ownCount;
@@ -452,8 +476,8 @@ function* broadcastRemaining(world: World, region: Region, round: 1 | 2): Task<v
 function* deliverAllInFlight(world: World): Task<void> {
   const { mail } = world;
   yield* deliverWhatCanArrive(world);
-  if (world.failure !== undefined || mail.inFlightCount === 0 || world.sendsState) return;
-  if (world.causal && world.survivesDuplicates) yield* sendOneByOne(world);
+  if (world.failure !== undefined || mail.inFlightCount === 0 || world.capabilities.sendsState) return;
+  if (world.capabilities.causal && world.capabilities.survivesDuplicates) yield* sendOneByOne(world);
   if (mail.inFlightCount > 0 && world.failure === undefined) yield* requireDelivered(world);
 }
 
@@ -482,7 +506,7 @@ function* deliverWhatCanArrive(world: World): Task<void> {
  */
 function* sendOneByOne(world: World): Task<void> {
   const { mail, regions } = world;
-  const encoding = world.encodings.findIndex(({ kind }) => kind === "operations");
+  const encoding = world.capabilities.encodings.findIndex(({ kind }) => kind === "operations");
   while (mail.inFlightCount > 0) mail.takeOut(0);
   for (const region of regions) {
     for (let at = 0; at < region.ownCount; at++) yield* broadcast(world, region, encoding, at, at + 1, false);

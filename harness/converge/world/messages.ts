@@ -25,10 +25,10 @@ export function sendMessage(
 ): Awaitable<number> {
   const { request } = world;
   request.peer = world.regions[to]!.id;
-  request.since = world.peerVersion[from.index * world.regions.length + to];
+  request.since = world.peerVersions.version[from.index * world.regions.length + to];
   request.from = 0;
   request.to = 0;
-  let payload = from.replica.export(world.encodings[encoding]!.name, request);
+  let payload = from.replica.export(world.capabilities.encodings[encoding]!.name, request);
   if (throughCodec) payload = runTask(recoded(world.adapter, payload));
   return isPromise(payload)
     ? resume(payload, postState, world, from, to, encoding)
@@ -38,16 +38,17 @@ export function sendMessage(
 function postState(payload: unknown, world: World, from: Region, to: number, encoding: number): number {
   if (payload === undefined) return -1;
   const { adapter, truth, mail } = world;
-  const { kind } = world.encodings[encoding]!;
+  const { kind } = world.capabilities.encodings[encoding]!;
   const pair = from.index * world.regions.length + to;
   const message = put(world, from, to, encoding, payload);
   const { words } = truth;
-  const known = kind !== "operations" && world.buffered && adapter.exportsPending ? truth.received : truth.known;
-  const sure = world.partial && !adapter.exportsPending && !truth.isClosed(from.index);
+  const known =
+    kind !== "operations" && world.capabilities.buffered && adapter.exportsPending ? truth.received : truth.known;
+  const sure = world.capabilities.partial && !adapter.exportsPending && !truth.isClosed(from.index);
   const part = sure ? truth.closedPart(from.index) : sentByClient(world, from);
   for (let word = 0; word < words; word++) {
     const all = part?.[word] ?? known[from.index * words + word]!;
-    const since = kind === "delta" ? world.peerKnown[pair * words + word]! : 0;
+    const since = kind === "delta" ? world.peerVersions.known[pair * words + word]! : 0;
     mail.carried[message * words + word] = all & ~since;
     mail.needs[message * words + word] = since;
     mail.knowledge[message * words + word] = truth.mayKnowWord(from.index, word);
@@ -59,7 +60,8 @@ function postState(payload: unknown, world: World, from: Region, to: number, enc
  * What a client surely sends to its server: its own operations, except those that the server had according to its messages. Undefined: everything
  * that it knows.
  */
-function sentByClient({ hasServer, isServerComplete, truth }: World, region: Region): Int32Array | undefined {
+function sentByClient({ hasServer, truth, finalExchange }: World, region: Region): Int32Array | undefined {
+  const { isServerComplete } = finalExchange;
   if (!hasServer || region.index === 0 || isServerComplete) return undefined;
   return ownOperations(truth, region).map((mask, word) => mask & ~truth.returnedWord(region.index, word));
 }
@@ -82,7 +84,7 @@ export function* broadcast(
 ): Task<number> {
   const { adapter, truth, mail } = world;
   const request = { peer: "", since: undefined, from: first, to: end };
-  const exported = from.replica.export(world.encodings[encoding]!.name, request);
+  const exported = from.replica.export(world.capabilities.encodings[encoding]!.name, request);
   const payload = yield* throughCodec ? recoded(adapter, exported) : wait(exported);
   if (payload === undefined) return 0;
   const { words } = truth;
@@ -115,12 +117,12 @@ export function* broadcast(
 function put(world: World, from: Region, to: number, encoding: number, payload: unknown): number {
   const { adapter } = world;
   const message = world.mail.post(from.index, from.session, to, encoding, from.sent++, payload);
-  if (world.usesVersions) {
-    world.mail.version[message] = world.remembersVersions
+  if (world.capabilities.usesVersions) {
+    world.mail.version[message] = world.peerVersions.areSent
       ? refusePromise(from.replica.version?.(), "version", adapter)
       : undefined;
   }
-  if (world.checksFingerprints) world.mail.fingerprint[message] = fingerprint(payload);
+  if (world.checks.checksFingerprints) world.mail.fingerprint[message] = fingerprint(payload);
   return message;
 }
 
@@ -140,9 +142,9 @@ export function placeInFlight({ mail }: World, message: number): number {
 export function canArrive(world: World, message: number): boolean {
   const { mail, truth } = world;
   const to = mail.to[message]!;
-  if (world.cuts > 0 && !world.reaches(mail.via[message]!, to)) return false;
-  if (world.causal && !truth.covers(to, mail.needs, message * truth.words)) return false;
-  return !world.fifo || isFirstInLine(world, message);
+  if (world.links.cutCount > 0 && !world.reaches(mail.via[message]!, to)) return false;
+  if (world.capabilities.causal && !truth.covers(to, mail.needs, message * truth.words)) return false;
+  return !world.capabilities.fifo || isFirstInLine(world, message);
 }
 
 function isFirstInLine({ mail }: World, message: number): boolean {
@@ -211,16 +213,16 @@ export function received(
     return;
   }
   world.action.refusal = refusal;
-  if (world.checksFingerprints && !isUnchanged(world, message, region.index)) return;
+  if (world.checks.checksFingerprints && !isUnchanged(world, message, region.index)) return;
   if (!checkClock(world, region, "receive", false, remote, refusal)) return;
   if (refusal === undefined) {
     noteArrival(world, region, message);
     learn(world, region, message);
     rememberPeer(world, region, message);
-    if (world.judgesEachMessage) judge(world, region);
+    if (world.checks.judgesEachMessage) judge(world, region);
   } else {
     world.coverage.met(refusal === CLOCK_DRIFT ? SITUATION.driftRefusal : SITUATION.otherRefusal);
-    if (!world.isOverlapping) checkUntouched(world, region, stateBefore);
+    if (!world.checks.isOverlapping) checkUntouched(world, region, stateBefore);
   }
 }
 
@@ -235,15 +237,16 @@ export function isUnchanged(world: World, message: number, region: number): bool
 }
 
 function learn(world: World, region: Region, message: number): void {
-  const { truth, mail, buffered, hasGaps, regions } = world;
+  const { truth, mail, regions } = world;
+  const { buffered, hasGaps } = world.capabilities;
   const offset = message * truth.words;
   if (world.hasServer && region.index > 0) {
     // A type that needs FIFO order need not recognize an old message. In such a network, only a duplicate can arrive this late.
-    const mayForget = regions[0]!.session > 0 || world.fifo;
+    const mayForget = regions[0]!.session > 0 || world.capabilities.fifo;
     const sure = ownOperations(truth, region);
     if (!isVague(world, region, message)) addMask(sure, mail.carried, offset);
     truth.learnFromServer(region.index, sure, mail.knowledge, offset, mayForget);
-  } else if (!world.writesLate || !world.judgesEachMessage) {
+  } else if (!world.capabilities.writesLate || !world.checks.judgesEachMessage) {
     if (buffered) truth.learnBuffered(region.index, mail.carried, offset);
     else if (!isVague(world, region, message)) truth.learn(region.index, mail.carried, offset);
   }
@@ -262,27 +265,31 @@ function addMask(sum: Int32Array, masks: Int32Array, offset: number): void {
  * Whether the region lacks what a delta builds on. It is then open which operations the region learns: a delta leaves out operations that had
  * no effect, such as a second removal or a write that lost.
  */
-const lacksBase = ({ truth, mail, partial, encodings }: World, region: Region, message: number): boolean =>
+const lacksBase = (
+  { truth, mail, capabilities: { partial, encodings } }: World,
+  region: Region,
+  message: number,
+): boolean =>
   !partial &&
   encodings[mail.encoding[message]!]!.kind === "delta" &&
   !truth.covers(region.index, mail.needs, message * truth.words);
 
 /** Whether it is open which operations the region learns. Of messages in parts, only those of the whole final exchange surely have all. */
 const isVague = (world: World, region: Region, message: number): boolean =>
-  (world.sendsInParts && world.judgesEachMessage) || lacksBase(world, region, message);
+  (world.capabilities.sendsInParts && world.checks.judgesEachMessage) || lacksBase(world, region, message);
 
 /** Notes which version of the sender the region knows now. */
 function rememberPeer(world: World, region: Region, message: number): void {
-  if (!world.usesVersions || !world.remembersVersions) return;
+  if (!world.capabilities.usesVersions || !world.peerVersions.areSent) return;
   const { mail, truth } = world;
   const from = mail.from[message]!;
   if (from === region.index || mail.fromSession[message] !== world.regions[from]!.session) return;
   const pair = region.index * world.regions.length + from;
-  if (world.peerSequence[pair]! >= mail.sequence[message]!) return;
-  world.peerSequence[pair] = mail.sequence[message]!;
-  world.peerVersion[pair] = mail.version[message];
+  if (world.peerVersions.sequence[pair]! >= mail.sequence[message]!) return;
+  world.peerVersions.sequence[pair] = mail.sequence[message]!;
+  world.peerVersions.version[pair] = mail.version[message];
   for (let word = 0; word < truth.words; word++) {
-    world.peerKnown[pair * truth.words + word] = mail.knowledge[message * truth.words + word]!;
+    world.peerVersions.known[pair * truth.words + word] = mail.knowledge[message * truth.words + word]!;
   }
 }
 
@@ -311,7 +318,7 @@ function checkUntouched(world: World, region: Region, stateBefore: unknown): voi
     return;
   }
   // In the final exchange, values are not checked after each message.
-  if (!world.judgesEachMessage) return;
+  if (!world.checks.judgesEachMessage) return;
   const view = replica.value();
   if (view !== region.view && !same(view, region.view))
     fail(world, region, showBeside(region.view, view), showBeside(view, region.view));

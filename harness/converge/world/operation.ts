@@ -71,7 +71,7 @@ export function performOperation(world: World): Awaitable<boolean> {
   const item = erased ? shownItems(region, cell)[operation.index] : operation.value;
   const replaced = replacedBy(world, region, cell, operation.kind, item);
   const before = world.pool.hasUndo ? (region.view ?? region.replica.value()) : undefined;
-  const refusal = world.deep
+  const refusal = world.checks.deep
     ? runTask(applyAndCompare(world, region, operation))
     : applyTo(world, region, copyOf(operation));
   return isPromise(refusal)
@@ -95,12 +95,12 @@ function applied(
   const operation = action.operation!;
   const { cell } = action.template!;
   action.refusal = typeof refusal === "string" ? refusal : undefined;
-  if (world.learnedPairs.length > 0) learnBefore(world, region);
+  if (world.coordination.learnedPairs.length > 0) learnBefore(world, region);
   if (refusal !== undefined) return refused(world, region, refusal);
   const number = recordOperation(world, region, cell, operation);
   for (const each of replaced) world.truth.noteDominates(number, each);
   noteAccepted(world, operation.kind, number);
-  if (world.hasGaps && !world.truth.isCertain(region.index)) world.truth.noteUnsure(region.index, number);
+  if (world.capabilities.hasGaps && !world.truth.isCertain(region.index)) world.truth.noteUnsure(region.index, number);
   noteRestartBetween(world, region, operation, number);
   world.truth.learnOne(region.index, number);
   if (world.adapter.hlc !== undefined) {
@@ -109,7 +109,7 @@ function applied(
     world.truth.stampL[number] = region.stampL;
     world.truth.stampC[number] = region.stampC;
   }
-  if (world.learnedPairs.length > 0 && !learnAfter(world, region)) return true;
+  if (world.coordination.learnedPairs.length > 0 && !learnAfter(world, region)) return true;
   if (!judge(world, region)) return true;
   if (cell === undefined) detectValueChange(world, region);
   if (cell?.group.field.type === "list" && operation.kind !== "erase") {
@@ -117,7 +117,7 @@ function applied(
     if (operation.kind === "insert") noteTyped(world, region, cell, number, operation.index);
   }
   if (world.pool.hasUndo && cell !== undefined) noteUndoable(region, cell, operation, before);
-  if (world.reportsRights) checkRights(world, region);
+  if (world.capabilities.reportsRights) checkRights(world, region);
   if (operation.kind === "claim") checkClaims(world, region, cell!, number);
   return true;
 }
@@ -128,11 +128,11 @@ function* performUndo(world: World, region: Region, operation: Operation): Task<
   const undo = yield* applyUndo(world, region, operation);
   if (undo === undefined) return true;
   const { made, cell, undone } = undo;
-  world.undos++;
+  world.operationLog.undos++;
   const number = recordOperation(world, region, cell, made);
-  world.operations[number] = operation;
+  world.operationLog.operations[number] = operation;
   for (const each of replacedBy(world, region, cell, made.kind, made.value)) truth.noteDominates(number, each);
-  if (world.hasGaps && !truth.isCertain(region.index)) truth.noteUnsure(region.index, number);
+  if (world.capabilities.hasGaps && !truth.isCertain(region.index)) truth.noteUnsure(region.index, number);
   truth.learnOne(region.index, number);
   if (judge(world, region) && undone?.group.field.type === "list") judgeReturn(world, region, undone);
   return true;
@@ -163,7 +163,8 @@ function applyTo(world: World, region: Region, operation: Operation): Awaitable<
 }
 
 /** An operation of a type with `learned` can change other replicas. */
-async function readOthersAgain(refusal: string | undefined, { regions, learnedPairs }: World) {
+async function readOthersAgain(refusal: string | undefined, { regions, coordination }: World) {
+  const { learnedPairs } = coordination;
   if (learnedPairs.length > 0) for (const { replica } of regions) await replica.readAgain?.();
   return refusal;
 }
@@ -188,7 +189,8 @@ function* applyAndCompare(world: World, region: Region, operation: Operation): T
 
 /** Adds an accepted operation to the ground truth. Returns its number there. */
 function recordOperation(world: World, region: Region, cell: Cell | undefined, operation: Operation): number {
-  const { truth, written, operations } = world;
+  const { truth } = world;
+  const { written, operations } = world.operationLog;
   const cellIndex = cell === undefined ? truth.cells - 1 : cell.index;
   const number = truth.add(region.index, cellIndex, deltaOf(operation));
   truth.author[number] = region.context.number;
@@ -250,7 +252,7 @@ function replacedBy(
   item: unknown,
 ): readonly number[] {
   if (cell === undefined || (kind !== "erase" && kind !== "move")) return NONE;
-  const isPlaced = (each: number) => same(world.written[each], item);
+  const isPlaced = (each: number) => same(world.operationLog.written[each], item);
   const placed = liveOperations(world, region.index, cell).filter(isPlaced);
   // The region shows the item. So it has an insert of the item, even if this was open so far.
   if (placed.length === 0) return world.truth.openOperations(region.index, [cell]).filter(isPlaced);
@@ -268,7 +270,7 @@ function noteAccepted({ truth, coverage }: World, kind: OperationKind, number: n
 }
 
 function refused(world: World, region: Region, refusal: string): true {
-  world.learnedPairs.length = 0;
+  world.coordination.learnedPairs.length = 0;
   if (typeof refusal !== "string") {
     world.fail(
       "CRASH",
@@ -285,7 +287,8 @@ function refused(world: World, region: Region, refusal: string): true {
 }
 
 /** Before its operation, the region read the state of other regions without a message. */
-function learnBefore({ truth, learnedPairs }: World, region: Region): void {
+function learnBefore({ truth, coordination }: World, region: Region): void {
+  const { learnedPairs } = coordination;
   for (let at = 0; at < learnedPairs.length; at += 2) {
     if (learnedPairs[at] === region.index) truth.learn(region.index, truth.known, learnedPairs[at + 1]! * truth.words);
   }
@@ -293,7 +296,8 @@ function learnBefore({ truth, learnedPairs }: World, region: Region): void {
 
 /** Other regions read the state of this region without a message, so they know the operation. */
 function learnAfter(world: World, region: Region): boolean {
-  const { truth, learnedPairs, regions } = world;
+  const { truth, regions } = world;
+  const { learnedPairs } = world.coordination;
   for (let at = 0; at < learnedPairs.length; at += 2) {
     const learner = learnedPairs[at]!;
     if (learner === region.index) continue;
@@ -342,7 +346,17 @@ function makeOperation(
     case "set":
       return operation(world, kind, field.name, key, chooseValue(world, region, cell, choice), element, 0, 0, "");
     case "claim":
-      return operation(world, kind, field.name, key, `${region.id}-${world.freshValues++}`, element, 0, 0, "");
+      return operation(
+        world,
+        kind,
+        field.name,
+        key,
+        `${region.id}-${world.operationLog.freshValues++}`,
+        element,
+        0,
+        0,
+        "",
+      );
     case "increment":
       return operation(world, kind, field.name, key, undefined, element, chooseDelta(world, cell, choice), 0, "");
     case "decrement":
@@ -393,7 +407,8 @@ const shownItems = (region: Region, cell: Cell): readonly unknown[] =>
 function chooseIndex(world: World, region: Region, cell: Cell, choice: number): number {
   const items = shownItems(region, cell);
   const way = choice >>> 6;
-  const last = way < 2 ? undefined : world.typed.findLast((each) => each.cell === cell && each.author === region.id);
+  const last =
+    way < 2 ? undefined : world.operationLog.typed.findLast((each) => each.cell === cell && each.author === region.id);
   const place = last === undefined ? -1 : items.indexOf(last.item);
   return place < 0 ? world.choose(choice, items.length + 1) : place + (way === 2 ? 1 : 0);
 }
@@ -437,7 +452,7 @@ function operation(
   to: string,
   parent = "",
 ): Operation {
-  return { kind, field, key, value, element, amount, index, parent, to, number: world.operationNumber++ };
+  return { kind, field, key, value, element, amount, index, parent, to, number: world.operationLog.attempts++ };
 }
 
 /** Stands among the `values` of a field in place of one that the type does not support. */
@@ -456,12 +471,12 @@ function chooseValue(world: World, region: Region, cell: Cell, choice: number): 
 /** The value of the last live write that the region knows in this cell. */
 const valueInForce = (world: World, region: Region, cell: Cell): unknown =>
   liveOperations(world, region.index, cell)
-    .map((write) => world.operations[write]!.value)
+    .map((write) => world.operationLog.operations[write]!.value)
     .at(-1);
 
 function freshValue(world: World, cell: Cell): unknown {
   const { field } = cell.group;
-  return valueNumber(field, world.freshValues++);
+  return valueNumber(field, world.operationLog.freshValues++);
 }
 
 /** What is taken from a bounded counter. Small amounts would never use up a large stock. */
@@ -483,13 +498,13 @@ function chooseDelta(world: World, cell: Cell, choice: number): number {
 function chooseSize(world: World, choice: number): number {
   const place = choice % 16;
   if (place === 14) return 0;
-  const rest = Number.MAX_SAFE_INTEGER - SMALL_DELTAS_TOTAL - world.magnitude;
+  const rest = Number.MAX_SAFE_INTEGER - SMALL_DELTAS_TOTAL - world.operationLog.magnitude;
   if (place === 15 && rest > 0) {
     const size = LARGE[choice >>> 4] ?? rest;
     if (size <= rest) {
-      world.magnitude += size;
+      world.operationLog.magnitude += size;
       return size;
     }
   }
-  return 3 ** (world.increments++ % MAX_POWER);
+  return 3 ** (world.operationLog.increments++ % MAX_POWER);
 }

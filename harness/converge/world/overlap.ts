@@ -72,7 +72,7 @@ export function* performOverlapped(
     apply: (operation: Parameters<typeof replica.apply>[0]) => beside(() => replica.apply(operation)),
     receive: (payload: unknown) => beside(() => replica.receive(payload)),
   });
-  world.isOverlapping = true;
+  world.checks.isOverlapping = true;
   try {
     const did = yield* wait(perform(world));
     if (!did || world.failure !== undefined) return did;
@@ -82,7 +82,7 @@ export function* performOverlapped(
     action.refusal = ofEvent;
     return true;
   } finally {
-    world.isOverlapping = false;
+    world.checks.isOverlapping = false;
     region.replica = replica;
   }
 }

@@ -113,7 +113,8 @@ export const recordingSchema = z.object({
 export type Recording = z.infer<typeof recordingSchema>;
 
 /** Records the step in `world.action`. This works before and after the event has run. */
-export function recordStep({ action, adapter, encodings }: World, event: EventKind): RecordedStep {
+export function recordStep({ action, adapter, capabilities }: World, event: EventKind): RecordedStep {
+  const { encodings } = capabilities;
   const at = REGION_IDS[action.region]!;
   const to = REGION_IDS[action.peer]!;
   const overlap = action.overlap && { during: action.overlap };
@@ -230,7 +231,7 @@ export class RecordedSteps {
         action.stepMs = step.ms;
         return true;
       case "send":
-        action.encoding = this.world.encodings.findIndex(({ name }) => name === step.encoding);
+        action.encoding = this.world.capabilities.encodings.findIndex(({ name }) => name === step.encoding);
         if (action.encoding < 0) this.refuse(`there is no encoding "${step.encoding}"`);
         action.throughCodec = step.codec === true;
         if (action.throughCodec && adapter.codec === undefined) this.refuse("there is no codec");
@@ -260,7 +261,7 @@ export class RecordedSteps {
 
   /** In a shorter schedule, the message may be missing. The step then runs alone. */
   private recallOverlap(step: RecordedStep): Overlap | undefined {
-    if (!("during" in step) || !step.during || !this.world.overlaps) return undefined;
+    if (!("during" in step) || !step.during || !this.world.capabilities.overlaps) return undefined;
     const message = this.messages.get(step.during.message) ?? -1;
     return message >= 0 && canOverlap(this.world, step.event)(message) ? { ...step.during, message } : undefined;
   }
@@ -276,7 +277,7 @@ export class RecordedSteps {
     world.action.template = template;
     const value = step.value === undefined ? undefined : originalOf(readValue(step.value), template);
     const toId = to === undefined ? "" : world.regions[this.regionNamed(to)]!.id;
-    const number = world.operationNumber++;
+    const number = world.operationLog.attempts++;
     world.action.operation = {
       kind: kind as OperationKind,
       field,

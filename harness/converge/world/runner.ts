@@ -19,7 +19,8 @@ import { finish } from "./finish.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { RecordedSteps, type Recording, StaleStep } from "./recorded-steps.ts";
 import { AsyncAdapterError, type PreparedAdapter } from "./replica.ts";
-import { type Failure, type FinalExchangeHooks, type ScheduleSetup, World, type WorldOptions } from "./world.ts";
+import type { FinalExchangeHooks } from "./schedule-state.ts";
+import { type Failure, type ScheduleSetup, World, type WorldOptions } from "./world.ts";
 
 export interface RunHooks extends AppRunHooks {
   /** After an event ran. */
@@ -54,7 +55,7 @@ export class Runner {
     this.options = options;
     this.world = new World(adapter, options);
     this.allOracles = options.allOracles ?? false;
-    this.world.allOracles = this.allOracles;
+    this.world.checks.allOracles = this.allOracles;
     this.stepTierOnly = options.stepTierOnly ?? false;
     this.setup = { pool: this.world.poolNumber(0), finishBits: 0, randomSeed: 0, startMs: START_MS };
   }
@@ -186,14 +187,15 @@ export class Runner {
         if (isPromise(did)) did = yield* wait(did);
         if (did && !isRecorded) world.coverage.events[source[HEADER + event * STRIDE]!]!++;
         if (!did) world.coverage.skipped++;
-        else if (world.failure === undefined && (this.allOracles || world.ownOracles)) yield* this.judgeMore();
+        else if (world.failure === undefined && (this.allOracles || world.capabilities.ownOracles))
+          yield* this.judgeMore();
         hooks?.after?.(event, did);
       }
       if (world.failure === undefined && hooks?.skipsFinish !== true) {
         world.event = events;
         heartbeat[HEARTBEAT.event] = world.event;
         hooks?.before?.(world.event);
-        world.finalExchangeHooks = hooks?.finish;
+        world.finalExchange.hooks = hooks?.finish;
         yield* finish(world, this.stepTierOnly, hooks?.skipsExchange ?? false);
       }
     } catch (thrown) {
@@ -204,7 +206,7 @@ export class Runner {
     }
     world.coverage.schedules++;
     countEvidence(world);
-    if (world.deep) world.coverage.deepSchedules++;
+    if (world.checks.deep) world.coverage.deepSchedules++;
     return world.failure;
   }
 

@@ -152,9 +152,10 @@ export function judgeReturn(world: World, region: Region, erase: Change): void {
  * undo, a register must show a write that no other replica has replaced, and a set must keep an element that others have added.
  */
 function takesFromOthers(world: World, region: Region, { group, gone, came }: Change): boolean {
-  const { truth, written } = world;
+  const { truth } = world;
+  const { written } = world.operationLog;
   const { field, cells } = group;
-  if (world.hasGaps && !truth.isCertain(region.index)) return false;
+  if (world.capabilities.hasGaps && !truth.isCertain(region.index)) return false;
   if (field.type === "set") {
     const cell = cells.find(({ element }) => element === gone);
     return field.conflict === "add-wins" && cell !== undefined && writesOfOthers(world, region, cell).length > 0;
@@ -168,7 +169,8 @@ function takesFromOthers(world: World, region: Region, { group, gone, came }: Ch
 
 /** The live writes of other replicas. Writes that their author may have undone are left out. */
 function writesOfOthers(world: World, region: Region, cell: Cell): number[] {
-  const { truth, operations } = world;
+  const { truth } = world;
+  const { operations } = world.operationLog;
   const isUndo = (operation: number) => operations[operation]!.kind === "undo";
   const mayBeTakenBack = (write: number) => {
     for (let later = write; later < truth.count; later++) {
@@ -198,7 +200,7 @@ function isInverse(world: World, region: Region, own: Change, change: Change): b
  * or replaced it.
  */
 function mustBeTakenBack(world: World, region: Region, { group, gone, came, isRemembered }: Change): boolean {
-  if (!isRemembered || (world.partial && !world.truth.isCertain(region.index))) return false;
+  if (!isRemembered || (world.capabilities.partial && !world.truth.isCertain(region.index))) return false;
   if (group.field.type === "list") return isUntouched(world, region, group, gone === ABSENT ? came : gone);
   return group.field.type === "counter" || isAlone(world, region, group);
 }
@@ -207,7 +209,8 @@ function mustBeTakenBack(world: World, region: Region, { group, gone, came, isRe
  * Whether no other replica has erased, moved or restored an item of a list, as far as the region may know. Any undo by the item's author
  * counts too: it may have undone the insert while the item was erased, which is not visible.
  */
-function isUntouched({ truth, written, operations }: World, region: Region, { cells }: Group, item: unknown): boolean {
+function isUntouched({ truth, operationLog }: World, region: Region, { cells }: Group, item: unknown): boolean {
+  const { written, operations } = operationLog;
   const { index } = cells[0]!;
   const isPlaced = (operation: number) => truth.cell[operation] === index && same(written[operation], item);
   let typed = 0;

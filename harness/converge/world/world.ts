@@ -1,25 +1,19 @@
-import type {
-  AsyncReplica,
-  Awaitable,
-  Encoding,
-  Loss,
-  OracleFacts,
-  ReplicaContext,
-} from "../../contracts/crdt-adapter.ts";
+import type { AsyncReplica, Awaitable, Loss, OracleFacts, ReplicaContext } from "../../contracts/crdt-adapter.ts";
 import type { Field, Operation } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
-import { UsageError } from "../../core/errors.ts";
 import type { Random } from "../../core/random-stream.ts";
 import { type GeneratorRules, rulesOf } from "../generator.ts";
-import { type Cell, makePool, type OperationTemplate, POOLS, type Pool } from "../schedule/pool.ts";
+import { makePool, type OperationTemplate, POOLS, type Pool } from "../schedule/pool.ts";
 import { START_MS } from "../schedule/schedule.ts";
-import { isPromise, resume, type Task } from "../task.ts";
+import { isPromise, resume } from "../task.ts";
 import { same } from "../values.ts";
+import { Capabilities, type Traits } from "./capabilities.ts";
 import { Coverage } from "./coverage.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { Mailbox } from "./mailbox.ts";
 import { listRegionIds, Region, type ScheduleEnvironment } from "./region.ts";
 import { checkReplica, type PreparedAdapter, type PreparedReplica, refusePromise } from "./replica.ts";
+import { CheckMode, Coordination, FinalExchange, Links, OperationLog, PeerVersions } from "./schedule-state.ts";
 import { ListOrder, Truth } from "./truth.ts";
 
 export interface WorldOptions {
@@ -40,18 +34,6 @@ export interface WorldOptions {
   traits?: Traits | undefined;
   /** See `GENERATOR`. Default: the current one. */
   generator?: number | undefined;
-}
-
-/** What a type was seen to do before the search, although it does not declare it. Counterexamples keep this, to be judged the same way again. */
-export interface Traits {
-  /** See `CrdtAdapter.writesLate`. */
-  writesLate?: true | undefined;
-  /** A message between a client and its server may have only a part of what the other lacks. */
-  sendsInParts?: true | undefined;
-  /** Its calls return promises, and `--overlap` lets them overlap. */
-  overlaps?: true | undefined;
-  /** The registers that show `undefined` while they have no value. */
-  undefinedFields?: string[] | undefined;
 }
 
 /** The rounds of the final exchange with a server: clients learn what the server lacks, send it again, and get the complete state. */
@@ -75,165 +57,71 @@ export interface ScheduleSetup {
 }
 
 /**
- * The state of a running schedule: replicas, ground truth, messages and links. All schedules reuse one world. events.ts
- * changes it, and finish.ts judges it.
+ * The state of a running schedule. All schedules reuse one world: `begin` resets it, events.ts changes it, and finish.ts judges it.
+ * The world itself holds only the schedule's setup and outcome. All other state belongs to one of its parts.
  */
 export class World implements ScheduleEnvironment {
+  // The same for all schedules.
   readonly adapter: PreparedAdapter;
   readonly options: WorldOptions;
   readonly rules: GeneratorRules;
-  readonly regions: readonly Region[];
-  truth: Truth;
-  readonly mail: Mailbox;
-  readonly lists: ListOrder | undefined;
+  readonly capabilities: Capabilities;
+  /** Region 0 is a server, and the others are its clients. */
+  readonly hasServer: boolean;
   readonly coverage: Coverage;
   readonly heartbeat: Int32Array;
   private readonly pools: (Pool | undefined)[] = [];
 
-  readonly encodings: readonly Encoding[];
-  /** Properties of the adapter. They are read once, because the runner needs them at every step. */
-  readonly immutable: boolean;
-  /** `underGaps` is `buffered`: an operation waits until its causes are there. */
-  readonly buffered: boolean;
-  /** `underGaps` is `partial`: what a replica shows while causes are missing is not known. */
-  readonly partial: boolean;
-  /** A message can arrive before its causes. */
-  readonly hasGaps: boolean;
-  readonly usesVersions: boolean;
-  readonly sendsState: boolean;
-  readonly survivesLoss: boolean;
-  readonly survivesDuplicates: boolean;
-  readonly causal: boolean;
-  readonly fifo: boolean;
-  /** The adapter declares `hlc`, and its replicas have `stamp`. */
-  readonly hasStamps: boolean;
-  readonly collects: boolean;
-  readonly countsTombstones: boolean;
-  /** Region 0 is a server, and the others are its clients. */
-  readonly hasServer: boolean;
-  /** What the server has received is only possible, until the final exchange: it may forget a write that it has not acknowledged. */
-  readonly writesLate: boolean;
-  /** See `Traits`. */
-  readonly sendsInParts: boolean;
-  readonly overlaps: boolean;
-  /** Two calls of a replica have just overlapped, so it is not known which of them changed its clock or its state. */
-  isOverlapping = false;
-  /** In the last rounds of the final exchange, clients have seen what their server lacks, and have sent it again. */
-  isServerComplete = false;
-  /** A region may come back from an old backup. */
-  readonly restores: boolean;
-  /** The adapter has bounded counters whose rights can be transferred, and its replicas have `rights`. */
-  readonly reportsRights: boolean;
-  /** Indexes of the encodings that carry state, full or delta. */
-  readonly stateEncodings: readonly number[];
-  readonly ownOracles: boolean;
+  // The simulated system.
+  readonly regions: readonly Region[];
+  readonly mail: Mailbox;
+  readonly links: Links;
+  readonly peerVersions: PeerVersions;
+  readonly coordination = new Coordination();
+  readonly finalExchange: FinalExchange;
 
+  // What the oracles know.
+  truth: Truth;
+  readonly lists: ListOrder | undefined;
+  readonly operationLog = new OperationLog();
+  readonly checks = new CheckMode();
+
+  // The schedule's `ScheduleSetup`.
   pool!: Pool;
-  /** The random numbers of a wide schedule. */
   wide: Random | undefined;
-  /** An operation of this schedule has changed what its replica shows. */
-  hasChanged = false;
-  /** The final exchange has needed more than its usual rounds. */
-  wasProlonged = false;
-  /** The fingerprint of a value before the first operation, for a type whose values no field describes. */
-  blankValue: number | undefined;
-  /** This schedule also runs the slow checks: fingerprints of messages, and the laws of a merge. */
-  deep = false;
-  /** True: the value is checked after each message. In the final exchange it is checked once, after all messages. */
-  judgesEachMessage = true;
-  /** A message is compared with its fingerprint when it arrives. */
-  checksFingerprints = false;
-  /** Each message also carries the version of its sender. In the final exchange this is often not needed. */
-  remembersVersions = true;
-  /** `--oracles all`: every oracle is asked after every step, and laws are tried on all regions. */
-  allOracles = false;
-  failure: Failure | undefined;
-  /** True while a value is compared with one of several possible truths. A difference is no failure then. */
-  supposes = false;
-  event = 0;
+  randomSeed = 0;
+  finishBits = 0;
   startMs = START_MS;
-  /** The latest time that any wall clock has shown. */
-  latestMs = START_MS;
-  finalExchangeHooks: FinalExchangeHooks | undefined;
-  /** The request for `export`. It is used again each time, because an adapter must not keep it. */
+
+  // The schedule's progress and outcome.
+  event = 0;
+  readonly action = new Action();
+  /** The argument of `export`. Each call reuses this object, because an adapter must not keep it. */
   readonly request: { peer: string; since: unknown; from: number; to: number } = {
     peer: "",
     since: undefined,
     from: 0,
     to: 0,
   };
-  /** By pair of regions: the link is cut. */
-  readonly cut: Uint8Array;
-  cuts = 0;
-  /** For each pair [region, peer]: the newest version of the peer that the region knows, and the operations in it. */
-  readonly peerVersion: unknown[];
-  readonly peerSequence: Int32Array;
-  readonly peerKnown: Int32Array;
-  /** By operation of the truth: what it wrote, or ABSENT; and the operation as the adapter got it. */
-  readonly written: unknown[] = [];
-  readonly operations: Operation[] = [];
-  /** What was typed into lists in this schedule. */
-  readonly typed: Typed[] = [];
-  /** Local operations so far, refused ones too; writes so far; increments so far. */
-  operationNumber = 0;
-  freshValues = 0;
-  increments = 0;
-  /** How often somebody undid something. */
-  undos = 0;
-  /** The sum of all large deltas of counters so far, whatever their sign. */
-  magnitude = 0;
-  /** In some schedule, a replica has read the state of another replica, or a shared state, without a message. */
-  wasEverCoordinated = false;
-  /** Like `wasEverCoordinated`, but only for this schedule. */
-  isCoordinated = false;
-  private replicaNumber = 0;
-  private service: Map<string, unknown> | undefined;
-  randomSeed = 0;
-  /** Pairs [reader, owner]: regions that read the state of another region without a message, since the last step. */
-  readonly learnedPairs: number[] = [];
-  finishBits = 0;
-  /** For each region: its value and its state before the second round of the final exchange. */
-  readonly valuesBefore: unknown[];
-  readonly statesBefore: unknown[];
-  /** For each pair [sender, receiver]: the number of the message in the final exchange. -1: there is none, or it has arrived. */
-  readonly finalMessages: Int32Array;
-  /** For the same pairs: why the message was refused last. */
-  readonly finalRefusals: string[] = [];
-
-  readonly action = new Action();
-  /** Collections of garbage so far. */
+  /** The latest time that any wall clock has shown. */
+  latestMs = START_MS;
+  /** The number of garbage collections so far. */
   collections = 0;
-
-  /** Whether a region may forget messages that it has received. A FIFO or lossless network would not deliver them again. */
-  get forgivesGaps(): boolean {
-    return this.survivesLoss && !this.fifo;
-  }
+  private replicaNumber = 0;
+  /** True once an operation has changed its replica's value. */
+  hasChanged = false;
+  /** The fingerprint of a value before the first operation, for an adapter without fields. */
+  blankValue: number | undefined;
+  failure: Failure | undefined;
 
   constructor(adapter: PreparedAdapter, options: WorldOptions) {
     this.adapter = adapter;
     this.options = options;
     this.rules = rulesOf(options.generator);
+    this.hasServer = adapter.server === true;
     this.coverage = options.coverage ?? new Coverage();
     this.heartbeat = options.heartbeat ?? new Int32Array(HEARTBEAT.length);
     const { regions, maxEvents } = options;
-    const network = adapter.network ?? {};
-    this.immutable = adapter.style === "immutable";
-    this.buffered = adapter.underGaps === "buffered";
-    this.partial = adapter.underGaps === "partial";
-    this.encodings = encodingsOf(adapter, options.encodings);
-    this.hasServer = adapter.server === true;
-    this.writesLate = this.hasServer && (adapter.writesLate ?? options.traits?.writesLate ?? false);
-    this.sendsInParts = this.hasServer && options.traits?.sendsInParts === true;
-    this.overlaps = options.traits?.overlaps === true;
-    this.hasGaps =
-      this.partial || this.hasServer || this.overlaps || this.encodings.some(({ kind }) => kind !== "full");
-    this.sendsState = this.encodings.some(({ kind }) => kind !== "operations");
-    this.survivesLoss = network.survivesLoss !== false;
-    this.survivesDuplicates = network.survivesDuplicates !== false;
-    this.causal = network.order === "causal";
-    this.fifo = network.order === "fifo";
-    // After a backup, only messages with state bring back the lost operations.
-    this.restores = adapter.survivesOldBackups !== false && this.sendsState && (this.hasServer || this.forgivesGaps);
     const maxWords = Math.max(1, Math.ceil(maxEvents / 32));
     let cells = 0;
     for (let number = 0; number < POOLS; number++) cells = Math.max(cells, makePool(adapter, number).cells.length);
@@ -244,23 +132,11 @@ export class World implements ScheduleEnvironment {
     this.truth = new Truth(regions, maxEvents, cells + 1, adapter.fields.length + 1);
     this.mail = new Mailbox(maxEvents + 4 * regions * regions, maxWords);
     this.lists = adapter.fields.some(({ type }) => type === "list") ? new ListOrder(maxEvents) : undefined;
-    this.cut = new Uint8Array(regions * regions);
-    this.peerVersion = new Array(regions * regions).fill(undefined);
-    this.peerSequence = new Int32Array(regions * regions);
-    this.peerKnown = new Int32Array(regions * regions * maxWords);
-    const probe: Partial<AsyncReplica> = adapter.application ? {} : (adapter.sample ?? this.probe());
-    this.usesVersions = probe.version !== undefined;
-    this.hasStamps = adapter.hlc !== undefined && probe.stamp !== undefined;
-    this.collects = probe.collect !== undefined;
-    this.countsTombstones = probe.tombstones !== undefined;
-    this.stateEncodings = [...this.encodings.keys()].filter((at) => this.encodings[at]!.kind !== "operations");
-    this.ownOracles = adapter.oracles?.some(({ tier }) => tier === "step") ?? false;
-    this.valuesBefore = new Array(regions).fill(undefined);
-    this.statesBefore = new Array(regions).fill(undefined);
-    this.finalMessages = new Int32Array(regions * regions);
-    this.reportsRights =
-      probe.rights !== undefined &&
-      adapter.fields.some((field) => field.type === "bounded-counter" && field.transfers !== false);
+    this.links = new Links(regions);
+    this.peerVersions = new PeerVersions(regions, maxWords);
+    this.finalExchange = new FinalExchange(regions);
+    const sample = adapter.application ? {} : (adapter.sample ?? this.probe());
+    this.capabilities = new Capabilities(adapter, sample, options.encodings, options.traits);
   }
 
   /** Makes a replica to see which optional functions it has. */
@@ -284,7 +160,6 @@ export class World implements ScheduleEnvironment {
     this.pool = pool;
     this.wide = wide;
     this.hasChanged = false;
-    this.wasProlonged = false;
     this.blankValue = undefined;
     if (pool.cells.length >= this.truth.cells)
       this.truth = new Truth(this.regions.length, this.options.maxEvents, pool.cells.length + 1, this.truth.fields);
@@ -292,35 +167,19 @@ export class World implements ScheduleEnvironment {
     this.randomSeed = randomSeed;
     this.startMs = startMs;
     this.latestMs = startMs;
-    this.deep = deep;
-    this.checksFingerprints = deep;
-    this.judgesEachMessage = true;
-    this.isServerComplete = false;
-    this.remembersVersions = true;
     this.failure = undefined;
     this.event = 0;
     this.truth.begin(operations, this.pool.cellFields);
     this.mail.begin(this.truth.words);
     this.lists?.begin(this.truth.words, operations);
-    if (this.cuts > 0) this.cut.fill(0);
-    this.cuts = 0;
-    if (this.usesVersions) {
-      this.peerVersion.fill(undefined);
-      this.peerSequence.fill(-1);
-      this.peerKnown.fill(0);
-    }
-    this.operationNumber = 0;
-    this.freshValues = 0;
-    this.increments = 0;
-    this.undos = 0;
-    this.magnitude = 0;
+    this.links.healAll();
+    this.peerVersions.begin(this.capabilities.usesVersions);
+    this.operationLog.begin();
+    this.checks.begin(deep);
+    this.coordination.begin();
+    this.finalExchange.begin();
     this.collections = 0;
     this.replicaNumber = 0;
-    this.service = undefined;
-    this.isCoordinated = false;
-    // Setting a length is slow, and these lists are mostly empty.
-    if (this.learnedPairs.length > 0) this.learnedPairs.length = 0;
-    if (this.typed.length > 0) this.typed.length = 0;
     for (const region of this.regions) region.begin(startMs);
   }
 
@@ -342,7 +201,7 @@ export class World implements ScheduleEnvironment {
 
   /** @param about see `Failure` */
   fail(oracle: string, region: number, expected: string, actual: string, about?: string): void {
-    if (this.supposes || this.failure !== undefined) return;
+    if (this.checks.supposes || this.failure !== undefined) return;
     this.failure = { oracle, event: this.event, region, expected, actual, about, thrown: false };
     const undeclared = about && undeclaredField(this.regions[region]!.view, about, this.adapter);
     if (!undeclared) return;
@@ -363,26 +222,22 @@ export class World implements ScheduleEnvironment {
   }
 
   reaches(region: number, other: number): boolean {
-    return this.cut[region * this.regions.length + other] === 0;
+    return this.links.cut[region * this.regions.length + other] === 0;
   }
 
   learned(region: number, other: number): void {
     if (other < 0 || other >= this.regions.length) throw new RangeError(`learned(${other}): there is no such region`);
-    this.wasEverCoordinated = true;
-    this.isCoordinated = true;
-    this.learnedPairs.push(region, other);
+    this.coordination.noteRead(region, other);
   }
 
   get sharedService(): Map<string, unknown> {
-    this.wasEverCoordinated = true;
-    this.isCoordinated = true;
-    this.service ??= new Map();
-    return this.service;
+    return this.coordination.useService();
   }
 
   /** The facts for the oracles that come with the adapter. */
   ownFacts(touched: number | undefined): OracleFacts {
-    const { truth, operations } = this;
+    const { truth } = this;
+    const { operations } = this.operationLog;
     const knows = (region: number) => () =>
       Array.from({ length: truth.count }, (_, operation) => operation).filter((operation) =>
         truth.knows(region, operation),
@@ -416,27 +271,6 @@ function undeclaredField(view: unknown, field: string, { fields }: PreparedAdapt
   const strange = shown.filter((name) => !fields.some((declared) => declared.name === name));
   if (shown.includes(field) || !fields.some(({ name }) => name === field)) return undefined;
   return strange.length === shown.length ? strange[0] : strange.find((name) => nearestName(name, [field]));
-}
-
-/** @throws UsageError if the adapter lacks one of these encodings */
-function encodingsOf({ name, encodings }: PreparedAdapter, names: WorldOptions["encodings"]): readonly Encoding[] {
-  return (
-    names?.map((wanted) => {
-      const encoding = encodings.find((each) => each.name === wanted);
-      if (encoding !== undefined) return encoding;
-      throw new UsageError(
-        `The counterexample can no longer be replayed: ${name} has no encoding "${wanted}". Search again with harness converge.`,
-        { code: "STALE_COUNTEREXAMPLE" },
-      );
-    }) ?? encodings
-  );
-}
-
-/** Sees the single steps of the final exchange. */
-export interface FinalExchangeHooks {
-  /** Runs in place of `receiveMessage`. */
-  merge(region: Region, message: number): Task<void>;
-  collected(region: Region): void;
 }
 
 /** What an oracle found in a schedule. The first one ends the schedule. */
@@ -475,7 +309,7 @@ class Action {
   message = -1;
   /** The message that is passed on. */
   original = -1;
-  /** Index into `World.encodings`. */
+  /** Index into `Capabilities.encodings`. */
   encoding = 0;
   throughCodec = false;
   /** How many more of its own operations a region broadcasts. */
@@ -505,17 +339,4 @@ export interface Overlap {
   isFirst: boolean;
   /** How much later the second call begins. The first few are microtasks, the others turns of the event loop. */
   turns: number;
-}
-
-/** An item that was typed into a list, and the items between which it was typed. */
-export interface Typed {
-  readonly cell: Cell;
-  /** Number of the insert in the truth. */
-  readonly insert: number;
-  readonly item: unknown;
-  readonly left: unknown;
-  readonly right: unknown;
-  readonly author: string;
-  /** False: invisible erased items may be next to this item. */
-  readonly isSure: boolean;
 }

@@ -1,0 +1,107 @@
+import type { AsyncReplica, Encoding } from "../../contracts/crdt-adapter.ts";
+import { UsageError } from "../../core/errors.ts";
+import type { PreparedAdapter } from "./replica.ts";
+
+/** What a type was seen to do before the search, although it does not declare it. Counterexamples keep this, to be judged the same way again. */
+export interface Traits {
+  /** See `CrdtAdapter.writesLate`. */
+  writesLate?: true | undefined;
+  /** A message between a client and its server may have only a part of what the other lacks. */
+  sendsInParts?: true | undefined;
+  /** Its calls return promises, and `--overlap` lets them overlap. */
+  overlaps?: true | undefined;
+  /** The registers that show `undefined` while they have no value. */
+  undefinedFields?: string[] | undefined;
+}
+
+/** What an adapter and its network support. It is derived once, because the runner reads it at every step. */
+export class Capabilities {
+  readonly encodings: readonly Encoding[];
+  /** Indexes of the encodings that carry state, full or delta. */
+  readonly stateEncodings: readonly number[];
+  readonly sendsState: boolean;
+  readonly immutable: boolean;
+  /** `underGaps` is `buffered`: an operation waits until its causal predecessors have arrived. */
+  readonly buffered: boolean;
+  /** `underGaps` is `partial`: a replica's value is unspecified while causal predecessors are missing. */
+  readonly partial: boolean;
+  /** A message can arrive before its causal predecessors. */
+  readonly hasGaps: boolean;
+
+  readonly survivesLoss: boolean;
+  readonly survivesDuplicates: boolean;
+  readonly causal: boolean;
+  readonly fifo: boolean;
+  /** A region may forget messages that it has received. A FIFO or lossless network would not deliver them again. */
+  readonly forgivesGaps: boolean;
+  /** A region may be restored from an old backup. */
+  readonly restores: boolean;
+
+  /** The server persists asynchronously, so it may lose a write that it has not acknowledged. */
+  readonly writesLate: boolean;
+  /** `Traits` explains these two. */
+  readonly sendsInParts: boolean;
+  readonly overlaps: boolean;
+
+  readonly usesVersions: boolean;
+  /** The adapter declares `hlc`, and its replicas have `stamp`. */
+  readonly hasStamps: boolean;
+  readonly collects: boolean;
+  readonly countsTombstones: boolean;
+  /** The adapter has bounded counters whose rights can be transferred, and its replicas have `rights`. */
+  readonly reportsRights: boolean;
+  /** The adapter has custom oracles that run after each step. */
+  readonly ownOracles: boolean;
+
+  /** @param sample a replica that shows which optional methods the adapter implements */
+  constructor(
+    adapter: PreparedAdapter,
+    sample: Partial<AsyncReplica>,
+    encodingNames: readonly string[] | undefined,
+    traits: Traits = {},
+  ) {
+    const network = adapter.network ?? {};
+    const hasServer = adapter.server === true;
+    this.encodings = encodingsOf(adapter, encodingNames);
+    this.stateEncodings = [...this.encodings.keys()].filter((at) => this.encodings[at]!.kind !== "operations");
+    this.sendsState = this.stateEncodings.length > 0;
+    this.immutable = adapter.style === "immutable";
+    this.buffered = adapter.underGaps === "buffered";
+    this.partial = adapter.underGaps === "partial";
+    this.writesLate = hasServer && (adapter.writesLate ?? traits.writesLate ?? false);
+    this.sendsInParts = hasServer && traits.sendsInParts === true;
+    this.overlaps = traits.overlaps === true;
+    this.hasGaps = this.partial || hasServer || this.overlaps || this.encodings.some(({ kind }) => kind !== "full");
+
+    this.survivesLoss = network.survivesLoss !== false;
+    this.survivesDuplicates = network.survivesDuplicates !== false;
+    this.causal = network.order === "causal";
+    this.fifo = network.order === "fifo";
+    this.forgivesGaps = this.survivesLoss && !this.fifo;
+    // After a restore, only messages with state bring back the lost operations.
+    this.restores = adapter.survivesOldBackups !== false && this.sendsState && (hasServer || this.forgivesGaps);
+
+    this.usesVersions = sample.version !== undefined;
+    this.hasStamps = adapter.hlc !== undefined && sample.stamp !== undefined;
+    this.collects = sample.collect !== undefined;
+    this.countsTombstones = sample.tombstones !== undefined;
+    this.reportsRights =
+      sample.rights !== undefined &&
+      adapter.fields.some((field) => field.type === "bounded-counter" && field.transfers !== false);
+    this.ownOracles = adapter.oracles?.some(({ tier }) => tier === "step") ?? false;
+  }
+}
+
+/** @throws UsageError if the adapter lacks one of these encodings */
+function encodingsOf({ name, encodings }: PreparedAdapter, names: readonly string[] | undefined): readonly Encoding[] {
+  return (
+    names?.map((wanted) => {
+      const encoding = encodings.find((each) => each.name === wanted);
+      if (encoding !== undefined) return encoding;
+      throw new UsageError(
+        `The counterexample can no longer be replayed: ${name} has no encoding "${wanted}". Search again with harness converge.`,
+        { code: "STALE_COUNTEREXAMPLE" },
+      );
+    }) ?? encodings
+  );
+}

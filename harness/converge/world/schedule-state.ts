@@ -1,0 +1,171 @@
+// The smaller parts of a `World`, each named after what it tracks. They are allocated once, and `begin` resets them for the next schedule.
+// An array "by pair" has the entry for regions a and b at `a * regions + b`.
+import type { Operation } from "../../contracts/crdt-fields.ts";
+import type { Cell } from "../schedule/pool.ts";
+import type { Task } from "../task.ts";
+import type { Region } from "./region.ts";
+
+/** The network partitions, which events.ts creates and heals. */
+export class Links {
+  /** By pair: 1 if the link is cut. */
+  readonly cut: Uint8Array;
+  cutCount = 0;
+
+  constructor(regions: number) {
+    this.cut = new Uint8Array(regions * regions);
+  }
+
+  healAll(): void {
+    if (this.cutCount > 0) this.cut.fill(0);
+    this.cutCount = 0;
+  }
+}
+
+/** The newest version of each peer that each region has received. messages.ts exports deltas relative to it. */
+export class PeerVersions {
+  /** By pair of region and peer: the version, the sequence number of the message that carried it, and the bit set of its operations. */
+  readonly version: unknown[];
+  readonly sequence: Int32Array;
+  readonly known: Int32Array;
+  /** Whether messages carry their sender's version. The final exchange often does not need it. */
+  areSent = true;
+
+  constructor(regions: number, maxWords: number) {
+    this.version = new Array(regions * regions).fill(undefined);
+    this.sequence = new Int32Array(regions * regions);
+    this.known = new Int32Array(regions * regions * maxWords);
+  }
+
+  begin(usesVersions: boolean): void {
+    this.areSent = true;
+    if (!usesVersions) return;
+    this.version.fill(undefined);
+    this.sequence.fill(-1);
+    this.known.fill(0);
+  }
+}
+
+/** The schedule's local operations. operation.ts records them, and the oracles read them. */
+export class OperationLog {
+  /** By the operation's number in `Truth`: the value that it wrote, or ABSENT, and the operation as the adapter received it. */
+  readonly written: unknown[] = [];
+  readonly operations: Operation[] = [];
+  readonly typed: Typed[] = [];
+  /** The number of operations so far, including those that a replica rejected. */
+  attempts = 0;
+  freshValues = 0;
+  increments = 0;
+  undos = 0;
+  /** The sum of the absolute values of all large counter increments. */
+  magnitude = 0;
+
+  begin(): void {
+    this.attempts = 0;
+    this.freshValues = 0;
+    this.increments = 0;
+    this.undos = 0;
+    this.magnitude = 0;
+    // Setting an array's length is slow, and this array is usually empty.
+    if (this.typed.length > 0) this.typed.length = 0;
+  }
+}
+
+/** An item that was typed into a list, and the items between which it was typed. */
+export interface Typed {
+  readonly cell: Cell;
+  /** Number of the insert in the truth. */
+  readonly insert: number;
+  readonly item: unknown;
+  readonly left: unknown;
+  readonly right: unknown;
+  readonly author: string;
+  /** False: invisible erased items may be next to this item. */
+  readonly isSure: boolean;
+}
+
+/** Which checks the oracles make at the moment. */
+export class CheckMode {
+  /** This schedule also runs the slow checks: message fingerprints and the merge laws. */
+  deep = false;
+  /** `--oracles all`: every oracle runs after every step, and the laws are checked on all regions. */
+  allOracles = false;
+  /** Whether a value is checked after each message. The final exchange checks it once, after all messages. */
+  judgesEachMessage = true;
+  /** Whether an arriving message is compared with its fingerprint, to detect that it was mutated. */
+  checksFingerprints = false;
+  /** True while a value is compared with one of several possible truths, so a difference is not a failure. */
+  supposes = false;
+  /** True just after two calls on one replica have overlapped, when either may have changed its clock or its state. */
+  isOverlapping = false;
+
+  begin(deep: boolean): void {
+    this.deep = deep;
+    this.checksFingerprints = deep;
+    this.judgesEachMessage = true;
+  }
+}
+
+/** Tracks replicas that read another replica's state, or a shared service, without a message. */
+export class Coordination {
+  /** Whether that has happened in this schedule, and whether in any schedule. */
+  isUsed = false;
+  wasEverUsed = false;
+  /** The reads since the last step, as a flat list of [reader, owner] pairs. */
+  readonly learnedPairs: number[] = [];
+  private service: Map<string, unknown> | undefined;
+
+  begin(): void {
+    this.service = undefined;
+    this.isUsed = false;
+    if (this.learnedPairs.length > 0) this.learnedPairs.length = 0;
+  }
+
+  noteRead(reader: number, owner: number): void {
+    this.noteUse();
+    this.learnedPairs.push(reader, owner);
+  }
+
+  useService(): Map<string, unknown> {
+    this.noteUse();
+    this.service ??= new Map();
+    return this.service;
+  }
+
+  private noteUse(): void {
+    this.isUsed = true;
+    this.wasEverUsed = true;
+  }
+}
+
+/** The progress of the final exchange, which finish.ts runs. */
+export class FinalExchange {
+  hooks: FinalExchangeHooks | undefined;
+  /** True in the last rounds, once the clients have resent everything that their server lacked. */
+  isServerComplete = false;
+  /** True if the exchange needed more than its usual number of rounds. */
+  wasProlonged = false;
+  /** Each region's value and state before the second round. */
+  readonly valuesBefore: unknown[];
+  readonly statesBefore: unknown[];
+  /** By pair of sender and receiver: the number of the pending message, or -1, and why it was last rejected. */
+  readonly messages: Int32Array;
+  readonly refusals: string[] = [];
+
+  constructor(regions: number) {
+    this.valuesBefore = new Array(regions).fill(undefined);
+    this.statesBefore = new Array(regions).fill(undefined);
+    this.messages = new Int32Array(regions * regions);
+  }
+
+  begin(): void {
+    this.isServerComplete = false;
+    this.wasProlonged = false;
+  }
+}
+
+/** Sees the single steps of the final exchange. */
+export interface FinalExchangeHooks {
+  /** Runs in place of `receiveMessage`. */
+  merge(region: Region, message: number): Task<void>;
+  collected(region: Region): void;
+}
