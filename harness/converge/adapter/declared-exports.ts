@@ -14,7 +14,7 @@ export async function declaresAdapter(path: string): Promise<boolean> {
     const exports = body.flatMap(listExports);
     // A default export takes precedence, so it decides unless it merely repeats `createAdapter`.
     const main = exports.findLast(({ name }) => name === "default");
-    if (main && !isAdapterName(main.value)) return isAdapterModule(main.value);
+    if (main && !isAdapterName(main.value)) return isAdapterModule(resolveVariable(main.value, body));
     return exports.some(({ name }) => name === "createAdapter");
   } catch {
     // The guarded load reports what is wrong with the file.
@@ -30,6 +30,12 @@ const isAdapterName = (node: AnyNode | null | undefined): boolean => nameOf(node
 function lastNameOf(node: AnyNode): unknown {
   if (node.type === "SequenceExpression") return lastNameOf(node.expressions.at(-1)!);
   return nameOf(node.type === "MemberExpression" ? node.property : node);
+}
+
+/** Follows `export default crdt` to the value in `const crdt = ...`. */
+function resolveVariable(node: AnyNode, statements: readonly AnyNode[]): AnyNode {
+  const variables = statements.flatMap((each) => (each.type === "VariableDeclaration" ? each.declarations : []));
+  return (node.type === "Identifier" && variables.find(({ id }) => nameOf(id) === node.name)?.init) || node;
 }
 
 function isAdapterModule(value: AnyNode): boolean {

@@ -168,18 +168,21 @@ export class OpeningPlanner {
     const [editor, rival] = [replicas[(repetition + 1) % replicas.length]!, replicas[repetition % replicas.length]!];
     const rivalAction = actions[(actions.indexOf(action) + Math.floor(repetition / 2)) % actions.length]!;
     yield this.actWithNewValue(rival, rivalAction, Math.floor(repetition / 2));
+    yield* this.sync(rival, 0);
+    // Replicas that poll do so at the same moment. The sync under test must begin after the rival's change has reached the server.
+    if (editor.isSyncing) yield* this.sync(editor, DELIVER_ALL_MESSAGES);
     yield* this.sync(rival, DELIVER_ALL_MESSAGES);
     yield* this.sync(editor, message);
     yield this.actWithNewValue(editor, action, Math.floor(repetition / 2));
   }
 
-  /** Like `act`, but does not write the same value as the previous action, which would change nothing. */
+  /** Like `act`, but avoids the values of the previous two actions. The replica shows one of them, so writing it would change nothing. */
   private actWithNewValue(device: Device, name: string, repetition: number): ActionStep {
-    const previous = this.execution.history.records.at(-1);
-    return {
-      ...this.act(device, name),
-      picks: previous?.step.name === name ? pickAnotherValue(previous.choices, repetition) : [],
-    };
+    const [previous, earlier] = this.execution.history.records.filter(({ step }) => step.name === name).reverse();
+    const picks = pickAnotherValue(previous?.choices, repetition);
+    // `pickAnotherValue` counts down, and then alternates between the first two values.
+    const isRepeat = picks.length > 0 && picks.at(-1)!.index === earlier?.choices.made.at(-1)?.index;
+    return { ...this.act(device, name), picks: isRepeat ? picks.with(-1, { index: 2 }) : picks };
   }
 
   private *overwriteWithLaggingClock(action: string, repetition: number): Generator<RecordedStep, void> {

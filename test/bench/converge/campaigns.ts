@@ -35,7 +35,8 @@ export const convergeYjs: Benchmark = {
 
 export const convergeDevices: Benchmark = {
   name: "converge: devices",
-  method: "The same schedules of a board on Yjs with and without `environment`, on one thread, median of 3 runs",
+  method:
+    "The same schedules of a board on Yjs with and without `environment`, and the events per second of devices, on one thread, median of 3 runs",
   async run() {
     const limits = ["--seed", "1", "--threads", "1", "--schedules", String(sized(1_500, 30))];
     const measureMs = async (crdt: string) => (await harness("--crdt", crdt, ...limits)).crdts[0]!.elapsedMs;
@@ -43,7 +44,12 @@ export const convergeDevices: Benchmark = {
     while (rounds.length < sized(3, 1)) rounds.push([await measureMs(YJS_DEVICES), await measureMs(YJS_APPLICATION)]);
     const [devicesMs = 0, sharedMs = 0] = [0, 1].map((side) => median(rounds.map((round) => round[side]!)));
     const [measured, peer] = [`${Math.round(devicesMs)} ms`, `shared modules ${Math.round(sharedMs)} ms`];
-    return [{ name: "a board on Yjs with devices", measured, peer, ratio: devicesMs / sharedMs, goal: { atMost: 2 } }];
+    return [
+      { name: "a board on Yjs with devices", measured, peer, ratio: devicesMs / sharedMs, goal: { atMost: 2 } },
+      await measureEvents("devices with Yjs", YJS_DEVICES, 1_500, 0.85),
+      await measureEvents("devices with fetch", "./examples/sync-push-pull/replicas.js(fixed=true)", 600, 0.85),
+      await measureEvents("devices with a WebSocket", "./examples/sync-websocket/replicas.js(fixed=true)", 600, 0.85),
+    ];
   },
 };
 

@@ -6,7 +6,7 @@ import { refOf, search } from "../../fixtures/converge/search-fixture.ts";
 test.each([{}, { isNumber: true }, { idleMs: 600_000 }, { pollMs: 30_000, idleMs: 1_000 }])(
   "a pull that overwrites an unsent edit fails, and replays until it is fixed, with %o",
   async (options) => {
-    const { causes, files } = await search("apps/one-note", { ...options, overwrites: true }, { schedules: 12 });
+    const { causes, files } = await search("apps/one-note", { ...options, overwrites: true }, { schedules: 32 });
     const { file } = causes.find(({ oracle }) => oracle === "LOST-DURING-SYNC");
     const stored = parseReplayFile(counterexampleText(files[file]), file);
     expect((await runReplay(refOf("apps/one-note", { ...options, overwrites: true }), stored)).oracle).toBe(

@@ -8,6 +8,7 @@ test.each([
   [true, "mjs", "export const createAdapter = () => {};"],
   [true, "mjs", 'export { make as createAdapter } from "./other.js";'],
   [true, "mjs", "export default { async createAdapter() {} };"],
+  [true, "mjs", "const crdt = { createAdapter }; export default crdt;"],
   [true, "cjs", "module.exports = { createAdapter };"],
   [true, "cjs", "exports.createAdapter = make;"],
   [true, "ts", "await 0; export const createAdapter = (): void => {};"],
