@@ -25,6 +25,7 @@ export const areas: Area[] = [
       "split",
       "strategy",
       "overtaking",
+      "held-steps",
       "repeats",
       "midnights",
       "simpler-faults",

@@ -36,10 +36,13 @@ export function listFaultedServers({ place: { scene } }: Service): string[] {
 /** Chooses the part of the timeline that the report shows. It ends once the failure is certain, before Holdfast restarts workers to diagnose it. */
 export function findFailureTimeRange(service: Service, harm: Failure): Violation["span"] {
   const [unit] = harm.units;
-  const untilMs = findFailureEndMs(service, harm);
+  const { struck, struckAtMs } = service.place.scene.traffic;
+  // A race at a held step loses or strands its job immediately. The jobs of the recovery check, minutes later, would only distract.
+  const isLostInRace = struck[0]?.meanwhile && (harm.kind === "lost" || harm.kind === "stuck data");
+  const untilMs = isLostInRace ? struckAtMs[0]! + 1_000 + 2 * service.paceMs : findFailureEndMs(service, harm);
   if (!unit?.tick) return { fromMs: service.startedMs, untilMs };
   // Start the report's timeline at the fault or the failed cron run, to omit the successful runs before them.
-  return { fromMs: Math.min(nsToMs(unit.offeredNs), ...service.place.scene.traffic.struckAtMs), untilMs };
+  return { fromMs: Math.min(nsToMs(unit.offeredNs), ...struckAtMs), untilMs };
 }
 
 function findFailureEndMs({ recorder: { events }, clock }: Service, { kind, units, incidents }: Failure): number {

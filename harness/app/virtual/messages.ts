@@ -1,5 +1,6 @@
 // Builds the failure messages of simulated runs. The first line says what went wrong, and later lines give the evidence.
 
+import { ORDINARY_EVENTS } from "../../contracts/command-fault.ts";
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import { describeAnswer } from "../../program/http.ts";
 import { hasSelfReportedEffects } from "../../program/plan.ts";
@@ -286,8 +287,13 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Failure
   }
   const endNs = probe?.endNs ?? recorder.now();
   const refusals = probe ? listRefusals(probe.offeredNs, endNs) : [];
+  const { struck, struckAtMs } = service.place.scene.traffic;
+  const event = struck[0]?.meanwhile;
+  const when = event
+    ? `${formatNanoseconds(endNs - struckAtMs[0]! * 1e6)} after ${ORDINARY_EVENTS[event]}`
+    : `${formatNanoseconds(endNs - healedNs)} after ${trial.fault ? "the faults were healed" : "work without any fault"}`;
   return [
-    `${formatNanoseconds(endNs - healedNs)} after ${trial.fault ? "the faults were healed" : "work without any fault"}, ${sayWhatFailed()}.`,
+    `${when}, ${sayWhatFailed()}.`,
     ...quoteRejectedRequests(service, refusals),
     kind === "stuck process" && probe ? listInactiveWorkers(service, probe.offeredNs, refusals) : [],
     RESTART_OUTCOME_MESSAGES[kind] ?? [],
