@@ -1,7 +1,13 @@
 import { redactSecretsIn } from "../core/secrets.ts";
 import { formatCountWithNoun } from "../core/words.ts";
 import { COUNT_REGRESSION_THRESHOLD, rateRatio95 } from "../statistics/intervals.ts";
-import { coversFinding, describeFindingKey, type KnownFinding } from "../verdict/finding-key.ts";
+import {
+  coversFinding,
+  describeFindingKey,
+  followsFault,
+  type KnownFinding,
+  LOST_LEASE,
+} from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import { findingTag, MISSING_TIMEOUT } from "./causes.ts";
@@ -133,6 +139,12 @@ export function toKnownFindingEntries(found: readonly IdentifiedFinding[]): Iden
       !all.some((other, at) => matchesKnownFinding([other], one) && (at < index || !matchesKnownFinding([one], other))),
   );
 }
+
+/** A lock that changes its successor's key has one defect, however the lease was lost. Which fault shows it depends on the seed. */
+export const generalizeTrigger = (found: IdentifiedFinding): IdentifiedFinding =>
+  ["ownership: deleted", "ownership: extended"].includes(found.cause ?? "") && followsFault(found, LOST_LEASE)
+    ? { ...found, faults: [LOST_LEASE] }
+    : found;
 
 /** The verdict's explanation when every violation is a known finding. */
 export function explainAllViolationsKnown({ properties = [] }: Pick<Result, "properties">): string {

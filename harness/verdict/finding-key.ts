@@ -35,6 +35,13 @@ export const knownFindingSchema = findingKeySchema.extend({
 
 export type KnownFinding = z.infer<typeof knownFindingSchema>;
 
+/** In a known finding, this stands for any kind of fault that can make a holder lose its lease. */
+export const LOST_LEASE = "lost-lease";
+const LEASE_FAULTS = ["long-job", "worker-pause", "lost-keys", "clock", "redis-unavailable"];
+
+export const followsFault = ({ faults = [] }: FindingKey, name: string): boolean =>
+  faults.some((fault) => fault === name || (name === LOST_LEASE && LEASE_FAULTS.includes(fault)));
+
 /**
  * True if an accepted finding covers a new violation. The violation may need additional faults, since it still would not happen
  * without the accepted ones.
@@ -45,7 +52,7 @@ export const coversFinding = (known: FindingKey, found: FindingKey): boolean =>
     : [found.cause, ...(found.causes ?? [])].includes(known.cause)) &&
   (known.kind === undefined || known.kind === found.kind) &&
   (known.stage ?? found.stage) === (found.stage ?? known.stage) &&
-  (known.faults ?? []).every((name) => found.faults?.includes(name)) &&
+  (known.faults ?? []).every((name) => followsFault(found, name)) &&
   (known.causes ?? []).every((cause) => found.causes?.includes(cause));
 
 /** The distinct fault names, sorted. A held step is named after its ordinary event, so that accepting a delay does not accept a race. */

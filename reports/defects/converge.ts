@@ -64,7 +64,8 @@ export function describeCounterexample({ crdt, failure }: CrdtCounterexample): D
     types: [{ check: oracle, class: oracleTitle(oracle), count: crdt.failed[oracle] ?? 1 }],
     ...(steps.length > 0 && {
       details: [`Found in schedule ${formatNumber(index)} of seed ${seed}, ${describeShrinking(failure)}.`],
-      diagram: () => drawSpaceTime(failure, regionIds),
+      // An application's requests do not fit the fixed rows of this diagram, so they get the usual lanes.
+      ...(!failure.needs && { diagram: () => drawSpaceTime(failure, regionIds) }),
     }),
   };
 }

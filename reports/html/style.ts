@@ -190,7 +190,6 @@ td.conditions{white-space:normal}
 .verdict .limit{margin-top:.75rem;max-width:none;color:var(--ink)}
 .fix strong{display:block;font-size:.8125rem;color:var(--passed)}
 .again{margin-bottom:0;font-size:.8125rem}
-.case{color:var(--ink-2);font-size:.9375rem}
 .tags{display:flex;flex-wrap:wrap;gap:.3rem;list-style:none;margin:.6rem 0 0;padding:0;font-size:.75rem}
 .tags li:has([open]){flex-basis:100%}
 .tags details,.tags summary,.tags p{margin:0;padding:0;font-size:inherit}

@@ -139,7 +139,7 @@ test("one accepted cause passes a lock that fails open with any seed, and hides 
   const explore = (...more) =>
     harness("explore", "--lock", "./fails-open.mjs", "--call", "withLock(name, ttlMs, work)", ...more);
   expect((await explore("--seed", "1", "--time", "1ms")).stdout).toMatch(/harness\saccept/);
-  await harness("accept");
+  await harness("accept", "--defect", "1");
   expect(entries()).toMatchObject([{ cause: "validity: no key", faults: ["redis-unavailable"] }]);
   for (const seed of ["2", "3"]) expect((await explore("--seed", seed, "--schedules", "250")).exitCode).toBe(0);
   onTestFinished(() => void vi.unstubAllEnvs());

@@ -62,7 +62,7 @@ export function describeFailure(service: Service, record: AppRecord, harm: Failu
 const IDEMPOTENCY_ADVICE =
   "Send an idempotency key derived from the job, or store the effect in one transaction with the check. --effect-http and --effect-sql can verify that.";
 const CLAIM_FIRST_ADVICE =
-  "Claim the work with SET NX before the effect, and continue only if that succeeded. Keep that key. A crash can then lose the work, but not repeat it.";
+  "Claim the work with SET NX before the effect, on a key that is the same for every delivery and is kept. A crash can then lose the work, but not repeat it.";
 
 /** Advice for a duplicate, by the guarantee that the program must keep. Losses have too many causes for any. */
 export function suggestFix({ guarantee }: AppRecord, { kind, trial }: Failure, service: Service): string | undefined {

@@ -6,7 +6,12 @@ import { escapeAndTruncate, plural } from "../../../reports/format.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { redactSecretsIn } from "../../core/secrets.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
-import { matchesKnownFinding, selectAcceptedFindings, toKnownFindingEntries } from "../../results/known.ts";
+import {
+  generalizeTrigger,
+  matchesKnownFinding,
+  selectAcceptedFindings,
+  toKnownFindingEntries,
+} from "../../results/known.ts";
 import type { Result } from "../../results/result-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { readResult } from "../../results/store.ts";
@@ -47,7 +52,7 @@ export async function acceptFindingsOfRun(request: AcceptFindingsRequest, io: Co
   const entries = selectAcceptedFindings(readKnownFindingsFile(path), tested.command, tested.subjects);
   const defects = selectDefects(result, request.defect);
   const isSingle = request.defect !== undefined;
-  const found = [...(isSingle ? defects[0]!.findings : tested.found)];
+  const found = [...(isSingle ? defects[0]!.findings.map(generalizeTrigger) : tested.found)];
   const searches = result.kind === "simulation" ? (result.simulations ?? [{ ...result, folder: "." }]) : [];
   for (const search of searches.filter(
     ({ counterexample, mode, isWarm }) => counterexample && mode === "search" && !isWarm,

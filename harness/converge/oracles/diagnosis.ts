@@ -238,8 +238,10 @@ function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly strin
   if (!harm || about === TEMPORARY_REVERT) return joinCauses([byNeeds, byMessages]);
   const traced = describeHarm(harm, regionIds);
   if (byMessages && harm.fate === "upload lost") return joinCauses([byNeeds, byMessages]);
-  // Advice that follows from the value's fate replaces the general advice for a failure without faults.
-  const isReplaced = traced.fix !== undefined && needs.every((need) => need.endsWith("()"));
+  // Advice that follows from the value's fate replaces the general advice for a failure without faults. That advice, to
+  // declare that the server removes data, would only hide a value that comes back.
+  const isReplaced =
+    (traced.fix !== undefined || harm.fate === "resurrected") && needs.every((need) => need.endsWith("()"));
   return { ...joinCauses([isReplaced ? undefined : byNeeds, traced, byMessages])!, title: traced.title };
 }
 

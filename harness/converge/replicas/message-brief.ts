@@ -3,7 +3,7 @@ import { show } from "../values.ts";
 import { listWrittenValues } from "./copy.ts";
 
 /** Field names that usually order writes. The name decides only what is shown. */
-const STAMP_FIELD = /updat|modif|edited|stamp|clock|lamport|version|^(rev|ts?|at|m?time|hlc)$/i;
+const STAMP_FIELD = /updat|modif|edited|stamp|clock|lamport|version|revision|^(rev|ts?|at|m?time|hlc)$/i;
 const SYNC_FIELD = /cursor|since|after|seq|offset|ack|delet|remov|tomb|error|^(type|kind|ok)$/i;
 /** A message of at most this length is shown whole. */
 const SHORT_LENGTH = 44;

@@ -138,7 +138,10 @@ function sortByJob(
   const [own, other] = [jobs.own, jobs.others].map((words) => new RegExp(words.map(toPattern).join("|") || "(?!)"));
   for (const entry of entries) {
     if (entry.kind !== "command" && entry.kind !== "reply" && entry.kind !== "output") continue;
-    const texts = [entry.text, entry.reply?.replace(/^(INSERT|UPDATE|DELETE)[ \d]+$/, "").replace(/\]$/, "") ?? ""];
+    const texts = [
+      entry.text.trimEnd(),
+      entry.reply?.replace(/^(INSERT|UPDATE|DELETE)[ \d]+$/, "").replace(/\]$/, "") ?? "",
+    ];
     // BullMQ replies with the ids of added and stalled jobs, and names a finished job only among its script's keys.
     if (/^EVAL "(Adds|Move stalled)/.test(entry.text)) texts.push((entry.reply ?? "").replace(/\w+/g, ":$&"));
     if (isOfLibrary(entry)) texts.push(...(entry.touches ?? []));
@@ -201,7 +204,9 @@ function chooseEntries(entries: readonly RecordedTimelineEntry[], jobs: Violatio
     const isBookkeeping = ofJob.size > 0 && !ofJob.has(entry) && isOfLibrary(entry) && /^EVAL "/.test(entry.text);
     if (isBookkeeping && !struck.has(entry.text)) return undefined;
     const isOnSubject = entry.touches?.some((key) => subjects.has(key)) && !isOfLibrary(entry);
-    if (idle.has(entry) && !(isOnSubject && decisive.has(entry))) return undefined;
+    // BullMQ finishes a job and asks for the next one in one script, whose reply then looks like that of an idle poll.
+    const isFinish = ofJob.get(entry) === "own" && entry.text.startsWith('EVAL "Move job from active');
+    if (idle.has(entry) && !isFinish && !(isOnSubject && decisive.has(entry))) return undefined;
     if (index < setUpRows && entry.reply !== undefined && !isOnSubject) return undefined;
     const isRead = entry.kind === "command" && !isWrite(entry);
     const rarity = 1 / Math.sqrt(countAlike(entry));

@@ -1,5 +1,10 @@
 import { expect, test } from "vitest";
-import { applyAcceptedFindings, listNewFindings, toKnownFindingEntries } from "../../../../harness/results/known.ts";
+import {
+  applyAcceptedFindings,
+  generalizeTrigger,
+  listNewFindings,
+  toKnownFindingEntries,
+} from "../../../../harness/results/known.ts";
 import { mergePropertyResults } from "../../../../harness/verdict/verdict.ts";
 import { compareCorrectness } from "../../../../reports/compare/correctness.ts";
 import { listPropertiesNotPassedInHead } from "../../../../reports/compare/losses.ts";
@@ -138,4 +143,15 @@ test.each([
     crdts: [{ name: "a", failures: [{ oracle: "DIVERGED", needs: ["edit()"], harm }] }],
   });
   expect(applyAcceptedFindings(diverged({ fate }), accept(diverged({ fate: "tie" }))).status).toBe(status);
+});
+
+test.each([
+  [["long-job"], "passed"],
+  [["lost-keys", "worker-exit"], "passed"],
+  [["job-error"], "failed"],
+  [[], "failed"],
+])("a blind release that was accepted by number after a pause recurs with %j: the run has %s", (faults, status) => {
+  const releasing = (kinds) => failingOpen(overlap(kinds, "ownership: deleted"));
+  const entries = accept(releasing(["worker-pause"])).map(generalizeTrigger);
+  expect(applyAcceptedFindings(releasing(faults), entries).status).toBe(status);
 });

@@ -1,0 +1,40 @@
+// Each mistake must be one defect with the right title and advice, and the program that follows the advice must pass.
+import { resolve } from "node:path";
+import { expect, test } from "vitest";
+import { diagnose } from "../../../harness/converge/oracles/diagnosis.ts";
+import { search } from "../../fixtures/converge/search-fixture.ts";
+
+const PLAN = { schedules: 24, ops: 12 };
+const describeCauses = ({ causes, crdt }) =>
+  causes.map((failure) => {
+    const { title, fix } = diagnose(failure, crdt.regionIds);
+    return [title, ...failure.steps.flatMap(({ note }) => note ?? []), fix].join(" | ");
+  });
+
+test.each([
+  [
+    "outbox and tie",
+    [
+      /during a sync never left .* no message ever carries .* only the changes/,
+      /equal timestamps .* keeps .* Break ties/,
+    ],
+  ],
+  ["no retry", [/upload had failed .* Retry an upload/]],
+  ["cursor", [/reached the server, but never .* lacks "v\d"/]],
+  ["removal", [/A removal never took effect .* removes "v1"/]],
+  ["session", [/refused every request of a device after \d+ days .* sign in again/]],
+])("the mistake %j is explained", async (mistakes, expected) => {
+  const found = describeCauses(await search("sync-mistakes", { mistakes }, PLAN));
+  expect(found.sort()).toEqual(expected.map((pattern) => expect.stringMatching(pattern)));
+});
+
+test("the same program passes without the mistakes", async () => {
+  expect((await search("sync-mistakes", {}, PLAN)).status).toBe("passed");
+});
+
+test("an upload that replaces another one is fixed by If-Match", async () => {
+  const path = resolve("examples/sync-shared-file/replicas.js");
+  const run = (fixed) => search("", {}, { crdts: [{ name: "file", path, options: { fixed } }], schedules: 10, ops: 8 });
+  expect(describeCauses(await run(false))).toEqual([expect.stringMatching(/replaces the upload of .* If-Match/)]);
+  expect((await run(true)).status).toBe("passed");
+});
