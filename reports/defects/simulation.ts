@@ -32,14 +32,15 @@ function describeCounterexample(counterexample: SimulationCounterexample, result
   const [, summary = "", rest = ""] = /^(.*?)(?:\.$|\. (?=[A-Z])(.*)|$)/.exec(lines[0]!) ?? [];
   const located = steps.filter(({ place }) => isUserCode(place));
   const faulted = timeline.find(({ kind, fault, place }) => (fault || kind === "fault") && isUserCode(place));
+  const named = located.findLast(({ text }) => summary.includes(text.split(" → ")[0]!));
   const thrown = timeline.findLast(({ stack, place }) => stack && isUserCode(place));
   return {
     title: result.isApp ? summary + describeOnlyFault(counterexample, result) : `"${property}" is violated`,
     subject: result.simulation,
-    place: counterexample.place ?? (thrown ?? faulted ?? located.at(-1))?.place,
+    place: counterexample.place ?? (thrown ?? faulted ?? named ?? located.at(-1))?.place,
     sources,
     steps,
-    notes: result.isApp ? [rest, ...lines.slice(1)].filter((line) => line !== "" && !findPrint(steps, line)) : [],
+    notes: result.isApp ? [rest, ...lines.slice(1)].filter((line) => line !== "" && !findEffect(steps, line)) : [],
     output: [...(result.isApp ? [] : lines.filter(Boolean)), ...listStacks(counterexample)],
     trigger: describeTrigger(counterexample, result.isApp),
     fix,
@@ -49,16 +50,17 @@ function describeCounterexample(counterexample: SimulationCounterexample, result
   };
 }
 
-/** Finds the step that a message's line quotes, such as `worker-1 at 60 s: sent 3`. */
-const findPrint = (steps: readonly DefectStep[], line: string): DefectStep | undefined =>
-  steps.findLast(
-    ({ actor, text }) => line.startsWith(`${actor} at `) && text === `prints "${line.slice(line.indexOf(": ") + 2)}"`,
-  );
+/** Finds the printed line or the request that a message's line quotes, such as `worker-1 at 60 s: sent 3`. */
+function findEffect(steps: readonly DefectStep[], line: string): DefectStep | undefined {
+  const effect = line.slice(line.indexOf(": ") + 2);
+  const isEffect = (text: string) => text === `prints "${effect}"` || text.replace(/ [^ /]+(\S*).*/, " $1") === effect;
+  return steps.findLast(({ actor, text }) => line.startsWith(`${actor} at `) && isEffect(text));
+}
 
 function markDuplicate(steps: DefectStep[], { kind, message }: SimulationCounterexample): DefectStep[] {
-  const repeat = kind === "duplicates" && message.split("\n").findLast((line) => findPrint(steps, line));
+  const repeat = kind === "duplicates" && message.split("\n").findLast((line) => findEffect(steps, line));
   return repeat
-    ? steps.map((one) => (one === findPrint(steps, repeat) ? { ...one, note: "the duplicate" } : one))
+    ? steps.map((one) => (one === findEffect(steps, repeat) ? { ...one, note: "the duplicate" } : one))
     : steps;
 }
 

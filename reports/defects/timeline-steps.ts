@@ -4,6 +4,9 @@ import type { TimelineEntry } from "../../harness/results/simulation-schema.ts";
 import { isUserCode } from "../evidence/source.ts";
 import { type DefectStep, foldRepeatedSteps } from "./defect.ts";
 
+const QUEUED = " → QUEUED";
+const MAX_TRANSACTION_LENGTH = 50;
+
 /** What BullMQ's scripts do, by the comment that each script starts with. */
 const QUEUE_SCRIPTS: readonly [title: RegExp, describe: (reply: string | undefined) => string][] = [
   [/^Adds a .*job/, (id) => (id ? `adds job ${id}` : "adds a job")],
@@ -32,6 +35,7 @@ function describeEntry(entry: TimelineEntry): DefectStep[] {
   const step = { atMs, actor, place };
   if (kind === "violation") return [];
   if (kind === "output") return [{ ...step, text: `prints "${text}"` }];
+  if (kind === "life" && /^redis-kill\(.*\) is over$/.test(text)) return [{ atMs, actor: "", text: "Redis is back" }];
   if (kind === "life") return [{ ...step, text: text.replace(/^worker-stop\(.*\) is over$/, "resumes") }];
   const event = Object.values(ORDINARY_EVENTS).find((clause) => (fault ?? text).includes(`${clause} before`));
   if (kind === "fault") return [{ ...step, isFault: event === undefined, text: describeFaultEntry(entry) }];
@@ -56,5 +60,31 @@ function describeFaultEntry(entry: TimelineEntry): string {
   return effect.includes("the command") ? effect.replace("the command", () => named) : `${effect}, at ${named}`;
 }
 
+/** Writes the commands that Redis has queued and their EXEC as one step, if that fits on a line. */
+function foldTransactions(steps: readonly DefectStep[]): DefectStep[] {
+  const folded: DefectStep[] = [];
+  for (const step of steps) {
+    const from = 1 + folded.findLastIndex(({ actor, text }) => actor !== step.actor || !text.endsWith(QUEUED));
+    const queued = step.text.startsWith("EXEC") ? folded.slice(from) : [];
+    const text = [...queued.map((one) => one.text.slice(0, -QUEUED.length)), step.text].join("; ");
+    const note = [...queued, step].find((one) => one.note)?.note;
+    if (queued.length === 0 || text.length > MAX_TRANSACTION_LENGTH) folded.push(step);
+    else folded.splice(from, queued.length, { ...step, text, note });
+  }
+  return folded;
+}
+
+/** A timeline notes a kill at the command that it was aimed at. Commands that were sent right behind that one still came first. */
+function moveKillsAfterCommands(timeline: readonly TimelineEntry[]): TimelineEntry[] {
+  const entries = timeline.map((entry) => ({ ...entry }));
+  for (const [index, entry] of entries.entries()) {
+    const next = entries[index + 1];
+    if (entry.kind !== "command" || !entry.fault?.startsWith("was killed before the reply")) continue;
+    if (next?.kind === "command" && next.process === entry.process && !next.fault && next.atMs - entry.atMs < 1)
+      [entry.fault, next.fault] = [undefined, entry.fault];
+  }
+  return entries;
+}
+
 export const describeTimelineSteps = (timeline: readonly TimelineEntry[]): DefectStep[] =>
-  foldRepeatedSteps(timeline.flatMap(describeEntry));
+  foldRepeatedSteps(foldTransactions(moveKillsAfterCommands(timeline).flatMap(describeEntry)));

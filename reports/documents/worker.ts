@@ -52,7 +52,15 @@ export function addWorkerRows(
   return {
     ...document,
     setting: job ? describeJob(job) : document.setting,
-    figures: job && table,
+    // Above a defect, the table is as short as it can be.
+    figures:
+      job && status === "failed"
+        ? {
+            ...table,
+            head: ["", table.head[1]!],
+            rows: table.rows.filter((_, at) => rows[at]!.state !== "not applicable"),
+          }
+        : job && table,
     sections: document.sections
       .filter(({ id }) => id === "steps")
       .map((section) => ({ ...section, explainsDefects: false, notInTerminal: true })),

@@ -90,7 +90,7 @@ export function detectHang(
     executions: [execution],
     weight: countedNs,
     isHarmless,
-    lacksTimeout: attempts < MANY_REQUESTS && (fault ?? breaking) !== undefined,
+    lacksTimeout: fault || breaking ? attempts < MANY_REQUESTS : !end && isSilentSinceFault(round, execution, pending),
     diagnosis,
     message: () =>
       `The ${invoke.op} call by ${workerName(execution)} on ${execution.key} ${ending} ${formatNanoseconds(countedNs)}; its time limit is ${formatNanoseconds(budgetNs)}.${excuse}`,
@@ -120,6 +120,13 @@ function findFaultBeforeSilence(round: LockRound, execution: JobExecution, pendi
     .faultsDuring({ startNs: sentNs - IN_FLIGHT_NS, endNs: sentNs + IN_FLIGHT_NS }, execution.worker)
     .find((fault) => holdsCommands(fault) && fault.params.error === undefined);
 }
+
+/** True if a call sent nothing, soon after a connection had broken. A client can stay stuck when the fault is over. */
+const isSilentSinceFault = (round: LockRound, execution: JobExecution, pending: TimeSpan): boolean =>
+  !round.commandsOn(execution.key ?? "", pending).some(({ detail }) => detail.worker === execution.worker) &&
+  round
+    .faultsDuring({ startNs: pending.startNs - lockCallTimeLimitNs(round), endNs: pending.startNs }, execution.worker)
+    .some(({ effects }) => effects.server === "gone" || effects.link === "interrupted");
 
 /**
  * A renewal or release that sends this many commands is diagnosed as a retry loop. It normally needs fewer, even if it must load a

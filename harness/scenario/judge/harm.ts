@@ -67,6 +67,10 @@ export function explainViolation(
     changes.length > 0 &&
     changes.every(({ row, expected }) => !expected && isDuplicateExternalCall(row));
   if (isSelfEvident) return [`${subject} ${harm}.`];
+  // The same holds for the one wrong value of a Redis key that the sentence names.
+  const [{ row, columns = [] } = {}, other] = changes;
+  if (isRedelivered(trial) && !other && columns.length === 1 && row?.table === `Redis ${row?.cells.key?.slice(1, -1)}`)
+    return [`${subject} ${harm}.`, ...suggestNextSteps(trial, changes, ruling)];
   return [
     `${subject} ${harm}.`,
     ...(testsClientRetry(trial) ? [describeRetries(seen.answers, ruling)] : []),

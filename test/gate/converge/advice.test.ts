@@ -34,7 +34,7 @@ test("the same program passes without the mistakes", async () => {
 
 test("an upload that replaces another one is fixed by If-Match", async () => {
   const path = resolve("examples/sync-shared-file/replicas.js");
-  const run = (fixed) => search("", {}, { crdts: [{ name: "file", path, options: { fixed } }], schedules: 10, ops: 8 });
+  const run = (fixed) => search("", {}, { crdts: [{ name: "file", path, options: { fixed } }], schedules: 24 });
   expect(describeCauses(await run(false))).toEqual([expect.stringMatching(/replaces the upload of .* If-Match/)]);
   expect((await run(true)).status).toBe("passed");
 });
