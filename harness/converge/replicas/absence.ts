@@ -24,6 +24,7 @@ export async function performAbsence(execution: ScheduleExecution, step: Absence
   if (ms < SHORTEST_ABSENCE_MS) return false;
   execution.beginStep({ ...step, ms });
   const device = execution.find(step.region);
+  stepLog?.addStep("absence", device.index, `${device.id} goes offline for ${formatAbsence(ms)}`);
   devices.setConnected(device, false);
   devices.web.disconnect(device);
   await execution.settle();
@@ -33,7 +34,6 @@ export async function performAbsence(execution: ScheduleExecution, step: Absence
   if (ms > SHORTEST_ABSENCE_MS) execution.used.add("absence");
   // Data may expire on purpose during the absence. Only the sequential baseline, in which the same time passes, can tell that from a loss.
   execution.singleWriter.disable();
-  stepLog?.addStep("absence", device.index, `${device.id} goes offline for ${formatAbsence(ms)}`);
   stepLog?.beginExchange("the others keep syncing, and their timers fire");
   await time.whileSuspended(device.process, () => passTime(execution, ms));
 

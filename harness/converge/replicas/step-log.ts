@@ -16,6 +16,13 @@ import { listDifferences } from "./view-differences.ts";
 interface StepLogLine extends TimelineLine, TracedLine {
   /** Produces the text lazily, because an action's arguments are known only after it has run. */
   write(): string;
+  /** The frames that were in flight when this step broke their connection. */
+  dropped?: StepLogLine[];
+}
+
+interface Endpoint {
+  id: string;
+  index: number;
 }
 
 type Explanation = Pick<ConvergeFailure, "harm" | "undelivered" | "lockedOut">;
@@ -85,6 +92,17 @@ export class StepLog {
     else if (kind === "answer") line.step.brief = `${call!.path.join(".")}() returned ${brief}`;
   }
 
+  /** Records a frame that was lost with its connection. It becomes a step only if it explains the failure. */
+  noteDroppedFrame(network: Network, message: number, from: Endpoint, to: Endpoint): void {
+    const cause = this.lines.at(-1);
+    if (!cause) return;
+    const text = network.describeStep(message, from.id, to.id, "lost");
+    const received = { number: message, from: from.index, to: to.index };
+    this.addStep("lose", to.index, text, { text, received, content: network.describe(message) });
+    this.noteMessage(network, message);
+    cause.dropped = [...(cause.dropped ?? []), this.lines.pop()!];
+  }
+
   noteSent(number: number, from: number, to: number): void {
     const step = this.lines.at(-1)?.step;
     if (step) step.sent = [...(step.sent ?? []), { number, from, to }];
@@ -117,7 +135,11 @@ export class StepLog {
   ): { steps: ConvergeStep[]; failedAt: number } {
     for (const line of this.lines) line.step.text = line.write();
     if (failure) this.explanation = this.explain(failure, hasServer);
-    const steps = foldIdleRequests(joinRoundTrips(selectLines(this.lines, failure, isIdle)));
+    const lines = this.lines.flatMap((line) => {
+      const isFailing = !isIdle && line === this.lines.at(-1);
+      return [line, ...(line.dropped ?? []).filter(({ step }) => step.isOnTrace && !isFailing)];
+    });
+    const steps = foldIdleRequests(joinRoundTrips(selectLines(lines, failure, isIdle)));
     this.hideOmittedMessages(steps);
     return { steps, failedAt: isIdle ? steps.length : Math.max(0, steps.length - 1) };
   }
@@ -133,11 +155,12 @@ export class StepLog {
       ...listExtraValues(right, wrong).map((value) => ({ value, shownBy: comparedWith, lackedBy: region })),
       ...listExtraValues(wrong, right).map((value) => ({ value, shownBy: region, lackedBy: comparedWith })),
     ];
-    const trace = traceHarmedValue(this.lines, differences, hasServer);
+    const lines = this.lines.flatMap((line) => [line, ...(line.dropped ?? [])]);
+    const trace = traceHarmedValue(lines, differences, hasServer);
     if (!trace) return {};
     for (const [line, note] of trace.evidence) {
       // A response means little without its request.
-      const marked = this.lines.filter((other) => other === line || (other.request && other.request === line?.request));
+      const marked = lines.filter((other) => other === line || (other.request && other.request === line?.request));
       for (const { step } of marked) Object.assign(step, { isEvidence: true, isOnTrace: true });
       if (line && note) line.step.note = note;
     }

@@ -147,7 +147,8 @@ function traceWrite(
   if (delivery) return trace("ignored", [delivery, `${name} is not applied`]);
   if (!upload || reader === writer) return undefined;
   const replies = listRepliesAfter(lines, upload, reader);
-  return trace("not forwarded", [upload], [replies[0]], [replies.at(-1), `lacks ${name}`]);
+  const lost = carriers.findLast(({ step }) => step.received?.to === reader);
+  return trace("not forwarded", [upload], [lost], [replies[0]], [replies.at(-1), `lacks ${name}`]);
 }
 
 /** Two replicas each keep one of two writes that have the same timestamp, and at least one of them has received the other write. */

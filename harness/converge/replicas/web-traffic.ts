@@ -101,10 +101,13 @@ export class WebTraffic {
 
   /** Drops a connection's frames, and closes it at both ends, as TCP does when it gives up. */
   breakConnection(connection: Connection): void {
-    const { world, network, all } = this.cluster;
+    const { world, network, all, stepLog } = this.cluster;
     this.connections.delete(connection);
-    for (const message of network.listInFlight())
-      if (network.open(message).connection === connection) world.mail.takeOut(placeInFlight(world, message));
+    for (const message of network.listInFlight()) {
+      if (network.open(message).connection !== connection) continue;
+      stepLog?.noteDroppedFrame(network, message, all[world.mail.from[message]!]!, all[world.mail.to[message]!]!);
+      world.mail.takeOut(placeInFlight(world, message));
+    }
     for (const device of [all[connection.client]!, all[0]!])
       device.start(this.prepareFrame(device, connection, ABNORMAL_CLOSE));
   }

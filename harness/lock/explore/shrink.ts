@@ -128,6 +128,8 @@ function* withFewerSteps(schedule: Schedule): Generator<Schedule> {
     const isNeeded = name === "renewEveryMs" && jobs.some(outlivesLease);
     if (schedule[name] !== undefined && !isNeeded) yield { ...schedule, [name]: undefined };
   }
+  // If two workers show the defect too, it does not depend on jobs that share a process.
+  if (concurrency && schedule.workers === 1) yield { ...schedule, concurrency: undefined, workers: 2 };
   if (concurrency && jobs.some(outlivesLease))
     yield { ...schedule, jobs: jobs.map((job) => (outlivesLease(job) ? { ...job, forMs: SHORT_JOB_MS } : job)) };
 }

@@ -38,3 +38,10 @@ test("an upload that replaces another one is fixed by If-Match", async () => {
   expect(describeCauses(await run(false))).toEqual([expect.stringMatching(/replaces the upload of .* If-Match/)]);
   expect((await run(true)).status).toBe("passed");
 });
+
+test("a frame that is in flight when its device goes offline was sent, and lost", async () => {
+  const crdts = [{ name: "list", path: resolve("examples/sync-websocket/replicas.js"), options: {} }];
+  const found = await search("", {}, { crdts, generator: 8, index: 197, ops: 60 });
+  expect(found.causes[0].steps.map(({ kind }) => kind).join()).toContain("absence,lose");
+  expect(describeCauses(found)).toEqual([expect.stringMatching(/upload had failed .* never sent again/)]);
+});
