@@ -56,6 +56,10 @@ test("calls that hang in acquire and in release are one defect, which one entry 
   expect((await testLock("forgets, timeout").explore("1")).exitCode).toBe(0);
 });
 
+test("a lock that ignores a refusal has one defect, whoever owns the key", async () => {
+  expect(listTitles(await testLock("ignores refusal").explore("1"))).toHaveLength(1);
+});
+
 function testWorker(options, ...args) {
   const cwd = folderForTest();
   symlinkSync(resolve("node_modules"), join(cwd, "node_modules"));

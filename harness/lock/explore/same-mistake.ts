@@ -68,8 +68,9 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
     tags: KEYLESS_GRANT_TAGS,
     explains: (seen, known) =>
       hasFinding(seen, ...KEYLESS_GRANT_TAGS) ||
-      // Within one worker, the checks cannot tell a grant that ignored a refusal from a reentrant one.
-      (known.schedule.faults.length === 0 && isUnexplainedOverlapInWorker(seen)) ||
+      // A lock that ignores a refusal does so in every schedule, but the checks cannot prove it if the key is the worker's own, or
+      // that of a dead holder.
+      (known.schedule.faults.length === 0 && hasRoot(seen, "exclusion: broken promise") && !rootOf(seen).diagnosis) ||
       // Two holders while Redis is out of memory also indicate a lock granted without its key, although the trace then shows no key
       // to prove it.
       (hasFault(seen, "redis-oom") && hasRoot(seen, "exclusion: broken promise")),
@@ -101,9 +102,6 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
       (seen.schedule.concurrency !== undefined || known.schedule.concurrency === undefined),
   },
 ];
-
-const isUnexplainedOverlapInWorker = (seen: FindingGroup): boolean =>
-  seen.schedule.concurrency !== undefined && hasRoot(seen, "exclusion: broken promise") && !rootOf(seen).diagnosis;
 
 const showsDeletion = (seen: FindingGroup): boolean =>
   rootOf(seen).evidence.some(({ detail }) => detail?.command === "DEL" || detail?.command === "UNLINK");
