@@ -1,7 +1,7 @@
 // Queues several jobs before a SIGTERM, to catch workers that claim a batch and drop the rest of it at shutdown.
 import { listWorkers } from "../../program/plan.ts";
 import type { Profile } from "../infer/profile.ts";
-import { createTrafficGate } from "./aim.ts";
+import { createTrafficGate } from "./held-worker.ts";
 import { type ProfiledTestbed, until } from "./testbed.ts";
 
 const MAX_BACKLOG_JOBS = 4;

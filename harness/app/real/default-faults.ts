@@ -11,7 +11,7 @@ import { chooseSkewMs, listGapsMs } from "../../program/timetable.ts";
 import { getFaultSettings } from "../default-faults.ts";
 import type { Profile } from "../infer/profile.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
-import type { TargetedFault } from "./aim.ts";
+import type { TargetedFault } from "./fault-points.ts";
 import { isSentinelOrCluster } from "./servers.ts";
 import type { PlannedTrial } from "./steps.ts";
 import { LONGER_THAN_CLIENT_TIMEOUT_MS, RECEIVER_HANG_FAULT_NAME } from "./testbed.ts";

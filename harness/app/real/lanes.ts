@@ -4,7 +4,7 @@ import { reservePort } from "../../core/ports.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import { findTimetable } from "../../program/plan.ts";
 import type { KeysLeftByBaseline } from "../infer/stored-work.ts";
-import type { RoundOptions } from "./round.ts";
+import type { RoundOptions } from "./round-resources.ts";
 import { type AppServerOptions, DEFAULT_REDIS_PORT, openAppServers } from "./servers.ts";
 
 /** The PostgreSQL and fake clock that belong to one set of servers, and the environment variables that point to them. */

@@ -7,7 +7,7 @@ import { kindOf, wordsOf } from "../record/redis-commands.ts";
 import type { SentStatement } from "../record/statements.ts";
 import type { AppServers } from "./servers.ts";
 
-interface StatementObserver {
+export interface StatementObserver {
   /** Whether a side effect comes from a job that an earlier fault test left in the database, and so must be ignored. */
   isLeftOver(effect: string): boolean;
   /** Remembers the jobs that may remain in the database, so that a later fault test ignores them if they are redelivered. */

@@ -3,7 +3,7 @@ import { type AppPlan, listRoles, listWorkers, type Role } from "../../program/p
 import { STOP_GRACE_MS } from "../../program/stops.ts";
 import type { Profile } from "../infer/profile.ts";
 import { type CronRunClaim, matchesCronClaim } from "../infer/tick-profile.ts";
-import type { TargetedFault } from "./aim.ts";
+import type { TargetedFault } from "./fault-points.ts";
 import type { PlannedTrial } from "./steps.ts";
 
 /** The duration of a pause or outage that is injected when a cron job is due: long enough for the other workers to finish a short job. */
