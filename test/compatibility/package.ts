@@ -34,6 +34,9 @@ export const LOCK_BENCHMARKS = "lock-benchmarks";
 export const KNOWN_FINDINGS = "known/harness.known.yaml";
 export const KNOWN_RUN = "known/arguments.json";
 
+/** In the files of a release: a run folder for each subject whose findings were accepted by their cause. */
+export const KNOWN_CAUSES = "known-causes";
+
 /** The runs whose report.html is also stored alone, in `pages`. */
 export const PAGES = ["lock-virtual", "sweep"];
 

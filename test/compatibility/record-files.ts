@@ -4,7 +4,8 @@ import { join, relative } from "node:path";
 import { execa } from "execa";
 import { commandOf, LOCK_BENCHMARKS, linkPackage, manifestOf, PAGES, thisPackage } from "./package.ts";
 import { recordCrashSteps, recordRedelivery } from "./record-jobs.ts";
-import { recordReplicas } from "./record-replicas.ts";
+import { recordKnownCauses } from "./record-known.ts";
+import { recordDevices, recordReplicas } from "./record-replicas.ts";
 import { recordScenarios, recordWarmSearches } from "./record-scenarios.ts";
 import { recordScheduledJobs, recordServices } from "./record-services.ts";
 import { recordSimulations } from "./record-simulations.ts";
@@ -75,6 +76,8 @@ export const PARTS: Readonly<Record<string, (recorder: Recorder) => Promise<unkn
   "crash-steps": recordCrashSteps,
   "lock-benchmarks": ({ store }) => store(LOCK_BENCHMARKS, benchmarks),
   replicas: recordReplicas,
+  devices: recordDevices,
+  "known-causes": recordKnownCauses,
   scenarios: recordScenarios,
   warm: recordWarmSearches,
   services: recordServices,

@@ -12,23 +12,30 @@ const applications: Readonly<Record<string, readonly [application: string, sched
 };
 
 /** Stores a failing search of each application, with its counterexamples and its emitted test. */
-export async function recordReplicas({ work, find }: Recorder): Promise<void> {
+export async function recordReplicas(recorder: Recorder): Promise<void> {
   for (const [name, [application, schedules]] of Object.entries(applications)) {
     const file = application.split("(")[0];
-    cpSync(join(thisPackage, "test/fixtures/converge/apps", file), join(work, "applications", file));
-    await find(join(REPLICAS, name), [
-      ...[
-        "converge",
-        "--crdt",
-        `./applications/${application}`,
-        "--seed",
-        "7",
-        "--schedules",
-        schedules,
-        "--threads",
-        "1",
-      ],
-      ...["--emit-test", `replicas-${name}.test.ts`],
-    ]);
+    cpSync(join(thisPackage, "test/fixtures/converge/apps", file), join(recorder.work, "applications", file));
+    await recordSearch(recorder, name, application, schedules);
   }
+}
+
+/** Stores a failing search of simulated browsers that sync over HTTP, and one of browsers that sync over a WebSocket. */
+export async function recordDevices(recorder: Recorder): Promise<void> {
+  for (const name of ["sync-push-pull", "sync-websocket"]) {
+    cpSync(join(thisPackage, "examples", name), join(recorder.work, "applications", name), { recursive: true });
+    await recordSearch(recorder, name, `${name}/replicas.js`, "60");
+  }
+}
+
+async function recordSearch({ find }: Recorder, name: string, application: string, schedules: string): Promise<void> {
+  const search = ["--seed", "7", "--schedules", schedules, "--threads", "1"];
+  await find(join(REPLICAS, name), [
+    "converge",
+    "--crdt",
+    `./applications/${application}`,
+    ...search,
+    "--emit-test",
+    `replicas-${name}.test.ts`,
+  ]);
 }

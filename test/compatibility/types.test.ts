@@ -2,7 +2,7 @@ import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import ts from "typescript";
-import { expect, onTestFinished, test } from "vitest";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { manifestOf, REPLICAS, releases, thisPackage, unpack } from "./package.ts";
 
 /** What users write and hand in. A value of the released type must still fit. */
@@ -84,32 +84,33 @@ ${uses.join("\n")}`;
 const CHANGED_BY_7CFD61A0 =
   /-acc76cc-.* const (\w+_Check|read_Replayed|read_ReplicaContext|keys_ReplayFile|keys_FaultDescription):/;
 
-test("programs that were written against the declarations of a release still compile", async () => {
+beforeAll(async () => {
   if (!existsSync(declarationsOf(thisPackage, ".")))
     await execa("node", ["build.mjs", "--types"], { cwd: thisPackage });
+}, 900_000);
+
+test.each(releases)("programs that were written against the declarations of %s still compile", async (release) => {
   const files: string[] = [];
-  for (const release of releases) {
-    const project = await unpack(release);
-    onTestFinished(() => rmSync(project, { recursive: true, force: true }));
-    writeFileSync(join(project, "main.ts"), programFor(project, "."));
-    writeFileSync(join(project, "assert.ts"), programFor(project, "./assert"));
-    const own = [
-      "main.ts",
-      "assert.ts",
-      "emitted.test.ts",
-      "init/my-lock.ts",
-      "init/my-crdt.ts",
-      "init/harness.config.ts",
-    ];
-    if (existsSync(join(project, REPLICAS))) own.push("init/my-replicas.ts", "replicas-server.test.ts");
-    const simulations = join(project, "simulations");
-    if (existsSync(simulations))
-      for (const name of readdirSync(simulations, { recursive: true }))
-        if (name.endsWith(".sim.ts")) files.push(join(simulations, name));
-    // A user's project has its own declarations of pg, which are no part of the promise.
-    writeFileSync(join(project, "pg.d.ts"), 'declare module "pg";');
-    files.push(join(project, "pg.d.ts"), ...own.map((name) => join(project, name)));
-  }
+  const project = await unpack(release);
+  onTestFinished(() => rmSync(project, { recursive: true, force: true }));
+  writeFileSync(join(project, "main.ts"), programFor(project, "."));
+  writeFileSync(join(project, "assert.ts"), programFor(project, "./assert"));
+  const own = [
+    "main.ts",
+    "assert.ts",
+    "emitted.test.ts",
+    "init/my-lock.ts",
+    "init/my-crdt.ts",
+    "init/harness.config.ts",
+  ];
+  if (existsSync(join(project, REPLICAS))) own.push("init/my-replicas.ts", "replicas-server.test.ts");
+  const simulations = join(project, "simulations");
+  if (existsSync(simulations))
+    for (const name of readdirSync(simulations, { recursive: true }))
+      if (name.endsWith(".sim.ts")) files.push(join(simulations, name));
+  // A user's project has its own declarations of pg, which are no part of the promise.
+  writeFileSync(join(project, "pg.d.ts"), 'declare module "pg";');
+  files.push(join(project, "pg.d.ts"), ...own.map((name) => join(project, name)));
   const program = ts.createProgram(files, options, host);
   const errors = files.flatMap((name) =>
     program.getSemanticDiagnostics(program.getSourceFile(name)).map(({ file, start, messageText }) => {

@@ -1,0 +1,25 @@
+import { readdirSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, describe, expect, test } from "vitest";
+import { KNOWN_CAUSES, openCommand, thisPackage, unpackThoseWith } from "./package.ts";
+
+describe.each(await unpackThoseWith(KNOWN_CAUSES))("the causes that $release accepted", ({ cwd }) => {
+  const command = openCommand(thisPackage, cwd);
+  afterAll(async () => {
+    await command.close();
+    rmSync(cwd, { recursive: true, force: true });
+  });
+
+  test.each(readdirSync(join(cwd, KNOWN_CAUSES)))("still cover the findings of the %s", async (name) => {
+    const folder = join(cwd, KNOWN_CAUSES, name);
+    const args = JSON.parse(readFileSync(join(folder, "arguments.json"), "utf8"));
+    const { exitCode, stdout, stderr } = await command.run(
+      ...args,
+      "--json",
+      "--known",
+      join(folder, "harness.known.yaml"),
+    );
+    expect(exitCode, stderr).toBe(0);
+    expect(JSON.parse(stdout).known).toContainEqual(expect.objectContaining({ outcome: "occurred" }));
+  });
+});
