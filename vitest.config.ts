@@ -36,6 +36,7 @@ const longest = [
   "long/app-due",
   "long/app-virtual",
   "long/simulations/explore",
+  "gate/sound-locks",
   "gate/hopeless",
   "gate/promises",
   "gate/package",

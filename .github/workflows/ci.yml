@@ -9,24 +9,41 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
-        # The oldest version that Holdfast promises, the current long-term release, and the newest.
-        node: ["20.19", "24", "26"]
+        part: [quick, gate 1/3, gate 2/3, gate 3/3, commands]
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          # The oldest version that Holdfast supports.
+          node-version: "20.19"
+          cache: npm
+          cache-dependency-path: "**/package-lock.json"
+      # The newest Redis and PostgreSQL come from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.part == 'commands'
+      # The tests of the private network need user namespaces.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: .ci/run ${{ matrix.part }}
+  # The quick tests on the current long-term release of Node, and on the newest one.
+  newer-node:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    strategy:
+      fail-fast: false
+      matrix:
+        node: ["24", "26"]
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
           node-version: ${{ matrix.node }}
           cache: npm
-          cache-dependency-path: "**/package-lock.json"
-      # The newest Redis and PostgreSQL come from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
-      # The tests of the private network need user namespaces.
-      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/run
+      - run: npm ci
+      - run: npm test
   # The README's two commands.
   macos:
     runs-on: macos-latest

@@ -1,8 +1,8 @@
 import { appendFileSync, readdirSync, writeFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { join, parse, resolve } from "node:path";
 import { describe, expect, test } from "vitest";
 import { hasRedis } from "../needs-redis.ts";
-import { findPythonWithRedis } from "../support/interpreters.ts";
+import { findPhpWithSymfonyLock, findPythonWithRedis, findRubyWithRedis } from "../support/interpreters.ts";
 import { armOf, folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
 const python = findPythonWithRedis();
@@ -29,17 +29,30 @@ test.each([
   expect(await refusalOf(args, files)).toContain(said);
 });
 
-describe.skipIf(python === undefined)("with python3 and redis-py", () => {
-  test.runIf(hasRedis)("redis-py's lock runs every job, and the result lists what was not tested", async () => {
-    const load = ["--faults", "none", "--duration", "1s", "--rounds", "1", "--workers", "1", "--no-control"];
-    const lock = ["--lock", `${REDIS_PY}(interpreter=${python})`, "--job-time", "constant(20ms)"];
-    const { result } = await runLock([...lock, ...load]);
-    const { jobs, acquire } = armOf(result, "redis-py-lock");
-    expect(jobs).toMatchObject({ offered: 20, executed: 20 });
-    expect(acquire.p50Ms).toBeGreaterThan(0);
-    expect(result.leftOut).toContainEqual(expect.stringContaining("clock offsets"));
-  });
+for (const [interpreter, file] of [
+  [python, "python/redis-py-lock.py"],
+  [findRubyWithRedis(), "ruby/redis-rb-lock.rb"],
+  [findPhpWithSymfonyLock(), "php/symfony-lock.php"],
+])
+  test.runIf(hasRedis && interpreter)(
+    `the lock ${file} runs every job, and the result lists what was not tested`,
+    async () => {
+      const load = ["--faults", "none", "--duration", "1s", "--rounds", "1", "--workers", "1", "--no-control"];
+      const lock = [
+        "--lock",
+        `${resolve("workloads/bridges", file)}(interpreter=${interpreter})`,
+        "--job-time",
+        "constant(20ms)",
+      ];
+      const { result } = await runLock([...lock, ...load]);
+      const { jobs, acquire } = armOf(result, parse(file).name);
+      expect(jobs).toMatchObject({ offered: 20, executed: 20 });
+      expect(acquire.p50Ms).toBeGreaterThan(0);
+      expect(result.leftOut).toContainEqual(expect.stringContaining("clock offsets"));
+    },
+  );
 
+describe.skipIf(python === undefined)("with python3 and redis-py", () => {
   test.each([
     ["# REDIS_URL", "it must define with_lock"],
     ["# REDIS_URL\ndef with_lock(name, ttl_ms, work): work()", "did not connect to the Redis that it was given"],

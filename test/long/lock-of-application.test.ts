@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { CORE, writeProject } from "../fixtures/locks/application/project.ts";
-import { bin } from "../support/run-harness.ts";
+import { bin, latestRun } from "../support/run-harness.ts";
 
 const SEARCH = "--schedules 5 --seed 1";
 const run = (command: string, cwd: string) =>
@@ -110,8 +110,10 @@ test("the suggested command keeps its options, and finds an unchecked DEL over R
   const command = commandIn((await run(`npx harness explore --lock ./lock.mjs ${SEARCH}`, cwd)).all);
   expect(command).toContain("--schedules 5");
   expect((await run(command, cwd)).all).toMatch(/DEL .* lock.mjs:4.*✗ ownership.*in [\d,]+ schedules/s);
-  const real = await run("npx harness replay harness-results/latest/defect-1.json --real", cwd);
-  expect(real.all).toContain("It happens on real processes");
+  const defect = join(latestRun(cwd), "defect-1.json");
+  // Real delays vary, so a single replay may miss the defect, as its output says.
+  const replay = async () => (await run(`npx harness replay '${defect}' --real`, cwd)).all;
+  await expect.poll(replay, { timeout: 240_000 }).toContain("It happens on real processes");
 });
 
 test.each(["explore", "lock"])("%s ends with the error of a lock that cannot work", async (command) => {

@@ -55,8 +55,8 @@ afterAll(() => {
   if (project !== undefined) rmSync(project, { recursive: true, force: true });
 });
 
-// Each of these was accused once.
-test.each(files)("%s keeps its promises, and is not accused", (file) => {
+// Each of these locks is correct, but resembles a defect.
+test.each(files)("the search reports no defect in the correct lock %s", (file) => {
   const { mistakes, schedules, warnings } = searched[files.indexOf(file)]!;
   expect(mistakes).toEqual([]);
   expect(schedules).toBeGreaterThan(0);
