@@ -60,27 +60,33 @@ const isOnScreen = (metric: LockMetric, result: LockResult): boolean =>
 
 type Row = [label: string, ...cells: TableCell[]];
 
+const indent = ([label, ...cells]: Row): Row => [INDENT + label, ...cells];
+
 function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed = false): ReportTable | undefined {
   const columns = columnsOf(result);
-  const detailsOf = (metric: LockMetric): Row[] => {
+  const rowsWithDetails = (metric: LockMetric): Row[] => {
+    const rows = rowsOf(metric, columns);
+    if (metric === lockMetrics.duplicates)
+      return duplicateRows(result, rows[0]!, isDetailed ? causeRows(locksAndMainBaseline(result)) : []);
     // Omit the text histogram from the detailed table, because the HTML report draws it as a chart.
-    if (metric === chooseAcquireLatencyMetric(result) && !isDetailed) return histogramRows(metric, columns);
-    if (metric === lockMetrics.fullLoad) return changeRows(columns);
-    if (metric !== lockMetrics.duplicates) return [];
-    return [...(isDetailed ? causeRows(locksAndMainBaseline(result)) : []), ...plainHandlerRows(result)];
+    if (metric === chooseAcquireLatencyMetric(result) && !isDetailed)
+      return [...rows, ...histogramRows(metric, columns).map(indent)];
+    return metric === lockMetrics.fullLoad ? [...rows, ...changeRows(columns).map(indent)] : rows;
   };
-  const indent = ([label, ...cells]: Row): Row => [INDENT + label, ...cells];
   const rows = MEASUREMENT_PHASES.flatMap((phase): TableCell[][] => {
     const own = metrics
       .filter((metric) => metric.phase === phase && columns.some((from) => isMetricMeasured(metric, from)))
-      .flatMap((metric) => [...rowsOf(metric, columns), ...detailsOf(metric).map(indent)]);
+      .flatMap(rowsWithDetails);
     return own.length === 0
       ? []
       : [[{ text: describeMeasurementPhase(phase, result), tone: "strong" }], ...own.map(indent)];
   });
   if (rows.length === 0) return undefined;
   const table = {
-    head: ["", ...locksAndMainBaseline(result).map(lockOrBaselineLabel)],
+    head: [
+      "",
+      ...locksAndMainBaseline(result).map((arm) => `${arm.role === "lock" ? "lock " : ""}${lockOrBaselineLabel(arm)}`),
+    ],
     align: `l${"r".repeat(columns.length)}`,
     rows,
   };
@@ -107,14 +113,17 @@ function countCell(metric: CountMetric, from: LockMeasurements): TableCell {
   return countTableCell(value.seen, metric.phase === "rounds");
 }
 
-function plainHandlerRows(result: LockResult): Row[] {
+/** The duplicates of the plain handler, if it ran, above those of the handler that the verdict judges. */
+function duplicateRows(result: LockResult, [label, ...judged]: Row, causes: readonly Row[]): Row[] {
   const counts = locksAndMainBaseline(result).map(({ name }) => result.plainHandler?.find(({ arm }) => arm === name));
-  if (!counts.some(Boolean)) return [];
+  if (!counts.some(Boolean)) return [[label, ...judged], ...causes.map(indent)];
   return [
     [
-      `without ${ALREADY_DONE_CHECK_LABEL}`,
+      `${label} (faults cause redelivery)`,
       ...counts.map((jobs) => (jobs ? plainTableCell(describeDuplicates(jobs)) : emptyTableCell())),
     ],
+    indent([`with ${ALREADY_DONE_CHECK_LABEL}`, ...judged]),
+    ...causes.map(indent).map(indent),
   ];
 }
 

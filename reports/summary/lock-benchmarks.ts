@@ -21,10 +21,10 @@ export function describeMeasurementPhase(phase: MeasurementPhase, result: LockRe
       const share = `${latency.length > 1 ? "up to " : ""}${formatPercent(Math.max(...shares))}`;
       const setAside = shares.length === 0 ? "" : ` (${share} of calls set aside for machine stalls)`;
       const includesStalls = latency.some(({ stalls }) => stalls?.isFiltered === false);
-      return `On free keys, with ${hasJitter ? "jitter only" : "no faults"}${includesStalls ? " (including machine stalls)" : setAside}`;
+      return `Without contention, with ${hasJitter ? "jitter only" : "no faults"}${includesStalls ? " (including machine stalls)" : setAside}`;
     }
     case "pause":
-      return `On free keys, with a ${formatDuration(latency.find(({ underPause }) => underPause)?.underPause?.pauseMs)} Redis pause (including the wait for a free job slot)`;
+      return `Without contention, with a ${formatDuration(latency.find(({ underPause }) => underPause)?.underPause?.pauseMs)} Redis pause (including time in the backlog)`;
     case "saturation":
       return "At saturation, with empty jobs and no faults";
     case "best case":
@@ -66,7 +66,7 @@ export function explainBenchmarks({ latency = [], fullLoad = [] }: LockResult): 
 
 function explainLatency({ arm, acquire, perSecond, notGranted = 0 }: LatencyBenchmark): string {
   const missing = notGranted > 0 ? ` Another ${formatNumber(notGranted)} attempts did not get the lock.` : "";
-  return `Latency of ${escapeAndTruncate(arm, 60)}: ${plural(acquire.count, "acquire")} of free keys at ${formatNumber(perSecond)}/s, in a separate phase with the same jitter and no other fault.${missing}`;
+  return `Latency of ${escapeAndTruncate(arm, 60)}: ${plural(acquire.count, "acquire")} of uncontended keys at ${formatNumber(perSecond)}/s, in a separate phase with the same jitter and no other fault.${missing}`;
 }
 
 function explainBestCase({ arm, bestCase }: LatencyBenchmark): string[] {

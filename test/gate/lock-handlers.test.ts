@@ -25,7 +25,9 @@ test.each([
   ]);
   expect(stdout).toContain('PASSED  No duplicates with set-nx plus the "already done?" check.');
   expect(stdout).toContain(`The lock alone is not enough. Inside it, ${advice}`);
-  expect(stdout).toMatch(/^ {4}without the "already done\?" check +\d+ of 200 .* \d+ of 200/m);
+  expect(stdout).toMatch(
+    /^ {2}Duplicate jobs .* \d+ of 200 .* \d+ of 200.*\n {4}with the "already done\?" check .* 0 of 200$/m,
+  );
   const [first, second] = result.duplicateExample.executions;
   expect(first.effectMs).toBeLessThanOrEqual(second.startMs);
 });

@@ -23,7 +23,7 @@ function measured() {
 
 test("a lock report starts with duplicates, a latency histogram and throughput, without and with the lock", () => {
   const { figures } = buildLockReport(measured());
-  expect(figures.head).toEqual(["", "no lock", "set-nx"]);
+  expect(figures.head).toEqual(["", "no lock", "lock set-nx"]);
   const rows = figures.rows.map((row) => row.map((cell) => cellText(cell).trim()));
   expect(rows[1]).toEqual([
     "Duplicate jobs",
@@ -45,9 +45,9 @@ test("a lock report lists each metric under the conditions in which it was measu
     "Duplicate jobs",
     "Lost jobs",
     "Jobs/min",
-    expect.stringMatching(/^On free keys, .*5.0% of calls set aside/),
+    expect.stringMatching(/^Without contention, .*5.0% of calls set aside/),
     "Acquire p50 / p99",
-    "On free keys, with a 2 s Redis pause (including the wait for a free job slot)",
+    "Without contention, with a 2 s Redis pause (including time in the backlog)",
     "Acquire across the pause p50 / max",
     "At saturation, with empty jobs and no faults",
     "Peak jobs/s",
