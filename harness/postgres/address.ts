@@ -1,4 +1,4 @@
-/** The superuser of the private server. A user name that is no role leads to it. */
+/** The private server's superuser. A login with an unknown user name is routed to this role. */
 export const SUPERUSER = "postgres";
 /** The default database. A login to a database that does not exist is routed here. */
 export const MAIN_DATABASE = "app";
@@ -8,7 +8,7 @@ export const POSTGRES_PORT = 5432;
 
 export const socketIn = (folder: string): string => `${folder}/.s.PGSQL.${POSTGRES_PORT}`;
 
-/** The usual clients take both `postgresql` and `postgres`, but SQLAlchemy has refused the second since its version 1.4. */
+/** The default scheme of DATABASE_URL. Most clients also accept `postgres`, but SQLAlchemy has refused that since 1.4. */
 export const USUAL_SCHEME = "postgresql";
 
 export function makeEnvironment(
@@ -27,5 +27,8 @@ export function makeEnvironment(
   };
 }
 
-/** What a simulation with PostgreSQL and its processes find in their environment. Stored schedules were found with this scheme. */
+/**
+ * The PostgreSQL environment variables of a simulation and its processes. The scheme stays `postgres`, so that stored schedules
+ * replay.
+ */
 export const POSTGRES_ENVIRONMENT = makeEnvironment("localhost", POSTGRES_PORT, "postgres", "postgres");

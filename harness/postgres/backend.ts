@@ -17,15 +17,15 @@ import {
 } from "./protocol.ts";
 import { real } from "./real.ts";
 
-/** The real time that a statement may take. The watchdog of a simulating process ends it after 30 s without work. */
+/** A statement's timeout in real time. It is below the 30 s after which the watchdog ends an idle simulation process. */
 export const STATEMENT_TIMEOUT_MS = 25_000;
 
 /** The processor time of all PostgreSQL backends that this process has used. */
 export const backendCpu = new CpuMeter();
 
-/** The server has refused a login. */
+/** Thrown if PostgreSQL refuses a login. */
 export class LoginError extends UnavailableError {
-  /** Its ErrorResponse. */
+  /** The server's ErrorResponse message. */
   readonly reply: Buffer;
 
   constructor(reply: Buffer) {
@@ -34,15 +34,15 @@ export class LoginError extends UnavailableError {
   }
 }
 
-/** A real connection, and the process of the server behind it. */
+/** A real connection to PostgreSQL, and the backend process that serves it. */
 export class Backend {
   pid = 0;
   readonly database: string;
-  /** Backends with the same key are alike after DISCARD ALL. */
+  /** Backends with the same pool key are interchangeable after DISCARD ALL. */
   poolKey = "";
-  /** What the server reports at the start, such as its version. */
+  /** The ParameterStatus values that the server reports at login, such as its version. */
   readonly parameters = new Map<string, string>();
-  /** What has come of a reply so far. */
+  /** The messages of the current reply that have arrived so far. */
   inbox: Buffer[] = [];
   isClosed = false;
   private readonly socket: Socket;
@@ -67,7 +67,11 @@ export class Backend {
     });
   }
 
-  /** @param startup further parameters of the login. Without a `user`, it is that of the superuser @throws LoginError */
+  /**
+   * Connects through the Unix socket in `folder`, and logs in.
+   * @param startup additional startup parameters. The default `user` is the superuser
+   * @throws LoginError
+   */
   static async open(
     folder: string,
     database: string,
@@ -101,7 +105,7 @@ export class Backend {
     this.socket.write(bytes);
   }
 
-  /** The whole reply. Undefined if it has not come within this real time. */
+  /** Waits for the complete reply. Resolves with undefined if it takes longer than `withinMs` of real time. */
   async reply(withinMs: number): Promise<Buffer[] | undefined> {
     if (this.isBusy) {
       let timer: NodeJS.Timeout | undefined;
@@ -125,7 +129,7 @@ export class Backend {
     return reply;
   }
 
-  /** Sends each text as a query of its own, all in one round trip. Gives the rows of all. */
+  /** Sends each SQL text as a separate query, in one round trip, and returns all their rows. */
   async query(...texts: string[]): Promise<Row[]> {
     let left = texts.length;
     const bytes = Buffer.concat(texts.map((text) => encode("Q", text)));
@@ -135,7 +139,7 @@ export class Backend {
     return reply.filter((message) => readType(message) === "D").map((message) => readValues(message));
   }
 
-  /** The server closes its end after it has rolled back and given up its locks. */
+  /** Closes the connection, and waits for the server to close its end, which it does after rolling back and releasing its locks. */
   async close(): Promise<void> {
     backendCpu.remove(this.pid);
     if (this.isClosed) return;

@@ -13,21 +13,24 @@ import {
   SERVER,
 } from "./protocol.ts";
 
-/** What a client sends before it waits: all up to a Query, FunctionCall, Sync, Flush, the end of a COPY, or Terminate. */
+/**
+ * The messages that a client sends before it waits for a reply. A batch ends with Query, FunctionCall, Sync, Flush, Terminate, or the
+ * end of a COPY.
+ */
 export interface Batch {
   messages: Buffer[];
-  /** The letter of its last message. */
+  /** The type byte of the batch's last message. */
   type: string;
-  /** The last statement that it carries out, and the Bind with its values. */
+  /** The last statement that the batch executes, and the Bind message with its parameters. */
   sql?: string | undefined;
   bind?: Buffer | undefined;
-  /** The types that the client declared for these values. */
+  /** The type OIDs that the client declared for the bound parameters. */
   parameterTypes?: readonly number[] | undefined;
   /** How many rows the statement wrote, once its reply has arrived. With pipelining, this may be the count of an earlier statement. */
   rowCount?: number | undefined;
 }
 
-/** One of the statements that a batch carries out. */
+/** One statement that a batch executes, with its Bind message if it has parameters. */
 export interface Execution {
   sql: string;
   bind: Buffer | undefined;
@@ -36,7 +39,7 @@ export interface Execution {
 const { Bind, CopyDone, CopyFail, Execute, Flush, FunctionCall, Parse, Password, Query, Sync, Terminate } = CLIENT;
 const LAST_OF_A_BATCH = new Set([OPENING, Password, Query, FunctionCall, Sync, Flush, CopyDone, CopyFail, Terminate]);
 
-/** Cuts the bytes of a client into batches. */
+/** Groups a client's byte stream into batches of protocol messages. */
 export class Batcher {
   private readonly framer = new Framer("client");
   private readonly prepared = new Map<string, PreparedStatement>();
@@ -44,7 +47,7 @@ export class Batcher {
   private bound: PreparedStatement | undefined;
   private readonly onExecution: ((execution: Execution) => void) | undefined;
 
-  /** The size of the whole messages that wait for the end of their batch. */
+  /** The total size of the complete messages that are buffered until their batch ends. */
   waitingBytes = 0;
 
   constructor(onExecution?: (execution: Execution) => void) {
@@ -55,7 +58,7 @@ export class Batcher {
     return this.waitingBytes === 0 && !this.framer.isMidMessage;
   }
 
-  /** Gives up the messages that wait, so that a long COPY or pipeline need not fit into memory. */
+  /** Removes and returns the buffered messages, so that a long COPY or pipeline need not fit into memory. */
   takeWaiting(): Buffer[] {
     this.waitingBytes = 0;
     return this.batch.messages.splice(0);
@@ -87,13 +90,16 @@ export class Batcher {
   }
 }
 
-/** Enough of a message to tell its kind, and the severity of an error. */
+/** The number of leading bytes that suffice to read a message's type and an error's severity. */
 export const HEAD_BYTES = 256;
 
-/** @param end where the reply ends in the bytes that are being pushed. 0: none are */
+/**
+ * Receives a batch's complete reply.
+ * @param end the reply's end offset in the current chunk, or 0 if no chunk is being read
+ */
 type Answered = (reply: Buffer[], end: number) => void;
 
-/** Cuts the bytes of a server into the replies to the batches that it got. */
+/** Splits a server's byte stream into one reply for each batch of client messages. */
 export class ReplyCutter {
   private readonly framer: Framer;
   private readonly answers = new PendingAnswers();

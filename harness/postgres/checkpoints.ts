@@ -1,20 +1,20 @@
-// Checkpoints of a database that the user's tests change, too. Their fixtures disable triggers, drop tables, and empty every schema that they find.
-// The journal follows all that. A digest, which does not rely on the journal, shows whether it has missed anything else.
+// Checkpoints for a database that the user's tests also modify. Their fixtures may disable triggers, drop tables or empty whole
+// schemas, and the row journal tracks all of that. An independent digest of each table detects any change that the journal missed.
 import { beginJournal, FIXED_FORMATS, LARGE_TABLE_ROWS, TABLE_NAME, USER_TABLES } from "./journal.ts";
 
-/** Code that empties or drops all tables must spare this schema, so the journal lives there. */
+/** The row journal lives in `information_schema`, because test fixtures that empty or drop all tables have to skip that schema. */
 export const JOURNAL_PREFIX = "information_schema.holdfast_";
 
-/** Of a table with more rows than `LARGE_TABLE_ROWS`, the digest is only a count, and that ends here. */
+/** The digest of a table with more than `LARGE_TABLE_ROWS` rows is only a row count, capped at this value. */
 const MAX_COUNTED_ROWS = 100_000;
 
-/** The sum of these entries is the present data, once the table has its first rows under the number 0. */
+/** All journal entries up to now. They add up to a table's current rows, once its initial rows have been copied to checkpoint 0. */
 const ENTRIES = `(select * from ${JOURNAL_PREFIX}journal union all
   select t, sign, row_text, row_json from ${JOURNAL_PREFIX}checkpoints where number <= (select number from ${JOURNAL_PREFIX}present))`;
 
 /**
- * No trigger sees the rows of a dropped table, and before the drop nobody is told which table it is. So the first drop copies the first rows of all
- * tables. From then on, the journal itself knows what each table holds.
+ * Journals dropped tables. No trigger sees their rows, and an event trigger learns the table's name only after the drop. The first
+ * DROP therefore copies every table's initial rows into the journal.
  */
 const FOLLOW_DROPS = `
 create table ${JOURNAL_PREFIX}copied (t text primary key);
@@ -35,7 +35,7 @@ create event trigger holdfast_before_drop on ddl_command_start when tag in ('DRO
 create event trigger holdfast_after_drop on sql_drop when tag in ('DROP TABLE', 'DROP SCHEMA', 'DROP OWNED')
   execute function ${JOURNAL_PREFIX}after_drop();`;
 
-/** A new table gets the journal's triggers. `DISABLE TRIGGER ALL` and `DROP TRIGGER` are undone for these two. */
+/** Adds the journal's two triggers to each new table, and restores them after `DISABLE TRIGGER ALL` or `DROP TRIGGER`. */
 const KEEP_TRIGGERS = `
 create function ${JOURNAL_PREFIX}keep_triggers() returns event_trigger security definer language plpgsql as $$ declare r record; begin
   if tg_tag <> 'ALTER TABLE' then perform ${JOURNAL_PREFIX}watch_tables(0, tg_tag <> 'DROP TRIGGER'); end if;
@@ -48,8 +48,8 @@ create event trigger holdfast_triggers on ddl_command_end
   execute function ${JOURNAL_PREFIX}keep_triggers();`;
 
 /**
- * A stable function sees the data of its caller's moment. Nulls at the end of a row do not count, so a column that was added later changes nothing.
- * It does not wait for a table that another session has locked, because that session may be a test that waits for an answer.
+ * Defines the function that digests each table. It is STABLE, so it sees its caller's snapshot. Trailing nulls are ignored, so adding
+ * a column does not change a digest. It does not wait for a locked table, because a test may hold that lock while awaiting a response.
  */
 const DIGEST = `
 create function ${JOURNAL_PREFIX}digest(skips_changed boolean) returns json stable language plpgsql ${FIXED_FORMATS} set lock_timeout = '50ms' as $$
@@ -81,21 +81,24 @@ alter event trigger holdfast_before_drop enable always;
 alter event trigger holdfast_after_drop enable always;
 alter event trigger holdfast_triggers enable always;`;
 
-/** What each table holds. Null: it has changed again since the restore, as by a timer of the service. */
+/**
+ * A digest of each table's rows, by table name. Null if the table has changed since the restore, for example through a background
+ * timer.
+ */
 export type Digest = Readonly<Record<string, string | null>>;
 
-/** Its parameter is the number of the checkpoint, which must be higher than the last. It gives the `digest`, or null. */
+/** SQL that creates checkpoint $1, whose number must exceed all earlier ones. It returns the tables' `digest`, or null. */
 export const MAKE_CHECKPOINT = `with entries as (delete from ${JOURNAL_PREFIX}journal returning *),
   moved as (insert into ${JOURNAL_PREFIX}checkpoints select *, $1 from entries), noted as (update ${JOURNAL_PREFIX}present set number = $1)
   select ${JOURNAL_PREFIX}digest(false) as digest`;
 
-/** Its parameter is the number of the wanted checkpoint. It gives the tables whose rows were `unfit`. */
+/** SQL that restores checkpoint $1. It returns as `unfit` the tables whose old rows no longer match their schema. */
 export const RESTORE_CHECKPOINT = `with noted as (update ${JOURNAL_PREFIX}present set number = $1 where number <> $1)
   select ${JOURNAL_PREFIX}restore(number, $1, true) as unfit from ${JOURNAL_PREFIX}present`;
 
 export const READ_DIGEST = `select ${JOURNAL_PREFIX}digest(true) as digest`;
 
-/** Tests may have set a sequence back, and an earlier checkpoint then has rows with higher ids. */
+/** SQL that advances each sequence past its column's highest id. Tests may have reset a sequence below the ids of the restored rows. */
 export const RAISE_SEQUENCES = `do $$ declare r record; begin
   for r in select objid::regclass s, refobjid::regclass t, attname from pg_depend join pg_sequence on seqrelid = objid
     join pg_attribute on (attrelid, attnum) = (refobjid, refobjsubid)
@@ -108,7 +111,7 @@ end $$`;
 
 const EMPTY = "0";
 
-/** The tables that are gone, or hold other rows. A table that was made after the checkpoint must be empty. */
+/** Lists the tables that are missing or differ from a checkpoint. A table created after the checkpoint must be empty. */
 export const findUnequalTables = (wanted: Digest, present: Digest): string[] =>
   Object.keys({ ...wanted, ...present }).filter(
     (name) => present[name] !== null && present[name] !== (wanted[name] ?? EMPTY),

@@ -26,24 +26,24 @@ export function findProject(file: string): string {
 }
 
 export interface CommandOptions {
-  /** The file of the simulation. */
+  /** The path of the simulation file. */
   file: string;
   /** Where the command runs. Default: the project of `file`. */
   cwd?: string | undefined;
   /** The folder with the server's Unix socket. */
   folder: string;
   supervisor: Supervisor;
-  /** Ends the command at once. */
+  /** Kills the setup command when aborted. */
   signal?: AbortSignal | undefined;
-  /** Changes each statement on its way to the server. */
+  /** Rewrites each SQL statement before it is sent to the server. */
   rewrite(sql: string): string;
 }
 
 const KEPT_CHARACTERS = 2_000;
 
 /**
- * Runs a command of the user for real. Only while it runs, a port with a random password leads to the private server. So does every address of
- * PostgreSQL in its variables.
+ * Runs the user's setup command as a real process. Its PostgreSQL environment variables point to a temporary, password-protected port
+ * of the private server.
  */
 export async function runSetupCommand(command: string, options: CommandOptions): Promise<void> {
   const { file, folder, supervisor, rewrite } = options;

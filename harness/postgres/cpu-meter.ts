@@ -2,7 +2,7 @@ import { real } from "./real.ts";
 
 const buffer = Buffer.alloc(64);
 
-/** Adds up the processor time of backends, so that `--time` counts it. Only Linux tells it. */
+/** Adds up the CPU time of PostgreSQL backends, so that it counts towards `--time`. It is available only on Linux. */
 export class CpuMeter {
   private readonly files = new Map<number, { descriptor: number; ms: number }>();
   private totalMs = 0;
@@ -15,7 +15,7 @@ export class CpuMeter {
     }
   }
 
-  /** Call it while the process still exists. */
+  /** Records a backend's final CPU time, and stops tracking it. Call this before the process exits. */
   remove(pid: number): void {
     const file = this.files.get(pid);
     if (!file) return;
@@ -24,7 +24,7 @@ export class CpuMeter {
     this.files.delete(pid);
   }
 
-  /** The time since the last call, ms. */
+  /** Returns the CPU time used since the previous call, in ms. */
   take(): number {
     for (const file of this.files.values()) this.update(file);
     const { totalMs } = this;
@@ -39,7 +39,7 @@ export class CpuMeter {
       this.totalMs += ms - file.ms;
       file.ms = ms;
     } catch {
-      // The process has ended by itself.
+      // The backend has already exited.
     }
   }
 }

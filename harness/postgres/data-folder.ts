@@ -10,22 +10,22 @@ import { tryOr } from "../core/try-or.ts";
 import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
 import type { PostgresInstallation } from "./find.ts";
 
-/** The programs of PostgreSQL, and how to run them. */
+/** The PostgreSQL binaries, with the environment and user with which to run them. */
 export interface Runnable {
   bin: string;
   env: NodeJS.ProcessEnv;
-  /** Undefined if the user of this process. */
+  /** The user that runs the binaries. Undefined for the current user. */
   user: { uid: number; gid: number } | undefined;
-  /** The same for the same programs, wherever they lie now. */
+  /** Identifies the PostgreSQL build in the `initdb` cache, even if its binaries were copied elsewhere. */
   identity: string;
   supervisor: Supervisor;
 }
 
-/** How a server differs from PostgreSQL as it comes. */
+/** Changes to PostgreSQL's default configuration. */
 export interface ServerVariant {
-  /** Each as `name=value`. */
+  /** Server settings, each as `name=value`. */
   settings: readonly string[];
-  /** Runs in the templates, and so holds in every database. */
+  /** SQL that runs in the template databases, so that it applies to every database. */
   templateSql: string;
   /** The name of an empty file to make in the data folder. */
   emptyFile: string;
@@ -74,7 +74,7 @@ const MEMORY = "/dev/shm";
 /** The free space required to use /dev/shm. A container's default of 64 MB is too small for a server. */
 const MIN_FREE_BYTES = 2 ** 30;
 
-/** In memory where there is room: each reset makes and removes files. */
+/** Creates a server's folder, in /dev/shm if that has room, because each database reset creates and removes files. */
 export function makeServerFolder({ user }: Runnable, supervisor: Supervisor): string {
   const space = existsSync(MEMORY) ? statfsSync(MEMORY) : undefined;
   const hasRoom = space !== undefined && space.bavail * space.bsize >= MIN_FREE_BYTES;
@@ -84,10 +84,13 @@ export function makeServerFolder({ user }: Runnable, supervisor: Supervisor): st
 }
 
 const INITDB = `-U ${SUPERUSER} -A trust -E UTF8 --locale=C --no-sync --wal-segsize=1`.split(" ");
-/** Sorts and changes case as most servers do, and needs no locale of this machine. It takes version 15, built with ICU. */
+/**
+ * `initdb` options for English collation, which most servers use, without depending on the system's locales. Needs PostgreSQL 15 with
+ * ICU.
+ */
 const ENGLISH = ["--locale-provider=icu", "--icu-locale=en-US"];
 
-/** Fills `data` in the folder of a server. `initdb` is slow, so its result is kept for later runs. */
+/** Creates the `data` directory in a server's folder. `initdb` is slow, so its output is cached for later runs. */
 export async function copyData(
   programs: Runnable,
   folder: string,
@@ -108,7 +111,7 @@ export async function copyData(
     await run("cp", ["-a", data, fresh], { supervisor });
     renameSync(fresh, cached);
   } catch {
-    // Another run was faster, or the cache cannot be written. This server has its data all the same.
+    // Another run filled the cache first, or the cache is read-only. This server already has its own copy of the data.
     rmSync(fresh, { recursive: true, force: true });
   }
   supervisor.disownFolder(fresh);

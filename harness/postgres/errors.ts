@@ -6,7 +6,7 @@ const terminated = (code: string, reason: string): SqlError => ({
   text: `terminating connection due to ${reason}`,
 });
 
-/** The errors that the simulation gives in the server's place, with the server's codes and words. */
+/** The errors that the simulation injects, with PostgreSQL's own SQLSTATE codes and messages. */
 export const ERRORS = {
   deadlock: { code: "40P01", text: "deadlock detected" },
   conflict: { code: "40001", text: "could not serialize access due to concurrent update" },

@@ -20,7 +20,10 @@ export const POSTGRES_RESTART: Omit<ProcessFaultDefinition, "inject"> = {
   effects: () => ({ server: "gone" }),
 };
 
-/** @param takeDown returns the function that brings the server back */
+/**
+ * Defines the fault `postgres-restart` for one server.
+ * @param takeDown makes the server unavailable, and returns a function that undoes that
+ */
 export const definePostgresRestart = (takeDown: () => () => void): ProcessFaultDefinition => ({
   ...POSTGRES_RESTART,
   async inject() {
@@ -29,7 +32,7 @@ export const definePostgresRestart = (takeDown: () => () => void): ProcessFaultD
   },
 });
 
-/** A connection to a server that is not back yet. */
+/** Answers a client as PostgreSQL does while it is starting up: with a FATAL error. */
 export const refuseLogin = (client: ByteConnection): ByteConnection => ({
   receive(bytes) {
     if (asksForEncryption(bytes)) return client.receive(Buffer.from("S"));
@@ -43,13 +46,16 @@ export const refuseLogin = (client: ByteConnection): ByteConnection => ({
 const isCommit = (kind: string): boolean => kind === "COMMIT" || kind === "END";
 
 /**
- * Whether a timeout or a conflict can hit this batch: it commits, or its kind names a table, as `UPDATE accounts #3fa2` does.
- * A batch that ends with a Flush reads from a cursor, and no Query may stand in for it.
+ * Whether a timeout or a serialization conflict can be injected into a batch. It must commit, or its kind must name a table, as
+ * `UPDATE accounts #3fa2` does. A batch that ends with Flush reads from a cursor, and cannot be replaced by a failing Query.
  */
 export const canFail = (kind: string, { type }: Batch): boolean =>
   (type === "Q" || type === "S") && (isCommit(kind) || /^\w+ \S+ #/.test(kind));
 
-/** Stands in for a statement that fails. The server raises the error itself, so the transaction is aborted, or ends if this was its COMMIT. */
+/**
+ * Builds the query that replaces a statement to make it fail. PostgreSQL raises the error itself, so the transaction is really
+ * aborted, or rolled back if the statement was its COMMIT.
+ */
 export function makeFailingQuery(kind: string, { code, text }: SqlError): Buffer {
   const raise = `DO $$ BEGIN RAISE EXCEPTION USING ERRCODE = '${code}', MESSAGE = '${text}'; END $$`;
   return encode("Q", isCommit(kind) ? `ROLLBACK; ${raise}` : raise);
@@ -57,12 +63,15 @@ export function makeFailingQuery(kind: string, { code, text }: SqlError): Buffer
 
 export const namePostgresNode = (redisNodes: number): string => `node:${redisNodes + 1}`;
 
-/** Faults of the network that answer or repeat a command as only Redis can. */
+/** The network faults that depend on the Redis protocol, and so cannot apply to PostgreSQL. */
 const SPEAK_RESP = new Set(["error-reply", "duplicate", "managed-failover"]);
 const isForRedis = ({ name, group }: Pick<FaultDefinition, "name" | "group">): boolean =>
   group === "redis" || SPEAK_RESP.has(name);
 
-/** Whether a fault means something at a target. @param node the name under which the fault language knows PostgreSQL */
+/**
+ * Whether a fault applies to a target's kind of server.
+ * @param node PostgreSQL's node name in the fault language
+ */
 function canTarget(fault: Pick<FaultDefinition, "name" | "group">, target: string, node: string): boolean {
   const isPostgres = endsOf(target).some((end) => end?.name === node);
   return fault.group === "postgres" ? isPostgres : !(isPostgres && isForRedis(fault));
@@ -70,14 +79,14 @@ function canTarget(fault: Pick<FaultDefinition, "name" | "group">, target: strin
 
 const POSTGRES_AS_TARGET = /(?<=\b(?:target|a|b)\s*=[^,()]*)\bpostgres\b/g;
 
-/** Replaces the target `postgres` in a text of the fault language by the name of its node. */
+/** Replaces the target `postgres` in a `--faults` expression with its node name, such as `node:2`. */
 export const resolvePostgresTarget = (text: string, node: string | undefined): string =>
   node ? text.replace(POSTGRES_AS_TARGET, node) : text;
 
 /**
- * Leaves each fault of a plan the targets at which it means something.
- * @param node undefined: the run has no PostgreSQL
- * @param refuse makes the error for a fault that has no target left
+ * Removes from each fault the targets to which it does not apply, such as PostgreSQL for a Redis fault.
+ * @param node PostgreSQL's node name, or undefined if the run has none
+ * @param refuse creates the error for a fault without any remaining target
  */
 export function keepFittingTargets(
   plan: FaultPlan,
@@ -98,7 +107,7 @@ export function keepFittingTargets(
   return { ...plan, specs };
 }
 
-/** A client as a target stands for all its links. A fault that only Redis can have gets those to Redis. */
+/** Limits a Redis-only fault that targets a client to that client's Redis links. Otherwise it would hit its PostgreSQL link too. */
 export function sparePostgres(fault: PlannedFault, redisNodes: readonly string[]): PlannedFault {
   if (!SPEAK_RESP.has(fault.name)) return fault;
   const toLinks = (target: string) => (target.includes("node:") ? target : redisNodes.map((to) => `${target}-${to}`));

@@ -11,35 +11,35 @@ const OLDEST_MAJOR = 14;
 /** Debian keeps the programs of each version here, and not on PATH. */
 const DEBIAN = "/usr/lib/postgresql";
 
-/** Programs of PostgreSQL that can be run here. */
+/** A usable PostgreSQL installation on this machine. */
 export interface PostgresInstallation {
   how: FoundHow | "Debian's folder";
-  /** `15.14`. */
+  /** The server's version, such as `15.14`. */
   version: string;
   /** The folder of `postgres` and `initdb`. */
   bin: string;
-  /** Its `bin`, `lib`, `share` and `usr` hold all that they need beside the system's libraries. */
+  /** The installation's prefix. Its `bin`, `lib`, `share` and `usr` folders hold everything but the system's libraries. */
   root: string;
   libraries: string[];
 }
 
 export interface FindPostgresOptions {
-  /** Gets a line of text when something takes long. */
+  /** Receives progress messages during slow steps, such as a download. */
   onProgress?: ((line: string) => void) | undefined;
   /** Ends a download if the harness is killed. */
   supervisor?: Supervisor | undefined;
   system?: FindSystem;
   cache?: string;
-  /** In place of Debian's folder. */
+  /** Overrides /usr/lib/postgresql, where Debian installs each version. */
   versionsFolder?: string;
 }
 
 /**
- * Finds the programs of PostgreSQL: in the folder of HARNESS_POSTGRES_BIN; on PATH; in Debian's folder; a private copy fetched earlier; on
- * Debian and Ubuntu a private copy fetched now.
+ * Finds PostgreSQL's binaries. It tries HARNESS_POSTGRES_BIN, PATH, Debian's folder and a cached download, and then downloads them on
+ * Debian and Ubuntu.
  *
- * @throws UsageError when the named folder has none
- * @throws UnavailableError when none are found. The message says what to do
+ * @throws UsageError if HARNESS_POSTGRES_BIN has no usable binaries
+ * @throws UnavailableError with installation advice if none are found
  */
 export async function findPostgres(options: FindPostgresOptions = {}): Promise<PostgresInstallation> {
   requirePosixSignals();
@@ -74,8 +74,8 @@ export const HOW_TO_INSTALL = `Install its programs with the line for your syste
   Without root:    conda create --prefix ./pg --channel conda-forge postgresql && export HARNESS_POSTGRES_BIN="$PWD/pg/bin"`;
 
 /**
- * Like `findPostgres`, but fetches nothing. Undefined if this machine has none.
- * @param tried gets a line for each way that gave nothing
+ * Like `findPostgres`, but downloads nothing. Undefined if this machine has no PostgreSQL.
+ * @param tried receives the reason for each unsuccessful lookup
  */
 export async function findInstalledPostgres(
   options: FindPostgresOptions = {},
@@ -137,7 +137,7 @@ const POSTGRES_PACKAGES: Recipe<PostgresInstallation> = {
   name: "postgresql",
   inspect: (system, server, how, env) => inspectFolder(system, dirname(server), how, env),
   async choose(apt) {
-    // The package without a number has the version of the system's usual one.
+    // The `postgresql` metapackage has the distribution's default major version.
     const major = /^\d+/.exec((await apt.candidates(["postgresql"])).get("postgresql") ?? "")?.[0];
     if (major === undefined) return undefined;
     if (Number(major) < OLDEST_MAJOR) return `postgresql ${major}; ${TOO_OLD}`;

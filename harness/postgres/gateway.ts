@@ -13,26 +13,29 @@ import { asksForEncryption, OPENING_BYTES, SSL } from "./protocol.ts";
 
 const LOOPBACK = "127.0.0.1";
 
-/** @param clientPort the port at the client's end, by which its process can be found */
+/**
+ * Accepts a client's connection.
+ * @param clientPort the client's source port, which identifies its process
+ */
 type AcceptFrom = (client: ByteConnection, clientPort: number) => ByteConnection;
 
 export interface GatewayOptions extends Omit<PlainOptions, "password"> {
   /** The URL scheme for DATABASE_URL, such as `postgresql+asyncpg`. */
   scheme?: string | undefined;
-  /** Is notified of each port of the gateway. */
+  /** Called for each port on which the gateway starts listening. */
   onListen?(address: { host: string; port: number }): void;
 }
 
-/** A port with a random password, by which real processes reach the private server, with TLS or without. */
+/** A password-protected TCP port through which real processes reach the private PostgreSQL server, with or without TLS. */
 export interface Gateway {
-  /** The environment of this process, with the address of the gateway in place of any other. */
+  /** This process's environment, with its PostgreSQL variables pointing to the gateway. */
   environment: NodeJS.ProcessEnv;
-  /** Those of its variables that lead to the gateway, and that make clients trust its certificate. */
+  /** Only the variables that point to the gateway, and that make clients trust its certificate. */
   variables: Record<string, string>;
   address: TestServerAddress;
   password: string;
   server: Pick<PlainServer, "accept" | "acceptWith" | "shutDown">;
-  /** Opens a further port, whose connections `accept` gets as plain text. It closes with the gateway. */
+  /** Opens an additional port, and passes its decrypted connections to `accept`. The port closes with the gateway. */
   listen(accept: AcceptFrom, port?: number): Promise<number>;
   wasUsed(): boolean;
   close(): Promise<void>;
@@ -44,7 +47,7 @@ export async function openGateway(
   inherited: NodeJS.ProcessEnv = process.env,
 ): Promise<Gateway> {
   const password = randomBytes(16).toString("hex");
-  // Only the run can reach a private network, so there the login of any configuration will do.
+  // Accept any password in a private network, because only the run's processes can connect.
   const server = await PlainServer.open(folder, { password: isInPrivateNetwork() ? undefined : password, ...options });
   const tls = terminateTls();
   const listeners: net.Server[] = [];
@@ -67,7 +70,7 @@ export async function openGateway(
   }
 
   const port = await listen((client) => server.accept(client));
-  // These would lead libpq elsewhere, or to the certificates of another server.
+  // Drop inherited PG* variables, which could point libpq to another server or to its certificates.
   const others = Object.entries(inherited).filter(([name]) => !/^PG[A-Z]/.test(name));
   const address = makeEnvironment(LOOPBACK, port, password, options.scheme);
   const variables = { ...address, ...storeCertificate(tls.ca, folder, inherited) };
@@ -109,7 +112,10 @@ function serve(socket: net.Socket, accept: ConnectionAcceptor): ReturnType<Conne
   return wire;
 }
 
-/** Returns the variables by which Node and libpq trust the certificate. Node reads only one file, so it has the user's certificates, too. */
+/**
+ * Writes the gateway's certificate to a file, and returns the variables that make Node and libpq trust it. Node reads only one extra
+ * file, so the user's certificates are appended.
+ */
 function storeCertificate(
   certificate: string,
   folder: string,

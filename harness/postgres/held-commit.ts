@@ -1,6 +1,6 @@
-// Pauses a statement that commits by itself, after its writes and before its commit. Its client gets the same reply as without the pause.
+// Pauses an autocommit statement between its writes and its commit. The client gets the same reply as without the pause.
 //
-// In the extended protocol, the Sync commits, so only the Sync waits. A simple Query runs between a BEGIN and a COMMIT that its client does not see.
+// In the extended protocol, the Sync message commits, so only that is delayed. A simple Query is wrapped in a hidden BEGIN and COMMIT.
 import type { Batch } from "./batches.ts";
 import { CLIENT, encode, Framer, isReady, readField, readType, SERVER } from "./protocol.ts";
 import { COMMENT, QUOTED_NAME, STRING } from "./sql-text.ts";
@@ -13,13 +13,13 @@ const COMMITS_OR_COPIES = /(^|;)\s*(commit|end|rollback|abort|prepare\s+transact
 const BEGINS = /(^|;)\s*(begin|start\s+transaction)\b/i;
 /** Only this much of a statement is scanned, because the regular expressions overflow the stack on megabytes. */
 const MAX_READ_TEXT = 100_000;
-/** The server refuses a procedure that commits, and a statement such as VACUUM, within a transaction. */
+/** The SQLSTATE codes of statements that cannot run inside a transaction, such as VACUUM or a procedure that commits. */
 const NEEDS_NO_TRANSACTION = ["2D000", "25001"];
 const READY_BYTES = 6;
 
-/** Follows whether a connection is within a transaction. It looks only at the end of each packet, which costs nearly nothing. */
+/** Tracks whether a connection is inside a transaction. For speed, it reads only the end of each packet. */
 export class TransactionStatus {
-  /** That of the last ReadyForQuery. Undefined if a reply is still to come. */
+  /** The status byte of the last ReadyForQuery message. Undefined while a reply is pending. */
   private status: string | undefined;
   private hasPipelined = false;
 
@@ -39,7 +39,7 @@ export class TransactionStatus {
     return this.status === undefined || this.status === "I";
   }
 
-  /** True if the next reply will be that to the batch that is sent next. */
+  /** True if no earlier request is pending, so that the next reply belongs to the next batch. */
   get isInStep(): boolean {
     return this.status !== undefined && !this.hasPipelined;
   }
@@ -58,7 +58,7 @@ export interface HeldCommitEnds {
   toServer(bytes: Buffer): void;
   /** Called once, when the statement has done its writes. */
   onWritten(): void;
-  /** Called once. From then on, the connection is the client's again. */
+  /** Called once, with the reply for the client. Afterwards, the connection is relayed normally again. */
   onEnd(reply: Buffer): void;
 }
 
@@ -125,7 +125,8 @@ export class HeldCommit {
       this.ends.toServer(Buffer.concat(this.batch!.messages));
       return void this.ends.onEnd(Buffer.concat(later));
     }
-    // A Query commits before it sends its last tag. So a commit that fails takes the place of that tag.
+    // PostgreSQL commits a simple Query before sending its last command tag. If the commit fails, its error therefore replaces that
+    // tag.
     const lostTag = commit.some(isError) ? statement.findLast(isTag) : undefined;
     const own = statement.filter((message) => message !== lostTag && !isReady(message));
     this.ends.onEnd(Buffer.concat([...own, ...commit.filter((message) => !isTag(message)), ...later]));

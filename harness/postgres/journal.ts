@@ -1,19 +1,19 @@
-// A journal of changed rows, kept by triggers. If set, reading the changes and putting them back cost as much as the change, whatever the
-// size of the tables. Each entry adds a row or takes one away, so the order of concurrent transactions does not matter.
+// A journal of changed rows, maintained by triggers. Reading and undoing changes then costs time in proportion to the change, not to
+// the tables' size. Each entry adds or removes one row, so the order of concurrent transactions does not matter.
 //
-// A checkpoint moves the committed entries to a second table, under its number. An entry names its table, so it also fits one that was dropped
-// and made again.
+// A checkpoint moves the committed entries to a second table, under its number. Entries refer to tables by name, so they still apply
+// after a table is dropped and recreated.
 //
-// `own` is the start of the names of the journal's tables and functions.
+// The parameter `own` is the name prefix of the journal's tables and functions.
 
-/** The tables, views and functions of the user, as a condition on their schema. */
+/** An SQL condition that matches the user's schemas, but not those of PostgreSQL or Holdfast. */
 export const IN_USER_SCHEMA = "nspname !~ '^(pg_|information_schema$|holdfast)'";
 
-/** The text of a row must mean the same in each session. */
+/** Fixes the output formats, so that a row has the same text whatever its session's settings. */
 export const FIXED_FORMATS = `set timezone = 'GMT' set datestyle = 'ISO, MDY' set intervalstyle = 'postgres' set extra_float_digits = 3
   set bytea_output = 'hex' set search_path = public`;
 
-/** The name by which entries know the table `c` of the schema `n`. */
+/** An SQL expression for a table's qualified name, given `pg_class c` and `pg_namespace n`. */
 export const TABLE_NAME = "format('%I.%I', n.nspname, c.relname)";
 
 export const USER_TABLES = `pg_class c join pg_namespace n on n.oid = relnamespace where relkind = 'r' and ${IN_USER_SCHEMA}`;
@@ -31,7 +31,10 @@ begin
   return null;
 end $$;`;
 
-/** The triggers also fire under `session_replication_role = replica`, but not after `DISABLE TRIGGER`. With `are_new`, the present rows count as added. */
+/**
+ * Defines the function that adds the journal's triggers to tables. They fire even under `session_replication_role = replica`. With
+ * `are_new`, existing rows are journalled as inserted.
+ */
 const watchTables = (own: string): string => `
 create function ${own}watch_tables(least_rows int, are_new boolean) returns void security definer language plpgsql ${FIXED_FORMATS} as $$
 declare t text; size int;
@@ -50,7 +53,10 @@ begin
   end loop;
 end $$;`;
 
-/** A row is read from its text, which is exact. If the table has got other columns since, it is read from its JSON. */
+/**
+ * Defines the function that applies journal entries to a table. It parses each row's exact text form, or its JSON if the table's
+ * columns have changed.
+ */
 const applyChanges = (own: string): string => `
 create function ${own}apply_changes(t regclass, texts text[], jsons text[], counts bigint[]) returns void language plpgsql as $$
 declare columns text; same_row text; changes text;
@@ -77,8 +83,9 @@ begin
 end $$;`;
 
 /**
- * Triggers and foreign keys do not fire. Sequences go on, so that no id returns with another meaning in a cache of the service.
- * With `goes_on`, a table whose old rows no longer fit it stays as it is, and the function returns its name.
+ * Defines the function that restores a checkpoint, without firing triggers or foreign keys. Sequences are not reset, because a reused
+ * id could hit a stale entry in the service's cache. With `goes_on`, it skips and returns the tables whose old rows no longer match
+ * their schema.
  */
 const restore = (own: string): string => `
 create function ${own}restore(present int, wanted int, goes_on boolean = false) returns text[] language plpgsql ${FIXED_FORMATS}
@@ -104,7 +111,7 @@ end $$;`;
 
 const IN_OWN_SCHEMA = "holdfast.";
 
-/** SQL that begins a journal for each table with at least so many rows. */
+/** SQL that starts journalling every table with at least `leastRows` rows. */
 export const beginJournal = (leastRows: number, own = IN_OWN_SCHEMA): string => `
 create schema if not exists ${own.split(".", 1)[0]};
 create table ${own}journal (t text, sign int, row_text text, row_json text);
@@ -113,10 +120,13 @@ create index on ${own}checkpoints (number);
 ${noteChange(own)} ${watchTables(own)} ${applyChanges(own)} ${restore(own)}
 select ${own}watch_tables(${leastRows}, false);`;
 
-/** The rows that came (`n` > 0) or went (`n` < 0) since the checkpoint, as JSON. The rows of a partition count for its table. */
+/**
+ * SQL that lists the rows added (`n` > 0) or removed (`n` < 0) since the checkpoint, as JSON. A partition's rows are listed under its
+ * parent table.
+ */
 export const readChanges = (own = IN_OWN_SCHEMA): string => `
 select coalesce(coalesce(pg_partition_root(to_regclass(t)), to_regclass(t))::text, t) as name, row_json as row, sum(sign)::int as n
   from ${own}journal group by t, row_json having sum(sign) <> 0 order by 1, row_json`;
 
-/** In virtual time, a smaller table is read whole and filled again, because that also repeats the order of its rows. */
+/** The size from which a simulation journals a table. Smaller tables are copied and refilled, which also reproduces their row order. */
 export const LARGE_TABLE_ROWS = 1_000;

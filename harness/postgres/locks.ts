@@ -1,7 +1,7 @@
-// What an observing connection can tell about the locks of the others.
+// Queries with which a separate connection inspects the locks of other PostgreSQL backends.
 import type { Backend } from "./backend.ts";
 
-/** True if it sleeps until it gets a lock, and holds no inner lock of the server. So it may be stopped. */
+/** Whether a backend is asleep waiting for a lock. It then holds none of PostgreSQL's internal locks, so it is safe to suspend. */
 export async function isWaiting(observer: Backend, pid: number): Promise<boolean> {
   const [row] = await observer.query(
     `select case when pg_blocking_pids(${pid}) <> '{}' then (select wait_event_type from pg_stat_get_activity(${pid})) end`,
@@ -9,7 +9,7 @@ export async function isWaiting(observer: Backend, pid: number): Promise<boolean
   return row![0] === "Lock";
 }
 
-/** For each of these backends, those that hold its lock or stand before it in the queue. */
+/** Maps each backend to the backends that hold the lock that it wants, or are ahead of it in that lock's queue. */
 export async function findBlockers(observer: Backend, pids: readonly number[]): Promise<Map<number, number[]>> {
   const [row] = await observer.query(`select ${pids.map((pid) => `pg_blocking_pids(${pid})`).join(", ")}`);
   return new Map(row!.map((list, index) => [pids[index]!, (list!.match(/\d+/g) ?? []).map(Number)]));
@@ -28,7 +28,7 @@ const CONFLICTS: Readonly<Record<string, string>> = {
 };
 const MODES = Object.keys(CONFLICTS);
 
-/** For each waiting backend, only those that hold its lock. */
+/** Maps each waiting backend to the backends that hold a conflicting lock, ignoring those that only wait for one. */
 export async function findHolders(observer: Backend): Promise<Map<number, number[]>> {
   const pairs = await observer.query(`with l as (select pid, mode, granted,
     row(locktype, database, relation, page, tuple, virtualxid, transactionid, classid, objid, objsubid)::text object from pg_locks)

@@ -3,10 +3,13 @@ import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
 import { Backend } from "./backend.ts";
 import { quoteName, quoteString } from "./sql-text.ts";
 
-/** The copies from which databases are made again have such names. */
+/** The name prefix of the template copies from which databases are recreated. */
 export const KEPT_PREFIX = "holdfast_kept_";
 
-/** The comment on roles that Holdfast created for a login. They are not the setup's, so the checks for row-level security still apply to them. */
+/**
+ * Marks the roles that Holdfast created for an unknown login. They still count as missing from the setup when row-level security is
+ * checked.
+ */
 const IMPLICIT_ROLE = "created by Holdfast for a login";
 
 /** Creates a superuser role for an unknown login, so that SQL can name it. Resolves with false if PostgreSQL reserves the name. */
@@ -23,7 +26,7 @@ export function createImplicitRole(admin: Backend, name: string): Promise<boolea
 export interface Directory {
   databases: string[];
   roles: string[];
-  /** What ALTER DATABASE and ALTER ROLE have set, the most specific last. Null: for all. */
+  /** The settings from ALTER DATABASE and ALTER ROLE, the most specific last. A null database or role means all of them. */
   settings: { database: string | null; role: string | null; values: string[] }[];
 }
 
@@ -46,12 +49,15 @@ export interface Login {
 
 export type LoginResolver = Pick<Logins, "resolve">;
 
-/** Decides where the names of a program's own configuration lead, within one run. */
+/** Maps the user and database names in a program's configuration to those of the private server, consistently within one run. */
 export class Logins {
-  /** The name that stands for the main database. */
+  /** The first unknown database name that a client used. It is routed to the main database. */
   private alias: string | undefined;
 
-  /** @throws UnavailableError for a second name that is no database */
+  /**
+   * Chooses the database and role for a login.
+   * @throws UnavailableError if clients use two different unknown database names
+   */
   resolve(startup: ReadonlyMap<string, string>, { databases, roles }: Directory): Login {
     const name = startup.get("user") ?? SUPERUSER;
     const user = roles.includes(name) ? name : SUPERUSER;
@@ -94,7 +100,10 @@ export const describeHiddenPolicies = (name: string, user: string): string =>
   `${name} connects to PostgreSQL as ${user}, which your setup did not create, so it would be a superuser and bypass row-level security. ` +
   `Run CREATE ROLE ${user} in your PostgreSQL setup.`;
 
-/** Whether a database has row-level security. @param folder that of the server */
+/**
+ * Whether a database has row-level security policies.
+ * @param folder the folder with the server's socket
+ */
 export async function hasPolicies(folder: string, database: string): Promise<boolean> {
   const backend = await Backend.open(folder, database);
   return (await backend.query(HAS_POLICIES).finally(() => backend.close())).length > 0;

@@ -1,18 +1,21 @@
-// Which files of a folder make the schema, in which order, and which part of each. Each tool for migrations has its own names.
+// Selects and orders a folder's SQL migration files, and strips their down migrations, by the conventions of common migration tools.
 import { basename, dirname } from "node:path";
 
-/** These names always mean an undo: of golang-migrate, Diesel, Postgrator, Flyway and yoyo. */
+/** The file names of down migrations in golang-migrate, Diesel, Postgrator, Flyway and yoyo. */
 const UNDO = /(^|\.)(down|undo|rollback)\.sql$|^\d+\.undo\.|^U\d[\d._]*__/i;
-/** Such a name means an undo only beside the file that it undoes, as with db-migrate. `0002_add_cool_down.sql` is none. */
+/**
+ * A suffix that marks a down migration only if the matching up migration exists, as in db-migrate. `0002_add_cool_down.sql` is an
+ * ordinary migration.
+ */
 const MAY_UNDO = /([_-])(?:down|undo)(\.sql)$/i;
-/** The folders of Sqitch beside `deploy`. */
+/** Sqitch's folders for scripts that are not part of a deployment. */
 const SQITCH_UNDO_FOLDER = /(^|\/)(revert|verify)\//;
-/** The callbacks of Flyway that a migration without errors does not run. */
+/** Flyway callback files that a successful migration does not run. */
 const OTHER_CALLBACK = /^(before|after)[A-Za-z]*(Undo|Clean|Info|Repair|Baseline|Error)[A-Za-z]*(__.*)?\.sql$/;
-/** In a file with the first of these marks, node-pg-migrate takes the second with any text behind it, and in either order. */
+/** node-pg-migrate's section markers. If a file has the up marker, the down marker may come first, and may be followed by any text. */
 const UP_MIGRATION = /^[ \t]*--[ \t-]*up[ \t]+migration/im;
 const DOWN_MIGRATION = /^[ \t]*--[ \t-]*down[ \t]+migration/im;
-/** The line after which a file undoes its migration: of dbmate, goose, sql-migrate, node-pg-migrate and tern. */
+/** The comment that starts a file's down migration in dbmate, goose, sql-migrate, node-pg-migrate and tern. */
 const DOWN_MARK =
   /^[ \t]*--[ \t-]*(migrate:down\b.*|\+(goose|migrate) down\b.*|down migration|create above \/ drop below)[ \t\r-]*$/im;
 
@@ -30,11 +33,11 @@ function isUndo(name: string, names: ReadonlySet<string>): boolean {
 
 const compareNames = (a: string, b: string): number => a.localeCompare(b, "en", { numeric: true });
 
-/** The version of a migration or a baseline of Flyway: 1.2 for `V1_2__users.sql`. */
+/** Reads the version of a Flyway migration or baseline: 1.2 for `V1_2__users.sql`. */
 const readVersion = (name: string): string | undefined =>
   /^[VB](\d[\d._]*?)__/.exec(basename(name))?.[1]?.replaceAll("_", ".");
 
-/** Flyway runs its versions in their order in whatever folder they lie, so V1 before V1.1, and then its repeatable files. */
+/** Orders files as Flyway does: versioned migrations by version, regardless of their folder, and then repeatable ones. */
 function toSortKey(name: string): [stage: number, key: string] {
   const file = basename(name);
   const version = readVersion(name);
@@ -43,7 +46,7 @@ function toSortKey(name: string): [stage: number, key: string] {
   return [/^after(Each)?Migrate/.test(file) ? 3 : 0, name];
 }
 
-/** On an empty database, Flyway's latest baseline takes the place of all versions up to its own. */
+/** Lists the files that Flyway skips on an empty database: unused callbacks, and the versions that its latest baseline replaces. */
 function listUnusedByFlyway(sorted: readonly string[]): string[] {
   const baseline = sorted.findLast((name) => readVersion(name) && basename(name).startsWith("B"));
   const isReplaced = (name: string, version = readVersion(name)) =>
@@ -51,7 +54,10 @@ function listUnusedByFlyway(sorted: readonly string[]): string[] {
   return sorted.filter((name) => isReplaced(name) || OTHER_CALLBACK.test(basename(name)));
 }
 
-/** @param all the paths in and below a folder, relative to it */
+/**
+ * Sorts a folder's SQL files into migrations to run, down migrations and unused files.
+ * @param all every path below the folder, relative to it
+ */
 export function chooseMigrations(all: readonly string[]): { names: string[]; undoing: string[]; unused: string[] } {
   const sorted = all
     .filter((name) => /\.sql$/i.test(name))
@@ -65,11 +71,11 @@ export function chooseMigrations(all: readonly string[]): { names: string[]; und
   return { names: sorted.filter((name) => !undoing.includes(name) && !unused.includes(name)), undoing, unused };
 }
 
-/** Migrations that are programs, as node-pg-migrate allows them beside SQL files. */
+/** Lists the migrations that are written in a programming language, which tools such as node-pg-migrate allow beside SQL files. */
 export const listPrograms = (all: readonly string[]): string[] =>
   all.filter((name) => /^V?\d.*(?<!\.d)\.([cm]?[jt]s|go|py|rb|java)$/.test(basename(name))).sort(compareNames);
 
-/** The text of a file without the part that undoes it. Its lines keep their numbers. */
+/** Removes the down migration from a file's text, without changing line numbers. */
 export function cutDownPart(text: string): string {
   const [up, down] = [text.search(UP_MIGRATION), text.search(DOWN_MIGRATION)];
   if (up < 0 || down < 0) return text.slice(0, DOWN_MARK.exec(text)?.index);

@@ -4,17 +4,17 @@ import { getOrCompute } from "../core/remembered.ts";
 
 export interface Token {
   text: string;
-  /** A keyword or a name in lower case, a quoted name without its quotes, or a sign. Empty for a string. */
+  /** The normalized token: a lower-case keyword or name, an unquoted identifier, or an operator. Empty for a string literal. */
   word: string;
   isQuoted: boolean;
-  /** Offsets in bytes. */
+  /** The token's byte offsets in the SQL text. */
   start: number;
   end: number;
 }
 
 export interface Statement {
   node: PgQuery.Node;
-  /** The offset of its first byte. */
+  /** The statement's byte offset in the SQL text. */
   start: number;
 }
 
@@ -22,13 +22,16 @@ const MAX_CACHED_TEXTS = 5_000;
 const MAX_CACHED_LENGTH = 10_000;
 let library: typeof PgQuery;
 
-/** Call it before `scanSql` and `parseSql`. */
+/** Loads the WebAssembly parser, which `scanSql` and `parseSql` need. */
 export async function loadSqlParser(): Promise<void> {
   library ??= await import("libpg-query");
   await library.loadModule();
 }
 
-/** Programs send the same texts in each schedule. A text that is no SQL gives nothing, and the server will say what is wrong with it. */
+/**
+ * Caches a parser's results, because programs send the same SQL in every schedule. Invalid SQL gives an empty list, and is left for
+ * the server to reject.
+ */
 function readOnce<Part>(read: (sql: string) => Part[]): (sql: string) => readonly Part[] {
   const known = new Map<string, Part[]>();
   const tryToRead = (sql: string) => {
@@ -61,7 +64,7 @@ export const parseSql = readOnce<Statement>((sql) =>
   (library.parseSync(sql).stmts ?? []).map(({ stmt, stmt_location: start = 0 }) => ({ node: stmt!, start })),
 );
 
-/** The tokens from `first` to `last` give way to a text. */
+/** Replaces the tokens from `first` to `last` with `text`. */
 export interface Edit {
   first: Token;
   last?: Token | undefined;

@@ -1,11 +1,11 @@
-// Which messages a server answers, and by what: https://www.postgresql.org/docs/current/protocol-flow.html
+// Matches PostgreSQL's replies to a client's messages: https://www.postgresql.org/docs/current/protocol-flow.html
 import { asksForPassword, CLIENT, OPENING, readType, SERVER } from "./protocol.ts";
 
 const { Bind, Close, CopyDone, CopyFail, Describe, Execute, Flush, FunctionCall, Parse, Password, Query, Sync } =
   CLIENT;
 const { CommandComplete, CopyInResponse, ErrorResponse, ReadyForQuery } = SERVER;
 
-/** The messages that can end the answer to each message of a client. The others get no answer. */
+/** For each type of client message, the server messages that can end its reply. Other client messages get no reply. */
 const ANSWER_ENDS: Readonly<Record<string, readonly string[]>> = {
   [OPENING]: [ReadyForQuery],
   [Password]: [ReadyForQuery],
@@ -19,18 +19,18 @@ const ANSWER_ENDS: Readonly<Record<string, readonly string[]>> = {
   [Execute]: [CommandComplete, SERVER.EmptyQueryResponse, SERVER.PortalSuspended, CopyInResponse, ErrorResponse],
 };
 
-/** Called about each message of a reply in turn. */
+/** Called with each message of a reply. Returns true for the last one. */
 export type IsLast = (message: Buffer) => boolean;
 
-/** Follows one connection, and knows which messages of the client the server has still to answer. */
+/** Tracks which client messages on one connection the server has not answered yet. */
 export class PendingAnswers {
   private readonly pending: string[] = [];
-  /** True if after an error, the server passes over all until Sync. */
+  /** True while the server discards messages until the next Sync, as it does after an error. */
   private skips = false;
   /** The message that began the COPY whose rows the server is reading. */
   private copyBegunBy: string | undefined;
 
-  /** The server gets these messages now. Returns false if it sends nothing that the client could wait for. */
+  /** Records messages as sent to the server. Returns false if they cause no reply for which the client could wait. */
   expect(messages: readonly Buffer[]): boolean {
     const types = messages.map(readType);
     for (const type of types) this.pending.push(type);
@@ -40,7 +40,7 @@ export class PendingAnswers {
     return flushes && this.pending.length > 0;
   }
 
-  /** Takes note of a message of the server. Returns true if no answer is pending after it. */
+  /** Records a server message. Returns true if no reply is pending after it. */
   readonly take: IsLast = (message) => {
     const type = readType(message);
     const ends = (sent: string) => this.findEnds(sent).includes(type);
@@ -60,7 +60,7 @@ export class PendingAnswers {
 
   private findEnds(sent: string): readonly string[] {
     if (this.skips && sent !== Sync) return [];
-    // The end of the rows gets the rest of the answer to the COPY.
+    // After CopyDone or CopyFail, the server finishes its reply to the message that started the COPY.
     const answered = sent === CopyDone || sent === CopyFail ? this.copyBegunBy : sent;
     return ANSWER_ENDS[answered ?? ""] ?? [];
   }

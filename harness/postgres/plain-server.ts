@@ -16,18 +16,18 @@ import {
 import * as wire from "./protocol.ts";
 import { real } from "./real.ts";
 
-/** A statement that takes longer no longer holds back the others. */
+/** How long one statement may delay those of other connections, when statements are sent sequentially. */
 const MAX_TURN_MS = 500;
 const POLL_INTERVAL_MS = 2;
 
 export interface PlainOptions {
-  /** If set, clients must log in. Without it, a request for TLS that no gateway has answered is granted, as within a simulation. */
+  /** The password that clients must give. If absent, a TLS request that no gateway handled is simply acknowledged, as in a simulation. */
   password?: string | undefined;
-  /** True if statements are sent as they come, and so those of different connections run at the same time. */
+  /** True to forward statements immediately, so that those of different connections run concurrently. */
   isParallel?: boolean;
-  /** True if the clients set the database up. They may pass row-level security, as the owner of the tables does. */
+  /** True for setup connections, which may bypass row-level security, as the tables' owner does. */
   isSetup?: boolean;
-  /** Not for a parallel server. */
+  /** Rewrites each SQL statement. Not supported with `isParallel`. */
   rewrite?(sql: string): string;
   fail(error: Error): void;
 }
@@ -35,24 +35,24 @@ export interface PlainOptions {
 interface Connection {
   client: ByteConnection;
   replies: ReplyCutter;
-  /** The process of its client. */
+  /** The name of the client's process. */
   name: string;
   logins: LoginResolver;
   startup?: Buffer;
   socket?: Socket;
   pid?: number | undefined;
-  /** How many of its batches have no reply yet. */
+  /** The number of batches on this connection that await a reply. */
   open: number;
 }
 
 /**
- * Routes connections to a server whose backends run freely, under any name of a user or a database. Unless it is parallel, it keeps the order of
- * the statements: each is sent when the one before it has been answered, or waits for a lock.
+ * Relays connections to a PostgreSQL that runs in real time, and accepts any user or database name. Unless `isParallel` is set, it
+ * serializes statements: each is sent once the previous one has finished or is waiting for a lock.
  */
 export class PlainServer {
   private readonly connections = new Set<Connection>();
   private readonly logins = new Logins();
-  /** For each database, a name without a role for which the superuser has stood in. */
+  /** For each database, an unknown user name whose login was given superuser rights. */
   private readonly substitutedRoles = new Map<string, string>();
   private readonly folder: string;
   private readonly observer: Backend;
@@ -73,7 +73,10 @@ export class PlainServer {
     return this.acceptWith(this.logins, client, name);
   }
 
-  /** @param logins decides where this connection leads */
+  /**
+   * Accepts a client's connection.
+   * @param logins chooses the connection's database and role
+   */
   acceptWith(logins: LoginResolver, client: ByteConnection, name = ""): ByteConnection {
     const batcher = new Batcher();
     const replies = new ReplyCutter(() => {}, { keepsReplies: false });
@@ -91,7 +94,7 @@ export class PlainServer {
     return {
       receive: (bytes) => {
         const { socket } = connection;
-        // After the login, a parallel server has no need to read the messages.
+        // After the login, bytes can be forwarded unparsed, unless statements must be serialized.
         if (this.options.isParallel && socket && queuedBatches === 0 && batcher.isEmpty)
           return void socket.write(bytes);
         for (const batch of batcher.push(bytes)) {
@@ -116,13 +119,13 @@ export class PlainServer {
   async close(): Promise<void> {
     await this.lastTurn;
     const sockets = [...this.connections].flatMap(({ socket }) => socket ?? []);
-    // A statement of a parallel server may still run, and nobody waits for its reply.
+    // With `isParallel`, close without waiting, because an abandoned statement may still be running.
     if (this.options.isParallel) for (const socket of sockets) socket.destroy();
     else
       await Promise.all(
         sockets.map((socket) => new Promise((resolve) => socket.once("close", resolve).resume().end())),
       );
-    // A service may have made its policies after it had logged in.
+    // Check for row-level security again, because the service may have created its policies after logging in.
     this.inTurn(async () => {
       if (this.substitutedRoles.size === 0 || this.observer.isClosed) return;
       for (const database of (await readDirectory(this.observer)).databases) await this.refuseSubstitutedRole(database);
@@ -131,7 +134,7 @@ export class PlainServer {
     await this.observer.close();
   }
 
-  /** @throws UnavailableError if the superuser stands in for a user whom policies would restrict */
+  /** @throws UnavailableError if an unknown user got superuser rights, and so bypassed this database's row-level security */
   private async refuseSubstitutedRole(database: string): Promise<void> {
     const user = this.substitutedRoles.get(database);
     if (user !== undefined && (await hasPolicies(this.folder, database)))

@@ -1,14 +1,14 @@
 // The messages of PostgreSQL's protocol, version 3: https://www.postgresql.org/docs/current/protocol-message-formats.html
 
-/** The codes of a client's first message. */
+/** The request codes that identify a client's first message. */
 export const STARTUP = 196_608;
 export const CANCEL = 80_877_102;
 export const SSL = 80_877_103;
 export const GSS = 80_877_104;
-/** The first messages of a client have no letter. They begin with their length, whose first byte is zero. */
+/** The pseudo-type of startup messages. They have no type byte, and the first byte of their length is zero. */
 export const OPENING = "\0";
 
-/** The letters of a client's other messages. */
+/** The type bytes of client messages. */
 export const CLIENT = {
   Bind: "B",
   Close: "C",
@@ -26,7 +26,7 @@ export const CLIENT = {
   Terminate: "X",
 } as const;
 
-/** The letters of the messages by which a server's replies are followed. */
+/** The type bytes of the server messages that Holdfast needs to delimit replies. */
 export const SERVER = {
   BindComplete: "2",
   CloseComplete: "3",
@@ -43,7 +43,7 @@ export const SERVER = {
   RowDescription: "T",
 } as const;
 
-/** The length and the code, with which each first message begins. */
+/** The size of a startup message's header: its length and its request code. */
 export const OPENING_BYTES = 8;
 
 export const isPostgres = (bytes: Buffer): boolean =>
@@ -52,11 +52,11 @@ export const isPostgres = (bytes: Buffer): boolean =>
 export const int32 = (value: number): Buffer => Buffer.from([value >>> 24, value >>> 16, value >>> 8, value]);
 export const readType = (message: Buffer): string => String.fromCharCode(message[0]!);
 export const isReady = (message: Buffer): boolean => readType(message) === "Z";
-/** The code of a server's request for the password as it is. */
+/** The authentication code with which a server requests a cleartext password. */
 export const CLEARTEXT_PASSWORD = 3;
 export const asksForPassword = (message: Buffer): boolean =>
   readType(message) === "R" && message.readInt32BE(5) === CLEARTEXT_PASSWORD;
-/** The texts of a message from this offset on. Each ends with a zero. */
+/** Reads a message's null-terminated strings, starting at this offset. */
 export const readTexts = (message: Buffer, from = 5): string[] => message.toString("utf8", from).split("\0");
 
 export function encode(type: string, ...parts: (Buffer | string)[]): Buffer {
@@ -72,7 +72,7 @@ export function readStartup(message: Buffer): Map<string, string> {
   return new Map([...pairs].map(([, name = "", value = ""]) => [name, value]));
 }
 
-/** An error of the server, by its SQLSTATE. */
+/** A PostgreSQL error. `code` is its SQLSTATE. */
 export interface SqlError {
   code: string;
   text: string;
@@ -86,12 +86,15 @@ export const encodeError = (severity: "ERROR" | "FATAL", { code, text, detail }:
 export const readField = (error: Buffer, letter: "V" | "C" | "M" | "W"): string =>
   (readTexts(error).find((text) => text[0] === letter) ?? "").slice(1);
 
-/** After such an error, the server closes the connection. */
+/** Whether a message is a FATAL error, after which the server closes the connection. */
 export const isFatal = (message: Buffer): boolean => readType(message) === "E" && readField(message, "V") === "FATAL";
 
 export type Row = (string | null)[];
 
-/** The values of a row or of a Bind, from the offset of their count. Those that a `Framer` has cut off are null. */
+/**
+ * Reads the values of a DataRow or Bind message. `from` is the offset of their count. Values missing from a truncated message are
+ * null.
+ */
 export function readValues(message: Buffer, from = 5, decode: (bytes: Buffer, column: number) => string = String): Row {
   let at = from + 2;
   return Array.from({ length: message.readUInt16BE(from) }, (_, column) => {
@@ -103,7 +106,7 @@ export function readValues(message: Buffer, from = 5, decode: (bytes: Buffer, co
 
 export interface PreparedStatement {
   sql: string;
-  /** A client may leave types to the server. They are then 0 or absent. */
+  /** The parameters' type OIDs. A type that the client leaves for the server to infer is 0 or absent. */
   parameterTypes: number[];
 }
 
@@ -114,7 +117,7 @@ export function readParse(parse: Buffer): [name: string, statement: PreparedStat
   return [name, { sql, parameterTypes }];
 }
 
-/** A Parse and a Bind both begin with two texts. */
+/** Returns the offset after the two strings with which Parse and Bind messages begin. */
 const skipTwoTexts = (message: Buffer): number => message.indexOf(0, message.indexOf(0, 5) + 1) + 1;
 
 /** The name of the prepared statement in a Bind. */
@@ -129,7 +132,7 @@ function findBoundValues(bind: Buffer): number {
   return formats + 2 + 2 * bind.readUInt16BE(formats);
 }
 
-/** A Bind has no format if all values are text, one format for all, or one for each. */
+/** Whether a Bind parameter is in binary format. A Bind has no format code (all text), one for all parameters, or one for each. */
 function isBoundInBinary(bind: Buffer, index: number): boolean {
   const formats = skipTwoTexts(bind);
   const count = bind.readUInt16BE(formats);
@@ -141,7 +144,7 @@ export const readBoundValues = (bind: Buffer, decodeBinary: (bytes: Buffer, inde
     isBoundInBinary(bind, index) ? decodeBinary(bytes, index) : String(bytes),
   );
 
-/** Gives one parameter of a Bind another text. */
+/** Returns a copy of a Bind message with one parameter replaced. */
 export function changeBoundValue(bind: Buffer, index: number, text: string): Buffer {
   const skipValue = (at: number) => at + 4 + Math.max(0, bind.readInt32BE(at));
   let from = findBoundValues(bind) + 2;
@@ -150,7 +153,7 @@ export function changeBoundValue(bind: Buffer, index: number, text: string): Buf
   return encode("B", bind.subarray(5, from), int32(value.length), value, bind.subarray(skipValue(from)));
 }
 
-/** The OIDs of the types of the columns in a RowDescription. */
+/** Reads each column's type OID from a RowDescription message. */
 export function readColumnTypes(description: Buffer): number[] {
   let at = 7;
   return Array.from({ length: description.readUInt16BE(5) }, () => {
@@ -159,7 +162,7 @@ export function readColumnTypes(description: Buffer): number[] {
   });
 }
 
-/** Gives a Query or a Parse another text. Other messages stay as they are. */
+/** Rewrites the SQL of a Query or Parse message. Other messages are returned unchanged. */
 export function changeSql(message: Buffer, change: (sql: string) => string): Buffer {
   const type = readType(message);
   if (type !== "Q" && type !== "P") return message;
@@ -170,20 +173,20 @@ export function changeSql(message: Buffer, change: (sql: string) => string): Buf
   return changed === sql ? message : encode(type, message.subarray(5, from), changed, message.subarray(to + 1));
 }
 
-/** The letter and the length of a message. */
+/** The size of a message's type byte and length field. */
 const HEADER_BYTES = 5;
 
-/** Cuts bytes into messages. */
+/** Splits a byte stream into PostgreSQL protocol messages. */
 export class Framer {
   private readonly keptBytes: number;
   private isOpening: boolean;
-  /** What is kept of the unfinished message. */
+  /** The buffered chunks of the incomplete message. */
   private parts: Buffer[] = [];
   private seenBytes = 0;
-  /** Undefined if its header has not come yet. */
+  /** The current message's total length. Undefined until its header has arrived. */
   private wholeBytes: number | undefined;
 
-  /** @param keptBytes a longer message may be cut after this length, for a reader that passes the bytes on by itself */
+  /** @param keptBytes the length after which messages may be truncated, for callers that forward the original bytes themselves */
   constructor(from: "client" | "server", keptBytes = Number.POSITIVE_INFINITY) {
     this.isOpening = from === "client";
     this.keptBytes = keptBytes;
@@ -219,12 +222,12 @@ export class Framer {
 
   private readLength(chunk: Buffer, at: number): number | undefined {
     if (this.seenBytes + chunk.length - at < HEADER_BYTES) return undefined;
-    // A message can only go on at the start of a chunk, where `at` is 0.
+    // A partial message always continues at the start of a chunk, so `at` is 0 in that case.
     const header = this.isMidMessage ? Buffer.concat([...this.parts, chunk], HEADER_BYTES) : chunk;
     return Math.max(HEADER_BYTES, this.isOpening ? header.readUInt32BE(at) : header.readUInt32BE(at + 1) + 1);
   }
 }
 
-/** The answer to it is one byte, and no message. */
+/** Whether a message requests TLS or GSS encryption. The server answers it with a single byte instead of a message. */
 export const asksForEncryption = (message: Buffer): boolean =>
   message.length === 8 && message[0] === 0 && [SSL, GSS].includes(message.readInt32BE(4));

@@ -1,4 +1,4 @@
-// The functions of Node as they are before `prepareThread` replaces them. Only the way to PostgreSQL uses them.
+// Node's original functions, saved before the simulation replaces them, so that Holdfast can still reach the real PostgreSQL.
 import fs from "node:fs";
 import net from "node:net";
 

@@ -6,7 +6,7 @@ import { runSqlFiles } from "./sql-files.ts";
 
 export type SetupPlace = Omit<CommandOptions, "rewrite"> & Partial<CommandOptions>;
 
-/** Runs a setup that is no function, and so no code of the simulation. */
+/** Runs a database setup that consists of SQL files or a command. A setup function runs inside the simulation instead. */
 export async function runSetup(setup: PostgresSetup, place: SetupPlace): Promise<void> {
   const { file, folder, rewrite = (sql: string) => sql } = place;
   if ("command" in setup) await runSetupCommand(setup.command, { ...place, rewrite });

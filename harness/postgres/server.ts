@@ -3,18 +3,19 @@ import { UnavailableError } from "../core/errors.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import { copyData, makeServerFolder, type Runnable, type ServerVariant } from "./data-folder.ts";
 
-/** Debian's server reads the zones of the system. Without them, as in a bare container, it knows only GMT. */
+/** Debian's PostgreSQL uses the system's time zone files. Without them, as in a bare container, it knows only GMT. */
 const TIME_ZONE = existsSync("/usr/share/zoneinfo/UTC") ? "UTC" : "GMT";
 
-/** Nothing is durable, and there is no TCP port. */
+/** Settings for a fast, disposable server: no durability, and no TCP port. */
 const SETTINGS =
   `listen_addresses= fsync=off synchronous_commit=off full_page_writes=off wal_level=minimal max_wal_senders=0
   max_logical_replication_workers=0 checkpoint_timeout=1d max_wal_size=64MB shared_buffers=16MB max_connections=300 timezone=${TIME_ZONE} jit=off
   update_process_title=off dynamic_shared_memory_type=mmap log_min_messages=log log_checkpoints=off`.split(/\s+/);
 
 /**
- * When its input ends, even by `kill -9` of the harness, this shell ends the server and removes the folder. After a line, it keeps the folder.
- * The supervisor cannot do that: its SIGKILL would leave the server's segment of shared memory behind.
+ * A shell script that runs the server. When its stdin closes, even because Holdfast was killed, it stops the server and removes the
+ * folder. If it reads a line, it stops the server but keeps the folder. The supervisor's SIGKILL would instead leak the server's
+ * shared memory segment.
  */
 const KEEPER = `
 folder=$1 server=$2; shift 2
@@ -29,7 +30,7 @@ rm -rf "$folder"`;
 const WAIT_FOR_KEEPER = 'n=0; while [ -e "$1" ] && [ $((n += 1)) -lt 500 ]; do sleep 0.02; done';
 
 export interface PostgresServer {
-  /** Holds the socket, and the data in `data`. */
+  /** The folder with the server's socket and its `data` directory. */
   folder: string;
   /** Ends the server, and removes the folder. */
   end(): void;
@@ -40,11 +41,11 @@ export interface PostgresServer {
 export interface ServerOptions {
   programs: Runnable;
   supervisor: Supervisor;
-  /** Default: PostgreSQL as it comes. */
+  /** Changes to PostgreSQL's default configuration. */
   variant?: ServerVariant;
-  /** The data folder of a stopped server of the same variant. Default: one empty database. */
+  /** A stopped server's data directory to start from. It must have the same `variant`. Default: one empty database. */
   data?: string | undefined;
-  /** Further environment of the server, such as LD_PRELOAD for a moved clock. */
+  /** Additional environment variables for the server, such as LD_PRELOAD for a fake clock. */
   serverEnv?: Readonly<Record<string, string>> | undefined;
 }
 

@@ -2,12 +2,15 @@ import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { z } from "zod";
 
-/** The code of the error by which a simulating process asks its parent for a server. */
+/** The error code with which a simulation process asks its parent to start PostgreSQL. */
 export const NEEDS_POSTGRES = "NEEDS_POSTGRES";
 
 const pathSchema = z.union([z.string().min(1), z.instanceof(URL).transform((url) => fileURLToPath(url))]);
 
-/** The option `postgres`, as data that can go to another process. A function stays where it is. */
+/**
+ * Parses the `postgres` option into serializable data. A setup function cannot be sent to another process, so only its presence is
+ * recorded.
+ */
 export const postgresSetupSchema = z.union(
   [
     z.literal(true).transform(() => ({ files: [] as string[] })),
@@ -21,5 +24,5 @@ export const postgresSetupSchema = z.union(
 
 export type PostgresSetup = z.infer<typeof postgresSetupSchema>;
 
-/** Paths are relative to the file of the simulation. */
+/** Resolves a path relative to the simulation file. */
 export const resolveFrom = (simulation: string, path: string): string => resolve(dirname(simulation), path);

@@ -12,14 +12,14 @@ import { COMMENT, findEndOfStatement } from "./sql-text.ts";
 const MAX_STATEMENT_MS = 600_000;
 const BLANK = new RegExp(String.raw`(?:\s|${COMMENT})*`, "y");
 const IS_DUMP = /^-- PostgreSQL database dump\r?$/m;
-/** What `pg_dump --no-owner --no-privileges` would leave out. */
+/** Matches statements about ownership and privileges, which `pg_dump --no-owner --no-privileges` would omit. */
 const ABOUT_A_ROLE = /^(GRANT|REVOKE|ALTER DEFAULT PRIVILEGES|SET SESSION AUTHORIZATION|ALTER .* OWNER TO) /s;
 const UNDEFINED_OBJECT = "42704";
 const MAX_NAMED = 3;
 
 const refuse = (message: string) => new UsageError(`The option postgres: ${message}`, { code: "BAD_SIMULATION" });
 
-/** What a setup has not run, by the reason. */
+/** Collects the files and statements that a setup skipped, grouped by reason. */
 class LeftOut {
   private readonly names = new Map<string, Set<string>>();
 
@@ -35,7 +35,7 @@ class LeftOut {
   }
 }
 
-/** A folder stands for the migrations in and below it. */
+/** Expands a path to SQL files: the file itself, or the migrations below a folder. */
 function listFiles(path: string, leftOut: LeftOut): string[] {
   if (/\bpostgres(ql)?:\//.test(path))
     throw refuse(
@@ -67,7 +67,7 @@ function isArchive(file: string): boolean {
   return readFileSync(file).toString("latin1", 0, 5) === "PGDMP";
 }
 
-/** A statement of `pg_dump --create`, for the database of DATABASE_URL in place of the dumped one. Empty: it is not needed. */
+/** Retargets a statement from `pg_dump --create` to the DATABASE_URL database. Returns "" if the statement is not needed. */
 function moveToMainDatabase(sql: string, dumped: string): string {
   if (/^(\\connect|\\encoding|(CREATE|DROP) DATABASE) /.test(sql)) return "";
   return /^(ALTER|COMMENT|GRANT|REVOKE) /.test(sql)
@@ -76,8 +76,8 @@ function moveToMainDatabase(sql: string, dumped: string): string {
 }
 
 /**
- * Runs files as `psql` does, each statement by itself. They may have `\connect`, and the rows of a COPY as `pg_dump` writes them.
- * Gives a sentence for each kind of thing that it has left out.
+ * Runs SQL files one statement at a time, as `psql` does, including `\connect` and inline COPY data. Returns a message for each kind
+ * of skipped content.
  */
 export async function runSqlFiles(
   paths: readonly string[],
@@ -86,7 +86,7 @@ export async function runSqlFiles(
 ): Promise<string[]> {
   const leftOut = new LeftOut();
   const files = paths.flatMap((path) => listFiles(path, leftOut)).map((file) => readSqlFile(file, leftOut));
-  // Further files may need the dumped database by its name.
+  // Retarget a dump only if it is the sole file, because other files may refer to its database by name.
   const moved = files.length === 1 && files[0]!.text.match(/^CREATE DATABASE /gm)?.length === 1 && files[0]!.dumped;
   if (moved) leftOut.add("CREATE DATABASE, and loads the dump into the DATABASE_URL database", moved);
   for (const { file, text } of files) {

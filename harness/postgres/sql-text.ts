@@ -1,7 +1,7 @@
-// As much of the lexical structure of SQL as is needed to tell code from comments and strings. The parser cannot read
-// a file for `psql`, which also has commands and rows.
+// A minimal SQL lexer that separates code from comments and strings. PostgreSQL's parser cannot read `psql` scripts, which also
+// contain backslash commands and COPY data.
 
-/** A block comment, which may hold others down to this depth. */
+/** Builds a pattern for a block comment with nested comments up to this depth. */
 const matchBlock = (depth: number): string =>
   String.raw`/\*(?:[^*/]|\*(?!/)|/(?!\*)${depth > 0 ? `|${matchBlock(depth - 1)}` : ""})*\*/`;
 
@@ -38,7 +38,7 @@ export const WRITE_TAG = String.raw`(?:INSERT 0|UPDATE|DELETE|MERGE) (\d+)`;
 
 const STRUCTURE = String.raw`${COMMENT}|${QUOTED_NAME}|${STRING}|[();]|\b(?:begin\s+atomic|case|end)\b`;
 
-/** The offset after the statement that begins at this one. */
+/** Returns the end offset of the statement that starts at `from`. */
 export function findEndOfStatement(sql: string, from: number): number {
   const tokens = new RegExp(STRUCTURE, "gi");
   tokens.lastIndex = from;

@@ -6,7 +6,10 @@ import { runSetup, type SetupPlace } from "./run-setup.ts";
 import { type PostgresServer, type ServerOptions, startPostgres } from "./server.ts";
 import type { PostgresSetup } from "./setup.ts";
 
-/** Starts the PostgreSQL of `replay --real`, and runs a setup that is no function. @param file that of the simulation */
+/**
+ * Starts the PostgreSQL for `replay --real`, and runs its setup files or command.
+ * @param file the simulation file
+ */
 export async function startPlainPostgres(
   setup: PostgresSetup,
   file: string,
@@ -25,7 +28,7 @@ export async function startAndSetUp(
 ): Promise<PostgresServer> {
   const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
   const server = await startPostgres({ programs, supervisor, serverEnv });
-  // Without its server, a setup of SQL files ends, too.
+  // Stopping the server also aborts a setup that is running SQL files.
   signal?.addEventListener("abort", server.end);
   try {
     await runSetup(setup, { file, cwd, folder: server.folder, supervisor, signal });

@@ -40,7 +40,7 @@ export function classifyStatement(whole: string): string {
 export function showStatement(sql: string, values?: readonly (string | null)[]): string {
   const text = simplify(sql.slice(0, READ_CHARACTERS))
     .replace(/^\w+/, (verb) => verb.toUpperCase())
-    // The columns that an ORM lists would hide the table and the condition.
+    // Omit an ORM's long column list, which would push the table and the condition out of the line.
     .replace(/^SELECT (?:(?! from ).){40,}?(?= from )/i, "SELECT …")
     .replace(/^(INSERT into [^ (]+ ?)\([^)]{45,}\)/i, "$1(…)")
     .replace(/\b(password )'[^']*'/gi, "$1'***'")
@@ -51,7 +51,7 @@ export function showStatement(sql: string, values?: readonly (string | null)[]):
 const showValue = (value: string | null, most: number): string =>
   value === null ? "null" : /[\p{Cc}\uFFFD]/u.test(value) ? `(${value.length} bytes)` : redactAndTruncate(value, most);
 
-/** A reply in a few words: its error, its first row, or its tag. */
+/** Summarizes a reply as its error, its first row, or its command tag. */
 function showReply(reply: readonly Buffer[], columnTypes: readonly number[] = []): string {
   const ofType = (type: string) => reply.filter((message) => readType(message) === type);
   const [[error], [row, ...further], tag] = [ofType("E"), ofType("D"), ofType("C").at(-1)];
@@ -63,10 +63,10 @@ function showReply(reply: readonly Buffer[], columnTypes: readonly number[] = []
   return `(${redactAndTruncate(values.join(", "), 40)})${further.length > 0 ? ` and ${further.length} more` : ""}`;
 }
 
-/** The types bigint, smallint and integer, with their sizes. Some clients send them and ask for them in binary. */
+/** The byte sizes of bigint, smallint and integer, by type OID. Some clients exchange these types in binary. */
 const INTEGER_BYTES: Readonly<Record<number, number>> = { 20: 8, 21: 2, 23: 4 };
 
-/** A row does not tell its format, but no number in text begins with these bytes. */
+/** Decodes a column's value. A DataRow does not state its format, but a number in text format never starts with 0x00 or 0xff. */
 const decodeValue = (bytes: Buffer, type?: number): string =>
   bytes[0] === 0 || bytes[0] === 0xff ? decodeBinary(bytes, type) : String(bytes);
 
@@ -75,7 +75,7 @@ function decodeBinary(bytes: Buffer, type = 0): string {
   return String(bytes.length === 8 ? bytes.readBigInt64BE() : bytes.readIntBE(0, bytes.length));
 }
 
-/** The types oid and oid[]. A table that a schedule makes gets another OID each time. */
+/** The type OIDs of oid and oid[]. Their values are hidden, because a table gets a different OID each time that a schedule creates it. */
 const OID_TYPES = new Set([26, 1028]);
 
 export type Recorder = (kind: TimelineEntry["kind"], text: string, whole?: string) => TimelineEntry;
@@ -95,7 +95,7 @@ export class StatementLog {
     });
   }
 
-  /** The server gets a batch now. Each entry of a statement is made here. */
+  /** Adds a batch's statement to the timeline when it is sent to the server. */
   sent(batch: Batch): void {
     const { sql, bind, parameterTypes = [] } = batch;
     const decode = (bytes: Buffer, index: number): string => decodeBinary(bytes, parameterTypes[index]);
@@ -108,7 +108,7 @@ export class StatementLog {
     });
   }
 
-  /** The same for a batch that gets no entry. */
+  /** Tracks a batch's reply without adding a timeline entry. */
   skip(batch: Batch): void {
     this.replies.expect(batch, () => {});
   }
@@ -117,7 +117,7 @@ export class StatementLog {
     this.replies.push(bytes);
   }
 
-  /** All of a message that must be the same in two runs. */
+  /** Returns the parts of a server message that must be identical when a schedule is replayed. */
   private toComparable(message: Buffer): string {
     const type = readType(message);
     if (type === "T") this.columnTypes = readColumnTypes(message);

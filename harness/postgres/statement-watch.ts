@@ -1,4 +1,4 @@
-// Reports the statements of a connection with their results, and passes all bytes on as they come.
+// Observes a connection's SQL statements and their results, while forwarding all bytes unchanged.
 import { isUtf8 } from "node:buffer";
 import { tryOr } from "../core/try-or.ts";
 import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
@@ -6,15 +6,15 @@ import { Batcher, type Execution, ReplyCutter } from "./batches.ts";
 import { isReady, type Row, readBoundValues, readTexts, readType, readValues, SERVER } from "./protocol.ts";
 import { withReceiver } from "./tunnel.ts";
 
-/** What the server did with one batch. */
+/** The statements of one client request, and the server's reply to them. */
 export interface AnsweredBatch {
   statements: { sql: string; values: Row }[];
   /** The first rows of the reply. */
   rows: Row[];
-  /** The last tags of the reply, such as `UPDATE 1`. */
+  /** The reply's last command tags, such as `UPDATE 1`. */
   tags: string[];
   hasFailed: boolean;
-  /** True if a transaction is open after it. */
+  /** True if a transaction is still open after the reply. */
   isInTransaction: boolean;
 }
 
@@ -24,7 +24,10 @@ const KEPT_ROW_BYTES = 16 * 1024;
 const KEPT_VALUE_BYTES = 2 * 1024;
 const MAX_WAITING_BYTES = 32 * 1024;
 
-/** @param onAnswer is called before the client gets the end of the reply */
+/**
+ * Wraps a connection to report each answered batch.
+ * @param onAnswer called before the client receives the end of the reply
+ */
 export function watchStatements(
   client: ByteConnection,
   accept: ConnectionAcceptor,
@@ -67,15 +70,18 @@ export function watchStatements(
 }
 
 function readParameters(bind: Buffer): Row {
-  // The server will tell the client what is wrong with its message.
+  // Ignore a malformed Bind message, which the server will reject.
   return tryOr(() => readBoundValues(bind, guessText), []);
 }
 
-/** PostgreSQL counts a timestamp in microseconds from here. */
+/** PostgreSQL's epoch, from which it counts timestamps in microseconds. */
 const EPOCH_MS = Date.UTC(2000, 0, 1);
 const YEAR_MS = 365 * 86_400_000;
 
-/** The type of a binary value is often not on the wire. Integers, timestamps, intervals and UUIDs are told by their form. */
+/**
+ * Guesses the text of a binary parameter, whose type is often not sent. Recognizes integers, timestamps, intervals and UUIDs by their
+ * shape.
+ */
 function guessText(bytes: Buffer): string {
   const text = bytes.toString("utf8", 0, KEPT_VALUE_BYTES);
   if (bytes.length > 16 || (isUtf8(bytes) && !bytes.includes(0))) return text;

@@ -1,5 +1,6 @@
-// The fault proxy understands only RESP. So for `sim.inject`, each batch passes it as one command, and its reply as one reply.
-// What is large passes in pieces. The last piece stands for the whole, so a fault still meets the end of a statement or of its reply.
+// Tunnels PostgreSQL traffic through the fault proxy, which understands only RESP. Each batch of client messages becomes one command,
+// and its reply one reply. Large ones are split, and only the last piece is matched by faults, which therefore hit the end of a
+// statement or reply.
 
 import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
 import { requestArguments } from "../faults/proxy/resp/command.ts";
@@ -15,7 +16,8 @@ const PIECE_BYTES = 32 * 1024;
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
 /**
- * The client's side. A command has the verb and the table of its statement, by which faults select it, and last the process and the bytes.
+ * The tunnel's client end. Each RESP command has the statement's verb and table, by which faults select it, followed by the process
+ * name and the original bytes.
  * @param process the name of the client's process
  */
 export function enterTunnel(client: ByteConnection, process: string, dialProxy: ConnectionAcceptor): ByteConnection {
@@ -40,7 +42,7 @@ export function enterTunnel(client: ByteConnection, process: string, dialProxy: 
   });
 }
 
-/** The server's side. It holds back no byte: what ends no reply travels as a push, which the proxy takes for no reply. */
+/** The tunnel's server end. It buffers nothing: an incomplete reply is sent as a RESP push, which the proxy does not count as a reply. */
 export function leaveTunnel(
   proxy: ByteConnection,
   accept: (client: ByteConnection, process: string) => ByteConnection,

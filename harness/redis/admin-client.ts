@@ -2,17 +2,17 @@ import { Redis, type RedisOptions } from "ioredis";
 import { awaitWithTimeout } from "../core/waiting.ts";
 
 /**
- * A client by which the harness controls a server. It reconnects until it is closed. A command fails after about 1.5 s
- * without a connection, or 10 s without an answer. Errors of the connection are not printed.
+ * Creates the client with which Holdfast controls a Redis server. It reconnects silently until it is closed. A command fails after
+ * about 1.5 s without a connection, or 10 s without a reply.
  */
 export function adminClient(options: Omit<RedisOptions, "replyMapping">): Redis {
   const client = new Redis({
     connectTimeout: 5_000,
-    // How long it waits for the server to close the connection. A stopped server never does.
+    // Do not wait long for the server to close the connection, because a paused server never does.
     disconnectTimeout: 100,
     commandTimeout: 10_000,
     maxRetriesPerRequest: 20,
-    // Asks a server that is loading again soon, and ignores its own estimate of the time that it needs.
+    // Poll a server that is loading its data frequently, instead of trusting its own time estimate.
     maxLoadingRetryTime: 50,
     retryStrategy: (times) => Math.min(10 * times, 100),
     ...options,
@@ -22,7 +22,7 @@ export function adminClient(options: Omit<RedisOptions, "replyMapping">): Redis 
   return client;
 }
 
-/** Does the server answer within the time? */
+/** Whether the server answers a PING within `withinMs`. */
 export async function answers(client: Redis, withinMs: number): Promise<boolean> {
   const pong = client.ping().then(
     () => true,
@@ -39,7 +39,7 @@ export function field(info: string, name: string): string | undefined {
   return new RegExp(`^${name}:(.*?)\\r?$`, "m").exec(info)?.[1];
 }
 
-/** A flat reply of names and values, or the map that it is under RESP3. */
+/** Converts a RESP2 list of alternating names and values to an object. A RESP3 map is returned unchanged. */
 export function pairs(reply: readonly string[] | Record<string, string>): Record<string, string> {
   if (!Array.isArray(reply)) return reply as Record<string, string>;
   const found: Record<string, string> = {};

@@ -5,8 +5,8 @@ import { roleOf } from "./admin-client.ts";
 import type { RunningTopology } from "./topologies/topology.ts";
 
 /**
- * One script, so that no client changes a key between the read and the write of its TTL. Returns the keys that are about to expire.
- * ARGV: the elapsed time in ms, "delete" or "expire", and the database ("" for the selected one).
+ * A Lua script that shortens all TTLs atomically, and returns the keys that are about to expire. ARGV: the elapsed time in ms,
+ * "delete" or "expire", and the database ("" for the selected one).
  */
 const AGE_KEYS = `
 if ARGV[3] ~= "" then redis.call("SELECT", ARGV[3]) end
@@ -26,7 +26,10 @@ return due`;
 /** A key or field that must expire gets a TTL of 1 ms. After this delay, reading it makes the server remove it. */
 const UNTIL_EXPIRED_MS = 3;
 
-/** Returns the fields whose time is up. The flag lets it write on a server that is out of memory. */
+/**
+ * A Lua script that shortens a hash's field TTLs, and returns the fields that are about to expire. `allow-oom` lets it run on a full
+ * server.
+ */
 const SHORTEN_FIELDS = `#!lua flags=allow-oom
 local due = {}
 if redis.call("TYPE", KEYS[1]).ok ~= "hash" then return due end
@@ -55,11 +58,11 @@ export const listDatabases = async (client: Redis): Promise<string[]> =>
 /** Like `ageTtls`, but on each primary and for hash fields too. Keys expire with their keyspace event, which takes a few ms. */
 export async function ageTtlsWithEvents({ nodes }: RunningTopology, ms: number): Promise<void> {
   for (const { admin, server } of nodes) {
-    // Replicas follow their primaries.
+    // Skip replicas, which get the changes from their primary.
     if (nodes.length > 1 && (!server?.alive || (await roleOf(admin)) !== "master")) continue;
     const client = admin.duplicate().on("error", () => {});
     try {
-      // The version does not tell: Valkey always gives 7.2.
+      // Probe for the command instead of checking the version, because Valkey always reports 7.2.
       const hasFieldTtls =
         server !== undefined && ((await client.call("COMMAND", "INFO", "HPTTL")) as unknown[])[0] !== null;
       for (const db of await listDatabases(client)) {

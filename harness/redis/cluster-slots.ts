@@ -7,7 +7,7 @@ export const SLOTS = 16_384;
 export function keySlot(key: string): number {
   const tag = /^[^{]*\{([^}]+)\}/.exec(key)?.[1];
   let crc = 0;
-  // CRC16, XMODEM.
+  // Redis Cluster hashes keys with the XMODEM variant of CRC16.
   for (const byte of Buffer.from(tag ?? key)) {
     crc ^= byte << 8;
     for (let bit = 0; bit < 8; bit++) crc = ((crc << 1) ^ (crc & 0x8000 ? 0x1021 : 0)) & 0xffff;
@@ -17,7 +17,7 @@ export function keySlot(key: string): number {
 
 /** A command that Redis Cluster would refuse, with two of its keys that are in different slots. */
 export interface CrossSlot {
-  /** Upper case. `MULTI` for a transaction. */
+  /** The command's name in upper case, or `MULTI` for a transaction. */
   command: string;
   keys: [string, string];
 }
@@ -40,7 +40,6 @@ export function keysOf([name = "", ...args]: readonly string[]): string[] {
   return exists(name.toLowerCase()) ? findKeys(name.toUpperCase(), args) : [];
 }
 
-/** The warning for a user. */
 export function crossSlotWarning({ command, keys }: CrossSlot): string {
   const [one, other] = keys.map((key) => JSON.stringify(key.length > 80 ? `${key.slice(0, 80)}...` : key));
   return (

@@ -1,8 +1,8 @@
 import { exists, getKeyIndexes, hasFlag } from "@ioredis/commands";
 import { tryOr } from "../core/try-or.ts";
 
-// The syntax of commands: where their keys and their TTL are. `history/key-changes.ts` says what they do to a key.
-// Names are in capitals, and `args` are the words after the name.
+// Finds the keys and the TTL among a Redis command's arguments. `history/key-changes.ts` models what commands do to keys. Command
+// names are in upper case, and `args` excludes the name.
 
 const SCRIPTS = new Set(["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO"]);
 
@@ -13,26 +13,26 @@ const isFlagged = (command: string, flag: string): boolean =>
 
 export const isReadOnly = (command: string): boolean => isFlagged(command, "readonly");
 
-/** The command table has no flags for subcommands. */
+/** The subcommands that write. They are listed here because ioredis's command table has flags only for whole commands. */
 const WRITING_SUBCOMMAND = /^(XGROUP (?!HELP)|FUNCTION (LOAD|DELETE|FLUSH|RESTORE)$)/i;
 
 /** Whether a replica refuses the command. False for scripts, whose writes are known only when they run. */
 export const isWrite = (command: string, subcommand = ""): boolean =>
   isFlagged(command, "write") || WRITING_SUBCOMMAND.test(`${command} ${subcommand}`);
 
-/** A PING with this word is a reference round trip of Holdfast, and no command of the user. */
+/** The argument that marks Holdfast's own latency PINGs, so that they are not mistaken for the user's commands. */
 export const REFERENCE_WORD = "holdfast-reference";
 
-/** Locks send these all the time. Their first argument is their only key. */
+/** A fast path for the commands that locks send most. Their only key is their first argument. */
 const ON_FIRST = new Set(["SET", "GET", "PEXPIRE", "DELEX", "DELIFEQ"]);
 
-/** The keys among the arguments. For a command of a module, of a later Redis or of Valkey, it is the first argument. */
+/** Returns a command's key arguments. For an unknown command, such as one from a module, the first argument is assumed to be the key. */
 export function findKeys<Word extends string | Buffer>(command: string, args: readonly Word[]): Word[] {
   if (isScript(command)) return args.slice(2, 2 + Math.max(0, Number(String(args[1]))));
   if (ON_FIRST.has(command)) return args.slice(0, 1);
   const name = command.toLowerCase();
   if (!exists(name)) return name === "sentinel" ? [] : args.slice(0, 1);
-  // The arguments are wrong, and Redis will say so.
+  // Malformed arguments have no keys. Redis will reject the command.
   return tryOr(() => getKeyIndexes(name, [...args]).flatMap((index) => args[index] ?? []), []);
 }
 
@@ -76,14 +76,14 @@ export function readExpiry(command: string, args: readonly string[]): Expiry | u
     const option = args[at]!.toUpperCase();
     if (isExpiryOption(option)) return parseExpiry(command, option, args[at + 1]);
     if (option === "FIELDS") break;
-    // A value follows IFEQ and its kin.
+    // Skip the value that follows a condition such as IFEQ.
     if (option.startsWith("IF")) at++;
   }
   return undefined;
 }
 
 function parseExpiry(command: string, unit: string, text = ""): Expiry | undefined {
-  // Only EXPIRE and its kin take 0 or less. They then delete the key.
+  // Only the EXPIRE commands accept a value of 0 or less, which deletes the key.
   if (!/^-?\d+$/.test(text) || (Number(text) <= 0 && !command.includes("EXPIRE"))) return undefined;
   const { ms, isAbsolute } = UNITS.get(unit)!;
   return { ms: Number(text) * ms, isAbsolute };
@@ -98,7 +98,7 @@ export function readTtlMs(command: string, args: readonly string[], serverMs: nu
   return expiry && expiry.ms - (expiry.isAbsolute ? serverMs : 0);
 }
 
-/** The pattern of a key. Numbers, and long words of digits and letters, are replaced by `*`. */
+/** Generalizes a key to a pattern, by replacing each segment that contains a digit with `*`. */
 export function keyPattern(key: string): string {
   return key
     .split(/([:/.{}|]+)/)

@@ -14,16 +14,16 @@ const IMAGE = "docker.io/library/redis:7.2";
 const ANSWER_TIMEOUT_MS = 5_000;
 const PULL_TIMEOUT_MS = 300_000;
 
-/** Arguments of `docker` that run one of the image's programs. */
+/** The settings for running one of a Redis image's programs in a container. */
 interface ContainerRun {
   container: RedisContainer;
-  /** User and group id that files are made with; absent where the engine's virtual machine sets them. */
+  /** The `uid:gid` that owns the container's files. Absent if the engine's virtual machine maps ownership. */
   user?: string | undefined;
   /** Name of the container. Absent: the engine chooses one. */
   name?: string;
-  /** A folder of this machine, seen under the same path inside. */
+  /** A host folder to mount at the same path in the container. */
   folder?: string;
-  /** Port to publish on 127.0.0.1, where the network is not this machine's own. */
+  /** The port to publish on 127.0.0.1, if the container does not use the host's network. */
   port?: number;
   env?: Readonly<Record<string, string>>;
   program: readonly string[];

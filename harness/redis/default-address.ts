@@ -2,7 +2,7 @@
 
 export const REDIS_ADDRESS = { host: "localhost", port: 6379 } as const;
 const REDIS_URL = `redis://${REDIS_ADDRESS.host}:${REDIS_ADDRESS.port}`;
-/** What a simulation and its processes find in their environment. */
+/** The Redis environment variables of a simulation and its processes. */
 export const DEFAULT_REDIS_VARIABLES = {
   REDIS_URL,
   REDIS_HOST: REDIS_ADDRESS.host,

@@ -18,11 +18,11 @@ import { type FindSystem, type RedisInstallation, thisMachine } from "./find-sys
 import { createApt, hasApt } from "./private-copy.ts";
 
 const LIBRARY = "libfaketime.so.1";
-/** The build that locks its own state, which programs with threads need. Packages install it beside the plain one. */
+/** The thread-safe build of libfaketime, which packages install beside the plain one. */
 const THREAD_SAFE_LIBRARY = "libfaketimeMT.so.1";
-/** The copy for programs whose clock runs fast. `prepareFaketime` writes it beside the usual copy. */
+/** The file name of the libfaketime copy for programs with an accelerated clock. `prepareFaketime` writes it. */
 export const FAST_LIBRARY = "libfaketime-fast.so.1";
-/** A file in the server's working folder. libfaketime reads it whenever the server reads the clock. */
+/** The file with a server's clock offset, in its working folder. libfaketime rereads it on every clock access. */
 export const CLOCK_FILE = "faketime";
 
 export interface FindFaketimeOptions {
@@ -33,8 +33,8 @@ export interface FindFaketimeOptions {
 }
 
 /**
- * The environment in which a server's wall clock can be moved while it runs. Its file is named relative to the server's working folder.
- * @throws UnavailableError with how to get libfaketime
+ * Returns the environment variables that let Holdfast change a running server's wall clock through `CLOCK_FILE`.
+ * @throws UnavailableError with advice on installing libfaketime
  */
 export async function faketimeEnvironment(
   redis: RedisInstallation,
@@ -109,7 +109,7 @@ export async function prepareFaketime(options: FindFaketimeOptions): Promise<str
   const library = join(folder, LIBRARY);
   writeFileSync(library, patchOldFaketime(readFileSync(original)));
   writeFileSync(join(folder, FAST_LIBRARY), patchOldFaketime(readFileSync(original), [SHARED_MEMORY_PATCH]));
-  // PostgreSQL may run as another user.
+  // Make the libraries readable by all, because PostgreSQL may run as another user.
   for (const path of [folder, library, join(folder, FAST_LIBRARY)]) chmodSync(path, 0o755);
   const env = { ...system.env, ...WALL_CLOCK_ONLY, LD_PRELOAD: library, FAKETIME: "+60" };
   hasPassedSleepCheck ||= (await system.run("sh", ["-c", SLEEP_CHECK], { env })).exitCode === 0;
@@ -118,8 +118,8 @@ export async function prepareFaketime(options: FindFaketimeOptions): Promise<str
 }
 
 /**
- * With a faked monotonic clock, Python's timed waits never end. With libfaketime's "monotonic fix", those of Ruby spin.
- * The times of files stay true, because it depends on the version of glibc whether libfaketime could change them.
+ * Makes libfaketime fake only the wall clock. A faked monotonic clock hangs Python's timed waits, and its "monotonic fix" makes Ruby's
+ * spin. File times stay real, because faking them works only with some glibc versions.
  */
 export const WALL_CLOCK_ONLY = {
   FAKETIME_DONT_FAKE_MONOTONIC: "1",
@@ -131,17 +131,20 @@ export const WALL_CLOCK_ONLY = {
 
 /** Switches off a defect that libfaketime fixed in 0.9.11, by renaming a string in the binary. */
 type Patch = readonly [name: string, replacement: string];
-/** `clock_nanosleep` shifts monotonic deadlines even if that clock is real, so `time.sleep` of Python 3.11 fails with EINVAL. Programs get libc's function instead. */
+/**
+ * Disables libfaketime's `clock_nanosleep`. It shifts monotonic deadlines even if that clock is real, so Python 3.11's `time.sleep`
+ * fails with EINVAL.
+ */
 const SLEEP_PATCH: Patch = ["clock_nanosleep\0", "Clock_nanosleep\0"];
-/** Each process that is killed would leave two files in /dev/shm. With an invalid name, the library does without shared memory. */
+/** Disables libfaketime's shared memory by making its name invalid. Otherwise each killed process would leave two files in /dev/shm. */
 const SHARED_MEMORY_PATCH: Patch = ["/faketime_sem_", "/faketime/sem_"];
 
-/** Returns version 0.9.11 and later unchanged. The binary has no version number, but 0.9.11 introduced FAKETIME_DISABLE_SHM. */
+/** Patches a libfaketime binary older than 0.9.11. It has no version number, so newer ones are recognized by FAKETIME_DISABLE_SHM. */
 export function patchOldFaketime(library: Buffer, patches = [SLEEP_PATCH, SHARED_MEMORY_PATCH]): Buffer {
   if (library.includes("FAKETIME_DISABLE_SHM")) return library;
   const patched = Buffer.from(library);
   for (const [name, other] of patches) {
-    // The table of dynamic symbols comes before any other use of a function's name.
+    // Patch only the first occurrence, which is the one in the dynamic symbol table.
     const at = patched.indexOf(name);
     if (at >= 0) patched.write(other, at);
   }

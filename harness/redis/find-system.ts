@@ -6,13 +6,13 @@ import { tryOr } from "../core/try-or.ts";
 
 const DEFAULT_TIMEOUT_MS = 30_000;
 
-/** What finding Redis needs of the machine. Tests replace it. */
+/** The system calls and facts needed to find a Redis installation. Tests substitute a fake. */
 export interface FindSystem {
   platform: NodeJS.Platform;
-  /** `x64`, `arm64`, ... */
+  /** The CPU architecture, as in `process.arch`. */
   architecture: string;
   env: NodeJS.ProcessEnv;
-  /** User id; undefined where there is none. */
+  /** The current user's id. Undefined on platforms without one. */
   uid: number | undefined;
   gid: number | undefined;
   run(
@@ -26,7 +26,7 @@ export interface FindSystem {
   osRelease(): string;
 }
 
-/** This machine. The supervisor ends running programs if this process is killed. */
+/** Returns the real `FindSystem`. The supervisor ends its child processes if Holdfast is killed. */
 export function thisMachine(supervisor?: Supervisor): FindSystem {
   return {
     platform: process.platform,
@@ -58,7 +58,7 @@ function readIfThere(path: string): string {
 /** Names of the server's binary, in the order of preference. */
 export const SERVER_NAMES = ["redis-server", "valkey-server"] as const;
 
-/** Reads the version of a server's binary. If the binary is no Redis server, returns the reason as a string. */
+/** Reads a server binary's version. If it is not a Redis server, returns the reason as a string. */
 export async function inspectServer(
   system: FindSystem,
   server: string,
@@ -102,7 +102,7 @@ export const OLDEST_VERSION = "6.2.0";
 
 interface ServerVersion {
   flavour: "redis" | "valkey";
-  /** `7.0.15`. */
+  /** The server's version, such as `7.0.15`. */
   version: string;
 }
 
@@ -119,7 +119,7 @@ export function versionOfPackage(packageVersion: string): string | undefined {
   return /^(?:\d+:)?(\d+\.\d+(?:\.\d+)?)/.exec(packageVersion)?.[1];
 }
 
-/** Is `version` at least `least`? Both like `7.0.15`; missing parts count as 0. */
+/** Whether `version` is at least `least`. Both have the form `7.0.15`, and missing parts count as 0. */
 export function atLeast(version: string, least: string): boolean {
   const [a, b] = [parts(version), parts(least)];
   for (let index = 0; index < 3; index++) {
@@ -137,7 +137,7 @@ function parts(version: string): number[] {
   return version.split(".").map((part) => Number.parseInt(part, 10) || 0);
 }
 
-/** How a Redis was found. It goes into the result. */
+/** Where a server's binary was found, as recorded in the result. */
 export type FoundHow = "flag" | "environment" | "path" | "private copy" | "private copy made now" | "container";
 
 /** A container engine, and the image whose programs it runs. */
@@ -149,20 +149,20 @@ export interface RedisContainer {
   network: "host" | "published";
 }
 
-/** Redis programs that can be run here. */
+/** A usable Redis or Valkey installation on this machine. */
 export interface RedisInstallation {
   how: FoundHow;
-  /** `7.0.15`. */
+  /** The server's version, such as `7.0.15`. */
   version: string;
   flavour: "redis" | "valkey";
-  /** Path of the server's binary; with `--sentinel` it is a sentinel. */
+  /** The path of the server's binary, which also runs sentinels. */
   server: string;
   /** Path of redis-cli, if there is one. */
   cli: string | undefined;
   /** Path of redis-benchmark, if there is one. */
   benchmark: string | undefined;
-  /** What the programs need in their environment beyond the usual: the library path of a private copy. */
+  /** Additional environment variables that the binaries need, such as a downloaded copy's LD_LIBRARY_PATH. */
   env: Readonly<Record<string, string>>;
-  /** Present when the paths above are wrappers around a container. */
+  /** Set if the binaries are wrapper scripts that start a container. */
   container?: RedisContainer;
 }

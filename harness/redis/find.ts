@@ -18,13 +18,13 @@ import { REDIS_PACKAGES } from "./packages.ts";
 import { findPrivateCopy, hasApt, makePrivateCopy, type PrivateCopyOptions } from "./private-copy.ts";
 
 export interface FindRedisOptions {
-  /** `--redis-bin`: a server's binary, or the folder that holds it. Absent: HARNESS_REDIS_BIN counts. */
+  /** The value of `--redis-bin`: a server's binary, or its folder. Default: HARNESS_REDIS_BIN. */
   redisBin?: string | undefined;
-  /** How the user spells this option, for messages. Default: `--redis-bin`. */
+  /** The name of the `redisBin` option in error messages. Default: `--redis-bin`. */
   optionName?: string;
-  /** `docker`: in containers, even if there is another Redis. */
+  /** `docker` runs Redis in containers, even if it is installed. */
   runtime?: "process" | "docker" | undefined;
-  /** Gets a line of text when something takes long. */
+  /** Receives progress messages during slow steps, such as a download. */
   onProgress?: ((line: string) => void) | undefined;
   /** Ends a download if the harness is killed. */
   supervisor?: Supervisor | undefined;
@@ -33,11 +33,11 @@ export interface FindRedisOptions {
 }
 
 /**
- * Finds a Redis to run: the binary that the user named; `redis-server` or `valkey-server` on PATH; a private copy fetched earlier; on
- * Debian and Ubuntu a private copy fetched now; a container engine.
+ * Finds a Redis to run. It tries the user's binary, `redis-server` or `valkey-server` on PATH, a cached download, a new download on
+ * Debian and Ubuntu, and finally a container engine.
  *
- * @throws UsageError when the named binary is no Redis server
- * @throws UnavailableError when no Redis is found, or the named binary is too old. The message says what to do
+ * @throws UsageError if the user's binary is not a Redis server
+ * @throws UnavailableError with advice if no Redis is found, or if the user's binary is too old
  */
 export async function findRedis(options: FindRedisOptions = {}): Promise<RedisInstallation> {
   requirePosixSignals();
@@ -66,8 +66,8 @@ export async function findRedis(options: FindRedisOptions = {}): Promise<RedisIn
 }
 
 /**
- * Like `findRedis`, but fetches nothing and starts no container. Undefined: this machine has no Redis.
- * @param tried gets a line for each way that gave nothing
+ * Like `findRedis`, but downloads nothing and starts no container. Undefined if this machine has no Redis.
+ * @param tried receives the reason for each unsuccessful lookup
  */
 export async function findInstalledRedis(
   options: FindRedisOptions = {},
@@ -133,7 +133,7 @@ const WAYS_TO_GET_REDIS = [
   "Docker:          docker run --rm --detach --publish 127.0.0.1:6379:6379 redis:7.2    then add --redis redis://127.0.0.1:6379",
 ] as const;
 
-/** @param tried one line for each way that was tried, and why it gave nothing */
+/** @param tried the reason for each unsuccessful lookup */
 function notFoundMessage(tried: readonly string[]): string {
   return [
     `No Redis was found (${OLDEST_VERSION} or later is needed). Tried:`,

@@ -17,7 +17,7 @@ export function globMatcher(pattern: string): (text: string) => boolean {
   );
   return (text) => {
     let part = 0;
-    /** The last star, and where the text after it begins. A mismatch lets only this star take more. */
+    /** The position of the last `*`, and of the text after its match. On a mismatch, only that `*` needs to backtrack. */
     let star = -1;
     let afterStar = 0;
     for (let at = 0; at < text.length; ) {

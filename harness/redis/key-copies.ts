@@ -1,15 +1,15 @@
-// Copies all keys of a private server, and brings them back.
+// Snapshots all keys of a private Redis server, and restores them.
 import type { Redis } from "ioredis";
 
 export interface KeyCopy {
   db: number;
   key: Buffer;
-  /** Negative: it has none. */
+  /** The key's remaining TTL. Negative if it has none. */
   ttlMs: number;
   dump: Buffer;
 }
 
-/** By the database and the name. */
+/** A snapshot of keys, indexed by database and key name. */
 export type KeyCopies = ReadonlyMap<string, KeyCopy>;
 
 const COPY_KEYS = `local all = {}
@@ -25,9 +25,9 @@ export async function listKeyCopies(redis: Redis): Promise<KeyCopies> {
 }
 
 /**
- * Only the keys that differ are written, so that a client which blocks on another key is not disturbed.
- * @param elapsedMs this much of each TTL has passed
- * @param spared these keys of `copies` stay as they are
+ * Restores a snapshot. Only changed keys are written, so that clients blocked on other keys are not woken.
+ * @param elapsedMs the time to subtract from each TTL
+ * @param spared the keys of `copies` to leave unchanged
  */
 export async function restoreChangedKeys(
   redis: Redis,

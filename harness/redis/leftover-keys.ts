@@ -5,9 +5,9 @@ import { resolveDistFile } from "../core/folders.ts";
 import type { RedisNodeAddress } from "../core/redis-url.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 
-/** A run that has keys on a server. The keys do not show whether the run is over. */
+/** A Holdfast run that has keys on a server. It may still be running. */
 interface LeftoverRun {
-  /** `lock-20260131T120005Z-3f9a1c`. */
+  /** The run's id, such as `lock-20260131T120005Z-3f9a1c`. */
   run: string;
   keys: number;
 }
@@ -26,7 +26,7 @@ export const keyPrefixOf = (run: string) => `holdfast:${run}:`;
 
 export const isRunName = (text: string): boolean => RUN.test(text);
 
-/** Looks through the client's database for keys of runs, the oldest run first. */
+/** Scans the client's database for the keys of Holdfast runs, and lists the oldest run first. */
 export async function findLeftoverRuns(
   client: Pick<Redis, "scan">,
   limitMs = Number.POSITIVE_INFINITY,
@@ -65,20 +65,20 @@ export async function deleteOwnKeys(client: Redis, prefix: string): Promise<numb
   do {
     const [next, keys] = await client.scan(cursor, "MATCH", `*${escapePattern(prefix)}*`, "COUNT", BATCH);
     cursor = next;
-    // Checked once more, since a mistake in the pattern would remove keys of other users.
+    // Check the prefix again, because a mistake in the SCAN pattern would delete other people's keys.
     const own = keys.filter((key) => hasPrefix(key, prefix));
     if (own.length > 0) removed += await client.unlink(...own);
   } while (cursor !== "0");
   return removed;
 }
 
-/** A library may put its own prefix before that of the run, as in `mutex:holdfast:…`. */
+/** Whether a key has the run's prefix. A library may prepend its own, as in `mutex:holdfast:…`. */
 function hasPrefix(key: string, prefix: string): boolean {
   const at = key.indexOf(prefix);
   return at >= 0 && !/[a-z0-9]/i.test(key.charAt(at - 1));
 }
 
-/** The pattern of SCAN that matches only this text. */
+/** Escapes glob characters, so that SCAN matches the text literally. */
 export function escapePattern(text: string): string {
   return text.replace(/[\\*?[\]^-]/g, "\\$&");
 }
@@ -86,15 +86,15 @@ export function escapePattern(text: string): string {
 export interface LeftoverKeys {
   addresses: readonly RedisNodeAddress[];
   keyPrefix: string;
-  /** A folder of the run, for the addresses. They may contain passwords, which must not stand on a command line. */
+  /**
+   * The folder for the file that passes the addresses to the cleanup process. They may contain passwords, which must stay off its
+   * command line.
+   */
   folder: string;
   supervisor: Supervisor;
 }
 
-/**
- * Tells the supervisor to remove the run's keys from servers of the user if this process is killed. Gives the function that
- * cancels this.
- */
+/** Makes the supervisor remove the run's keys from the user's servers if this process is killed. Returns a function that cancels this. */
 export function removeKeysAfterDeath({ addresses, keyPrefix, folder, supervisor }: LeftoverKeys): () => void {
   const file = join(folder, "external-servers.json");
   writeFileSync(file, JSON.stringify({ addresses, keyPrefix }), { mode: 0o600 });

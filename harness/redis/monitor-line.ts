@@ -30,7 +30,7 @@ function milliseconds(seconds: string): number {
   return Number(`${whole}${micro.slice(0, 3)}.${micro.slice(3)}`);
 }
 
-/** Reads words in quotation marks with one space between them. Undefined: the line is not complete. */
+/** Parses MONITOR's quoted, space-separated arguments. Undefined if the line is incomplete. */
 function readWords(text: string): string[] | undefined {
   const words: string[] = [];
   let at = 0;

@@ -8,16 +8,16 @@ import { encodeRequest } from "./encode-request.ts";
 export interface MonitorConnection {
   /** Resolves when MONITOR has begun for the first time. Rejects if the server refuses it. */
   readonly watching: Promise<void>;
-  /** Since when nothing is received, monotonic ns. Undefined while MONITOR runs. */
+  /** The monotonic time since which MONITOR has been disconnected, in ns. Undefined while it is connected. */
   blindSinceNs(): bigint | undefined;
   close(): void;
 }
 
 interface MonitorOptions {
   address: RedisNodeAddress;
-  /** A line, and when its last part was received, monotonic ns. */
+  /** Called with each MONITOR line, and the monotonic time in ns at which it was complete. */
   onLine(line: string, atNs: bigint): void;
-  /** MONITOR runs again. Nothing was received since the given time. */
+  /** Called after a reconnection, with the period in which commands may have been missed. */
   onGap(sinceNs: bigint, untilNs: bigint): void;
 }
 
@@ -97,7 +97,7 @@ function connectTo({ host, port, path, tls, tlsServerName = host, tlsSkipsVerifi
     : connectTcp({ host, port });
 }
 
-/** Each of these commands has one reply. After the last reply come the lines of MONITOR. */
+/** The commands that log in and start MONITOR. Each gets one reply, and MONITOR's output follows the last. */
 function greeting({ username, password }: RedisNodeAddress): string[][] {
   const login = password === undefined ? [] : [["AUTH", ...(username === undefined ? [] : [username]), password]];
   return [...login, ["MONITOR"]];

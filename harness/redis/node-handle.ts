@@ -7,9 +7,9 @@ import type { RedisServer } from "./server.ts";
 
 /** A Redis server of the lock under test, or a replica of one. Faults act on it. */
 export interface RedisNodeHandle {
-  /** `node:1`, `node:2`, ... */
+  /** The node's name in the fault language, such as `node:1`. */
   readonly name: string;
-  /** False: a server of the user, which the run must not harm. */
+  /** False for the user's own server, which the run must not stop, flush or reconfigure. */
   readonly owned: boolean;
   readonly version: string;
   /** The address of the server itself, for traces and the load generator. */
@@ -24,14 +24,11 @@ export interface RedisNodeHandle {
   resume(): Promise<void>;
 }
 
-/** The fault proxy, as the starter of the nodes sees it. */
+/** The part of the fault proxy that is needed to put Redis nodes behind it. */
 export interface NodeNetwork {
-  /** Listens for a node. Resolves with the address that clients use in place of the node's own. */
+  /** Opens a proxy port for a node, and resolves with the address that clients must use instead of the node's own. */
   addNode(node: { name: string; upstream: Upstream }): Promise<{ host: string; port: number }>;
-  /**
-   * Source address by which the connections of a node or sentinel are known: `127.0.2.1` for `node:1`. Absent: there is
-   * none.
-   */
+  /** Returns the source address by which the proxy recognizes a node or sentinel, such as `127.0.2.1` for `node:1`. */
   sourceAddress?(name: string): string;
 }
 
@@ -52,7 +49,7 @@ export async function externalNode(
   const upstream = direct.path === undefined ? { host: direct.host, port: direct.port } : { path: direct.path };
   // Credentials and database are kept. The socket's path is dropped, since the proxy listens on a port.
   const { path: _, ...without } = direct;
-  // The certificate is the server's, not the proxy's. An IP address is no name that TLS could ask for.
+  // Verify TLS against the server's host name instead of the proxy's. An IP address is not allowed as a TLS server name.
   const certified = direct.tls && !isIP(direct.host) ? { tlsServerName: direct.host } : {};
   const address = network ? { ...without, ...certified, ...(await network.addNode({ name, upstream })) } : direct;
   const refuse = () => Promise.reject(new Error(`${name} is an external server: it cannot be stopped`));
@@ -62,9 +59,8 @@ export async function externalNode(
 const SYNC_TIMEOUT_MS = 20_000;
 
 /**
- * Makes the first node the primary and the others its replicas, and waits until all replicas have the same data. Keys of
- * the primary stay, and those of replicas are deleted.
- * @throws Error when a replica is not in step within 20 s
+ * Configures a primary and its replicas, and waits until they are in sync. The replicas' own keys are discarded.
+ * @throws Error if a replica is not in sync within 20 s
  */
 export async function arrangeReplication(
   primary: RedisNodeHandle,
@@ -84,7 +80,7 @@ export async function arrangeReplication(
     }),
   );
   await untilInStep(primary, replicas);
-  // A server that is restarted then keeps its role.
+  // Save the configuration, so that a restarted server keeps its role.
   await Promise.all([primary, ...replicas].map(({ admin }) => admin.config("REWRITE")));
 }
 
@@ -92,7 +88,7 @@ export async function arrangeReplication(
 export async function untilInStep(primary: RedisNodeHandle, replicas: readonly RedisNodeHandle[]): Promise<void> {
   const deadline = performance.now() + SYNC_TIMEOUT_MS;
   for (const { name, admin } of replicas) {
-    // This is asked each time, since the primary gets a new replication id when its first replica connects.
+    // Query the primary in every iteration, because its replication id changes when its first replica connects.
     for (;;) {
       const wanted = await primary.admin.info("replication");
       if (isInStep(await admin.info("replication"), wanted)) break;

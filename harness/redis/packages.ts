@@ -5,7 +5,7 @@ const FAMILIES = ["redis", "valkey"];
 /** Both packages are needed: the server's binary may be a link into the tools package. */
 const listPackages = (family: string): [string, string] => [`${family}-server`, `${family}-tools`];
 
-/** Redis or Valkey, as Debian packs them. */
+/** How to download Redis or Valkey from Debian's packages. */
 export const REDIS_PACKAGES: Recipe<RedisInstallation> = {
   name: "redis",
   inspect: inspectServer,

@@ -8,32 +8,32 @@ import { type FindSystem, type FoundHow, onPath } from "./find-system.ts";
 
 const MANIFEST = "holdfast.json";
 
-/** The packages of one version of a server. */
+/** The Debian packages that make up one version of a server. */
 export interface Offer {
   packages: readonly string[];
-  /** The files in them whose shared libraries must be there. The first is the server. */
+  /** The binaries whose shared libraries must be available. The first one is the server. */
   programs: readonly string[];
 }
 
 /** How to get one kind of server from Debian's packages. */
 export interface Recipe<Found extends object> {
-  /** The folder of its copies in the cache. */
+  /** The name of this server's folder in the download cache. */
   name: string;
-  /** Undefined: the package lists do not know it. A text: why none of their versions will do. */
+  /** Chooses the packages to download. Resolves with undefined if apt lists none, or with the reason why no version is suitable. */
   choose(apt: Apt): Promise<Offer | string | undefined>;
-  /** A text: why this binary does not work. */
+  /** Checks a downloaded binary. Resolves with the installation, or with the reason why it is unusable. */
   inspect(system: FindSystem, server: string, how: FoundHow, env: Record<string, string>): Promise<Found | string>;
 }
 
 export interface PrivateCopyOptions {
   system: FindSystem;
-  /** The folder in which later runs find the copy. */
+  /** The cache folder that keeps the download for later runs. */
   cache: string;
   onProgress?: ((line: string) => void) | undefined;
   supervisor?: Pick<Supervisor, "ownFolder" | "disownFolder"> | undefined;
 }
 
-/** The private copy of an earlier run, if it still works. */
+/** Finds a server that an earlier run downloaded, if it still works. */
 export async function findPrivateCopy<Found extends object>(
   recipe: Recipe<Found>,
   options: PrivateCopyOptions,
@@ -43,8 +43,8 @@ export async function findPrivateCopy<Found extends object>(
 }
 
 /**
- * Makes a private copy from Debian's packages, without root. The copy is made in another folder and then moved, so that
- * neither a kill nor a second harness leaves half a copy.
+ * Downloads and unpacks a server from Debian's packages, without root. The finished folder is renamed into place, so that neither a
+ * kill nor a concurrent run leaves a partial copy.
  * @throws Error that says which step failed
  */
 export async function makePrivateCopy<Found extends object>(
@@ -73,7 +73,7 @@ export async function makePrivateCopy<Found extends object>(
   }
 }
 
-/** One copy per system release: a copy needs that system's own libraries. */
+/** The cache folder of a downloaded server. Each OS release has its own, because the binaries use that system's libraries. */
 function copyFolder(recipe: Recipe<object>, { system, cache }: PrivateCopyOptions): string {
   const release = system.osRelease();
   const field = (name: string) => new RegExp(`^${name}="?([\\w.-]+)`, "m").exec(release)?.[1] ?? "unknown";
@@ -89,7 +89,8 @@ async function openCopy<Found extends object>(
   let server: string;
   let libraries: string;
   try {
-    // The file is our own, and `join` refuses what is no path. A schema library would slow the start of testRedis.
+    // Skip schema validation, which would slow the start of `testRedis`. Holdfast wrote this file, and `join` rejects anything but
+    // strings.
     const manifest: FetchedPrograms = JSON.parse(readFileSync(join(folder, MANIFEST), "utf8"));
     server = join(folder, manifest.server);
     libraries = manifest.libraries.map((path) => join(folder, path)).join(":");
@@ -103,7 +104,7 @@ async function moveIntoPlace(recipe: Recipe<object>, system: FindSystem, fresh: 
   try {
     renameSync(fresh, folder);
   } catch {
-    // Another harness has made the copy already, or an old copy that no longer works is there.
+    // The folder already exists: keep it if a concurrent run created it, and replace it if it no longer works.
     if (typeof (await openCopy(recipe, system, folder, "private copy")) !== "string") return;
     const broken = `${fresh}-broken`;
     renameSync(folder, broken);
@@ -112,7 +113,7 @@ async function moveIntoPlace(recipe: Recipe<object>, system: FindSystem, fresh: 
   }
 }
 
-/** Removes unfinished copies of harnesses that were killed. */
+/** Removes the unfinished downloads of runs that were killed. */
 function removeAbandoned(folder: string): void {
   const parent = join(folder, "..");
   for (const name of readdirSync(parent)) {
@@ -133,18 +134,18 @@ function exists(pid: number): boolean {
 const MAX_ROUNDS = 8;
 
 interface FetchedPrograms {
-  /** Path of the server's binary below the folder. */
+  /** The server binary's path, relative to the download's folder. */
   server: string;
-  /** Paths of the folders with shared libraries below the folder. */
+  /** The folders with shared libraries, relative to the download's folder. */
   libraries: string[];
   packages: string[];
 }
 
 /**
- * Downloads a server and the shared libraries that this machine lacks, as Debian packages, and unpacks them.
+ * Downloads and unpacks the Debian packages of a server, and of the shared libraries that this machine lacks.
  *
- * @param folder an empty folder: the programs come into `root` in it
- * @throws Error that says which step failed, in apt's own words
+ * @param folder an empty folder. The packages are unpacked into its subfolder `root`
+ * @throws Error with the failed step and apt's message
  */
 export async function fetchPrograms(
   recipe: Recipe<object>,
@@ -220,8 +221,8 @@ async function stillMissing(system: FindSystem, root: string, offer: Offer): Pro
 }
 
 /**
- * The packages of the missing libraries. They are found by Debian's naming policy. If that fails, by the
- * start of their names, as `libicuuc.so.72` is in `libicu72`. At last, all `lib*` dependencies are taken.
+ * Finds the packages of missing shared libraries. It tries Debian's naming policy, then a common prefix (`libicuuc.so.72` is in
+ * `libicu72`), and finally takes all `lib*` dependencies.
  */
 async function packagesFor(missing: readonly string[], apt: Apt, holders: readonly string[]): Promise<string[]> {
   const depended = await apt.dependencies(holders);
@@ -232,7 +233,7 @@ async function packagesFor(missing: readonly string[], apt: Apt, holders: readon
     for (const name of known.keys()) wanted.add(name);
   }
   if (wanted.size > 0) return [...wanted];
-  // Another C library would not fit this machine's dynamic linker.
+  // Never download libc6, because another version would not match this machine's dynamic linker.
   const libraries = [...depended].filter(
     (name) => name.startsWith("lib") && name !== "libc6" && !holders.includes(name),
   );
@@ -279,15 +280,15 @@ const DOWNLOAD_TIMEOUT_MS = 180_000;
 
 /** Debian's package tools, used without root and without changing the system. */
 export interface Apt {
-  // Each call reads all package lists, which takes up to a second. So each function takes many names at once.
-  /** Versions that would be downloaded, by package; a package that the lists do not know is left out. */
+  // These methods take many names, because each apt call rereads all package lists, which takes up to a second.
+  /** Maps each package to the version that would be downloaded. Unknown packages are omitted. */
   candidates(names: readonly string[]): Promise<Map<string, string>>;
   /** Names of the packages that the given ones depend on, alternatives included. */
   dependencies(names: readonly string[]): Promise<Set<string>>;
   /** Puts the .deb files of the packages into the folder. */
   download(names: readonly string[], folder: string): Promise<ProcessResult>;
   unpack(file: string, folder: string): Promise<ProcessResult>;
-  /** Fetches package lists of our own, used from then on. */
+  /** Downloads a private copy of the package lists, which all later calls use. */
   updatePrivately(): Promise<ProcessResult>;
 }
 
@@ -295,12 +296,11 @@ export function hasApt(system: FindSystem): boolean {
   return system.platform === "linux" && ["apt-get", "apt-cache", "dpkg", "ldd"].every((name) => onPath(system, name));
 }
 
-/** @param stateFolder where package lists of our own may be kept */
+/** @param stateFolder the folder for the private package lists */
 export function createApt(system: FindSystem, stateFolder: string): Apt {
   const env = { ...system.env, LC_ALL: "C", DEBIAN_FRONTEND: "noninteractive" };
   const network = ["-o", "Acquire::Retries=1", "-o", "Acquire::http::Timeout=30", "-o", "Acquire::https::Timeout=30"];
-  // As root, apt downloads as the user _apt, who cannot write here. apt would then download as root, but print a
-  // warning.
+  // As root, apt tries to download as the user _apt, and warns because that user cannot write to our folder.
   const sandbox = system.uid === 0 ? ["-o", "APT::Sandbox::User=root"] : [];
   let state: string[] = [];
   const apt = (program: string, args: readonly string[], options: { cwd?: string; timeoutMs?: number } = {}) =>

@@ -1,7 +1,4 @@
-/**
- * What a command answers. Strings are byte strings: one character for each byte, as in Latin-1, so that any bytes can be
- * kept in them.
- */
+/** A Redis reply. Its strings are binary-safe: each character is one byte, as in Latin-1. */
 export type Reply =
   | null
   | number
@@ -40,7 +37,7 @@ export class ErrorReply {
 /** A null in place of an array. RESP 2 has a separate encoding for it. */
 class NullArray {}
 
-/** A number that is a string in RESP 2. */
+/** A floating-point reply. RESP 2 encodes it as a string. */
 export class Double {
   readonly value: number;
   constructor(value: number) {
@@ -94,7 +91,7 @@ export class BigNumber {
   }
 }
 
-/** Such as members and their scores: pairs in RESP 3, one after the other in RESP 2. */
+/** A list of pairs, such as members with their scores. RESP 3 nests the pairs, and RESP 2 flattens them. */
 export class PairList {
   readonly pairs: readonly (readonly [string, Reply])[];
   constructor(pairs: readonly (readonly [string, Reply])[]) {
@@ -121,12 +118,12 @@ export class Verbatim {
 export const OK = new Status("OK");
 export const NULL_ARRAY = new NullArray();
 
-/** A reply as bytes in a byte string. */
+/** Encodes a reply in RESP, as a Latin-1 string. */
 export function encodeReply(reply: Reply, protocol: 2 | 3): string {
   if (reply === null) return protocol === 3 ? "_\r\n" : "$-1\r\n";
   if (typeof reply === "string") return `$${reply.length}\r\n${reply}\r\n`;
   if (typeof reply === "bigint" || Number.isSafeInteger(reply)) return `:${reply}\r\n`;
-  // A time near 2^63 has lost its last digits, and may have been rounded up beyond the greatest integer.
+  // Clamp to the largest 64-bit integer, because a timestamp near 2^63 may have been rounded up as a double.
   if (typeof reply === "number") return `:${reply < 2 ** 63 ? BigInt(reply) : 2n ** 63n - 1n}\r\n`;
   if (reply instanceof Status) return `+${reply.text}\r\n`;
   if (reply instanceof ErrorReply) return `-${reply.text.replace(/[\r\n]/g, " ")}\r\n`;
@@ -176,10 +173,10 @@ const withoutZeros = (digits: string) => (digits.includes(".") ? digits.replace(
 const LONGEST_BULK = 512 * 2 ** 20;
 const LONGEST_LINE = 64 * 2 ** 10;
 
-/** Cuts what a client sends into commands: arrays of byte strings. */
+/** Parses a client's byte stream into commands, each an array of Latin-1 strings. */
 export class RequestParser {
   #rest = "";
-  /** `#rest` must be this long before it is worth another look. */
+  /** The length that the buffer must reach before parsing can make progress. */
   #neededLength = 0;
   /** The command that is being read, and how many words it will have. */
   #words: string[] = [];
@@ -221,7 +218,7 @@ export class RequestParser {
   }
 }
 
-/** The number of a line such as `$5`, or NaN. */
+/** Parses the length in a header such as `$5`. Returns NaN if it is invalid. */
 function parseLength(text: string, start: number, lineEnd: number): number {
   const length = lineEnd - start > 2 ? Number(text.slice(start + 1, lineEnd - 1)) : Number.NaN;
   return Number.isInteger(length) ? length : Number.NaN;

@@ -15,11 +15,11 @@ export interface ServerExit {
 
 /** A running server: a process, or a container. After a restart there is a new one. */
 export interface ServerProcess {
-  /** Undefined for a container: the process is not a child of this one. */
+  /** The server's pid. Undefined for a container, whose process is not our child. */
   readonly pid: number | undefined;
   readonly alive: boolean;
   readonly exited: Promise<ServerExit>;
-  /** Resolves once the process is seen stopped, running again, or gone. Rejects when it is gone too early. */
+  /** Sends a signal, and resolves once the process has stopped, resumed or exited. Rejects if it had already exited. */
   signal(signal: "SIGSTOP" | "SIGCONT" | "SIGKILL"): Promise<void>;
 }
 
@@ -35,7 +35,7 @@ interface ServerStart {
   env: Readonly<Record<string, string>>;
 }
 
-/** The container is killed first, since Podman's `rm --force` waits 10 s for each server that is stopped. */
+/** Kills a container before removing it, because Podman's `rm --force` waits 10 s for a paused server. */
 const REMOVE = '"$1" kill --signal KILL "$2" > /dev/null 2>&1; exec "$1" rm --force "$2"';
 
 export function startServerProcess(start: ServerStart): ServerProcess {
@@ -54,7 +54,7 @@ function startLocal(start: ServerStart): ServerProcess {
     },
     exited,
     async signal(signal) {
-      // A process keeps its id until `exit` was seen, so the signal cannot reach another process.
+      // A child's pid is not reused before its `exit` event, so this check keeps the signal from reaching another process.
       if (!isProcessRunning(child)) throw new Error(`the server (process ${child.pid}) is not running`);
       child.kill(signal);
       if (signal === "SIGKILL") await exited;
@@ -116,7 +116,7 @@ function exitOf(child: ResultPromise): Promise<ServerExit> {
     if (child.pid === undefined) throw new Error(`The server could not be started: ${originalMessage}`);
     return { code: exitCode, signal };
   });
-  // Callers that wait for the process get the error.
+  // Prevent an unhandled rejection. Callers that await the exit still get the error.
   exited.catch(() => {});
   return exited;
 }
@@ -136,13 +136,13 @@ export interface ServerConfigOptions {
   /** The password that clients must give. A replica gives it to its primary, too. */
   password?: string | undefined;
   sentinel: boolean;
-  /** True in a container whose port is published: inside it, loopback is not this machine's. */
+  /** True in a container with a published port. The server must then bind all interfaces, because its loopback is not the host's. */
   published: boolean;
-  /** More directives. They replace those that are made here. */
+  /** Additional redis.conf directives, which override the generated ones. */
   config: Directives;
 }
 
-/** The text of a configuration file for a server of a run: loopback only, nothing on disk unless wanted. */
+/** Generates a test server's redis.conf. By default, it listens only on loopback and persists nothing. */
 export function serverConfig(options: ServerConfigOptions): string {
   const directives: Directives = {
     ...listening(options),
@@ -175,7 +175,7 @@ function listening({ version, port, sourceAddress, published }: ServerConfigOpti
   const common = { port: String(port), "protected-mode": "no" };
   if (published) return { ...common, bind: "0.0.0.0" };
   if (sourceAddress === undefined) return { ...common, bind: "127.0.0.1" };
-  // Before 7.0, the first address that a server listens on is the one that its own connections come from.
+  // Redis before 7.0 has no `bind-source-addr`, and uses its first `bind` address for outgoing connections.
   if (!atLeast(version, "7.0.0")) return { ...common, bind: `${sourceAddress} 127.0.0.1` };
   return { ...common, bind: "127.0.0.1", "bind-source-addr": sourceAddress };
 }

@@ -29,7 +29,7 @@ interface RestartOptions extends RestartChanges {
 /** A server that ended by itself, or was killed from outside of the run. */
 export interface UnplannedExit extends ServerExit {
   name: string;
-  /** The last lines of its log. */
+  /** The last lines of the server's log. */
   log: string;
 }
 
@@ -37,33 +37,33 @@ export interface RedisServer {
   readonly name: string;
   readonly host: string;
   readonly port: number;
-  /** Process id now. Undefined for a container. */
+  /** The current pid, which changes with each restart. Undefined for a container. */
   readonly pid: number | undefined;
   readonly version: string;
-  /** Its working folder: `redis.conf`, `log`, `appendonlydir`. */
+  /** The server's working folder, with `redis.conf`, `log` and `appendonlydir`. */
   readonly folder: string;
   /** A client that is connected to the server itself, not through the proxy. It reconnects after a restart. */
   readonly admin: Redis;
-  /** True while its process exists, stopped or not. */
+  /** True while the server's process exists, even if it is paused. */
   readonly alive: boolean;
   /** True from `pause` until `resume`. */
   readonly isPaused: boolean;
   /** Resolves if the server ends by itself, or is killed from outside of the run. Stays pending otherwise. */
   readonly unplannedExit: Promise<UnplannedExit>;
   ping(withinMs?: number): Promise<boolean>;
-  /** SIGSTOP; resolves once it is seen stopped. */
+  /** Sends SIGSTOP, and resolves once the process has stopped. */
   pause(): Promise<void>;
-  /** SIGCONT; resolves once it answers again, or at once if it was killed meanwhile. */
+  /** Sends SIGCONT, and resolves once the server answers, or immediately if it was killed meanwhile. */
   resume(): Promise<void>;
-  /** SIGKILL. Resolves once the process has ended. Its files stay. */
+  /** Sends SIGKILL, and resolves once the process has ended. The server's files are kept. */
   kill(): Promise<void>;
-  /** Kills it if it runs, and starts it again on its port; resolves once it answers. */
+  /** Kills the server if it is running, starts it on the same port, and resolves once it answers. */
   restart(options?: RestartOptions): Promise<void>;
   /** Removes every key and every script. */
   flush(): Promise<void>;
-  /** Ends the server, also when it is stopped. Resolves once the process has ended. May be called again. */
+  /** Ends the server, even if it is paused, and resolves once it has exited. It is idempotent. */
   stop(): Promise<void>;
-  /** The last lines of its log. */
+  /** Returns the last lines of the server's log. */
   log(lines?: number): string;
 }
 
@@ -170,30 +170,30 @@ async function removeData(folder: string): Promise<void> {
 export interface RedisServerOptions {
   redis: RedisInstallation;
   supervisor: Supervisor;
-  /** The run's temporary folder: the server gets one of its own in it. */
+  /** The run's temporary folder, in which the server gets a subfolder. */
   folder: string;
-  /** Unique within the run: `node:1`, `witness`. */
+  /** The server's name, such as `node:1`. It must be unique within the run. */
   name: string;
-  /** Absent: nothing is kept on disk. */
+  /** How the server persists its data. Default: not at all. */
   persistence?: "none" | "aof";
   /** The source address of the server's outgoing connections, by which the proxy recognises it: `127.0.2.1`. */
   sourceAddress?: string | undefined;
   /** The password that every client must give. */
   password?: string;
-  /** Runs it as a sentinel. */
+  /** True to start a Redis Sentinel instead of a data server. */
   sentinel?: boolean;
-  /** Further directives of redis.conf. They replace the usual ones. */
+  /** Additional redis.conf directives, which override the generated ones. */
   config?: Directives;
-  /** Further environment, such as LD_PRELOAD for a faked clock. */
+  /** Additional environment variables, such as LD_PRELOAD for a fake clock. */
   env?: Readonly<Record<string, string>>;
-  /** A restart is over only when this has resolved. */
+  /** Runs after each restart, before `restart` resolves. */
   afterRestart?(admin: Redis): Promise<void>;
 }
 
 interface RestartChanges {
-  /** Further directives, from then on. */
+  /** Additional redis.conf directives, which also apply to later restarts. */
   config?: Directives;
-  /** Further environment, until the next restart. */
+  /** Additional environment variables, which apply until the next restart. */
   env?: Readonly<Record<string, string>>;
 }
 
@@ -231,7 +231,7 @@ async function startOnFreePort(options: RedisServerOptions, folder: string): Pro
   }
 }
 
-/** Starts a server again on its port. A connection of the process before may keep the port for a moment. */
+/** Restarts a server on its port. It retries, because a connection of the previous process may briefly keep the port in use. */
 async function startAgain(
   options: RedisServerOptions,
   folder: string,
@@ -287,7 +287,10 @@ function launch(
 
 const configFile = (folder: string) => join(folder, "redis.conf");
 
-/** A server listens within a few milliseconds. A client that came too early would wait longer than that for its next try. */
+/**
+ * Polls until the server's port is open, which takes a few ms. A Redis client that connected too early would back off for longer than
+ * that.
+ */
 async function untilListening(process: ServerProcess, port: number): Promise<void> {
   for (let tries = 0; tries < 200 && process.alive; tries++) {
     const socket = connect(port, HOST);

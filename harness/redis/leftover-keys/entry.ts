@@ -1,4 +1,4 @@
-// The supervisor runs this after a run was killed. It removes the run's keys from servers of the user.
+// Removes a run's keys from the user's servers. The supervisor starts this program if the run was killed.
 import { readFileSync } from "node:fs";
 import { Redis } from "ioredis";
 import { deleteOwnKeys, type LeftoverKeys } from "../leftover-keys.ts";

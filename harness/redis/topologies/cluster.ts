@@ -20,10 +20,7 @@ import {
 
 export const SHARDS = 3;
 
-/**
- * Only `redis-failover` promotes a replica, so that a run has no failover that its plan lacks. And a node that is away takes only its
- * own slots with it.
- */
+/** Disables automatic failover, so that a run has only the failovers in its plan. A failed node makes only its own slots unavailable. */
 const CLUSTER_CONFIG = {
   "cluster-enabled": "yes",
   "cluster-replica-no-failover": "yes",
@@ -124,8 +121,8 @@ async function startMembers(context: TopologyContext): Promise<Member[]> {
 }
 
 /**
- * Waits until every node knows all others and their slots. A node takes slots only from a node that it knows already, and gossip
- * would need seconds to repeat them. So the nodes meet again and again.
+ * Waits until every node knows all others and their slots. It repeats CLUSTER MEET, because a node accepts slots only from known
+ * nodes, and gossip would take seconds to resend them.
  */
 async function introduce(members: readonly Member[]): Promise<void> {
   await until("The cluster nodes have not discovered each other", async () => {
@@ -150,16 +147,16 @@ async function promote(replica: Member, members: readonly Member[]): Promise<voi
   }
 }
 
-/** Whether a node has slots, as another one sees it. */
+/** Whether a node owns slots, according to `observer`. */
 const isOwner = async ({ id }: Member, observer: Member): Promise<boolean> => (await viewOf(observer)).get(id) === true;
 
-/** The nodes that this one knows, by id, and whether they have slots. Their slots follow the eighth field of CLUSTER NODES. */
+/** Maps each node id that a member knows to whether that node owns slots. CLUSTER NODES lists slots after its eighth field. */
 async function viewOf({ admin }: Member): Promise<Map<string, boolean>> {
   const lines = String(await admin.call("CLUSTER", "NODES")).split("\n");
   return new Map(lines.map((line) => line.trim().split(" ")).map((fields) => [fields[0]!, fields.length > 8]));
 }
 
-/** A primary refuses commands for two seconds after its start. */
+/** Waits until a cluster node accepts commands. A primary refuses them for two seconds after it starts. */
 const untilServing = (admin: Redis): Promise<void> =>
   until(
     "The cluster is down",

@@ -12,15 +12,15 @@ import type { RunningTopology } from "./topology.ts";
 const UNKNOWN_VERSION = "unknown";
 const CONNECT_TIMEOUT_MS = 5_000;
 
-/** A command that a run cannot do without, in a form that changes nothing. */
+/** A harmless form of a command that the run requires, with which the server's permissions are checked. */
 export interface NeededCommand {
-  /** What needs it: `--trace on`. */
+  /** The option that requires the command, such as `--trace on`. */
   by: string;
   words: readonly [string, ...string[]];
 }
 
 interface ExternalOptions {
-  /** As given by `--redis`: one server, or the members of a quorum. */
+  /** The addresses from `--redis`: one server, or the members of a quorum. */
   addresses: readonly RedisNodeAddress[];
   /** Prefix of every key of this run. Other keys are never changed. */
   keyPrefix: string;
@@ -31,9 +31,9 @@ interface ExternalOptions {
 }
 
 /**
- * Connects to servers of the user, which run already. They are never flushed, stopped or reconfigured.
- * @throws UsageError for a server that is named twice
- * @throws UnavailableError for a server that cannot be used, and why; without passwords
+ * Connects to the user's running servers. They are never flushed, stopped or reconfigured.
+ * @throws UsageError if a server is named twice
+ * @throws UnavailableError with the reason, but no password, if a server is unusable
  */
 export async function connectExternal(options: ExternalOptions): Promise<RunningTopology> {
   const { addresses, keyPrefix, network, needs = [], connectTimeoutMs = CONNECT_TIMEOUT_MS } = options;
@@ -43,7 +43,7 @@ export async function connectExternal(options: ExternalOptions): Promise<Running
   const nodes = await Promise.all(
     addresses.map((direct, index) => {
       const version = versions[index] as string;
-      // The ready check of ioredis uses INFO, which the user of --redis may not be allowed.
+      // Skip ioredis's ready check if the Redis user may not run INFO, which that check needs.
       const admin = adminClient({ ...clientOptions(direct), enableReadyCheck: version !== UNKNOWN_VERSION });
       return externalNode({ name: `node:${index + 1}`, version, direct, admin }, network);
     }),
@@ -64,7 +64,7 @@ export async function connectExternal(options: ExternalOptions): Promise<Running
   };
 }
 
-/** Connects to one server of the user while `use` runs. Throws like `connectExternal`. */
+/** Connects to one of the user's servers for the duration of `use`. Throws the same errors as `connectExternal`. */
 export async function withExternalServer<Value>(
   direct: RedisNodeAddress,
   use: (server: { version: string; address: string; client: Redis }) => Promise<Value>,
@@ -108,7 +108,7 @@ async function inspect(address: RedisNodeAddress, timeoutMs: number): Promise<st
       `${printableAddress(address)} cannot be used: ${why}${/[.!?]$/.test(why) ? "" : "."} Check the server and its URL, or remove --redis to let the run start its own server.`,
       { code: "EXTERNAL_REDIS" },
     );
-  // Without a database: ioredis goes on in database 0 when the one asked for does not exist.
+  // Connect to database 0 first, because ioredis silently stays there if the requested database does not exist.
   const client = new Redis({
     ...clientOptions({ ...address, db: 0 }),
     lazyConnect: true,

@@ -13,13 +13,12 @@ import {
   type TopologyContext,
 } from "./topology.ts";
 
-/** One server. */
 const startSingle: StartTopology = (context) => startIndependent(context, 1);
 
-/** Five independent servers, unless another number is asked for: a lock holds with a majority of them. */
+/** Starts the independent servers for Redlock, five by default. */
 const startRedlock: StartTopology = (context) => startIndependent(context, context.nodes ?? 5);
 
-/** A primary, `node:1`, and one replica unless another number of nodes is asked for. There is no automatic failover. */
+/** Starts a primary, `node:1`, with one replica by default. There is no automatic failover. */
 const startReplicated: StartTopology = async (context) => {
   const nodes = await startNodes(context, context.nodes ?? 2);
   const servers = serversOf(nodes);
@@ -46,7 +45,7 @@ const startReplicated: StartTopology = async (context) => {
   };
 };
 
-/** How each topology is started; `plan/topologies.ts` says what they are made of. */
+/** The function that starts each topology. `shapes.ts` lists their node counts. */
 export const startTopology: Readonly<Record<Exclude<TopologyName, "external">, StartTopology>> = {
   single: startSingle,
   replicated: startReplicated,
@@ -55,7 +54,7 @@ export const startTopology: Readonly<Record<Exclude<TopologyName, "external">, S
   cluster: startCluster,
 };
 
-/** Servers that know nothing of each other. */
+/** Starts standalone servers without replication. */
 async function startIndependent(context: TopologyContext, count: number): Promise<RunningTopology> {
   const nodes = await startNodes(context, count);
   const servers = serversOf(nodes);

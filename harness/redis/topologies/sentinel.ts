@@ -21,8 +21,8 @@ export const QUORUM = 2;
 const AGREE_TIMEOUT_MS = 30_000;
 
 /**
- * Short times, so that a failover takes seconds. A server that does not answer for 1 s is down. A failed attempt is
- * repeated after 6 s.
+ * Short Sentinel timeouts, so that a failover takes seconds. A server counts as down after 1 s, and a failed attempt is retried after
+ * 6 s.
  */
 export const SETTINGS = {
   "down-after-milliseconds": "1000",
@@ -32,7 +32,7 @@ export const SETTINGS = {
 
 interface Sentinel {
   name: string;
-  /** The name by which it knows the primary. */
+  /** The primary's name in this sentinel's configuration. */
   primaryName: string;
   host: string;
   port: number;
@@ -73,7 +73,7 @@ function running(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel
     async reset() {
       await Promise.all(all.map(revive));
       if (!(await hasInitialRoles(nodes, sentinels))) {
-        // Running sentinels would undo the change of roles.
+        // Stop monitoring first, or the sentinels would undo the change of roles.
         for (const { server, primaryName } of sentinels)
           await server.admin.call("SENTINEL", "REMOVE", primaryName).catch(() => {});
         await arrangeReplication(primary, replicas);
@@ -148,10 +148,7 @@ async function watchFailovers(
   };
 }
 
-/**
- * From this message on, the sentinel that leads the failover gives clients the address of the new primary. `+switch-master`
- * may follow seconds later.
- */
+/** The event after which the leading sentinel gives clients the new primary's address. `+switch-master` may follow seconds later. */
 const PROMOTED = "+promoted-slave";
 /** Every sentinel sends this message, once it knows of the failover. */
 const SWITCHED = "+switch-master";

@@ -8,7 +8,7 @@ export interface TopologyContext
   extends Pick<RedisServerOptions, "redis" | "supervisor" | "folder" | "config" | "env"> {
   /** Absent: there is no proxy, and clients connect to the nodes themselves. */
   network?: NodeNetwork | undefined;
-  /** How many nodes, where a topology can have more or fewer. */
+  /** The number of Redis nodes, for topologies that allow a choice. */
   nodes?: number;
   /** The name by which sentinels know the primary. Default: `holdfast`. */
   primaryName?: string;
@@ -16,7 +16,7 @@ export interface TopologyContext
   password?: string;
 }
 
-/** Sentinels as a client needs them. */
+/** The sentinels that monitor a topology's primary. */
 export interface SentinelGroup {
   /** The name of the primary in the sentinels' configuration. */
   primaryName: string;
@@ -24,12 +24,12 @@ export interface SentinelGroup {
   sentinels: readonly { name: string; host: string; port: number; server: RedisServer }[];
   /** Index in `nodes` of the primary that the sentinels agree on. */
   primary(): Promise<number>;
-  /** Calls the listener for every failover, when the first sentinel announces it. Gives the function that ends this. */
+  /** Calls the listener when the first sentinel announces a failover. Resolves with a function that unsubscribes. */
   onFailover(listener: (failover: Failover) => void): Promise<() => void>;
 }
 
 export interface Failover {
-  /** Monotonic, ns. */
+  /** The monotonic time of the announcement, in ns. */
   atNs: bigint;
   /** The new primary: `node:2`. */
   node: string;
@@ -41,7 +41,7 @@ export interface Failover {
 export interface ClusterGroup {
   /** The nodes that have the slots at the start. */
   primaries: readonly RedisNodeHandle[];
-  /** The other node of the same shard. */
+  /** Returns the other node of the named node's shard: its replica or its primary. */
   partnerOf(name: string): RedisNodeHandle;
   /** Makes this replica the primary of its shard. Resolves when all living nodes redirect clients to it. */
   promote(name: string): Promise<void>;
@@ -49,11 +49,11 @@ export interface ClusterGroup {
 
 export interface RunningTopology {
   readonly nodes: readonly RedisNodeHandle[];
-  /** The nodes whose addresses a lock is given, in this order: one, or the members of a quorum. */
+  /** The nodes whose addresses a lock receives, in order: a single server, or the members of a quorum. */
   readonly clientNodes: readonly RedisNodeHandle[];
-  /** Present where sentinels say who the primary is. */
+  /** Set only for the Sentinel topology. */
   readonly sentinelGroup?: SentinelGroup;
-  /** Present in a Redis Cluster. A lock takes it for one server, so that `clientNodes` has only the first node. */
+  /** Set only for Redis Cluster. A lock treats the cluster as one server, so `clientNodes` has only its first node. */
   readonly cluster?: ClusterGroup;
   /**
    * Deletes all keys and scripts, restarts servers that are down, and gives every server the role that it had at the start.
@@ -92,13 +92,13 @@ export async function stopAll(servers: readonly RedisServer[]): Promise<void> {
   await Promise.all(servers.map((server) => server.stop()));
 }
 
-/** Lets stopped servers go on, and restarts dead ones. */
+/** Resumes a paused server, or restarts a dead one without its data. */
 export async function revive(server: RedisServer): Promise<void> {
   if (!server.alive) await server.restart({ emptied: true });
   else if (!(await server.ping(500))) await server.resume();
 }
 
-/** The servers behind nodes that the run owns. */
+/** Lists the servers that the run started for these nodes. The user's own nodes have none. */
 export function serversOf(nodes: readonly RedisNodeHandle[]): RedisServer[] {
   return nodes.flatMap(({ server }) => (server ? [server] : []));
 }
