@@ -111,7 +111,7 @@ function listNotTested({ power, config, plan, leftOut = [] }: LockResult): strin
   return [
     ...lines,
     String(config.lock) === "set-nx"
-      ? "Next: `npx harness app --bullmq QUEUE -- node worker.js` tests your worker; `--lock FILE`, a lock."
+      ? "Next: your worker (`harness app --bullmq QUEUE -- node worker.js`) or lock (`explore --lock FILE`)."
       : "Not tested: your own worker code. Use `harness app` for that.",
   ];
 }

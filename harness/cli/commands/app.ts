@@ -37,7 +37,7 @@ export const command = defineCommand({
       does: "tests a BullMQ worker with redelivery, crashes and provider errors",
     },
     {
-      command: "app --virtual --request 'POST /orders/{id}' --effect 'charged (\\S+)' -- node server.js",
+      command: "app --virtual --request 'POST /orders/{id}' --env 'API={effects}' --effect-http path -- node server.js",
       does: "checks that a Node service processes each request once",
     },
     {
@@ -45,7 +45,7 @@ export const command = defineCommand({
       does: "finds race conditions between the requests of your API tests, in any language. With PostgreSQL, add --postgres",
     },
     {
-      command: "app --virtual --due '0 3 * * *' --effect 'sent report' -- node cron.js",
+      command: "app --virtual --due '0 3 * * *' --env 'API={effects}' --effect-http path -- node cron.js",
       does: "checks that a cron job on several servers runs once for each tick",
     },
     {
