@@ -170,7 +170,7 @@ const password = process.env.PW ?? "hunter2-is-mine";
 await redis.incr("hits"); // </pre><script>alert(1)</script>
 const other = "redis://admin:opensesame42@cache.example";`;
   const files = { "app.mjs": app, ".git/HEAD": "" };
-  const reporters = ["--reporter", "github,html"];
+  const reporters = ["--reporter", "terminal,github,html"];
   const { stdout, read } = await replay(files, [{ name: "lose-reply", at: at("INCR hits") }], [], ...reporters);
   expect(stdout).toMatch(/app-1 +INCR hits.* app\.mjs:4$/m);
   expect(stdout).toMatch(/^::error file=app\.sim\.mjs,line=7,/m);
@@ -236,7 +236,7 @@ export default defineLock({
   },
 });`;
   const cwd = project({ "lock.mjs": lock });
-  const args = ["explore", "--lock", "./lock.mjs", "--seed", "1", "--time", "1ms", "--reporter", "github,html"];
+  const args = ["explore", "--lock", "./lock.mjs", "--seed", "1", "--time", "1ms", "--reporter", "terminal,github,html"];
   const { stdout } = await startHarness(args, cwd);
   const read = (name) => readFileSync(join(cwd, "harness-results/latest", name), "utf8");
   const { defects, findings } = JSON.parse(read("result.json"));
