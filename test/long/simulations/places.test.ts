@@ -236,17 +236,7 @@ export default defineLock({
   },
 });`;
   const cwd = project({ "lock.mjs": lock });
-  const args = [
-    "explore",
-    "--lock",
-    "./lock.mjs",
-    "--seed",
-    "1",
-    "--time",
-    "1ms",
-    "--reporter",
-    "terminal,github,html",
-  ];
+  const args = ["explore", "--lock", "./lock.mjs", "--seed", "1", "--time", "1ms", "--reporter", "github,html"];
   const { stdout } = await startHarness(args, cwd);
   const read = (name) => readFileSync(join(cwd, "harness-results/latest", name), "utf8");
   const { defects, findings } = JSON.parse(read("result.json"));
