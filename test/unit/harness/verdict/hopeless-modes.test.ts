@@ -10,7 +10,7 @@ const NO_MODES = {
   "shipped subjects only": "zoo selfTest",
   "more or fewer faults and rules":
     "renews copies overlap symmetry bail allowFaultsOnExternal allowSaturation real strict force gateUnpaired calibrate",
-  "the shape of the work": "jobOptions header data jobs rate",
+  "the shape of the work": "jobName queuePrefix jobOptions header data jobs rate",
 };
 
 const commands = Object.values(MODES).flatMap((modes) => modes.map((mode) => `${mode.split("; ").at(-1)} `));

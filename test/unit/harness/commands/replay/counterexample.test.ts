@@ -3,7 +3,7 @@ import { describeDefectReplay, putReplayedDefectFirst } from "../../../../../har
 import type { LockPlan } from "../../../../../harness/contracts/lock-plan.ts";
 import { NO_BASELINE_MESSAGE } from "../../../../../harness/lock/result/status.ts";
 import type { LockResult } from "../../../../../harness/results/lock-schema.ts";
-import { lockRunHeadline } from "../../../../../reports/summary/lock.ts";
+import { verdictWordingOf } from "../../../../../reports/summary/verdict.ts";
 import { lockResult, overlapFinding } from "../../../../fixtures/results/lock-result.ts";
 
 const defect = { tag: "ownership: deleted", title: "A worker deleted the lock of another worker", inherent: false };
@@ -11,8 +11,8 @@ const unknown: LockResult = { ...lockResult(), status: "unknown", statusReason: 
 
 test("a replay's headline names the replayed defect", () => {
   const findings = ["extended", "deleted"].map((kind) => ({ ...overlapFinding(), check: "ownership", class: kind }));
-  expect(lockRunHeadline(putReplayedDefectFirst({ ...unknown, status: "failed", findings }, defect))).toMatch(
-    /^A worker deleted/,
+  expect(verdictWordingOf(putReplayedDefectFirst({ ...unknown, status: "failed", findings }, defect)).headline).toMatch(
+    /^1\) A worker deleted/,
   );
 });
 
