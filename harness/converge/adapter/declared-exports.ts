@@ -4,7 +4,9 @@ import { readFileSync } from "node:fs";
 import { type AnyNode, parse } from "acorn";
 import { typeScriptLoader } from "../../core/load-module.ts";
 
-export async function declaresAdapter(path: string): Promise<boolean> {
+/** @param importers the files that re-export this one, to end a cycle */
+export async function declaresAdapter(path: string, importers: readonly string[] = []): Promise<boolean> {
+  if (importers.includes(path)) return false;
   try {
     const source = readFileSync(path, "utf8");
     const code = /\.[cm]?js$/.test(path)
@@ -14,8 +16,16 @@ export async function declaresAdapter(path: string): Promise<boolean> {
     const exports = body.flatMap(listExports);
     // A default export takes precedence, so it decides unless it merely repeats `createAdapter`.
     const main = exports.findLast(({ name }) => name === "default");
-    if (main && !isAdapterName(main.value)) return isAdapterModule(resolveVariable(main.value, body));
-    return exports.some(({ name }) => name === "createAdapter");
+    const declares = async ({ value }: DeclaredExport): Promise<boolean> => {
+      const resolved = resolveVariable(value, body);
+      const specifier = readSpecifier(resolved);
+      if (specifier === undefined) return isAdapterModule(resolved);
+      const { resolveFile } = await import("../../simulation/scene/resolve.ts");
+      return await declaresAdapter(resolveFile(specifier, path), [...importers, path]);
+    };
+    if (main && !isAdapterName(main.value)) return await declares(main);
+    if (exports.some(({ name }) => name === "createAdapter")) return true;
+    return (await Promise.all(exports.filter(({ name }) => name === "*").map(declares))).includes(true);
   } catch {
     // The guarded load reports what is wrong with the file.
     return false;
@@ -38,6 +48,15 @@ function resolveVariable(node: AnyNode, statements: readonly AnyNode[]): AnyNode
   return (node.type === "Identifier" && variables.find(({ id }) => nameOf(id) === node.name)?.init) || node;
 }
 
+/** The module that an `export … from`, a `require` or a translated import refers to. */
+function readSpecifier(node: AnyNode): string | undefined {
+  if (node.type === "AwaitExpression") return readSpecifier(node.argument);
+  if (node.type === "ExportAllDeclaration" || node.type === "ExportNamedDeclaration")
+    return String(nameOf(node.source));
+  const isImport = node.type === "CallExpression" && /^(require|jitiImport)$/.test(String(nameOf(node.callee)));
+  return isImport ? String(nameOf(node.arguments[0])) : undefined;
+}
+
 function isAdapterModule(value: AnyNode): boolean {
   if (value.type === "CallExpression") return lastNameOf(value.callee) === "defineCrdt";
   return value.type === "ObjectExpression" && value.properties.some((member) => isAdapterName(Object(member).key));
@@ -53,9 +72,28 @@ function listExports(node: AnyNode): DeclaredExport[] {
   switch (node.type) {
     case "ExportNamedDeclaration": {
       const { declaration, specifiers } = node;
-      if (!declaration) return specifiers.map(({ exported, local }) => ({ name: nameOf(exported), value: local }));
+      if (!declaration)
+        return specifiers.map(({ exported, local }) => ({
+          name: nameOf(exported),
+          value: nameOf(local) === "default" ? node : local,
+        }));
       const declared = declaration.type === "VariableDeclaration" ? declaration.declarations : [declaration];
       return declared.map((value) => ({ name: nameOf(value.id), value }));
+    }
+    case "ExportAllDeclaration":
+      return node.exported ? [] : [{ name: "*", value: node }];
+    case "CallExpression": {
+      // TypeScript's `export *` becomes `Object.keys(_module).forEach(…)`, and a named re-export becomes a getter on `exports`.
+      const {
+        callee,
+        arguments: [target, name],
+      } = node;
+      if (lastNameOf(callee) === "defineProperty" && nameOf(target) === "exports")
+        return [{ name: nameOf(name), value: node }];
+      const keys = callee.type === "MemberExpression" ? callee.object : callee;
+      return keys.type === "CallExpression" && lastNameOf(keys.callee) === "keys"
+        ? keys.arguments.map((value) => ({ name: "*", value }))
+        : [];
     }
     case "ExportDefaultDeclaration":
       return [{ name: "default", value: node.declaration }];

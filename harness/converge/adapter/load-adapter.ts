@@ -61,7 +61,7 @@ async function loadGuarded<Value>(path: string, load: () => Promise<Value>, owns
   return await runAsGuardedCode(() => loadWithoutNetwork(load), ownsThread);
 }
 
-/** Lifts the guards from a module that has turned out to be an adapter, for example through `export *`. */
+/** Lifts the guards from a module that has turned out to be an adapter, although its exports are computed at run time. */
 async function admitUndeclaredAdapter({ path }: CrdtRef): Promise<void> {
   liftGuards();
   const file = (await importFileGuard()).findFileInMemory();

@@ -13,11 +13,20 @@ test.each([
   [true, "cjs", "exports.createAdapter = make;"],
   [true, "ts", "await 0; export const createAdapter = (): void => {};"],
   [true, "ts", 'import { defineCrdt } from "holdfast"; export default defineCrdt({} as never);'],
+  [true, "mjs", 'export * from "./adapter.mjs";'],
+  [true, "mjs", 'export { default } from "./adapter.mjs";'],
+  [true, "cjs", 'module.exports = require("./adapter.mjs");'],
+  [true, "ts", 'export * from "./adapter.mjs";'],
+  [true, "ts", 'export { createAdapter } from "./adapter.mjs";'],
+  [false, "ts", 'export * from "./adapter.mjs"; export { default } from "./replicas.mjs";'],
+  [false, "mjs", 'export * from "./adapter.mjs"; export default defineReplicas({});'],
+  [false, "mjs", 'export * from "./module.mjs";'],
   [false, "mjs", 'import { createAdapter } from "@socket.io/redis-adapter"; // export { createAdapter }'],
   [false, "mjs", "export function createAdapter() {} export default defineReplicas({});"],
   [false, "mjs", "export function createAdapter( {"],
 ])("declaresAdapter is %s for the %s file `%s`", async (expected, extension, code) => {
   const path = join(folderForTest(), `module.${extension}`);
   writeFileSync(path, code);
+  writeFileSync(join(path, "../adapter.mjs"), "export function createAdapter() {} export default { createAdapter };");
   expect(await declaresAdapter(path)).toBe(expected);
 });
