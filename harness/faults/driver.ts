@@ -10,42 +10,49 @@ import { withDefaults } from "./plan-language/parse.ts";
 import { TakeoverDetector } from "./takeovers.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "./triggers.ts";
 
-/** Injects and heals faults: those of a round, of a call of `sim.inject`, or of a `testRedis`. */
+/**
+ * Executes a list of planned faults, for a round of load, `sim.inject` or `testRedis`. Each fault waits for its trigger (a time, a
+ * worker event or a Redis command), is injected, and is healed after its duration. The actual times go to the journal. Call
+ * `injectInitial` before the load, `start` when the load begins, and `healAll` at the end, even after an error.
+ */
 export interface FaultDriver {
-  /**
-   * Injects the faults that are in force from the beginning, before the first job arrives. For faults that wait for a
-   * command, the network begins to watch.
-   */
+  /** Injects the faults that must be active before the first job arrives, and sets up the proxy's watches for command-triggered faults. */
   injectInitial(): Promise<void>;
-  /** Starts the timers of all other faults. `loadStartNs` is ns since the start of the run. Default: now. */
+  /**
+   * Starts the timers of the faults that `injectInitial` did not inject.
+   * @param loadStartNs when the load began, relative to the start of the run. Defaults to now
+   */
   start(loadStartNs?: number): void;
-  /** The events that a worker must count, for the faults that wait for them. A replacement for a dead worker starts no fault. */
+  /** Lists the events that a worker must report because they trigger faults. A killed worker's replacement triggers no faults. */
   triggersFor(worker: number, isReplacement?: boolean): ArmedTrigger[];
-  /** A worker reported the event that a fault waits for. Gives false when the fault waits no more. */
+  /** Handles a worker's report of a trigger event. Returns false if no fault is waiting for that event any more. */
   triggered(line: TriggerLine): boolean;
-  /** Resolves when every fault has been injected and healed, or has missed its moment. */
+  /** Resolves when every fault has been injected and healed, or can no longer be triggered. */
   allOver(): Promise<void>;
   /** Heals every fault that is in force. Never rejects: the journal and `onError` get the errors. */
   healAll(): Promise<void>;
-  /** Names of the faults in force. */
+  /** Returns the names of the currently active faults. */
   active(): string[];
-  /** Each step that the fault has begun. Its promise resolves when the step is done or has failed. */
+  /**
+   * Returns promises for a fault's injection and healing. Each is undefined until that step starts, and resolves even if the step
+   * fails.
+   */
   progress(fault: PlannedFault): { injection: Promise<void> | undefined; healing: Promise<void> | undefined };
 }
 
 interface FaultDriverOptions {
   faults: readonly PlannedFault[];
-  /** A simulation has its own way to inject some faults. Default: the registry. */
+  /** Looks up a fault's implementation. Defaults to the fault registry, which simulations override. */
   definitionOf?: ((name: string) => FaultDefinition) | undefined;
   system: SystemUnderTest;
-  /** Gets the real times of each fault, and its errors. */
+  /** Records when each fault was actually injected and healed, and any errors. */
   journal?: Journal;
   /** CLOCK_MONOTONIC at the start of the journal, ns. */
   startNs?: bigint;
   /** Called when a fault could not be injected or healed. */
   onError?(error: unknown): void;
   roundMs: number;
-  /** True: the arm has no lock. A fault that waits for a command of a lock then never comes, and this is no failure. */
+  /** Set for the control run, which uses no lock. It is then no error if a fault's triggering lock command never arrives. */
   isControl?: boolean;
   /** A signal that is aborted when an active fault has served its purpose. The fault is then healed early. */
   fulfilled?(fault: PlannedFault): AbortSignal | undefined;
@@ -60,17 +67,14 @@ interface Waiting {
   event: Promise<"fired">;
 }
 
-/**
- * How long the load waits for a fault that is to be in force from the beginning, ms. A server that another fault has
- * stopped carries out the fault's command only later.
- */
+/** How long the load waits for the initial faults to be injected. An injection can block if another fault has paused its server. */
 const INITIAL_LIMIT_MS = 1_000;
 
 export function driveFaults(options: FaultDriverOptions): FaultDriver {
   const { faults, system, journal, startNs = 0n, roundMs, fulfilled, signal } = options;
   const { definitionOf = registered, isControl = false } = options;
   const inForce = new Map<PlannedFault, Injection>();
-  /** From the start of the injection to the end of the healing. */
+  /** The faults whose injection has started and whose healing has not finished. */
   const begun = new Set<PlannedFault>();
   const injections = new Map<PlannedFault, Promise<void>>();
   const healings = new Map<PlannedFault, Promise<void>>();
@@ -120,7 +124,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     const definition = definitionOf(fault.name);
     const calledNs = now();
     try {
-      // A plan cannot know whether faults that wait for events overlap. Healing the second one would restore the settings of the first, which would then never end.
+      // Event-triggered faults can overlap in ways that planning cannot detect. Reject a second one on the same server: healing it
+      // would restore the first fault's settings, which would then stay forever.
       if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
         throw new Error(`another ${fault.name} fault is already active on this server`);
       begun.add(fault);
@@ -168,7 +173,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     if (!signal.aborted) await injectAndHeal(fault);
   }
 
-  /** Waits for the event of a fault. If the load ends before the event came, the fault could not be injected. */
+  /** Waits for a fault's trigger event, and then runs the fault. If the load ends first, the injection counts as failed. */
   async function afterEvent(fault: PlannedFault, afterMs: number): Promise<void> {
     const entry = waiting.get(fault.id);
     const ended = sleepUnlessAborted(roundMs - sinceLoadStartMs(), signal).then(() => "ended" as const);
@@ -220,7 +225,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       const entry = waiting.get(line.faultId);
       if (entry?.fault.trigger.kind !== "on" || over) return false;
       entry.seen += 1;
-      // If the fault is aimed at workers, each of them counts by itself. Otherwise the events are counted here.
+      // For a worker fault, the worker itself counts up to the nth event. For other faults, the events of all workers are counted
+      // here.
       if (entry.aimsAtWorkers || entry.seen === entry.fault.trigger.nth) entry.fire();
       return true;
     },
@@ -237,7 +243,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   };
 }
 
-/** Begins a step of a fault, unless it has begun already. */
+/** Runs a fault's injection or healing at most once, and returns the same promise on later calls. */
 function once(
   steps: Map<PlannedFault, Promise<void>>,
   fault: PlannedFault,
@@ -247,7 +253,7 @@ function once(
   return steps.get(fault)!;
 }
 
-/** Starts a fault now: on the proxy if it is one of the network, otherwise by its own code. */
+/** Injects a fault now. Network faults are sent to the proxy, and all others have their own `inject`. */
 async function injectFault(
   definition: FaultDefinition,
   system: SystemUnderTest,
@@ -299,22 +305,21 @@ function armedTrigger(
   return { faultId: fault.id, event, nth: trigger.nth, stopHere };
 }
 
-/** True for the same fault on the same target, if one of the two waits for an event. */
+/** Whether two faults of the same kind share a target, and might overlap because at least one is triggered by an event. */
 const mayClash = (one: PlannedFault, other: PlannedFault): boolean =>
   one.name === other.name &&
   (one.trigger.kind === "on" || other.trigger.kind === "on") &&
   one.targets.some((target) => other.targets.includes(target));
 
-/** A running watch for a command. */
+/** An active proxy watch for the Redis command that triggers a fault. */
 interface CommandTrigger {
   /** Releases the replies that were held back for the fault, and ends the watch. */
   end(): Promise<void>;
 }
 
 /**
- * Watches for the nth command that a fault waits for. Only commands on the links that the fault is aimed at count. Redis has
- * carried the command out when `fire` is called. The client gets the reply only when the watch ends, so that the fault is in
- * force by then, unless the fault is to start some time later.
+ * Asks the proxy to call `fire` once Redis has executed the nth matching command on the fault's target connections. Unless the fault
+ * has a start delay, the reply is held until the watch ends, so that the fault is active before the client continues.
  */
 async function watchForCommand(
   system: SystemUnderTest,
@@ -327,7 +332,7 @@ async function watchForCommand(
   if (trigger.kind !== "on") throw new Error(`${fault.name} waits for no command`);
   if (!network?.onCommand) throw new Error("a fault that is triggered by a Redis command needs the built-in proxy");
   const { event, command, keyPattern, nth, afterMs } = trigger;
-  // A worker that is told to end finishes its jobs first, and needs the replies for this.
+  // Do not hold replies for SIGTERM, because a worker needs them to finish its jobs during a graceful shutdown.
   const holdsReplies = afterMs === 0 && effects.worker !== "told to end";
   const watched = { nth, holdsReplies, extension: event === "extend", command, key: keyPattern };
   const ends = await Promise.all(
@@ -342,10 +347,10 @@ async function watchForCommand(
   };
 }
 
-/** The targets whose commands are counted together. Each worker has a count of its own. */
+/** Groups a fault's targets by shared counter for the trigger's nth command. Each targeted worker gets a separate counter. */
 function countedTogether({ fault, aimsAtWorkers }: Waiting, { nodes, topology }: SystemUnderTest): string[][] {
   if (aimsAtWorkers) return fault.targets.map((target) => [target]);
-  // Clients send no commands on the links of servers.
+  // Exclude server-to-server links, which carry no client commands.
   const servers = [...nodes, ...(topology.sentinelGroup?.sentinels ?? [])];
   return [fault.targets.filter((target) => !servers.some(({ name }) => target.startsWith(`${name}-`)))];
 }

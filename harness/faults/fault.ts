@@ -3,9 +3,9 @@ import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
 import type { CommandHit, NetworkFault, NetworkFaultDefinition } from "./proxy/network-fault.ts";
 
-/** A worker, as faults see it. When its process ends, a new process takes over its name. */
+/** The controls that faults have over a worker process. A replacement process keeps the worker's name. */
 export interface FaultWorker {
-  /** `worker:1`, `worker:2`, ... */
+  /** The worker's name in fault targets, such as `worker:1`. */
   name: string;
   /** SIGSTOP; resolves once the process is seen stopped. */
   stop(): Promise<void>;
@@ -15,21 +15,21 @@ export interface FaultWorker {
   setClock(change: ClockChange): Promise<void>;
   /** Keeps the worker's event loop busy for this time. Resolves when the worker has been told, not when the time is over. */
   block(durationMs: number): Promise<void>;
-  /** SIGKILL, then a new process. Gives the time just before the signal was sent, monotonic ns. */
+  /** Sends SIGKILL and starts a replacement. Returns the monotonic time just before the signal, in ns. */
   kill(): Promise<bigint>;
-  /** SIGTERM, SIGKILL if it still runs after the grace period, then a new process. Gives the time of SIGTERM, monotonic ns. */
+  /** Sends SIGTERM, then SIGKILL after the grace period, and starts a replacement. Returns the monotonic time of SIGTERM, in ns. */
   terminate(graceMs: number): Promise<bigint>;
-  /** Starts this many threads in the worker that only compute, so that its event loop gets less processor time. 0 ends them. */
+  /** Runs this many busy threads in the worker, to starve its event loop of CPU time. 0 stops them. */
   setCpuLoad(threads: number): Promise<void>;
 }
 
 /** A change of a wall clock. Parts that are undefined stay as they are. */
 export interface ClockChange {
-  /** Difference from true time from now on, ms. */
+  /** The clock's new offset from the real time. */
   offsetMs?: number | undefined;
-  /** Added to the present difference, ms. */
+  /** A one-time jump, added to the clock's current offset. */
   stepMs?: number | undefined;
-  /** Seconds that pass per true second: 1 is true time. */
+  /** The clock's rate in seconds per real second. 1 is normal speed. */
   speed?: number | undefined;
 }
 
@@ -41,12 +41,12 @@ export interface FaultEnd {
 
 /** The network between clients and nodes: the fault proxy. Each fault on it has an id. */
 export interface FaultNetwork {
-  /** Resolves once the fault is in force, with the monotonic time of it. */
+  /** Activates a network fault, and resolves with the monotonic time at which it took effect. */
   setFault(id: string, fault: NetworkFault): Promise<{ atNs: bigint }>;
   clearFault(id: string): Promise<FaultEnd>;
   /**
-   * Leads new connections to the node `node` to the node `to`, as a DNS name does after a failover. With `to` equal to
-   * `node` they go to the node itself again. Absent: the network cannot do this.
+   * Sends new connections for `node` to the node `to`, like a DNS change after a failover. Redirecting a node to itself undoes this.
+   * Not every proxy supports it.
    */
   redirect?(node: string, to: string): Promise<void>;
   /**
@@ -56,16 +56,16 @@ export interface FaultNetwork {
   onCommand?(id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>>;
 }
 
-/** The commands that start a fault: `on=command`. */
+/** Selects the Redis command that triggers a fault with `on=command(...)`. */
 export interface CommandWatch {
-  /** As in the plan language: `SET NX`. Absent: any. */
+  /** The command name and required arguments, such as `SET NX`. Defaults to any command. */
   command?: string | undefined;
-  /** True: only commands by which a client extends a lock of its own. */
+  /** Whether to match only commands that renew a lock that the client holds. */
   extension?: boolean;
   /** Pattern that one of the command's keys matches. */
   key?: string | undefined;
   nth: number;
-  /** The commands on the links of these targets count. None: those on every link. */
+  /** Only commands on these targets' connections are counted. An empty list means all connections. */
   targets: readonly string[];
   /** True: from the nth command on, the client gets no replies to such commands until the watch ends. */
   holdsReplies: boolean;
@@ -82,24 +82,33 @@ export interface SystemUnderTest {
 
 /** An active fault. The checks rely on its times. Give a time only if the default below would be wrong. */
 export interface Injection {
-  /** When it took effect, monotonic ns. Absent: when `inject` returned. For a fault of one instant: when `inject` was called. */
+  /**
+   * When the fault took effect, in monotonic ns. Defaults to when `inject` returned, or, for an instantaneous fault, to when it was
+   * called.
+   */
   injectedAtNs?: bigint;
   /** Ends the fault. A bigint that it returns is the time of the end, monotonic ns. Otherwise, the fault ended when `heal` returned. */
   heal?(): Promise<unknown>;
-  /** Set by `heal`, for a network fault that selects commands. */
+  /** The commands that a network fault affected. Filled in by `heal`, if the fault matches specific commands. */
   hits?: FaultEnd["hits"];
 }
 
 /** A fault of a server or a worker. */
 export interface ProcessFaultDefinition extends FaultWithEffects {
-  /** A command that the fault needs and that hosting providers disable, in a form that changes nothing. It is tried before a run on `--redis`. */
+  /**
+   * A harmless form of a command that the fault needs and that hosting providers often disable. It is sent before a `--redis` run, to
+   * fail early.
+   */
   needsCommand?: readonly [string, ...string[]];
   /** True: Holdfast's own connection can still change TTLs while this server fault lasts. */
   leavesTtlsWritable?: boolean;
   inject(system: SystemUnderTest, fault: PlannedFault): Promise<Injection>;
 }
 
-/** The run calls `inject` of a fault of a server or a worker. The proxy calls `prepare` of a fault of the network. */
+/**
+ * Any fault's implementation. The driver calls `inject` for server and worker faults, and the proxy calls `prepare` for network
+ * faults.
+ */
 export type FaultDefinition = ProcessFaultDefinition | NetworkFaultDefinition;
 
 /** Picks the workers or nodes that a fault's targets name, such as `worker:2`. */

@@ -1,6 +1,6 @@
 import { formatDurationMs } from "../core/config/units.ts";
 
-/** The sizes of a profile's faults that a user can change. The keys are those of the options, and the values are in ms. */
+/** The adjustable magnitudes of a fault profile, in ms. The keys match the command-line options. */
 export interface FaultSizes {
   /** The P99 of the network's delay. */
   jitter: number;
@@ -10,7 +10,10 @@ export interface FaultSizes {
   clockOffset: number;
 }
 
-/** For each size: the faults that have it in a plan, and how the plan language writes it. On a user's server, a partition stands for a pause. */
+/**
+ * For each adjustable magnitude of a profile: the faults that it controls, and its text in the plan language. `partition` replaces
+ * `redis-pause` on external servers.
+ */
 export const sizedFaults: Readonly<Record<keyof FaultSizes, { names: readonly string[]; write(ms: number): string }>> =
   {
     jitter: {
@@ -28,22 +31,22 @@ export const SIZE_NAMES = Object.keys(sizedFaults) as (keyof FaultSizes)[];
 
 export const DEFAULT_SIZES: FaultSizes = { jitter: 1.5, pause: 2_000, clockOffset: 60_000 };
 
-/** By how much a pause is longer than the default one. A round needs this much more time. */
+/** Returns how much a chosen Redis pause exceeds the default. Each round must be longer by that amount. */
 export const extraPauseMs = (pauseMs = DEFAULT_SIZES.pause): number =>
   Math.ceil(Math.max(0, pauseMs - DEFAULT_SIZES.pause));
 
-/** A named fault plan: a text of the plan language that fits any round from `minRoundMs` on. */
+/** A named, predefined fault plan, which adapts to any round of at least `minRoundMs`. */
 export interface FaultProfile {
   name: string;
   /** The name in plans and results, if it differs. It keeps results comparable across releases. */
   storedName?: string;
   /** One sentence, without a full stop at the end. */
   summary: string;
-  /** With the default sizes. */
+  /** The shortest round that the profile fits into, with the default pause length. */
   minRoundMs: number;
-  /** `text` shortens its pauses for rounds down to this length, unless the user has chosen a pause. */
+  /** The shortest round that the profile supports by shortening its pauses. It does not apply if the user chose the pause length. */
   shrinksToMs?: number;
-  /** The sizes that `text` uses. */
+  /** The magnitudes, such as jitter or pause length, that the user can adjust in this profile. */
   sizes?: readonly (keyof FaultSizes)[];
   /** The plan for a round of this length. See `PlanContext` for `catchUpMs`. */
   text(roundMs: number, sizes: FaultSizes, catchUpMs?: number): string;
@@ -65,7 +68,8 @@ const defaultProfile: FaultProfile = {
     const { cycleMs, every } = cycles(roundMs, CYCLE_MS + extraMs);
     const usualMs = cycleMs - extraMs;
     const scale = roundMs < this.minRoundMs ? roundMs / CYCLE_MS : 1;
-    // A worker that stops while Redis pauses holds no new jobs, so it stops after the pause. Only a cycle under 5 s has no room for that.
+    // Stop the worker after the Redis pause, because during the pause it would hold no new jobs. The two overlap only in cycles under
+    // 5 s.
     const stopAt = rounded(extraMs + catchUpMs * scale + Math.min(0.51 * usualMs, usualMs - 2_450 * scale));
     return [
       sizedFaults.jitter.write(jitter),
@@ -132,7 +136,7 @@ export const faultProfiles: readonly FaultProfile[] = [
   },
 ];
 
-/** Cuts a round into equal cycles of at least `minMs`; times within a cycle are given as a part of it. */
+/** Divides a round into equal cycles of at least `minMs`. The returned `at` formats a fraction of a cycle as a duration. */
 function cycles(roundMs: number, minMs: number): { cycleMs: number; every: string; at(part: number): string } {
   // Cycles stay near 5 s, so that long rounds have many fault windows, and never get shorter than what fits.
   const count = Math.max(1, Math.floor(roundMs / Math.max(CYCLE_MS, minMs)));

@@ -53,7 +53,7 @@ export function faultNamed(name: string): FaultDefinition | undefined {
   return faultRegistry.find((fault) => fault.name === name || fault.aliases?.includes(name));
 }
 
-/** Like `faultNamed`, for the faults of a plan that was checked. */
+/** Looks up a fault from a validated plan. Unlike `faultNamed`, it throws for an unknown name. */
 export function definitionOf(name: string): FaultDefinition {
   const fault = faultNamed(name);
   if (!fault) throw new Error(`there is no fault named ${name}`);

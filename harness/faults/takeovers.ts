@@ -1,7 +1,7 @@
 import { type PlannedFault, parseTargets } from "../contracts/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "./triggers.ts";
 
-/** Detects the takeover that ends a fault with `takeoverWaitMs`: a worker that the fault does not target gets the lock, or its target gives up. */
+/** Ends a fault with `takeoverWaitMs` early, once an untargeted worker acquires the lock, or the targeted worker's acquire fails. */
 export class TakeoverDetector {
   private readonly fault: PlannedFault;
   private readonly triggerId: string;
@@ -14,7 +14,7 @@ export class TakeoverDetector {
     this.triggerId = `${fault.id}-takeover`;
   }
 
-  /** Aborted at the takeover. */
+  /** A signal that aborts when the takeover is detected, so that the fault can be healed. */
   get signal(): AbortSignal {
     return this.takenOver.signal;
   }
@@ -25,7 +25,7 @@ export class TakeoverDetector {
     return [{ faultId: this.triggerId, event: isTarget ? "acquire error" : "grant", nth: 0, stopHere: false }];
   }
 
-  /** Returns true if the line answers one of this detector's triggers. */
+  /** Processes an event that a worker reported. Returns true if it belongs to this detector's trigger. */
   observe(line: TriggerLine): boolean {
     const { fault, start } = this;
     if (line.faultId === fault.id) this.start ??= line;

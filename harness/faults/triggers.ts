@@ -1,26 +1,29 @@
 import { writeSync } from "node:fs";
 import type { WORKER_EVENTS } from "../contracts/fault.ts";
 
-/** An event in a worker that a fault waits for. */
+/** Tells a worker to report an event, such as a lock grant, that triggers a fault. */
 export interface ArmedTrigger {
   faultId: string;
   event: TriggerEvent;
   /** Report the nth event, counted in this worker. 0: report every event. */
   nth: number;
-  /** True: the worker stops itself at the event, before anything else runs. */
+  /** Whether the worker sends itself SIGSTOP at the event, so that nothing runs before the fault takes effect. */
   stopHere: boolean;
 }
 
 export type TriggerEvent = (typeof WORKER_EVENTS)[number] | "acquire error";
 
-/** A line on the trigger pipe. It is written synchronously, so that it arrives even if the worker stops right after. */
+/**
+ * A worker's report of a fault's trigger event. It is written to a pipe synchronously, so that it arrives even if the worker stops
+ * right afterwards.
+ */
 export interface TriggerLine {
   faultId: string;
   event: TriggerEvent;
   atNs: number;
-  /** The name of the lock, for a grant. */
+  /** The lock's key, if the event is a successful acquire. */
   key?: string | undefined;
-  /** The worker stops itself right after this line. */
+  /** Whether the worker sends itself SIGSTOP right after this report. */
   stopsHere: boolean;
 }
 
@@ -34,7 +37,10 @@ export const reportToOrchestrator = (line: string): void => {
 /** Counts events, and reports to the orchestrator, synchronously, those that a fault waits for. */
 export interface Triggers {
   arm(triggers: readonly ArmedTrigger[]): void;
-  /** Called at each event, as the last thing before the worker goes on. In a simulation the worker waits while it is stopped. */
+  /**
+   * Call this at each event, just before the worker continues. In a simulation, the returned promise is pending while the worker is
+   * stopped.
+   */
   happened(event: TriggerEvent, atNs: number, key?: string): void | Promise<void>;
 }
 

@@ -12,14 +12,17 @@ export interface WallClock extends Clock {
   uninstall(): void;
 }
 
-/** @param shiftsTimeOrigin false: only `Date` is shifted, as in virtual time */
+/**
+ * Replaces the global `Date` with one that clock faults can shift.
+ * @param shiftsTimeOrigin whether to shift `performance.timeOrigin` too, which virtual time does not
+ */
 export function installWallClock({ shiftsTimeOrigin = true } = {}): WallClock {
   const TrueDate = globalThis.Date;
   const trueNow = TrueDate.now.bind(TrueDate);
   const trueOrigin = performance.timeOrigin;
   let offsetMs = 0;
   let speed = 1;
-  /** True time since which `speed` has been in force. */
+  /** The real time at which the current `speed` took effect. */
   let sinceMs = trueNow();
 
   const distance = () => (speed === 1 ? offsetMs : offsetMs + (trueNow() - sinceMs) * (speed - 1));

@@ -1,6 +1,6 @@
 import { nowNs, type ProcessFaultDefinition, targetsIn } from "./fault.ts";
 
-/** Completes the definition of a fault of a worker with what all of them have in common. */
+/** Defines a worker fault, filling in the defaults that all worker faults share. */
 function workerFault(
   definition: Omit<ProcessFaultDefinition, "group" | "targets" | "parameters"> &
     Partial<Pick<ProcessFaultDefinition, "parameters">>,
@@ -42,7 +42,7 @@ export const workerBlock = workerFault({
     if (forMs === undefined) throw new Error("worker-block needs a duration: for=2s");
     const injectedAtNs = nowNs();
     await Promise.all(blocked.map((worker) => worker.block(forMs)));
-    // The block ends by itself. This waits until the worker answers again.
+    // The event loop unblocks by itself, so `heal` only waits until each worker responds again.
     return { injectedAtNs, heal: () => Promise.all(blocked.map((worker) => worker.resume())) };
   },
 });

@@ -1,3 +1,6 @@
+// Turns a parsed fault plan into concrete faults, in two steps. `resolveEntries` expands profiles, and validates names, parameters and
+// targets. `expandFaults` then unrolls repetitions for one round, makes the seeded random choices, and rejects overlaps.
+
 import {
   type FaultDescription,
   type FaultParameters,
@@ -42,7 +45,7 @@ import {
 } from "./parse.ts";
 import { drawFault, type RandomFaults, readRandomFaults } from "./random.ts";
 
-/** What a plan must fit. */
+/** The properties of a run against which a fault plan is validated and expanded. */
 export interface PlanContext {
   faults: readonly FaultDescription[];
   counts: TargetCounts;
@@ -50,21 +53,19 @@ export interface PlanContext {
   /** Length of a round's load, ms. */
   roundMs: number;
   rounds: number;
-  /** True: the servers are not the run's own, and faults that would hurt others are refused. */
+  /** Set for external Redis servers, to reject faults that would harm their other clients. */
   refusesHarmfulFaults?: boolean;
-  /** True: the workers are somebody else's program. */
+  /** Whether the workers are the user's own program, rather than Holdfast's built-in worker. */
   hasForeignWorkers?: boolean;
   /** True: a lock runs in a process of another language. Profiles then leave out the faults that act inside a worker. */
   hasBridgedLock?: boolean;
   /** How long workers need to fetch the jobs that arrived in a Redis pause. The default worker pause begins this much later. */
   catchUpMs?: number;
-  /** The sizes that the user chose for the faults of a profile. 0 switches a fault off. */
+  /** The user's overrides for a fault profile's jitter, pause and clock offset, in ms. 0 disables that fault. */
   sizes?: { readonly [Name in keyof FaultSizes]?: number | undefined };
 }
 
-/**
- * A checked plan. Random choices and repetitions are still open: `expandFaults` makes the faults of a round from it.
- */
+/** A validated fault plan whose random choices and repetitions are not yet resolved. `expandFaults` resolves them for each round. */
 export interface FaultPlan {
   specs: readonly (FaultSpec | RandomFaults)[];
   /** The name of the profile, if the plan consists of a single profile. */
@@ -80,9 +81,9 @@ interface FaultSpec {
   /** Undefined: the fault lasts until the end of the round, or it happens at one instant. */
   forMs: number | undefined;
   terms: readonly TargetTerm[];
-  /** Where errors point: at the start or duration, and at the target. */
+  /** The source positions of the entry's timing and target, for error messages. */
   tokens: { timing: Token; target: Token };
-  /** True: it never happens. It keeps its place, because the later entries draw their targets by theirs. */
+  /** Marks a disabled fault. It stays in the list, because each entry's index seeds its random targets. */
   isOff?: boolean;
 }
 
@@ -95,7 +96,7 @@ export function readFaultPlan(source: Source, context: PlanContext): FaultPlan {
   return resolveEntries(parseEntries(source), context);
 }
 
-/** Finds what the entries of a plan name, and checks it. Throws `UsageError`. */
+/** Resolves a plan's entries to faults and profiles, and validates them. Throws `UsageError`. */
 export function resolveEntries(entries: readonly FaultEntry[], context: PlanContext): FaultPlan {
   refuseNoneBesideOthers(entries);
   const isPossible = (fault: FaultDescription) => whyImpossible(fault, context) === undefined;
@@ -184,7 +185,7 @@ function profileSpecs(profile: FaultProfile, context: PlanContext): FaultPlan["s
     );
   }
   const text = profile.text(context.roundMs, sizes, context.catchUpMs);
-  // For the workers, a partition looks like a pause. Other users of the server do not notice it.
+  // On an external server, replace pauses with partitions, which look the same to the workers and do not affect other clients.
   const gentle = context.topology === "external" ? text.replaceAll("redis-pause(", "partition(") : text;
   const source = { name: `profile ${profile.name}`, text: gentle };
   const off = changeable.flatMap((name) => (chosen[name] === 0 ? sizedFaults[name].names : []));
@@ -196,7 +197,7 @@ function profileSpecs(profile: FaultProfile, context: PlanContext): FaultPlan["s
 
 const roundsText = (rounds: number): string => (rounds === 1 ? "one round" : `${rounds} rounds`);
 
-/** Parameters that every fault has: when it happens, and to whom. */
+/** The timing and target parameters that every fault accepts. */
 const commonParameters = ["at", "every", "for", "on", "nth", "after", "target"] as const;
 type CommonParameters = Partial<Record<(typeof commonParameters)[number], Token>>;
 
@@ -244,7 +245,7 @@ function resolveTargets(
   return sides ? linksBetween(sides) : defaultTargets(fault, counts);
 }
 
-/** Reads the parameters of the fault itself. */
+/** Parses a plan entry's fault-specific parameters, as opposed to its timing and target. */
 function readParameters(
   entry: FaultEntry,
   fault: FaultDescription,
@@ -298,7 +299,10 @@ function readTiming({ at, every, on, nth, after }: CommonParameters): FaultSpec[
   return { kind: "at", atMs: at ? readToken(at, (text) => parseDurationMs(text)) : (everyMs ?? 0), everyMs };
 }
 
-/** Reads `grant`, `command(SET, "lock:*")`, or `grant#3` for faults that have a parameter `nth` of their own. */
+/**
+ * Parses the value of `on=`: `grant`, `command(SET, "lock:*")`, or `grant#3` for the third grant. `#3` is for faults that use `nth`
+ * for something else.
+ */
 function readEvent(token: Token): EventTrigger {
   const [, name = "", inner, count = "1"] = /^([a-z]+)\s*(?:\((.*)\))?(?:#(\d+))?$/is.exec(token.text) ?? [];
   const nth = readToken(token, () => parseCount(count));
@@ -332,13 +336,13 @@ function parseCount(text: string): number {
   return count;
 }
 
-/** One start of a fault. Its targets may still have to be drawn. */
+/** A single injection of a possibly repeating fault. Its random targets have not been chosen yet. */
 interface Occurrence extends Omit<FaultSpec, "timing"> {
-  /** Index of its entry in the plan. */
+  /** The index of the plan entry that this occurrence came from. */
   entry: number;
   trigger: FaultTrigger;
   /**
-   * True: the fault was drawn. Unless it is a network fault, it must not overlap any fault of its group on the same
+   * Whether `random(...)` generated the fault. A random server or worker fault must not overlap another fault of its group on the same
    * target.
    */
   isRandom: boolean;
@@ -363,7 +367,7 @@ export function expandFaults(
 
   const occurrences = plan.specs.flatMap((spec, index) => ("kind" in spec ? [] : occurrencesOf(spec, index, context)));
   const hasDrawnTarget = ({ terms }: Occurrence) => terms.some(({ isDrawn }) => isDrawn);
-  // Explicit faults are placed first, so that drawn ones avoid them.
+  // Place the faults with fixed targets first, so that random targets can avoid them.
   for (const occurrence of occurrences) {
     if (!hasDrawnTarget(occurrence)) place(occurrence, streamOf(occurrence.entry));
   }
@@ -386,7 +390,7 @@ export function expandFaults(
   });
 }
 
-/** By start. Faults that wait for an event come last, in the order of the plan. */
+/** Orders faults by start time. Event-triggered faults come last, in plan order. */
 function byStart(a: Occurrence, b: Occurrence): number {
   const startMs = ({ trigger }: Occurrence) => (trigger.kind === "at" ? trigger.atMs : Number.MAX_VALUE);
   return startMs(a) - startMs(b) || a.entry - b.entry;
@@ -431,7 +435,7 @@ function tooLong({ fault, tokens }: FaultSpec, startMs: number, lastsMs: number,
   );
 }
 
-/** Draws faults until one finds a free target. */
+/** Generates random faults until one has a target that is free at its time. */
 function drawOccurrence(
   spec: RandomFaults,
   entry: number,
@@ -466,11 +470,11 @@ function drawOccurrence(
 
 /** Knows when each target has each fault, and refuses overlaps. */
 class TargetSchedule {
-  /** By the name of a fault and a target, and by the group of the fault and a target. */
+  /** The reserved time windows, keyed both by fault name plus target and by fault group plus target. */
   private readonly windows = new Map<string, { fromMs: number; toMs: number }[]>();
   private readonly events = new Set<string>();
 
-  /** Draws the targets that are open, and reserves all of them for the occurrence. */
+  /** Chooses a fault's random targets, and reserves all its targets for its duration. */
   reserve(occurrence: Occurrence, random: RandomStream): string[] {
     const { fault, terms, tokens } = occurrence;
     const reserved: string[] = [];
@@ -506,7 +510,7 @@ class TargetSchedule {
       const isNear = others.some(({ fromMs, toMs }) => atMs < toMs + recoveryMs && fromMs < atMs + forMs + recoveryMs);
       if (isNear) return true;
     }
-    // A window does not contain its end. Faults at one instant overlap only if the instant is the same.
+    // Time windows are half-open. Instantaneous faults overlap only if they start at the same time.
     return (this.windows.get(`${fault.name} ${target}`) ?? []).some(({ fromMs, toMs }) =>
       forMs === 0 ? atMs === fromMs : atMs < toMs && fromMs < atMs + forMs,
     );
@@ -524,7 +528,7 @@ class TargetSchedule {
   }
 }
 
-/** A random fault of a server or worker keeps this distance from its other faults, so that it can recover from a kill, ms. */
+/** The minimum gap between a random fault and other faults on the same server or worker, so that the target can recover from a kill. */
 const recoveryMs = 500;
 
 const eventKey = ({ fault, trigger }: Occurrence, target: string): string =>

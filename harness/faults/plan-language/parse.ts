@@ -1,3 +1,6 @@
+// Parses and prints the fault plan language, such as `redis-pause(at=1s, for=2s, target=node:1)`. Every token keeps its source
+// position, so that errors can point at it. `fault-plan.ts` validates the parsed entries against a run.
+
 import {
   endsOf,
   type FaultDescription,
@@ -27,7 +30,7 @@ import {
 } from "../../core/config/units.ts";
 import { UsageError } from "../../core/errors.ts";
 
-/** A text that a plan is written in, and its name in messages: `--faults`, `plan.yaml`. */
+/** The source text of a fault plan, and its name in error messages, such as `--faults` or `plan.yaml`. */
 export interface Source {
   name: string;
   text: string;
@@ -197,14 +200,14 @@ export function readToken<Value>(token: Token, read: (text: string) => Value): V
   }
 }
 
-/** How many there are of each kind of target. */
+/** The numbers of nodes, workers and sentinels in a run, which bound the valid fault targets. */
 export interface TargetCounts {
   nodes: number;
   workers: number;
   sentinels?: number;
 }
 
-/** `worker:2`, `worker:1..3`, `worker:all`, or `worker:any`, which is still to be drawn. */
+/** A parsed target such as `worker:2`, `worker:1..3`, `worker:all`, or `worker:any`, which is chosen at random later. */
 interface Endpoint {
   kind: string;
   index: { from: number; to: number } | "any" | "all";
@@ -213,7 +216,7 @@ interface Endpoint {
 /** The names that one written target stands for, such as `worker:1..3` or `client:any-node:1`. Several terms are joined with `+`. */
 export interface TargetTerm {
   names: readonly string[];
-  /** True: one of the names is to be drawn. False: all are meant. */
+  /** Whether one of `names` is chosen at random. Otherwise the fault targets all of them. */
   isDrawn: boolean;
 }
 
@@ -233,7 +236,7 @@ export function readSide(token: Token, counts: TargetCounts): string[] {
   });
 }
 
-/** The links between two sides. If one end is a node, it comes last. */
+/** Lists the links between the two sides of a partition. In a link's name, a Redis node comes last, as in `client:1-node:2`. */
 export const linksBetween = ({ a, b }: Sides): TargetTerm[] =>
   a.flatMap((one) =>
     b.map((other) => ({
@@ -243,7 +246,8 @@ export const linksBetween = ({ a, b }: Sides): TargetTerm[] =>
   );
 
 /**
- * The targets of a fault for which none are given: `worker:any` for workers, otherwise all of the fault's first kind.
+ * Returns the targets of a fault without `target=`: its declared default, a random worker for worker faults, or else every target of
+ * its first supported kind.
  */
 export function defaultTargets(fault: FaultDescription, counts: TargetCounts): TargetTerm[] {
   const { defaultTarget } = fault;
@@ -262,7 +266,7 @@ function termOf(ends: readonly Endpoint[], counts: TargetCounts): TargetTerm {
   return { names: second ? linkNames(first, second) : first, isDrawn: ends.some(({ index }) => index === "any") };
 }
 
-/** The links from each of `sources` to each of `destinations`. Two processes have only one link. */
+/** Names the links from each source to each destination. Links are undirected, so `b-a` is omitted if `a-b` is listed. */
 function linkNames(sources: readonly string[], destinations: readonly string[]): string[] {
   const links = new Set<string>();
   for (const one of sources) {
@@ -336,12 +340,12 @@ function formatTargets(targets: readonly Target[]): string {
     .join("+");
 }
 
-/** An end of a target, and those after it up to the number `last`. */
+/** A run of consecutively numbered targets up to `last`, such as `worker:1..3`. */
 type Range = TargetEnd & { last: number };
 
 const formatRange = ({ name, number, last }: Range): string => (last > number ? `${name}..${last}` : name);
 
-/** Joins neighbours that differ only in the end at `place` and count up there. */
+/** Merges consecutive targets into ranges, if they differ only in the number of their endpoint at index `place`. */
 function joinRanges(targets: readonly Range[][], place: number): Range[][] {
   const joined: Range[][] = [];
   const otherEnds = (ends: readonly Range[]) => ends.toSpliced(place, 1).map(formatRange).join();
@@ -369,7 +373,7 @@ export function findFault(
 
 /** Reads the value of a parameter into its canonical unit. Throws `UnitError`. */
 export function readParameter(parameter: FaultParameter, text: string): number | string {
-  // The plan language reads endpoints with `readSide`, because it knows which processes the run has.
+  // Endpoints stay text here. `readSide` parses them, because that needs the run's process counts.
   if (parameter.type === "string" || parameter.type === "endpoints") return text;
   if (parameter.type === "enum") {
     const values = parameter.values ?? [];
@@ -393,8 +397,8 @@ export function defaultOf(parameter: FaultParameter): number | string | undefine
 }
 
 /**
- * Adds the defaults that are missing, so that the code of a fault need not repeat them. The plan language leaves none out.
- * But a stored plan may be older than a parameter, and other programs set faults on the proxy.
+ * Fills in a fault's default parameters. Freshly parsed plans already have them, but stored plans may predate a parameter, and clients
+ * of the proxy's API may omit some.
  */
 export function withDefaults(
   { parameters = {} }: Partial<Pick<FaultDescription, "parameters">>,

@@ -38,7 +38,7 @@ export function parseStructured(source: Source): FaultEntry[] {
   });
 }
 
-/** To YAML, a comment in JSON is text. Blanks take its place, so that errors still point at the right column. */
+/** Blanks out comments in JSON, which the YAML parser would read as text. Using spaces preserves the columns in error messages. */
 function withoutJsonComments(text: string): string {
   if (!/^\s*(?:[[{]|\/[/*])/.test(text)) return text;
   return text.replace(/"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|(?<![\w:])(\/\/.*|\/\*[\s\S]*?\*\/)/g, (found, comment) =>
@@ -59,7 +59,7 @@ function faultsOf(top: YamlMap, source: Source): Node {
   return list;
 }
 
-/** Reads a text in the file. Errors point into the file, if the text stands there without escapes. */
+/** Parses a YAML string in the fault plan language. Token positions are mapped back to the file, unless the string contains escapes. */
 function entriesIn(scalar: Node & { value: unknown }, source: Source): FaultEntry[] {
   const text = String(scalar.value);
   const start = source.text.indexOf(text, scalar.range?.[0] ?? 0);

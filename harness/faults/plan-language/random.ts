@@ -10,7 +10,7 @@ export interface RandomFaults {
   count: number;
   /** The faults that can be drawn. */
   of: readonly FaultDescription[];
-  /** Undefined: a third of the round. */
+  /** The maximum duration of a random fault. Defaults to a third of the round. */
   longestMs: number | undefined;
   name: Token;
 }
@@ -64,7 +64,7 @@ interface DrawnFault {
   fault: FaultDescription;
   parameters: FaultParameters;
   atMs: number;
-  /** Undefined for faults at one instant. */
+  /** The fault's duration, or undefined for an instantaneous fault. */
   forMs: number | undefined;
 }
 
@@ -81,14 +81,17 @@ export function drawFault({ of, longestMs }: RandomFaults, roundMs: number, rand
 
 const toTens = (ms: number): number => Math.max(0, Math.floor(ms / 10) * 10);
 
-/** True if values for the parameters can be drawn. A text or the side of a partition cannot. A fault that needs something of the machine is never drawn. */
+/**
+ * Whether `random(...)` can generate this fault. It cannot invent required strings or partition sides, and skips faults with system
+ * prerequisites.
+ */
 function isDrawable({ parameters, needs }: FaultDescription): boolean {
   if (needs !== undefined) return false;
   const all = Object.values(parameters);
   if (all.some((parameter) => parameter.required && parameter.default === undefined && !hasRange(parameter))) {
     return false;
   }
-  // A fault that does something only through an optional parameter needs one that can be drawn.
+  // If no parameter has a default, at least one must be randomizable, or the fault would do nothing.
   return all.length === 0 || all.some((parameter) => parameter.default !== undefined || hasRange(parameter));
 }
 
@@ -106,7 +109,10 @@ function drawParameters({ parameters }: FaultDescription, random: RandomStream):
   return drawn;
 }
 
-/** Values to draw from, in canonical units. They have an effect within a round of a few seconds. */
+/**
+ * The range of random values for each parameter type, in canonical units such as ms and bytes. They are large enough to matter in a
+ * round of a few seconds.
+ */
 const ranges: Partial<Record<FaultParameter["type"], readonly [number, number]>> = {
   duration: [1, 200],
   "signed-duration": [-60_000, 60_000],

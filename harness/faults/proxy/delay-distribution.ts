@@ -4,7 +4,7 @@ import { numberParameter, textParameter } from "./network-fault.ts";
 
 type DistributionName = "uniform" | "normal" | "lognormal" | "pareto";
 
-/** The random part of a delay, beside its `base`. */
+/** The fault parameters that describe a delay's random variation around its `base`. */
 export const delayParameters = {
   jitter: {
     type: "duration",
@@ -95,7 +95,10 @@ const lomax = (share: number) => (1 - share) ** (-1 / 3) - 1;
 /** The 99th percentile of the standard normal distribution. */
 const z99 = 2.3263478740408408;
 
-/** Share of the standard normal distribution below z. Abramowitz and Stegun, Handbook, 26.2.17: error below 7.5e-8. */
+/**
+ * The cumulative distribution function of the standard normal distribution. Abramowitz and Stegun, Handbook, 26.2.17: error below
+ * 7.5e-8.
+ */
 function normalShare(z: number): number {
   const t = 1 / (1 + 0.2316419 * Math.abs(z));
   const polynomial = t * (0.31938153 + t * (-0.356563782 + t * (1.781477937 + t * (-1.821255978 + t * 1.330274429))));

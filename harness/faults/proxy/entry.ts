@@ -1,4 +1,4 @@
-// The proxy's process. It offers the functions of ProxyCore to its parent, and ends with it.
+// The entry point of the fault proxy's process. It exposes `ProxyCore` to its parent over RPC, and exits with the parent.
 import { readFileSync, writeFileSync } from "node:fs";
 import { getPriority, setPriority } from "node:os";
 import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
@@ -33,9 +33,8 @@ const core = new ProxyCore(
 const channel = new RpcChannel<ProxyEvents, ProxyCore>(parentProcessRpcPort(), core);
 
 /**
- * A real network does not wait for a busy processor. While a fault is active this process therefore gets a higher
- * priority, where that is allowed. The priority is lowered again afterwards: a process that is woken at once for each
- * byte gets less done.
+ * Raises the proxy's scheduling priority while a fault is active, if permitted, so that CPU load does not distort delays. It is
+ * lowered again afterwards, because waking for every byte reduces throughput.
  */
 function setHighPriority(isWanted: boolean): void {
   const priority = isWanted ? Math.min(usualPriority, highPriority) : usualPriority;
@@ -49,7 +48,7 @@ function setHighPriority(isWanted: boolean): void {
   });
 }
 
-/** Without the priority, delays are a little less exact while the machine is busy. */
+/** Attempts a priority change and ignores failure, which only makes delays slightly less exact on a busy machine. */
 function ignoreRefusal(change: () => void): void {
   try {
     change();
@@ -58,9 +57,9 @@ function ignoreRefusal(change: () => void): void {
   }
 }
 
-/** A session that belongs to the user's shell is left alone. */
+/** Whether this process is a session leader. Otherwise the session may be the user's shell's, whose priority must not change. */
 function leadsItsSession(): boolean {
-  // After the name in parentheses, which may contain anything: state, parent, process group, session.
+  // Skip the parenthesized process name, which may contain spaces. The next fields are state, parent, process group and session.
   const [, , , session] = readFileSync("/proc/self/stat", "utf8").split(") ").at(-1)?.split(" ") ?? [];
   return Number(session) === process.pid;
 }

@@ -10,7 +10,7 @@ import type { NetworkFault } from "./network-fault.ts";
 import type { Applied, ListenAddress, NodeOptions, ProxyCore, ProxyEvents, ProxyStats } from "./proxy-core.ts";
 
 interface FaultProxyOptions {
-  /** Ends the proxy if this process cannot. Without a supervisor the proxy still ends with this process. */
+  /** Kills the proxy's process if this one cannot. Even without a supervisor, the proxy exits when its parent does. */
   supervisor?: Supervisor | undefined;
   /** Decides every random choice of the proxy. */
   seed: number;

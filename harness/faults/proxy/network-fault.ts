@@ -3,7 +3,7 @@ import { withDefaults } from "../plan-language/parse.ts";
 import type { Command } from "./resp/command.ts";
 import { isAmong, UNNAMED } from "./sources.ts";
 
-/** The shortest delay that can matter to a lease, ms. */
+/** The shortest delay that counts as long enough to affect a lock's lease. */
 export const longLatencyMs = 50;
 
 /** Which way bytes go: from the client to the node, or back. */
@@ -11,83 +11,84 @@ export type Direction = "requests" | "replies";
 
 export interface ProxyBehaviour extends Partial<Pick<FaultWithEffects, "parameters" | "lasts" | "readsCommands">> {
   /**
-   * Runs in the proxy, once for each fault that is set. It reads the parameters and makes what all links share, such as
-   * a counter. The function that it returns is called once for each connection, before the connection's first byte.
+   * Called in the proxy once per activated fault, to parse its parameters and create shared state, such as a counter. The returned
+   * function is called once per connection, before that connection's first byte.
    */
   prepare(parameters: FaultParameters, sides: Sides | undefined): (link: Link) => LinkFault;
-  /** True: while the fault lasts, nobody listens at the nodes' addresses. */
+  /** Whether the proxy closes its listening ports for the target nodes while the fault is active. */
   refusesConnections?: boolean;
 }
 
-/** A connection, as a fault on it sees it. */
+/** The interface through which a network fault inspects and controls one proxied connection. */
 export interface Link {
-  /** `client:2`, `node:3`, `sentinel:1`, or `other` for an address that has no name. */
+  /** Who opened the connection, such as `client:2`, `node:3` or `sentinel:1`. An unknown address is `other`. */
   readonly source: string;
-  /** `node:1`. */
+  /** The connection's destination, such as `node:1`. */
   readonly node: string;
   /** Random numbers in [0, 1), drawn from the run's seed for this fault on this connection. */
   readonly random: () => number;
-  /** Does something once all bytes that came before have been written. */
+  /** Runs `action` once all bytes queued in that direction have been written. */
   after(direction: Direction, action: () => void): void;
   /** Sends a TCP RST to both sides. */
   reset(): void;
   /** Closes both sides in an orderly way. The client gets `lastReply` first. */
   close(lastReply?: Buffer): void;
-  /** The server loses the connection. The client is not told, and never gets another byte. This outlasts the fault. */
+  /** Makes the connection half-open: the server's side closes, and the client never receives anything again, even after the fault ends. */
   silence(): void;
   /** Whether the client has sent anything yet. */
   hasSent(): boolean;
   /** Whether the client waits in a command such as BLPOP. */
   isBlocked(): boolean;
-  /** For watches: reports to the run that the command has come. */
+  /** Notifies the parent process that the command that triggers a fault has been executed. */
   reportCommand(): void;
 }
 
 /** What a fault does to one connection. Every part is optional. */
 export interface LinkFault {
-  /** Cuts and delays bytes. */
+  /** Splits or delays the byte stream in each direction. */
   shape?: Partial<Record<Direction, Shaper>>;
-  /** Lets no bytes out: `hold` keeps them for later, `lose` drops them. */
+  /** Blocks a direction: `hold` buffers its bytes until the fault ends, and `lose` drops them. */
   gate?: Partial<Record<Direction, "hold" | "lose">>;
-  /** Is called with each complete request. */
+  /** Inspects each complete Redis request, and returns what to do to it, if anything. */
   command?(command: Command): CommandAction | undefined;
   /** By how much the end of the stream is delayed, ms. */
   closeDelayMs?: Partial<Record<Direction, number>>;
-  /** The fault is over, or the connection is closed. */
+  /** Called when the fault ends or the connection closes, for cleanup. */
   end?(): void;
 }
 
 /**
- * Passes bytes on, in order, in one or more pieces. `dueMs` is on the scale of `performance.now()` and never decreases.
+ * A traffic shaper: forwards `bytes` to `pass` in order, possibly split or delayed. `dueMs` is a `performance.now()` value, and never
+ * decreases.
  */
 export type Shaper = (bytes: Buffer, dueMs: number, pass: (bytes: Buffer, dueMs: number) => void) => void;
 
 export type CommandAction =
-  /** The request and all behind it do not arrive. */
+  /** Drops this request and all later ones on the connection. */
   | { kind: "lose-request" }
   /** The request is not passed on, and these bytes take the place of its reply. */
   | { kind: "answer"; bytes: Buffer }
   /** The request is passed on twice, and its second reply is dropped. */
   | { kind: "duplicate" }
-  /** The request and all behind it wait. Infinity: until the fault is over. */
+  /** Delays this request and those behind it by `ms`. Infinity means until the fault ends. */
   | { kind: "delay-request"; ms: number }
   | ReplyAction;
 
 export type ReplyAction =
   | { kind: "drop-reply" }
   | { kind: "replace-reply"; bytes: Buffer }
-  /** The client gets the edited reply. With `sentAs`, the server gets the request under this name. */
+  /** Rewrites the reply with `edit`. If `sentAs` is set, it replaces the request's command name. */
   | { kind: "edit-reply"; edit(reply: Buffer): Buffer; sentAs?: string }
-  /** The reply and all behind it do not arrive. */
+  /** Drops this reply and all later ones on the connection. */
   | { kind: "lose-reply" }
-  /** In place of the reply both sides get a reset. */
+  /** Resets both sides of the connection when the reply arrives, instead of forwarding it. */
   | { kind: "reset-at-reply" }
-  /** The reply and all behind it wait. Infinity: until the fault is over. */
+  /** Delays this reply and those behind it by `ms`. Infinity means until the fault ends. */
   | { kind: "delay-reply"; ms: number; onArrival?(): void };
 
 export type NetworkFaultDefinition = FaultWithEffects & ProxyBehaviour;
 
-/** Completes the definition of a network fault with what all of them have in common. */
+/** Defines a network fault, filling in the defaults that all network faults share. */
 export function networkFault(
   definition: Pick<NetworkFaultDefinition, "name" | "summary" | "parameters" | "effects" | "prepare"> &
     Partial<NetworkFaultDefinition>,
@@ -137,7 +138,7 @@ export function textParameter<Text extends string = string>(
   return value === undefined ? fallback : (String(value) as Text);
 }
 
-/** A fault as the network gets it. Without targets and sides, it applies to every link. */
+/** The part of a planned fault that is sent to the proxy. Without `targets` and `sides`, it applies to every connection. */
 export type NetworkFault = Pick<PlannedFault, "name" | "targets" | "parameters" | "sides">;
 
 /** A command that a fault affected: its source, such as `client:2`, and the monotonic time at which it reached the proxy. */
@@ -149,7 +150,7 @@ export interface CommandHit {
 /** A fault may affect every command of a long run, so the history gets only the first ones. */
 const MAX_RECORDED_HITS = 1_000;
 
-/** A fault that is set on the proxy. It applies to all its links, present and to come. */
+/** A fault that is currently active in the proxy. It applies to both existing and future matching connections. */
 export class ActiveFault {
   readonly id: string;
   readonly behaviour: ProxyBehaviour;
@@ -160,7 +161,7 @@ export class ActiveFault {
   commands = 0;
   /** The first commands that the fault affected. Undefined if the fault does not select commands. */
   readonly hits: CommandHit[] | undefined;
-  /** None: every link. */
+  /** The names of the targeted clients, nodes or links. An empty list matches every connection. */
   private readonly targets: readonly string[];
   private readonly toxicity: number;
   private readonly attach: (link: Link) => LinkFault;
@@ -168,7 +169,7 @@ export class ActiveFault {
   constructor(id: string, behaviour: ProxyBehaviour, { targets, parameters, sides }: Omit<NetworkFault, "name">) {
     this.id = id;
     this.behaviour = behaviour;
-    // A fault with sides sees every link, and decides by itself which bytes pass.
+    // A partition with explicit sides is attached to every connection, and decides itself which ones to block.
     this.targets = sides ? [] : targets;
     this.toxicity = numberParameter(parameters, "toxicity", 1);
     this.attach = behaviour.prepare(withDefaults(behaviour, parameters), sides);
@@ -187,7 +188,7 @@ export class ActiveFault {
   appliesTo({ source, node }: Pick<Link, "source" | "node">): boolean {
     if (this.appliesToAllOf(node)) return true;
     if (source === UNNAMED) return false;
-    // The name of a node alone means the links to it, and not those from it.
+    // A bare node target matches connections to that node, but not those that it opens as a replica.
     return isAmong(this.targets, `${source}-${node}`) || (!source.startsWith("node:") && isAmong(this.targets, source));
   }
 
@@ -196,9 +197,9 @@ export class ActiveFault {
     return this.targets.length === 0 || this.targets.includes(node);
   }
 
-  /** What the fault does to this connection. Undefined: the connection is outside the share that `toxicity` sets. */
+  /** Applies the fault to a connection, with the probability `toxicity`. Returns undefined if the connection is spared. */
   attachTo(link: Link): LinkFault | undefined {
-    // The number is drawn in any case, so that the later ones do not depend on the toxicity.
+    // Always draw a random number, even at toxicity 1, so that the later random sequence does not depend on the toxicity.
     if (link.random() >= this.toxicity) return undefined;
     this.connections++;
     return this.attach(link);

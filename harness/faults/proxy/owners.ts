@@ -4,12 +4,12 @@ import { listOpenFiles, listTcpSockets, readProcFile } from "../../core/open-fil
 
 const VARIABLE = "HOLDFAST_SOURCE";
 
-/** The environment by which the proxy knows the programs of a run, where several of them use one port. */
+/** Returns the environment variable that labels a program's process, so that the proxy can identify its connections on a shared port. */
 export const sourceEnvironment = (run: string, source: string): Record<string, string> => ({
   [VARIABLE]: `${run} ${source}`,
 });
 
-/** The program at the other end of a connection does not belong to the run. */
+/** The source name for a connection from a process that does not belong to this run. */
 export const STRANGER = "stranger";
 
 interface Ports {
@@ -18,12 +18,12 @@ interface Ports {
 }
 
 /**
- * Finds the sources of connections. Reading /proc takes milliseconds in which no byte passes the proxy, and a client of a cluster opens
- * many connections at once. So what was read is used again, and is read anew only if it gives no answer.
+ * Identifies which of a run's programs opened a connection, through /proc. Reading /proc blocks the proxy for milliseconds, and
+ * cluster clients open many connections at once. So the data is cached, and reread only on a miss.
  */
 export class ConnectionOwners {
   private readonly run: string;
-  /** The name of each socket, by its ports. */
+  /** Maps a connection's local and remote ports to its socket's name in /proc. */
   private sockets = new Map<string, string>();
   /** The ids of the processes of the run. */
   private processes: readonly string[] = [];
@@ -32,7 +32,7 @@ export class ConnectionOwners {
     this.run = run;
   }
 
-  /** Undefined if the system does not show which process owns a connection, as on macOS. */
+  /** Returns the name of the program that opened a connection, or undefined where /proc is unavailable, as on macOS. */
   findSource({ from, to }: Ports): string | undefined {
     const ports = `${from} ${to}`;
     const known = this.findOwner(ports);
@@ -50,7 +50,7 @@ export class ConnectionOwners {
     const socket = this.sockets.get(ports);
     if (socket === undefined) return undefined;
     const pid = this.processes.find((one) => listOpenFiles(one).some(({ name }) => name === socket));
-    // Another process may have this id by now.
+    // Reread the process's environment, because the cached pid may have been reused.
     return pid === undefined ? undefined : readSource(pid, this.run);
   }
 }

@@ -15,26 +15,26 @@ import { type Command, KnownScripts } from "./resp/command.ts";
 import { sourceAt, UNNAMED } from "./sources.ts";
 
 export interface NodeOptions {
-  /** `node:1`. */
+  /** The node's name in fault targets, such as `node:1`. */
   name: string;
   upstream: Upstream;
-  /** Default: a free port of 127.0.0.1. */
+  /** The address on which the proxy listens for this node. Defaults to a free port on 127.0.0.1. */
   listen?: ListenAddress;
   /**
-   * All connections to this listener count as those of this source. For systems where sources have no addresses of
-   * their own. A node can have several listeners.
+   * Attributes all of this listener's connections to one client. Where clients cannot have separate loopback addresses, a node gets
+   * one listener per client.
    */
   source?: string;
-  /** The source of connections from an address that has no name. */
+  /** The client name for connections whose source IP address identifies no client. */
   defaultSource?: string;
   /**
-   * The run whose programs share this listener. Each has its source in its environment. If the system does not show
-   * which process owns a connection, `source` is used. Other programs are refused.
+   * The id of the run whose programs share this listener. Connections are then attributed by their owning process, or to `source` if
+   * the system cannot tell. Processes outside the run are refused.
    */
   sharedIn?: string;
   /** Whether `replied` is called for each command that comes through this listener. */
   reportsCommands?: boolean;
-  /** Gives the socket that the proxy reads and writes in place of an accepted one, such as the plain text of TLS. */
+  /** Wraps each accepted socket before it is proxied, for example to terminate TLS. */
   unwrap?: ((client: Socket, source: string) => Socket) | undefined;
 }
 
@@ -43,7 +43,7 @@ export interface ListenAddress {
   port: number;
 }
 
-/** A change has taken effect at this time, monotonic, ns. */
+/** The proxy's confirmation of a change, with the monotonic time at which it took effect. */
 export interface Applied {
   atNs: bigint;
 }
@@ -51,13 +51,13 @@ export interface Applied {
 /** What the proxy reports to its parent process. */
 export interface ProxyEvents {
   watchedCommand(watchId: string): void;
-  /** A server knows a connection of this source by this address, `127.0.0.1:50000`. */
+  /** Reports a new upstream connection for the client `source`, with the peer address that the server sees, such as `127.0.0.1:50000`. */
   connected(source: string, address: string, node: string, atNs: bigint): void;
   replied(exchange: Exchange): void;
 }
 
 export interface ProxyStats {
-  /** The active faults: the connections that each was put on, and the commands that it did something to. */
+  /** For each active fault, the numbers of connections and commands that it has affected. */
   faults: readonly { id: string; connections: number; commands: number }[];
   delayErrors: DelayErrors["summary"] | undefined;
   /** Processor time of the proxy's process since its start, ms. */
@@ -77,7 +77,7 @@ interface ProxiedNode {
   listener: NodeListener;
 }
 
-/** How the proxy waits for bytes and for the end of a delay. */
+/** The proxy's timing components, which a simulation replaces with virtual-time versions. */
 type ProxyTiming = Pick<SharedState, "busyPoll" | "delayLine">;
 
 export function realTiming(errors?: DelayErrors): ProxyTiming {
@@ -89,18 +89,19 @@ export function realTiming(errors?: DelayErrors): ProxyTiming {
 }
 
 /**
- * The proxy itself: its nodes, connections and active faults. Its parent process calls these functions. Every change is
- * made between two turns of the event loop, so that no byte passes while a fault is half set.
+ * The fault proxy's state: a listener for each node, the open connections, and the active faults. Each accepted client becomes a
+ * `Connection`, to which all matching faults are attached. The parent process calls these methods over RPC. Changes are applied
+ * between event loop turns, so no data is forwarded while a fault is half set.
  */
 export class ProxyCore {
   private readonly nodes = new Map<string, ProxiedNode>();
   private readonly connections = new Set<Connection>();
   private readonly faults = new Map<string, ActiveFault>();
-  /** The ids of faults that happened at one instant. */
+  /** The ids of the instantaneous faults that have been applied and not yet cleared. */
   private readonly instants = new Set<string>();
   /** How many connections each source has made to each node. */
   private readonly connectionCounts = new Map<string, number>();
-  /** For each run whose programs share a listener. */
+  /** The lookups from connection to owning process, by run id, for listeners that several programs share. */
   private readonly owners = new Map<string, ConnectionOwners>();
   private readonly shared: SharedState;
   private readonly onFaultsChanged: (hasFaults: boolean) => void;
@@ -174,7 +175,7 @@ export class ProxyCore {
     return this.putOn(new ActiveFault(id, behaviour, fault));
   }
 
-  /** Reports `watchedCommand` when the command has come. `clearFault` ends the watch. */
+  /** Watches for a fault's trigger command, and emits `watchedCommand` once Redis has executed it. `clearFault` ends the watch. */
   async setWatch(id: string, watch: CommandWatch): Promise<Applied> {
     return this.putOn(new ActiveFault(id, watching(watch), { targets: watch.targets, parameters: {} }));
   }
@@ -203,12 +204,12 @@ export class ProxyCore {
     return { atNs: process.hrtime.bigint(), hits: fault.hits };
   }
 
-  /** Resets the connections that a fault which is over has left silent or demoted. */
+  /** Resets the connections that an ended fault has left half-open or read-only. */
   resetLeftBy(id: string): void {
     for (const connection of [...this.connections]) if (connection.isMarkedBy(id)) connection.reset();
   }
 
-  /** With `reset`, the delay errors are counted anew from then on. */
+  /** Returns the proxy's statistics. `reset` also clears the histogram of delay accuracy. */
   stats({ reset = false }: { reset?: boolean } = {}): ProxyStats {
     const { errors } = this.shared.delayLine;
     const { user, system } = process.cpuUsage();
@@ -223,7 +224,7 @@ export class ProxyCore {
 
   private async putOn(fault: ActiveFault): Promise<Applied> {
     const { id, behaviour } = fault;
-    // A fault of one instant stays on the connections that are open now, and later ones do not meet it.
+    // An instantaneous fault attaches only to the currently open connections, and not to later ones.
     if (behaviour.lasts === false) {
       this.instants.add(id);
       return this.attachToOpen(fault);
@@ -268,7 +269,7 @@ export class ProxyCore {
     const ports = { from: client.remotePort ?? 0, to: client.localPort ?? 0 };
     const ofAddress = sourceAt(client.remoteAddress);
     const owner = ofAddress === UNNAMED ? node.owners?.findSource(ports) : undefined;
-    // A listener without a source is also that of replicas and sentinels.
+    // Allow unlabelled processes on a listener without a fixed source, because replicas and sentinels connect there too.
     const ofProcess = owner === STRANGER && node.source === undefined ? undefined : owner;
     const source = ofProcess ?? node.source ?? (ofAddress === UNNAMED ? node.defaultSource : undefined) ?? ofAddress;
     const link = { source, node: node.name };
@@ -292,7 +293,7 @@ export class ProxyCore {
   }
 }
 
-/** A listener that can refuse connections for a time, as a host without the server does. */
+/** A TCP listener that can close and reopen its port, so that clients get "connection refused" in between. */
 class NodeListener {
   address: ListenAddress;
   private server: Server | undefined;
@@ -314,7 +315,7 @@ class NodeListener {
       try {
         await this.tryToListen();
       } catch (error) {
-        // While the listener refused, another process may have got its port for a moment.
+        // Retry, because another process may have briefly taken the port while it was closed.
         const mayBecomeFree = this.hasListened && (error as NodeJS.ErrnoException).code === "EADDRINUSE";
         if (!mayBecomeFree || performance.now() > giveUpAtMs) {
           throw new Error(`Cannot listen on ${this.address.host}:${this.address.port}: ${messageOf(error)}`, {

@@ -20,14 +20,14 @@ export function sourceAddress(source: string): string {
   return `127.${block}.${kindNumber}.${1 + ((index - 1) % perBlock)}`;
 }
 
-/** Whether the list has this source or link. A plan may also call `client:1` by the name of its worker, `worker:1`. */
+/** Whether a target list contains a client or link. Plans may write `worker:1` as an alias of `client:1`. */
 export const isAmong = (names: readonly string[], name: string): boolean =>
   names.includes(name) || names.includes(name.replace("client:", "worker:"));
 
-/** The source of connections from an address that has no name. */
+/** The source name for connections whose IP address identifies no client, node or sentinel. */
 export const UNNAMED = "other";
 
-/** The source with this address. */
+/** Maps a loopback address back to its source name, such as 127.0.1.2 to `client:2`. */
 export function sourceAt(address: string | undefined): string {
   const [first, block, kindNumber, host] = (address ?? "")
     .replace(/^::ffff:/, "")

@@ -61,9 +61,9 @@ export const redisFaketime = redisFault({
 });
 
 /**
- * Sets the clock and reads it back, because a server without libfaketime ignores the change. Each try corrects the
- * error of the last try. One source of error is that libfaketime starts a moment after the process, and a fast clock
- * multiplies this delay. On a busy machine, the server may also answer with an old time.
+ * Sets a server's clock through libfaketime, and verifies it with TIME, because a server without libfaketime ignores the change. Each
+ * retry corrects the measured error. Errors arise because a fast clock multiplies libfaketime's startup delay, and because a busy
+ * server may reply with a stale time.
  */
 async function setClock(server: RedisServer, offsetMs: number, speed: number): Promise<void> {
   const { name, folder, admin } = server;
@@ -75,12 +75,11 @@ async function setClock(server: RedisServer, offsetMs: number, speed: number): P
     // now.
     const startMs = speed === 1 ? 0 : -ageMs(server) * (speed - 1);
     const seconds = (offsetMs + startMs + correctionMs) / 1_000;
-    // The file is renamed, so that libfaketime never reads half of it. It always has the speed, because otherwise the
-    // old speed stays.
+    // Write and rename, so that libfaketime never reads a partial file. Always include the speed, or the previous one would persist.
     writeFileSync(`${file}.new`, `${seconds < 0 ? "" : "+"}${seconds.toFixed(3)}s x${speed}\n`);
     renameSync(`${file}.new`, file);
     const actualMs = await offsetOf(admin);
-    // A fast clock has moved on since it was set.
+    // Compute the clock's error, allowing for the drift that its speed has caused since it was set.
     const offMs = actualMs - offsetMs - (performance.now() - setAtMs) * (speed - 1);
     if (Math.abs(offMs) <= TOLERANCE_MS) return;
     if (triesLeft === 1) {

@@ -70,8 +70,8 @@ export const redisMisconf = redisFault({
 });
 
 /**
- * Puts a folder where the server's snapshot belongs. The server writes the snapshot beside it and cannot rename it. To
- * remove the server's whole folder would not do: the server would not find it again.
+ * Makes snapshots fail, by creating a directory at the RDB file's path, onto which Redis cannot rename its temporary file. Deleting
+ * the data directory instead could not be undone for a running server.
  */
 async function blockSnapshots({ admin, folder }: RedisServer): Promise<{ unblock(): void }> {
   const snapshot = join(folder, await readDirective(admin, "dbfilename"));
@@ -116,7 +116,7 @@ export const redisDiskFull = redisFault({
     await Promise.all(servers.map(startPersistence));
     const admins = servers.map(({ admin }) => admin);
     const restore = await changeConfig(admins, replicasIgnoreDiskErrors(servers));
-    // The servers of a run share one disk. Those without an append-only file go on as before.
+    // One filler file is enough, because a run's servers share a disk. Servers without an append-only file are unaffected.
     const filler = join(servers[0]?.folder ?? "", "..", `filler-${fault.id}`);
     fillDisk(filler);
     await Promise.all(servers.map((server) => whileWritable(server.admin, () => untilWrites(server, "refused"))));
@@ -137,7 +137,7 @@ function fillDisk(path: string): void {
   const file = openSync(path, "w");
   const block = Buffer.alloc(4_096);
   try {
-    // The error ENOSPC says that the disk is full.
+    // Write until the disk is full, which ENOSPC signals.
     for (;;) writeSync(file, block);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== "ENOSPC") throw error;
@@ -149,7 +149,10 @@ function fillDisk(path: string): void {
 const PROBE = "holdfast:disk-full";
 const WRITES_LIMIT_MS = 20_000;
 
-/** Writes again and again until the server accepts writes, or refuses them. Some may still fit into its last block. */
+/**
+ * Repeats a probe write until the server accepts or refuses it, as wanted. On a full disk, a few writes may still fit into the file's
+ * last block.
+ */
 async function untilWrites({ name, admin }: RedisServer, wanted: "accepted" | "refused"): Promise<void> {
   const deadline = performance.now() + WRITES_LIMIT_MS;
   let last = "";
@@ -178,7 +181,7 @@ export const redisReadOnly = redisFault({
   async inject(system, fault) {
     const targets = adminsOf(system, fault);
     const roles = await Promise.all(targets.map((admin) => admin.role()));
-    // A replica refuses writes already, and the healing would make it a primary.
+    // Skip replicas: they already refuse writes, and healing the fault would promote them.
     const admins = targets.filter((_, index) => roles[index]![0] === "master");
     await Promise.all(admins.map((admin) => admin.replicaof(...NO_PRIMARY)));
     return { heal: () => Promise.all(admins.map((admin) => admin.call("REPLICAOF", "NO", "ONE"))) };

@@ -6,7 +6,10 @@ import { redisFault } from "./servers.ts";
 const KEYS_AT_ONCE = 100;
 const MIGRATE_TIMEOUT_MS = 30_000;
 
-/** The steps are those that Redis documents for CLUSTER SETSLOT. Only slots with keys move, because no client would notice the others. */
+/**
+ * Migrates hash slots by the procedure that Redis documents for CLUSTER SETSLOT. Only slots with keys move, because no client would
+ * notice the others.
+ */
 export const redisReshard = redisFault({
   name: "redis-reshard",
   summary:
@@ -23,7 +26,7 @@ export const redisReshard = redisFault({
   lasts: false,
   needsOwnServer: "always",
   onlyByName: true,
-  // The checks follow a key on one server, so for them it is gone.
+  // Declare the moved keys as lost, because the checks track each key on a single server.
   effects: () => ({ takesKeys: "failover" }),
   style: { colour: "redis", pattern: "solid" },
   async inject(system, fault) {
@@ -70,7 +73,7 @@ async function moveSlot(
     const login = password ? ["AUTH", password] : [];
     await from.admin.call("MIGRATE", host, port, "", 0, MIGRATE_TIMEOUT_MS, ...login, "KEYS", ...keys);
   }
-  // The new owner must know it first, or the two would send clients to each other.
+  // Tell the slot's new owner first, or the old and new owners would redirect clients to each other.
   for (const { admin } of new Set([to, from, ...primaries]))
     await admin.call("CLUSTER", "SETSLOT", slot, "NODE", toId!);
 }

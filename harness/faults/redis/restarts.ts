@@ -50,7 +50,7 @@ export const redisKill = redisFault({
   style: { colour: "redis", pattern: "solid" },
   async inject(system, fault) {
     const servers = ownServers(system, fault);
-    // A kill of the process loses nothing that it has written to a file: redis.io, "Redis persistence".
+    // Turn on the append-only file first. Data that Redis has written there survives SIGKILL: redis.io, "Redis persistence".
     if (keepsData(fault)) await Promise.all(servers.map(startPersistence));
     const injectedAtNs = nowNs();
     await Promise.all(servers.map((server) => server.kill()));
@@ -127,11 +127,11 @@ function appendOnlyFile({ name, folder }: RedisServer): { path: string; bytes: n
 const FILLER = "holdfast:filler:";
 const FILLER_BYTES = 1_024;
 const MIN_KEYS = 400;
-/** While it loads, the server answers its clients once after this many bytes. 1024 is the smallest value. */
+/** The directive that sets how many bytes Redis loads between serving clients. 1024 is its minimum. */
 const ANSWERS_WHILE_LOADING = "loading-process-events-interval-bytes";
 const ANSWER_EVERY_BYTES = "1024";
 const DEFAULT_ANSWER_EVERY_BYTES = "2097152";
-/** The loading would take this many times as long as the fault, so that `heal` ends it. */
+/** Loading is slowed to this multiple of the fault's duration, so that it cannot finish before `heal` ends it. */
 const MARGIN = 2;
 const LOADING_LIMIT_MS = 10_000;
 
@@ -161,7 +161,7 @@ export const redisLoading = redisFault({
     const config = {
       appendonly: "yes",
       [ANSWERS_WHILE_LOADING]: ANSWER_EVERY_BYTES,
-      // In µs for each key.
+      // The loading delay per key, in µs.
       "key-load-delay": String(Math.ceil(((forMs * MARGIN + 2_000) * 1_000) / keys)),
     };
     const restarts = servers.map((server) => server.restart({ config }));
@@ -182,7 +182,7 @@ export const redisLoading = redisFault({
 });
 
 async function addFiller({ admin }: RedisServer, keys: number): Promise<void> {
-  // Random bytes, since a snapshot is compressed.
+  // Use random values, so that RDB compression cannot shrink the filler keys.
   const pairs = Array.from({ length: keys }, (_, index) => [`${FILLER}${index}`, randomBytes(FILLER_BYTES)]).flat();
   await whileWritable(admin, () => admin.mset(...pairs));
 }
@@ -216,10 +216,9 @@ async function untilLoading({ name, host, port, admin }: RedisServer): Promise<R
 }
 
 /**
- * A failover that loses writes. The fault cuts the replication link, in a way that neither end notices, and kills the
- * primary a moment later. Then a replica without the last writes is promoted: by the sentinels if there are any, else by the
- * fault, which also leads clients to it. To stop the replica instead of the link would lose nothing, since the
- * writes would wait in its socket.
+ * A failover that loses writes. It silently cuts the replication link, and kills the primary a moment later. A replica that lacks the
+ * last writes is then promoted, by the sentinels or else by this fault, which also redirects the clients. Pausing the replica instead
+ * would lose nothing, because the writes would wait in its socket.
  */
 export const redisFailover = redisFault({
   name: "redis-failover",
@@ -270,7 +269,7 @@ export const redisFailover = redisFault({
   },
 });
 
-/** Sentinels may have made another server the primary since. Only a primary can fail over. */
+/** Throws unless the failover's target is currently a primary. An earlier failover may have changed the roles. */
 async function refuseUnlessPrimary({ nodes, topology }: SystemUnderTest, { name, admin }: RedisServer): Promise<void> {
   if (topology.cluster && (await roleOf(admin)) !== "master") throw new Error(`${name} is not a primary`);
   const index = await topology.sentinelGroup?.primary();

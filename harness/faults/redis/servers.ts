@@ -6,13 +6,13 @@ import { atLeast } from "../../redis/find-system.ts";
 import type { RedisServer } from "../../redis/server.ts";
 import { type ProcessFaultDefinition, type SystemUnderTest, targetsIn } from "../fault.ts";
 
-/** For faults that a cluster does not allow: they write keys of any slot, or change a node's role. */
+/** The topologies for faults that cannot run on Redis Cluster, because they write keys in arbitrary slots or change a node's role. */
 export const WITHOUT_CLUSTER: readonly TopologyName[] = ["single", "replicated", "sentinel", "redlock", "external"];
 
-/** The `needsCommand` of a fault that calls `changeConfig`. */
+/** A harmless command that tests whether a server allows CONFIG. Faults that call `changeConfig` use it as their `needsCommand`. */
 export const CONFIG = ["CONFIG", "GET", "maxmemory"] as const;
 
-/** Completes the definition of a fault of a Redis server with what all of them have in common. */
+/** Defines a Redis server fault, filling in the defaults that all such faults share. */
 export function redisFault(
   definition: Omit<ProcessFaultDefinition, "group" | "targets" | "parameters"> &
     Partial<Pick<ProcessFaultDefinition, "parameters">>,
@@ -20,7 +20,7 @@ export function redisFault(
   return { group: "redis", targets: ["node"], parameters: {}, ...definition };
 }
 
-/** The clients by which the harness controls the servers that a fault is aimed at. */
+/** Returns Holdfast's admin connections to the servers that a fault targets. */
 export function adminsOf({ nodes }: SystemUnderTest, fault: PlannedFault): Redis[] {
   return targetsIn(nodes, fault).map(({ admin }) => admin);
 }
@@ -70,7 +70,7 @@ export async function readDirective(admin: Redis, name: string): Promise<string>
   return value;
 }
 
-/** Runs `work`, which writes to the server. A replica accepts writes meanwhile. */
+/** Runs `work` with `replica-read-only` turned off if the server is a replica, so that `work` can write to it. */
 export async function whileWritable<Value>(admin: Redis, work: () => Promise<Value>): Promise<Value> {
   const [role] = await admin.role();
   const restore = role === "slave" ? await changeConfig([admin], { "replica-read-only": "no" }) : undefined;

@@ -128,7 +128,7 @@ export const redisSlow = redisFault({
     const takesMs = Number(fault.parameters.takes);
     const everyMs = Number(fault.parameters.every);
     const admins = adminsOf(system, fault);
-    // Commands wait for a slow command to end, but after this limit of a script they get -BUSY.
+    // Disable the script time limit, so that other clients wait for the slow script instead of getting -BUSY.
     const restore = await changeConfig(admins, { "lua-time-limit": "0" });
     let healed = false;
     const injectedAtNs = nowNs();
@@ -154,7 +154,7 @@ export const redisSlow = redisFault({
 
 /** A script that never ends. It writes nothing, so SCRIPT KILL can end it. */
 const ENDLESS = "while true do end";
-/** After this time of one script the server answers other commands with -BUSY, ms. Before, it does not answer them. */
+/** The script run time after which Redis answers other clients with -BUSY, instead of making them wait. */
 const BUSY_AFTER_MS = "1";
 
 /** Runs a script that does not end. The server answers every other command with -BUSY until the script is killed. */

@@ -36,7 +36,7 @@ interface Proxy extends Omit<ProxyView, "toxics"> {
   toxics: Map<string, Toxic>;
 }
 
-/** The proxies and toxics of the API. Each change is made in the fault proxy too. Only one change may run at a time. */
+/** The proxies and toxics (faults) behind the Toxiproxy-compatible API, mirrored into the fault proxy. Callers must serialize changes. */
 export class ProxyCollection {
   private readonly proxies = new Map<string, Proxy>();
   private readonly driver: ProxyDriver;
@@ -62,7 +62,7 @@ export class ProxyCollection {
     return view(await this.add(input));
   }
 
-  /** Creates what is missing, replaces what differs. */
+  /** Implements `POST /populate`: creates the missing proxies, and replaces those whose addresses differ. */
   async populate(body: unknown): Promise<ProxyView[]> {
     const inputs = parse(z.array(proxySchema), body);
     for (const [index, input] of inputs.entries()) requireFields(input, ` at proxy ${index + 1}`);
@@ -234,7 +234,7 @@ const viewToxic = ({ name, type, stream, toxicity, attributes }: Toxic): ToxicVi
   attributes,
 });
 
-/** Toxics of the upstream come first, as in Toxiproxy. */
+/** Builds a proxy's JSON representation. Upstream toxics are listed first, as in Toxiproxy. */
 function view({ name, listen, upstream, enabled, toxics }: Proxy): ProxyView {
   const all = [...toxics.values()].map(viewToxic);
   const ordered = [

@@ -34,9 +34,8 @@ export interface ProxyServer {
 }
 
 /**
- * Runs the fault proxy without a run. It is controlled through the HTTP API of Toxiproxy 2. Every network fault of this
- * package is a type of toxic too. Throws `UsageError` for a bad configuration, and `UnavailableError` if it cannot
- * listen.
+ * Starts a standalone fault proxy that is controlled through Toxiproxy 2's HTTP API. Holdfast's own network faults are available as
+ * extra toxic types. Throws `UsageError` for a bad configuration, and `UnavailableError` if it cannot listen.
  */
 export async function runProxyServer(options: ProxyServerOptions = {}): Promise<ProxyServer> {
   const { supervisor, host = "127.0.0.1", port = 8474, seed = 1, config, anyAddress = false } = options;
@@ -94,7 +93,7 @@ async function listen(api: Server, host: string, port: number): Promise<void> {
   }
 }
 
-/** The version of Toxiproxy's API, which clients compare, and behind it the version of this package. */
+/** Returns the Toxiproxy API version that clients check, with Holdfast's version as build metadata. */
 function apiVersion(): string {
   const { version } = JSON.parse(readFileSync(join(packageRoot(), "package.json"), "utf8")) as { version: string };
   return `2.9.0+holdfast.${version}`;
@@ -119,7 +118,7 @@ function toxiproxyApi(proxies: ProxyCollection, version: string): Server {
 }
 
 async function answer(request: IncomingMessage, proxies: ProxyCollection, version: string): Promise<Answer> {
-  // A web page must not control the proxy. Toxiproxy does the same.
+  // Reject browsers, as Toxiproxy does, so that a web page cannot control the proxy.
   if (request.headers["user-agent"]?.startsWith("Mozilla/")) throw new ApiError("User agent not allowed", 403);
   const { pathname } = new URL(request.url ?? "/", "http://localhost");
   const [first, proxy, toxics, toxic] = pathname.split("/").slice(1).map(decodeURIComponent);

@@ -19,17 +19,17 @@ export const badRequest = (detail: string) => new ApiError(`bad request body: ${
 
 export type Stream = "upstream" | "downstream";
 
-/** The attributes of a toxic, complete. */
+/** A Toxiproxy toxic's attributes, with defaults filled in. */
 export type Attributes = Readonly<Record<string, number | string>>;
 
 export interface ToxicType {
-  /** Checks and completes the attributes. `before` has those of a toxic that is changed. Throws `ApiError` 400. */
+  /** Validates a toxic's attributes and fills in missing ones, from `before` when updating a toxic. Throws `ApiError` 400. */
   read(given: unknown, before?: Attributes): Attributes;
-  /** What the fault proxy is to do. */
+  /** Translates a toxic into the equivalent network fault. */
   fault(attributes: Attributes, stream: Stream, toxicity: number): { name: string; parameters: FaultParameters };
 }
 
-/** The type with this name: one of Toxiproxy, or a network fault, whose parameters are then the attributes. */
+/** Looks up a toxic type: one of Toxiproxy's own, or a Holdfast network fault, whose parameters become the toxic's attributes. */
 export function toxicTypeNamed(name: string): ToxicType | undefined {
   const own = toxiproxyTypes[name];
   if (own) return own;
@@ -39,7 +39,7 @@ export function toxicTypeNamed(name: string): ToxicType | undefined {
 
 const directionOf = (stream: Stream) => (stream === "upstream" ? "requests" : "replies");
 
-/** As in Toxiproxy 2.9, toxics/*.go. All attributes are whole numbers, 0 where not given. */
+/** The toxic types of Toxiproxy 2.9 (toxics/*.go). All attributes are integers that default to 0. */
 const toxiproxyTypes: Readonly<Record<string, ToxicType>> = {
   latency: numeric(["latency", "jitter"], ({ latency, jitter }) => ({
     name: "latency",
@@ -79,7 +79,7 @@ function numeric<Name extends string>(
 
 const valuesSchema = z.record(z.string(), z.union([z.number(), z.string()]));
 
-/** Attributes as in the plan language (`"5ms"`), or as numbers in ms, bytes, and bytes per second. */
+/** Exposes a network fault as a toxic type. Attributes are strings with units (`"5ms"`), or numbers in ms, bytes, or bytes per second. */
 function faultType({ name: fault, parameters: known }: FaultDescription): ToxicType {
   return {
     read(given, before = {}) {

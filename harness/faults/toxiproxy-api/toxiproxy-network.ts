@@ -8,13 +8,11 @@ import { networkFaultNamed } from "../proxy/network/registry.ts";
 import { inDirections, type NetworkFault, numberParameter, textParameter } from "../proxy/network-fault.ts";
 
 interface ToxiproxyOptions {
-  /** `http://127.0.0.1:8474`. */
+  /** The URL of the Toxiproxy server's API, such as `http://127.0.0.1:8474`. */
   url: URL;
   /** The prefix of the names of the run's proxies. It keeps them apart from other proxies on the server. */
   prefix: string;
-  /**
-   * Number of clients of the run, `client:1` to `client:n`. The server can do a fault only for all of them together.
-   */
+  /** The number of clients in the run. Toxiproxy cannot tell clients apart, so a fault must target all of them. */
   clients: number;
 }
 
@@ -33,9 +31,9 @@ interface Translation {
 }
 
 /**
- * A Toxiproxy server as the network of a run. It can do less than the fault proxy: only faults on whole nodes, in whole
- * milliseconds, and none on commands. `refuseIfUnable` finds out before the run. Throws `UnavailableError` if the
- * server does not answer.
+ * Injects network faults through an external Toxiproxy server instead of the built-in proxy. It supports only whole nodes and whole
+ * milliseconds, and no command faults, which `refuseIfUnable` checks before the run. Throws `UnavailableError` if the server does not
+ * answer.
  */
 export class ToxiproxyNetwork implements FaultNetwork {
   private readonly options: ToxiproxyOptions;
@@ -165,7 +163,7 @@ function translate(fault: NetworkFault, run: { nodes: readonly string[]; clients
 
 type Translate = (parameters: FaultParameters, name: string) => { toxics?: Toxic[]; disables?: boolean };
 
-/** By the name of the fault. */
+/** Translators from network faults to Toxiproxy toxics, by fault name. */
 const translations: Readonly<Record<string, Translate>> = {
   latency(parameters, name) {
     const distribution = textParameter(
@@ -227,7 +225,7 @@ function toxicsIn(parameters: FaultParameters, type: string, attributes: Record<
   return toxics;
 }
 
-/** The nodes at which the fault is aimed for every client. A Toxiproxy server cannot tell clients apart. */
+/** Returns the nodes for which a fault targets every client, because Toxiproxy cannot tell clients apart. */
 function wholeNodes(
   name: string,
   targets: readonly string[],

@@ -1,4 +1,5 @@
-// A program that fails without any fault may have met a flaw in the imitation of Node or of a server. One start for real tells which it is.
+// A program that fails without any fault may have hit a bug in the simulation of Node or of a server. Starting the program once as a
+// real process shows whether the program or the simulation is at fault.
 import { relative } from "node:path";
 import { HarnessError } from "../../core/errors.ts";
 import { findInstalledRedis } from "../../redis/find.ts";
@@ -19,12 +20,15 @@ export interface Question extends ProcessOwner {
   tell(text: string): void;
 }
 
-/** A real run takes as long as the simulation says. */
+/** Later crashes are not confirmed on real processes, because a real run would have to wait that long. */
 const LATEST_CRASH_MS = 60_000;
 const AT_FAULT =
   "The simulation is probably at fault, because the program works when it is started as a real process. Please report this, and test the program without virtual time meanwhile.";
 
-/** The result of a search, unless it accuses a program whose first schedule fails only in virtual time. */
+/**
+ * Returns the search's result, but withholds a failure if the program's fault-free run fails in virtual time and works as a real
+ * process.
+ */
 export async function askRealityBeforeAccusing(
   search: Promise<FaultSearchResult>,
   question: Question,
@@ -69,7 +73,7 @@ const blameSimulation = (name: string, why: string, what: string): FaultSearchRe
   schedules: 1,
 });
 
-/** Both are undefined if the program could not be run. */
+/** The outcome of the run on real processes. Both fields are undefined if the program could not be run. */
 type Answer = Pick<ScheduleRunResult, "works" | "gap">;
 
 /** Runs the schedule without faults under the guards of `replay --real`. */
@@ -78,7 +82,7 @@ async function tryForReal(question: Question, describe: (virtual: VirtualRun) =>
   const schedule = { seed, faults: [] };
   const process = startSimulationProcess(simulation, question);
   try {
-    // Virtual time needs no Redis, so none is fetched for this question.
+    // Use only an installed Redis. A virtual run needs no server, so this extra check must not download one.
     const redis = await findInstalledRedis({ supervisor });
     if (!redis) return {};
     question.tell(

@@ -1,12 +1,15 @@
 import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { EventBudget } from "../../search/strategy.ts";
 
-/** A process may have this many events at once, beside ten times all those of the run without faults. So it can work off any backlog. */
+/**
+ * The base of a process's event budget, which detects busy loops. Ten times the fault-free run's event count is added, so that a
+ * process can work off a backlog.
+ */
 const LEAST_EVENTS = 10_000;
-/** A timer of 1 ms fires this often. Whatever pauses longer is no busy loop, however long it goes on. */
+/** The minimum refill rate of the event budget: the rate at which a 1 ms timer fires. A loop that sleeps longer never counts as busy. */
 const LEAST_EVENTS_PER_SECOND = 500;
 
-/** The budget of every schedule, from the run without faults. */
+/** Derives the per-process event budget, which detects busy loops, from the event count and duration of the fault-free run. */
 export function makeBudget({ events = 0, endMs }: ScheduleRunResult): EventBudget {
   const usualPerSecond = events / Math.max(1, endMs / 1_000);
   return {

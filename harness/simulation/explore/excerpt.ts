@@ -1,3 +1,6 @@
+// Selects the few timeline entries that a report shows for a violation. Each entry is scored by its kind, its distance from a fault,
+// and whether it touches the keys or the job involved. Idle polling and repeated lines are dropped.
+
 import { groupBy } from "../../core/collections.ts";
 import { replaceIdsWithWildcards } from "../../core/words.ts";
 import { isSqlWrite } from "../../postgres/sql-text.ts";
@@ -9,21 +12,21 @@ import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { chooseRaceEntries } from "./race-excerpt.ts";
 
-/** As many rows as a reader takes in at a glance. */
+/** The maximum number of timeline entries in an excerpt. */
 const MOST_ROWS = 16;
-/** So many entries of a process after its fault, or after the end of that fault, show how it reacts. */
+/** How many of a process's timeline entries after the start or end of a fault count as its reaction to that fault. */
 const REACTION_ROWS = 4;
-/** So many commands before a write are taken for what it was computed from. */
+/** How many commands before a write are assumed to have supplied the written value. */
 const SOURCE_ROWS = 2;
-/** A command that finds nothing this often is a poll. */
+/** A command counts as idle polling once it has returned an empty reply this many times. */
 const LEAST_POLLS = 3;
-/** A fault that is repeated, and a complaint of the program, are shown at most this often for each process. */
+/** The maximum number of similar faults, and of similar log lines, that an excerpt shows per process. */
 const MOST_ALIKE = { faults: 3, lines: 2 };
 const COMPLAINT = /error|fail|cannot|refused/i;
 
 /**
- * These can change something, though Redis gives them no `write` flag or does not know them.
- * A timeline shortens SQL to `INSERT orders`, which `isSqlWrite` does not recognize.
+ * Commands that may write but have no `write` flag in Redis: scripts, HTTP methods and SQL verbs. A timeline shortens SQL to `INSERT
+ * orders`, which `isSqlWrite` does not recognize.
  */
 const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|insert|merge|commit|rollback)$/;
 const NOTHING = /^(nil|0|\[[0 ]*\]|\[0 0( \d+)+…?\]|no rows|\w+ 0|PONG)?$/;
@@ -66,7 +69,7 @@ function findDecisive(entries: readonly RecordedTimelineEntry[]): Set<RecordedTi
 function findSubjects(entries: readonly RecordedTimelineEntry[]): Set<string> {
   const commands = entries.filter(({ kind }) => kind === "command");
   const ofProcesses = commands.filter(({ process }) => process !== TEST);
-  // An assertion judges what the simulation has read last, or what its stand-ins have got.
+  // A failed assertion most likely concerns the test's last reads, or the HTTP requests that its stubs received.
   const lastOwn = commands.filter(({ process }) => process === TEST).slice(-REACTION_ROWS);
   const judged = [
     ...lastOwn.filter((entry) => !isWrite(entry)),
@@ -77,7 +80,7 @@ function findSubjects(entries: readonly RecordedTimelineEntry[]): Set<string> {
   const recent = new Map<string, RecordedTimelineEntry[]>();
   for (const entry of ofProcesses.filter((one) => !isOfLibrary(one))) {
     const before = recent.get(entry.process) ?? [];
-    // A wrong value may come from another key.
+    // A wrong value may have been computed from another key, so also include the keys that were read just before the write.
     if (isWrite(entry) && entry.touches?.some((key) => ofViolation.has(key)))
       for (const key of before.flatMap((one) => (isWrite(one) ? [] : (one.touches ?? [])))) subjects.add(key);
     recent.set(entry.process, [...before, entry].slice(-SOURCE_ROWS));
@@ -91,7 +94,7 @@ function countBy(entries: readonly RecordedTimelineEntry[], name: (entry: Record
   return (entry: RecordedTimelineEntry): number => counts.get(name(entry)) ?? 0;
 }
 
-/** Commands that look for work and find none, and those in which a library waits for it. Their late replies, too. */
+/** Finds the timeline entries of idle polling: commands with empty replies, a library's blocking reads, and their delayed replies. */
 function findIdlePolls(entries: readonly RecordedTimelineEntry[]): Set<RecordedTimelineEntry> {
   const waitsOfLibraries = new Set(
     entries.filter((one) => isOfLibrary(one) && BLOCKING_REDIS_COMMAND.test(one.text)).map(({ text }) => text),
@@ -99,7 +102,7 @@ function findIdlePolls(entries: readonly RecordedTimelineEntry[]): Set<RecordedT
   const empty = entries.filter(({ kind, text, reply }) =>
     reply === undefined ? kind === "command" && BLOCKING_REDIS_COMMAND.test(text) : NOTHING.test(reply),
   );
-  // A poll may name the time of day.
+  // Strip timestamps, so that polls that differ only in the current time count as the same command.
   const countAlike = countBy(empty, ({ text }) => text.replace(/\d{10,}/g, ""));
   return new Set([
     ...empty.filter((entry) => countAlike(entry) >= LEAST_POLLS || isOfLibrary(entry)),
@@ -109,22 +112,25 @@ function findIdlePolls(entries: readonly RecordedTimelineEntry[]): Set<RecordedT
 
 const shapeOf = ({ text }: RecordedTimelineEntry): string => text.replace(/\S*\d\S*/g, "");
 
-/** A printed frame of Node, of a library or of Holdfast. */
+/** Whether a line of output is a stack frame in Node, a library or Holdfast, rather than in the user's code. */
 const isForeignFrame = ({ kind, text }: RecordedTimelineEntry): boolean =>
   kind === "output" && /^ +at .*:\d+/.test(text) && parseStackFrames(text).every(({ file }) => findPackageOfFile(file));
 
-/** The entries that come after so many of their process with the same shape. */
+/** Groups similar entries by process, and returns those beyond the first `most` of each group. */
 function findSurplus(entries: readonly RecordedTimelineEntry[], most: number): RecordedTimelineEntry[] {
   return [...groupBy(entries, (entry) => `${entry.process} ${shapeOf(entry)}`).values()].flatMap((same) =>
     same.slice(most),
   );
 }
 
-/** The points for an entry that names the job, and for a line of output unlike any before the first fault. */
+/** Score bonuses for a timeline entry that names the failed job, and for a log line unlike any before the first fault. */
 const OWN_JOB = 12;
 const NEW_LINE = 10;
 
-/** Whose job each entry names. A bare number may be anything, so it counts only within a key, a path or a name, or as the last word. */
+/**
+ * Classifies timeline entries as naming the failed job (`own`) or another job (`other`). A numeric job id is ambiguous, so it matches
+ * only within a key, a path or a name, or as the last word.
+ */
 function sortByJob(
   entries: readonly RecordedTimelineEntry[],
   jobs: Violation["jobs"],
@@ -148,14 +154,14 @@ function sortByJob(
     if (texts.some((text) => own!.test(text))) sorted.set(entry, "own");
     else if (texts.some((text) => other!.test(text))) sorted.set(entry, "other");
   }
-  // If no entry names the job, its commands have another name for it, and the numbers that were found mean something else.
+  // If no entry names the failed job, the program uses other job ids than ours, so discard the matches as coincidences.
   return [...sorted.values()].includes("own") ? sorted : new Map();
 }
 
 /**
- * The entries that explain most: the faults and the violation, what touches their subjects, and how a process reacts to its fault.
- * Writes go before reads, the user's calls before those of a library, and what is rare or near a fault before the rest.
- * If the violation is that of one job, the entries that name it come first, and those that name only other jobs are left out.
+ * Selects the timeline entries that best explain a violation: the faults, the violation, commands on the affected keys, and each
+ * process's reaction to its fault. Writes rank above reads, the user's calls above a library's, and rare entries or those near a fault
+ * above the rest. If the violation concerns one job, entries that name that job rank first, and entries about other jobs are omitted.
  */
 export function excerptOf(
   all: readonly RecordedTimelineEntry[],
@@ -179,7 +185,7 @@ function chooseEntries(entries: readonly RecordedTimelineEntry[], jobs: Violatio
   const isAnchor = (entry: RecordedTimelineEntry) => isFault(entry) || WEIGHT[entry.kind] >= WEIGHT.life;
   const anchors = entries.flatMap((entry, index) => (isAnchor(entry) ? [index] : [])).slice(-50);
   const [decisive, subjects, idle] = [findDecisive(entries), findSubjects(entries), findIdlePolls(entries)];
-  // What a fault's command does a second time is often the harm itself.
+  // Remember the commands that faults hit, because a retry of such a command often causes the violation.
   const struck = new Set(entries.filter(isFault).map(({ text }) => text));
   const setUpRows = entries.findIndex(({ process }) => process !== TEST);
   const firstFault = entries.findIndex(isFault);

@@ -10,7 +10,7 @@ import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { excerptOf } from "./excerpt.ts";
 import { findOvertakers } from "./meanwhile.ts";
 
-/** A whole timeline, as a reader gets it. */
+/** Converts a recorded timeline to the entries that reports store and display. */
 export const listEntries = ({ entries }: RecordedTimeline, cwd: string): TimelineEntry[] =>
   skipHelperStackFrames(mergeRelatedTimelineEntries(entries)).map((entry) => toStored(entry, cwd));
 
@@ -25,7 +25,7 @@ export function explainViolation(
     span,
     subjects,
   });
-  // The lanes of a scenario show what the other request sent meanwhile.
+  // Scenario findings (those with `subjects`) already show the competing request's commands, so they need no `overtakers`.
   const faults = timeline.faults.map((struck) => ({
     ...struck,
     overtakers: subjects ? [] : findOvertakers(struck, timeline.entries),

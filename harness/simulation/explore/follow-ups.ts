@@ -1,4 +1,5 @@
-// The schedules that a simulation asks for beside those of the strategy: faults under its other loads, and a fault that strikes again and again.
+// Extra schedules beyond those of the search strategy: faults under a simulation's alternative loads, and one fault injected
+// repeatedly to expose a resource leak.
 
 import {
   type CommandFault,
@@ -14,13 +15,13 @@ import type { ScheduleRunResult } from "../../search/observed.ts";
 import { selectForShard } from "../../search/split.ts";
 import { type FaultSchedule, faultAppliesTo, type SeenCommand } from "../../search/strategy.ts";
 
-/** A pool has 10 connections by default, and seldom more than 20. */
+/** How often a fault is repeated to exhaust a leaking connection pool. Pools default to 10 connections, and seldom exceed 20. */
 export const MOST_TIMES = 25;
-/** A residue may come of many faults. So many of them are repeated. */
+/** Many different faults can cause the same leak. At most this many of them are tested with repeated injection. */
 const REPEATS_OF_A_RESIDUE = 2;
-/** Each schedule of another load costs more than a usual one. So only this many kinds of commands get faults in it. */
+/** Schedules under an alternative load are expensive, so faults target at most this many kinds of command there. */
 const MOST_KINDS = 12;
-/** What breaks a command, its connection or its process. */
+/** The faults that abort a command, its connection or its process, rather than delay it. */
 const BREAKING: readonly CommandFaultName[] = [
   "worker-kill",
   "reset",
@@ -29,24 +30,24 @@ const BREAKING: readonly CommandFaultName[] = [
   "postgres-cancel",
 ];
 
-/** Something that a schedule has left behind. */
+/** A resource that a schedule leaked, and that the fault-free run did not. */
 export interface Residue {
   subject: string;
-  /** The first schedule that left it, or a later one with fewer faults. */
+  /** The first schedule that caused the leak, or a later one with fewer faults. */
   schedule: FaultSchedule;
 }
 
 export class FollowUps {
   private readonly drawn = new WeakSet<FaultSchedule>();
-  /** They come before the strategy's schedules. */
+  /** Follow-up schedules that run before the search strategy's next schedule. */
   private readonly urgent: FaultSchedule[] = [];
-  /** They come after the strategy's first pass. */
+  /** Follow-up schedules that wait until the search strategy has finished its first pass. */
   private readonly later: FaultSchedule[] = [];
   private readonly found = new Map<string, Residue & { repeats: number }>();
   private readonly plain: ScheduleRunResult;
   private readonly variants: readonly FaultVariant[];
   private readonly shard: Shard;
-  /** How many have still to run. */
+  /** The number of follow-up schedules that have not run yet. */
   left = 0;
   /** The tests that cannot run, each with its reason. */
   readonly skipped: string[] = [];
@@ -71,7 +72,8 @@ export class FollowUps {
         asked.map((schedule) => ({ seed, ...schedule })),
       ),
     );
-    // A client that is not given back after its connection broke leaves nothing that a server could see.
+    // A pool client that is never released after a connection error is invisible to the server. So always repeat `postgres-close`, to
+    // see whether the pool runs dry.
     const closes = this.aim(plain.commands, ({ name }) => name === "postgres-close", 0);
     const repeated = closes.map((fault) => ({ seed, faults: [{ ...fault, times: MOST_TIMES }] }));
     this.add(this.later, selectForShard(shard, repeated));
@@ -89,7 +91,7 @@ export class FollowUps {
     return this.urgent.shift() ?? (isFirstPassOver ? this.later.shift() : undefined);
   }
 
-  /** Takes note of any schedule of the search that has run. */
+  /** Examines a finished schedule, and queues follow-ups for any new load or leaked resource that it reveals. */
   learn(schedule: FaultSchedule, run: ScheduleRunResult): void {
     if (this.drawn.has(schedule)) this.left -= 1;
     const isSound = !run.violation && !run.passedOver && run.gap === undefined;
@@ -117,13 +119,16 @@ export class FollowUps {
     return listHeldSteps(commands, events);
   }
 
-  /** The wanted faults at one command of each kind. @param share 0: the first of its kind. 0.5: one in the middle */
+  /**
+   * Targets each wanted fault at one command of each kind.
+   * @param share which of the similar commands to target: 0 for the first, 0.5 for the middle one
+   */
   private aim(
     commands: readonly SeenCommand[],
     isWanted: (variant: FaultVariant) => boolean,
     share: number,
   ): CommandFault[] {
-    // The first length of a fault is enough.
+    // Group the variants of a fault that differ only in duration. Only the first of each group is used.
     const variants = [
       ...groupBy(this.variants.filter(isWanted), ({ name, isBefore }) => `${name} ${isBefore}`).values(),
     ];
@@ -155,6 +160,9 @@ export class FollowUps {
   }
 }
 
-/** How often the faults of a schedule strike. An ordinary event is no fault. */
+/**
+ * Counts a schedule's fault injections, including repetitions. Delays that only make room for a normal event (`meanwhile`) do not
+ * count.
+ */
 export const weigh = ({ faults }: FaultSchedule): number =>
   faults.reduce((sum, { times = 1, meanwhile }) => sum + (meanwhile ? 0 : times), 0);

@@ -10,8 +10,8 @@ const HOLD_BACK: readonly CommandFaultName[] = ["worker-stop", "delay-request", 
 const MOST_LINES = 2;
 
 /**
- * The commands of other processes that conflict with the one that a fault has held back, one for each line of code. A race has two
- * sides, and the mistake may be on the side that met no fault.
+ * Finds other processes' commands that conflict with a delayed command during its delay, one per source line. The report shows both
+ * sides of the race, because the bug may be on the side that had no fault.
  */
 export function findOvertakers(
   { fault, atMs, place, touches }: InjectedRequestFault,
@@ -20,7 +20,7 @@ export function findOvertakers(
   if (!HOLD_BACK.includes(fault.name)) return [];
   const { process, command } = fault.at;
   const commands = entries.filter(({ kind }) => kind === "command");
-  // A COMMIT or an EXEC is about what its process sent before.
+  // COMMIT and EXEC name no keys or tables, so use those of the process's previous command.
   const before = commands.findLast((one) => one.process === process && one.atMs <= atMs && one.touches?.length);
   const subjects = touches.length > 0 ? touches : (before?.touches ?? []);
   const isStruckWrite = isWrite({ kind: "command", text: command });

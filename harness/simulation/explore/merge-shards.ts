@@ -21,7 +21,7 @@ type Merged = Required<
   assumptions?: SimulationResult["assumptions"];
 };
 
-/** What the shards of one search have shown together. Each must be given once. The one whose counterexample is shown comes first. */
+/** Merges the results of a sharded search. Pass each shard once, starting with the shard whose counterexample is to be shown. */
 export function mergeSearches(parts: readonly SimulationResult[]): Merged {
   const schedules = sum(parts, (part) => part.schedules);
   const properties = mergeTables(parts);
@@ -66,7 +66,10 @@ export function mergeSearches(parts: readonly SimulationResult[]): Merged {
 const dropRepeats = <Item>(items: readonly Item[], name: (item: Item) => string): Item[] =>
   [...groupBy(items, name).values()].map((same) => same[0]!);
 
-/** A doubt of one shard stays, also if the property held in the others. Beside a violation, none counts as held. */
+/**
+ * Merges the shards' property results. A property that one shard could not test stays untested, even if it passed in the others. If
+ * any property is violated, none is reported as passed.
+ */
 function mergeTables(parts: readonly SimulationResult[]): Property[] {
   const all = parts.flatMap(({ properties = [] }) => properties);
   const violated = all.filter(isNewViolation);
@@ -92,7 +95,7 @@ const OTHER_CODE =
 const agree = (parts: readonly SimulationResult[]): boolean =>
   new Set(parts.flatMap(({ share }) => share?.fingerprint ?? [])).size <= 1;
 
-/** A command has had each fault only if every shard has finished its part there. */
+/** Merges the shards' fault coverage. A command counts as covered only if every shard has run its share of that command's faults. */
 function mergeCovered(parts: readonly SimulationResult[]): SimulationResult["covered"] {
   const [{ covered, shard }] = parts as [SimulationResult];
   if (!covered) return undefined;

@@ -1,4 +1,5 @@
-// The excerpt of a scenario's finding: the reads and writes of what was harmed. Lines of a log would push them out.
+// Selects the timeline excerpt for a scenario's finding: the reads and writes of the corrupted data. Log lines are omitted to leave
+// room for them.
 import { replaceIdsWithWildcards } from "../../core/words.ts";
 import type { Violation } from "../../search/properties.ts";
 import { BLOCKING_REDIS_COMMAND } from "../../traffic/join-entries.ts";
@@ -16,13 +17,15 @@ export function chooseRaceEntries(
 ): Set<RecordedTimelineEntry> {
   const isFault = ({ kind, fault }: RecordedTimelineEntry) => kind === "fault" || fault !== undefined;
   const central = [...harmed, ...entries.filter(isFault).flatMap(({ touches = [] }) => touches)];
-  // An empty name stands for all that a script or a trigger may touch. Beside harmed rows, that would be the traffic of a queue.
+  // An empty name is a wildcard for whatever a script or trigger touches. Drop it when the corrupted data is known, or it would match
+  // unrelated queue traffic.
   const further = harmed.length > 0 ? written.filter(Boolean) : written;
   const isAbout = ({ touches = [] }: RecordedTimelineEntry, names: readonly string[]) =>
     touches.some((touched) =>
       ["", touched, touched.split(".").at(-1)!, replaceIdsWithWildcards(touched)].some((name) => names.includes(name)),
     );
-  // A queue keeps its books in transactions of Redis, too.
+  // Queue libraries also use Redis transactions, so a transaction's end is relevant only if the previous command touched the affected
+  // data.
   const followsSubject = (entry: RecordedTimelineEntry) => {
     const before = entries
       .slice(0, entries.indexOf(entry))
@@ -38,7 +41,7 @@ export function chooseRaceEntries(
     return ENDS_TRANSACTION.test(text) && (!text.startsWith("EXEC") || followsSubject(entry)) ? 3 : undefined;
   };
   const faultAt = entries.findIndex(isFault);
-  // Of a read that a process repeats, the one nearest to the fault says the most.
+  // When a process repeats a read, prefer the occurrence nearest to the fault.
   const seen = new Set<string>();
   const counts = new Map<string, number>();
   const ranked = entries

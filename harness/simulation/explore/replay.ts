@@ -34,17 +34,18 @@ export async function runOnce(
 
 /** How a replay runs under a debugger. */
 export interface Debugging {
-  /** 0: any free one. */
+  /** The inspector's port, or 0 for any free port. */
   port: number;
-  /** True: it stops at each call whose command meets a fault. */
+  /** Whether the debugger breaks at each call whose command is hit by a fault. */
   breaksAtFaults: boolean;
-  /** Gets what the user must know, as sentences. */
+  /** Prints a message for the user, such as the address to attach to. */
   tell(text: string): void;
 }
 
 /**
  * Runs one schedule in a process that waits for a debugger.
- * @param first an earlier run of it, because which call a fault meets is known only after the call
+ * @param first an earlier run of the schedule. It supplies the breakpoints, because the call that a fault hits is known only
+ * afterwards
  */
 export async function runDebugged(
   simulation: SimulationRef,
@@ -56,7 +57,8 @@ export async function runDebugged(
   const stopsAt = breaksAtFaults ? first.run.timeline?.faults.flatMap(({ stop }) => stop ?? []) : undefined;
   if (stopsAt?.length === 0)
     tell("No fault is injected in this run, so --break has nowhere to stop. Set a breakpoint.");
-  // A copy has no history of events that did not end, whose steps would be counted and timed.
+  // Copy the reference, so that the simulation is not recognized as one that stalled earlier. Stall detection would count and time the
+  // steps being debugged.
   const process = startSimulationProcess({ ...simulation }, { ...owner, isDebugged: true });
   try {
     await process.awaitDebugger(port, (url) =>
@@ -70,7 +72,10 @@ export async function runDebugged(
   }
 }
 
-/** What one run says about the properties. @param untestedReason why it says nothing about the property of the counterexample, unless it fails */
+/**
+ * Evaluates the properties for a single replayed schedule.
+ * @param untestedReason if set and the run has no violation, `property` is reported as untested for this reason
+ */
 export function judgeReplay(
   schedule: FaultSchedule,
   run: ScheduleRunResult,
@@ -79,7 +84,7 @@ export function judgeReplay(
 ): FaultSearchResult {
   const { violation, timeline, struck } = run;
   const tally = new SearchResultAggregator();
-  // One schedule need not reach each situation, nor bring all the evidence of a search.
+  // Drop the coverage requirements. They apply to a whole search, and a single replay cannot meet them.
   tally.add({ ...run, situations: {}, support: {} });
   const missed = schedule.faults.find(({ at }) => !struck.some((one) => JSON.stringify(one.at) === JSON.stringify(at)));
   const reason = missed

@@ -1,3 +1,7 @@
+// The fault search of a simulation. It runs once without faults to record the commands, then distributes fault schedules over child
+// processes. Each new violation is shrunk, and confirmed in a fresh process. If nothing fails, a last check verifies that runs are
+// deterministic. For speed, simulated processes share loaded packages. If that changes a result, the search restarts without sharing.
+
 import { availableParallelism } from "node:os";
 import {
   COMMAND_FAULTS,
@@ -46,7 +50,7 @@ import { type SimulationProcess, startSimulationProcess } from "./virtual-proces
 export interface SimulationSearchOptions extends SearchOptions, ProcessOwner {
   /** A default time limit is extended to reach this many schedules, and a search that ends with fewer says so. */
   minSchedules?: number | undefined;
-  /** Takes over if the first run shows that the simulation plays scenarios. */
+  /** Replaces the fault search if the first run shows that the simulation defines scenarios. */
   searchScenarios?(
     begun: BegunSearch,
     options: SimulationSearchOptions,
@@ -64,13 +68,13 @@ interface BegunSearch {
 
 /** Without `--time`, the first pass may take this much processor time. */
 const LONGEST_FIRST_PASS_MS = 300_000;
-/** And one schedule with faults may take this much. */
+/** The CPU time limit for one schedule with faults, unless `--time` is given. */
 const LONGEST_SCHEDULE_MS = 120_000;
-/** A search that is over sooner gains nothing from further processes. */
+/** Extra processes start only after this delay, because a shorter search would end before they are ready. */
 const MORE_CORES_AFTER_MS = 300;
-/** Even a short `--time` gives one schedule this much. */
+/** The minimum CPU time limit for one schedule, however short `--time` is. */
 const LEAST_FOR_A_SCHEDULE_MS = 1_000;
-/** Each warning of a residue costs a run that finds lines of code. */
+/** The maximum number of warnings about leaked resources. Each needs an extra run to find its source lines. */
 const MOST_RESIDUES = 3;
 const DETERMINISTIC = "the same schedule gives the same run";
 
@@ -100,7 +104,7 @@ interface Found {
 }
 
 class Search {
-  /** True: packages that the processes shared have changed a run. The search must begin again without sharing. */
+  /** Set if sharing loaded packages between simulated processes changed a run's result. The search must then restart without sharing. */
   needsFreshPackages = false;
   private readonly tally = new SearchResultAggregator();
   private readonly leftOut: string[] = [];
@@ -108,7 +112,7 @@ class Search {
   private readonly limits: Limit[] = [];
   private readonly findings: ConfirmedViolation[] = [];
   private hasFound = false;
-  /** For each busy loop that is a limit, the names of its faults. */
+  /** The names of the faults behind each tolerated busy loop, which is one that stops when its faults end. */
   private readonly loopCauses: CommandFaultName[][] = [];
   private readonly start: () => SimulationProcess;
   private readonly options: SimulationSearchOptions;
@@ -117,7 +121,7 @@ class Search {
   private readonly known: KnownFindings<VirtualRun>;
   private strategy: FaultSearchStrategy | undefined;
   private followUps: FollowUps | undefined;
-  /** What the shrinker may put in the place of a fault. */
+  /** Lists simpler alternatives to a list of faults, for the shrinker to try. */
   private simpler: (faults: readonly CommandFault[]) => Iterable<CommandFault[]> = () => [];
   private budget: EventBudget | undefined;
   private isOutOfTime = false;
@@ -144,7 +148,7 @@ class Search {
     tally.add(plain);
     await this.known.lookBehind({ schedule: faultFree, run: plain }, 1);
     if (plain.violation) await this.reportAll(faultFree, plain, false);
-    // What fails without a fault is not searched.
+    // Skip the fault search if the fault-free run already has a violation.
     const isSearched = !plain.violation;
     if (isSearched) await this.search(plain);
     const [confirmed, ...further] = this.findings.sort(compareGravity);
@@ -166,7 +170,7 @@ class Search {
       struck: tally.struck,
       passedOver: this.known.passedOver,
       confirmed,
-      // What a service did in place of its work is the only hint why.
+      // If a service's fault-free run was inconclusive, attach the timeline, which is the user's only clue to the cause.
       ...(plain.loads &&
         plain.gap !== undefined &&
         !plain.isOutOfTime && { timeline: (await this.recorded(faultFree, this.first)).timeline }),
@@ -263,7 +267,7 @@ class Search {
     }
     if (followUps.left > 0) this.leftOut.push(ofFollowUps);
     if (!strategy.isFirstPassOver) this.leftOut.push(describeTooFewSchedules(schedules, strategy.covered));
-    // One shard may have no fault in its share.
+    // A search that injected no fault has no verdict. A shard is exempt, because its share may contain no fault.
     if (names.length > 0 && !options.shard && tally.schedulesByFaults.length === 1)
       tally.markUntested(
         FAULT_COVERAGE_PROPERTY,
@@ -271,7 +275,7 @@ class Search {
       );
   }
 
-  /** Hands a simulation that plays scenarios over to their search. Whether its runs repeat is still asked here. */
+  /** Delegates to the scenario search, and then checks that the simulation is deterministic. */
   private async handOver(faultFree: FaultSchedule, plain: VirtualRun): Promise<FaultSearchResult> {
     const { first, start, budget, isFresh, mostCpuMs, tally, options } = this;
     const { faults = plain.options?.faults, schedules = plain.options?.schedules } = options;
@@ -284,7 +288,7 @@ class Search {
     return conclude();
   }
 
-  /** A warning for each residue that no finding has as its cause, with the lines of the faults that leave it. */
+  /** Builds a warning for each leaked resource that no finding already covers, with the source lines of the faults that cause the leak. */
   private async describeResidues(): Promise<string[]> {
     const { cwd = process.cwd() } = this.options;
     const warnings: string[] = [];
@@ -305,7 +309,10 @@ class Search {
     return warnings;
   }
 
-  /** A run that began before its violation was reported is played again. Otherwise the number of cores would change the search. */
+  /**
+   * Reruns a schedule if its violation was reported while it was running in parallel. Otherwise the result would depend on the number
+   * of cores.
+   */
   private async bringUpToDate(schedule: FaultSchedule, run: VirtualRun): Promise<VirtualRun> {
     const isOutdated = this.options.goesOn && this.known.isOutdated(run);
     return isOutdated ? await this.runIn(this.first, schedule, findOrder(schedule)) : run;
@@ -318,19 +325,22 @@ class Search {
     this.hasFound = true;
     const confirmed = await this.confirm(found);
     if (confirmed) this.findings.push(confirmed);
-    // A failure of the first run still has to be compared with real processes.
+    // Do not announce a failure of the first, fault-free run yet. It must first be confirmed on real processes.
     if (confirmed && this.tally.schedules > 1) this.options.onConfirmed?.(this.findings.toSorted(compareGravity));
-    // Each run of a busy loop is slow, and so is a run that never ends.
+    // Always stop at a busy loop or a run that never ends, because further schedules with that bug would be very slow.
     if (!confirmed || !this.options.goesOn || [NO_BUSY_LOOP, RUNS_TO_END_PROPERTY].includes(found.violation.property)) {
       if (confirmed && this.options.goesOn) this.leftOut.push(`the schedules after number ${this.tally.schedules}`);
       return true;
     }
     this.known.noteReported(confirmed.violation);
-    // The same schedule may have a further violation.
+    // Replay the schedule while ignoring the reported violation, which may have hidden another one.
     return await this.reportAll(struck, (await this.known.replay(struck)).run, hasLimits);
   }
 
-  /** The violation of a run that is neither known nor a limit. @param hasLimits false: the user has chosen the faults */
+  /**
+   * Returns a run's violation, unless it is a known finding or is tolerated as "not guaranteed".
+   * @param hasLimits whether any violation may be tolerated. False if the user chose the faults
+   */
   private async findViolation(struck: FaultSchedule, ran: VirtualRun, hasLimits: boolean): Promise<Found | undefined> {
     const { known, tally } = this;
     const played = known.isOutdated(ran) ? await known.replay(struck) : { schedule: struck, run: ran };
@@ -342,7 +352,7 @@ class Search {
     const found = hasLimits && losesWrites(schedule) ? await this.unlessLimit(failed) : failed;
     if (!found || !this.options.collects) return found;
     await known.add(found.schedule, found.violation, tally.schedules);
-    // The same schedule may have a further violation.
+    // Replay the schedule while ignoring the known violation, which may have hidden another one.
     return await this.findViolation(struck, (await known.replay(struck)).run, hasLimits);
   }
 
@@ -361,11 +371,14 @@ class Search {
     return { runners: [runnerOf(this.first), ...others], addCores };
   }
 
-  /** No code can keep a write that Redis has acknowledged and lost. The first violation that needs such a loss is noted as a limit. */
+  /**
+   * Filters out a violation that occurs only when Redis loses an acknowledged write, which no client can prevent. The first such
+   * violation of each property is recorded as "not guaranteed".
+   */
   private async unlessLimit(found: Found): Promise<Found | undefined> {
     const { schedule } = found;
     const others = schedule.faults.filter((fault) => !losesWrite(fault));
-    // The other faults may be enough, also if the loss alone breaks the same property.
+    // Retry without the faults that lose writes. If the remaining faults still cause a violation, it is a real bug.
     if (others.length > 0) {
       const { violation, struck, hasLoopEnded } = await this.runIn(this.first, { ...schedule, faults: others });
       if (violation && !hasLoopEnded) return { schedule: { ...schedule, faults: struck }, violation };
@@ -382,7 +395,10 @@ class Search {
     return undefined;
   }
 
-  /** A busy loop that ends with its faults is a limit. Each run of it is slow, so a fault that causes it alone stays short from now on. */
+  /**
+   * Records a busy loop that stops when its faults end as "not guaranteed". Such runs are slow, so if a single fault causes the loop,
+   * later schedules use only short durations of that fault.
+   */
   private async noteLoop(schedule: FaultSchedule, violation: Violation): Promise<void> {
     const isKnown = (names: readonly string[]) =>
       names.every((name) => schedule.faults.some((one) => one.name === name));
@@ -409,7 +425,7 @@ class Search {
       const { onProgress, timeMs } = this.options;
       onProgress?.({ phase: "shrinking", schedules: this.tally.schedules, cpuMs: 0, budget: { timeMs } });
       const { violation, struck, hasLoopEnded } = await this.runIn(this.first, schedule);
-      // A loop that goes on must not shrink to one that ends.
+      // Shrinking must preserve the violation. In particular, an endless busy loop must not shrink to one that ends with its fault.
       const isSame =
         violation?.property === found.violation.property &&
         violation.kind === found.violation.kind &&
@@ -434,7 +450,8 @@ class Search {
     const { violation, timeline } = run;
     if (violation) {
       const isBusy = violation.property === NO_BUSY_LOOP;
-      // Without faults, the run may be a long one.
+      // Rerun with slower timing, to see whether the violation needs exact timing. Skip this for the default fault-free run, which may
+      // be long.
       const slower =
         !isBusy && (schedule.faults.length > 0 || schedule.startMs !== undefined)
           ? await this.runIn(this.first, schedule, { follows: timeline.order })
@@ -465,7 +482,10 @@ class Search {
     return undefined;
   }
 
-  /** Runs a schedule in two processes with fresh packages. They must agree, and must send what the search has seen. */
+  /**
+   * Runs a schedule in two processes with freshly loaded packages, and checks that both runs match each other and the search's earlier
+   * run.
+   */
   private async checkDeterminism(schedule: FaultSchedule, searched: ScheduleRunResult): Promise<void> {
     const [one, other] = await Promise.all([
       this.recorded(schedule, this.start()),
@@ -499,17 +519,20 @@ const noPlaceFor = (names: readonly CommandFaultName[]): string =>
 const KEEPS_STATE =
   "The code keeps state from one schedule to the next, for example in a Node core module or a built-in object.";
 
-/** The faults of a trial are aimed at the commands of its run without faults. */
+/** Asks an alternative load's fault-free run to record its commands, so that later schedules can target faults at them. */
 const findOrder = ({ trial, faults }: FaultSchedule): Pick<ScheduleRunRequest, "keeps"> | undefined =>
   trial && faults.length === 0 ? { keeps: "commands" } : undefined;
 
-/** A violation that needs no fault comes first. Of equally grave violations, that with fewer faults is the likelier to happen. */
+/**
+ * Orders violations for the report: those that need no fault first, then by severity, then by the fewest faults, as the likeliest to
+ * happen.
+ */
 const compareGravity = (one: ConfirmedViolation, other: ConfirmedViolation): number =>
   Math.sign(weigh(one.schedule)) - Math.sign(weigh(other.schedule)) ||
   (one.violation.rank ?? 0) - (other.violation.rank ?? 0) ||
   weigh(one.schedule) - weigh(other.schedule);
 
-/** Of the faults that `harness app` wants, a program gets none of a server that it never uses, unless it wants no others. */
+/** Lists the faults to inject by default. Drops `wanted` faults for servers that the program never uses, unless that would leave none. */
 function listDefaultFaults(
   wanted: readonly CommandFaultName[] | undefined,
   plain: VirtualRun,

@@ -10,7 +10,8 @@ import type { VirtualRun } from "../virtual/runner.ts";
 type Claims = Pick<FaultSearchResult, "properties" | "leftOut" | "schedules" | "covered">;
 
 /**
- * What a shard may claim of its search. It leaves to the merge whether a situation is reached, and whether a command has had each fault.
+ * Restricts a search result to what a single shard can prove. Whether each expected situation occurred, and whether each command got
+ * every fault, is decided when the shards are merged.
  * @param plain the run without faults
  */
 export function asShard(

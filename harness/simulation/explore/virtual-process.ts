@@ -22,14 +22,17 @@ export interface SimulationProcess {
   end(): void;
 }
 
-/** So much processor time in one event is a reason to look closer, beside twice that of the longest run so far. It decides no verdict. */
+/**
+ * An event is suspected of never ending once it uses this much CPU time, plus twice the longest run so far. That only triggers a rerun
+ * that counts steps, and decides no verdict.
+ */
 const SUSPICIOUS_MS = 1_500;
-/** The first run of a process loads the packages, and that may be one event. */
+/** The stall threshold for a process's first run, which may load all packages within one event. */
 const SUSPICIOUS_AT_FIRST_MS = 10_000;
-/** An examined event ends by itself long before this. */
+/** The watchdog's limit while a stalled event is rerun with step counting. The step limit ends the event much sooner. */
 const EXAMINED_MS = 120_000;
 
-/** The simulations in which an event did not end. Their further schedules are examined from the start. */
+/** The simulations in which an event never ended. Their later schedules run with step counting from the start. */
 const stalling = new WeakSet<SimulationRef>();
 
 export function startSimulationProcess(simulation: SimulationRef, owner: ProcessOwner): SimulationProcess {
@@ -58,7 +61,7 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
     },
   });
   const run = async (order: ScheduleRunRequest): Promise<VirtualRun> => {
-    // The replay of a busy loop need not stall first.
+    // When replaying a known busy loop, count steps immediately instead of waiting for the watchdog to fire.
     isExamining ||= order.isSuspect === true;
     if (isExamining) return await inTurn.examine(order);
     if (longestMs === 0) child.allowSilence(SUSPICIOUS_AT_FIRST_MS);
@@ -69,7 +72,7 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
       return outcome;
     } catch (error) {
       if (!(isSpinning(error) || isOutOfMemory(error)) || isEnded) throw error;
-      // The calls that waited behind this one come here, too.
+      // Calls that were queued behind the stalled one fail too, so replace the child process only once.
       if (!isExamining) replace();
       isExamining = true;
       return await inTurn.examine(order);

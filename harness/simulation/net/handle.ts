@@ -5,7 +5,7 @@ export abstract class Handle extends Opaque {
   private isReferenced = true;
   private holdsOpen = false;
 
-  /** True: it waits for something. */
+  /** Whether the handle is waiting for I/O, such as a connection or data. */
   protected abstract isActive(): boolean;
 
   /** Changes the count of the handles that keep the process alive. */
@@ -25,7 +25,7 @@ export abstract class Handle extends Opaque {
     return this.isReferenced;
   }
 
-  /** Call it whenever `isActive` may have changed. */
+  /** Updates the process's count of open handles. Call it whenever `isActive` may have changed. */
   protected noteActivity(): void {
     const holdsOpen = this.isReferenced && this.isActive();
     this.countOpen(Number(holdsOpen) - Number(this.holdsOpen));

@@ -6,11 +6,11 @@ import type { VirtualProcess, VirtualTime } from "../time/virtual-time.ts";
 /** One end of a connection. The other end calls these functions. */
 export interface Side extends ByteConnection {
   readonly process: VirtualProcess;
-  /** Of a client's end. With the address of its process, it names the connection. */
+  /** The ephemeral port, on the client side only. Together with the process's address, it identifies the connection. */
   readonly localPort?: number | undefined;
 }
 
-/** What listens on a port. */
+/** A server that listens on a simulated port. */
 export interface Listener {
   readonly process: VirtualProcess;
   /** Accepts a connection, and returns the server's end. */
@@ -20,11 +20,11 @@ export interface Listener {
 /** The network of a simulation. Each packet has a random delay. Packets in one direction keep their order. */
 export class VirtualNetwork extends Opaque {
   readonly listeners = new Map<number, Listener>();
-  /** A Unix socket is a port with a name. */
+  /** Unix sockets are simulated as TCP ports. This maps each socket path to its port. */
   readonly portsOfPaths = new Map<string, number>();
   /** The local port of the last connection that a client made. */
   lastClientPort = 40_000;
-  /** The port that a server last saw of a client whose own port it does not learn. */
+  /** The last remote port that was made up for an accepted client with no `localPort`. */
   lastUnnamedPort = 50_000;
   watcher: SocketWatcher | undefined;
   private lastPort = 20_000;
@@ -37,7 +37,7 @@ export class VirtualNetwork extends Opaque {
     this.random = random;
   }
 
-  /** Who takes a connection to this address. Undefined: it is refused. */
+  /** Returns the server that listens at this address, or undefined if the connection is to be refused. */
   listenerAt(_host: string, port: number, _from: VirtualProcess, _speaksHttp = false): Listener | undefined {
     return this.listeners.get(port);
   }
@@ -52,7 +52,10 @@ export class VirtualNetwork extends Opaque {
     return ++this.lastPort;
   }
 
-  /** Calls `arrive` in a process after a random delay. Packets on one way keep their order. */
+  /**
+   * Delivers a packet by calling `arrive` in the process `to` after a random delay. Packets in one direction of a connection stay in
+   * order.
+   */
   send(way: Way, to: VirtualProcess, arrive: () => void): void {
     const tookNs = MIN_DELAY_NS + Math.floor(this.random() * VARIED_DELAY_NS);
     way.lastNs = Math.max(way.lastNs, this.time.nowNs + tookNs);
@@ -81,7 +84,7 @@ export class VirtualNetwork extends Opaque {
   }
 }
 
-/** One direction of a connection: when its last packet arrives. */
+/** One direction of a connection. It stores the last packet's arrival time, so that later packets cannot overtake it. */
 export interface Way {
   lastNs: number;
 }

@@ -6,7 +6,8 @@ import { currentSimulation } from "../time/current-simulation.ts";
 import { ServerHandle } from "./server-handle.ts";
 import { findHandle, findSymbol, type OwnedSocket, SocketHandle } from "./sockets.ts";
 
-// The classes of `node:net` stay Node's own. Wherever they would make a native handle or start a true timer, they get a simulated one.
+// Patches `node:net` for virtual time. Node's own Socket and Server classes are kept, but get simulated handles and timers instead of
+// native ones.
 
 const LOOPBACK = "127.0.0.1";
 const TIMER = findSymbol(new net.Socket(), "timeout");
@@ -17,7 +18,7 @@ type Options = net.TcpNetConnectOpts & { path?: string };
 type Done = (error?: Error) => void;
 type Chunk = { chunk: string; encoding: BufferEncoding };
 
-/** The members of a socket that Node does not declare. */
+/** The internal members of `net.Socket` that are missing from Node's type declarations. */
 interface Internals extends OwnedSocket {
   _pendingData: unknown;
   _peername: unknown;
@@ -38,7 +39,7 @@ export function replaceNet(): void {
   replace(tls, "TLSSocket", ([socket], real) => (findHandle(Object(socket)) ? refuseCall("tls.TLSSocket") : real()));
 }
 
-/** Every name is found. Where it leads, the network decides. */
+/** Resolves every host name to loopback. The simulated network routes by the original name, so the address does not matter. */
 const lookUpAnything: net.LookupFunction = (_host, _options, done) => process.nextTick(done, null, LOOPBACK, 4);
 
 function replaceConnect(): void {
@@ -63,7 +64,7 @@ function replaceConnect(): void {
     };
     return { to, afterConnectCall: dial };
   });
-  // Node's own function takes only a native handle.
+  // Node's `resetAndDestroy` accepts only native handles, so reimplement it for simulated ones.
   prototype.resetAndDestroy = function (this: Internals) {
     if (!findHandle(this)) return resetAndDestroy.call(this);
     if (this.connecting) this.once("connect", () => this._reset());
@@ -72,7 +73,10 @@ function replaceConnect(): void {
   };
 }
 
-/** Node's own function makes a native request for each write, and reads its result from native memory. */
+/**
+ * Routes socket writes to the simulated handle. Node's `_writeGeneric` cannot be reused, because it reads each write's result from
+ * native memory.
+ */
 function replaceWrite(): void {
   const { _writeGeneric: write } = prototype;
   prototype._writeGeneric = function (isList, data, encoding, done) {
@@ -96,7 +100,7 @@ function replaceIdleTimer(): void {
   };
   prototype.setTimeout = function (this: Internals, ms, listener) {
     stop(this);
-    // Node checks the arguments and adds the listener. Its timer gives way to a virtual one.
+    // Let Node validate the arguments and add the listener, then swap the real timer that it created for a virtual one.
     setRealTimeout.call(this, ms, listener);
     const realTimer = Reflect.get(this, TIMER) as (NodeJS.Timeout & { _idleTimeout: number }) | null;
     if (!realTimer) return this;
@@ -120,7 +124,7 @@ function replaceListen(): void {
   const server = net.Server.prototype as ServerInternals;
   const { listen, _listen2: listenOnHandle } = server;
   const isName = (host: unknown) => typeof host === "string" && host !== "" && !net.isIP(host);
-  // A process may listen on its own name, which no name server knows.
+  // A process may listen on its simulated host name, which DNS cannot resolve, so substitute loopback.
   server.listen = function (this: ServerInternals, ...args: unknown[]) {
     const [first, second] = args as [net.ListenOptions | undefined, unknown];
     if (isName(first?.host)) args[0] = { ...first, host: LOOPBACK };

@@ -7,15 +7,15 @@ import type { Listener, Side, VirtualNetwork } from "./network.ts";
 import { findErrno, SocketHandle, toAddressInfo } from "./sockets.ts";
 
 const EVERY_ADDRESS = /^(0\.0\.0\.0|::)$/;
-/** Each process is a machine of its own, so only its own servers take a port from each other. */
+/** The listening servers of each process. Each process simulates a separate machine, so ports conflict only within a process. */
 const listeningIn = new WeakMap<VirtualProcess, Set<ServerHandle>>();
 
 /** Takes the place of the native handle of a `net.Server`. */
 export class ServerHandle extends Handle implements Listener {
   readonly process: VirtualProcess;
-  /** Node sets it. It makes the socket, and emits `connection`. */
+  /** The callback that `net.Server` assigns. It wraps an accepted handle in a socket, and emits `connection`. */
   onconnection!: (status: number, client: SocketHandle) => void;
-  /** A Unix socket lacks it, and so `server.address()` gives its path. */
+  /** Undefined for a Unix socket, which makes `server.address()` return the path. */
   readonly getsockname: ((result: object) => number) | undefined;
   private readonly network: VirtualNetwork;
   private readonly context = new AsyncResource("TCPSERVERWRAP");
@@ -23,7 +23,7 @@ export class ServerHandle extends Handle implements Listener {
   private readonly port: number;
   private freePort: (() => void) | undefined;
 
-  /** @param port 0: any free one. -1: the address is the path of a Unix socket */
+  /** @param port 0 for any free port, or -1 if `address` is the path of a Unix socket */
   constructor(address: string, port: number) {
     super();
     const { time, network } = currentSimulation();

@@ -31,13 +31,16 @@ const errnos = new Map([...getSystemErrorMap()].map(([errno, [code]]) => [code, 
 /** The number by which a handle reports an error such as `ECONNREFUSED`. */
 export const findErrno = (code: string): number => errnos.get(code)!;
 
-/** About what the system buffers for one connection. Beyond this, a write is done only when the other end has read its bytes. */
+/**
+ * The approximate size of the kernel's buffers for one connection. Once they are full, a write completes only when the peer has read
+ * its bytes.
+ */
 const SEND_BUFFER_BYTES = 2 ** 21;
 
 /** How much Node asks for in one read. */
 const READ_BYTES = 2 ** 16;
 
-/** What Node gives to `connect` of a handle. */
+/** The request object that `net.Socket` passes to its handle's `connect`. */
 interface ConnectRequest {
   address: string;
   oncomplete(status: number, handle: object, request: object, isReadable: boolean, isWritable: boolean): void;
@@ -51,38 +54,41 @@ export const toAddressInfo = (address: string, port: number): AddressInfo => ({
   port,
 });
 
-/** The handle of a socket. Undefined: the socket is closed, or a real one. */
+/** Returns a socket's simulated handle, or undefined if the socket is closed or real. */
 export function findHandle(socket: object): SocketHandle | undefined {
   const { _handle: handle } = socket as OwnedSocket;
   return handle instanceof SocketHandle ? handle : undefined;
 }
 
-/** One end of a simulated connection. The other end calls the methods of `Side`, and Node calls those from `connect` on. */
+/**
+ * One end of a simulated connection, which replaces a `net.Socket`'s native handle. The peer calls the `Side` methods, and Node calls
+ * the native handle's methods, such as `connect` and `shutdown`.
+ */
 export class SocketHandle extends Handle implements Side {
   readonly process: VirtualProcess;
   localPort: number | undefined;
   bytesRead = 0;
   bytesWritten = 0;
-  /** True: the socket wants data. Node sets it. */
+  /** Set by `net.Socket` while its stream wants more data. */
   reading = false;
-  /** True: bytes have come since it last sent some. */
+  /** Whether the socket has received data since its last write. */
   hasAnswer = false;
-  /** True: it belongs to an HTTP client, so it does not mean Redis. */
+  /** Whether an HTTP client owns this socket. Such a connection is never routed to Redis. */
   speaksHttp = false;
-  /** True: Node chooses its timeouts, and not the code under test. */
+  /** Whether this socket's timeouts are set by Node itself, rather than by the code under test. */
   isTimeoutOfNode = false;
   private readonly network: VirtualNetwork;
   private readonly way: Way = { lastNs: 0 };
-  /** What has come while the socket did not read. Null is the end of the data. */
+  /** Packets that arrived while the socket was paused. Null marks the end of the stream. */
   private readonly unread: (Buffer | null)[] = [];
   private readonly waitingForRead: (() => void)[] = [];
-  /** Its events see the values that each `AsyncLocalStorage` had when the connection was made. */
+  /** The async context for socket events, so that they see the `AsyncLocalStorage` values from when the connection was opened. */
   private context = new AsyncResource("TCPWRAP");
   private localAddress: string;
   private remote: AddressInfo | undefined;
   private request: ConnectRequest | undefined;
   private peer: Side | undefined;
-  /** What it has written, and the other end may not have read. A part of that has arrived. */
+  /** The written bytes that the peer may not have read yet, for backpressure. `bytesArrived` counts those that have reached the peer. */
   private bytesUnderWay = 0;
   private bytesArrived = 0;
   private isConnecting = false;
@@ -99,7 +105,7 @@ export class SocketHandle extends Handle implements Side {
     this.process.onEnd.add(this.processEnded);
   }
 
-  /** Node names the owner of each handle under a private symbol. */
+  /** The `net.Socket` that owns this handle. Node stores it on the handle under a private symbol. */
   private get socket(): OwnedSocket {
     ownerSymbol ??= findSymbol(this, "owner_symbol");
     return Reflect.get(this, ownerSymbol) as OwnedSocket;
@@ -179,11 +185,11 @@ export class SocketHandle extends Handle implements Side {
     this.releaseWriter();
   };
 
-  /** As from the system, one read gives the packets that have piled up. Null is the end of the data. */
+  /** Joins buffered packets into one read, as the kernel does. Returns null at the end of the stream. */
   private readUnread(): Buffer | null {
     const { unread } = this;
     const [first] = unread;
-    // A reader that has paused must not take a write of any size into its stream.
+    // Split a very large packet, or a paused stream would absorb all of it and the sender would see no backpressure.
     if (first && first.length > SEND_BUFFER_BYTES) {
       unread[0] = first.subarray(READ_BYTES);
       return first.subarray(0, READ_BYTES);
@@ -195,7 +201,7 @@ export class SocketHandle extends Handle implements Side {
     return Buffer.concat(packets);
   }
 
-  /** False: the socket wants no more for now. */
+  /** Delivers bytes to the socket's stream or `onread` callback. Returns false to signal backpressure. */
   private passData(bytes: Buffer): boolean {
     const { socket } = this;
     const memory = Reflect.get(socket, ONREAD.buffer) as Uint8Array | null;
@@ -214,13 +220,13 @@ export class SocketHandle extends Handle implements Side {
     this.hasReadEnd = true;
     this.noteActivity();
     this.socket.push(null);
-    // With `onread`, nobody asks the stream for data, but its end must still be seen.
+    // With the `onread` option nothing reads the stream, so trigger a read to make it emit `end`.
     this.socket.read(0);
   }
 
-  /** @param bytes belong to the network from now on */
+  /** Sends bytes to the peer. The buffer is not copied, so the caller must not modify it afterwards. */
   write(bytes: Buffer, done: () => void): void {
-    // After `process.exit`, a `catch` or a `finally` may still run.
+    // Drop writes from an exited process. The simulated `process.exit` throws, so `catch` and `finally` blocks may still run.
     if (this.process.state === "ended") return;
     this.bytesWritten += bytes.length;
     this.bytesUnderWay += bytes.length;
@@ -232,13 +238,13 @@ export class SocketHandle extends Handle implements Side {
       const finish = () => mustWait && this.soon(done);
       if (!peer.whenRead) this.takeArrived(finish)();
       peer.receive(bytes);
-      // The question costs events, so it waits until the buffer is half full.
+      // Tracking the peer's reads costs extra events, so start only when the send buffer is half full.
       if (mustWait || this.bytesArrived > SEND_BUFFER_BYTES / 2) peer.whenRead?.(this.takeArrived(finish));
     });
     if (!mustWait) done();
   }
 
-  /** Returns the function that frees the room of the bytes that have arrived so far. */
+  /** Returns a callback that releases the send buffer space of the bytes delivered so far. */
   private takeArrived(afterwards: () => void): () => void {
     const { bytesArrived } = this;
     this.bytesArrived = 0;
@@ -261,7 +267,7 @@ export class SocketHandle extends Handle implements Side {
     time.at(time.nowNs, () => this.context.runInAsyncScope(act), this.process);
   }
 
-  /** The system closes the connections of a process that is gone. */
+  /** Resets the connection when its process exits, as the operating system would. */
   private readonly processEnded = (): void => {
     this.send((peer) => peer.lost());
   };
@@ -274,7 +280,10 @@ export class SocketHandle extends Handle implements Side {
     this.process.open.TCPSocketWrap += change;
   }
 
-  /** Node calls it some ticks after `dial`, when it has checked and looked up the address. A Unix socket has no port. */
+  /**
+   * Called by `net.Socket` a few ticks after `dial`, once the address is validated and resolved. `port` is undefined for a Unix
+   * socket.
+   */
   connect(request: ConnectRequest, address: string, port?: number): number {
     this.request = request;
     if (port !== undefined) this.remote = toAddressInfo(address, port);
@@ -308,7 +317,7 @@ export class SocketHandle extends Handle implements Side {
     return 0;
   }
 
-  /** Node takes 1 for a shutdown that is done at once. */
+  /** Half-closes the connection. Returning 1 tells Node that the shutdown completed synchronously. */
   shutdown(): number {
     this.hasSentEnd = true;
     this.send((peer) => peer.finished());
@@ -342,7 +351,7 @@ export class SocketHandle extends Handle implements Side {
     return 0;
   }
 
-  /** An HTTP agent calls it when it gives a kept connection to another request. */
+  /** Called by `http.Agent` when it reuses a keep-alive connection for another request. */
   asyncReset(): void {
     this.context = new AsyncResource("TCPWRAP");
   }

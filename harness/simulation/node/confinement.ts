@@ -1,21 +1,21 @@
 import { currentSimulation } from "../time/current-simulation.ts";
 import { ORCHESTRATOR } from "../time/virtual-time.ts";
 
-/** What the replaced functions of Node must know to keep the code under test within its run. */
+/** The policy that the patched Node APIs consult, to keep the code under test from reaching outside its run. */
 export interface Confinement {
-  /** True: the code that runs now is Holdfast's own, and may do anything. */
+  /** Whether Holdfast's own code is running, which is exempt from all restrictions. */
   isHarness(): boolean;
   /** Ends the run without a verdict. */
   giveUp(error: Error): void;
-  /** True: `dns.lookup` finds this name on this machine. */
+  /** Whether `dns.lookup` should resolve this host name to loopback. */
   isLocalName(host: string): boolean;
-  /** True: the run answers for this outside host. */
+  /** Whether a stub replaces this external host. */
   isStub(host: string): boolean;
-  /** Gives the result of work on another thread, at a moment that does not depend on how long the work takes. */
+  /** Awaits work on another thread, and resumes at a virtual time that does not depend on the work's real duration. */
   awaitRealWork<Value>(work: Promise<Value>): Promise<Value>;
 }
 
-/** That of virtual time, unless `confine` is called. */
+/** The active policy for patched Node APIs. It defaults to virtual time, and real processes override it with `confine`. */
 export const confinement: Confinement = {
   isHarness: () => currentSimulation().time.current.name === ORCHESTRATOR,
   giveUp: (error) => currentSimulation().time.fail(error),
@@ -24,7 +24,7 @@ export const confinement: Confinement = {
   awaitRealWork: (work) => currentSimulation().time.awaitRealWork(work),
 };
 
-/** Puts another confinement in its place, for a process that runs in real time. */
+/** Overrides the default `confinement`, for a process that runs in real time. */
 export function confine(other: Omit<Confinement, "awaitRealWork">): void {
   Object.assign(confinement, other, { awaitRealWork: (work: Promise<unknown>) => work });
 }

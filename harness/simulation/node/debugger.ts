@@ -3,9 +3,9 @@ import { pathToFileURL } from "node:url";
 import type { Breakpoint } from "../../traffic/places/origins.ts";
 import type { VirtualTime } from "../time/virtual-time.ts";
 
-/** The functions of a process that a debugger is to attach to. */
+/** The RPC methods with which the parent prepares this process for a debugger. */
 export const debuggee = {
-  /** Returns the address. Undefined: the port is not free. */
+  /** Opens the inspector and returns its URL, or undefined if the port is in use. */
   async openInspector(port: number): Promise<string | undefined> {
     const inspector = process.getBuiltinModule("node:inspector");
     // Whoever reaches the inspector can run any code. So it listens on loopback alone.
@@ -21,9 +21,13 @@ export const debuggee = {
 const TIME = "holdfast.time";
 let session: Session | undefined;
 
-/** Sets a breakpoint at each call, for its event alone. The debugger that is attached then stops in the code under test, before the call. */
+/**
+ * Sets a conditional breakpoint at each call site, which fires only during the given simulation event. The attached debugger then
+ * stops in the code under test, just before the call.
+ */
 export function stopAt(stops: readonly Breakpoint[], time: VirtualTime): void {
-  // A condition runs in the scope of the user's code, which has its own `globalThis`.
+  // Breakpoint conditions run in the user's scope, which has a separate `globalThis`. So expose the clock on the shared `Symbol`
+  // instead.
   Reflect.set(Symbol, Symbol.for(TIME), time);
   session?.disconnect();
   session = new (process.getBuiltinModule("node:inspector").Session)();
@@ -32,7 +36,7 @@ export function stopAt(stops: readonly Breakpoint[], time: VirtualTime): void {
   const isSameCall = (one: Breakpoint, other: Breakpoint) =>
     one.file === other.file && one.line === other.line && one.column === other.column;
   for (const stop of stops) {
-    // V8 takes one breakpoint for a place, and refuses the others.
+    // V8 allows only one breakpoint per source location, so combine all of the location's events into one condition.
     const events = stops.filter((other) => isSameCall(stop, other)).map(({ event }) => event);
     session.post(
       "Debugger.setBreakpointByUrl",

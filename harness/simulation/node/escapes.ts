@@ -15,8 +15,8 @@ import { digest, padsAtRandom, sign, signsAlike, verify } from "./web-crypto.ts"
 type Call = (...args: unknown[]) => unknown;
 
 /**
- * Makes each function of Node that uses another thread, another process or the real network run on this thread, or
- * throw. Virtual time does not wait for them, so every time limit of a lock would end before their answer.
+ * Patches every Node API that uses another thread, another process or the real network, so that it runs on this thread or throws.
+ * Virtual time does not wait for such work, so every timeout would fire before the result arrived.
  */
 export function closeEscapes(options?: EscapeOptions): void {
   usualAdvice = options?.advice ?? usualAdvice;
@@ -33,9 +33,9 @@ export function closeEscapes(options?: EscapeOptions): void {
 }
 
 export interface EscapeOptions {
-  /** The functions that stay, such as `http.request`, because the caller makes them work. */
+  /** Matches the APIs that are not blocked, such as `http.request`, because the caller simulates them itself. */
   allowed: RegExp;
-  /** What a user can do about a refused function. */
+  /** The advice to append to the error for a blocked API. */
   advice: string;
 }
 
@@ -49,11 +49,11 @@ export const DNS_QUERIES = /^(lookup|resolve|reverse)/;
  */
 const REFUSED: Readonly<Record<string, RegExp>> = {
   globalThis: /^fetch$/,
-  // The ids of simulated processes may be those of real ones.
+  // A simulated process id may coincide with a real one, so `process.kill` could signal an unrelated process.
   process: /^(kill|execve)$/,
   child_process: /^(spawn|exec|fork|ChildProcess)/,
   worker_threads: /^Worker$/,
-  // Agents for metrics make a socket when they load, and may never use it. Only these calls open it.
+  // Metrics agents create a UDP socket on load and may never use it. So block only the methods that open the socket.
   "dgram.Socket.prototype": /^(bind|connect|send)|Membership$/,
   tls: /^(connect|createServer)$/,
   http: /^(request|get|createServer)$/,
@@ -81,7 +81,10 @@ function refuse(path: string, pattern: RegExp, allowed: RegExp | undefined): voi
   }
 }
 
-/** These functions wait in real time, for ever if no other thread wakes them. Node itself needs them to wait for the module hooks. */
+/**
+ * Blocks `Atomics.wait` and `waitAsync`, which wait in real time, possibly forever. Calls from Node itself are allowed, because module
+ * hooks need them.
+ */
 function refuseWaits(): void {
   for (const name of ["wait", "waitAsync"]) {
     replace(Atomics, name, (_, real) => {
@@ -98,7 +101,7 @@ function onlyForHarness(called: string, real: () => unknown): unknown {
 
 /** Ends the simulation, because its code calls something that cannot be simulated. */
 export function refuseCall(called: string, advice = usualAdvice): never {
-  // The caller may be many frames away.
+  // Capture a deeper stack, so that it reaches the calling package or file that the error message names.
   Error.stackTraceLimit += 20;
   const { stack = "" } = new Error();
   Error.stackTraceLimit -= 20;
@@ -118,7 +121,10 @@ export function callerIn(stack: string): string {
   return name === undefined ? `The file ${file}` : `The package ${name}`;
 }
 
-/** Replaces a function or a class. It keeps its properties, which `promisify` needs. `real` makes the original call. */
+/**
+ * Wraps a function or class in a proxy that calls `instead`, whose `real` argument makes the original call. A proxy preserves the
+ * properties that `promisify` needs.
+ */
 export function replace(owner: object, name: string, instead: (args: unknown[], real: () => unknown) => unknown): void {
   const value = new Proxy(Reflect.get(owner, name) as Call, {
     apply: (target, self, args) => instead(args, () => Reflect.apply(target, self, args)),
@@ -127,7 +133,10 @@ export function replace(owner: object, name: string, instead: (args: unknown[], 
   Object.defineProperty(owner, name, { configurable: true, writable: true, value });
 }
 
-/** Calls the callback at the end of `args` with the values of `work`. It is called in a promise job, so that its errors end the right process. */
+/**
+ * Runs `work` synchronously, and passes its results to the Node-style callback that ends `args`. The callback runs in a microtask, so
+ * that its exceptions crash the right simulated process.
+ */
 function callBack(args: unknown[], work: (given: unknown[]) => unknown[]): void {
   const done = args.at(-1) as Call;
   new Promise<unknown[]>((resolve) => resolve(work(args.slice(0, -1)))).then((values) => done(null, ...values), done);
@@ -136,10 +145,7 @@ function callBack(args: unknown[], work: (given: unknown[]) => unknown[]): void 
 const twinOf = (owner: object, name: string) => Reflect.get(owner, `${name}Sync`) as Call;
 const hasTwin = (owner: object, name: string) => twinOf(owner, name) !== undefined;
 
-/**
- * The functions of `fs` that return a number of bytes and a buffer, with the names of these two values in the result of
- * a file handle.
- */
+/** The `fs` functions that yield a byte count and a buffer, mapped to the property names that `FileHandle` uses for those two results. */
 const TRANSFERS: Readonly<Record<string, readonly [string, string]>> = {
   read: ["bytesRead", "buffer"],
   readv: ["bytesRead", "buffers"],
@@ -149,7 +155,7 @@ const TRANSFERS: Readonly<Record<string, readonly [string, string]>> = {
 
 function transfer(name: string, [fd, data, ...rest]: unknown[]): unknown[] {
   if (name !== "read" || ArrayBuffer.isView(data)) return [twinOf(fs, name)(fd, data, ...rest), data];
-  // Only the asynchronous `read` may get its buffer among the options, or none.
+  // `fs.read` accepts its buffer in an options object, or allocates one. `fs.readSync` needs it as an argument.
   const options = { buffer: Buffer.alloc(16_384), ...(data as object) };
   return transfer(name, [fd, options.buffer, options]);
 }
@@ -183,7 +189,7 @@ export function useSynchronousFilePromises(appliesToCaller = (): boolean => true
   }
 }
 
-/** Does what the function of `fs.promises` with this name does. */
+/** Implements `fs.promises[name]` with the function's synchronous equivalent. */
 async function onFile(name: string, [file, ...rest]: unknown[]): Promise<unknown> {
   const [data] = rest;
   const isStream =
@@ -232,7 +238,10 @@ function useSynchronousWebCrypto(): void {
   );
 }
 
-/** These calls run on the thread pool while virtual time stands still. Their results depend only on their arguments. */
+/**
+ * Freezes virtual time while these Web Crypto calls run on the thread pool. That is deterministic, because their results depend only
+ * on their arguments.
+ */
 function awaitWebCrypto(): void {
   const { subtle } = crypto.webcrypto;
   const originals = Object.getPrototypeOf(subtle) as Record<string, () => Promise<unknown>>;
@@ -258,7 +267,7 @@ function useSeededKeys(): void {
   replace(crypto.webcrypto.subtle, "generateKey", (args, refused) => (makeWebKey as Call)(...args) ?? refused());
 }
 
-/** Addresses, local names and the hosts of stand-ins need no name server. Other names stay refused. */
+/** Patches DNS lookups to resolve IP addresses, local names and stub hosts without a DNS server. Other lookups remain blocked. */
 function lookUpLocalNames(): void {
   const lookUp = ([host, options]: unknown[]) => {
     const address = findAddress(String(host));
@@ -271,7 +280,7 @@ function lookUpLocalNames(): void {
     const found = lookUp(args);
     return found ? callBack(args, () => (Array.isArray(found) ? [found] : [found.address, found.family])) : refused();
   });
-  // Nodemailer asks a resolver first, and `lookup` if that has no record.
+  // Answer ENODATA for known hosts. Nodemailer tries a `dns.Resolver` first, and then falls back to the simulated `dns.lookup`.
   for (const name of ["resolve4", "resolve6"])
     replace(dns.Resolver.prototype, name, (args) => {
       const host = String(args[0]);

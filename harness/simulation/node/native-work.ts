@@ -1,6 +1,6 @@
 import zlib from "node:zlib";
 
-// Node does this work on other threads, for which virtual time does not wait.
+// Makes zlib streams and WebAssembly compilation synchronous. Node runs them on other threads, for which virtual time does not wait.
 
 type Call = (...args: unknown[]) => unknown;
 
@@ -30,7 +30,7 @@ export function useSynchronousZlibStreams(): void {
       return init.apply(this, args);
     };
     prototype.write = function (...args) {
-      // `fetch` misses an error that comes within the same turn.
+      // Defer the write, because `fetch` misses a zlib error that is raised in the same event loop turn.
       setImmediate(() => {
         if (!this.isClosed) this.writeSync(...args);
         this.written!();

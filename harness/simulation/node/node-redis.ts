@@ -3,8 +3,9 @@ import { createRequire } from "node:module";
 const CACHE_OF_CLASSES = /[/\\]@redis[/\\]client[/\\]dist[/\\]lib[/\\]single-entry-cache\.js$/;
 
 /**
- * node-redis makes new classes for each client whose options differ from those of the client before, if only by the port.
- * This takes longer than a whole schedule. So each copy of it that loads from now on gets a better cache. The classes stay the same.
+ * Patches the class cache of each copy of node-redis that loads later. node-redis rebuilds its client classes whenever any option
+ * differs from the previous client's, even the port, which takes longer than a whole schedule. The patched cache returns equivalent
+ * classes.
  */
 export function speedUpNodeRedis(): void {
   const { extensions } = createRequire(import.meta.url);

@@ -131,7 +131,7 @@ export function replaceRandomNumbers(): void {
     const done = typeof args.at(-1) === "function" ? (args.pop() as Done<number>) : undefined;
     const [first = 0, second] = args as number[];
     const [min, max] = second === undefined ? [0, first] : [first, second];
-    // This throws Node's error for wrong limits.
+    // Call the original only to validate the range, so that invalid arguments throw Node's own error.
     realRandomInt(min, max);
     return answer(min + Math.floor(random() * (max - min)), done);
   };
@@ -166,13 +166,13 @@ function openResources(): string[] {
 }
 
 /**
- * Makes this thread a thread of simulations, until it ends. Call it before any library loads. `simulate.ts` loads
- * libraries, so import it dynamically afterwards.
+ * Permanently switches this thread to virtual time by replacing Node's globals. Call it before any library loads. `simulate.ts` loads
+ * libraries, so import that dynamically afterwards.
  */
 export async function prepareThread(escapes?: EscapeOptions): Promise<void> {
-  // Node creates these streams when they are first used. On a terminal they are sockets, and need the real functions.
+  // Force Node to create these lazy streams now. On a terminal they are sockets, which need the unpatched `node:net`.
   void [process.stdout, process.stderr];
-  // Modules may ask for the time while they load. It stands still then.
+  // Install a placeholder simulation with a frozen clock, because modules may read the time while they load.
   const time = new VirtualTime();
   setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0.5 });
   replaceGlobals(escapes);

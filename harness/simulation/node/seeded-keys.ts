@@ -1,6 +1,7 @@
 import crypto, { type KeyObject, type webcrypto } from "node:crypto";
 
-// OpenSSL draws new keys from a source that cannot be replaced. These keys are made from `crypto.randomBytes`, which follows the seed.
+// Deterministic key generation. OpenSSL's random source cannot be seeded, so keys are built from the seeded `crypto.randomBytes`
+// instead.
 
 interface PairOptions {
   modulusLength?: number;
@@ -10,7 +11,7 @@ interface PairOptions {
   privateKeyEncoding?: object;
 }
 
-/** By their names in OpenSSL: the name in a JWK, and the bytes of a private key. */
+/** Maps each elliptic curve's OpenSSL name to its JWK name and its private key size in bytes. */
 const CURVES: Readonly<Record<string, readonly [string, number]>> = {
   prime256v1: ["P-256", 32],
   secp384r1: ["P-384", 48],
@@ -18,7 +19,7 @@ const CURVES: Readonly<Record<string, readonly [string, number]>> = {
   secp256k1: ["secp256k1", 32],
 };
 
-/** What stands before the 32 bytes of the private key in PKCS #8. See RFC 8410. */
+/** The DER header that precedes the 32-byte private key in PKCS #8. See RFC 8410. */
 const PREFIXES: Readonly<Record<string, string>> = {
   ed25519: "302e020100300506032b657004220420",
   x25519: "302e020100300506032b656e04220420",
@@ -27,7 +28,7 @@ const PREFIXES: Readonly<Record<string, string>> = {
 const findCurve = (name: string | undefined) =>
   Object.entries(CURVES).find(([inOpenSsl, [inJwk]]) => name === inOpenSsl || name === inJwk);
 
-/** Does what `crypto.generateKeyPairSync` does. Undefined: it cannot make such a key. */
+/** A seeded `crypto.generateKeyPairSync`. Returns undefined for an unsupported kind of key. */
 export function makeKeyPair(type: string, options: PairOptions = {}) {
   const privateKey = makePrivateKey(type, options);
   if (!privateKey) return undefined;
@@ -38,7 +39,7 @@ export function makeKeyPair(type: string, options: PairOptions = {}) {
   };
 }
 
-/** Does what `crypto.generateKeySync` does. */
+/** A seeded `crypto.generateKeySync`. */
 export const makeSecretKey = (bits: number): KeyObject => crypto.createSecretKey(crypto.randomBytes(bits >> 3));
 
 function makePrivateKey(type: string, options: PairOptions): KeyObject | undefined {
@@ -105,7 +106,7 @@ interface WebAlgorithm extends Pick<PairOptions, "modulusLength" | "namedCurve">
 
 const OF_PUBLIC_KEYS = /^(verify|encrypt|wrapKey)$/;
 
-/** Does what `crypto.subtle.generateKey` does. Undefined: it cannot make such a key. */
+/** A seeded `crypto.subtle.generateKey`. Returns undefined for an unsupported kind of key. */
 export function makeWebKey(
   given: string | WebAlgorithm,
   isExtractable: boolean,

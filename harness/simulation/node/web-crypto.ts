@@ -1,6 +1,7 @@
 import crypto, { type webcrypto } from "node:crypto";
 
-// Web Crypto works on the thread pool. These are the calls that libraries for tokens make, such as jose, done at once with `node:crypto`.
+// Synchronous versions of the Web Crypto calls that JWT libraries such as jose use. The originals run on the thread pool, outside
+// virtual time.
 
 type Data = ArrayBuffer | NodeJS.ArrayBufferView;
 type Algorithm = string | { name: string; hash?: Algorithm; saltLength?: number };
@@ -16,10 +17,10 @@ export async function digest(algorithm: Algorithm, data: Data): Promise<ArrayBuf
   return new Uint8Array(crypto.createHash(nameHash(algorithm)).update(toBytes(data)).digest()).buffer;
 }
 
-/** False: the signature has random parts, from a source that cannot be replaced. */
+/** Whether a signature algorithm is deterministic. The others use OpenSSL's random source, which cannot be seeded. */
 export const signsAlike = (algorithm: Algorithm): boolean => !/^(ECDSA|RSA-PSS|ML-DSA)/.test(readName(algorithm));
 
-/** True: this call encrypts with RSA-OAEP, whose padding comes from that source, too. */
+/** Whether a Web Crypto call encrypts with RSA-OAEP, whose random padding cannot be seeded. */
 export function padsAtRandom(method: string, args: readonly unknown[]): boolean {
   const algorithm = { encrypt: args[0], wrapKey: args[3] }[method];
   return /^RSA-OAEP$/i.test(Object(algorithm).name ?? algorithm);

@@ -10,9 +10,9 @@ import { quoteName } from "../../postgres/sql-text.ts";
 import { ClockFile } from "./clock.ts";
 import { AS_KEEPER, KEEP } from "./snapshot.ts";
 
-/** TRUNCATE leaves dead rows in the catalog, and empty files until a checkpoint. */
+/** The number of database resets between cleanups. TRUNCATE leaves dead catalog rows, and empty files until the next checkpoint. */
 const TIDY_EVERY = 50;
-/** A program may log in with other settings in each schedule. */
+/** Caps the pool of idle connections, which would grow forever if a program logged in with different settings in each schedule. */
 const MOST_IDLE = 100;
 const TOO_MANY_CONNECTIONS = "53300";
 const MAY_NOT_LOG_IN = "28000";
@@ -20,23 +20,26 @@ const MAY_NOT_LOG_IN = "28000";
 const nameCopy = (database: string): string =>
   KEPT_PREFIX + createHash("sha1").update(database).digest("hex").slice(0, 12);
 
-/** The databases of a private server. It outlives the schedules, and so do its connections: a new one costs more than most schedules. */
+/**
+ * Manages a private PostgreSQL server's databases, and resets them between schedules. Connections are pooled across schedules, because
+ * opening one takes longer than most schedules.
+ */
 export class Cluster {
   readonly clock: ClockFile;
-  /** Looks at the locks of the others. */
+  /** Holdfast's own connection, which inspects the other backends' locks. */
   readonly observer: Backend;
   /** The databases and the roles as they are now. */
   directory: Directory;
   /** The databases that a reset must make anew, because a statement has changed their statistics or their files. */
   readonly reorganised = new Set<string>();
   /**
-   * The databases whose tables a program has listed, in any schedule. Each reset makes them anew, too: its usual TRUNCATE moves rows of the
-   * catalog, so the list would have another order in each schedule.
+   * The databases whose tables a program has ever listed from the catalog. A reset recreates them, because the usual TRUNCATE moves
+   * catalog rows and would change the list's order between schedules.
    */
   readonly listed = new Set<string>();
   private readonly folder: string;
   private readonly atStart: Directory;
-  /** The one that was used last comes last. */
+  /** The pool of idle connections, with the most recently used last. */
   private readonly idle: Backend[] = [];
   private readonly keepers = new Map<string, Backend>();
   private readonly used = new Set<string>();
@@ -60,7 +63,8 @@ export class Cluster {
   }
 
   /**
-   * A backend that has truly logged in with these parameters. So RESET and DISCARD lead back to them.
+   * Returns a pooled or new connection that logged in with exactly these startup parameters, so that RESET and DISCARD restore the
+   * right values.
    * @throws LoginError
    */
   async take(database: string, startup: Readonly<Record<string, string>>): Promise<Backend> {
@@ -79,13 +83,16 @@ export class Cluster {
       const code = error instanceof LoginError && readField(error.reply, "C");
       if (code === MAY_NOT_LOG_IN) return await this.withLoginRight(startup.user!, open);
       if (code !== TOO_MANY_CONNECTIONS) throw error;
-      // Only the connections of this schedule may count.
+      // Idle pooled connections must not count against the connection limit, so close them and retry.
       await this.closeIdle();
       return await open();
     }
   }
 
-  /** Migrations often leave LOGIN and the password to whoever runs the server. A simulation asks for neither. */
+  /**
+   * Grants a role LOGIN while `open` connects. Migrations often leave LOGIN and the password to an administrator, so a simulation
+   * requires neither.
+   */
   private async withLoginRight(role: string, open: () => Promise<Backend>): Promise<Backend> {
     await this.observer.query(`alter role ${quoteName(role)} login`);
     try {
@@ -111,7 +118,7 @@ export class Cluster {
     return keeper;
   }
 
-  /** A database can be copied or dropped only while nobody is connected to it. */
+  /** Closes the pooled and maintenance connections, because PostgreSQL cannot copy or drop a database that is in use. */
   async closeIdle(): Promise<void> {
     const backends = [...this.keepers.values(), ...this.idle.splice(0)];
     this.keepers.clear();
@@ -123,7 +130,10 @@ export class Cluster {
     await Promise.all([this.closeIdle(), this.observer.close()]);
   }
 
-  /** What the databases hold now is the start of each schedule. @param hasJournal true: of large tables, only the changed rows are put back */
+  /**
+   * Snapshots the databases as the initial state of every schedule.
+   * @param hasJournal whether to journal changes to large tables, so that a reset restores only the changed rows
+   */
   async keep(hasJournal = false): Promise<void> {
     await this.observer.query(KEEP_SETTINGS);
     for (const database of this.directory.databases) {
@@ -133,7 +143,7 @@ export class Cluster {
     }
   }
 
-  /** Brings back the start. Call it when no connection is in use. */
+  /** Restores the databases to the snapshot that `keep` took. Call it when no connection is in use. */
   async reset(): Promise<void> {
     const { atStart, reorganised } = this;
     const isTidy = ++this.resets % TIDY_EVERY === 0;
@@ -179,7 +189,7 @@ export class Cluster {
 const RESET = `select holdfast.reset(), ${DIRECTORY}`;
 const TIDY = ["vacuum pg_class", "checkpoint"];
 
-/** A copy of a database has neither its owner nor its settings. */
+/** Saves each database's owner, privileges and settings, which CREATE DATABASE ... TEMPLATE does not copy. */
 const KEEP_SETTINGS = `create schema holdfast;
 create table holdfast.databases as select datname, datdba, datacl from pg_database;
 create table holdfast.settings as select datname, setrole, setconfig from pg_db_role_setting left join pg_database on oid = setdatabase`;

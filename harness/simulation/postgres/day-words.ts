@@ -1,4 +1,5 @@
-// Where a date is expected, the server reads 'now' and 'today' from the real clock. Elsewhere they are usual texts. Only the server can tell which.
+// Finds strings such as 'now' and 'today' that PostgreSQL would evaluate with the real clock. It does so only where it expects a date,
+// so the server is asked for each value's type.
 import type { Backend } from "../../postgres/backend.ts";
 import { encode, isReady, type Row, readType } from "../../postgres/protocol.ts";
 import { STRING, withoutComments } from "../../postgres/sql-text.ts";
@@ -8,19 +9,22 @@ const DAY = /^(today|tomorrow|yesterday)$/i;
 const HAS_DAY = /'(today|tomorrow|yesterday)'/i;
 const TAKES_PARAMETERS = /^[\s(]*(select|insert|update|delete|merge|with|values)\b/i;
 const UNCAST_STRING = new RegExp(String.raw`(?:${STRING})(\s*::)?`, "g");
-/** date, timestamp and timestamptz. */
+/** The type OIDs of date, timestamp and timestamptz. */
 const DATE_TYPES = new Set([1082, 1114, 1184]);
-/** text, char and varchar. */
+/** The type OIDs of text, char and varchar. */
 const TEXT_TYPES = new Set([25, 1042, 1043]);
 
 export interface TimeWords {
-  /** The indexes of the parameters that mean the start of the transaction. */
+  /** The indexes of the date parameters with the value 'now', which means the transaction's start time. */
   nowAt: number[];
-  /** A word that may be a date, and that cannot be replaced. */
+  /** A word such as 'today' that the server may read as a date, and that cannot be converted to virtual time. */
   refused?: string | undefined;
 }
 
-/** @param reach gives a connection to the statement's database */
+/**
+ * Finds the relative dates, such as 'now' and 'today', in a statement and its parameters.
+ * @param reach returns a connection to the statement's database
+ */
 export async function findTimeWords(sql: string, values: Row, reach: () => Promise<Backend>): Promise<TimeWords> {
   const isDay = (value: string | null) => DAY.test(value ?? "");
   const isNow = (value: string | null) => NOW.test(value ?? "");
@@ -45,7 +49,7 @@ export async function findTimeWords(sql: string, values: Row, reach: () => Promi
 
 /** The OIDs of the types of a statement's parameters. Undefined: the server cannot tell. */
 async function askParameterTypes(text: string, backend: Backend): Promise<number[] | undefined> {
-  // A stopped backend may hold the lock of a table.
+  // Use a 1 ms lock timeout, because a suspended backend may hold a table lock that would block the Parse forever.
   const question = [
     encode("Q", "begin; set local lock_timeout = 1"),
     encode("P", "", text, Buffer.alloc(2)),

@@ -23,17 +23,20 @@ const CLOSE: Batch = { messages: [], type: "X" };
 const FIRST_PID = 5_000_001;
 const NAMES_A_DATABASE = /\b(create|drop|alter)\s+database\b/i;
 const CHANGES_DIRECTORY = /^(DO|(CREATE|ALTER|DROP) (DATABASE|ROLE))$/;
-/** The functions for the locks of a session. Those of a transaction have `xact` in their names. */
+/**
+ * Matches SQL that may take or release a session-level advisory lock. Transaction-level functions have `xact` in their names, and do
+ * not match.
+ */
 const SESSION_LOCK = /advisory_(un)?lock|discard\s+all/i;
 const REORGANISES = /^(VACUUM|ANALYZE|CLUSTER|REINDEX|TRUNCATE TABLE)$/;
-/** The catalog of tables, and the views of it. */
+/** Matches SQL that reads `pg_class` or a view based on it. */
 const READS_TABLES = /\b(information_schema|pg_(class|tables|indexes|(mat)?views))\b/i;
 const OUTLIVES_A_SCHEDULE = /^\s*alter\s+system\b/i;
 const CATCHES = String.raw`when\s[\w\s'']*(others|deadlock_detected|lock_not_available|transaction_rollback|40P01|55P03)`;
 const FUNCTIONS_WITH_TIMEOUT = `select proname, prorettype = 'trigger'::regtype, split_part(setting, '=', 2)
   from pg_proc, unnest(proconfig) setting where oid >= 16384 and setting like 'holdfast.lock_timeout=%' order by 1`;
 
-/** True: the reply shows the order of the rows in the catalog of tables. */
+/** Whether a query returned several rows from the table catalog, so that its result may depend on the catalog's physical row order. */
 const listsTables = (sql: string, reply: readonly Buffer[]): boolean =>
   READS_TABLES.test(sql) && reply.filter((message) => wire.readType(message) === "D").length > 1;
 
@@ -42,23 +45,24 @@ const BEGIN = /^\s*(begin|start\s+transaction)\b[^;]*;?\s*$/i;
 export interface LockstepOptions {
   cluster: Cluster;
   network: VirtualNetwork;
-  /** The server's side of each connection runs in it. */
+  /** The simulated process that runs the server side of every connection. */
   process: VirtualProcess;
   seed: number;
-  /** Adds to the lane of a process. Undefined: the run keeps no timeline. */
+  /** Adds a timeline entry for a process. Undefined if the run records no timeline. */
   note: ((process: string, text: string) => void) | undefined;
-  /** A client has set a timeout. */
+  /** Called when a client sets a PostgreSQL timeout, such as `statement_timeout`. */
   onTimeout(ms: number): void;
 }
 
 /**
- * A real PostgreSQL within one schedule. Virtual time stands still while a backend runs, and only one backend runs at a time. One that waits
- * for a lock is stopped by a signal. Otherwise two of them would race for a row when a transaction ends.
+ * Drives a real PostgreSQL server deterministically for one schedule. Only one backend runs at a time, and virtual time is frozen
+ * meanwhile. A backend that waits for a lock is suspended with SIGSTOP, and resumed once it has the lock. Otherwise two waiters would
+ * race for a row when a transaction ends. The server's timeouts and deadlock check run as virtual timers.
  */
 export class Lockstep {
   readonly strays: StrayStatements = {};
   private readonly sessions: Session[] = [];
-  /** In the order in which they began to wait. */
+  /** The sessions that are blocked on a lock, longest wait first. */
   private readonly waiting: Session[] = [];
   private readonly logins = new Logins();
   private readonly options: LockstepOptions;
@@ -69,7 +73,10 @@ export class Lockstep {
     this.cluster = options.cluster;
   }
 
-  /** Each function of the result must be called in an event of its own. */
+  /**
+   * Opens a session for a client, and returns the connection's server side. Call each of that side's methods in a separate simulation
+   * event.
+   */
   accept(client: Side, name: string): Side {
     const session = new Session(client, FIRST_PID + this.sessions.length, name, this.options.onTimeout);
     this.sessions.push(session);
@@ -86,7 +93,7 @@ export class Lockstep {
     };
   }
 
-  /** Ends these connections as a fast shutdown does. Call it in an event of its own. */
+  /** Terminates the connections of the matching processes, as a PostgreSQL fast shutdown does. Call it in a separate simulation event. */
   shutDown(isHit: (process: string) => boolean): void {
     this.work(async () => {
       for (const session of this.sessions) if (isHit(session.name)) await this.terminate(session, ERRORS.shutdown);
@@ -117,7 +124,7 @@ export class Lockstep {
       .then(goOn);
   }
 
-  /** Does a job when a timeout of a session is over, unless the session has taken a step since. */
+  /** Runs `job` when the session's named timeout expires in virtual time, unless the session has made progress by then. */
   private startTimer(session: Session, name: TimeoutName, sinceNs: number, job: () => Promise<void>): void {
     const { process } = this.options;
     const { step } = session;
@@ -145,7 +152,7 @@ export class Lockstep {
 
   private async greet(session: Session, message: Buffer): Promise<void> {
     const code = message.readInt32BE(4);
-    // TLS within a simulation is a plain connection.
+    // Accept an SSLRequest, because simulated TLS sends plain text anyway. Decline GSS encryption.
     if (wire.asksForEncryption(message)) return this.send(session, [Buffer.from(code === wire.SSL ? "S" : "N")]);
     if (code === wire.CANCEL) {
       await this.signal(NOTICES.cancel, message.readInt32BE(8));
@@ -207,7 +214,10 @@ export class Lockstep {
     return rows;
   }
 
-  /** Waits until the backend has answered, or waits for a lock. When it is looked at changes nothing, since no other backend runs. */
+  /**
+   * Polls until the backend has replied or is blocked on a lock. The polling interval cannot affect the result, because no other
+   * backend is running.
+   */
   private async follow(session: Session): Promise<void> {
     const backend = session.backend!;
     for (
@@ -230,7 +240,7 @@ export class Lockstep {
     backend.signal("SIGSTOP");
     this.waiting.push(session);
     session.step += 1;
-    // What the backend has said before its wait may lie in the socket still.
+    // Yield to the event loop, to receive any messages that the backend sent before it blocked.
     await new Promise((resolve) => real.setImmediate(resolve));
     backend.inbox = this.obeyNotices(session, backend.inbox);
     await this.noteWait(session);
@@ -243,7 +253,10 @@ export class Lockstep {
     await this.refuseAfterTimeoutOfFunction(session);
   }
 
-  /** A function may have a `lock_timeout` of its own. Nobody can ask a stopped backend whether it waits within that function. */
+  /**
+   * Ends the run without a verdict if a lock wait outlasts the `lock_timeout` of a SQL function that may be running. A suspended
+   * backend cannot tell whether it is inside that function.
+   */
   private async refuseAfterTimeoutOfFunction(session: Session): Promise<void> {
     const { process } = this.options;
     const { step, sql } = session;
@@ -283,12 +296,16 @@ export class Lockstep {
       const detail = `Process ${session.pid} waits for a lock; blocked by process ${holder?.pid}.`;
       return await this.cancel(session, { detail, ...ERRORS.deadlock });
     }
-    // The cycle goes through the order of a queue. If others are in a true one, their own check ends it.
+    // This wait cycle exists only because of a lock queue's order. If other sessions are in a hard deadlock, their own deadlock check
+    // will break it.
     if (![...holders.keys()].some((other) => isInCycle(other, holders)))
       this.refuse(session, "a cycle of lock waits that PostgreSQL would resolve by reordering its wait queue");
   }
 
-  /** Who gives up a lock also grants it, before its own reply. So the table of locks is right while the new owner is still stopped. */
+  /**
+   * Resumes the suspended backends whose locks have been granted. A backend that releases a lock grants it to the next waiter before
+   * replying, so the lock table is current even while that waiter is suspended.
+   */
   private async wakeWaiting(): Promise<void> {
     while (this.waiting.length > 0) {
       const blockers = await this.findBlockers();
@@ -308,7 +325,7 @@ export class Lockstep {
     session.step += 1;
   }
 
-  /** Ends the wait of a statement with an error. */
+  /** Cancels a statement that is blocked on a lock, and reports `error` to its client. */
   private async cancel(session: Session, error: wire.SqlError): Promise<void> {
     const backend = session.backend!;
     this.stopWaiting(session);
@@ -326,7 +343,10 @@ export class Lockstep {
     await this.advance(session);
   }
 
-  /** The backend has seen a cancellation. A handler of PL/pgSQL for the true error has not run. */
+  /**
+   * Ends the run without a verdict if a PL/pgSQL handler might have caught the simulated error. The backend only saw a cancellation,
+   * so that handler did not run.
+   */
   private async refuseIfCaught(session: Session, seen: Buffer | undefined, { text }: wire.SqlError): Promise<void> {
     const context = seen ? wire.readField(seen, "W") : "PL/pgSQL function inline_code_block";
     const names = [...context.matchAll(/PL\/pgSQL function (?:\w+\.)?(\w+)/g)].map(([, name]) => name);
@@ -346,7 +366,10 @@ export class Lockstep {
     else if (target && this.waiting.includes(target)) await this.cancel(target, ERRORS.cancel);
   }
 
-  /** Gives the messages that are for the client. */
+  /**
+   * Handles the control notices (SQLSTATE `HF...`) that Holdfast's SQL functions raise, and returns the remaining messages for the
+   * client.
+   */
   private obeyNotices(session: Session, messages: readonly Buffer[]): Buffer[] {
     const { process } = this.options;
     return messages.filter((message) => {
@@ -362,7 +385,10 @@ export class Lockstep {
     });
   }
 
-  /** The listeners have their signal before the COMMIT is answered. The reply to a Sync comes after what the signal makes them send. */
+  /**
+   * Forwards pending NOTIFY messages to idle listeners. PostgreSQL signals listeners before it answers the COMMIT, so a Sync round
+   * trip collects all their notifications.
+   */
   private async passNotifications(): Promise<void> {
     for (const session of this.sessions) {
       const { listens, backend, isIdle } = session;
@@ -394,7 +420,7 @@ export class Lockstep {
     const isOfSibling = (other: Session) => other.name === name && other.backend && other.advisoryLockSql;
     if (reply.some(isRefusal) && this.sessions.some((other) => other !== session && isOfSibling(other)))
       this.strays.unlock ??= { process: name, sql };
-    // Within a transaction, its own locks would count, too.
+    // Check only between transactions, so that transaction-level advisory locks are not mistaken for session-level ones.
     if (!session.isIdle) return;
     session.uncheckedLockSql = undefined;
     const hasLock = await hasAdvisoryLock(this.cluster.observer, backend!.pid);
@@ -441,7 +467,8 @@ export class Lockstep {
     session.isClosed = true;
     session.backend = undefined;
     if (!backend) return;
-    // A Sync would commit what a broken connection rolls back.
+    // Close a backend that is mid-statement instead of pooling it. Reuse needs a Sync, which would commit work that a disconnect must
+    // roll back.
     if (wasWaiting || session.isMidway || !session.isReusable || backend.isBusy || backend.isClosed)
       await backend.close();
     else await this.cluster.giveBack(backend, session.status !== "I");

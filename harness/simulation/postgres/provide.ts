@@ -1,4 +1,4 @@
-// The parent's part: it starts the servers of the processes that simulate, which can start no process themselves.
+// Runs in the parent process, and starts a PostgreSQL server for each simulation child process, which cannot spawn processes itself.
 
 import { HarnessError } from "../../core/errors.ts";
 import { getOrCompute } from "../../core/remembered.ts";
@@ -17,16 +17,16 @@ import { IN_LOCKSTEP, stopClockForSetup } from "./variant.ts";
 type Runner = typeof virtualRunner;
 type Child = WatchedProcess<Runner>;
 
-/** What the setup of a simulation has left. Each of its servers starts from a copy. */
+/** The PostgreSQL binaries, and the data directory after a simulation's setup. Each server starts from a copy of that directory. */
 interface Prepared {
   programs: Runnable;
   data: string;
 }
 
-/** By the supervisor, whose end removes the folders. */
+/** Caches the prepared data directories per supervisor, because closing a supervisor deletes them. */
 const prepared = new WeakMap<Supervisor, Map<string, Promise<Prepared>>>();
 
-/** The same process, which gets a server of its own as soon as it asks for one. The server ends with it. */
+/** Wraps a simulation child process, so that it gets a private PostgreSQL server on demand. The server stops when the child ends. */
 export function withPostgres(child: Child, simulation: SimulationRef, owner: ProcessOwner): Child {
   const { supervisor } = owner;
   const ofRun = getOrCompute(prepared, supervisor, () => new Map());

@@ -3,19 +3,22 @@ import { applyEdits, type Edit, parseSql, scanSql, type Token } from "../../post
 import { quoteString } from "../../postgres/sql-text.ts";
 import { findTimeoutInBody, renameTimeouts } from "./timeout-statements.ts";
 
-/** Other texts need no parser. */
+/** A cheap pre-filter: SQL that does not match has no time keyword or timeout to rewrite, and is not parsed. */
 const MAY_BE_REAL = /current_(time|date)|localtime|_timeout|'(now|today|tomorrow|yesterday)/i;
 const TIME_TYPE = /^(timestamp(tz)?|date|time(tz)?|zone)$/;
 const TIME_KEYWORD = /^(current_(timestamp|date|time)|localtime(stamp)?)$/;
 const DAYS: Readonly<Record<string, number>> = { yesterday: -1, today: 0, tomorrow: 1 };
 
 export interface RewriteContext {
-  /** The start of the transaction, as SQL takes it. */
+  /** Returns the transaction's virtual start time as a SQL timestamp. */
   now(): string;
   refuse(what: string): void;
 }
 
-/** Replaces what would tell the real time and is no function, so that the database cannot replace it itself. */
+/**
+ * Rewrites the SQL keywords, literals and timeout settings that would use the real clock. Functions such as `now()` are replaced
+ * inside the database instead.
+ */
 export function rewriteForVirtualTime(sql: string, context: RewriteContext, isBody = false): string {
   if (!MAY_BE_REAL.test(sql)) return sql;
   const tokens = scanSql(sql);
@@ -46,7 +49,7 @@ function editKeyword(near: Near): Edit | undefined {
   return { first, text: `"${first.word}"${readWords(near, 1) === "(" ? "" : "()"}` };
 }
 
-/** The body of a function or a DO is a string. */
+/** Rewrites the SQL inside a string token that is the body of a function or DO block. */
 function editBody(near: Near, context: RewriteContext): Edit | undefined {
   const isBody = /^(as|do)$/.test(readWords(near, -1)) || readWords(near, -3, -2) === "do language";
   const first = near(0)!;
@@ -70,12 +73,12 @@ function editSpecialTime(
   const word = /^'(now|today|tomorrow|yesterday)(\(\))?'$/i.exec(first.text)?.[1]?.toLowerCase();
   if (word === undefined) return undefined;
   const isTimeAt = (distance: number) => TIME_TYPE.test(readWords(near, distance));
-  // TypeORM writes defaults such as CURRENT_DATE in this form.
+  // TypeORM writes defaults such as CURRENT_DATE as `('now'::text)::date`.
   if (word === "now" && readWords(near, -1, 1, 2, 3, 4) === "( :: text ) ::" && isTimeAt(5))
     return { first, last: near(2), text: "now()" };
   const isCast = readWords(near, 1) === "::" && isTimeAt(2);
   const isTyped = isTimeAt(-1) && readWords(near, -3, -2) !== "at time";
-  // The server reads such a default once, when it makes the column.
+  // PostgreSQL evaluates a column default of 'now' only once, when it creates the column.
   const isDefault = word === "now" && findTimeDefaults(parseSql(sql)).includes(first.start);
   const isTime = isCast || isTyped || isDefault;
   if (word === "now" && isTime && !isBody) return { first, text: `'${context.now()}'` };
@@ -84,7 +87,7 @@ function editSpecialTime(
   return undefined;
 }
 
-/** The offsets of the defaults of the columns for times that a text defines, as in `created_at timestamp default 'now()'`. */
+/** Returns the source offsets of the literal defaults of date and timestamp columns, as in `created_at timestamp default 'now()'`. */
 function findTimeDefaults(node: unknown): number[] {
   if (typeof node !== "object" || node === null) return [];
   const { ColumnDef: column } = node as { ColumnDef?: ColumnDef };

@@ -6,7 +6,10 @@ import { readType } from "../../postgres/protocol.ts";
 import type { Side, Way } from "../net/network.ts";
 import { Timeouts } from "./timeouts.ts";
 
-/** After DISCARD ALL, such a setting is empty and no longer unknown. So the next client of that backend would see a difference. */
+/**
+ * Matches SQL that sets a custom setting such as `app.user_id`. DISCARD ALL leaves such a setting empty rather than undefined, so the
+ * backend cannot be reused for another client.
+ */
 const SETS_OWN_SETTING = /\bset_config\b|(^|;)\s*set\s+(local\s+|session\s+)?"?\w+\.\w/i;
 
 const TICK_NS = 1_000;
@@ -19,30 +22,30 @@ export class Session {
   readonly way: Way = { lastNs: 0 };
   readonly timeouts: Timeouts;
   readonly client: Side;
-  /** The process id that its client sees. */
+  /** The simulated backend process id that is reported to the client. */
   readonly pid: number;
-  /** The process of its client. */
+  /** The name of the client's simulated process. */
   readonly name: string;
   backend: Backend | undefined;
-  /** The text that runs, or ran last. */
+  /** The SQL that is running, or that ran last. */
   sql = "";
-  /** I: idle. T: in a transaction. E: in a failed one. */
+  /** The transaction status from ReadyForQuery: I (idle), T (in a transaction) or E (in a failed transaction). */
   status = "I";
   /** True: the last reply had no ReadyForQuery. */
   isMidway = false;
-  /** True: after an error, the server passes over all until Sync. */
+  /** Set after an error, while the server discards all messages until the next Sync. */
   private skips = false;
   listens = false;
-  /** The last statement that named an advisory lock, until the server has been asked what came of it. */
+  /** The last statement that may have taken or released an advisory lock. Cleared once the server's locks have been checked. */
   uncheckedLockSql: string | undefined;
-  /** The statement since which it has an advisory lock outside a transaction. */
+  /** The statement that acquired the session-level advisory lock that this session holds, if any. */
   advisoryLockSql: string | undefined;
   isReusable = true;
   isClosed = false;
   loginNs = 0;
   transactionNs = 0;
   statementNs = 0;
-  /** Changes with each step, so that the timers of earlier steps do nothing. */
+  /** A counter that changes whenever the session makes progress, which invalidates its pending timeout timers. */
   step = 0;
 
   constructor(client: Side, pid: number, name: string, onTimeout: (ms: number) => void) {
@@ -65,7 +68,7 @@ export class Session {
     this.isReusable &&= !SETS_OWN_SETTING.test(sql);
   }
 
-  /** Takes note of a reply. Gives the tags of its statements, such as `CREATE TABLE`. */
+  /** Updates the session's transaction state from a reply, and returns the reply's command tags, such as `CREATE TABLE`. */
   learn(reply: readonly Buffer[]): string[] {
     const tags: string[] = [];
     let hasFailed = this.skips;
@@ -87,6 +90,9 @@ export class Session {
   }
 }
 
-/** False for ROLLBACK TO, which has the same tag as ROLLBACK. */
+/**
+ * Whether the SQL contains a COMMIT or a full ROLLBACK. The command tag cannot tell, because ROLLBACK TO SAVEPOINT is also tagged
+ * ROLLBACK.
+ */
 const endsTransaction = (sql: string): boolean =>
   parseSql(sql).some(({ node }) => "TransactionStmt" in node && /_(COMMIT|ROLLBACK)$/.test(node.TransactionStmt.kind!));

@@ -1,13 +1,16 @@
-// SQL that puts functions of virtual time and seeded chance in the place of those of PostgreSQL.
+// SQL that replaces PostgreSQL's time and random functions with versions that use virtual time and the seed.
 import { ANY_TIMEOUT } from "./timeouts.ts";
 
 /** The file in the data folder that tells the running backend its time, its process id and those of the others. */
 export const CLOCK_FILE = "holdfast-clock";
 
-/** The codes of the notices by which these functions speak to the simulation. No client gets them. */
+/** The SQLSTATE codes of the notices that Holdfast's SQL functions raise to notify the simulation. They are never forwarded to clients. */
 export const NOTICES = { refusal: "HF000", timeout: "HF001", cancel: "HF002", terminate: "HF003" } as const;
 
-/** Built-in functions cannot be replaced, only renamed. Some exist only in later versions. */
+/**
+ * Builds SQL that renames a built-in function to `real_NAME` and defines a substitute, because built-ins cannot be replaced in place.
+ * Does nothing if this PostgreSQL version lacks the function.
+ */
 function shadow(signature: string, returns: string, body: string, traits = "volatile"): string {
   const plain = signature.replace(/ = [^,)]+/g, "");
   const name = /\w+/.exec(signature)![0];
@@ -33,7 +36,10 @@ const RANDOM_HEX = "md5(random()::text)";
 const toUuid = (hex: string, version: number): string =>
   `overlay(overlay(${hex} placing '${version}' from 13) placing '8' from 17)::uuid`;
 const UUID_4 = toUuid(RANDOM_HEX, 4);
-/** As in PostgreSQL, 12 bits hold the fraction of the ms. A counter follows, so that the ids of one moment ascend. */
+/**
+ * The PL/pgSQL body of a deterministic UUIDv7. As in PostgreSQL, 12 bits hold the fraction of the millisecond. A counter follows, so
+ * that ids with the same timestamp ascend.
+ */
 const uuid7 = (time: string): string => `declare us bigint := extract(epoch from ${time}) * 1e6; begin
   return ${toUuid(
     `lpad(to_hex(us / 1000), 12, '0') || lpad(to_hex(us % 1000 * 4096 / 1000), 4, '0')
@@ -44,13 +50,19 @@ const uuid7 = (time: string): string => `declare us bigint := extract(epoch from
 const SLEEPS = ["pg_sleep(float8)", "pg_sleep_for(interval)", "pg_sleep_until(timestamptz)"];
 const TRANSACTION_IDS = { txid_current: "bigint", pg_current_xact_id: "xid8" };
 
-/** Code takes no virtual time. But rows are often ordered by this time, so each further reading in a transaction takes 1 µs. */
+/**
+ * A clock that advances by 1 µs on each read within a transaction. Statements take no virtual time, but programs often sort rows by
+ * `clock_timestamp()`.
+ */
 const TICKING_CLOCK = `declare next timestamptz := nullif(real_current_setting('holdfast.tick', true), '')::timestamptz + '1 us';
   begin return real_set_config('holdfast.tick', greatest(${readClock(3)}::timestamptz, next)::text, true); end`;
 
 const IS_TIMEOUT = `$1 ~* '^(${ANY_TIMEOUT})$'`;
 const SETTING = `case when ${IS_TIMEOUT} then 'holdfast.' || $1 else $1 end`;
-/** The true `lock_timeout` checks the value for a moment, and gives it the form that the server shows. */
+/**
+ * The PL/pgSQL body that sets a simulated timeout. It briefly assigns the value to the real `lock_timeout`, so that the server
+ * validates and normalizes it.
+ */
 const SET_TIMEOUT = `declare shown text; begin
   if $2 is not null then shown := real_set_config('lock_timeout', $2, true); perform real_set_config('lock_timeout', '0', true); end if;
   ${tell(NOTICES.timeout, "concat_ws(' ', lower($1), coalesce($3, false)::text, coalesce(shown, 'default'))")};
@@ -68,7 +80,10 @@ const SESSIONS = define(
 const signal = (code: string): string =>
   `if not exists (select from simulated_sessions() where pid = $1) then return false; end if; ${tell(code, "$1")}; return true`;
 
-/** Gives a view of the catalog the process ids of the simulation. @param columns the other columns that differ, with their values */
+/**
+ * Builds SQL that replaces a system view with one that shows simulated process ids.
+ * @param columns other columns to override, with their SQL expressions
+ */
 function shadowView(name: string, join: string, columns: Readonly<Record<string, string>> = {}): string {
   const cases = Object.entries({ pid: "coalesce(s.pid, r.pid)", ...columns }).map(
     ([column, value]) => `when '${column}' then '${value}'`,
@@ -83,7 +98,7 @@ function shadowView(name: string, join: string, columns: Readonly<Record<string,
 
 const VIEWS = [
   "set allow_system_table_mods = on;",
-  // A prepared transaction has locks, and no process.
+  // A left join keeps the locks of prepared transactions, which have no backend process.
   shadowView("pg_locks", "left join"),
   shadowView("pg_stat_activity", "join", {
     backend_start: "login",
@@ -104,7 +119,7 @@ const BUILT_IN = [
   ...["timestamptz", "timestamp"].map((type) =>
     shadow(`age(${type})`, "interval", `return age(now()::date::${type}, $1)`, "stable"),
   ),
-  // `rewrite.ts` turns the keywords into calls of these.
+  // Function equivalents of SQL's time keywords. `rewrite.ts` turns each keyword into a call.
   ...Object.entries({
     current_timestamp: "timestamptz",
     localtimestamp: "timestamp",
@@ -147,7 +162,7 @@ const BUILT_IN = [
   ),
 ];
 
-/** The bodies for the functions of uuid-ossp and pgcrypto that use the real clock or real chance. */
+/** Deterministic bodies for the uuid-ossp and pgcrypto functions that use the real clock or unseeded randomness. */
 const OF_EXTENSIONS: Readonly<Record<string, string>> = {
   uuid_generate_v4: `return ${UUID_4}`,
   uuid_generate_v1: `return ${toUuid(RANDOM_HEX, 1)}`,
@@ -168,7 +183,10 @@ const OF_EXTENSIONS: Readonly<Record<string, string>> = {
 
 const bodies = Object.entries(OF_EXTENSIONS).map(([name, body]) => `('${name}', $body$${body}$body$)`);
 
-/** A count of statements from which the reset does not look at the catalog. A concurrent REFRESH leaves no trace there. */
+/**
+ * A sentinel value of the DDL counter, which makes a reset treat the schema as changed without comparing catalogs. REFRESH
+ * MATERIALIZED VIEW CONCURRENTLY leaves no trace in them.
+ */
 export const SURELY_CHANGED = 1_000_000_000;
 
 /** Counts the statements that may have changed the schema, also those within functions, and replaces the functions of a new extension. */
@@ -187,7 +205,10 @@ create function holdfast.after_ddl() returns event_trigger security definer lang
 end $do$;
 create event trigger holdfast on ddl_command_end execute function holdfast.after_ddl();`;
 
-/** Runs once in each template, so that every database has it. */
+/**
+ * The complete SQL that installs the virtual-time functions. It runs once in each template database, so that every database inherits
+ * them.
+ */
 export const SHADOWS = [
   "create schema holdfast; create sequence holdfast.ddl; create sequence holdfast.uuids;",
   ...BUILT_IN,

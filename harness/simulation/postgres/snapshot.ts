@@ -1,11 +1,11 @@
-// SQL that keeps what a setup has left in one database, and brings it back after a schedule.
+// SQL that snapshots a database after the simulation's setup, and restores it after each schedule.
 import { SURELY_CHANGED } from "./shadows.ts";
 
 const CATALOGS =
   `attribute attrdef proc constraint trigger type enum rewrite policy extension description sequence statistic inherits
   default_acl largeobject_metadata`.split(/\s+/);
 
-/** Differs after each change of the schema. TRUNCATE writes to pg_class, so only some of its columns count. */
+/** A SQL expression that fingerprints the schema. TRUNCATE also updates pg_class, so only some of that catalog's columns are included. */
 const SCHEMA = `concat_ws(' ',
   ${CATALOGS.map((name) => `(select row(count(*), sum(xmin::text::bigint)) from pg_${name})`).join(", ")},
   (select string_agg(concat(nspname, nspacl), ',' order by oid) from pg_namespace where nspname !~ '^pg_'),
@@ -13,13 +13,14 @@ const SCHEMA = `concat_ws(' ',
     case relkind when 'm' then relfilenode end)::text, ',' order by oid)) from pg_class where oid >= 16384))`;
 
 /**
- * Only the tables that a schedule has written are emptied and filled again. One that began empty shows it by its size. For the others the
- * server's counters tell, which only version 15 and later can bring up to date on request. They miss a TRUNCATE.
+ * Defines `holdfast.reset`, which truncates and refills only the tables that a schedule wrote. Writes to an initially empty table are
+ * detected by its size. Other tables rely on the statistics counters, which can be flushed on request only since PostgreSQL 15, and
+ * which miss a TRUNCATE.
  *
- * TRUNCATE leaves the same pages and statistics each time, so that plans and the order of rows repeat. It looks for foreign keys only where a
- * table has triggers. With that flag off for a moment, the tables that refer to a written one can stay as they are.
+ * TRUNCATE leaves the same pages and statistics each time, so query plans and row order repeat. It checks foreign keys only on tables
+ * flagged as having triggers. Clearing that flag briefly avoids truncating the referencing tables too.
  *
- * Rows may break a CHECK that is NOT VALID. So such a table counts no checks while it is filled.
+ * Existing rows may violate a NOT VALID check constraint, so such a table's checks are disabled while it is refilled.
  */
 const RESET = `
 create function holdfast.reset(everything boolean = false) returns boolean language plpgsql as $$
@@ -77,6 +78,9 @@ ${RESET}
 select holdfast.reset(true);
 insert into holdfast.kept select holdfast.describe_schema();`;
 
-/** No trigger and no foreign key sees a reset, and the server does not count its writes. */
+/**
+ * Settings for the connection that resets a database. They disable triggers and foreign keys, and keep its writes out of the
+ * statistics.
+ */
 export const AS_KEEPER =
   "set session_replication_role = replica; set track_counts = off; set client_min_messages = error; set search_path = public";

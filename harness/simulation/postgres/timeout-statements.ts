@@ -1,4 +1,5 @@
-// The statements that set or show a timeout. The server gets each timeout as `holdfast.NAME`, which has no effect there.
+// Rewrites the statements that set or show a timeout. Each timeout is renamed to the inert setting `holdfast.NAME`, so that the server
+// does not enforce it in real time.
 import type { VariableSetStmt } from "libpg-query";
 import { type Edit, parseSql, scanSql, type Token } from "../../postgres/parser.ts";
 import { formatTimeout, isTimeoutName, parseTimeoutMs, readSetValue } from "./timeouts.ts";
@@ -6,7 +7,10 @@ import { formatTimeout, isTimeoutName, parseTimeoutMs, readSetValue } from "./ti
 const BEFORE_A_SETTING = /^(set|reset|show|local|session)$/;
 const BEFORE_A_STATEMENT = /^(;|begin|then|else|loop|)$/;
 
-/** Each SET and RESET in a statement, also as a clause of ALTER ROLE or CREATE FUNCTION. The SET of an UPDATE is none. */
+/**
+ * Collects every SET and RESET of a setting in a parse tree, including clauses of ALTER ROLE and CREATE FUNCTION, but not UPDATE ...
+ * SET.
+ */
 function listSets(node: unknown): VariableSetStmt[] {
   if (typeof node !== "object" || node === null) return [];
   return Object.entries(node).flatMap(([key, inner]) =>
@@ -35,7 +39,7 @@ export function renameTimeouts(sql: string): Edit[] {
       const first = tokens[at]!;
       if (set.kind !== "VAR_SET_VALUE") return [{ first, text: `holdfast.${name}` }];
       const ms = parseTimeoutMs(readSetValue(set));
-      // A wrong value keeps its name, so that the server gives its error.
+      // Do not rewrite a SET with an invalid value, so that the server reports its usual error.
       if (ms === undefined) return [];
       const last = tokens[at + 2]?.word === "+" ? tokens[at + 3] : tokens[at + 2];
       return [{ first, last, text: `holdfast.${name} = '${formatTimeout(ms)}'` }];
@@ -43,10 +47,10 @@ export function renameTimeouts(sql: string): Edit[] {
   });
 }
 
-/** A SHOW would name its column after the renamed setting. */
+/** The replacement for SHOW of a timeout. `SHOW holdfast.NAME` would return the wrong column name. */
 const showTimeout = (name: string): string => `select current_setting('${name}') as ${name}`;
 
-/** The timeout that a statement of a function's body sets or shows. PL/pgSQL is no SQL, so only its tokens are known. */
+/** Returns the name of a timeout that a function body sets or shows. The SQL parser cannot parse PL/pgSQL, so this matches tokens. */
 export function findTimeoutInBody(tokens: readonly Token[]): string | undefined {
   const wordAt = (index: number) => tokens[index]?.word ?? "";
   return tokens.find(({ word }, at) => {

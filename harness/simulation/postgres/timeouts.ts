@@ -1,7 +1,10 @@
 import type { TransactionStmt, VariableSetStmt } from "libpg-query";
 import { parseSql } from "../../postgres/parser.ts";
 
-/** The server would count these in real time. So it gets them under another name, and they run as virtual timers. */
+/**
+ * The PostgreSQL timeouts that are enforced with virtual timers. The server would measure them in real time, so it receives them under
+ * inert names.
+ */
 export const TIMEOUT_NAMES = [
   "statement_timeout",
   "lock_timeout",
@@ -27,13 +30,13 @@ export function parseTimeoutMs(value: string): number | undefined {
   return ms >= 0 && ms <= LONGEST_MS ? ms : undefined;
 }
 
-/** As the server shows it, in the largest unit that fits: 5,000 is `5s`. */
+/** Formats a timeout as SHOW does, in the largest unit that divides it evenly: 5,000 ms is `5s`. */
 export function formatTimeout(ms: number): string {
   const [unit, unitMs] = Object.entries(UNITS_MS).find(([, size]) => ms % size === 0)!;
   return ms === 0 ? "0" : `${ms / unitMs}${unit}`;
 }
 
-/** The value of a SET as text. Empty: it has several. */
+/** Returns a SET statement's value as text, or an empty string unless it is a single constant. */
 export function readSetValue({ args = [] }: VariableSetStmt): string {
   const [value] = args;
   if (args.length !== 1 || !value || !("A_Const" in value)) return "";
@@ -41,16 +44,16 @@ export function readSetValue({ args = [] }: VariableSetStmt): string {
   return sval ? (sval.sval ?? "") : (fval?.fval ?? String(ival?.ival ?? 0));
 }
 
-/** Other texts need no parser. */
+/** A cheap pre-filter: SQL that does not match cannot change a timeout, and is not parsed. */
 const MAY_CHANGE_TIMEOUTS = /_timeout|\b(reset|discard|savepoint|release|rollback)\b/i;
 
 type Values = Partial<Record<TimeoutName, number>>;
 
-/** The timeouts of one connection, ms. 0: none. */
+/** Tracks one connection's timeout settings through transactions and savepoints. Values are in ms, and 0 disables a timeout. */
 export class Timeouts {
   private readonly atStart: Values = { deadlock_timeout: DEFAULT_DEADLOCK_MS };
   private committed: Values = {};
-  /** Set within the present transaction: for the session, and with LOCAL. */
+  /** The timeouts that the open transaction has set: `pending` with SET, and `local` with SET LOCAL. */
   private pending: Values = {};
   private local: Values = {};
   private readonly savepoints: { name: string | undefined; pending: Values; local: Values }[] = [];
@@ -72,7 +75,10 @@ export class Timeouts {
     if (ms > 0) this.onSet(ms);
   }
 
-  /** Takes note of a text that is about to run. @param hasFailed true: its transaction is aborted, so no SET has an effect */
+  /**
+   * Applies the timeout changes in SQL that is about to run.
+   * @param hasFailed whether the transaction is aborted, in which case SET has no effect
+   */
   read(sql: string, hasFailed: boolean): void {
     if (!MAY_CHANGE_TIMEOUTS.test(sql)) return;
     let isAborted = hasFailed;

@@ -6,7 +6,7 @@ import { rewriteForVirtualTime } from "./rewrite.ts";
 import { CLOCK_FILE, SHADOWS } from "./shadows.ts";
 import { DEFAULT_DEADLOCK_MS, formatTimeout, TIMEOUT_NAMES } from "./timeouts.ts";
 
-/** Nothing happens by itself, or by the real clock. */
+/** Server settings for determinism: no autovacuum, no parallel workers, and no timeouts on the real clock. */
 const SETTINGS = [
   ..."autovacuum=off max_parallel_workers_per_gather=0 max_parallel_maintenance_workers=0".split(" "),
   ..."synchronize_seqscans=off deadlock_timeout=1d".split(" "),

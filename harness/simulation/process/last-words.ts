@@ -1,2 +1,2 @@
-/** The descriptor to which a child writes the result of a call that it cannot return from, before it ends. */
+/** The file descriptor to which a child process writes its result before exiting, when it is stuck in a call and cannot reply over IPC. */
 export const LAST_WORDS = 3;

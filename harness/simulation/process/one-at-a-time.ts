@@ -1,4 +1,4 @@
-/** The same functions, but a call begins only when the one before it has ended. */
+/** Wraps an object's async methods so that calls run sequentially, each after the previous one has settled. */
 export function oneAtATime<Offered extends object>(functions: Offered): Offered {
   let last: Promise<unknown> = Promise.resolve();
   const inTurn =

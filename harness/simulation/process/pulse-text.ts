@@ -1,4 +1,4 @@
-// What a process that simulates tells its parent about a run that takes long.
+// Supplies the progress text that a simulation child process sends with its heartbeats during a long run.
 let describe: (() => string | undefined) | undefined;
 
 export function describePulsesWith(describeRun: typeof describe): void {

@@ -7,21 +7,21 @@ import { oneAtATime } from "./one-at-a-time.ts";
 import { onProgress } from "./progress.ts";
 import { describePulse } from "./pulse-text.ts";
 
-/** What the child process tells its parent, beside the results of calls. */
+/** The notifications that a simulation child process sends to its parent. */
 export interface ParentListener {
-  /** True: events still happen. False: they have ended, and no code under test runs. */
+  /** A heartbeat for the parent's watchdog. `isRunning` is false once the simulation has ended and no code under test is running. */
   pulse(isRunning: boolean, text?: string): void;
-  /** Nobody caught an error. The process cannot be used any more. */
+  /** Reports an uncaught error, after which the child process is unusable. */
   crashed(message: string): void;
 }
 
 interface ServeOptions {
   escapes?: EscapeOptions;
   /**
-   * How the parent's watchdog counts.
-   * - `call`: a whole call must end within its time.
-   * - `event`: each event begins the time anew, so a run may be long.
-   * - `simulation`: the same, and the work between simulations is not watched.
+   * What the timeout of the parent's watchdog applies to.
+   * - `call`: a whole RPC call.
+   * - `event`: each simulation event, so a run may be long.
+   * - `simulation`: each event, but not the work between simulations.
    */
   watches: "call" | "event" | "simulation";
 }
@@ -29,11 +29,11 @@ interface ServeOptions {
 const PULSE_EVERY_MS = 500;
 
 /**
- * Makes this process the child of `startWatchedProcess`. It has one virtual time, so it takes one call at a time.
+ * Sets up the child side of `startWatchedProcess`. A process has only one virtual clock, so RPC calls are served sequentially.
  * @param load imports the functions that the parent may call. Libraries must load after the globals are replaced
  */
 export async function serve({ escapes, watches }: ServeOptions, load: () => Promise<object>) {
-  // The functions of this process, before they are replaced.
+  // Save the real functions before `prepareThread` replaces the globals.
   const trueNowMs = performance.now.bind(performance);
   const trueExit = process.exit.bind(process);
   const trueSend = process.send!.bind(process);

@@ -11,20 +11,19 @@ import type { ParentListener } from "./serve.ts";
 
 // Simulations run in a process, and not in a thread: nobody can end a thread that waits in a synchronous call.
 
-/** A process that computes this long without a message is stuck in the lock's own code, ms. To load the lock takes a while, too. */
+/** The CPU time without a heartbeat after which the child counts as stuck in the code under test. It allows for slow module loading. */
 const SILENT_MS = 20_000;
-/** A process that has work, and uses no processor time for this long, waits in a synchronous call, ms. */
+/** A child with a pending call that uses no CPU time for this long counts as blocked in a synchronous call. */
 const BLOCKED_MS = 30_000;
 const POLL_INTERVAL_MS = 1_000;
 
 /**
- * A schedule runs much code, and each part of it only a few times. V8 spends less processor time on it when it collects garbage
- * less often, inlines fewer functions into others, and does both on one thread. V8 must not allocate in its old
- * generation, because no object outlives its schedule.
+ * V8 flags that save CPU time when much code runs only a few times, as in a schedule: rarer garbage collection, less inlining, and no
+ * background threads. Pretenuring is off, because no object outlives its schedule.
  */
 export const FOR_SHORT_RUNS = [
   "--min-semi-space-size=16",
-  // The modules of a large service fill more than that in each schedule.
+  // Let the young generation grow, because a large service's modules allocate more than 16 MB per schedule.
   "--max-semi-space-size=128",
   "--max-inlined-bytecode-size-cumulative=300",
   "--single-threaded",
@@ -38,27 +37,30 @@ export interface ProcessOwner {
   supervisor: Supervisor;
   /** Rejects the running call with the signal's reason. */
   signal: AbortSignal;
-  /** True: nothing else runs beside this process. So V8 may optimize code and collect garbage on the other cores. */
+  /** Set if no other process competes for the CPU, so V8 may use background threads to compile and collect garbage. */
   isAlone?: boolean;
   /** True: the process runs only a few hundred schedules. */
   isBrief?: boolean | undefined;
-  /** True: a debugger may stop the process for any time, so no watchdog looks at it. */
+  /** Disables the watchdog, because a debugger may pause the process indefinitely. */
   isDebugged?: boolean;
-  /** Hears twice a second what a running simulation does. */
+  /** Receives a running simulation's progress text twice a second. */
   onPulse?: ((text: string) => void) | undefined;
 }
 
 export interface WatchedProcess<Offered extends RpcMethods<Offered>> {
   /** @throws HarnessError if the code under test keeps the process busy for ever, or blocks it */
   call: RpcChannel<Offered>["call"];
-  /** What the process wrote to `LAST_WORDS`, once it has ended. */
+  /** Resolves when the child has exited, with the result that it wrote to the `LAST_WORDS` file descriptor, if any. */
   lastWords: Promise<Buffer>;
-  /** Changes after how much processor time without a pulse the process is stuck, ms. */
+  /** Sets how much CPU time the child may use without a heartbeat before it counts as stuck. */
   allowSilence(ms: number): void;
   end(): void;
 }
 
-/** @param entry a built file that calls `serve` */
+/**
+ * Starts a simulation child process, with a watchdog that detects when the child is stuck.
+ * @param entry a built file that calls `serve`
+ */
 export function startWatchedProcess<Offered extends RpcMethods<Offered>>(
   entry: string,
   stderr: "inherit" | "ignore",
@@ -92,7 +94,7 @@ export function startWatchedProcess<Offered extends RpcMethods<Offered>>(
   }, POLL_INTERVAL_MS);
   return {
     call(name, ...args) {
-      // A later call waits in the queue of the process, and is watched from the end of the one before it.
+      // The child runs calls sequentially, so the watchdog starts timing a queued call only when the previous one ends.
       if (++openCalls === 1) watch(true);
       return channel.call(name, ...args).finally(() => watch(--openCalls > 0));
     },
@@ -108,22 +110,22 @@ export function startWatchedProcess<Offered extends RpcMethods<Offered>>(
   };
 }
 
-/** Finds out from its processor time that a process is stuck. So it does not matter how busy the machine is. */
+/** Detects a stuck process from its CPU time rather than elapsed time, so that a loaded machine causes no false alarm. */
 export class Watchdog {
   silentMs = SILENT_MS;
   private usedMs = 0;
   private usedAtResetMs = 0;
   private idleMs = 0;
 
-  /** The process has shown that it goes on. */
+  /** Restarts the watchdog's timeouts after the process has shown progress. */
   reset(): void {
     this.usedAtResetMs = this.usedMs;
     this.idleMs = 0;
   }
 
-  /** Call it once in `LOOK_EVERY_MS`, with the processor time of the process. Returns an error if the process is stuck. */
+  /** Call this every `POLL_INTERVAL_MS` with the process's total CPU time. Returns an error if the process is stuck. */
   poll(usedMs = this.usedMs): Error | undefined {
-    // The looks are counted, and the clock is not read, because the whole machine may have slept.
+    // Count polls instead of reading the clock, which jumps if the machine was suspended.
     this.idleMs = usedMs > this.usedMs ? 0 : this.idleMs + POLL_INTERVAL_MS;
     this.usedMs = usedMs;
     if (this.idleMs >= BLOCKED_MS) return stuck(BLOCKS, "call");
@@ -133,14 +135,14 @@ export class Watchdog {
 
 const neverAwaits = (ms: number): string =>
   `kept the simulation busy for ${Math.round(ms / 1_000)} s without a pause. Look for a loop that never awaits`;
-/** True for the error of a process that computes without end, and false for that of one that waits. */
+/** Whether a watchdog error reports an endless loop, rather than a blocking call. */
 export const isSpinning = (error: unknown): error is HarnessError =>
   isStuck(error) && error.message.includes(" without a pause");
 export const isStuck = (error: unknown): error is HarnessError =>
   error instanceof HarnessError && error.code === "NEVER_YIELDS";
 const BLOCKS = `blocked the simulation for ${BLOCKED_MS / 1_000} s. Look for a synchronous call that waits, such as a read from a pipe or a call into native code`;
 
-/** The run has no verdict: a loop that waits for the clock ends on real processes, so the lock may be correct. */
+/** Builds the watchdog's error, which gives no verdict: a loop that polls the clock would end in real time, so the lock may be correct. */
 const stuck = (what: string, place: string): HarnessError =>
   new HarnessError(
     `The lock or the job ${what}. Virtual time cannot advance during such a ${place}, so there is no verdict. Test it with \`harness lock\`, without --virtual.`,

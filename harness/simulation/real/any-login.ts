@@ -3,7 +3,7 @@ import { encodeReply, RequestParser } from "../../redis/resp.ts";
 
 const LOGIN = /^\*\d+\r\n\$[45]\r\n(auth|hello)\r\n/i;
 
-/** Makes each login one of the default user, who takes any password. @param server gets one whole command at a time, as from a link */
+/** Rewrites Redis logins to the `default` user, which accepts any password. Each chunk must be one whole command. */
 export const withAnyLogin = (server: ByteConnection): ByteConnection => ({
   receive: (bytes) => server.receive(LOGIN.test(bytes.toString("latin1", 0, 20)) ? asDefaultUser(bytes) : bytes),
   finished: () => server.finished(),

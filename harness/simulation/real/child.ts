@@ -11,9 +11,9 @@ import type { Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
 import { FILES, NOTICES, type Notice, type Order, type Preparation } from "./program/messages.ts";
 import { serveFiles } from "./shared-files.ts";
 
-/** A real process that waits for its file. */
+/** A real child process that is started in advance, and waits to be told which program to run. */
 export class RealProcess implements StagedProcess {
-  /** Resolves when it has loaded its packages, or has ended. */
+  /** Resolves when the child has preloaded its packages, or has exited. */
   readonly ready: Promise<void>;
   private readonly child: ChildProcess;
   private onNotice: (notice: Notice) => void = () => {};
@@ -39,7 +39,10 @@ export class RealProcess implements StagedProcess {
     this.order({ type: "prepare", ...preparation });
   }
 
-  /** @param dial leads to a port of this machine */
+  /**
+   * Tells the waiting child to run its program, and forwards the child's events.
+   * @param dial connects to a real local port on which the child listens
+   */
   launch(launch: Launch, events: ProcessEvents, dial: (port: number) => ConnectionAcceptor): void {
     const { child } = this;
     let error: Error | undefined;
@@ -50,7 +53,7 @@ export class RealProcess implements StagedProcess {
       if (notice.type === "crashed") error = Object.assign(new Error(), notice);
     };
     child.stdout!.setEncoding("utf8").on("data", events.printed);
-    // Node prints an uncaught error, which the timeline has already.
+    // Ignore stderr after a crash, because Node prints the uncaught error that the timeline already contains.
     child.stderr!.setEncoding("utf8").on("data", (text: string) => setImmediate(() => error || events.printed(text)));
     for (const output of [child.stdout, child.stderr]) output!.resume();
     child.on("message", events.sent);

@@ -8,16 +8,18 @@ import { type FileCalls, simulateFiles } from "../virtual/files.ts";
 import { dialledHosts } from "./redirect.ts";
 
 /**
- * Refuses in this process what virtual time refuses, and keeps its files from the disk. Call it before any package of the user loads.
- * @param addons those that the virtual run has needed
- * @param files does the calls of `node:fs`. Default: the memory of this process
+ * Blocks the same Node APIs in a real process as in virtual time, and keeps its file writes in memory. Call it before any user package
+ * loads.
+ * @param addons the native addons that the virtual run needed
+ * @param files handles `node:fs` calls. Defaults to this process's in-memory overlay
  */
 export function confineProcess(
   own: Pick<Confinement, "isHarness" | "giveUp">,
   addons: readonly string[],
   files?: FileCalls,
 ): void {
-  // Only the gateway knows the stand-ins. Each connection leads there, and it refuses all other hosts.
+  // Let every host name resolve as a stub. All connections go to the run's gateway, which knows the actual stubs and refuses other
+  // hosts.
   confine({ ...own, isLocalName: (host) => dialledHosts.has(host), isStub: () => true });
   const { kill } = process;
   closeEscapes(PROGRAM_ESCAPES);
@@ -30,19 +32,20 @@ export function confineProcess(
   syncBuiltinESMExports();
 }
 
-// The process of the stage also starts Redis and the programs. So it must tell its own work from that of the simulation's file.
+// Tracks whether the user's simulation code or Holdfast's own code is running. They share this process, and only Holdfast may start
+// Redis and the programs.
 
 const inSimulation = new AsyncLocalStorage<boolean>();
 
 export const isStageWork = (): boolean => inSimulation.getStore() === false;
 
-/** Runs a function, and all that it starts, as work of the stage. */
+/** Runs `work` and its async continuations as Holdfast's own code, which may use the blocked Node APIs. */
 export const asStage = <Value>(work: () => Value): Value => inSimulation.run(false, work);
 
-/** Within `asStage`, runs code of the simulation. */
+/** Runs `work` as the user's simulation code, with the API restrictions that `asStage` had lifted. */
 export const asSimulation = <Value>(work: () => Value): Value => inSimulation.run(true, work);
 
-/** The same stage, whose methods do their work as the stage, whoever calls them. */
+/** Wraps an object so that its methods run unrestricted, through `asStage`, even when the user's code calls them. */
 export const withOwnWork = <Stage extends object>(stage: Stage): Stage =>
   new Proxy(stage, {
     get(target, name) {

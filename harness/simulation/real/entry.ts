@@ -1,4 +1,5 @@
-// The process in which the code of a simulation runs in real time. Its own supervisor ends the processes that it starts.
+// The entry point of the process that runs a simulation in real time. It has its own supervisor, which stops the processes that it
+// starts.
 import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { registerEnvFileSecrets } from "../../core/env-files.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";

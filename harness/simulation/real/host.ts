@@ -3,7 +3,7 @@ import { type LoaderHost, preload, prepareLoader } from "../scene/loader.ts";
 import { withTransports } from "../scene/transports.ts";
 import { refuseChangedModule } from "../virtual/files.ts";
 
-/** In a real process, Node loads every package. */
+/** The module loader's settings for a real process, where everything in node_modules is left to Node's own loader. */
 export const realHost: LoaderHost = withTransports({
   isShared: (file) => /[/\\]node_modules[/\\]/.test(file),
   outside: (work) => work(),
@@ -12,7 +12,10 @@ export const realHost: LoaderHost = withTransports({
   willLoad: refuseChangedModule,
 });
 
-/** In virtual time a process starts at once. So a real one does the slow work before its start. @param files those of the virtual run */
+/**
+ * Preloads modules and `fetch`, so that a real program starts almost instantly, as it does in virtual time.
+ * @param files the modules that the virtual run loaded
+ */
 export async function warmUp(files: readonly string[]): Promise<void> {
   await prepareLoader();
   preload(files);

@@ -13,9 +13,9 @@ export type Greeting = [from: string, host: string, port: number];
 interface Redirection {
   gatewayPort: number;
   name(): string;
-  /** True: this is a connection of Holdfast itself. */
+  /** Whether a connection is Holdfast's own, and so bypasses the gateway. */
   isDirect(host: string, port: number): boolean;
-  /** A server listens on `actual` in place of `port`. Without `actual`, it has stopped. */
+  /** Reports that a server that asked for `port` is bound to the real port `actual`. Without `actual`, the server has closed. */
   listens(port: number, actual?: number): void;
 }
 

@@ -7,16 +7,16 @@ import { HarnessError } from "../../core/errors.ts";
 import { refuseCall } from "../node/escapes.ts";
 import { callInOverlay, type FileCalls, isAboutRealDescriptor } from "../virtual/files.ts";
 
-// The files of a real run are in the memory of the stage, so that all processes share them. A process sends each call of `node:fs` there, and
-// blocks until the answer comes.
+// Shares one in-memory file system among the processes of a real run. Each child sends its `node:fs` calls to the parent, and blocks
+// until the reply arrives.
 
 type Call = [name: string, args: unknown[]];
 
 interface Answer {
-  /** The call changes nothing, and the process makes it itself, with these arguments. */
+  /** Set for a read-only call that the child should make on the real disk itself, with these arguments. */
   onDisk?: unknown[];
   value?: unknown;
-  /** The memory that a `read` has filled. */
+  /** The buffer that a `read` filled, to be copied into the caller's buffer. */
   filled?: unknown;
   error?: { name: string; message: string };
 }
@@ -32,14 +32,14 @@ function frame(message: Call | Answer): Buffer {
   return bytes;
 }
 
-/** Answers the calls of one process. */
+/** Serves the `node:fs` calls that one child process sends over `channel`. */
 export function serveFiles(channel: Duplex): void {
   let length: number | undefined;
   channel.on("error", () => {});
   channel.on("readable", () => {
     for (;;) {
       const bytes = channel.read(length ?? LENGTH_BYTES) as Buffer | null;
-      // A process may be killed in the middle of a call.
+      // Ignore a truncated frame, which a child leaves if it is killed while sending.
       if (!bytes || bytes.length < (length ?? LENGTH_BYTES)) return;
       if (length !== undefined) channel.write(frame(answer(deserialize(bytes))));
       length = length === undefined ? bytes.readUInt32BE() : undefined;
@@ -62,7 +62,7 @@ function answer([name, args]: Call): Answer {
   return result;
 }
 
-/** The methods of `Stats` and `Dirent` do not travel, so their kind does. */
+/** Prepares a result for serialization. `Stats` and `Dirent` would lose methods such as `isFile`, so their file type is sent as `kind`. */
 function pack(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(pack);
   const entry = value as Record<string, () => boolean> | undefined;
@@ -81,13 +81,13 @@ const bytesOf = (view: unknown): Uint8Array => {
   return new Uint8Array(buffer, byteOffset, byteLength);
 };
 
-/** The calls of a process whose stage listens at this descriptor. */
+/** Returns `node:fs` handlers that forward each call synchronously to the parent process over `descriptor`. */
 export function filesOfStage(descriptor: number): FileCalls {
   const read = (length: number) => {
     const bytes = Buffer.alloc(length);
     for (let at = 0; at < length; ) {
       const count = readSync(descriptor, bytes, at, length - at, null);
-      // The run is over.
+      // The parent has closed the pipe, so the run is over.
       if (count === 0) process.exit(1);
       at += count;
     }
@@ -114,7 +114,7 @@ export function filesOfStage(descriptor: number): FileCalls {
   };
 }
 
-/** What of an argument can travel. Options may hold a signal, or the functions of their caller. */
+/** Makes a `node:fs` argument serializable, by dropping option values such as abort signals and functions. */
 function toPlain(arg: unknown): unknown {
   if (arg instanceof URL) return fileURLToPath(arg);
   if (Object(arg) !== arg || ArrayBuffer.isView(arg) || Array.isArray(arg) || arg instanceof Date) return arg;

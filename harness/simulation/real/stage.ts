@@ -47,17 +47,23 @@ export interface RealOrder {
   /** The same schedule in virtual time, with its timeline. */
   virtual: VirtualRun;
   redis: RedisInstallation;
-  /** As in `ScheduleRunRequest`. */
+  /** Passed to the simulation unchanged. See `ScheduleRunRequest.hints`. */
   hints?: unknown;
-  /** The run ends as soon as it has shown this or the opposite, and Node's own loader starts the programs. */
+  /**
+   * Set to check whether a fault-free failure also occurs on real processes. The run then uses Node's own loader, and ends as soon as
+   * the answer is known.
+   */
   tryOut?: TryOut | undefined;
 }
 
-/** Further processes start when they are needed, and so a little late. */
+/** The maximum number of child processes that are spawned in advance. Any others are spawned on demand, and so start slightly late. */
 const MOST_STARTED_EARLY = 16;
 const CHECK_EVERY_MS = 2;
 
-/** Runs a schedule on real processes and a real Redis. It changes this process for good, and leaves the cleaning up to the supervisor. */
+/**
+ * Runs a schedule on real processes and a real Redis. It patches this process's globals permanently, and leaves cleanup to the
+ * supervisor.
+ */
 export async function runReal(
   { simulation, schedule, virtual, redis, tryOut, hints }: RealOrder,
   supervisor: Supervisor,
@@ -144,7 +150,7 @@ export async function runReal(
   return { works, ...scene.observed() };
 }
 
-/** Reads the greeting of a connection to the gateway, and puts it through. */
+/** Reads a gateway connection's first line, which names its source and destination, and routes the connection accordingly. */
 function takeCall(socket: net.Socket, { switchboard }: Scene): void {
   socket.on("error", () => {});
   socket.once("data", (bytes: Buffer) => {
@@ -153,7 +159,7 @@ function takeCall(socket: net.Socket, { switchboard }: Scene): void {
     try {
       greeting = JSON.parse(bytes.toString("utf8", 0, end));
     } catch {
-      // Some other program of this machine.
+      // An invalid first line means that an unrelated local program connected to this port.
       return void socket.destroy();
     }
     const [from, host, port] = greeting;
@@ -175,7 +181,7 @@ class RealStage implements SimulationStage {
   readonly layout: RedisLayout;
   postgres: SimulationStage["postgres"];
   startMs = 0;
-  /** How far the wall clocks of the simulation and its processes are from the true one, which Redis keeps. */
+  /** The offset of the simulation's wall clocks from the real clock, which Redis still uses. */
   clockOffsetMs = 0;
   /** The ports of the run's own servers. */
   readonly directPorts = new Set<number>();
@@ -233,7 +239,7 @@ class RealStage implements SimulationStage {
     return this.dial(port, this.hasAddresses ? sourceAddress(`client:${from}`) : LOOPBACK);
   }
 
-  /** The same server, which the processes reach through the fault proxy. */
+  /** Wraps a PostgreSQL server so that the programs' connections pass through the fault proxy. */
   async putBehindProxy(postgres: StagedPostgres, proxy: FaultProxy): Promise<StagedPostgres> {
     const exit = net.createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
       pipe(
@@ -264,7 +270,7 @@ class RealStage implements SimulationStage {
     return () => asStage(() => injection.heal?.());
   }
 
-  /** The pause also holds back the writes that come from the primary. */
+  /** Makes a replica lag until the returned function is called. CLIENT PAUSE WRITE also pauses the replication stream. */
   async lag(server: number): Promise<() => unknown> {
     const { admin } = this.target.nodes[server]!;
     await admin.call("CLIENT", "PAUSE", 86_400_000, "WRITE");

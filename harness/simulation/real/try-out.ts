@@ -1,13 +1,13 @@
 import type { Scene } from "../scene/scene.ts";
 
-/** What a real run must show, so that a failure without faults counts as one of the simulation. */
+/** What the program must achieve on real processes for its fault-free failure in virtual time to be blamed on the simulator. */
 export type TryOut =
-  /** No process crashes. In virtual time, one did at this moment, after so many commands. */
+  /** No process may crash. In virtual time, one crashed at `crashMs`, after `commands` commands. */
   | { shows: "no crash"; crashMs: number; commands: number }
-  /** The work without faults is done, so that the faults could begin. */
+  /** The program must complete its initial, fault-free work. */
   | { shows: "work" };
 
-/** `unclear`: it has not started in time, which may be due to a busy machine. */
+/** The outcome on real processes. `unclear` means that the program did not start in time, perhaps because the machine is busy. */
 export type TryOutAnswer = "works" | "fails" | "unclear";
 
 const START_WITHIN_MS = 60_000;
@@ -15,7 +15,10 @@ const START_WITHIN_MS = 60_000;
 const LATE_CRASH_MS = 2_000;
 const WORK_WITHIN_MS = 10_000;
 
-/** Gives a function that says what the run has shown. Undefined: that is still open. */
+/**
+ * Returns a function to poll for whether the program works on real processes. That function returns undefined until the outcome is
+ * known.
+ */
 export function watchTryOut(scene: Scene, tryOut: TryOut): () => TryOutAnswer | undefined {
   const { stage, switchboard, exits, traffic } = scene;
   let startedMs: number | undefined;

@@ -13,7 +13,7 @@ export class Client {
   readonly closed: () => void;
   readonly #reply: (bytes: Buffer) => void;
   #out = "";
-  /** Undefined: the client has not logged in. */
+  /** The authenticated user, or undefined before login. */
   user: string | undefined;
   db = 0;
   protocol: 2 | 3 = 2;
@@ -29,9 +29,9 @@ export class Client {
   readonly channels = new Set<string>();
   readonly patterns = new Set<string>();
   readonly shardChannels = new Set<string>();
-  /** True: the `troubles` of the server do not concern this client. */
+  /** Exempts this client from the server's injected error states (`troubles`), such as out of memory. */
   isSpared = false;
-  /** True: to this client, the server is a replica. */
+  /** Whether the server acts as a read-only replica towards this client. */
   isDemoted = false;
   /** True: the client has sent MONITOR, and gets a line for every command. */
   isMonitor = false;

@@ -1,11 +1,14 @@
 import { exists } from "@ioredis/commands";
 import { HarnessError, UnavailableError } from "../../core/errors.ts";
 
-/** A client used something that a current Redis or Valkey has, and the model lacks. It says nothing about the client. */
+/**
+ * Thrown when a client uses a real Redis or Valkey feature that the simulated server lacks. This is a limitation of Holdfast, not a
+ * bug in the client.
+ */
 export class NotSimulatedError extends UnavailableError {
-  /** Such as `GEOADD` or `SET IFDEQ`. */
+  /** The unsupported command or option, such as `GEOADD` or `SET IFDEQ`. */
   readonly what: string;
-  /** The error for a client that must get a reply. */
+  /** The Redis error reply to send when the run continues despite the unsupported feature. */
   readonly reply: string;
 
   constructor(
@@ -23,13 +26,13 @@ export class NotSimulatedError extends UnavailableError {
   }
 }
 
-/** True for a `NotSimulatedError`, also for one that came from another process. */
+/** Recognizes a `NotSimulatedError` by its code, so that it also works for errors received from another process. */
 export const isGap = (error: unknown): error is HarnessError =>
   error instanceof HarnessError && error.code === "NOT_SIMULATED" && error.exitCode === 69;
 
 const words = (text: string) => text.split(" ");
 
-/** Commands of Valkey 9.1 that the list of ioredis, which is of Redis, does not have. */
+/** The Valkey 9.1 commands that are missing from ioredis's table of Redis commands. */
 export const VALKEY_COMMANDS = words("clusterscan commandlog delifeq");
 /** The modules that come with Redis 8. Their commands begin with these names and a dot. */
 export const MODULES = words("bf cf cms ft json tdigest topk ts");
@@ -64,10 +67,13 @@ export const LACKING_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   xtrim: words("ACKED DELREF KEEPREF"),
 };
 
-/** Call this for a command that the model has refused. @throws NotSimulatedError if an option that it lacks is the reason */
+/**
+ * Checks whether a command failed only because one of its options is not simulated.
+ * @throws NotSimulatedError if so
+ */
 export function refuseLackingOption(name: string, args: readonly string[]): void {
   const lacking = LACKING_OPTIONS[name];
-  // Valkey has each filter of clients also as NOT-…
+  // Valkey also has a negated form of each CLIENT filter, with the prefix `NOT-`.
   const option =
     lacking && args.map((arg) => arg.toUpperCase()).find((arg) => lacking.includes(arg) || isNegated(name, arg));
   if (option) throw new NotSimulatedError(`${name.toUpperCase()} ${option}`);

@@ -16,15 +16,15 @@ export type Value = Types[keyof Types];
 
 export interface StoredEntry {
   value: Value;
-  /** Ms on the server's clock; Infinity: never. */
+  /** The expiry time on the server's clock, or Infinity if the key has no TTL. */
   expiresAtMs: number;
 }
 
-/** How a key was used. The eviction policies choose by it. */
+/** A key's access statistics, for LRU and LFU eviction. */
 export interface Use {
   uses: number;
   usedAtMs: number;
-  /** Orders the uses within one millisecond, too. */
+  /** The sequence number of the last access, which orders accesses within one millisecond. */
   usedInTurn: number;
 }
 
@@ -41,7 +41,10 @@ export interface KeyspaceHost {
   notify(db: number, event: string, key: string): void;
 }
 
-/** The keys of one database. An expired key is deleted at the next access. An `event` is that of a keyspace notification. */
+/**
+ * The keys of one Redis database. Expired keys are deleted lazily on access. Each `event` parameter names the keyspace notification to
+ * publish.
+ */
 export class Keyspace {
   #entries = new Map<string, StoredEntry & Use>();
   readonly index: number;
@@ -52,7 +55,7 @@ export class Keyspace {
     this.#host = host;
   }
 
-  /** All entries, also those that have expired. To look at them is no use of a key. */
+  /** All entries, including expired ones. Reading them here does not update their LRU or LFU statistics. */
   get stored(): ReadonlyMap<string, StoredEntry & Use> {
     return this.#entries;
   }
@@ -69,7 +72,10 @@ export class Keyspace {
     return this.#entry(key) !== undefined;
   }
 
-  /** Undefined: there is no such key. @throws ErrorReply for a key of another type */
+  /**
+   * Returns a key's value as the expected type, or undefined if the key does not exist.
+   * @throws ErrorReply WRONGTYPE for a key of another type
+   */
   as<Type extends keyof Types>(type: Type, key: string): Types[Type] | undefined {
     const value = this.get(key);
     if (value === undefined || typeOf(value) === type) return value as Types[Type] | undefined;
@@ -123,12 +129,12 @@ export class Keyspace {
     for (const key of keys) for (const { index } of [this, other]) this.#host.changed(index, key, true);
   }
 
-  /** Infinity: it never expires. Undefined: there is no such key. */
+  /** Returns a key's expiry time: Infinity if it has no TTL, and undefined if it does not exist. */
   expiresAtMs(key: string): number | undefined {
     return this.#entry(key)?.expiresAtMs;
   }
 
-  /** A time that has come deletes the key. */
+  /** Sets a key's expiry time. A time that is not in the future deletes the key immediately. */
   expireAt(key: string, atMs: number): void {
     const entry = this.#entry(key);
     if (!entry || (entry.expiresAtMs === NEVER && atMs === NEVER)) return;
@@ -139,7 +145,7 @@ export class Keyspace {
     this.notify(atMs === NEVER ? "persist" : "expire", key);
   }
 
-  /** It also deletes all keys that have expired. */
+  /** Lists the live keys, and deletes the expired ones as a side effect. */
   keys(): string[] {
     return this.#entries.size === 0 ? [] : [...this.#entries.keys()].filter((key) => this.has(key));
   }

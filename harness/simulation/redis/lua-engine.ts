@@ -20,10 +20,10 @@ import { NotSimulatedError } from "./gaps.ts";
 // through its binary interface, which is why package.json names an exact version. The package's own loader is asynchronous,
 // takes 200 ms, copies every value several times, and cannot recover from a trap.
 
-/** What Lua returns. */
+/** A value that the Lua interpreter returns, decoded to JavaScript. */
 export type LuaValue = null | number | bigint | string | LuaValue[];
 
-/** What Lua code can ask of its host. */
+/** The callback through which a script's `redis.call` runs commands. */
 export interface LuaHost {
   call(words: string[]): Reply;
 }
@@ -50,13 +50,16 @@ interface Exports {
   ): void;
 }
 
-/** The types of Node have no WebAssembly. */
+/** Declared here because Node's type definitions do not include WebAssembly. */
 declare const WebAssembly: {
   Module: { new (bytes: Buffer): object; imports(module: object): { name: string }[] };
   Instance: new (module: object, imports: object) => { exports: Exports };
 };
 
-/** About a second of work. A real server would answer BUSY by then, but the model runs in the thread of its clients. */
+/**
+ * The instruction limit of a Lua script, about one second of work. A real server can answer BUSY during a long script, but here the
+ * script would block the clients' own thread.
+ */
 export const MOST_INSTRUCTIONS = 50_000_000;
 const LONG_JUMP = Symbol("an error of Lua on its way to pcall");
 const TAG = { null: 0, integer: 1, bulk: 2, array: 3, status: 4, error: 5, boolean: 7, double: 8, map: 9, set: 10 };
@@ -74,14 +77,14 @@ function readInterpreter(): Buffer {
 /** One Lua state. After `run` has thrown, it must not be used again. */
 export class LuaEngine {
   readonly #exports: Exports;
-  /** The memory never grows. */
+  /** A view of the WebAssembly memory. It stays valid because that memory never grows. */
   readonly #heap: Buffer;
-  /** What was read from the table of functions, which is slow. */
+  /** Caches lookups in the WebAssembly function table, which are slow. */
   readonly #functions: ((a: number, b: number) => void)[] = [];
   #host: LuaHost | undefined;
   #protocol: 2 | 3 = 2;
 
-  /** @param prelude runs before all tables become read-only */
+  /** @param prelude Lua setup code, which runs before the global tables become read-only */
   constructor(prelude: string) {
     compiled ??= new WebAssembly.Module(readInterpreter());
     const call = (result: number, at: number) => this.#give(result, this.#call(at));
@@ -98,7 +101,7 @@ export class LuaEngine {
             .update(this.#heap.subarray(at, at + length))
             .digest("hex"),
         ),
-      // The prelude reports a gap through the log.
+      // The Lua prelude uses the log callback to report a feature that is not simulated.
       host_redis_log: (_, at, length) => {
         throw new NotSimulatedError(this.#heap.toString("latin1", at, at + length));
       },
@@ -146,7 +149,7 @@ export class LuaEngine {
     return value;
   }
 
-  /** How Emscripten lets C catch a `longjmp`. */
+  /** Implements Emscripten's `invoke_vii` import, which calls a C function and catches its `longjmp`. Lua's `pcall` depends on this. */
   #protect(index: number, a: number, b: number): void {
     const exports = this.#exports;
     const stack = exports.emscripten_stack_get_current();
@@ -183,7 +186,7 @@ export class LuaEngine {
     this.#heap.writeUInt32LE(bytes.length, result + 4);
   }
 
-  /** A value is a tag, a length of 32 bits, and its bytes or items. */
+  /** Decodes a value from WebAssembly memory: a tag byte, a 32-bit length, and then the bytes or items. */
   #decode(cursor: { at: number }): LuaValue {
     const heap = this.#heap;
     const tag = heap[cursor.at];
@@ -191,7 +194,7 @@ export class LuaEngine {
     const from = cursor.at + 5;
     cursor.at = tag === TAG.array ? from : from + length;
     if (tag === TAG.array) return Array.from({ length }, () => this.#decode(cursor));
-    // The prelude puts `false` for nil into lists.
+    // Lua arrays cannot contain nil, so the prelude encodes it as `false`.
     if (tag === TAG.null || tag === TAG.boolean) return null;
     if (tag === TAG.bulk) return heap.toString("latin1", from, cursor.at);
     if (tag !== TAG.integer)
@@ -208,7 +211,7 @@ const length32 = (length: number) =>
 const head = (tag: number, length: number) => String.fromCharCode(tag) + length32(length);
 const eight = Buffer.alloc(8);
 
-/** A reply as a script sees it. */
+/** Encodes a Redis reply in the interpreter's binary format, as the result of `redis.call`. */
 function encode(reply: Reply, protocol: 2 | 3): string {
   if (typeof reply === "string") return head(TAG.bulk, reply.length) + reply;
   if (typeof reply === "number") return head(TAG.integer, 8) + length32(reply) + length32(Math.floor(reply / 2 ** 32));

@@ -1,9 +1,9 @@
 import { MOST_INSTRUCTIONS } from "./lua-engine.ts";
 
 /**
- * The Lua side of the model. It gives the interpreter what Redis has on top of it, and keeps compiled scripts. The host
- * reaches its functions as `getmetatable("").model`, so that scripts see no new global variable. Each of them returns a
- * string, a number, nil, or a list that begins with the RESP sign of its type. `!` is an error that ended the script.
+ * Lua setup code that adds Redis's scripting API to the interpreter, and caches compiled scripts. JavaScript calls its functions
+ * through `getmetatable("").model`, so that scripts see no extra global. Each function returns a string, a number, nil, or a list that
+ * starts with a RESP type character. The character `!` marks an error that aborted the script.
  */
 export const PRELUDE = `
 local send, report, setresp, sha1hex = redis.pcall, redis.log, redis.setresp, redis.sha1hex

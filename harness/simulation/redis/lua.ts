@@ -15,21 +15,21 @@ import { NotSimulatedError } from "./gaps.ts";
 import { LuaEngine, type LuaHost, type LuaValue } from "./lua-engine.ts";
 import { PRELUDE } from "./lua-prelude.ts";
 
-/** A library of FUNCTION LOAD. Each such object has Lua variables of its own. */
+/** A Redis function library from FUNCTION LOAD. Each `Library` object is loaded separately, so copies share no Lua variables. */
 export interface Library {
   name: string;
   code: string;
   functions: { name: string; description: string | null; flags: string[] }[];
 }
 
-/** Every model of the process shares the interpreter. */
+/** The one Lua interpreter that all simulated Redis servers in this process share. */
 let engine: LuaEngine | undefined;
 /** Where the interpreter keeps each compiled script and library. */
 const slots = new Map<string | Library, number>();
-/** A lock that writes its token into its script has a new script for each call. */
+/** Bounds the script caches. A lock that interpolates its token into its Lua source sends a new script on every call. */
 const MOST_COMPILED = 400;
 
-/** Starts the interpreter. The first script does that, too. */
+/** Returns the shared Lua interpreter, and starts it on first use. */
 export function loadLua(): LuaEngine {
   engine ??= new LuaEngine(PRELUDE);
   return engine;
@@ -40,7 +40,7 @@ function invoke(call: string, keys: readonly string[], args: readonly string[], 
   try {
     return loadLua().run(`return getmetatable("").model.${call}`, keys, args, host);
   } catch (error) {
-    // The error has passed through C code that could not clean up.
+    // Discard the interpreter: the exception unwound its C code without cleanup, so its state may be corrupt.
     engine = undefined;
     slots.clear();
     const isTrap = error instanceof Error && (error.name === "RuntimeError" || error.name === "RangeError");
@@ -53,7 +53,7 @@ function freeSlot(): number {
   return slots.size;
 }
 
-/** Strings, comments, and the `return` of `return redis.call(…)`. */
+/** Captures the `return` in Lua's `return redis.call(…)`. Strings and comments are matched too, only to skip them. */
 const RETURNED_CALL =
   /(?:--)?\[(=*)\[.*?\]\1\]|--[^\n]*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\b(return)(?=\s+(?:redis\.|server\.|r)call\b)/gs;
 
@@ -61,7 +61,10 @@ const RETURNED_CALL =
 const sourceOf = (code: string) =>
   code.replace(/^#![^\n]*/, "").replace(RETURNED_CALL, (token, _, isReturn) => (isReturn ? "return nil or" : token));
 
-/** @throws ErrorReply for a syntax error */
+/**
+ * Compiles a Lua script unless it is cached, and returns its slot in the interpreter.
+ * @throws ErrorReply for a syntax error
+ */
 export function compileScript(script: string): number {
   let slot = slots.get(script);
   if (slot !== undefined) return slot;
@@ -72,7 +75,7 @@ export function compileScript(script: string): number {
   return slot;
 }
 
-/** What a script sent, what it got, and what it returned. */
+/** A recording of one script execution: its Redis commands, their replies, and its result. */
 interface Transcript {
   script: string;
   calls: { words: string[]; reply: Reply }[];
@@ -83,9 +86,8 @@ interface Transcript {
 const transcripts = new Map<string, Transcript>();
 
 /**
- * Runs a script as Redis does: Lua 5.1, one script at a time. A lock often sends the same script with the same arguments, to five
- * servers or for each renewal. The script then sends the same commands as before, as long as it gets the same replies. So the
- * slow interpreter is needed only if a reply differs.
+ * Runs a Lua script, with memoization. Locks often repeat a script with the same arguments, for each server or renewal. The previous
+ * run's commands are then replayed, and the slow interpreter runs only if a reply differs.
  */
 export function runScript(script: string, keys: readonly string[], argv: readonly string[], host: LuaHost): Reply {
   const name = JSON.stringify([script.length, keys, argv]);
@@ -98,7 +100,7 @@ export function runScript(script: string, keys: readonly string[], argv: readonl
   };
   if (before?.script === script && before.calls.every(({ words, reply }) => send(words) === reply))
     return before.result;
-  // The commands that were just sent must not be carried out twice.
+  // Feed the interpreter the replies of the commands that were already replayed, so that none executes twice.
   let position = 0;
   const call = (words: string[]) => (position++ < calls.length ? calls[position - 1]!.reply : send(words));
   const result = resultOf(invoke(`run(${compileScript(script)})`, keys, argv, { call }), () => sha1(script));
@@ -160,7 +162,7 @@ function replyOf(value: LuaValue): Reply {
   return value[0] === "%" ? new MapReply(items) : value[0] === "~" ? new SetReply(items) : items;
 }
 
-/** Remembers the results of a function of scripts, but not without end. */
+/** Memoizes a function of a script's source, in a cache of bounded size. */
 function remembered<Result>(compute: (script: string) => Result): (script: string) => Result {
   const results = new Map<string, Result>();
   return (script) => {
@@ -179,9 +181,9 @@ const OWNER_SCRIPT = new RegExp(
 );
 
 /**
- * Most locks release and renew by the same script: if the key holds the caller's token, delete the key, or give it a
- * new expiry. The model runs this script without the interpreter, which would take more time than the rest of a job.
- * @returns its two commands as it spells them, and the reply when the key holds something else. Undefined for any other script
+ * Recognizes the script with which most locks release or renew: if the key holds the caller's token, DEL or PEXPIRE it. This lets the
+ * server skip the Lua interpreter, which would dominate a job's CPU time.
+ * @returns the script's two command names and its reply on a token mismatch, or undefined for any other script
  */
 export const ownerScript = remembered((script) => {
   const [, , read, , del, pexpire, hasElse] = OWNER_SCRIPT.exec(script.replace(/\s+/g, " ")) ?? [];

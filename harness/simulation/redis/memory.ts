@@ -4,16 +4,19 @@ import { Stream } from "./stream.ts";
 
 /** An empty Redis needs about this much. */
 const EMPTY_SERVER_BYTES = 1_000_000;
-/** About what Redis needs for a key, and for an item of a collection, beside their own bytes. */
+/** Redis's approximate memory overhead per key and per collection item. */
 const KEY_BYTES = 64;
 const ITEM_BYTES = 16;
 
 type Rank = (entry: StoredEntry & Use, nowMs: number) => number;
 
-/** The key with the lowest rank goes first. Redis compares a sample of the keys, and the model all of them. */
+/**
+ * The ranking of each eviction policy. The lowest rank is evicted first. Real Redis ranks a sample of keys, and the simulation ranks
+ * all.
+ */
 const RANKS: Readonly<Record<string, Rank>> = {
   lru: ({ usedInTurn }) => usedInTurn,
-  // The counter of Redis grows with the root of the uses, and falls by one in each idle minute.
+  // Redis's LFU counter grows with the square root of the accesses, and decays by one per idle minute.
   lfu: ({ uses, usedAtMs }, nowMs) => Math.max(0, 5 + Math.sqrt(uses / 5) - Math.floor((nowMs - usedAtMs) / 60_000)),
   ttl: ({ expiresAtMs }) => expiresAtMs,
 };
@@ -23,7 +26,7 @@ export class Memory {
   #usedBytes = EMPTY_SERVER_BYTES;
   readonly #databases: readonly Keyspace[];
   readonly #random: (limit: number) => number;
-  /** For each database: the bytes of its keys, and the keys that have changed since. */
+  /** Per database: each key's last measured size, and the keys that have changed and must be measured again. */
   readonly #bytes: Map<string, number>[];
   readonly #changed: Set<string>[];
 

@@ -21,19 +21,22 @@ import { DIRECTIVES, isNotified } from "./settings.ts";
 export interface RedisModelOptions {
   /** The server's own clock, ms since the Unix epoch. */
   nowMs: () => number;
-  /** Calls `run` at a time of that clock, unless the returned function is called before. */
+  /** Schedules `run` at a time on the server's clock. Returns a function that cancels it. */
   schedule: (atMs: number, run: () => void) => () => void;
   /** Called before each command runs, like `MONITOR`, but not for refused commands. Commands of a script have the client `lua`. */
   onCommand?: (line: CommandLine) => void;
-  /** Called when keys may have gone without a command. */
+  /** Called when keys may have been lost without a command, as by eviction or a restart. */
   onKeysLost?: () => void;
-  /** Called for what the model lacks, and the client gets an error. Without it, `receive` throws the gap. */
+  /**
+   * Called when a client uses a feature that is not simulated, after which the client gets an error reply. If unset, `receive` throws
+   * instead.
+   */
   onGap?: (gap: NotSimulatedError) => void;
   /** True: `start` can restore the keys of an earlier moment. For this, the server copies each value that changes. */
   remembers?: boolean;
-  /** With it, clients must log in. */
+  /** The credentials that clients must authenticate with, if any. */
   login?: Login | undefined;
-  /** True: without `login`, any user and password are right. */
+  /** Whether AUTH accepts any credentials when `login` is not set. */
   takesAnyLogin?: boolean | undefined;
 }
 
@@ -41,34 +44,39 @@ export interface CommandLine {
   atMs: number;
   db: number;
   client: string;
-  /** The client, or for `lua` the client that runs the script. */
+  /** The client that caused the command. It differs from `client` inside a script, where `client` is `lua`. */
   sender: string;
   words: readonly string[];
 }
 
-/** What a key holds after a change. Undefined: it was deleted. */
+/** A key's state after a write. `entry` is undefined if the key was deleted. */
 export interface KeyChange {
   db: number;
   key: string;
   entry: StoredEntry | undefined;
 }
 
-/** What a replica repeats: the change of a key, all functions after a change of them, or a message. */
+/** An entry of the replication stream: a changed key, the complete set of function libraries, or a pub/sub message. */
 export type Change = KeyChange | Pick<Server, "libraries"> | { channel: string; message: string };
 
 /** One connection, as the server sees it. */
 export interface Connection {
-  /** @throws NotSimulatedError, see `onGap` */
+  /**
+   * Processes bytes from the client.
+   * @throws NotSimulatedError for an unsupported feature, unless the `onGap` option is set
+   */
   receive(bytes: Buffer): void;
   close(): void;
 }
 
-/** How often Redis looks for expired keys. The model does so only if their notifications are wanted. */
+/** The interval of Redis's active expiry cycle. The simulation runs the cycle only if expiry notifications are enabled. */
 const SWEEP_EVERY_MS = 100;
 
 /**
- * One Redis server in this process, with a clock of its own. It answers as Redis 7.0 does, and also knows the later commands
- * that locks use. Several nodes are several models.
+ * An in-process simulation of one Redis server. It behaves like Redis 7.0, plus the newer commands that locks use.
+ *
+ * The model does no I/O: its owner supplies the clock and timers, and exchanges RESP bytes through `connect`. Commands are implemented
+ * in `commands/`. This class dispatches them, and handles blocked clients, eviction, injected error states and restarts.
  */
 export class RedisModel {
   readonly #options: RedisModelOptions;
@@ -77,7 +85,7 @@ export class RedisModel {
   readonly #clients = new Set<Client>();
   /** The blocked clients, in the order in which they began to wait. */
   readonly #waiting = new Set<Client>();
-  /** Keys that a command has changed while clients waited for one. */
+  /** The keys that were written while clients were blocked, and that may now unblock one. */
   readonly #ready: { db: number; key: string }[] = [];
   /** Clients whose next commands can run. */
   readonly #runnable: Client[] = [];
@@ -87,9 +95,9 @@ export class RedisModel {
   #commandMs: number | undefined;
   /** The client that has sent the present command. */
   #sender: Client | undefined;
-  /** Only a server with a `maxmemory` counts its bytes. */
+  /** The memory estimate for eviction. Undefined unless `maxmemory` is set. */
   #memory: Memory | undefined;
-  /** True: the keys did not fit when the present command began. */
+  /** Whether memory use still exceeded `maxmemory` when the current command began. */
   #isFull = false;
   readonly #troubles: Trouble[] = [];
   #pause: { onlyWrites: boolean; cancel: () => void } | undefined;
@@ -101,7 +109,7 @@ export class RedisModel {
    * the command is being queued in a transaction.
    */
   refusal: (command: string, isQueued?: boolean) => string | undefined = () => undefined;
-  /** Commands that this model has besides those of the table, or in their place. Replicas and sentinels add some. */
+  /** Commands that extend or override the standard command table on this server, as replicas and sentinels need. */
   serverCommands: CommandTable = {};
   /** For replication. Called within a command, for each key that it really changes. Not called for an expiry. */
   onChange: ((change: Change) => void) | undefined;
@@ -147,10 +155,11 @@ export class RedisModel {
   }
 
   /**
-   * @param reply gets what the server sends
-   * @param closed is called when the server closes the connection
-   * @param name stands for this client in `onCommand`
-   * @param isSpared true: `beginTrouble` does not concern this client
+   * Opens a client connection.
+   * @param reply receives the bytes that the server sends
+   * @param closed called when the server closes the connection
+   * @param name identifies the client in `onCommand`
+   * @param isSpared exempts the client from injected error states, such as out of memory
    */
   connect(reply: (bytes: Buffer) => void, closed: () => void, name?: string, isSpared = false): Connection {
     this.#lastClient += 1;
@@ -171,7 +180,7 @@ export class RedisModel {
     };
   }
 
-  /** The process ends, and every connection with it. It forgets its scripts, and what commands have configured. */
+  /** Simulates a server crash: drops all connections, cached scripts and runtime configuration. */
   crash(): void {
     this.disconnectClients();
     this.#server.scripts.clear();
@@ -191,19 +200,22 @@ export class RedisModel {
     for (const client of [...this.#clients]) this.#drop(client);
   }
 
-  /** Starts again without keys and functions. A flush leaves the functions. */
+  /** Restarts with no data. Unlike FLUSHALL, this also removes the function libraries. */
   startEmpty(): void {
     this.#server.libraries = new Map();
     this.start(Number.NEGATIVE_INFINITY);
   }
 
-  /** Does what REPLICAOF does. Undefined: NO ONE. */
+  /** Implements REPLICAOF. Passing undefined means REPLICAOF NO ONE. */
   follow(primary: Server["primary"]): void {
     this.#server.primary = primary;
     for (const client of [...this.#waiting]) if (primary) this.#drop(client, new ErrorReply(DEMOTED));
   }
 
-  /** From now on, the server refuses the commands that a real one refuses in this state. Returns the function that ends it. */
+  /**
+   * Puts the server into an error state, such as out of memory, in which it rejects the same commands as real Redis. Returns a
+   * function that ends the state.
+   */
   beginTrouble(trouble: Trouble): () => void {
     this.#troubles.push(trouble);
     for (const client of [...this.#waiting])
@@ -211,16 +223,16 @@ export class RedisModel {
     return () => void this.#troubles.splice(this.#troubles.indexOf(trouble), 1);
   }
 
-  /** A failover behind one address: to the clients that are connected now, the server is a replica from now on. */
+  /** Simulates a failover behind a stable address: existing connections now see a read-only replica, while new ones reach a primary. */
   demoteClients(): void {
     for (const client of this.#clients) client.isDemoted = !client.isSpared;
     for (const client of [...this.#waiting]) if (client.isDemoted) this.#drop(client, new ErrorReply(DEMOTED));
   }
 
-  /** Repeats the changes of another server. */
+  /** Applies changes that were replicated from another server. */
   apply(changes: readonly Change[]): void {
     for (const change of changes) {
-      // A copy of a library has Lua variables of its own.
+      // Clone the function libraries, so that the two servers share no Lua variables.
       if ("libraries" in change) this.#server.libraries = structuredClone(change.libraries);
       else if ("channel" in change) publish(this.#clients, change.channel, change.message);
       else if (!change.entry) this.#databases[change.db]!.delete(change.key);
@@ -228,25 +240,25 @@ export class RedisModel {
     }
   }
 
-  /** Answers the clients that wait for what `apply` has brought. */
+  /** Wakes the blocked clients after `apply` has written replicated keys. */
   serveClients(): void {
     this.#serveWaiting();
     this.#serve();
   }
 
-  /** The changes that give an empty server the data of this one. */
+  /** Returns all keys and function libraries as a list of changes, for a replica's full sync. */
   snapshot(): Change[] {
     const { libraries } = this.#server;
     return [...this.entries(), ...(libraries.size > 0 ? [{ libraries }] : [])];
   }
 
-  /** Publishes a message of the server itself. */
+  /** Publishes a pub/sub message that originates from the server, such as a Sentinel event. */
   announce(channel: string, message: string): void {
     publish(this.#clients, channel, message);
     for (const client of this.#clients) client.flush();
   }
 
-  /** Answers the clients that wait for something other than a key, if it has happened. */
+  /** Rechecks the clients that are blocked on a condition other than a key, as with WAIT, and replies to those that can continue. */
   retryWaits(): void {
     for (const client of [...this.#waiting]) {
       const reply = client.wait?.keys.length === 0 ? client.wait.retry(this.#nowMs(), "") : undefined;
@@ -257,8 +269,8 @@ export class RedisModel {
   }
 
   /**
-   * Starts again after a crash.
-   * @param keysOfMs the keys are those of this time of the server's clock; -Infinity: none. Left out: nothing is lost.
+   * Restarts after a crash.
+   * @param keysOfMs rolls the keys back to this time on the server's clock. -Infinity loses all keys, and the default loses none
    */
   start(keysOfMs = Number.POSITIVE_INFINITY): void {
     if (keysOfMs === Number.NEGATIVE_INFINITY) for (const database of this.#databases) database.clear();
@@ -336,7 +348,7 @@ export class RedisModel {
         .reverse()
         .map(({ db, key, before }) => ({ db, key, entry: before })),
     );
-    // Undoing the changes was recorded as new changes.
+    // The rollback's own writes were appended to the undo log, so discard them too.
     this.#past.length = kept;
   }
 
@@ -440,7 +452,7 @@ export class RedisModel {
     }
   }
 
-  /** @returns undefined: the command has sent its replies itself */
+  /** Validates a command, and runs or queues it. Returns undefined if the command has already sent its replies. */
   #execute(client: Client, args: readonly string[]): Reply | Wait | undefined {
     const name = rowName(args, this.serverCommands);
     client.lastCommand = name;
@@ -480,7 +492,8 @@ export class RedisModel {
             ? "ERR Wrong number of args calling Redis command from script"
             : "ERR Unknown Redis command called from script",
         );
-      // Later versions run a blocking command without blocking. So the error of Redis 7.0 must not count against a lock.
+      // Redis 7.0 rejects blocking commands in scripts, but later versions allow them. Report this as not simulated, rather than blame
+      // the lock.
       if (BLOCKING.has(name)) throw new NotSimulatedError(`${name.toUpperCase()} in a script`, notAllowed);
       if (name.startsWith("xread") && withErrors(() => parseRead(words).blockMs !== undefined) === true)
         throw new NotSimulatedError(
@@ -593,7 +606,7 @@ export class RedisModel {
         one.send(new Status(`${(atMs / 1_000).toFixed(6)} [${db} ${client}] ${words.map(quote).join(" ")}`));
   }
 
-  /** The server closes the connection. */
+  /** Closes a connection from the server's side, after sending an optional final reply. */
   #drop(client: Client, farewell?: Reply): void {
     if (!this.#clients.has(client)) return;
     if (farewell) client.send(farewell);
@@ -624,7 +637,7 @@ const ESCAPES: Readonly<Record<string, string>> = {
   "\\": "\\",
 };
 
-/** A word as MONITOR writes it. */
+/** Quotes and escapes a command argument as MONITOR prints it. */
 const quote = (word: string) =>
   `"${word.replace(/[^ -~]|["\\]/g, (byte) => `\\${ESCAPES[byte] ?? `x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`}`)}"`;
 

@@ -5,7 +5,7 @@ import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { RedisModel, type RedisModelOptions } from "./model.ts";
 
 export interface ServeOptions extends Pick<RedisModelOptions, "onCommand" | "onGap" | "login"> {
-  /** Default: a free one. */
+  /** The port to listen on. Defaults to any free port. */
   port?: number;
 }
 
@@ -16,7 +16,10 @@ export async function serveModel(options: ServeOptions = {}): Promise<ServedMode
   return served;
 }
 
-/** A test may replace `Date` and the timers with fake ones. A real server would not notice. */
+/**
+ * Capture the real clock now, so that a test's fake timers do not affect the simulated server, just as they would not affect a real
+ * one.
+ */
 const { timeOrigin } = performance;
 const sinceOriginMs = performance.now.bind(performance);
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
@@ -28,17 +31,17 @@ interface Timer {
 
 export class ServedModel {
   readonly host = "127.0.0.1";
-  /** It stays the same over restarts. */
+  /** The listening port, which is kept across restarts. */
   port: number;
   readonly model: RedisModel;
-  /** What clients have asked for and the model lacks, such as `GEOADD`. They got an error. */
+  /** The unsupported commands and options that clients have used, such as `GEOADD`. Each got an error reply. */
   readonly gaps: string[] = [];
   #listener: Server | undefined;
   readonly #sockets = new Set<Socket>();
   readonly #timers = new Set<Timer>();
   #alarm: NodeJS.Timeout | undefined;
   #aheadMs = 0;
-  /** What has happened during a pause. Undefined: the server is not paused. */
+  /** The socket events that are deferred until the server resumes. Undefined unless the server is paused. */
   #held: (() => void)[] | undefined;
 
   constructor({ port = 0, onGap, ...options }: ServeOptions) {
@@ -135,7 +138,7 @@ export class ServedModel {
     const unlessPaused = (run: () => void) => (this.#held ? this.#held.push(run) : run());
     this.#sockets.add(socket);
     socket.on("data", (bytes) => unlessPaused(() => connection.receive(bytes)));
-    // A reset by the client is followed by `close`.
+    // Ignore socket errors such as a client's reset. The `close` event follows and cleans up.
     socket.on("error", () => {});
     socket.on("close", () => {
       this.#sockets.delete(socket);

@@ -1,10 +1,10 @@
 const NUMBER = /^-?\d+$/;
 const YES_OR_NO = /^(yes|no)$/;
 
-/** A directive's default, and the form of the values that CONFIG SET takes. Without a form, it can only be read. */
+/** A configuration directive's default value, and the pattern of values that CONFIG SET accepts. Without a pattern, it is read-only. */
 type Directive = readonly [value: string, form?: RegExp];
 
-/** The directives that act on the model. */
+/** The configuration directives that affect the simulated server's behaviour. */
 export const ACTIVE_DIRECTIVES: Readonly<Record<string, Directive>> = {
   databases: ["16"],
   maxclients: ["10000", NUMBER],
@@ -37,7 +37,7 @@ export const IDLE_DIRECTIVES: Readonly<Record<string, Directive>> = {
 
 export const DIRECTIVES = new Map(Object.entries({ ...ACTIVE_DIRECTIVES, ...IDLE_DIRECTIVES }));
 
-/** Older names of directives still work. */
+/** Maps a legacy directive name, which Redis still accepts, to its current name. */
 export const currentName = (name: string): string =>
   name
     .toLowerCase()

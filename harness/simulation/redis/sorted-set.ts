@@ -3,7 +3,7 @@ export interface ScoredMember {
   score: number;
 }
 
-/** The index of the first item for which `isBefore` is false. It must be true only for the first items. */
+/** Binary search: returns the index of the first item for which `isBefore` is false. All items for which it is true must come first. */
 export function firstNot<Item>(items: readonly Item[], isBefore: (item: Item) => boolean): number {
   let low = 0;
   let high = items.length;
@@ -50,14 +50,14 @@ export class SortedSet {
     return rank !== undefined;
   }
 
-  /** Removes the members of these ranks, without `to`. */
+  /** Removes and returns the members with ranks from `from` up to, but excluding, `to`. */
   take(from: number, to: number): ScoredMember[] {
     const taken = this.#order.splice(from, to - from);
     for (const { member } of taken) this.#scores.delete(member);
     return taken;
   }
 
-  /** From 0; undefined: no member. */
+  /** Returns a member's zero-based rank, or undefined if it is not in the set. */
   rank(member: string): number | undefined {
     const score = this.#scores.get(member);
     return score === undefined ? undefined : firstNot(this.#order, (there) => isLower(there, member, score));

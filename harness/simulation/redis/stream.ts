@@ -27,9 +27,9 @@ export interface ConsumerGroup {
   lastDelivered: StreamId;
   /** How many entries were added up to `lastDelivered`. Undefined: it is not known. */
   entriesRead: number | undefined;
-  /** In the order of their ids. */
+  /** The entries that were delivered but not acknowledged, sorted by id. */
   pending: PendingEntry[];
-  /** Names, with the time at which each was seen last. */
+  /** Maps each consumer's name to the time when it was last active. */
   consumers: Map<string, number>;
 }
 
@@ -47,12 +47,12 @@ export function removeById(items: { id: StreamId }[], id: StreamId): boolean {
 }
 
 export class Stream {
-  /** In the order of their ids. */
+  /** The stream's entries, sorted by id. */
   entries: StreamEntry[] = [];
   lastId: StreamId = 0n;
   /** The greatest id that XDEL has deleted. */
   lastDeletedId: StreamId = 0n;
-  /** How many entries it has ever had. */
+  /** The number of entries ever added to the stream, including deleted ones. */
   added = 0;
   groups = new Map<string, ConsumerGroup>();
   /** How many entries were added to the last block. */
@@ -97,7 +97,7 @@ export class Stream {
     return first !== undefined && this.lastDeletedId >= first.id && this.lastDeletedId >= id;
   }
 
-  /** Redis knows this number only at the two ends of a stream. */
+  /** Counts the entries ever added up to `id`. As in Redis, this is known only at the two ends of the stream, and undefined in between. */
   private addedUpTo(id: StreamId): number | undefined {
     const first = this.entries[0];
     if (id === this.lastId || (!first && id < this.lastId)) return this.added;

@@ -18,37 +18,37 @@ export interface ActorOptions {
   group: string;
   number: number;
   restarts: boolean;
-  /** True: it is a tool of the test. No fault reaches it, and how it ends violates nothing. */
+  /** Marks a helper process of the test. It gets no faults, and its exit is never a violation. */
   isSpared?: boolean | undefined;
   /** How long the search waits between SIGTERM and SIGKILL. */
   graceMs?: number | undefined;
 }
 
-/** A process of a simulation through all its restarts. */
+/** One named process of a simulation. It keeps its identity across restarts, and restarts automatically, as under a process supervisor. */
 export class Actor implements InjectedWorker {
   readonly name: string;
   readonly group: string;
-  /** 1 for the first process of the simulation. */
+  /** The process's 1-based index within the simulation. */
   readonly number: number;
-  /** The ports on which it listens now. */
+  /** The process's listening ports, each with its connection handler. */
   readonly ports = new Map<number, ConnectionAcceptor>();
   readonly isSpared: boolean;
   readonly graceMs: number;
   restarts: boolean;
   starts = 0;
   hasReachedRedis = false;
-  /** Returns true if a property depends on the line. */
+  /** Receives each line of the process's output, and returns true if a checked property depends on that line. */
   onLine: ((line: string) => boolean) | undefined;
-  /** Is called for each start but the first. */
+  /** Called on each restart of the process. */
   onStart: (() => void) | undefined;
   onEnd: ((exit: ProcessExit) => void) | undefined;
   /** Is called before each signal of `terminate`. */
   onTerminate: ((signal: "SIGTERM" | "SIGKILL") => void) | undefined;
-  /** True: it has got a signal since its latest start. */
+  /** Whether the process has been sent a signal since it last started. */
   wasSignalled = false;
-  /** True: it runs, and has not listened since its start. */
+  /** Whether the process is running but has not yet listened on a port. */
   isStarting = false;
-  /** When it first listened after its latest start. */
+  /** The time at which the process first listened on a port after its last start. */
   readyAtMs = 0;
   private readonly launch: Launch;
   private readonly stage: SimulationStage;
@@ -78,7 +78,7 @@ export class Actor implements InjectedWorker {
     return this.launch.env.TZ;
   }
 
-  /** True: it runs, or is about to start again. */
+  /** Whether the process is running or has a restart pending. */
   get isExpected(): boolean {
     return this.process !== undefined || this.cancelRestart !== undefined;
   }
@@ -122,7 +122,7 @@ export class Actor implements InjectedWorker {
     this.process = undefined;
     this.isStarting = false;
     this.ports.clear();
-    // As under a supervisor: only a process that has finished its work stays down.
+    // Restart like a process supervisor: only a process that exited by itself with code 0 stays down.
     if (how.code !== 0 || this.wasSignalled) this.restartSoon();
     this.events.ended(this, { process: this.name, atMs: this.stage.nowMs(), ...how }, error, isRejection);
   }
@@ -131,7 +131,7 @@ export class Actor implements InjectedWorker {
     if (this.restarts) this.cancelRestart = this.stage.after(RESTART_MS, () => this.start());
   }
 
-  /** Does not wait for the rest of the delay before a restart. */
+  /** Performs a pending restart immediately, skipping the rest of its delay. */
   restartNow(): void {
     if (!this.cancelRestart) return;
     this.cancelRestart();
@@ -141,7 +141,7 @@ export class Actor implements InjectedWorker {
   signal(signal: NodeJS.Signals): void {
     const { process } = this;
     this.wasSignalled = true;
-    // A real process ends a little later. Nothing that it sends from now on may count.
+    // Treat the process as ended right away. A real process takes a moment to die, and whatever it sends meanwhile must be ignored.
     if (signal === "SIGKILL" && process) this.ended({ signal });
     process?.signal(signal);
   }

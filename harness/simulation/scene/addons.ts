@@ -3,8 +3,9 @@ import { UnavailableError } from "../../core/errors.ts";
 import { confinement } from "../node/confinement.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
 
-// A native addon has its own clocks, threads and sockets. So only one that just computes may be called. Any other fails to load, because many
-// packages then take their JavaScript. If a process fails over that, its run begins again, and the addon loads but refuses each call.
+// Restricts native addons, whose clocks, threads and sockets bypass the simulation. Known compute-only addons may run. Others fail to
+// load, so that their packages fall back to JavaScript. If that breaks a process, the run restarts with the addon loaded, but every
+// call to it is refused.
 
 type Call = (...args: unknown[]) => unknown;
 
@@ -15,19 +16,22 @@ const matchPackages = (names: string): RegExp =>
 const COMPUTING = matchPackages(
   "argon2 bcrypt sharp @img/sharp @node-rs/(argon2|bcrypt|crc32|xxhash) @napi-rs/snappy re2",
 );
-/** These only make a package faster, so no process fails for lack of them. */
+/** Addons that are only optional accelerators, so that no process fails without them. */
 const OPTIONAL = matchPackages(
   "(@msgpackr-extract/)?msgpackr-extract (@cbor-extract/)?cbor-extract bufferutil utf-8-validate cpu-features ssh2 hiredis",
 );
 
-/** Prisma loads its engine only for a query. The program would take a failed load for an outage of its database. */
+/**
+ * Matches Prisma's query engine, which must not fail to load. Prisma loads it lazily, so the program would mistake the failure for a
+ * database outage.
+ */
 const WITHOUT_FALLBACK = /query_engine[^/\\]*$/;
 
 /** The files of the addons without which a process has failed. */
 export const neededAddons = new Set<string>();
 let leftOut: string | undefined;
 
-/** The last addon that has failed to load since the previous call, if a process may need it. */
+/** Returns and clears the last non-optional addon that was blocked from loading. */
 export function takeLeftOutAddon(): string | undefined {
   const file = leftOut;
   leftOut = undefined;
@@ -49,7 +53,7 @@ export function confineAddons(): void {
   });
 }
 
-/** What the code under test gets in place of the exports of an addon. */
+/** Wraps a native addon's exports, so that calls are refused unless the addon is known to only compute. */
 export function guardAddon(file: string, exports: unknown): unknown {
   const computes = COMPUTING.test(file);
   const guard = (native: Call, name: string) =>
@@ -59,7 +63,7 @@ export function guardAddon(file: string, exports: unknown): unknown {
       return new.target ? Reflect.construct(native, args) : compute(native, this, args);
     };
   const copies = new Map<unknown, object>();
-  // A proxy would not do, because the members of an addon are often read-only.
+  // Deep-copy the exports to wrap their functions. A Proxy cannot override an addon's read-only properties.
   const copy = (value: unknown, name: string): unknown => {
     const isFunction = typeof value === "function";
     if (Object(value) !== value || ArrayBuffer.isView(value) || Array.isArray(value)) return value;
@@ -79,13 +83,13 @@ function listMembers(value: object | null): string[] {
   return [...own, ...listMembers(Object.getPrototypeOf(value))];
 }
 
-/** sharp would use the real disk, and not the files of the schedule. */
+/** Whether sharp's options name an input or output file. Its native code would bypass the simulated file system. */
 function namesFile(options: unknown): boolean {
   const { fileOut, input } = Object(options);
   return Boolean(fileOut || Object(input).file);
 }
 
-/** An addon gives the result of work on another thread to a promise, or to its last argument. */
+/** Calls a native function. If its result arrives later by promise or callback, virtual time is frozen until then. */
 function compute(native: Call, self: unknown, args: unknown[]): unknown {
   const callback = args.at(-1);
   if (typeof callback !== "function") {

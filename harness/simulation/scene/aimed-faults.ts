@@ -11,25 +11,25 @@ import type { SimulationStage } from "./stage.ts";
 import type { Switchboard } from "./switchboard.ts";
 import { TEST } from "./traffic.ts";
 
-/** The time for a command whose reply is held to reach its server, before an ordinary event begins. */
+/** When a command's reply is delayed to make room for a concurrent event, this wait lets the command reach its server first. */
 const EVENT_DELAY_MS = 1;
 
 interface FaultEvents {
   fail(error: unknown): void;
-  /** A fault has a later effect, which belongs into the timeline. */
+  /** Records a fault's delayed effect in the timeline. */
   note(actor: Actor, text: string): void;
 }
 
 /**
- * Carries out the faults that strike at commands, and heals them. `Link<Actor>` drops the command itself where `SEARCH_FAULTS` says so. Redis fails only for
- * the processes, so that the connections of the simulation stay open.
+ * Injects and heals the faults that target a specific command. If `SEARCH_FAULTS` says that the command itself is dropped, its `Link`
+ * does that. Redis outages affect only the processes under test, so that the test's own connections stay open.
  */
 export class AimedFaults {
   /** Causes an ordinary event while a step is held, and resolves once it has happened. Set by the workload that offers the event. */
   onEvent: ((event: OrdinaryEvent) => Promise<void>) | undefined;
   isHoldingStep = false;
   private readonly heals = new Set<() => void>();
-  /** What the present faults do to a new connection. */
+  /** Callbacks that apply the active faults to each new connection. */
   private readonly onLink = new Set<(link: Link<Actor>) => void>();
   private readonly stage: SimulationStage;
   private readonly switchboard: Switchboard;
@@ -46,7 +46,10 @@ export class AimedFaults {
     };
   }
 
-  /** @param healed is called when a fault that lasts is over */
+  /**
+   * Injects a fault at the command that `actor` is sending on `link`.
+   * @param healed called when a fault with a duration has ended
+   */
   strike(
     { name, ms = 0, closesPort, isInside, afterRows, meanwhile }: CommandFault,
     link: Link<Actor>,
@@ -122,7 +125,7 @@ export class AimedFaults {
     });
   }
 
-  /** Carries out a fault that needs no command. A wrong clock stays wrong, because to set it right would be a further fault. */
+  /** Injects a fault that is not tied to a command. A clock offset is never undone, because the jump back would be a second fault. */
   strikeAtMoment({ name, ms = 0 }: CommandFault, actor: Actor): void {
     const strikes: Partial<Record<CommandFault["name"], () => void>> = {
       "worker-kill": () => actor.kill(),
@@ -151,7 +154,7 @@ export class AimedFaults {
     this.heals.add(once);
   }
 
-  /** A real server takes a while to get into a state. The length of the fault counts from then on. */
+  /** Starts a fault's duration only once `begins` resolves, because a real server takes time to enter the faulty state. */
   private once(begins: Promise<() => unknown>, begun: () => void, lasting: (heal: () => void) => void): void {
     const waiting = () => {};
     this.heals.add(waiting);
@@ -163,7 +166,10 @@ export class AimedFaults {
     }, this.fail);
   }
 
-  /** A real server cannot be a replica for its old connections alone. It is one for all of them, for a moment. */
+  /**
+   * Makes Redis read-only for its existing connections. A real server cannot tell old connections from new, so it is briefly read-only
+   * for all.
+   */
   private demote({ redisServer, up }: Link<Actor>): void {
     const { stage } = this;
     if (stage.demote) stage.demote(redisServer);
@@ -171,7 +177,10 @@ export class AimedFaults {
       this.once(stage.trouble(redisServer, "redis-read-only", DOWN_MS), up.hold(), (heal) => this.until(DOWN_MS, heal));
   }
 
-  /** Breaks the connections of a process to a server. As many new ones end when the client sends its first bytes. */
+  /**
+   * Cuts a process's connections to a Redis server, and then breaks the same number of reconnects as soon as they send their first
+   * bytes.
+   */
   private breakHandshakes(struck: Link<Actor>, actor: Actor, how: "reset" | "closed"): void {
     const isHit = (link: Link<Actor>) =>
       link.actor === actor && link.isToRedis && link.redisServer === struck.redisServer;
@@ -211,7 +220,7 @@ export class AimedFaults {
     };
   }
 
-  /** Redis keeps its keys, and forgets its scripts. Returns the function that brings it back. */
+  /** Starts a Redis outage that keeps the keys but flushes the script cache. Returns a function that ends the outage. */
   private takeRedisDown(server: number): () => void {
     const { switchboard } = this;
     switchboard.redisOutages.push(server);
@@ -220,7 +229,7 @@ export class AimedFaults {
     return () => void switchboard.redisOutages.splice(switchboard.redisOutages.indexOf(server), 1);
   }
 
-  /** PostgreSQL keeps what was committed. Returns the function that brings it back. */
+  /** Starts a PostgreSQL outage that keeps committed data. Returns a function that ends the outage. */
   takePostgresDown(): () => void {
     const { switchboard } = this;
     switchboard.postgresOutages += 1;
@@ -230,7 +239,7 @@ export class AimedFaults {
     };
   }
 
-  /** Nobody listens between a shutdown and the next start. Returns the function that opens the port. */
+  /** Refuses connections to PostgreSQL, as between a shutdown and the next start. Returns a function that reopens the port. */
   private closePostgresPort(): () => void {
     this.switchboard.postgresPortOutages += 1;
     return () => {
@@ -238,7 +247,7 @@ export class AimedFaults {
     };
   }
 
-  /** The replica has all that happened before this command. */
+  /** Simulates a failover that loses this command's write: snapshots the keys before the command, and restores them after its reply. */
   private failOver(link: Link<Actor>): void {
     const release = link.up.hold();
     const server = link.redisServer;

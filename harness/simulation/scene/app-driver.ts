@@ -5,17 +5,17 @@ import { resolveDistFile } from "../../core/folders.ts";
 import type { LoaderHost } from "./loader.ts";
 import type { Scene } from "./scene.ts";
 
-/** Options of `harness app`, as code gives them. */
+/** The options of `harness app`, passed as an object instead of command-line flags. */
 export type AppInVirtualTime = Readonly<Record<string, unknown>>;
 
 export interface AppPlace {
   scene: Scene;
   host: LoaderHost;
-  /** Commands run in the folder of this file. */
+  /** The simulation's file, whose directory is the working directory for the program's commands. */
   file: string;
 }
 
-/** The trial of `harness app` as a simulation. */
+/** Runs the `harness app` test inside a simulation. */
 export interface AppDriver {
   simulateApp(sim: Sim, options: AppInVirtualTime, place: AppPlace): Promise<void>;
   defineApp(options: AppInVirtualTime, place: AppPlace): SimulationDefinition;
@@ -27,7 +27,7 @@ export const loadBuiltFile = <Module>(host: LoaderHost, path: string): Module =>
 
 let driver: AppDriver | undefined;
 
-/** Few simulations need it, so it is a file of its own in the build. */
+/** Lazily loads the `harness app` driver. It is a separate bundle, because few simulations need it. */
 export function loadAppDriver(host: LoaderHost): AppDriver {
   driver ??= loadBuiltFile<AppDriver>(host, "harness/commands/app/virtual/entry.js");
   return driver;

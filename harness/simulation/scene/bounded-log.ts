@@ -1,4 +1,4 @@
-/** About how much memory a log may take, and what an entry takes beside its text. */
+/** A log's approximate memory limit, and the estimated overhead per entry. */
 const MOST_BYTES = 128 * 2 ** 20;
 const ENTRY_BYTES = 100;
 
@@ -9,7 +9,7 @@ export class BoundedLog<Entry> {
   private bytes = 0;
   private readonly lacksEntries: () => void;
 
-  /** @param lacksEntries is called if the simulation has the list, and the list is not whole */
+  /** @param lacksEntries called if the test has read the log and entries have been dropped from it */
   constructor(lacksEntries: () => void) {
     this.lacksEntries = lacksEntries;
   }

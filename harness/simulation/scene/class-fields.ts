@@ -1,11 +1,11 @@
 import type { Babel, Node, Path } from "./syntax.ts";
 
-// jiti translates TypeScript with Babel, whose older decorators leave a call that throws in place of each decorated field. This plugin
-// gives fields the meaning that they have with tsc.
+// A Babel plugin that gives class fields the same semantics as tsc does. jiti compiles TypeScript with Babel, whose legacy decorator
+// transform replaces each decorated field's initializer with a call that throws.
 
 const isField = (node: Node): boolean => /^Class(Private)?Property$/.test(node.type) && !node.static;
 
-/** @param assigns true: `useDefineForClassFields` is off */
+/** @param assigns whether fields are assigned in the constructor, as when `useDefineForClassFields` is off */
 export const classFieldsPlugin =
   (assigns: boolean) =>
   ({ types, template }: Babel): object => {
@@ -15,7 +15,7 @@ export const classFieldsPlugin =
     const split = (member: Node): Node[] => {
       if (!isField(member) || !member.decorators?.length) return [member];
       const plain = { ...member, key: types.cloneNode(member.key), decorators: null };
-      // tsc gives the decorator of a field no descriptor. NestJS tells fields from parameters by that.
+      // Like tsc, pass no property descriptor to a field decorator. NestJS relies on that to distinguish fields from parameters.
       for (const decorator of member.decorators)
         decorator.expression = template.expression
           .ast`((decorate) => (target, key, found) => decorate(target, key, "initializer" in found ? void 0 : found))(${decorator.expression})`;
@@ -23,7 +23,7 @@ export const classFieldsPlugin =
       return [member, plain];
     };
 
-    /** Moves the values of fields into a method, which runs after `super` and the properties of the parameters. */
+    /** Moves field initializers into a method that runs after `super()` and after parameter properties are assigned. */
     const assignInConstructor = (members: Node[], name: string): Node[] => {
       const fields = members.filter((member) => isField(member) && !decoratorHolders.has(member));
       const assignments = fields.flatMap((field) => {

@@ -1,7 +1,7 @@
 import type { Babel, Node, Path, SourceFile } from "./syntax.ts";
 
-// Where tsc writes CommonJS, an import is a call of `require` in its place, so `dotenv.config()` between two imports runs between them.
-// Babel moves all imports to the top, as in an ES module. This plugin moves them back.
+// A Babel plugin that undoes import hoisting. tsc's CommonJS output calls `require` where each import is written, so a
+// `dotenv.config()` between two imports runs between them. Babel would move all imports to the top.
 
 interface Statement extends Node {
   source?: Node | null;
@@ -11,14 +11,17 @@ interface Statement extends Node {
   _blockHoist?: number | undefined;
 }
 
-/** The `_blockHoist` of imports and exports. */
+/** The `_blockHoist` priority that Babel gives to compiled imports and exports. */
 const IMPORTS = 3;
 
 /** @param wrapsNamespaces false: `esModuleInterop` is off, so `import * as express` is the function that the package exports */
 export const commonJsImportsPlugin =
   (wrapsNamespaces: boolean) =>
   ({ types }: Babel): object => {
-    /** An empty statement in the place of each import, by the import's location. Babel gives that location to its translation. */
+    /**
+     * Maps each import's source location to a placeholder at its original position. The compiled import has the same location, so it
+     * can be moved back.
+     */
     const places = new Map<unknown, Node>();
 
     function markPlace(statement: Statement): Node[] {

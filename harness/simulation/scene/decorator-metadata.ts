@@ -1,7 +1,8 @@
 import type { Babel, Node, Path, SourceFile } from "./syntax.ts";
 
-// NestJS and TypeORM act on the types that tsc records for decorators. jiti records other ones for enums, aliases and unions, and throws
-// for some, such as `Express.Multer.File`. This plugin records them first, and takes the annotations away from jiti.
+// A Babel plugin that emits decorator type metadata as tsc does, which NestJS and TypeORM depend on. jiti's metadata differs for
+// enums, aliases and unions, and throws for types such as `Express.Multer.File`. So this plugin runs first, and removes the
+// annotations.
 
 interface TypeNode extends Node {
   id?: Node;
@@ -41,17 +42,17 @@ const CONSTRUCTORS: Readonly<Record<string, RegExp>> = {
   Symbol: /^TSSymbolKeyword$/,
 };
 
-/** The node of a parameter that has its annotation. */
+/** Unwraps a parameter property or default value, to reach the AST node that carries the type annotation. */
 const unwrap = (parameter: Member): Member => {
   const inner = parameter.parameter ?? parameter;
   return inner.type === "AssignmentPattern" ? inner.left! : inner;
 };
 
-/** @param keepsNull true: `strictNullChecks` is on, so `string | null` is no string */
+/** @param keepsNull whether `strictNullChecks` is on, in which case `string | null` is not recorded as `String` */
 export const decoratorMetadataPlugin =
   (keepsNull: boolean) =>
   ({ types, template }: Babel): object => {
-    /** The names of this file that mean only a type. Undefined: an interface, or a type of another file. */
+    /** Maps this file's type-only names to their definitions. The value is undefined for interfaces and imported types. */
     const typeNames = new Map<string, TypeNode | undefined>();
     let [byValue, common, className] = ["", "", ""];
 
@@ -60,7 +61,7 @@ export const decoratorMetadataPlugin =
 
     function serializeReference(typeName: TypeNode, aliases: readonly string[]): Node {
       const { name = "" } = typeName;
-      // The class has no name yet while its decorators run.
+      // A class's name is not yet bound while its decorators run, so resolve a self-reference through the decorator's target.
       if (name !== "" && name === className)
         return template.expression.ast`typeof $target === "function" ? $target : $target.constructor`;
       if (!typeNames.has(name)) return template.expression.ast`${byValue}(() => ${toExpression(typeName)})`;

@@ -16,7 +16,7 @@ import { watchedVitest } from "./vitest.ts";
 export interface SimulationRef {
   file: string;
   member: string;
-  /** The options of `harness app --virtual`. They are the whole simulation, and `file` only says where paths begin. */
+  /** If set, these `harness app --virtual` options define the simulation, and `file` is only the base for relative paths. */
   app?: AppInVirtualTime | undefined;
 }
 
@@ -38,7 +38,7 @@ const optionsSchema = z.strictObject({
 
 export type CheckedOptions = z.infer<typeof optionsSchema>;
 
-/** What the code of a simulation gets from `import "holdfast"`. The other functions start real processes. */
+/** The exports of `import "holdfast"` inside a simulation. The rest of the API is omitted, because it starts real processes. */
 export const LIBRARY = { defineScenario, defineSimulation };
 
 let watched: Scene | undefined;
@@ -49,7 +49,10 @@ const ASSERT = {
   "assert/strict": instrumentAssert(assert.strict, wantsPlace, called),
 };
 
-/** The modules of the simulation's own code. Its `node:assert` and its vitest make a property of each assertion. */
+/**
+ * The substitute modules for the simulation's test code. `node:assert` and vitest are instrumented, so that each assertion is reported
+ * as a property.
+ */
 function providedTo(scene: Scene, file: string, host: LoaderHost): LoaderHost["provided"] {
   watched = scene;
   return {
@@ -66,7 +69,10 @@ function providedTo(scene: Scene, file: string, host: LoaderHost): LoaderHost["p
   };
 }
 
-/** Evaluates the file of a simulation anew. @throws UsageError if it is none */
+/**
+ * Evaluates a simulation's file afresh, and returns its definition.
+ * @throws UsageError if the file does not export a simulation
+ */
 export async function loadDefinition(
   { file, member, app }: SimulationRef,
   scene: Scene,
@@ -92,7 +98,10 @@ export async function loadDefinition(
   );
 }
 
-/** @throws UsageError */
+/**
+ * Validates the options of `defineSimulation`.
+ * @throws UsageError if they are invalid
+ */
 export function optionsOf({ simulate: _, ...options }: SimulationDefinition, { file }: SimulationRef): CheckedOptions {
   const parsed = optionsSchema.safeParse(options);
   if (parsed.success) return parsed.data;

@@ -17,7 +17,7 @@ import type { InjectedWorker } from "./stage.ts";
 
 /** A fault without `for` lasts until `sim.settle`, or at most this long. */
 const LONGEST_MS = 6 * 86_400e3;
-/** The faults that act on a thread of one of our own workers. */
+/** The faults that act on the thread of a built-in lock worker, and so cannot target a user's program. */
 const NEED_A_THREAD = new Set(["worker-block", "worker-slow"]);
 
 export interface InjectionTarget extends Omit<SystemUnderTest, "workers"> {
@@ -31,7 +31,7 @@ export async function injectFaults(
   { definitionOf = registered, ...system }: InjectionTarget,
   scene: Scene,
 ): Promise<() => Promise<void>> {
-  // To the fault language, PostgreSQL is the node after those of Redis.
+  // Fault targets address PostgreSQL as an extra node, numbered after the Redis nodes.
   const redisNodes = system.nodes.map(({ name }) => name);
   const postgresNode = scene.stage.postgres && namePostgresNode(redisNodes.length);
   const restart = definePostgresRestart(() => scene.faults.takePostgresDown());
@@ -57,7 +57,7 @@ export async function injectFaults(
   );
   if (planned.some((fault) => fault.trigger.kind === "on" && !awaitsCommand(fault)))
     throw refused("the only event is on=command(NAME)");
-  // The proxy knows a fault by its id.
+  // Make the ids unique across `sim.inject` calls, because the proxy identifies active faults by id.
   const faults = planned.map((fault) => ({ ...fault, id: `i${scene.injections}${fault.id}` }));
   for (const { name } of faults) findDefinition(name);
   const ending = new AbortController();

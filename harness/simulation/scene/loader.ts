@@ -1,7 +1,11 @@
+// The module loader of simulated processes. Node evaluates a module once per thread, but each simulated process needs a fresh copy at
+// every start, up to a thousand times a second. So each file is transpiled to CommonJS and compiled to a function once, and each
+// process's `Loader` calls that function again. Packages that are slow to evaluate can be left to Node, and shared.
+
 import { readFileSync } from "node:fs";
 import Module, { createRequire, isBuiltin } from "node:module";
 import { dirname, resolve as resolvePath } from "node:path";
-// The global `process` may be that of a simulated device, which is slow to create.
+// Import the real `process`, because the global one may belong to a simulated device, and is slow to create.
 import threadProcess from "node:process";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
@@ -19,25 +23,24 @@ import { resolveFile, resolveInProcess, TYPESCRIPT } from "./resolve.ts";
 import { findEmit } from "./tsconfig.ts";
 import { IN_PACKAGE } from "./workspace-sources.ts";
 
-// Node evaluates a module once in a thread. A simulated process needs its own copy at each start, a thousand times a second. So each file is
-// translated and compiled once, and this loader calls the compiled function anew.
+// The policy and hooks that an environment, virtual or real, supplies to the module loader.
 
 export interface LoaderHost {
   /** True: Node loads this file, and all processes share it. */
   isShared(file: string): boolean;
-  /** An `import` of a shared file waits for this before it gets the file from Node. */
+  /** A hook that is awaited before Node's own loader imports a shared file. */
   prepareShared?(file: string): Promise<unknown>;
-  /** Runs work that belongs to no process: translating a file, or loading a shared one. */
+  /** Runs work outside all simulated processes, such as transpiling a file or loading a shared package. */
   outside<Value>(work: () => Value): Value;
-  /** The modules that are not files: `holdfast`, and those of Node that the stage replaces. */
+  /** Substitute modules by import name: `holdfast`, and the replaced Node built-ins. */
   provided: Readonly<Record<string, unknown>>;
-  /** What the user's own files see as `globalThis`. With `isLasting`, so do the packages that do not last. */
+  /** The `globalThis` of the user's own files. If `isLasting` is defined, packages for which it returns false get this object too. */
   global: object;
-  /** True: later processes may inherit this file, and the packages that it imports. */
+  /** Whether later processes may reuse this module, and the packages that it imports, without evaluating them again. */
   isLasting?(file: string): boolean;
   /** Called with each file that is asked for, even if it is not found. It throws to refuse the file. */
   willLoad?(file: string): void;
-  /** Stands for the process that runs now, where a thread has several. */
+  /** Returns an object that identifies the current simulated process, if several share this thread. */
   findProcess?(): object | undefined;
   /** Leads an import to another file, or gives its exports. Undefined: it resolves as usual. */
   redirect?(name: string, from: string, way: "import" | "require"): Found | undefined;
@@ -59,11 +62,11 @@ interface LoadedModule {
   children: never[];
   paths: string[];
   require: NodeJS.Require;
-  /** True: it was written with `import` and `export`. */
+  /** Whether the source file is an ES module. */
   isEsm: boolean;
-  /** True: a later process may inherit it. */
+  /** Whether a later simulated process may reuse this module without evaluating it again. */
   isLasting: boolean;
-  /** Settles when its top-level `await`s have. */
+  /** Settles when the module's evaluation, including top-level `await`, has finished. */
   evaluated?: unknown;
 }
 
@@ -78,7 +81,7 @@ const searchPaths = new Map<string, string[] | null>();
 const namespaces = new WeakMap<object, object>();
 let jiti: Jiti;
 
-/** Call it once before anything is loaded. */
+/** Initializes the TypeScript transpiler and the package hooks. Call it before any `Loader` loads a module. */
 export async function prepareLoader(): Promise<void> {
   jiti = await typeScriptLoader();
   if (!areLed) leadPackagesToLoader(() => mainLoaders.get(findProcess()!));
@@ -87,9 +90,10 @@ export async function prepareLoader(): Promise<void> {
 
 /** @param innerParameters names that keep their values if the code declares them again with `var`, as they do in CommonJS */
 function compileModule(file: string, code: string, isAsync: boolean, innerParameters = ""): Evaluate {
-  // In the inner function, a module may declare `require` or `__dirname` itself.
+  // Wrap the code in an inner function, so that it can declare its own `require` or `__dirname` without clashing with the parameters.
   const head = `const $mport = jitiImport; return (${isAsync ? "async " : ""}function (${innerParameters}) {`;
-  // The source map of a minified file needs its columns. So `$mport` is as long as `import`.
+  // Preserve column numbers, which the source maps of minified files need. For the same reason, the alias `$mport` has the length of
+  // `import`.
   const position = { filename: file, columnOffset: -head.length };
   return compileFunction(
     `${head}${code}\n}).call(this, ${innerParameters})`,
@@ -113,7 +117,7 @@ export function translate(file: string, mayAwait: boolean): Compiled & { code: s
     try {
       return wrap(source.replace(DYNAMIC_IMPORT, "$$mport("), false, false, "exports, module");
     } catch {
-      // It is an ES module, or the translation will say what is wrong with it.
+      // Not valid CommonJS. Fall through to the transpiler, which handles ES modules and reports syntax errors.
     }
   }
   try {
@@ -146,7 +150,7 @@ function asTypeScript(source: string, file: string): TransformOptions {
   return { ...withPlugins(source, plugins, emit), ts: true };
 }
 
-/** jiti finds a stored translation by the source alone. So the source must name what else decides it. */
+/** Builds jiti's transform options. jiti caches by source text alone, so the plugin settings are appended to the source as a comment. */
 function withPlugins(source: string, plugins: unknown[], settings: object = {}): TransformOptions {
   return { source: `${source}\n// plugins 3: ${JSON.stringify(settings)}`, babel: { plugins } };
 }
@@ -217,7 +221,7 @@ export const SLOW_TO_LOAD = new RegExp(
     "@nestjs reflect-metadata rxjs express fastify graphql",
     "drizzle-orm typeorm knex kysely sequelize @prisma",
     "zod ajv joi validator lodash luxon date-fns semver core-js-pure",
-    // These mostly consist of tables.
+    // These packages consist mostly of static lookup tables.
     "psl tr46 mime-db iconv-lite libphonenumber-js",
   ]
     .join(" ")
@@ -236,7 +240,7 @@ export function preload(files: readonly string[]): void {
       if (SLOW_TO_LOAD.test(file)) nodeRequire(file);
       else getOrCompute(compiled.forImport, file, () => compile(file, true));
     } catch {
-      // The process gets this error if it needs the file.
+      // Ignore preload errors. The program gets the same error later if it imports the file.
     }
   }
 }
@@ -266,10 +270,10 @@ const viewAsObject = (map: Map<string, unknown>): object =>
     },
   );
 
-/** The modules of one process. */
+/** The module cache and the `require` and `import` implementations of one simulated process. */
 export class Loader {
   private readonly modules: Map<string, LoadedModule>;
-  /** `require.cache`. */
+  /** An object view of `modules`, which programs see as `require.cache`. */
   private readonly cache: object;
   private readonly host: LoaderHost;
   private mainFile: string | undefined;
@@ -323,7 +327,10 @@ export class Loader {
     return isEsm && "module.exports" in Object(exports) ? Object(exports)["module.exports"] : exports;
   }
 
-  /** @param chain the files that wait for this import */
+  /**
+   * Implements `import`.
+   * @param chain the importing files that are waiting for this import, with the direct importer last
+   */
   private async import(name: string, chain: readonly string[]): Promise<unknown> {
     const from = chain.at(-1)!;
     const found = this.find(name, from, importsByRequire(from) ? "require" : "import");
@@ -371,7 +378,7 @@ export class Loader {
     if (name[0] === ".") return undefined;
     const bare = name.replace(/^node:/, "");
     if (Object.hasOwn(this.host.provided, bare)) return this.host.provided[bare];
-    // Next.js replaces this package on a server. The installed one only throws.
+    // Stub `server-only` as Next.js does on the server, because the installed package just throws.
     if (name === "server-only") return {};
     if (bare !== "module") return isBuiltin(name) ? threadProcess.getBuiltinModule(name) : undefined;
     const ownRequire = (path: string | URL) => {
@@ -406,7 +413,7 @@ export class Loader {
     const importing = parent ?? this.modules.get(chain.at(-1)!);
     const isInPackage = IN_PACKAGE.test(file);
     const isLasting = (isInPackage && importing?.isLasting) || (this.host.isLasting?.(file) ?? isInPackage);
-    // Programs reach the class of modules through `module.constructor`.
+    // Mimic Node's `module` object, including `constructor`, through which some programs reach the `Module` class.
     const module = {
       constructor: Module,
       id: file,

@@ -18,19 +18,25 @@ const jiti = createJiti(import.meta.url, {
   alias: { holdfast: resolveDistFile("harness/api/library.js") },
   fsCache: false,
 });
-/** What the names in the files of one folder lead to. */
+/** A resolution cache for one directory: maps each import specifier to its file, or to the resolution error. */
 type Resolved = Map<string, string | Error>;
 const resolvedInFolder = new Map<string, Resolved>();
 const resolvedInFile = { import: new Map<string, Resolved>(), require: new Map<string, Resolved>() };
 
-/** A large service asks ten thousand times at each start. So this builds no key once it knows a file. */
+/**
+ * Returns the resolution cache for an importing file. A large service resolves ten thousand imports per start, so a per-file lookup
+ * avoids rebuilding the directory's cache key.
+ */
 const findResolved = (from: string, way: "import" | "require"): Resolved =>
   getOrCompute(resolvedInFile[way], from, () => {
     const config = TYPESCRIPT.test(from) && withRealFileSystem(() => findConfig(from));
     return getOrCompute(resolvedInFolder, `${way} ${dirname(from)} ${config}`, () => new Map());
   });
 
-/** The file that a module means by a name. Packages are also looked for in the working folder, because a shipped simulation lies elsewhere. */
+/**
+ * Resolves an import specifier to a file. Packages are also looked up from the working directory, because Holdfast's bundled
+ * simulations live outside the user's project.
+ */
 export function resolveFile(name: string, from: string, way: "import" | "require" = "import"): string {
   const file = getOrCompute(findResolved(from, way), name, () => {
     for (const parent of /^[./]/.test(name) ? [from] : [from, join(process.cwd(), "package.json")]) {
@@ -74,7 +80,7 @@ function findFile(name: string, parent: string, way: "import" | "require", impor
   );
 }
 
-/** The `imports` of a package.json may lead to a module of Node. The resolvers fail at that, because it is no file. */
+/** Resolves a `#name` import that package.json maps to a Node built-in. The usual resolvers fail on these, because they expect a file. */
 function findImportedBuiltin(name: string, from: string, way: "import" | "require"): string | undefined {
   const folder = dirname(from);
   const manifest = join(folder, "package.json");
@@ -96,7 +102,7 @@ function adviseOnMissing(name: string, from: string): string {
   return IN_PACKAGE.test(from) ? " Run the step that builds or generates this part of the package." : "";
 }
 
-/** Node also looks for a package in the folders of the NODE_PATH of the present process. */
+/** Like `resolveFile`, but falls back to the current simulated process's NODE_PATH, as Node does. */
 export function resolveInProcess(name: string, from: string, way: "import" | "require"): string {
   try {
     return resolveFile(name, from, way);
@@ -106,7 +112,7 @@ export function resolveInProcess(name: string, from: string, way: "import" | "re
       try {
         return resolveFile(resolvePath(folder, name), from, "require");
       } catch {
-        // The next folder may have it.
+        // Not found here, so try the next NODE_PATH directory.
       }
     }
     throw error;

@@ -29,7 +29,7 @@ import { Steering } from "./steering.ts";
 import { Switchboard } from "./switchboard.ts";
 import { TEST, Traffic } from "./traffic.ts";
 
-/** The error that ended a process is looked for in so many of its lines. */
+/** How many of a crashed process's last output lines are searched for its error message. */
 const LAST_LINES = 30;
 
 interface Invariant {
@@ -39,14 +39,18 @@ interface Invariant {
 }
 
 export interface Crash {
-  /** The user's line in its stack, as `server.mjs:7`. */
+  /** The location in the user's code from the error's stack, such as `server.mjs:7`. */
   line: string | undefined;
-  /** Undefined: the process called `process.exit`. */
+  /** The uncaught error, or undefined if the process called `process.exit`. */
   error: unknown;
   isRejection: boolean;
 }
 
-/** One run of a simulation: its processes, faults and properties. `sim.ts` gives the user a handle on it. */
+/**
+ * The state of one simulation run, in virtual or real time. A scene owns the processes and connection routing (`switchboard`), the
+ * command log (`traffic`), the fault injector and the properties. It ends at the first new violation, and `observed` returns the
+ * result. The user's test drives it through the `sim` object of `sim.ts`.
+ */
 export class Scene {
   readonly stage: SimulationStage;
   readonly order: ScheduleRunRequest;
@@ -71,11 +75,11 @@ export class Scene {
   windowMs = 0;
   hasSettled = false;
   hasWaitedForStart = false;
-  /** How often the simulation has injected faults itself. */
+  /** The number of `sim.inject` calls so far. */
   injections = 0;
   isChecking = false;
   isOver = false;
-  /** An error that is not the result of a run, such as a wrong call of `sim`. */
+  /** An error that invalidates the run instead of violating a property, such as misuse of the `sim` API. */
   error: unknown;
   readonly timeline: Timeline | undefined;
   scenarios: unknown;
@@ -86,7 +90,7 @@ export class Scene {
   /** The first crash after a fault. */
   firstCrash: Crash | undefined;
   readonly remarks: VerdictCaveats = { warnings: {}, limits: [], assumptions: [], masked: [] };
-  /** True: the test has left the processes a backlog, so work without a pause is no busy loop. */
+  /** Disables busy-loop detection, because the test has created a backlog that legitimately keeps the processes busy. */
   mayBeBusy = false;
   private readonly crashes = new Set<string>();
   private violation: Violation | undefined;
@@ -107,7 +111,8 @@ export class Scene {
       timeline: this.timeline,
       nowMs: () => stage.nowMs(),
       hasReplicas: (server) => stage.layout.servers.some(({ primary }) => primary === server),
-      // On real processes, a command may come a little before the `sim.run` in which it came in virtual time.
+      // Faults are injected only during `sim.run`. A real replay relaxes this, because its commands may arrive slightly earlier than
+      // in virtual time.
       isOpen: () => !this.isOver && (this.runs > 0 || (steering !== undefined && !this.hasSettled)),
       strike: (...args) => this.faults.strike(...args),
       closed: (link) => this.switchboard.links.delete(link),
@@ -121,7 +126,10 @@ export class Scene {
     });
   }
 
-  /** @param uncaught an error whose stack belongs to the entry */
+  /**
+   * Adds an entry to the timeline, if one is recorded.
+   * @param uncaught an error whose stack to attach to the entry
+   */
   note(
     process: string,
     kind: TimelineEntry["kind"],
@@ -138,11 +146,11 @@ export class Scene {
     return entry;
   }
 
-  /** Lets the faults strike that the schedule has for this moment. */
+  /** Injects the scheduled faults that target this point in the test, rather than a command. */
   reachMoment(moment: Moment, actors: readonly Actor[]): void {
     for (const fault of this.order.schedule.faults.filter(({ at }) => at.command === moment)) {
       const actor = actors.find(({ name }) => name === fault.at.process);
-      // The shrinker also tries faults here that need a command.
+      // Skip faults that only work at a command. The shrinker may have substituted one here.
       const text = describeAtMoment(fault);
       if (!actor || text === undefined) continue;
       this.traffic.noteStrike(fault, this.note(actor.name, "fault", text));
@@ -201,7 +209,10 @@ export class Scene {
     }
   }
 
-  /** Takes an error of the simulation's own code, or an assertion of a process. */
+  /**
+   * Handles an exception from the test code, or a process's failed assertion. It becomes a violation, unless it is one of Holdfast's
+   * own errors.
+   */
   threw(error: unknown): void {
     if (error instanceof UsageError) this.fail(error);
     else if (error instanceof HarnessError) this.giveUp(error.message);
@@ -223,7 +234,7 @@ export class Scene {
     this.isOver = true;
   }
 
-  /** Takes a violation after which the run can go on. It does if the violation is a known one. */
+  /** Reports a violation and ends the run, unless the violation matches a known finding, in which case the run continues. */
   violateUnlessKnown(violation: Violation): void {
     if (!this.isOver && !this.passOver(violation)) this.violate(violation);
   }
@@ -235,7 +246,7 @@ export class Scene {
     return true;
   }
 
-  /** The code needs something that is not simulated. */
+  /** Ends the run without a verdict, because the code needs something that is not simulated. */
   giveUp(reason: string): void {
     if (!this.isOver) this.gap = reason;
     this.isOver = true;
@@ -246,7 +257,7 @@ export class Scene {
     this.isOver = true;
   }
 
-  /** True: the run has ended before the simulation did. */
+  /** Whether the run was cut short by a violation, an error or an unsupported feature. */
   get hasFailed(): boolean {
     return this.violation !== undefined || this.hasNoResult;
   }
@@ -260,7 +271,7 @@ export class Scene {
     return this.gap !== undefined || this.error !== undefined;
   }
 
-  /** Checks the properties that hold at all times. */
+  /** Evaluates the invariants, and records which of the expected situations have been reached. */
   check(): void {
     this.isChecking = true;
     let property = "";
@@ -291,7 +302,10 @@ export class Scene {
     this.violateUnlessKnown(violation);
   }
 
-  /** @throws the error that kept the run from having a result */
+  /**
+   * Builds the run's result.
+   * @throws the error that invalidated the run, if any
+   */
   observed(): ScheduleRunResult {
     if (this.error !== undefined && !this.order.ignoresError) throw this.error;
     const { traffic, timeline, windowMs } = this;

@@ -17,24 +17,24 @@ import type { Scene } from "./scene.ts";
 import type { Launch, SimulationStage } from "./stage.ts";
 import { TEST } from "./traffic.ts";
 
-/** What a simulation and its processes find in their environment. */
+/** The environment variables that point the test and its processes to the simulation's Redis and PostgreSQL. */
 export const listVariables = ({ postgres }: Pick<SimulationStage, "postgres">): Record<string, string> =>
   postgres ? { ...DEFAULT_REDIS_VARIABLES, ...POSTGRES_ENVIRONMENT } : DEFAULT_REDIS_VARIABLES;
 const HTTP_PORT = "3000";
 const MOST_PROCESSES = 1_000;
-/** A simulation that waits this long for something other than `sim` waits for ever. */
+/** A test that awaits anything but a `sim` method for this long is considered hung. */
 const PATIENCE_MS = 600_000;
 const LISTENS_WITHIN_MS = 60_000;
-/** A process that listens this much later than another of its group is passed over. It may be a standby that never listens. */
+/** How long a request waits for a group's slower processes to listen once one is ready. The others may be standbys that never listen. */
 const STARTS_TOGETHER_MS = 1_000;
-/** The longest fault during a function, which takes as long as its faults make it take. */
+/** The assumed duration of `sim.run(fn)`, which bounds the length of faults. The actual duration depends on the faults themselves. */
 const WINDOW_OF_FUNCTION_MS = 60_000;
 
 const mistake = (message: string) => new UsageError(message, { code: "BAD_SIMULATION" });
 
 /**
- * Runs the function of a simulation until it returns, throws or waits for ever. Call it as code of the simulation.
- * @param file paths are relative to it
+ * Runs the user's simulation function until it returns, throws or hangs. Call this in the test's own process context.
+ * @param file the base for relative paths
  */
 export async function perform(scene: Scene, file: string, definition: SimulationDefinition): Promise<void> {
   const { stage, switchboard } = scene;
@@ -138,7 +138,7 @@ function nameOf(method: string, name: unknown, check: unknown): string {
 function msOf(method: string, duration: SimDuration): number {
   let ms: number;
   try {
-    // Only a signed duration may be longer than a real timer.
+    // Parse as `signed`, because only that mode accepts durations beyond the maximum of a real timer.
     ms = typeof duration === "string" ? parseDurationMs(duration, { signed: true }) : duration;
   } catch (error) {
     throw mistake(`sim.${method}: ${messageOf(error).replace("+60s", "15s")}`);
@@ -209,13 +209,13 @@ export async function fetchFrom(
     scene.hasWaitedForStart = true;
     await waitUntil(scene, leftMs, isNextReady);
   }
-  // A kept connection could break by a fault that has struck its process before this request.
+  // Disable keep-alive, so that this request cannot fail on a connection that an earlier fault broke.
   const headers = new Headers(init?.headers);
   if (!headers.has("connection")) headers.set("connection", "close");
   return await fetch(new URL(path, `http://${(listening() ?? actors[0]!).name}`), { ...init, headers });
 }
 
-/** Waits for a condition that changes when a process begins to listen or ends, but no longer than this. */
+/** Waits up to `mostMs` for a condition, which is rechecked whenever a process starts listening or exits. */
 function waitUntil(scene: Scene, mostMs: number, isReached: () => boolean): Promise<void> {
   return new Promise((resolve) => {
     const goOn = () => {

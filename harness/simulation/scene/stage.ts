@@ -10,17 +10,17 @@ export interface Launch {
   args: readonly string[];
   /** The files of `--require` and `--import`. */
   preloads?: readonly string[] | undefined;
-  /** Its working folder, if that is not the one of the run. */
+  /** The process's working directory. Defaults to that of the run. */
   cwd?: string | undefined;
   env: Readonly<Record<string, string | undefined>>;
-  /** Decides its random numbers. */
+  /** Seeds the process's random numbers. */
   seed: number;
 }
 
 export interface ProcessEvents {
   printed(text: string): void;
   sent(data: unknown): void;
-  /** Without `accept`, it has stopped listening. */
+  /** Reports that the process listens on a port, or, without `accept`, that it has closed the port. */
   listens(port: number, accept?: ConnectionAcceptor): void;
   ended(how: Omit<ProcessExit, "process" | "atMs">, error?: unknown, isRejection?: boolean): void;
 }
@@ -40,19 +40,19 @@ export interface StoredKey {
 export interface SessionState {
   process: string;
   pid: number;
-  /** It changes with each statement. */
+  /** A counter that changes with each statement, and so shows whether the session has made progress. */
   step: number;
-  /** Its last statement. */
+  /** The session's most recent statement. */
   sql: string;
-  /** True: it is idle, and its transaction is open. */
+  /** Whether the session is idle in an open transaction. */
   isInTransaction: boolean;
-  /** The statement after which it had an advisory lock outside a transaction, as it still does. */
+  /** The statement that acquired a session-level advisory lock that is still held, if any. */
   advisoryLockSql: string | undefined;
 }
 
-/** The first statement of each kind that went to the wrong session. */
+/** Statements that were sent on the wrong pooled connection. Only the first of each kind is kept. */
 export interface StrayStatements {
-  /** An unlock of an advisory lock that failed while another session of its process had one. */
+  /** An advisory unlock that failed while another connection of the same process held an advisory lock. */
   unlock?: { process: string; sql: string };
   /** A BEGIN within a transaction. */
   begin?: { process: string; sql: string };
@@ -60,43 +60,50 @@ export interface StrayStatements {
 
 export interface StagedPostgres {
   /**
-   * @param process the name of the client's process
-   * @param from its number. 0: the simulation itself
+   * Accepts a client connection, and returns its server side.
+   * @param process the client process's name
+   * @param from that process's number, or 0 for the test code
    */
   accept(client: ByteConnection, process: string, from: number): ByteConnection;
   /** Ends the connections of these processes as a fast shutdown does. Their transactions roll back. */
   shutDown(isHit: (process: string) => boolean): void;
-  /** Only virtual time has these two. */
+  /** `listSessions` and `findStrays` are available only in virtual time. */
   listSessions?(): SessionState[];
   findStrays?(): StrayStatements;
 }
 
-/** Where a simulation takes place: in virtual time, or on real processes and a real Redis. Everything in this folder works on both. */
+/**
+ * The environment in which a simulation runs: either virtual time, or real processes with a real Redis. Faults and properties use only
+ * this interface, so they work in both.
+ */
 export interface SimulationStage {
   /** The user's environment, without the addresses of the simulated servers. */
   readonly inherited: NodeJS.ProcessEnv;
-  /** Each `server` below is an index into its servers. */
+  /** The Redis topology. The methods' `server` parameters are indexes into `layout.servers`. */
   readonly layout: RedisLayout;
-  /** Undefined: the simulation has none. */
+  /** The PostgreSQL server, if the simulation uses one. */
   readonly postgres?: StagedPostgres | undefined;
   nowMs(): number;
   /** Runs a function later, outside all processes. Returns a function that cancels it. */
   after(ms: number, act: () => void): () => void;
-  /** Runs a function as code of the simulation's own file, in a turn of its own. */
+  /** Runs `act` after `ms` in the context of the user's test code, in a separate event loop turn. */
   inTest(ms: number, act: () => void): void;
   start(launch: Launch, events: ProcessEvents): StagedProcess;
-  /** @param from the number of the process. 0: the simulation itself */
+  /**
+   * Connects a client to a Redis server.
+   * @param from the client process's number, or 0 for the test code
+   */
   dialRedis(client: ByteConnection, from: number, server: number): ByteConnection;
   /** The keys of the first server. Only virtual time can read them without a command. */
   listKeys?(): StoredKey[];
-  /** How many events the processes have had. Only virtual time has it. */
+  /** Returns the number of events that the simulated processes have run. Available only in virtual time. */
   countEvents?(): number;
-  /** Drops this run, and plays its schedule from the start. Only virtual time can. */
+  /** Discards this run, and restarts its schedule. Available only in virtual time. */
   beginAgain?(): void;
-  /** Makes a server a replica for the connections that are open now. Only a model can. */
+  /** Makes a server act as a read-only replica for its existing connections. Available only with the simulated Redis. */
   demote?(server: number): void;
   flushScripts(server: number): Promise<void>;
-  /** Makes a server refuse commands, for about this long. Returns the function that ends it. */
+  /** Puts a Redis server into an error state, such as out of memory, for about `ms`. Resolves with a function that ends the state. */
   trouble(server: number, trouble: Trouble, ms: number): Promise<() => unknown>;
   /** Makes a replica fall behind. Returns the function that lets it catch up. */
   lag(server: number): Promise<() => unknown>;
@@ -106,7 +113,7 @@ export interface SimulationStage {
   inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>>;
 }
 
-/** What a fault of the fault language can do to a process. */
+/** The process controls that worker faults from `sim.inject` use. */
 export interface InjectedWorker {
   pause(): () => void;
   kill(): void;

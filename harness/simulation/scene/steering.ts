@@ -2,15 +2,15 @@ import type { CommandPlace } from "../../contracts/command-fault.ts";
 import type { TimedCommand } from "../../search/observed.ts";
 import type { SimulationStage } from "./stage.ts";
 
-/** How long anything waits for the commands that came before it in the other run. */
+/** How long a real replay waits for an earlier command of the recorded virtual run, before it continues without that command. */
 const PATIENCE_MS = 1_000;
 const POLL_INTERVAL_MS = 2;
 
 const keyOf = ({ process, command, nth }: CommandPlace): string => `${process} ${command} ${nth}`;
 
 /**
- * Lets a real run follow a virtual one. Otherwise chance would decide which process gets a job, and a fault would miss its command. It only
- * delays: commands, as any network may do, and the simulation's own code.
+ * Makes a real run send its commands in the order of a recorded virtual run. Otherwise a different process might take a job, and a
+ * fault would miss its target. It only delays commands and test code, as a slow network could.
  */
 export class Steering {
   private readonly order: readonly TimedCommand[];
@@ -18,7 +18,7 @@ export class Steering {
   private readonly numbers: Map<string, number>;
   private readonly waiting = new Map<number, () => void>();
   private next = 0;
-  /** The latest moment of the other run that this one has reached, and how much later it did. */
+  /** The replay's position in the recorded run's time, and how far the replay lags behind that time. */
   private reachedMs = 0;
   private lagMs = 0;
 
@@ -28,11 +28,12 @@ export class Steering {
     this.numbers = new Map(order.map((place, number) => [keyOf(place), number]));
   }
 
-  /** Calls `go` when the commands before this one have been sent. */
+  /** Delays a command, by calling `go` only when its predecessors in the recorded order have been sent. */
   admit(place: CommandPlace, go: () => void): void {
     const { stage, waiting } = this;
     const number = this.numbers.get(keyOf(place)) ?? -1;
-    // Two connections of a process can send the same command at once.
+    // Do not delay a command that is unrecorded, overdue, or a duplicate of a waiting one, as when two connections send it
+    // concurrently.
     if (number < this.next || waiting.has(number)) {
       go();
       return;
@@ -52,7 +53,7 @@ export class Steering {
     if (number === this.next) waiting.get(number)!();
   }
 
-  /** Calls `act` when this run has come as far as the other one did in this time. */
+  /** Calls `act` once the replay has advanced by `ms` of the recorded run's time, including the commands sent in that time. */
   after(ms: number, act: () => void): void {
     const { stage } = this;
     const dueMs = this.reachedMs + ms;

@@ -12,26 +12,26 @@ import { FIRST_ADDRESS } from "./redis-layout.ts";
 import type { SimulationStage } from "./stage.ts";
 import { TEST } from "./traffic.ts";
 
-/** Decides where each connection of a simulation leads. None leads out of it. */
+/** Routes each connection in a simulation to Redis, PostgreSQL, a stub or another process. No connection reaches an outside host. */
 export class Switchboard {
   readonly actors: Actor[] = [];
   /** The ports on which the simulation itself listens. */
   readonly ownPorts = new Map<number, ConnectionAcceptor>();
-  /** Those of them that are the receiver of `--effect-http`. */
+  /** The test's own ports on which the `--effect-http` receiver listens. */
   readonly receiverPorts = new Set<number>();
-  /** The stand-ins for other services, by their host. */
+  /** The stubs of external services, by host or `host:port`. */
   readonly services = new Map<string, ConnectionAcceptor>();
-  /** The names of these hosts, without ports. */
+  /** The host names that have a stub, without ports. */
   readonly stubHosts = new Set<string>();
-  /** The hosts that were dialled, and can only mean Redis. */
+  /** The host names that clients have connected to as Redis. */
   readonly redisHosts = new Set<string>();
   /** The open connections of processes. */
   readonly links = new Set<Link<Actor>>();
-  /** The Redis servers to which processes cannot connect, once for each fault. */
+  /** The indexes of the unreachable Redis servers, with one entry per active fault, because outages can overlap. */
   readonly redisOutages: number[] = [];
-  /** How many faults keep processes from PostgreSQL. */
+  /** The number of active faults that make PostgreSQL unavailable. */
   postgresOutages = 0;
-  /** How many of them have closed its port. */
+  /** The number of active faults that have closed PostgreSQL's port. */
   postgresPortOutages = 0;
   /** Called for each new connection of a process. */
   onLink: (link: Link<Actor>) => void = () => {};
@@ -39,23 +39,26 @@ export class Switchboard {
   onPostgresReply: (() => void) | undefined;
   /** True: all addresses of Redis that are not declared lead to the first server. */
   joinsAddresses = false;
-  /** Says how to give a host a stand-in. */
+  /** Builds the error message's advice on how to stub an unknown host. */
   adviseStub = adviseStub;
   private readonly turns = new Map<string, number>();
-  /** The address by which each process has reached the first server. */
+  /** The address that each process has used for the default Redis server. */
   private readonly firstAddresses = new Map<Actor | undefined, string>();
   private readonly stage: SimulationStage;
   private readonly watcher: ProxiedConnectionHooks<Actor>;
   private readonly escaped: (message: string) => void;
 
-  /** @param escaped is told of a connection to something that the simulation does not have */
+  /** @param escaped called with an error message when code connects to a host that is not simulated */
   constructor(stage: SimulationStage, watcher: ProxiedConnectionHooks<Actor>, escaped: (message: string) => void) {
     this.stage = stage;
     this.watcher = watcher;
     this.escaped = escaped;
   }
 
-  /** A client reaches the stand-in by its name, or by the address that it has looked up. @param place `HOST` or `HOST:PORT` */
+  /**
+   * Registers a stub under both its host name and its simulated IP address.
+   * @param place `HOST` or `HOST:PORT`
+   */
   addStub(place: string, accept: ConnectionAcceptor): void {
     const host = place.split(":", 1)[0]!;
     this.stubHosts.add(host);
@@ -64,9 +67,9 @@ export class Switchboard {
   }
 
   /**
-   * Undefined: the connection is refused.
-   * @param from undefined: the simulation itself
-   * @param isNoRedis true: the client does not mean Redis, so a closed port can refuse it before it has said anything
+   * Finds the handler for a new connection, or undefined to refuse it.
+   * @param from the connecting process, or undefined for the test code
+   * @param isNoRedis set if the client is known not to speak Redis, so a closed port can refuse it without waiting for its first bytes
    */
   route(from: Actor | undefined, host: string, port: number, isNoRedis = false): ConnectionAcceptor | undefined {
     const to = (
@@ -107,7 +110,7 @@ export class Switchboard {
     return (owner?.ports ?? this.ownPorts).get(port);
   }
 
-  /** A process that listens on one port is reached there, whatever port the client names. */
+  /** Picks one of a host's listening processes, round-robin. If that process does not listen on `port`, its first port is used. */
   private inTurn(host: string, actors: readonly Actor[], port: number): ConnectionAcceptor | undefined {
     const listening = actors.filter(({ ports }) => ports.size > 0);
     const turn = getOrCompute(this.turns, host, () => 0);
@@ -156,7 +159,10 @@ export class Switchboard {
     return link;
   }
 
-  /** A project names its Redis as it likes. Only what the client says first shows that it means Redis, or PostgreSQL. */
+  /**
+   * Routes a connection by sniffing its first bytes for the Redis or PostgreSQL protocol, because projects use arbitrary host names
+   * and ports.
+   */
   private byFirstBytes(
     client: ByteConnection,
     from: Actor | undefined,
@@ -167,7 +173,7 @@ export class Switchboard {
     const address = remote ?? (port ? `localhost:${port}` : "a Unix socket");
     let server: ByteConnection | undefined;
     const refuse = (bytes?: Buffer) => {
-      // Nobody listens there at the moment, as after a kill.
+      // With a simulated protocol, the server is merely down, as after a kill. Anything else is an unsupported destination.
       const isDown = bytes && (isResp(bytes) || isPostgres(bytes) || (isHttp(bytes) && remote === undefined));
       if (!isDown)
         this.escaped(
@@ -180,7 +186,7 @@ export class Switchboard {
       server = CLOSED;
       client.lost();
     };
-    // With some protocols, such as that of MySQL, the server speaks first.
+    // Refuse a client that stays silent. It probably uses an unsupported protocol in which the server speaks first, such as MySQL's.
     const cancel = this.stage.after(SILENT_MS, refuse);
     return {
       receive: (bytes) => {

@@ -24,7 +24,7 @@ export interface Path<Held = Node> {
   traverse(visitor: object): void;
 }
 
-/** What `pre` of a plugin gets. It runs before the visitors of all plugins. */
+/** The argument of a Babel plugin's `pre` hook, which runs before any plugin's visitors. */
 export interface SourceFile {
   path: Path<{ body: Node[] }>;
 }

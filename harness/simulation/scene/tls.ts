@@ -1,7 +1,10 @@
 import net from "node:net";
 import tls from "node:tls";
 
-/** Makes `tls.connect` give a plain connection. Both ends are within the simulation, and the faults must read the commands. */
+/**
+ * Makes `tls.connect` return an unencrypted connection. Both ends are inside the simulation, and fault injection must be able to parse
+ * the commands.
+ */
 export function withoutEncryption(): void {
   const connect = (...args: unknown[]) => {
     const given = args.find((arg) => typeof arg === "object") as

@@ -21,9 +21,9 @@ import { commandHasFlag } from "../redis/commands/command.ts";
 import type { CommandLine } from "../redis/model.ts";
 import type { Actor } from "./actor.ts";
 
-/** The lane of the simulation's own code. */
+/** The process name under which the user's test code appears in timelines. */
 export const TEST = "test";
-/** Of a longer run, the search aims only at the first commands. */
+/** The maximum number of commands per run that are recorded as possible fault targets. */
 const MOST_COMMANDS = 20_000;
 const PLACES_OF_A_BRANCH = 2;
 
@@ -34,20 +34,20 @@ interface Sent {
   /** The name of the command as it was sent. An HTTP request has none. */
   name: string | undefined;
   link: Link<Actor>;
-  /** Only what goes to PostgreSQL has it. */
+  /** The PostgreSQL protocol messages. Undefined for Redis and HTTP. */
   batch: Batch | undefined;
   words: readonly string[] | undefined;
   findAutocommit: ReturnType<Link["askAutocommit"]> | undefined;
   before: Sent | undefined;
-  /** The names of the commands that its script sent. */
+  /** For a Lua script, the names of the Redis commands that it called. */
   inner: string;
 }
 
 export interface ConnectionUse {
-  /** When it first carried anything, and when last. */
+  /** The times of the connection's first and latest traffic. */
   openedMs: number;
   activeMs: number;
-  /** The kind of its last command, other than a ROLLBACK, and whether a fault met it. */
+  /** The connection's last kind of command, ignoring ROLLBACK, and whether a fault hit that command. */
   last: { kind: string; wasStruck: boolean } | undefined;
   kinds: Set<string>;
 }
@@ -57,7 +57,7 @@ export interface TrafficOptions {
   timeline: Timeline | undefined;
   nowMs(): number;
   hasReplicas(server: number): boolean;
-  /** Whether faults may strike now. */
+  /** Whether faults may currently be injected. */
   isOpen(): boolean;
   strike(fault: CommandFault, link: Link<Actor>, actor: Actor, healed: () => void): void;
   closed(link: Link<Actor>): void;
@@ -65,10 +65,10 @@ export interface TrafficOptions {
   admit?: ((place: CommandPlace, go: () => void) => void) | undefined;
 }
 
-/** Counts the commands of the processes, and lets each fault strike at its command. */
+/** Observes and counts the commands that processes send, and injects each scheduled fault when its target command appears. */
 export class Traffic implements ProxiedConnectionHooks<Actor> {
   readonly struck: CommandFault[] = [];
-  /** For each of them, when it struck. */
+  /** The injection time of each fault in `struck`. */
   readonly struckAtMs: number[] = [];
   readonly order: TimedCommand[] = [];
   readonly ttlsMs = new Set<number>();
@@ -77,7 +77,7 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
   readonly uses = new Map<Link<Actor>, ConnectionUse>();
   readonly requests = new RequestLog();
   shape = 0;
-  /** Is called with the link of each request, also for those of the simulation itself. */
+  /** Called with the connection of every request, including the test code's own requests. */
   onRequest: ((link: Link<Actor>) => void) | undefined;
   /** Is called with each command that Redis carries out, and the process that sent it, if that is known. */
   onExecuted: ((line: CommandLine, sender: Actor | undefined) => void) | undefined;
@@ -142,7 +142,7 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
     const fault = faults.find(
       (one) => isDue(one) && one.at.process === at.process && isCommand(one.at.command, command),
     );
-    // The shrinker tries other faults at a command without knowing its traits.
+    // Skip a fault that does not apply to a request to the effect receiver. The shrinker substitutes faults without checking that.
     if (!fault || (link.isToReceiver && !faultAppliesTo(fault, { traits: OF_AN_EFFECT }))) return undefined;
     use.last = { kind: command, wasStruck: true };
     this.strike(fault, link, actor);
@@ -161,18 +161,18 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
     return use;
   }
 
-  /** How often the repeated faults of the schedule have still to strike. */
+  /** The number of injections that the schedule's repeating faults have left. */
   get repeatsLeft(): number {
     const countLeft = (fault: CommandFault) => (fault.times ? fault.times - (this.strikes.get(fault)?.times ?? 0) : 0);
     return this.options.faults.reduce((sum, fault) => sum + countLeft(fault), 0);
   }
 
-  /** The search aims no fault at the commands until now. */
+  /** Discards the commands recorded so far, so that the search targets no faults at them. */
   forgetCommands(): void {
     this.sent = [];
   }
 
-  /** Takes note of a fault that has struck without a command. */
+  /** Records an injected fault that was not tied to a command. */
   noteStrike(fault: CommandFault, entry: RecordedTimelineEntry | undefined): void {
     this.struck.push(fault);
     this.struckAtMs.push(this.options.nowMs());
@@ -198,7 +198,7 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
     this.sender = link.actor;
   }
 
-  /** Takes note of a command that Redis carries out. */
+  /** Records a command as Redis executes it, to learn which commands scripts call and which TTLs are set. */
   executed(line: CommandLine): void {
     this.onExecuted?.(line, this.sender);
     const { words, client, atMs } = line;
@@ -218,7 +218,10 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
       .sort((a, b) => b.count - a.count);
   }
 
-  /** The commands since the last fault. @param all false: only the first few of each branch */
+  /**
+   * Lists the commands since the last fault, as targets for further faults.
+   * @param all if false, keeps only the first few commands with the same kind and predecessor
+   */
   commands(all: boolean, withTexts = false): SeenCommand[] {
     const counts = new Map<string, number>();
     const seen: SeenCommand[] = [];
@@ -257,7 +260,10 @@ function findTraitsOfLink({ isToPostgres, isToReceiver }: Link<Actor>, isOnTable
 
 const knownTraits = new Map<string, CommandTrait[]>();
 
-/** A script has the traits of the commands that it sent. */
+/**
+ * Classifies a Redis command, for example as a write, to decide which faults apply. A script inherits the traits of the commands that
+ * it called.
+ */
 function findTraits(name: string, subcommand: string | undefined, inner: string, hasReplicas: boolean): CommandTrait[] {
   const writes = isWrite(name, subcommand);
   return getOrCompute(knownTraits, `${name}${writes}${inner}${hasReplicas}`, () => {
@@ -278,6 +284,9 @@ function findTraits(name: string, subcommand: string | undefined, inner: string,
   });
 }
 
-/** A counterexample of 0.2.0 may have a secret in the URL of its request. */
+/**
+ * Whether a sent command is a fault's target. Counterexamples from 0.2.0 may contain unredacted URLs, so the redacted target matches
+ * too.
+ */
 const isCommand = (aimedAt: string, sent: string): boolean =>
   aimedAt === sent || redactSecretPatterns(aimedAt) === sent;

@@ -13,14 +13,14 @@ const PACKAGE = "thread-stream";
 let host: LoaderHost | undefined;
 let isWriting = false;
 
-/** True: a transport writes now. It may still print when its process has called `process.exit`, which waits for a true one. */
+/** Whether a pino transport is writing. Its output counts even after `process.exit`, because a real transport is flushed on exit. */
 export const isTransportWriting = (): boolean => isWriting;
 
-/** The same host, whose modules get the replacement of thread-stream. So do the packages that Node loads. */
+/** Returns a loader host that substitutes `TransportStream` for the thread-stream package, and patches Node's own loader likewise. */
 export function withTransports(given: LoaderHost): LoaderHost {
   if (!host) replace(Module, "_load", ([name], real) => (name === PACKAGE ? TransportStream : real()));
   host = given;
-  // A provided module may be a getter that loads it on first use.
+  // Copy descriptors rather than values, so that lazy module getters are not triggered.
   const modules = Object.getOwnPropertyDescriptors(given.provided);
   return { ...given, provided: Object.defineProperties({ [PACKAGE]: TransportStream }, modules) };
 }
@@ -56,7 +56,7 @@ class TransportStream extends EventEmitter {
   }
 
   private async start(filename: string, options: object): Promise<void> {
-    // As a thread does, it begins after the code that has started it, and has its own copy of each module.
+    // Imitate a worker thread: start asynchronously, with a separate copy of each module.
     await undefined;
     const realImport = (url: string) => loader.load(toPath(url));
     const loader: Loader = new Loader({
@@ -108,7 +108,7 @@ class TransportStream extends EventEmitter {
     this.writableEnded = true;
   }
 
-  /** Files and output take no time, so a turn of the event loop is enough. */
+  /** Simulated writes are instantaneous, so a flush only has to wait one event loop turn. */
   flush(done?: () => void): void {
     if (done) this.whenReady(() => setImmediate(done));
   }

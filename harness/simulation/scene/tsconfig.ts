@@ -64,7 +64,7 @@ function listProjects(root: string): Project[] {
     const config: TsConfigJsonResolved = tryOr(() => parseTsconfig(path), undefined) ?? {
       ...Object(tryReadJsonFile(path)),
     };
-    // The matcher refuses a config whose base is missing.
+    // Drop `extends`, because `createFilesMatcher` rejects a config with an unresolved base.
     Reflect.deleteProperty(config, "extends");
     projects.push({
       path,
@@ -87,7 +87,7 @@ const findTypeScriptVersion = (file: string): number =>
     Number.parseInt(findPackageVersion("typescript", file) ?? "", 10),
   );
 
-/** What tsc makes of a file, by its tsconfig.json. */
+/** The tsconfig.json settings that affect the JavaScript that tsc emits for a file. */
 export interface Emit {
   /** True: the fields of a class are assigned in its constructor, and those without a value do not exist. */
   assignsFields: boolean;
@@ -115,7 +115,7 @@ export function findEmit(file: string): Emit {
 
 const matchers = new Map<string, ReturnType<typeof createPathsMatcher>>();
 
-/** The paths that an import may mean, by `paths` and `baseUrl` of the configs nearest to a file. */
+/** Lists an import's candidate paths according to `paths` and `baseUrl` in the nearest tsconfig and jsconfig files. */
 export function listAliasTargets(name: string, from: string): string[] {
   const others = ["tsconfig.json", "jsconfig.json", "tsconfig.base.json"].map((config) =>
     findTsconfig(dirname(from), config),
@@ -123,7 +123,7 @@ export function listAliasTargets(name: string, from: string): string[] {
   return [...new Set([findConfig(from), ...others])].flatMap((path) => matchAlias(name, path));
 }
 
-/** The paths that an import means by an entry of `paths` in the file's own config. */
+/** Lists an import's candidate paths if it matches a `paths` entry in the importing file's own tsconfig. */
 export function listMappedTargets(name: string, from: string): string[] {
   const path = findConfig(from);
   const isMapped = Object.keys(findOptions(path).paths ?? {}).some((pattern) => {
@@ -142,7 +142,7 @@ function createMatcher(path: string): ReturnType<typeof createPathsMatcher> {
   try {
     return createPathsMatcher({ path, config: parseTsconfig(path) });
   } catch {
-    // As in `readOptions`, a base may be missing.
+    // get-tsconfig throws if an extended config is missing, so fall back to merging those that exist.
     const { baseUrl, paths, folderOfPaths } = mergeExistingConfigs(path, []);
     const compilerOptions = { baseUrl: baseUrl ?? folderOfPaths ?? ".", paths: paths ?? {} };
     return createPathsMatcher({ path, config: { compilerOptions } });
@@ -180,7 +180,7 @@ function mergeExistingConfigs(path: string, chain: readonly string[]): CompilerO
   }
   const bases = [config.extends].flat().flatMap((name) => findBaseConfig(name, path) ?? []);
   const inherited = bases.map((base) => mergeExistingConfigs(base, [...chain, path]));
-  // Both options are relative to the file that sets them.
+  // `baseUrl` and `paths` are relative to the config file that sets them.
   const { baseUrl, paths } = config.compilerOptions;
   const folders = [baseUrl && { baseUrl: resolve(dirname(path), baseUrl) }, paths && { folderOfPaths: dirname(path) }];
   return Object.assign({}, ...inherited, config.compilerOptions, ...folders);

@@ -12,8 +12,9 @@ type Expect = (...args: unknown[]) => unknown;
 const loaded = new Map<string, object>();
 
 /**
- * The vitest of a simulation's file, whose `expect` tells where it is called. It is loaded once in a thread, because it is slow to load and
- * is not under test. @param wantsPlace false: the call is part of another property
+ * Returns vitest with an `expect` that reports each call site. vitest is loaded once per thread, because it is slow to load and is not
+ * under test.
+ * @param wantsPlace returns false while an assertion is part of another property, and should not be reported separately
  */
 export function watchedVitest(
   from: string,
@@ -28,7 +29,8 @@ export function watchedVitest(
       if (place) called(place);
       return target(...args);
     };
-    // vitest has these two only within a test. The first violation ends a schedule, so a soft one is like any other.
+    // `expect.soft` and `expect.poll` work only inside a vitest test. Treat `soft` as a plain `expect`, since the first violation ends
+    // the run anyway.
     const expect: Expect = new Proxy(vitest.expect, {
       apply,
       get: (target, name) => (name === "soft" ? expect : name === "poll" ? refusePoll : Reflect.get(target, name)),

@@ -15,7 +15,7 @@ export function findPackageFolder(name: string, from: string): string | undefine
   return folders.find((folder) => existsSync(join(folder, "package.json")));
 }
 
-/** Undefined: the package is not installed. */
+/** Returns the version of a package as resolved from a file, or undefined if it is not installed. */
 export function findPackageVersion(name: string, from: string): string | undefined {
   const folder = findPackageFolder(name, from);
   return folder && Object(tryReadJsonFile(join(folder, "package.json"))).version;
@@ -26,7 +26,7 @@ const OUTPUT_FOLDER = /^(\.\/)?(dist|build|out|lib)\/((cjs|esm)\/)?/;
 const listStrings = (value: unknown): string[] =>
   typeof value === "string" ? [value] : Object.values(value ?? {}).flatMap(listStrings);
 
-/** Where the source of an import may be, without its extension, if it names a workspace package that has not been built. */
+/** Guesses the source paths, without extensions, for an import of a workspace package that has not been built. */
 export function listWorkspaceSources(name: string, from: string): string[] {
   const link = findPackageFolder(name, from);
   const folder = link && realpathSync(link);

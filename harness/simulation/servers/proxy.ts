@@ -4,9 +4,9 @@ import { DelayLine } from "../../faults/proxy/connection/delay-line.ts";
 import { type ListenAddress, ProxyCore } from "../../faults/proxy/proxy-core.ts";
 import type { VirtualEvent, VirtualProcess, VirtualTime } from "../time/virtual-time.ts";
 
-/** The fault proxy of a run, in a process of the simulation: the same code, with the same faults. */
+/** Runs the real fault proxy's core inside a simulated process, so that virtual time has the same network faults. */
 export class SimulatedProxy implements FaultNetwork {
-  /** Whose connections the proxy has made, by the address that a server sees. */
+  /** Maps each upstream connection's address, as the server sees it, to the name of the client behind it. */
   readonly sources = new Map<string, string>();
   private readonly core: ProxyCore;
   private readonly watches = new Map<string, () => void>();
@@ -71,7 +71,7 @@ function exactTimer(process: VirtualProcess, onTime: (nowMs: number) => void): {
   return {
     set(atMs) {
       if (event) time.cancel(event);
-      // Rounded to whole nanoseconds, the event may come a little before its time in milliseconds.
+      // Event times are rounded to nanoseconds and may be slightly early, so never report a time before `atMs`.
       const fire = () => onTime(Math.max(time.nowMs, atMs));
       event = atMs === Number.POSITIVE_INFINITY ? undefined : time.at(atMs * 1e6, fire, process);
     },

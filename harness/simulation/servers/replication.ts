@@ -11,7 +11,7 @@ import type { SimulatedServer } from "./servers.ts";
 /** A real replica tries to reach its primary once a second. */
 const RETRY_MS = 1_000;
 
-/** The writes of a primary since its start or its promotion. The keys that it had then come first. */
+/** A primary's replication log: a snapshot from its start or promotion, followed by every later write. */
 interface Log {
   changes: Change[];
   /** How many of the changes each replica has confirmed. */
@@ -19,12 +19,12 @@ interface Log {
 }
 
 /**
- * A server that is a primary or a replica. A replica asks its primary how long the log is, and then reads the new changes from
- * memory. Question and answer pass the fault proxy. So each fault of this link makes the replica lag.
+ * A simulated Redis primary or replica. A replica polls its primary for the replication log's length, and then reads the new entries
+ * directly from memory. The poll goes through the fault proxy, so network faults cause replication lag.
  */
 export class ReplicatingNode {
   readonly server: SimulatedServer;
-  /** Where clients and other servers find it. */
+  /** The port to which clients and other servers connect to reach this node. */
   readonly port: number;
   /** Undefined: this node is a primary. */
   primary: ReplicatingNode | undefined;
@@ -33,7 +33,7 @@ export class ReplicatingNode {
   private copied: { log: Log; count: number } | undefined;
   private link: Redis | undefined;
   private readOnly = "yes";
-  /** While there is one, this replica applies no changes. */
+  /** One promise per active lag fault. The replica applies no changes until all have resolved. */
   private readonly lags = new Set<Promise<void>>();
 
   constructor(server: SimulatedServer, port: number, primary?: ReplicatingNode) {
@@ -55,14 +55,14 @@ export class ReplicatingNode {
     return this.copied?.count ?? 0;
   }
 
-  /** Gives a change to the replicas of this node. */
+  /** Appends a change to the replication log, and wakes the replicas. Does nothing on a replica. */
   passOn(change: Change): void {
     if (this.primary) return;
     this.log.changes.push(change);
     this.soon(() => this.server.model.retryWaits());
   }
 
-  /** This replica falls behind. Returns the function that lets it catch up. */
+  /** Suspends replication to this replica. Returns a function that resumes it. */
   lag(): () => void {
     const { promise: lag, resolve: end } = deferred<void>();
     this.lags.add(lag);
@@ -148,7 +148,7 @@ export class ReplicatingNode {
         return OK;
       },
     },
-    // Faults that write to a replica need this directive.
+    // Overrides CONFIG to handle `replica-read-only`, which faults turn off to write to a replica.
     config: {
       arity: -3,
       run: (call) => {
@@ -164,7 +164,7 @@ export class ReplicatingNode {
   };
 }
 
-/** Replies as soon as the condition holds, or when the time is over. 0: there is no time limit. */
+/** Blocks a command until `isReady` returns true or `timeoutMs` elapses. A timeout of 0 waits forever. */
 function replyWhen(isReady: () => boolean, reply: () => Reply, timeoutMs = 0): Reply | Wait {
   if (isReady()) return reply();
   const retry = () => {
@@ -175,7 +175,7 @@ function replyWhen(isReady: () => boolean, reply: () => Reply, timeoutMs = 0): R
   return wait;
 }
 
-/** A connection from the server whose code runs now to another server. Its commands fail when it is closed, and are not sent again. */
+/** Connects the current simulated server to another one. On a disconnect, pending commands fail instead of being resent. */
 export function connectServers(port: number, retryMs: number): Redis {
   const link = new Redis({ port, enableReadyCheck: false, maxRetriesPerRequest: 0, retryStrategy: () => retryMs });
   return link.on("error", () => {});

@@ -6,8 +6,9 @@ import { NotSimulatedError } from "../redis/commands/server.ts";
 import { connectServers, ReplicatingNode } from "./replication.ts";
 import { ownedServer, type SimulatedServer } from "./servers.ts";
 
-// Sentinels, as far as clients see them. Each one pings all nodes and all other sentinels through the fault proxy, so a partition
-// divides them as it divides real ones. They hold no election: the first one that has a quorum promotes a replica, and never fails.
+// Simulates Redis Sentinel's client-visible behaviour. Each sentinel pings all nodes and other sentinels through the fault proxy, so
+// partitions affect it realistically. There is no leader election: the first sentinel with a quorum promotes a replica, which always
+// succeeds.
 
 /** A node or a sentinel, with the port at which the others find it. */
 type MonitoredServer = Pick<ReplicatingNode, "server" | "port">;
@@ -75,7 +76,7 @@ class Sentinel implements MonitoredServer {
   readonly server: SimulatedServer;
   readonly port: number;
   private readonly group: Group;
-  /** For each member: the time of its last answer, and since when it has been up. */
+  /** For each monitored server: when it last answered a ping, and since when it has been up. */
   private readonly answers = new Map<MonitoredServer, { lastMs: number; sinceMs: number }>();
 
   constructor({ server, port }: MonitoredServer, group: Group) {
@@ -125,7 +126,10 @@ class Sentinel implements MonitoredServer {
     member.server.model.announce("+switch-master", message);
   }
 
-  /** Changes the role of a node that has just answered, if it needs another one. */
+  /**
+   * Reconfigures a node that has just answered a ping: promotes it if the primary is down, or else makes it follow the current
+   * primary.
+   */
   private giveRole(node: ReplicatingNode, upForMs: number): void {
     const { primary } = this.configuration;
     if (node === primary) return;
@@ -168,7 +172,7 @@ class Sentinel implements MonitoredServer {
   }
 }
 
-/** Clients lose their connections, and so they ask for the primary again. */
+/** Promotes or demotes a node, and disconnects its clients so that they ask Sentinel for the primary again. */
 function changeRole(node: ReplicatingNode, primary: ReplicatingNode | undefined): void {
   node.follow(primary);
   node.server.model.disconnectClients();

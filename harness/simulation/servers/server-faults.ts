@@ -14,8 +14,8 @@ const WITHOUT_KEYS = Number.NEGATIVE_INFINITY;
 const keysAfter = ({ parameters }: PlannedFault) => (parameters.emptied === "no" ? undefined : WITHOUT_KEYS);
 
 /**
- * How each server fault is simulated. `as on a real server`: the fault needs nothing but commands and signals, which
- * the simulation has, too. Faults of workers and of the network need no entry, because their own code runs.
+ * How each Redis server fault is simulated. "as on a real server" reuses the real implementation, which needs only commands and
+ * signals. Worker and network faults always reuse theirs, so they have no entry.
  */
 const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server" | "not simulated">> = {
   "redis-pause": "as on a real server",
@@ -109,14 +109,14 @@ function stopping({ process }: SimulatedServer): () => void {
   return () => process.resume();
 }
 
-/** Does something to the server later, even if it is stopped or dead then. */
+/** Schedules `act` outside the server's process, so that it runs even if the server is paused or dead by then. */
 function later({ process: { time } }: SimulatedServer, ms: number, act: () => void): void {
   time.at(time.nowNs + ms * 1e6, act);
 }
 
 /**
- * The definition of a fault, which acts on these servers.
- * @throws UsageError for a fault that has no meaning in a simulation
+ * Returns a fault's definition, adapted to act on the given simulated servers.
+ * @throws UsageError if the fault cannot be simulated
  */
 export function simulatedFault(name: string, servers: readonly SimulatedServer[]): FaultDefinition {
   const fault = faultNamed(name);
@@ -153,7 +153,7 @@ function canSimulate(name: string): boolean {
   return fault !== undefined && fault.name !== "worker-slow" && injectionOf(fault) !== "not simulated";
 }
 
-/** Undefined: this is not a server fault. */
+/** Looks up how a server fault is simulated. Returns undefined for worker and network faults. */
 const injectionOf = ({ name }: FaultDefinition) =>
   name in injections ? injections[name as ServerFaultName] : undefined;
 
@@ -163,7 +163,8 @@ export function notSimulated({ rounds, topology, load, arms }: LockPlan): string
   const fault = rounds.flatMap(({ faults }) => faults).find(({ name }) => !canSimulate(name));
   if (fault) return `The fault ${fault.name}`;
   if (topology === "external" || topology === "cluster") return `The topology ${topology}`;
-  // Code takes no virtual time. So a loop of acquire and release has a meaning only if it waits for keys, or has a number of cycles.
+  // An unthrottled acquire-release loop with no contended keys and no cycle limit measures only CPU speed, which virtual time cannot
+  // do.
   const measuresCode = load.kind === "max" && load.cycles === undefined && load.hotKeys === undefined;
   return measuresCode ? SPEED_OF_CODE : undefined;
 }

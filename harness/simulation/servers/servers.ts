@@ -13,11 +13,11 @@ interface ServerOptions {
   port?: number;
   /** True: the server can restart with the keys of an earlier moment. This costs processor time. */
   remembers?: boolean;
-  /** The address by which the fault proxy knows its connections to other servers. */
+  /** The source IP address of the server's outgoing connections, by which the fault proxy identifies it. */
   address?: string;
-  /** True: see `floodDelay`. */
+  /** Whether to delay replies to a client that repeats a command in a tight loop. See `floodDelay`. */
   slowsFloods?: boolean;
-  /** True: it stands for a server of the user, whose login it does not know. */
+  /** Accept any credentials, because this server replaces a user's Redis whose password is unknown. */
   takesAnyLogin?: boolean;
 }
 
@@ -29,7 +29,7 @@ export class SimulatedServer implements Listener {
   process: VirtualProcess;
   /** Called for every command. */
   onCommand: NonNullable<RedisModelOptions["onCommand"]> = () => {};
-  /** Called when keys may have gone without a command. */
+  /** Called when keys may have been lost without a command, as by eviction or a restart. */
   onKeysLost: () => void = () => {};
   /** Called after a restart of the server. */
   onStart: () => void = () => {};
@@ -72,7 +72,10 @@ export class SimulatedServer implements Listener {
     network.listeners.set(this.port, this);
   }
 
-  /** @param isSpared see `RedisModel.connect` */
+  /**
+   * Accepts a client connection.
+   * @param isSpared exempts the client from injected error states, such as out of memory
+   */
   accept(client: Side, isSpared = false): Side {
     const { network, process } = this;
     const way: Way = { lastNs: 0 };
@@ -121,20 +124,23 @@ export class SimulatedServer implements Listener {
   }
 }
 
-/** A flood: a client sends the same command more often than this, and never makes a pause after the reply. */
+/**
+ * A client counts as flooding once it has sent the same command more than this many times, each within `PAUSE_MS` of the previous
+ * reply.
+ */
 const FLOOD_REPEATS = 10;
 const PAUSE_MS = 15;
 const FLOOD_DELAY_MS = 20;
 
 /**
- * Gives a function that says how long the reply to a command is delayed, ms. A lock that renews without a pause sends thousands of
- * commands a second, which take long to simulate. With the delay it sends 50. The checks still find that these are too many.
+ * Returns a function that computes a reply's delay in ms, to throttle tight loops. A lock that renews nonstop sends thousands of
+ * commands a second, which is slow to simulate. Throttled, it sends 50, which the checks still report as excessive.
  */
 export function floodDelay(): (line: CommandLine) => number {
   const last = new Map<string, { repliedMs: number; repeats: number }>();
   return ({ atMs, client, words }) => {
     if (client === "lua") return 0;
-    // A retry may carry a new timestamp.
+    // Strip timestamps, so that retries that differ only in the current time count as the same command.
     const command = `${client} ${words.join(" ").replace(/\b\d{13}\b/g, "")}`;
     const before = last.get(command);
     const repeats = before && atMs - before.repliedMs < PAUSE_MS ? before.repeats + 1 : 1;
@@ -144,8 +150,8 @@ export function floodDelay(): (line: CommandLine) => number {
   };
 }
 
-// The two wrappers below are classes because of their getters. V8 puts the getter of an object literal among the old objects, where it would
-// keep a whole round alive until the next full garbage collection.
+// `OwnedServer` and `SimulatedNode` are classes to save memory. V8 allocates an object literal's getters in the old generation, where
+// they would keep a whole round's state alive until the next full garbage collection.
 
 /** Wraps a simulated server as a `RedisServer`. It has only the members that the run and the unchanged server faults use. */
 export const ownedServer = (server: SimulatedServer) => new OwnedServer(server) as unknown as RedisServer;
@@ -170,7 +176,7 @@ class OwnedServer implements Pick<RedisServer, "name" | "host" | "port" | "versi
   readonly kill = async () => this.server.kill();
 }
 
-/** The server, as faults and the run see it. */
+/** Adapts a simulated server to `RedisNodeHandle`, the interface through which faults control real servers. */
 export class SimulatedNode implements RedisNodeHandle {
   readonly name: string;
   readonly owned = true;

@@ -13,7 +13,7 @@ import { ReplicatingNode } from "./replication.ts";
 import { startSentinels } from "./sentinels.ts";
 import { SimulatedNode, SimulatedServer } from "./servers.ts";
 
-/** True: after this fault, the server has the keys of an earlier moment. */
+/** Whether a fault rolls the server's keys back to an earlier state, as a power loss does. */
 const losesLastWrites = ({ name, parameters }: PlannedFault): boolean =>
   faultNamed(name)?.effects(parameters).takesKeys === "power loss";
 
@@ -24,14 +24,14 @@ export interface VirtualWorld {
 }
 
 interface WorldOptions {
-  /** Decides what the caller leaves open, such as tokens and the delays of packets. */
+  /** The source of the simulation's randomness, such as lock tokens and packet delays. */
   random(): number;
   startNs?: number;
-  /** True: timers fire without their usual delay. */
+  /** Makes timers fire exactly on time, instead of 1 ms late as in Node. */
   areTimersExact?: boolean | undefined;
 }
 
-/** Makes a new world, and lets its time pass until `main` has ended. `prepareThread` must have been called. */
+/** Creates a virtual clock and network, and runs events until `main` has finished. Call `prepareThread` first. */
 export async function runWorld(
   { random, startNs = 0, areTimersExact }: WorldOptions,
   main: (world: VirtualWorld) => Promise<void>,
@@ -56,7 +56,7 @@ export async function runWorld(
 
 interface ServerOptions {
   topology: string;
-  /** The faults that will come. For some of them, servers must remember their earlier keys. */
+  /** The planned faults. If one of them rolls back writes, the servers must keep an undo log. */
   faults: readonly PlannedFault[];
   /** True: clients reach the servers through the fault proxy. */
   proxied: boolean;
@@ -114,7 +114,7 @@ export async function topologyOf(
     async stop() {},
   };
   if (clientNodes === nodes.length) return topology;
-  // The nodes that clients do not know are replicas of the first one.
+  // Make the first server the primary, and all others its replicas.
   const replicating: ReplicatingNode[] = [];
   for (const [index, server] of servers.entries())
     replicating.push(new ReplicatingNode(server, nodes[index]!.address.port, replicating[0]));

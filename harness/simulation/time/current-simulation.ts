@@ -5,19 +5,19 @@ import type { VirtualTime } from "./virtual-time.ts";
 export interface Simulation {
   time: VirtualTime;
   network: VirtualNetwork;
-  /** From 0 to 1, 1 excluded. */
+  /** Replaces `Math.random`: returns a seeded number in [0, 1). */
   random(): number;
-  /** The same for `node:crypto`. Default: `random`. */
+  /** A separate random source for `node:crypto`. Defaults to `random`. */
   randomForBytes?(): number;
-  /** The names that `dns.lookup` finds on this machine, beside `localhost`. */
+  /** The host names, besides `localhost`, that `dns.lookup` resolves to loopback. */
   localNames?: ReadonlySet<string>;
-  /** The outside hosts that it finds, because they have a stand-in. */
+  /** The external host names that `dns.lookup` resolves because they have a stub. */
   stubHosts?: ReadonlySet<string>;
 }
 
 let current: Simulation | undefined;
 
-/** From now on the code of this thread runs in this simulation. */
+/** Selects the simulation that this thread's patched clocks, timers and sockets use. */
 export function setSimulation(next: Simulation): void {
   current = next;
 }

@@ -1,8 +1,8 @@
 import { inspect } from "node:util";
 
 /**
- * A part of the simulator that sockets and timers refer to. Programs print those, and NestJS hashes a client with its socket.
- * Neither may see the state of the whole simulation, which changes with each random number.
+ * A base class that hides simulator internals from `JSON.stringify` and `util.inspect`. Sockets and timers reference those internals,
+ * and programs log them or, like NestJS, hash them. The result must not depend on the simulation's changing state.
  */
 export class Opaque {
   toJSON(): undefined {

@@ -6,9 +6,9 @@ import { replace } from "../node/escapes.ts";
 import { currentSimulation } from "./current-simulation.ts";
 import { type Callback, Immediate, Timeout, timersById } from "./timers.ts";
 
-/** Puts the timers of this thread on virtual time, in all their forms. */
+/** Replaces all of this thread's timer APIs with versions that use virtual time. */
 export function replaceTimers(): void {
-  // Wrong arguments go to Node's own functions, which throw their errors.
+  // Keep the originals, and call them with invalid arguments so that they throw Node's own errors.
   const realSetTimeout = setTimeout;
   const realSignalTimeout = AbortSignal.timeout;
   const realSetImmediate = setImmediate;
@@ -16,7 +16,7 @@ export function replaceTimers(): void {
     function startTimer(callback: Callback, delayMs?: number, ...args: unknown[]): Timeout {
       if (typeof callback !== "function") realSetTimeout(callback);
       const timer = new Timeout(callback, delayMs, args, repeats, startTimer);
-      // With this function, `fetch` closes an idle connection.
+      // `onParserTimeout` is how `fetch` closes an idle connection, so this timer is Node's and not the program's.
       timer.isOfNode = callback.name === "onParserTimeout";
       return announced(timer, startTimer);
     };
@@ -65,7 +65,7 @@ export function replaceTimers(): void {
     return value;
   };
   async function* ticks(delayMs?: number, value?: unknown, { signal, ref = true }: TimerOptions = {}) {
-    // Counts the ticks that happen while the caller is not waiting. The caller gets them at once later.
+    // Counts the interval's ticks while the consumer is busy, so that they can be yielded immediately afterwards.
     let missed = 0;
     let wake = () => {};
     const timer = new Timeout(
@@ -128,7 +128,7 @@ interface Enrolled {
   _onTimeout?(): void;
 }
 
-/** Up to Node 22, any object can be a timer. Old libraries do that, such as `mysql`. */
+/** Simulates the legacy `timers.enroll` API (up to Node 22), which turns any object into a timer. Old libraries such as `mysql` use it. */
 function replaceEnrolledTimers(): void {
   if (!("enroll" in timers)) return;
   const running = new WeakMap<Enrolled, Timeout>();
@@ -139,7 +139,7 @@ function replaceEnrolledTimers(): void {
     if (!(item._idleTimeout >= 0)) return undefined;
     const timer = new Timeout(() => item._onTimeout?.(), item._idleTimeout, [], false);
     running.set(item, timer);
-    // By these members, `unenroll` and libraries see that it runs. In Node, no timer starts at the time 0.
+    // Set the fields from which `unenroll` and libraries conclude that the timer is active. In Node, `_idleStart` is never 0.
     const startMs = Math.max(1, Math.trunc(performance.now()));
     Object.assign(item, { _idleStart: startMs, _idleNext: item, _idlePrev: item, _destroyed: false });
     return timer;
@@ -153,7 +153,7 @@ function replaceEnrolledTimers(): void {
   for (const name of ["active", "_unrefActive"]) {
     const real = Reflect.get(timers, name) as (item: object) => void;
     replace(timers, name, ([item]) => {
-      // For an object without a time, Node only warns that the function is deprecated.
+      // Call the original with an empty object, which only emits Node's deprecation warning.
       real({});
       start(item as Enrolled)?.[name === "active" ? "ref" : "unref"]();
     });

@@ -7,9 +7,9 @@ import type { VirtualEvent } from "./virtual-time.ts";
 
 export type Callback = (...args: unknown[]) => void;
 
-/** As in Node, a timer with a longer time, a negative one or none at all takes one millisecond. */
+/** The maximum timer delay. As in Node, a larger, negative or missing delay becomes 1 ms. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
-/** Timers from this length on remember who started them. That would cost too much for each timer. */
+/** Timeouts of at least this length record their call site. Capturing a stack for every timer would be too slow. */
 const LONG_TIMER_MS = 2_000;
 let lastTimerId = 0;
 
@@ -21,18 +21,18 @@ export class Timeout {
   _onTimeout: Callback | null;
   _repeat: number | null;
   _destroyed = false;
-  /** True: it is a timeout of Node itself, and says nothing about the code under test. */
+  /** Whether Node itself set this timer, rather than the code under test. */
   isOfNode = false;
   private event: VirtualEvent | undefined;
   private readonly process = currentSimulation().time.current;
-  /** The callback sees the values that each `AsyncLocalStorage` has now. */
+  /** Captures the current `AsyncLocalStorage` values for the timer's callback. */
   private readonly context = new AsyncResource("Timeout");
   private readonly id = ++lastTimerId;
   private readonly args: unknown[];
   private readonly origin: Caller | undefined;
   private holdsOpen = true;
 
-  /** @param starter the function that the code has called to get this timer */
+  /** @param starter the API that was called, such as `setTimeout`, whose caller is recorded as the timer's origin */
   constructor(callback: Callback, delayMs: unknown, args: unknown[], repeats: boolean, starter?: Callee) {
     const ms = Number(delayMs);
     if (ms > LONGEST_TIMER_MS) warnOfOverflow(ms);
@@ -61,7 +61,8 @@ export class Timeout {
     try {
       if (callback) this.context.runInAsyncScope(callback, this, ...this.args);
     } finally {
-      // Node decides after the callback whether a timer repeats, and old libraries tell it by these members.
+      // As in Node, decide only after the callback whether to repeat, because old libraries change `_repeat` or `_idleTimeout` from
+      // within it.
       if (this.repeats && !this.event) this.arm();
       if (this._repeat && !this.repeats) this.disarm();
       this._destroyed = !this.event;
@@ -145,7 +146,7 @@ export class Immediate {
     const context = new AsyncResource("Immediate");
     const followsAnother = process.immediates > 0;
     this.event = process.time.inNextTurn(() => {
-      // After `unref`, it runs only in a turn of the event loop that happens for another reason.
+      // An unref'd immediate runs only if something else keeps the event loop turning.
       const hasTurn = followsAnother || process.immediates > 0 || !process.isAboutToExit;
       this[Symbol.dispose]();
       if (hasTurn) context.runInAsyncScope(callback, this, ...args);

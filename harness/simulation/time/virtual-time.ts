@@ -7,13 +7,13 @@ import { Opaque } from "./opaque.ts";
 /** The usual wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch. */
 export const EPOCH_MS = 1_767_225_600_000;
 
-/** The process of the harness itself. */
+/** The name of the simulated process that runs Holdfast's own code. */
 export const ORCHESTRATOR = "orchestrator";
 
 /** Something that is to happen at a moment of virtual time. */
 export interface VirtualEvent {
   atNs: number;
-  /** Events of one moment happen in this order. */
+  /** A sequence number that breaks ties between events with the same time. */
   order: number;
   readonly process: VirtualProcess;
   run: (() => void) | undefined;
@@ -24,13 +24,16 @@ export interface VirtualEvent {
 /** An event that is due within this time goes into the heap `soon`. */
 const SOON_NS = 1e6;
 
-/** After this many immediates at one moment, an immediate takes `LATE_TURN_NS`. Otherwise a loop of immediates would stop the time. */
+/**
+ * After this many `setImmediate` calls at one instant, further ones are delayed by `LATE_TURN_NS`. Otherwise a `setImmediate` loop
+ * would freeze virtual time.
+ */
 const MAX_TURNS_AT_ONCE = 100;
 const LATE_TURN_NS = 1e6;
 
 const inOrder = (a: VirtualEvent, b: VirtualEvent) => a.atNs - b.atNs || a.order - b.order;
 
-/** Called with true before each event, and with false when a simulation ends. So another process can see that this one is stuck. */
+/** The heartbeat for the parent process's watchdog. Called with true before each event, and with false when a simulation ends. */
 let pulse = (_isRunning: boolean): void => {};
 
 export function setPulse(listener: typeof pulse): void {
@@ -38,25 +41,30 @@ export function setPulse(listener: typeof pulse): void {
 }
 
 /**
- * Virtual time: one heap of events, carried out one after the other on one thread. Time jumps from event to event.
- * After each event, all promise jobs and `nextTick` callbacks that it caused run before the next event. So all code
- * that runs belongs to the process of the last event.
+ * A discrete-event scheduler that runs all simulated processes on one thread. The clock jumps from one queued event to the next.
+ * Microtasks and `nextTick` callbacks are drained after each event, so any running code belongs to the process of the latest event.
  */
 export class VirtualTime {
   nowNs: number;
-  /** The wall clock at the time 0. With a fraction of a ms, midnight can come between a command and its reply. */
+  /**
+   * The wall clock at virtual time 0. It may be fractional, so that a boundary such as midnight can fall between a command and its
+   * reply.
+   */
   epochMs = EPOCH_MS;
-  /** A Node timer is up to 1 ms late. With this delay, a lock that renews its key exactly when the lease ends is too late. */
+  /**
+   * How late timers fire. Real Node timers are up to 1 ms late, so a lock that renews exactly at its lease's end must be too late here
+   * as well.
+   */
   timerLateNs = 1e6;
   /** The process whose code runs now. */
   current: VirtualProcess;
-  /** Called whenever an event is scheduled, with the stack of the code that does so. */
+  /** Called synchronously whenever an event is scheduled, so that the listener can capture the scheduling code's stack. */
   onSchedule: (() => void) | undefined;
-  /** Called when code sets a timer, with the function that it has called for this. */
+  /** Called when code sets a timer, with the delay and the API that was used, such as `setTimeout`. */
   onTimer: ((ms: number, starter: Callee) => void) | undefined;
   /** How many events have begun. */
   eventsRun = 0;
-  /** The storages that simulated code has used. They are disabled when `run` ends. */
+  /** The `AsyncLocalStorage` instances that simulated code has used. They slow down all promises, so `run` disables them when it ends. */
   readonly asyncStorages = new Set<AsyncLocalStorage<unknown>>();
   /**
    * There are two heaps, because a small heap is fast. Nearly all events are due soon. Later events are mostly timers,
@@ -69,7 +77,7 @@ export class VirtualTime {
   /** Some locks use the process id in their token, and the checks ignore very short tokens. So ids have six digits. */
   private lastPid = 100_000;
   private failure: { error: unknown } | undefined;
-  /** Settles when the events may go on. */
+  /** Set while virtual time is frozen for real asynchronous work. Settles when events may resume. */
   private standstill: Promise<unknown> | undefined;
 
   constructor(startNs = 0) {
@@ -138,7 +146,7 @@ export class VirtualTime {
     this.failure ??= { error };
   }
 
-  /** No further event happens until the returned function is called. So work in real time takes no virtual time. */
+  /** Freezes virtual time until the returned function is called, so that real asynchronous work takes no virtual time. */
   standStill(): () => void {
     let goOn = () => {};
     const over = new Promise<void>((resolve) => {
@@ -148,7 +156,10 @@ export class VirtualTime {
     return goOn;
   }
 
-  /** Stands still until work on another thread is done. Each result comes in an event of its own, in the order of these calls. */
+  /**
+   * Freezes virtual time until work on another thread is done. Each result is delivered as a separate event, in call order, for
+   * determinism.
+   */
   awaitRealWork<Value>(work: Promise<Value>): Promise<Value> {
     const goOn = this.standStill();
     work.then(goOn, goOn);
@@ -161,7 +172,7 @@ export class VirtualTime {
    * @throws the error that was given to `fail`
    */
   async run(isOver?: () => boolean): Promise<void> {
-    // Node reports an unhandled rejection, or an error in a `nextTick`, before the next event.
+    // Attribute uncaught errors to the current simulated process. Node reports them before the next event starts.
     const crash = (error: unknown) => this.current.crash(error);
     const reject = (error: unknown, promise: Promise<unknown>) => this.current.crash(error, promise);
     process.on("unhandledRejection", reject).on("uncaughtException", crash);
@@ -179,7 +190,7 @@ export class VirtualTime {
     if (this.failure) throw this.failure.error;
   }
 
-  /** Runs a function at once as code of another process. */
+  /** Runs a function synchronously in the context of another simulated process. */
   as<Value>(process: VirtualProcess, run: () => Value): Value {
     const before = this.current;
     this.switchTo(process);
@@ -198,9 +209,9 @@ export class VirtualTime {
   private runEvents(isOver = () => false): Promise<void> {
     const orchestrator = this.current;
     return new Promise((resolve) => {
-      // This needs an immediate of its own: the queues cannot be emptied from within a promise job.
+      // Resume from a real `setImmediate`, because the microtask queue cannot be drained from within a microtask.
       const goOnSoon = () => void realSetImmediate(goOn);
-      // After an error, the rest of the queues still belongs to the process of the last event.
+      // Set if an error interrupted draining the microtasks. The remaining ones must run before the next event switches process.
       let hasRest = false;
       const goOn = (): void => {
         while (!this.standstill) {
@@ -215,7 +226,7 @@ export class VirtualTime {
             hasRest = false;
           } catch (error) {
             hasRest = true;
-            // Only Node can put its queues in order after an error in a `nextTick`. So it must get the error.
+            // Rethrow, because only Node's uncaught exception handling can repair its tick queue after a `nextTick` callback throws.
             goOnSoon();
             throw error;
           }
@@ -262,7 +273,7 @@ export class VirtualTime {
 let drainQueues = (process as { _tickCallback?: () => void })._tickCallback;
 const realSetImmediate = setImmediate;
 const realSetTimeout = setTimeout;
-/** A simulation without events waits for real work at most `MOST_WAITS` times, for `WAIT_MS` each. */
+/** With no events left, the scheduler waits up to `MOST_WAITS` times `WAIT_MS` of real time for background work to schedule one. */
 const MOST_WAITS = 400;
 const WAIT_MS = 5;
 
@@ -275,9 +286,9 @@ export function useImmediates(wanted: boolean): void {
 export class VirtualProcess extends Opaque {
   readonly name: string;
   readonly pid: number;
-  /** What `os.hostname()` says. Undefined: the name of this machine. */
+  /** The result of `os.hostname()` in this process. Defaults to the real host name. */
   readonly hostname: string | undefined;
-  /** The source address of its connections. */
+  /** The source IP address of the process's connections. */
   readonly address: string;
   readonly time: VirtualTime;
   state: "running" | "stopped" | "ended" = "running";
@@ -285,18 +296,18 @@ export class VirtualProcess extends Opaque {
   heldBack: VirtualEvent[] = [];
   /** Timers and connections that are open now, by the kind that `process.getActiveResourcesInfo` gives. */
   readonly open = { Timeout: 0, TCPSocketWrap: 0 };
-  /** How many of its servers keep it alive. */
+  /** The number of listening servers that keep the process alive. */
   servers = 0;
-  /** How many of its immediates ask for another turn of the event loop. */
+  /** The number of pending `setImmediate` callbacks that keep the process's event loop alive. */
   immediates = 0;
-  /** The callers of the long timers that are open. To find one is slow, so only the first `originsToNote` timers have one. */
+  /** The call sites of the pending long timers. Capturing a stack is slow, so only the first `originsToNote` timers are recorded. */
   readonly timerOrigins = new Set<Caller>();
   originsToNote = 0;
   /** Called once when the process ends, for any reason. */
   readonly onEnd = new Set<() => void>();
   /** Called for an uncaught error in the process. */
   onCrash: (error: unknown) => void;
-  /** Called when its code clears a timer that has not fired, as it does with a timeout. */
+  /** Called with a timer's delay when the process clears the timer before it fires, which suggests that it was a timeout. */
   onTimeout: ((ms: number) => void) | undefined;
   private readonly whenResumed: (() => void)[] = [];
   private offsetMs = 0;
@@ -315,12 +326,12 @@ export class VirtualProcess extends Opaque {
   /** Called before code of this process runs. */
   enter(): void {}
 
-  /** True: no timer and no socket keeps it alive. */
+  /** Whether the process has no timer or socket left to keep it alive. */
   get isAboutToExit(): boolean {
     return false;
   }
 
-  /** Its wall clock, ms since the epoch. */
+  /** Returns the process's wall clock, including injected skew, in ms since the epoch. */
   wallMs(): number {
     return Math.floor(this.time.epochMs + this.time.nowMs + this.distanceMs());
   }
@@ -362,7 +373,10 @@ export class VirtualProcess extends Opaque {
     for (const listener of this.onEnd) listener();
   }
 
-  /** @param _rejected the promise, if the error is a rejection that nobody has handled */
+  /**
+   * Handles an uncaught error in this process.
+   * @param _rejected the promise, if the error is an unhandled rejection
+   */
   crash(error: unknown, _rejected?: Promise<unknown>): void {
     this.onCrash(error);
   }

@@ -7,14 +7,17 @@ import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 import type { Scene } from "../scene/scene.ts";
 import type { VirtualProcess, VirtualTime } from "../time/virtual-time.ts";
 
-/** So many stacks show every part of a loop. */
+/** The number of stack samples taken from a busy loop, enough to cover all of its parts. */
 export const STACKS = 200;
 const MOST_FRAMES = 8;
 const MOST_COMMANDS = 4;
-/** A command that a process has sent less often is no part of its loop. */
+/** A command is reported as part of a busy loop only if the process sent it at least this many times. */
 const LEAST_REPEATS = 100;
 
-/** The frames of the code under test, from the stack that says most: one with a file of the user, or else the longest. */
+/**
+ * Picks the most useful stack sample, preferring one with user code and then the deepest, and returns its frames without Holdfast's
+ * and Node's.
+ */
 export function showStack(stacks: readonly string[]): { frames: string[]; place: string | undefined } {
   const shown = stacks.map((stack) => ({
     place: findUserCodeLocation(stack),
@@ -27,7 +30,10 @@ export function showStack(stacks: readonly string[]): { frames: string[]; place:
   return { frames: frames.slice(-MOST_FRAMES).map(shorten), place };
 }
 
-/** @param what the rest of a sentence about the process */
+/**
+ * Reports a busy loop, with its repeated commands and a stack.
+ * @param what the message text that follows the process name
+ */
 export function violateBusyLoop(scene: Scene, process: string, what: string, stacks: readonly string[]): void {
   const { frames, place } = showStack(stacks);
   const repeated = scene.traffic
@@ -39,7 +45,7 @@ export function violateBusyLoop(scene: Scene, process: string, what: string, sta
   scene.violate({ property: NO_BUSY_LOOP, message, place, atMs: scene.stage.nowMs() }, process);
 }
 
-/** How far a run has come, and what its processes repeat most. */
+/** Describes a slow run's progress, and its most frequently repeated command. */
 export function describeBusiest({ stage, switchboard, traffic }: Scene, events: number): string {
   const [most] = switchboard.actors
     .flatMap(({ name }) => traffic.countCommands(name).map((sent) => ({ name, ...sent })))
@@ -51,7 +57,7 @@ export function describeBusiest({ stage, switchboard, traffic }: Scene, events: 
   return `${what} in ${Math.round(stage.nowMs() / 1_000)} s`;
 }
 
-/** Counts the events of the processes, and finds one that exceeds the budget of the schedule. It is a leaky bucket for each. */
+/** Detects busy loops, by rate-limiting each process's events with a leaky bucket that the schedule's budget sizes. */
 export class EventCounter {
   events = 0;
   /** True: a busy loop has ended after the faults were healed. */
@@ -59,9 +65,12 @@ export class EventCounter {
   private readonly buckets = new Map<VirtualProcess, { level: number; atMs: number }>();
   private readonly scene: Scene;
   private readonly time: VirtualTime;
-  /** A process that is beyond the budget goes on for a moment, so that its stacks can be taken. */
+  /** The process that exceeded its event budget. It runs a little longer, so that its stacks can be sampled. */
   private caught: { process: VirtualProcess; stacks: string[]; eventsLeft: number } | undefined;
-  /** After the violation, the run goes on without faults. The loop has not ended if this uses up another budget. */
+  /**
+   * Set while the run continues with faults healed, to see whether the busy loop stops. If `eventsLeft` runs out, the loop counts as
+   * endless.
+   */
   private healed: { eventsLeft: number; inThisSecond: number } | undefined;
 
   constructor(scene: Scene, time: VirtualTime) {
@@ -69,12 +78,12 @@ export class EventCounter {
     this.time = time;
   }
 
-  /** True: the scene is over, but it is still open whether its busy loop ends. */
+  /** Whether the run is continuing after its violation, to see if the busy loop stops once the faults are healed. */
   get isWatchingLoop(): boolean {
     return this.healed !== undefined && this.healed.eventsLeft > 0 && !this.hasLoopEnded;
   }
 
-  /** Call it after each event of a process. */
+  /** Counts an event against the process's budget, to detect busy loops. */
   count(process: VirtualProcess): void {
     const { scene, time, caught, healed } = this;
     const { budget } = scene.order.schedule;
@@ -107,7 +116,7 @@ export class EventCounter {
     const [most, rate] = [events, eventsPerSecond].map((count) => count.toLocaleString("en"));
     const what = `is in a busy loop: it ran ${most} events more than the limit of ${rate} per second, which is based on the run without faults.`;
     violateBusyLoop(scene, process.name, what, stacks);
-    // A timeline must end at its violation.
+    // Check whether the loop stops without faults, except when recording a timeline, which must end at the violation.
     if (scene.traffic.struck.length > 0 && !scene.timeline) this.healAndWatch(events, eventsPerSecond);
   }
 

@@ -6,7 +6,7 @@ import { currentSimulation } from "../time/current-simulation.ts";
 import type { VirtualTime } from "../time/virtual-time.ts";
 import { currentProgram } from "./process-globals.ts";
 
-/** These parts of Node read a true clock themselves, without `Date.now` or `performance.now`. */
+/** Patches the Node APIs that read the real clock natively, bypassing `Date.now` and `performance.now`. */
 export function simulateInnerClocks(): void {
   simulateIntl();
   simulateMarks();
@@ -26,7 +26,7 @@ function simulateLoopDelay(): void {
       sampledMs = isOn ? (sampledMs ?? performance.now()) : undefined;
       return wasOn !== isOn;
     };
-    // A timer for each sample would make every schedule slow. So the samples are taken when somebody looks.
+    // Record the samples lazily when the histogram is read, because a timer per sample would slow down every schedule.
     return new Proxy(Object.assign(histogram, { enable: turn(true), disable: turn(false) }), {
       get(_, name) {
         for (; sampledMs !== undefined && sampledMs + everyMs <= performance.now(); sampledMs += everyMs)
@@ -39,10 +39,13 @@ function simulateLoopDelay(): void {
 }
 
 const TICK_NS = 1_000;
-/** Beyond this, `hrtime` waits for virtual time. */
+/** The most that repeated `hrtime` readings may run ahead of virtual time. */
 const MOST_AHEAD_NS = 1_000_000;
 
-/** Code takes no virtual time. But programs use `hrtime` as an id, such as a member of a sorted set, so each reading takes a moment. */
+/**
+ * Makes each `hrtime` reading slightly later than the last. Code takes no virtual time, but programs use `hrtime` as a unique id, for
+ * example in sorted sets.
+ */
 function tickHrtime(): void {
   const lastNs = new WeakMap<VirtualTime, number>();
   const readNs = (): number => {
@@ -74,7 +77,7 @@ function simulateIntl(): void {
 
 const ENTRIES = Symbol("performance entries");
 
-/** The marks and measures of the present process. Node has one list for the thread, which stays empty. */
+/** The current simulated process's performance marks and measures. Node's own list is shared by the thread, so it is kept empty. */
 const entries = () => getOrCompute(currentProgram()?.globals ?? new Map(), ENTRIES, () => []) as PerformanceEntry[];
 
 interface Span {
@@ -104,7 +107,7 @@ function simulateMarks(): void {
       entries().filter((entry) => !gone.has(entry)),
     );
   };
-  // An unknown name goes to Node, which throws its error.
+  // Resolves a mark's name to its time. An unknown name is passed through, so that Node throws its usual error.
   const toMs = (at: Span["start"]) => (typeof at === "string" ? (find(at, "mark").at(-1)?.startTime ?? at) : at);
   Object.assign(performance, {
     mark: (name: string, options?: object) =>
@@ -124,7 +127,7 @@ function simulateMarks(): void {
   });
 }
 
-/** An event that Node itself makes gets the time at which it is first asked for it. */
+/** Puts `Event.timeStamp` on virtual time. Events that Node creates internally are stamped when the property is first read. */
 function simulateEventTimes(): void {
   const timesMs = new WeakMap<object, number>();
   const stamp = (event: object) => getOrCompute(timesMs, event, () => performance.now());

@@ -7,10 +7,13 @@ type Globals = Map<PropertyKey, unknown>;
 const thread = globalThis as Record<symbol, unknown>;
 let present: Globals | undefined;
 
-/** Gives the thread the pool of a process. A getter cannot do it, because `setGlobalDispatcher` defines the property anew. */
+/**
+ * Installs a simulated process's own `fetch` connection pool as undici's global dispatcher. A getter would not work, because
+ * `setGlobalDispatcher` redefines the property.
+ */
 export function useDispatchers(globals: Globals): void {
   if (globals === present) return;
-  // This runs twice for each event. In a loop, V8 would look the names up anew each time.
+  // Unrolled for speed: this runs twice per event, and V8 would not cache the property lookups in a loop.
   swap(FIRST, thread[FIRST], globals);
   swap(SECOND, thread[SECOND], globals);
   present = globals;

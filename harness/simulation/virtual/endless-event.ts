@@ -9,18 +9,18 @@ import { STACKS, showStack, violateBusyLoop } from "./busy-loop.ts";
 import { trueExit } from "./process-globals.ts";
 import type { VirtualStage } from "./stage.ts";
 
-// A loop of promises, or a synchronous one, is one event that never ends. To count within events is slow, and nothing can stop such a loop
-// but the end of its process. So a schedule comes here only after it has stalled another process.
+// Detects an event that never ends, such as a synchronous loop or an endless promise chain. Counting steps within events is slow, and
+// only exiting the process stops such a loop. So this is used only to rerun a schedule that has already stalled.
 
-/** An event may take this many steps, and ten times those of the longest event without faults. */
+/** An event counts as endless after this many steps, plus `FACTOR` times the steps of the fault-free run's longest event. */
 const LEAST_STEPS = 1_000_000;
 const FACTOR = 10;
-/** A loop without any step can only be timed, in processor time. */
+/** The base CPU time limit for an event. It catches synchronous loops, which may take no countable steps. */
 const LEAST_CPU_MS = 5_000;
 const POLL_INTERVAL_MS = 200;
 const POLL_SYMBOL = "holdfast.look";
 
-/** The longest event of a run. A step is a promise, a tick, or a look at the clock, which each output and each packet takes too. */
+/** The cost of one event. A step is a promise, a `nextTick` or a clock read. Printing and sending a packet also read the clock. */
 export interface EventSize {
   steps: number;
   cpuMs: number;
@@ -30,7 +30,7 @@ interface WatchedEvent {
   number: number;
   atNs: number;
   steps: number;
-  /** The first look that found this many steps. */
+  /** The step count and CPU time at the last watchdog poll that saw the count change. */
   lastStep?: EventSize;
   stacks: string[];
 }
@@ -45,7 +45,7 @@ function readCpuMs(): number {
 let watched: EventWatchdog | undefined;
 let prepared: Promise<unknown> | undefined;
 
-/** From now on this process counts steps. Call it outside all runs. */
+/** Permanently installs the hooks that count steps within events. Call it while no schedule is running. */
 export function prepareEventWatchdog(): Promise<unknown> {
   if (prepared) return prepared;
   const step = () => watched?.step();
@@ -61,7 +61,7 @@ export function prepareEventWatchdog(): Promise<unknown> {
     });
   }
   Reflect.set(globalThis, Symbol.for(POLL_SYMBOL), () => watched?.poll());
-  // Only the inspector of another thread can run code in the middle of a synchronous loop. It opens no port.
+  // Poll through a worker thread's inspector session, the only way to interrupt a synchronous loop. This opens no port.
   const expression = `globalThis[Symbol.for("${POLL_SYMBOL}")]()`;
   const code = `const session = new (require("node:inspector").Session)();
     session.connectToMainThread();
@@ -70,7 +70,10 @@ export function prepareEventWatchdog(): Promise<unknown> {
   return prepared;
 }
 
-/** Measures the events of one run. If one does not end, it writes the run to `LAST_WORDS` and ends the process. */
+/**
+ * Measures each event of a run. If an event never ends, it writes the run's result to the `LAST_WORDS` file descriptor and exits the
+ * process.
+ */
 export class EventWatchdog {
   readonly longest: EventSize = { steps: 0, cpuMs: 0 };
   private readonly stage: VirtualStage;
@@ -80,7 +83,7 @@ export class EventWatchdog {
   private nowNs: number;
   private isOwnWork = false;
 
-  /** @param usual the longest event without faults */
+  /** @param usual the size of the fault-free run's longest event, which scales the limits */
   constructor(stage: VirtualStage, usual: EventSize, describeRun: () => unknown) {
     this.stage = stage;
     this.most = { steps: LEAST_STEPS + FACTOR * usual.steps, cpuMs: LEAST_CPU_MS + FACTOR * usual.cpuMs };
@@ -111,7 +114,8 @@ export class EventWatchdog {
     if (steps <= most.steps) return;
     const { timeline } = this.stage.scene;
     if (timeline) timeline.isClosed = true;
-    // The loop goes on for 1,000 s of the clock, because one that waits for the clock ends on real processes.
+    // After sampling stacks, advance the clock by 1 ms per step for 1,000 s. A loop that merely polls the clock then ends, as it would
+    // in real time.
     if (steps <= most.steps + STACKS) event.stacks.push(captureDeepStack());
     else if (steps <= most.steps + LEAST_STEPS) this.nowNs += 1e6;
     else

@@ -1,4 +1,4 @@
-// The process in which simulations run in virtual time.
+// The entry point of the child process that runs simulations in virtual time.
 import "../../postgres/real.ts";
 import { registerEnvFileSecrets } from "../../core/env-files.ts";
 import { serve } from "../process/serve.ts";
@@ -11,5 +11,5 @@ await serve({ escapes: PROGRAM_ESCAPES, watches: "event" }, async () => {
   (await import("./process-globals.ts")).separateProcesses();
   return (await import("./runner.ts")).virtualRunner;
 });
-// What a run has left behind, such as a promise that is rejected after its end, means nothing.
+// Ignore errors that surface between runs, such as a promise that rejects after its schedule has ended.
 process.on("uncaughtException", () => {}).on("unhandledRejection", () => {});

@@ -15,16 +15,16 @@ import { Overlay, TRUE_CWD } from "./overlay.ts";
 const words = (text: string): ReadonlySet<string> => new Set(text.split(" "));
 const READS = words("access exists lstat stat readFile readdir opendir readlink realpath read readv fstat");
 const WITH_TWO_PATHS = words("copyFile cp link rename");
-/** These mean a symbolic link itself, and not its target. */
+/** The `fs` operations that act on a symbolic link itself, without following it. */
 const ON_LINKS = words("lstat readlink lchmod lchown lutimes unlink rm rmdir rename link symlink mkdir mkdtemp");
 const ON_TREES = words("rm rename cp");
 const OUTPUTS: Readonly<Record<string, number>> = { "/dev/stdout": 1, "/dev/stderr": 2 };
-/** memfs counts its descriptors down from 2 ** 31. */
+/** File descriptors from this value up belong to memfs, which allocates downwards from 2 ** 31. */
 const LEAST_MEMORY_DESCRIPTOR = 2 ** 30;
 const ADVICE =
   "This call would use the real disk, and a simulation keeps its files in memory. Remove it from the simulation.";
 
-/** The files that one machine has written. */
+/** The in-memory file changes of one simulated machine. */
 export interface FileSpace {
   overlay: Overlay | undefined;
   /** The paths that this schedule has changed. */
@@ -43,7 +43,10 @@ export function resetFiles(): void {
   useFileSpace({ overlay: undefined, changed: new Set() });
 }
 
-/** Modules are translated once for all schedules, so they must be those of the disk. */
+/**
+ * Refuses to import a file that the schedule has modified. Modules are compiled once from the real disk, so the change would be
+ * ignored.
+ */
 export function refuseChangedModule(file: string): void {
   if (space.changed.has(file))
     refuseCall(
@@ -57,17 +60,23 @@ const isSimulated = (): boolean => !usesRealFileSystem() && !confinement.isHarne
 const READ_BY_NODE = /\(node:fs:.*\n +at .*node:internal\/modules\//;
 
 /**
- * Node loads what a shared package imports late. Its loader has kept the true `readFileSync`, which calls the replaced `openSync`, but
- * then hands the descriptor to the system.
+ * Whether Node's own loader is opening a module, as for a shared package's lazy import. It needs a real file descriptor: its original
+ * `readFileSync` calls the patched `openSync`, but then reads natively.
  */
 const opensModule = (name: string): boolean => name === "open" && READ_BY_NODE.test(captureDeepStack());
 
-/** Does what the synchronous function of `node:fs` with this name does. @param real the true function */
+/**
+ * A handler for the synchronous `node:fs` call with the given name.
+ * @param real the original function
+ */
 export type FileCalls = (name: string, args: unknown[], real: (...args: unknown[]) => unknown) => unknown;
 
 type PathFilter = (path: string | undefined) => boolean;
 
-/** @param isOnDisk whether `call` leaves an absolute path on the real disk, so that `node:sqlite` may open it too */
+/**
+ * Routes the `node:fs` calls of simulated code to `call`.
+ * @param isOnDisk whether `call` leaves an absolute path on the real disk, so that `node:sqlite` may open it too
+ */
 export function simulateFiles(call: FileCalls = callInOverlay, isOnDisk: PathFilter = () => false): void {
   const route = (owner: object, key: string, name: string) => {
     const real = Reflect.get(owner, key) as (...args: unknown[]) => unknown;
@@ -91,13 +100,13 @@ function anchorPaths(name: string, args: unknown[]): unknown[] {
   if (cwd === TRUE_CWD) return args;
   if (name === "glob") return [args[0], { ...Object(args[1]), cwd: toAbsolute(Object(args[1]).cwd) ?? cwd }];
   const positions = name === "symlink" ? [1] : WITH_TWO_PATHS.has(name) ? [0, 1] : [0];
-  // `join` keeps a slash at the end, which has a meaning for `mkdtemp`.
+  // Use `join` rather than `resolve`, to keep a trailing slash, which matters in a `mkdtemp` prefix.
   const anchor = (path: unknown) =>
     typeof path === "string" && path !== "" ? (isAbsolute(path) ? path : join(cwd, path)) : (toAbsolute(path) ?? path);
   return args.map((argument, position) => (positions.includes(position) ? anchor(argument) : argument));
 }
 
-/** A path that is only in memory lies on the file system of its nearest folder on the disk. */
+/** Makes `statfs` of an in-memory path report its nearest ancestor that exists on the real disk. */
 function simulateStatfs(): void {
   const { statfsSync } = fs;
   replace(fs, "statfsSync", ([path, options], asCalled) => {
@@ -108,14 +117,14 @@ function simulateStatfs(): void {
   });
 }
 
-/** These parts of Node write files without `node:fs`. */
+/** Blocks the Node APIs that write files without going through `node:fs`, and so would reach the real disk. */
 function refuseOtherWriters(isOnDisk: PathFilter): void {
   const refuse = (owner: object | undefined, called: string, writes = (_args: unknown[]) => true) =>
     owner &&
     replace(owner, called.replace(/.*\./, ""), (args, real) =>
       isSimulated() && writes(args) ? refuseCall(called, ADVICE) : real(),
     );
-  // Some warn that they are experimental when they load, although the user has not asked for them.
+  // Loads a built-in module without its ExperimentalWarning, since the user did not import it.
   const builtin = (name: string) => {
     const { emitWarning } = process;
     process.emitWarning = () => {};
@@ -131,7 +140,7 @@ function refuseOtherWriters(isOnDisk: PathFilter): void {
   refuse(builtin("sqlite"), "sqlite.DatabaseSync", ([path]) => path !== ":memory:" && !isOnDisk(toAbsolute(path)));
 }
 
-/** Undefined: it is no path, and the function will say so. */
+/** Converts a `node:fs` path argument to an absolute path. Returns undefined for other values, which the called function validates. */
 function toAbsolute(path: unknown): string | undefined {
   if (path instanceof URL) return fileURLToPath(path);
   return path && (typeof path === "string" || path instanceof Uint8Array)
@@ -158,7 +167,7 @@ function isRead(name: string, [, second]: unknown[]): boolean {
 function inMemory(name: string, args: unknown[]): unknown {
   space.overlay ??= new Overlay();
   const { memory } = space.overlay;
-  // `cp` calls a filter.
+  // Re-enable the simulated file system, because `cp` may call the user's filter callback.
   return withSimulatedFileSystem(() =>
     Reflect.apply(Reflect.get(memory, `${name}Sync`), memory, args.map(withoutUnsetOptions)),
   );
@@ -175,11 +184,14 @@ function toDescriptor(name: string, args: unknown[]): number | undefined {
   return typeof first === "number" ? first : isRead(name, args) ? undefined : OUTPUTS[String(first)];
 }
 
-/** True: the call means something that the process itself has open, such as its output. */
+/** Whether a `node:fs` call targets a real file descriptor, such as stdout, rather than an in-memory file. */
 export const isAboutRealDescriptor = (name: string, args: unknown[]): boolean =>
   (toDescriptor(name, args) ?? LEAST_MEMORY_DESCRIPTOR) < LEAST_MEMORY_DESCRIPTOR;
 
-/** The `FileCalls` of this thread's memory. Use it within `withRealFileSystem`. It calls `real` last, and only to read. */
+/**
+ * Executes a `node:fs` call against the in-memory overlay. Call it within `withRealFileSystem`. It uses `real` only for reads, and
+ * only as its final step.
+ */
 export function callInOverlay(name: string, args: unknown[], real: (...args: unknown[]) => unknown): unknown {
   const [first, second] = args;
   const reads = isRead(name, args);
@@ -191,7 +203,7 @@ export function callInOverlay(name: string, args: unknown[], real: (...args: unk
       return name === "write" ? real(...args) : onOutput(name, descriptor, second);
     return name === "close" ? real(...args) : refuseCall(`fs.${name} on the descriptor ${descriptor}`, ADVICE);
   }
-  // An open file must show later changes, so it is in memory even if it is only read.
+  // Reads can use the real disk until something is written. `open` always uses the overlay, so that its descriptor sees later writes.
   if (reads && name !== "open" && !space.overlay) return real(...args);
   space.overlay ??= new Overlay();
   const { overlay, changed } = space;
@@ -211,7 +223,7 @@ export function callInOverlay(name: string, args: unknown[], real: (...args: unk
   if (secondPath !== undefined) overlay.copy(target, depth);
   if (!reads) changed.add(target);
 
-  // Where memfs differs from a disk: it follows a link that is removed or renamed, and replaces a folder whatever it holds.
+  // Work around memfs, which follows a symlink that is removed or renamed, and lets a rename overwrite a non-empty directory.
   const isLink = overlay.stat(located)?.isSymbolicLink();
   if (name === "rm" && isLink) return inMemory("unlink", [first]);
   if (name === "rename" && (isLink || overlay.stat(target)?.isDirectory()))
@@ -219,7 +231,7 @@ export function callInOverlay(name: string, args: unknown[], real: (...args: unk
   return inMemory(name, name === "open" ? [first, second ?? "r", args[2]] : args);
 }
 
-/** Standard output and standard error. `fs.writeSync` makes output of the process from what it gets for them. */
+/** Handles a `node:fs` call on stdout or stderr. Writes go to the patched `fs.writeSync`, which records them as the process's output. */
 function onOutput(name: string, descriptor: number, data: unknown): unknown {
   if (name === "open") return descriptor;
   if (name === "writev") return fs.writeSync(descriptor, Buffer.concat(data as Buffer[]));

@@ -15,13 +15,16 @@ const FETCH_TIMEOUT_MS = 300_000;
 let keepsAlive = true;
 let wasUsed = false;
 
-/** Begins a run. @param closes true: see `ScheduleRunRequest.closesHttp` */
+/**
+ * Resets the HTTP client state for a new run.
+ * @param closes disables keep-alive. See `ScheduleRunRequest.closesHttp`
+ */
 export function resetHttpClients(closes = false): void {
   keepsAlive = !closes;
   wasUsed = false;
 }
 
-/** True: this run has made an HTTP connection, and `closesHttp` may make another run of it. */
+/** Whether this run has used HTTP with keep-alive, so that it might behave differently with `closesHttp`. */
 export const hasKeptHttpAlive = (): boolean => keepsAlive && wasUsed;
 
 export function simulateHttpClients(): void {
@@ -39,7 +42,7 @@ function asHttp(socket: Socket): Socket {
 function simulateAgents(): void {
   for (const { Agent } of [http, https])
     replace(Agent.prototype, "createConnection", (_, real) => asHttp(real() as Socket));
-  // `http.globalAgent` only leads to the first of these.
+  // Give each process its own global agent. Patch `_http_agent` rather than `http`, whose `globalAgent` only forwards to it.
   for (const module of [process.getBuiltinModule("_http_agent") as typeof http, https]) {
     const ofThread = module.globalAgent;
     const { options } = ofThread as unknown as { options: http.AgentOptions };
@@ -58,13 +61,13 @@ function simulateAgents(): void {
 type Dispatcher = new (options: object) => object;
 
 function simulateFetch(): void {
-  // Its buffer belongs to the thread, and is emptied by a true timer.
+  // Disable resource timing, whose buffer is shared by the whole thread and is emptied by a real timer.
   Object.assign(performance, { markResourceTiming() {} });
   // This loads undici, which installs its default dispatcher.
   void Response;
   const key = DISPATCHERS.findLast((one) => Reflect.get(globalThis, one) !== undefined)!;
   const Agent = Reflect.get(globalThis, key).constructor as Dispatcher;
-  // The long timeouts of undici hang on one timer of the thread. So they are off, and each socket has a timer.
+  // Disable undici's header and body timeouts, which share one timer across the thread. Per-socket timers replace them.
   const create = () => new Agent({ connect, headersTimeout: 0, bodyTimeout: 0, pipelining: Number(keepsAlive) });
   replace(globalThis, "fetch", (_, real) => {
     if (Reflect.get(globalThis, key) === undefined) Reflect.set(globalThis, key, create());
@@ -84,14 +87,17 @@ function connect({ protocol, hostname, port }: Origin, done: (error: Error | nul
   handle.isTimeoutOfNode = true;
   socket.destroy = destroyCheaply;
   socket.setTimeout(FETCH_TIMEOUT_MS).on("timeout", () => {
-    // If the caller does not read, the server is not to blame.
+    // Unread data means that the caller is slow rather than the server, so restart the timeout.
     if (socket.readableLength > 0) socket.setTimeout(FETCH_TIMEOUT_MS);
     else socket.destroy(timeoutError(handle.hasAnswer ? "Body" : "Headers"));
   });
   socket.once("error", done).once("connect", () => done(null, socket.off("error", done)));
 }
 
-/** undici closes a connection with an error that only informs it. A stream would format the stack of each one. */
+/**
+ * A faster `socket.destroy`. undici closes connections with an informational error, and presetting `stack` avoids formatting a trace
+ * for each.
+ */
 function destroyCheaply(this: Socket, error?: NodeJS.ErrnoException): Socket {
   if (error?.code === "UND_ERR_INFO") error.stack = `${error.name}: ${error.message}`;
   return net.Socket.prototype.destroy.call(this, error);

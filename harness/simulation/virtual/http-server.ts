@@ -2,7 +2,7 @@ import http from "node:http";
 import net from "node:net";
 import { findSymbol } from "../net/sockets.ts";
 
-/** Node's parser of one connection. Its callbacks have numbers. */
+/** Node's internal HTTP parser for one connection. Its callbacks are stored under numeric keys. */
 interface Parser {
   constructor: { kOnMessageBegin: number };
   [callback: number]: () => void;
@@ -28,7 +28,7 @@ export function simulateHttpServers(): void {
   });
 }
 
-/** An object, a list of pairs, or a list in which names and values take turns. */
+/** The header formats that Node accepts: an object, a list of pairs, or a flat list of names and values. */
 type GivenHeaders = object | unknown[] | null;
 
 interface ResponseInternals extends http.ServerResponse {
@@ -36,7 +36,7 @@ interface ResponseInternals extends http.ServerResponse {
   _storeHeader(firstLine: string, headers: GivenHeaders): void;
 }
 
-/** Node takes the header `Date` from a true clock. */
+/** Rewrites the automatic `Date` response header to virtual time, because Node takes it from the real clock. */
 function sendVirtualDates(): void {
   const prototype = http.ServerResponse.prototype as ResponseInternals;
   const { _storeHeader: storeHeader } = prototype;
@@ -59,7 +59,7 @@ function timeRequests({ parser }: { parser?: Parser }): void {
   begin();
 }
 
-/** Native code measures `headersTimeout` and `requestTimeout` with the true clock. */
+/** Enforces `headersTimeout` and `requestTimeout` in virtual time. Node's native implementation uses the real clock. */
 function expireInVirtualTime(this: http.Server): void {
   const connections = Reflect.get(this, findSymbol(this, "http.server.connections")) as Connections;
   connections.expired = (headersTimeoutMs, requestTimeoutMs) =>

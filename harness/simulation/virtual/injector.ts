@@ -23,7 +23,7 @@ export async function addInjector(stage: VirtualStage): Promise<void> {
   stage.injector = {
     ports,
     accept(client, from, server) {
-      // The proxy knows a process by its address.
+      // The proxy identifies clients by source address, so connect from the address of process number `from`.
       const process = new VirtualProcess("link", time, sourceAddress(`client:${from}`));
       return network.listeners.get(ports[server]!)?.accept({ ...client, process });
     },

@@ -7,7 +7,7 @@ let unwrap: (() => void) | undefined;
 
 /** A subscriber of a diagnostics channel hears only what its own process publishes. */
 export function separateChannels(): void {
-  // A channel gets the prototype that keeps subscribers with its first one.
+  // Node switches a channel's prototype on its first subscription. Subscribe to a dummy channel to get that prototype for patching.
   const sample = channel("holdfast:sample");
   sample.subscribe(() => {});
   const prototype: Channel = Object.getPrototypeOf(sample);
@@ -25,7 +25,10 @@ export function separateChannels(): void {
   };
 }
 
-/** Removes the subscribers of the previous schedule, and its wrappers of `console`, of the text of functions, and of the classes of `fetch`. */
+/**
+ * Removes the previous schedule's diagnostics subscribers, and undoes its patches to `console`, `Function.prototype.toString`,
+ * `Request` and `Response`.
+ */
 export function resetInstrumentation(): void {
   for (const { to, own } of subscriptions) to.unsubscribe(own);
   subscriptions = [];

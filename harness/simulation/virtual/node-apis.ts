@@ -8,11 +8,12 @@ import { simulateHttpClients } from "./http-client.ts";
 import { simulateHttpServers } from "./http-server.ts";
 import { separateChannels } from "./instrumentation.ts";
 
-/** Makes the parts of Node work in virtual time that a program needs, and a lock does not. */
+/** Patches the extra Node APIs, such as HTTP and TLS, that whole programs need in virtual time, and lock libraries do not. */
 export function simulateNodeApis(): void {
   withoutEncryption();
   closeProgramEscapes();
-  // The garbage collector would call back at any moment, and in any process. It need never do so.
+  // Disable finalizers, which would run at a nondeterministic time in an arbitrary simulated process. The language never guarantees
+  // that they run.
   FinalizationRegistry.prototype.register = () => {};
   simulateHttpServers();
   simulateHttpClients();

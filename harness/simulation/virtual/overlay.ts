@@ -5,12 +5,12 @@ import { dirname, join, resolve } from "node:path";
 import { tryOr } from "../../core/try-or.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
 
-/** A simulated process may have another working folder than the system knows. */
+/** The real working directory, captured before `process.cwd` is patched to return each simulated process's own. */
 export const TRUE_CWD = process.cwd();
 const MOST_COPIED_BYTES = 64 * 2 ** 20;
 const MOST_LINKS = 40;
 
-/** Undefined: nothing is there, or the path leads through a file. */
+/** Like `lstat`, but returns undefined if the path does not exist or passes through a regular file. */
 function lstatIn(files: typeof fs, path: string): fs.Stats | undefined {
   return tryOr(() => files.lstatSync(path, { throwIfNoEntry: false }), undefined);
 }
@@ -18,7 +18,7 @@ function lstatIn(files: typeof fs, path: string): fs.Stats | undefined {
 function makeMemory(): typeof fs {
   const made = createRequire(import.meta.url)("memfs").memfs({}, TRUE_CWD);
   const memory: typeof fs = made.fs;
-  // memfs knows no umask, so everyone could write to a new file. Programs check that for their keys and settings.
+  // Apply the umask, which memfs ignores. Some programs reject key or config files that are world-writable.
   replace(made.vol._core, "createNode", (args, create) => {
     args[0] = Number(args[0]) & ~process.umask();
     return create();
@@ -31,14 +31,14 @@ function makeMemory(): typeof fs {
 const canCopy = (stats: fs.Stats): boolean =>
   stats.isDirectory() || stats.isSymbolicLink() || (stats.isFile() && stats.size <= MOST_COPIED_BYTES);
 
-/** Files in memory that lie over those of the disk. An entry is copied before it is changed. Use it within `withRealFileSystem`. */
+/** A copy-on-write, in-memory layer over the real file system. Use it within `withRealFileSystem`. */
 export class Overlay {
   /** memfs is loaded only here, because most simulations write nothing. */
   readonly memory = makeMemory();
-  /** What the disk has at these paths no longer counts, even if the copy is removed. */
+  /** The paths that were copied into memory. They hide the real files, even after the copy is deleted. */
   private readonly copied = new Set<string>();
 
-  /** True: the memory answers for this path. */
+  /** Whether the in-memory layer, rather than the real disk, is authoritative for this path. */
   covers(path: string): boolean {
     return this.copied.has(path) || this.stat(path) !== undefined;
   }
@@ -47,15 +47,15 @@ export class Overlay {
     return lstatIn(this.memory, path);
   }
 
-  /** True: the disk has something there that cannot be copied, such as a device. */
+  /** Whether the path is a real file that cannot be copied into memory, such as a device or a very large file. */
   isOnlyOnDisk(path: string): boolean {
     const stats = this.covers(path) ? undefined : lstatIn(fs, path);
     return stats !== undefined && !canCopy(stats);
   }
 
   /**
-   * Gives an absolute path without its symbolic links, and copies the folders and links that lead there.
-   * @param follows false: a link at the end of the path is meant itself
+   * Resolves an absolute path's symbolic links, and copies the directories and links along it into memory.
+   * @param follows whether to also resolve a link in the last component
    */
   locate(path: string, follows: boolean, links = 0): string {
     const parent = dirname(path);
@@ -70,7 +70,7 @@ export class Overlay {
     return this.locate(resolve(folder, this.memory.readlinkSync(entry)), true, links + 1);
   }
 
-  /** Copies what is at a located path, with the entries of a folder down to this depth. */
+  /** Copies a path that `locate` has resolved from disk into memory, including directory contents down to `depth`. */
   copy(path: string, depth = 0): void {
     if (path === devNull) this.memory.writeFileSync(path, "");
     if (!this.covers(path)) this.copyEntry(path);
@@ -99,7 +99,7 @@ export class Overlay {
     this.copied.add(path);
   }
 
-  /** The entries of a located folder, from the memory and from the disk. */
+  /** Lists a directory that `locate` has resolved, merging its in-memory and on-disk entries. */
   list(folder: string, options: never): unknown[] {
     const nameOf = (entry: string | fs.Dirent) => String((entry as fs.Dirent).name ?? entry);
     const inMemory = this.memory.readdirSync(folder, options);

@@ -7,7 +7,7 @@ import { currentSimulation } from "../time/current-simulation.ts";
 import { separateGlobal } from "./own-globals.ts";
 import { asMessage, Program } from "./program.ts";
 
-/** The program whose code runs now. */
+/** Returns the simulated program that is currently running, or undefined in Holdfast's own code. */
 export function currentProgram(): Program | undefined {
   const { current } = currentSimulation().time;
   return current instanceof Program ? current : undefined;
@@ -17,16 +17,16 @@ const LISTENING = "on once off addListener prependListener prependOnceListener r
   " ",
 );
 
-/** Ends the thread itself. Within a program, `process.reallyExit` ends only that program. */
+/** The original `process.reallyExit`, which exits the real process. The patched one ends only the current simulated program. */
 export const trueExit = (process as unknown as { reallyExit(code: number): never }).reallyExit.bind(process);
 
-/** Node emits these for the thread, whichever program ran last. */
+/** The `process` events that Node emits for the real process. They do not belong to whichever simulated program ran last. */
 const EMITTED_BY_NODE =
   /^(uncaughtException(Monitor)?|unhandledRejection|rejectionHandled|multipleResolves|(before)?exit|(internal)?message|disconnect|(new|remove)Listener)$/i;
 
 /** Gives each program its own `process`: environment, arguments, signals, exit, output and messages. */
 export function separateProcesses(): void {
-  // With the zone of the host, one seed would have several verdicts.
+  // Ignore the host's time zone, so that a seed gives the same verdict on every machine.
   delete process.env.TZ;
   for (const name of ["env", "argv"] as const) {
     const ofThread = name === "env" ? { ...process.env } : process.argv;
@@ -86,19 +86,19 @@ export function separateProcesses(): void {
       return calledBack(rest);
     });
   }
-  // Loggers such as pino write to the descriptor.
+  // Capture direct writes to file descriptors 1 and 2, which loggers such as pino use instead of `process.stdout`.
   replace(fs, "writeSync", ([descriptor, text], real) => {
     const program = currentProgram();
     if (!program || (descriptor !== 1 && descriptor !== 2)) return real();
     print(program, text);
     return Buffer.byteLength(text as string);
   });
-  // TypeORM's decorators would collect the classes of all processes and all schedules there.
+  // TypeORM's decorators register entities in this global, which would otherwise accumulate across processes and schedules.
   separateGlobal("typeormMetadataArgsStorage");
-  // Sentry keeps its client there, and OpenTelemetry takes only the first provider that registers.
+  // Each process needs its own copy of these globals: Sentry stores its client in one, and OpenTelemetry accepts only one provider.
   separateGlobal("__SENTRY__");
   separateGlobal(Symbol.for("opentelemetry.js.api.1"));
-  // Node warns only once in a thread, so only the first schedule would print it.
+  // Suppress Node's warnings. Each is emitted once per thread, so the first schedule's output would differ from the rest.
   process.removeAllListeners("warning");
   syncBuiltinESMExports();
 }

@@ -7,29 +7,35 @@ import { VirtualProcess, type VirtualTime } from "../time/virtual-time.ts";
 import { useDispatchers } from "./dispatchers.ts";
 import { useTimeZone, watchTimeZone } from "./time-zone.ts";
 
-/** A process with nothing to wait for ends after this time, which is longer than an immediate can take. */
+/** An idle process exits after this delay, which exceeds the longest simulated `setImmediate` delay. */
 const IDLE_NS = 1.5e6;
 
 /** Node's exit code when nothing is left that could settle a top-level await. */
 const UNSETTLED_AWAIT = 13;
 
-/** A Node program in virtual time, with what `process` and `globalThis` hold for it. See `process-globals.ts`. */
+/**
+ * A simulated Node process that runs a user's program. It holds the per-process state that `process-globals.ts` exposes through
+ * `process` and `globalThis`.
+ */
 export class Program extends VirtualProcess implements StagedProcess {
   readonly env: Record<string, string | undefined>;
   readonly argv: string[];
   readonly cwd: string | undefined;
   override readonly hostname: string;
-  /** The listeners of its `process`. */
+  /** The listeners that the program has registered with `process.on`. */
   readonly listeners = new EventEmitter().setMaxListeners(0);
-  /** What it has added to `globalThis`. */
+  /** The properties that the program has added to `globalThis`. */
   readonly globals = new Map<PropertyKey, unknown>();
-  /** Two streams, so that a package that fills a pool of random bytes now and then does not shift `Math.random`. */
+  /**
+   * Separate generators for `Math.random` and crypto bytes, so that a package that occasionally refills a byte pool does not shift the
+   * `Math.random` sequence.
+   */
   readonly numbers: Random;
   readonly bytes: Random;
   readonly events: ProcessEvents;
-  /** The number of the last event in which it had an uncaught error, or exited with a code other than 0. */
+  /** The number of the last simulation event in which the program had an uncaught error or a nonzero exit. */
   failedInEvent: number | undefined;
-  /** True: its main module has not run to its end. */
+  /** Whether the program's main module is still being evaluated. */
   isInMain = false;
   private exitCode: number | undefined;
   private turns = 0;
@@ -43,7 +49,7 @@ export class Program extends VirtualProcess implements StagedProcess {
     events: ProcessEvents,
   ) {
     super(name, time);
-    // A spread would make new hidden classes for each process.
+    // `Object.assign` is faster here than a spread, which would create new V8 hidden classes for each process.
     this.env = watchTimeZone(Object.assign({}, inherited, env), registerEnvSecrets);
     this.argv = [process.execPath, file, ...args];
     this.cwd = cwd;
@@ -84,14 +90,14 @@ export class Program extends VirtualProcess implements StagedProcess {
     this.finish({ code: this.exitCode });
   }
 
-  /** All programs of a thread share `process.exitCode`. */
+  /** Moves `process.exitCode` into this program's state, because all simulated programs share the real property. */
   private takeExitCode(): void {
     if (process.exitCode === undefined) return;
     this.exitCode = Number(process.exitCode);
     process.exitCode = undefined;
   }
 
-  /** Ends it without calling a listener. */
+  /** Ends the program immediately, without running its `exit` listeners. */
   finish(...how: Parameters<ProcessEvents["ended"]>): void {
     if (this.state === "ended") return;
     this.end();
@@ -117,7 +123,7 @@ export class Program extends VirtualProcess implements StagedProcess {
     this.time.at(this.time.nowNs, act, this);
   }
 
-  /** Call it after each event of this process. It ends the process when nothing keeps it alive. */
+  /** Runs after each of the program's events, and schedules its exit once no timer or socket keeps it alive. */
   afterEvent(): void {
     this.takeExitCode();
     const turn = ++this.turns;
@@ -127,7 +133,7 @@ export class Program extends VirtualProcess implements StagedProcess {
     const poll = () => {
       this.isWatched = false;
       if (this.turns !== turn || !this.isIdle) return;
-      // Its listeners may add work. They are called again only if that was more than promises.
+      // As in Node, `beforeExit` listeners may add work, and are called again only if they scheduled more than microtasks.
       if (this.hasWarnedOfExit || this.listeners.listenerCount("beforeExit") === 0)
         return this.exit(this.exitCode ?? (this.isInMain ? UNSETTLED_AWAIT : 0));
       this.hasWarnedOfExit = true;
@@ -145,5 +151,5 @@ export class Program extends VirtualProcess implements StagedProcess {
   }
 }
 
-/** The data as the other end of Node's IPC channel gets them. */
+/** Copies data through JSON, as Node's IPC channel does. */
 export const asMessage = (data: unknown): unknown => JSON.parse(JSON.stringify(data) ?? "null");

@@ -18,36 +18,39 @@ import { type Setup, SetupNeeded, VirtualStage } from "./stage.ts";
 
 export interface VirtualRun extends ScheduleRunResult {
   cpuMs: number;
-  /** The part of it that PostgreSQL used. */
+  /** The part of the run's CPU time that PostgreSQL used. */
   serverCpuMs?: number;
-  /** Only a run that keeps more than usual has these three. */
+  /** `options`, `files` and `neededAddons` are returned only if the run request sets `keeps`. */
   options?: CheckedOptions | undefined;
   files?: string[] | undefined;
   neededAddons?: string[] | undefined;
-  /** True: the simulation injects faults itself. */
+  /** Whether the simulation calls `sim.inject`. */
   injects: boolean;
-  /** True: `closesHttp` may make another run of it. */
+  /** Whether the run used HTTP with keep-alive, so that it might behave differently with `closesHttp`. */
   hasKeptHttpAlive?: boolean | undefined;
   /** True: the violation is a busy loop that ends when the faults are healed. */
   hasLoopEnded?: boolean | undefined;
 }
 
 type Run = Omit<VirtualRun, "cpuMs">;
-/** Is called before a stage runs, with a function that describes its run so far. */
+/** Called just before a virtual run starts. `describeRun` returns the run's result so far. */
 type BeforeRunHook = (stage: VirtualStage, describeRun: () => Run) => void;
 
-/** The longest event without faults. */
+/** The size of the fault-free run's longest event, which is the baseline for detecting endless events. */
 let usual: EventSize | undefined;
 let cluster: Cluster | undefined;
 
-/** The functions of a process that runs simulations. */
+/** The RPC methods that a simulation child process offers to its parent. */
 export const virtualRunner = {
   ...debuggee,
 
   run: (simulation: SimulationRef, order: ScheduleRunRequest): Promise<VirtualRun> =>
     withCpuMs(() => runWith({ cluster }, simulation, order)).then(addServerCpu),
 
-  /** The same, for a schedule with an event that may never end. Then the process ends, and its last words are the run. */
+  /**
+   * Like `run`, but counts steps to detect an event that never ends. In that case the process writes the result to `LAST_WORDS` and
+   * exits.
+   */
   async examine(simulation: SimulationRef, order: ScheduleRunRequest): Promise<VirtualRun> {
     const { EventWatchdog, prepareEventWatchdog } = await import("./endless-event.ts");
     await prepareEventWatchdog();
@@ -64,7 +67,10 @@ export const virtualRunner = {
     return await withCpuMs(() => runWatched(order, faults.length > 0 ? usual! : WITHOUT_REFERENCE));
   },
 
-  /** Runs the option `postgres` on a new server if it is a function, as a schedule without faults. Gives the option for the parent to run. */
+  /**
+   * Reads the simulation's `postgres` setup option. A function runs here, without faults, against the new server. Any other setup is
+   * returned for the parent to run.
+   */
   async setUpPostgres(simulation: SimulationRef, folder: string): Promise<{ setup: PostgresSetup; startMs: number }> {
     const fresh = await Cluster.open(folder);
     const order: ScheduleRunRequest = { schedule: { seed: SETUP_SEED, faults: [] }, keeps: "commands" };
@@ -79,7 +85,7 @@ export const virtualRunner = {
     return { setup: options.postgres, startMs: options.start?.getTime() ?? EPOCH_MS };
   },
 
-  /** Each further schedule uses this server, which has what the setup left. */
+  /** Connects to a PostgreSQL server that is already set up, and uses it for all later schedules. */
   async usePostgres(folder: string): Promise<void> {
     cluster = await Cluster.open(folder);
   },
@@ -91,11 +97,11 @@ function addServerCpu(run: VirtualRun): VirtualRun {
   return Object.assign(run, { serverCpuMs, cpuMs: run.cpuMs + serverCpuMs });
 }
 
-/** Unlike the seeds that users choose, so that a schedule does not draw the ids of the setup's rows again. */
+/** The seed of the database setup. Users are unlikely to choose it, so schedules do not regenerate the random ids of the setup's rows. */
 const SETUP_SEED = 0x7f3d_19a5;
 const needsPostgres = () => new UnavailableError("This run needs PostgreSQL", { code: NEEDS_POSTGRES });
 
-/** Stands for the run without faults where that run itself is examined. */
+/** The default baseline for detecting endless events, used while the fault-free run itself is being measured. */
 const WITHOUT_REFERENCE: EventSize = { steps: 500_000, cpuMs: 1_500 };
 
 function runWith(
@@ -134,7 +140,8 @@ async function attempt(
     const given = optionsOf(definition, simulation);
     if (given.postgres && !setup.cluster) return scene.fail(needsPostgres());
     const { redis, start } = given;
-    // The file may have read the clock or connected while it was loaded.
+    // Restart the run with the declared Redis layout and start time, because the file may already have connected or read the clock
+    // while loading.
     if ((redis && !setup.redis) || (start && !setup.start)) return scene.fail(new SetupNeeded({ redis, start }));
     if (order.keeps) options = { ...given, start: setup.start };
     const { postgres } = definition;
@@ -164,7 +171,7 @@ async function attempt(
     await stage.lockstep?.end();
     if (!setup.isSetup) await setup.cluster?.reset();
   }
-  // A file may need DATABASE_URL, or the server, before its options can be read.
+  // If a file with a `postgres` option failed to load, retry with a server. Its top-level code may need DATABASE_URL or a connection.
   if (!isLoaded && !setup.cluster && /\bpostgres\s*[:,}]/.test(readTextFile(simulation.file))) throw needsPostgres();
   if (!scene.isOver)
     throw new UsageError(`${simulation.file} never finishes loading. Move its top-level await into the simulation.`);

@@ -42,11 +42,11 @@ import { Program } from "./program.ts";
 
 const { cache } = createRequire(import.meta.url);
 
-/** With this factor, a packet takes up to 1.4 ms. */
+/** The factor by which packet delays are stretched to resemble a real run, so that a packet takes up to 1.4 ms. */
 const AS_SLOW_AS_REAL = 20;
 const EVENTS_PER_POLL = 1_000;
 
-/** The network of a stage. The switchboard of the scene decides where a connection leads. */
+/** A virtual network that routes the programs' connections through the run's `Switchboard`, rather than by port alone. */
 class StageNetwork extends VirtualNetwork {
   stage: VirtualStage | undefined;
 
@@ -62,25 +62,28 @@ class StageNetwork extends VirtualNetwork {
   }
 }
 
-/** Faults that a simulation injects itself. */
+/** The simulated fault proxy that implements `sim.inject`. */
 export interface Injector {
   /** For each server, its port at the fault proxy. */
   ports: readonly number[];
-  /** Leads a connection of a process through the fault proxy. Undefined: the proxy refuses it. PostgreSQL is the last server. */
+  /**
+   * Connects a process to a server through the fault proxy, or returns undefined if the proxy refuses. PostgreSQL has the last
+   * `server` index.
+   */
   accept(client: Side, from: number, server: number): Side | undefined;
   inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>>;
 }
 
-/** What a stage must know before the file of the simulation is loaded. */
+/** The settings of a virtual run that must be fixed before the simulation's file is loaded. */
 export interface Setup extends Pick<CheckedOptions, "redis" | "start"> {
-  /** True: the simulation injects faults itself. Few do, and the proxy makes a run slower. */
+  /** Whether to add the fault proxy for `sim.inject`. It is off by default, because it slows runs down and few simulations need it. */
   injects?: boolean;
   cluster?: Cluster | undefined;
-  /** True: the option `postgres` runs in place of the simulation. */
+  /** Whether to run the `postgres` setup function instead of the simulation. */
   isSetup?: boolean;
 }
 
-/** The simulation needs more than its stage has. The run must begin again with this. */
+/** Signals that a run must restart with additional settings, which were discovered only after the simulation's file was loaded. */
 export class SetupNeeded extends Error {
   readonly setup: Setup;
 
@@ -90,7 +93,10 @@ export class SetupNeeded extends Error {
   }
 }
 
-/** One run in virtual time. */
+/**
+ * The environment of one run in virtual time. It owns the clock, the network, the simulated Redis servers and the optional PostgreSQL
+ * driver, and starts each program as a simulated process. `run` executes events and checks the properties until the scene is over.
+ */
 export class VirtualStage implements SimulationStage {
   readonly time = new VirtualTime();
   readonly network: StageNetwork;
@@ -105,7 +111,7 @@ export class VirtualStage implements SimulationStage {
   readonly postgres: StagedPostgres | undefined;
   isOutOfTime = false;
   injector: Injector | undefined;
-  /** No fault reaches it. It carries the bytes of all links. */
+  /** A helper process that relays the bytes of all connections, and is never hit by faults. */
   private readonly outside = new VirtualProcess("outside", this.time);
   private readonly test: Program;
   /** The ports on which a process has listened. */
@@ -178,7 +184,8 @@ export class VirtualStage implements SimulationStage {
       ended: ({ code }, error) =>
         scene.threw(error ?? new Error(`The simulation itself called process.exit(${code}).`)),
     });
-    // A shared package loads only once in a thread. It must not take timers or random numbers from a process.
+    // Load shared packages in a dummy process. They load only once per thread, so they must not use a program's timers or random
+    // numbers.
     const loading = new VirtualProcess("loader", time);
     this.host = withTransports({
       isShared: (path) => !order.isFresh && (path in cache || SLOW_TO_LOAD.test(path)),
@@ -217,7 +224,7 @@ export class VirtualStage implements SimulationStage {
     }
   }
 
-  /** True: the program has failed over an addon that was left out. Then the run must begin again with that addon. */
+  /** Checks whether the program failed because a native addon was blocked from loading. If so, restarts the run with that addon. */
   private lacksAddon(): boolean {
     const { time, scene } = this;
     const justLeftOut = takeLeftOutAddon();
@@ -226,7 +233,7 @@ export class VirtualStage implements SimulationStage {
     if (addon === undefined) return false;
     const hasProcessFailed = time.current instanceof Program && time.current.failedInEvent === time.eventsRun;
     const failsAtOnce = justLeftOut !== undefined && (hasProcessFailed || scene.hasFailed);
-    // A framework may log the error later, and stay up without serving.
+    // A framework may catch the addon's load error, log it later, and keep running without doing any work.
     const hasGivenUp = scene.didNoWork && scene.output.entries.some(({ text }) => text.includes(addon));
     if (!failsAtOnce && !hasGivenUp) return false;
     neededAddons.add(addon);
@@ -234,7 +241,10 @@ export class VirtualStage implements SimulationStage {
     return true;
   }
 
-  /** Gives a function that ends a run which takes too long. The time counts from its first call, so that loading packages is free. */
+  /**
+   * Returns a check that ends the run once it exceeds its CPU time limit. Timing starts at the first check, to exclude package
+   * loading.
+   */
   private watchProcessorTime(): () => void {
     const { scene } = this;
     const { mostCpuMs = Number.POSITIVE_INFINITY } = scene.order;
@@ -331,7 +341,7 @@ export class VirtualStage implements SimulationStage {
     });
   }
 
-  /** Takes the connections of the fault proxy to PostgreSQL. */
+  /** Listens for the fault proxy's upstream connections, and forwards them to PostgreSQL. */
   listenForTunnel(port: number): void {
     const process = this.outside;
     const accept = (proxy: Side) =>
@@ -345,8 +355,8 @@ export class VirtualStage implements SimulationStage {
   }
 
   /**
-   * Passes each call on to the process of a side, in order.
-   * @param isPlain true: the side uses no promises, so it needs no event of its own while its process runs
+   * Wraps a connection endpoint so that each call runs, in order, as an event in the endpoint's own process.
+   * @param isPlain set if the endpoint uses no promises, so it can be called directly while its process is running
    */
   private wireOf(side: Side, isPlain = false): ByteConnection {
     const { time } = this;
@@ -400,7 +410,10 @@ export class VirtualStage implements SimulationStage {
 
 const ignore = () => {};
 
-/** With the error of a plain server, a client would go round its sentinels for ever, and the run would test nothing. */
+/**
+ * Reports SENTINEL as not simulated. With a normal error reply, a client would retry its sentinels forever, and the run would test
+ * nothing.
+ */
 const WITHOUT_SENTINEL: CommandTable = {
   sentinel: {
     arity: -1,

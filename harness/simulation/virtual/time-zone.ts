@@ -1,15 +1,18 @@
-/** The true environment of the thread. Node changes the zone of `Date` and `Intl` when its `TZ` is set. */
+/** The real `process.env`. Setting its `TZ` makes Node change the time zone of `Date` and `Intl`. */
 const { env } = process;
 let present: string | undefined;
 
-/** Gives the thread the zone of a process. A change is slow, so it is made only if the zone differs. */
+/** Sets `TZ` to the simulated process's time zone. That is slow, so it is skipped if the zone is unchanged. */
 export function useTimeZone(zone = "UTC"): void {
   if (zone === present) return;
   present = zone;
   env.TZ = zone;
 }
 
-/** The same environment, as in Node: a new value becomes text, and a change of `TZ` takes effect at once. */
+/**
+ * Wraps a simulated environment to behave like `process.env`: assigned values become strings, and a change of `TZ` applies
+ * immediately.
+ */
 export function watchTimeZone(
   own: NodeJS.ProcessEnv,
   onSet?: (variable: NodeJS.ProcessEnv) => void,

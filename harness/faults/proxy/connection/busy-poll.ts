@@ -1,21 +1,21 @@
 import type { Direction } from "../network-fault.ts";
 
-/** The event loop and its clock. Tests put their own in its place. */
+/** An abstraction of the event loop and its clock, so that tests can substitute fakes. */
 interface EventLoop {
-  /** ms, monotonic. */
+  /** Returns the monotonic time in ms. */
   now(): number;
-  /** Calls back in the next turn. The loop looks at the sockets once before that, and does not sleep. */
+  /** Schedules a callback like `setImmediate`: the event loop polls the sockets once first, without sleeping. */
   nextTurn(callback: () => void): void;
 }
 
 /**
- * Keeps the event loop turning for 60 us after bytes have passed.
+ * Busy-polls the event loop for 60 us after the proxy forwards data, to keep its added latency low.
  *
- * Redis answers a request within 20 to 40 us, and the next request often comes as quickly. A process that sleeps takes
- * about as long to wake up, which would double the delay. But turning takes processor time, so the loop may sleep
- * - after bytes in a direction (requests or replies) which nothing followed soon, the last eight times;
- * - after many pieces in one turn, since a short sleep lets more of them come together;
- * - after a turn that took long: other processes need this processor.
+ * Redis answers within 20 to 40 us, and the next request often follows as quickly. Waking a sleeping process takes about as long,
+ * which would double the delay. Polling costs CPU time, so it is skipped:
+ * - for a direction (requests or replies) in which the last eight polls received nothing;
+ * - after many chunks in one iteration, because a short sleep then batches them better;
+ * - after a slow iteration, which suggests that other processes need the CPU.
  */
 export class BusyPoll {
   private turnsUntilMs = 0;
@@ -25,7 +25,7 @@ export class BusyPoll {
   private isTurning = false;
   private piecesInTurn = 0;
   private lastDirection: Direction = "requests";
-  /** Rises each time that bytes followed soon after bytes in this direction, and falls each time that none did. */
+  /** How useful busy-polling has been after data in each direction. It rises when more data arrived during a poll, and falls otherwise. */
   private readonly score: Record<Direction, number> = { requests: bestScore, replies: bestScore };
   private readonly skipped: Record<Direction, number> = { requests: 0, replies: 0 };
   private readonly loop: EventLoop;
@@ -35,12 +35,12 @@ export class BusyPoll {
     this.loop = loop;
   }
 
-  /** True for 60 us after a request has passed, whether the loop is kept turning or not. */
+  /** Whether a request was forwarded within the last 60 us, so that its reply is imminent. */
   get awaitsReply(): boolean {
     return this.loop.now() < this.replyDueUntilMs;
   }
 
-  /** Bytes have passed in this direction. */
+  /** Records that the proxy forwarded data in this direction, and starts busy-polling if that has been paying off. */
   passed(direction: Direction): void {
     if (this.isTurning) this.score[this.lastDirection] = Math.min(bestScore, this.score[this.lastDirection] + 1);
     this.lastDirection = direction;
@@ -77,14 +77,14 @@ export class BusyPoll {
       return;
     }
     this.isTurning = false;
-    // No bytes came during the polling, unless `passed` ended it.
+    // Lower the score of a poll that timed out without data. A deadline of 0 means that `passed` cancelled the poll instead.
     if (this.turnsUntilMs > 0) this.score[this.lastDirection] = Math.max(0, this.score[this.lastDirection] - 1);
   }
 }
 
 const pollMs = 0.06;
 const bestScore = 8;
-/** A direction with the lowest score is still polled once in this many times. */
+/** Even where busy-polling has stopped paying off, it is retried once per this many chunks, in case the traffic has changed. */
 const retryEvery = 16;
 const longTurnMs = 0.5;
 const sleepAfterLongTurnMs = 100;

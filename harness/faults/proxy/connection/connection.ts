@@ -8,7 +8,7 @@ import { type Answer, type Flow, ReplyFlow, RequestFlow } from "./flow.ts";
 import { PendingReplies, type Words } from "./pending-replies.ts";
 import { resetSocket } from "./reset-socket.ts";
 
-/** Where a node really is. */
+/** The real address of the server behind the proxy: TCP or a Unix socket. */
 export type Upstream = { host: string; port: number } | { path: string };
 
 export interface SharedState {
@@ -16,11 +16,14 @@ export interface SharedState {
   delayLine: DelayLine;
   busyPoll: BusyPoll;
   scripts: KnownScripts;
-  /** A watch has seen the command that it waits for. */
+  /** Called when the Redis command that a fault's trigger is watching for has been executed. */
   onWatchedCommand(watchId: string): void;
-  /** The proxy has connected to a server for this source. The server sees the connection under this address. */
+  /**
+   * Called when the proxy has opened an upstream connection for the client `source`. `address` is the peer address that the server
+   * sees.
+   */
   onConnected(source: string, address: string, node: string, atNs: bigint): void;
-  /** A server has replied to a source whose commands are reported. */
+  /** Called with each request and its reply, on connections with `reportsCommands`. */
   onReply(exchange: Exchange): void;
   onClose(connection: Connection): void;
 }
@@ -53,15 +56,18 @@ export class Connection {
   readonly node: string;
   readonly shared: SharedState;
   readonly pendingReplies: PendingReplies;
-  /** The faults that look at commands. */
+  /** The attached faults that inspect individual Redis commands, rather than raw bytes. */
   commandFaults: readonly AttachedFault[] = [];
   private faults: readonly AttachedFault[] = [];
-  /** Faults that took bytes away. When such a fault is over the connection is reset, since TCP has no gaps. */
+  /**
+   * The faults that have dropped bytes on this connection. When one ends, the connection is reset, because a TCP stream cannot resume
+   * after a gap.
+   */
   private readonly lossyFaults = new Set<ActiveFault>();
   private silencedBy: ActiveFault | undefined;
   private isClosed = false;
   private hasSent = false;
-  /** Which connection of this source to this node it is, from 0. */
+  /** This connection's zero-based index among those from the same client to the same node. */
   private readonly index: number;
   private readonly client: Socket;
   private readonly upstream: Socket;
@@ -99,7 +105,7 @@ export class Connection {
     this.followEnd(this.upstream, this.replies);
   }
 
-  /** Puts faults on the connection, at once. */
+  /** Applies faults to this connection, with immediate effect. */
   attach(faults: readonly ActiveFault[]): void {
     const added = faults.flatMap((fault): AttachedFault[] => {
       const effect = fault.attachTo(this.linkFor(fault));
@@ -109,7 +115,7 @@ export class Connection {
     else if (added.length > 0) this.setFaults([...this.faults, ...added]);
   }
 
-  /** Takes a fault off the connection. Bytes that it held go on; if it took bytes away, the connection is reset. */
+  /** Removes a fault from the connection. Bytes that it delayed are forwarded. If it dropped bytes, the connection is reset. */
   detach(fault: ActiveFault): void {
     const attached = this.faults.find((each) => each.fault === fault);
     if (!attached) return;
@@ -125,19 +131,22 @@ export class Connection {
     }
   }
 
-  /** Whether this fault has silenced the connection, or is still on it. */
+  /** Whether a fault is still attached to this connection, or has left it half-open. */
   isMarkedBy(faultId: string): boolean {
     return this.silencedBy?.id === faultId || this.faults.some(({ fault }) => fault.id === faultId);
   }
 
-  /** The fault loses everything in this direction from here on. */
+  /** Drops all further bytes in one direction, once those already queued have been written. */
   loseFrom(direction: Direction, fault: ActiveFault): void {
     this.lossyFaults.add(fault);
     const { queue } = this[direction];
     queue.after(() => queue.lose());
   }
 
-  /** A chunk of requests has been received. */
+  /**
+   * Called after each chunk from the client. Sends any proxy-generated replies, and switches to whole-frame forwarding if a fault must
+   * alter a reply.
+   */
   requestsPassed(): void {
     this.hasSent = true;
     this.shared.busyPoll.passed("requests");
@@ -146,12 +155,12 @@ export class Connection {
     this.replies.setPassesWholeFrames(this.pendingReplies.special > 0);
   }
 
-  /** A chunk of replies has been received. */
+  /** Called after each chunk from the server, to update how replies are parsed and forwarded. */
   repliesPassed(): void {
     this.shared.busyPoll.passed("replies");
     if (this.pendingReplies.isLost) this.requests.framer.giveUp();
     const hasSpecial = this.pendingReplies.special > 0;
-    // Replies that are to be dropped or replaced can no longer be found. The client must not get a wrong reply.
+    // If reply parsing has failed, the replies to drop or replace cannot be found. Reset rather than send the client a wrong reply.
     if (this.replies.framer.hasGivenUp && hasSpecial) this.reset();
     else this.replies.setPassesWholeFrames(hasSpecial);
   }
@@ -161,7 +170,7 @@ export class Connection {
     this.shared.onReply({ source: this.source, node: this.node, requests, ...answer });
   }
 
-  /** The queue of a flow has become empty or has lost bytes. */
+  /** Called when a write queue drains or drops bytes. Records which faults dropped bytes, so that their end resets the connection. */
   flowChanged(): void {
     for (const [direction, flow] of this.flows) {
       if (!flow.queue.hasLost) continue;
@@ -189,7 +198,7 @@ export class Connection {
   private silence(fault: ActiveFault): void {
     this.silencedBy = fault;
     for (const [, flow] of this.flows) flow.queue.lose();
-    // A blocked command must not take an element that the client would never get.
+    // Close the server's side, so that a blocked command such as BLPOP cannot pop an element that the client would never receive.
     this.upstream.destroy();
     this.replies.end();
   }
@@ -206,7 +215,7 @@ export class Connection {
     socket.on("end", () => {
       flow.end();
       const hasLost = this.flows.some(([, { queue }]) => queue.hasLost);
-      // A side that no longer receives anything would wait for the end of the other for ever.
+      // Once bytes have been dropped, the FIN is dropped too. Close explicitly, or the sockets would stay open forever.
       if (hasLost && this.requests.hasEnded && this.replies.hasEnded) this.close();
     });
     socket.on("error", () => flow.reset());
@@ -254,9 +263,9 @@ export class Connection {
 }
 
 /**
- * Memory that a socket reads into again and again. Most replies are a few bytes and are written on at once, so that new
- * memory for each read, as Node's streams take it, would cost more than the reply. Memory that is still needed after a
- * read is left alone and replaced. Replies that wait are copied, so that a few bytes do not keep all 64 KiB.
+ * A reusable read buffer for a socket. Most replies are tiny and are forwarded immediately, so allocating per read, as Node's streams
+ * do, would dominate the cost. The buffer is replaced only while its contents are still needed. Delayed replies are copied, so that a
+ * few bytes do not retain all 64 KiB.
  */
 class ReadMemory {
   flow: Flow | undefined;
@@ -275,5 +284,5 @@ class ReadMemory {
   };
 }
 
-/** What Node itself reads at most at a time. */
+/** The read buffer's size, which equals Node's own maximum per socket read. */
 const readBytes = 64 * 1024;

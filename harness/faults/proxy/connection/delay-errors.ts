@@ -2,7 +2,7 @@ import { build } from "hdr-histogram-js";
 
 const longestErrorNs = 60_000_000_000;
 
-/** How late delayed bytes were written: time of the write - (time of the read + delay asked for). */
+/** A histogram of the proxy's delay accuracy: the actual write time minus the intended one (read time plus requested delay). */
 export class DelayErrors {
   private readonly histogramNs = build({
     lowestDiscernibleValue: 1,

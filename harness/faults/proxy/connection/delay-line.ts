@@ -7,30 +7,30 @@ import type { DelayErrors } from "./delay-errors.ts";
 interface QueuedWrite {
   bytes: Buffer | undefined;
   action: (() => void) | undefined;
-  /** When it may be written, on the scale of `performance.now()`. */
+  /** The earliest time for this write, as a `performance.now()` value. */
   dueMs: number;
   queuedAtMs: number;
   heldBy: FaultDelay | undefined;
 }
 
-/** A fault holds bytes back until a time, or until the fault is over. */
+/** A delay that a fault imposes on a write. It ends at `untilMs` or with the fault, whichever comes first. */
 export interface FaultDelay {
   fault: ActiveFault;
   untilMs: number;
 }
 
 /**
- * The end of one direction of a connection: writes bytes in their order, each at its time. A gate stops the writing:
- * `hold` keeps the bytes for later, `lose` drops them. After a loss nothing is written any more: TCP has no gaps.
+ * The output queue for one direction of a proxied connection. It writes chunks in order, each when it is due. A fault can gate it:
+ * `hold` buffers the bytes, and `lose` drops them. After a drop nothing more is written, because a TCP stream cannot have gaps.
  */
 export class WriteQueue implements DelayedWriter {
   wakeAtMs = Number.POSITIVE_INFINITY;
-  /** Number of bytes that wait. */
+  /** The number of queued bytes. */
   size = 0;
   hasLost = false;
   private gate: "hold" | "lose" | undefined;
   private writes: QueuedWrite[] = [];
-  /** Index of the first write that waits. */
+  /** The index in `writes` of the next pending write. */
   private head = 0;
   private lastDueMs = 0;
   private readonly write: (bytes: Buffer) => void;
@@ -44,7 +44,7 @@ export class WriteQueue implements DelayedWriter {
     this.delayLine = delayLine;
   }
 
-  /** True if bytes would be written at once. */
+  /** Whether new bytes can be written immediately, because nothing is queued or blocked. */
   get isOpen(): boolean {
     return this.isEmpty && this.gate === undefined && !this.hasLost;
   }
@@ -59,7 +59,7 @@ export class WriteQueue implements DelayedWriter {
     this.enqueue({ bytes, action: undefined, dueMs, queuedAtMs: nowMs, heldBy });
   }
 
-  /** Does something once all bytes before it have been written. It is never done if some of them are lost. */
+  /** Runs `action` once all queued bytes have been written. It never runs if any of them are dropped. */
   after(action: () => void, dueMs = 0): void {
     if (this.hasLost) return;
     const nowMs = performance.now();
@@ -91,7 +91,7 @@ export class WriteQueue implements DelayedWriter {
   /** Writes what this fault holds back. With `ignoresDelays`, everything that waits is due now. */
   release(fault: ActiveFault, { ignoresDelays = false } = {}): void {
     const nowMs = performance.now();
-    // Bytes that waited behind a held write do not count as late.
+    // Restart the lateness baseline, so that time spent behind a held write is not recorded as timer error.
     this.lastDueMs = nowMs;
     for (const write of this.writes.slice(this.head)) {
       if (write.heldBy?.fault === fault) write.heldBy = undefined;
@@ -155,7 +155,7 @@ interface DelayedWriter {
   writeDue(nowMs: number): void;
 }
 
-/** Calls back at the time that was set last, on the scale of `performance.now()`; Infinity: not at all. */
+/** A high-resolution timer with a single deadline, given as a `performance.now()` value. Setting Infinity cancels it. */
 interface ExactTimer {
   set(atMs: number): void;
 }
@@ -164,7 +164,7 @@ type StartTimer = (onTime: (nowMs: number) => void) => ExactTimer;
 
 /** Wakes every delayed writer at its time. One timer serves all of them. */
 export class DelayLine {
-  /** Undefined: nobody asks how exact the delays are. */
+  /** Collects statistics on delay accuracy, if wanted. */
   readonly errors: DelayErrors | undefined;
   private readonly queue = new TinyQueue<{ atMs: number; writer: DelayedWriter }>([], (a, b) => a.atMs - b.atMs);
   private readonly timer: ExactTimer;
@@ -175,7 +175,7 @@ export class DelayLine {
     this.timer = startTimer((nowMs) => this.wakeWriters(nowMs));
   }
 
-  /** An earlier time replaces a later one. A later time is ignored: the writer is woken before it and can ask again. */
+  /** Schedules a writer's wake-up. Only its earliest time is kept, because a writer can reschedule itself when woken. */
   wakeAt(writer: DelayedWriter, atMs: number): void {
     if (writer.wakeAtMs <= atMs) return;
     writer.wakeAtMs = atMs;
@@ -187,7 +187,7 @@ export class DelayLine {
     this.isWaking = true;
     for (let first = this.queue.peek(); first && first.atMs <= nowMs; first = this.queue.peek()) {
       this.queue.pop();
-      // A writer that was moved to an earlier time is on the list twice, and has been woken already.
+      // Skip a stale queue entry, left behind when the writer was rescheduled to an earlier time.
       if (first.writer.wakeAtMs !== first.atMs) continue;
       first.writer.wakeAtMs = Number.POSITIVE_INFINITY;
       first.writer.writeDue(nowMs);
@@ -212,7 +212,7 @@ export class DelayLine {
  * They are not left out, since the sender of these bytes may be waiting for this processor.
  */
 export class PreciseTimer implements ExactTimer {
-  /** On the scale of `performance.now()`; Infinity while no time is set. */
+  /** The timer's deadline as a `performance.now()` value, or Infinity if it is not set. */
   private atMs = Number.POSITIVE_INFINITY;
   private nodeTimer: NodeJS.Timeout | undefined;
   private isTurning = false;
@@ -225,7 +225,7 @@ export class PreciseTimer implements ExactTimer {
     this.awaitsBytes = awaitsBytes;
   }
 
-  /** Replaces the time that was set. */
+  /** Sets the timer's deadline, replacing any previous one. */
   set(atMs: number): void {
     this.atMs = atMs;
     if (!this.isTurning) this.wait();
@@ -264,8 +264,8 @@ export class PreciseTimer implements ExactTimer {
 }
 
 /**
- * Makes the naps of this process more exact: asks Linux for a timer slack of 1 ns in place of 50 us. Where that is
- * refused, and on other systems, naps end later and the timer spins for longer.
+ * Makes short sleeps more precise, by lowering Linux's timer slack from 50 us to 1 ns. Where that is not possible, the timer spins for
+ * longer instead.
  */
 export function reduceTimerSlack(): void {
   const slackFile = "/proc/self/timerslack_ns";
@@ -283,5 +283,5 @@ const turningMs = 2;
 const longNapMs = 0.05;
 const shortNapMs = 0.015;
 const longestNodeTimerMs = 2 ** 31 - 1;
-/** By how much a nap may end late. */
+/** How much a short sleep may overshoot. The timer spins instead of sleeping for this long before its deadline. */
 let napOverrunMs = 0.12;

@@ -14,13 +14,13 @@ export type Words = readonly string[];
 interface PendingReply {
   readonly kind: CommandKind | "answer";
   readonly faults?: readonly ReplyFault[] | undefined;
-  /** For `answer`. */
+  /** The proxy-generated reply, if `kind` is "answer". */
   readonly bytes?: Buffer;
-  /** For `subscription`: the command, such as `subscribe`. */
+  /** The command's name, such as `subscribe`, if `kind` is "subscription". */
   readonly name?: string;
   /** The request that this reply answers, or all requests of a transaction. Set only with `keepsRequests`. */
   readonly requests?: readonly Words[] | undefined;
-  /** For `subscription`: how many confirmations are to come; 0: one for each present subscription. */
+  /** The number of confirmations that a SUBSCRIBE or UNSUBSCRIBE still awaits. 0 means one per current subscription. */
   confirmationsLeft?: number;
 }
 
@@ -67,7 +67,7 @@ export class PendingReplies {
     return this.queue[this.head];
   }
 
-  /** A request goes to the server. */
+  /** Records the reply to expect for a request that is being forwarded to the server. */
   expect(kind: CommandKind, frame: Frame, faults?: readonly ReplyFault[]): void {
     if (kind === "ignored") return;
     this.hasSentCommands = true;
@@ -81,19 +81,19 @@ export class PendingReplies {
     } else this.expectSpecial(kind, frame, isSuppressed, faults);
   }
 
-  /** A request is not sent to the server, and these bytes take the place of its reply. */
+  /** Queues a proxy-generated reply for a request that is not forwarded to the server. */
   insertAnswer(bytes: Buffer): void {
     if (this.takeSuppression()) return;
     this.queue.push({ kind: "answer", bytes });
     this.special++;
   }
 
-  /** Another request was sent in place of this one: the reply to it is replaced. */
+  /** Records that the proxy sent a substitute request, whose reply must be replaced with `bytes`. */
   expectReplaced(fault: ActiveFault, bytes: Buffer): void {
     if (!this.takeSuppression()) this.add("plain", [{ fault, action: { kind: "replace-reply", bytes } }]);
   }
 
-  /** The server has been told to drop the transaction. */
+  /** Clears the MULTI state after the proxy has sent DISCARD. */
   endTransaction(): void {
     this.inTransaction = false;
     this.transactionLosesTrack = false;
@@ -207,8 +207,8 @@ export class PendingReplies {
   }
 
   private add(kind: CommandKind, faults?: readonly ReplyFault[]): void {
-    // Almost every reply is plain and without faults. They share one object.
-    // Within a transaction, a command is only queued. The reply to EXEC has its result.
+    // Ordinary replies share one object, to avoid allocations. Requests inside MULTI are reported with the reply to EXEC, which holds
+    // their results.
     const requests = this.inTransaction ? undefined : this.requests;
     this.queue.push(kind === "plain" && !faults && !requests ? plainReply : { kind, faults, requests });
     if (faults) this.special++;
@@ -232,14 +232,14 @@ export class PendingReplies {
   private confirm(next: PendingReply | undefined): PendingReply | undefined {
     if (!next) return undefined;
     if (next.confirmationsLeft === 0) {
-      // The subscription whose end was just confirmed has been removed from the set already.
+      // UNSUBSCRIBE without arguments is confirmed once per channel. Add 1 for the channel that was just removed from the set.
       next.confirmationsLeft = (this.subscriptions.get((next.name ?? "").replace("un", ""))?.size ?? 0) + 1;
     }
     next.confirmationsLeft = (next.confirmationsLeft ?? 1) - 1;
     return next.confirmationsLeft === 0 ? this.takeNext() : undefined;
   }
 
-  /** Returns false if the elements are no confirmation. */
+  /** Updates the subscribed channels from a SUBSCRIBE or UNSUBSCRIBE confirmation. Returns false for any other message. */
   private updateSubscriptions([kind = "", channel]: readonly (string | undefined)[]): boolean {
     const channels = this.subscriptions.get(kind.replace("un", ""));
     if (!channels) return false;

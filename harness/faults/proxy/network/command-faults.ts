@@ -43,11 +43,11 @@ interface CommandFault extends Pick<FaultDescription, "name" | "summary"> {
   parameters?: FaultDescription["parameters"];
   pattern: FaultDescription["style"]["pattern"];
   effects(parameters: FaultParameters): FaultEffects;
-  /** Is called once for each connection. Returns the function that gives the action on the next selected command. */
+  /** Called once per connection. The returned function supplies the action for each matching command. */
   prepareAction(parameters: FaultParameters, random: () => number): () => CommandAction;
 }
 
-/** A fault on the commands that its parameters select. */
+/** Defines a network fault that acts only on the Redis commands that its parameters match. */
 function commandFault({ name, summary, parameters, pattern, effects, prepareAction }: CommandFault) {
   return networkFault({
     name,
@@ -77,7 +77,7 @@ export const resetAfterApply = commandFault({
   prepareAction: () => () => ({ kind: "reset-at-reply" }),
 });
 
-/** The node carries out the command, and its reply and all behind it come late. */
+/** Defines a fault in which Redis executes the command, but its reply and those behind it are delayed. */
 function lateReplyFault({
   longestDelayMs,
   delays,
@@ -124,7 +124,7 @@ function pauseOf(parameters: FaultParameters): number {
   return numberParameter(parameters, "pause", untilOver);
 }
 
-/** For example a DEL that arrives after the lease has expired. */
+/** Simulates, for example, a lock's DEL that arrives after the lease has expired. */
 export const delayRequest = commandFault({
   name: "delay-request",
   summary: "A command reaches the node late; later commands on the connection wait too",
@@ -136,7 +136,7 @@ export const delayRequest = commandFault({
   prepareAction: (parameters) => () => ({ kind: "delay-request", ms: numberParameter(parameters, "delay", untilOver) }),
 });
 
-/** Everything behind the reply is lost too: TCP has no gaps. */
+/** All later replies are dropped too, because a TCP stream cannot have gaps. */
 export const loseReply = commandFault({
   name: "lose-reply",
   summary: "The reply to a command and all later replies are lost; its connection is reset when the fault is over",
@@ -177,7 +177,7 @@ function errorText(given: string): string {
   return redisErrors[text.toUpperCase()] ?? (text.includes(" ") ? text : `${text} injected`);
 }
 
-/** The texts of Redis 7. */
+/** The exact error messages of Redis 7, by error prefix. */
 export const redisErrors: Readonly<Record<string, string>> = {
   READONLY: "READONLY You can't write against a read only replica.",
   OOM: "OOM command not allowed when used memory > 'maxmemory'.",
@@ -201,7 +201,10 @@ export const duplicate = commandFault({
   prepareAction: () => () => ({ kind: "duplicate" }),
 });
 
-/** A short delay only slows a lock down, and must not excuse it. */
+/**
+ * Declares a fault's effects only if its delay is long. The checks tolerate failures during declared effects, which a short delay does
+ * not justify.
+ */
 const ifLong = (delayMs: number, effects: FaultEffects): FaultEffects => (delayMs >= longLatencyMs ? effects : {});
 
 /** Selects the commands that a fault affects. With `nth`, the matching commands of all connections are counted together. */
@@ -234,7 +237,10 @@ function commandMatcher(parameters: FaultParameters): (command: Command) => bool
     (pattern === "" || command.keys.some(matchesKey));
 }
 
-/** A reference round trip must not use up the `nth` command of a fault, nor set off a fault that waits for a command. */
+/**
+ * Recognizes the PING with which Holdfast measures baseline latency. It must not count towards a fault's `nth` command, or trigger a
+ * fault.
+ */
 const isReference = (command: Command): boolean => command.name === "PING" && command.hasWord(REFERENCE_WORD);
 
 /** Matches a form such as `SET NX`: a name, and words that must be among the arguments. */
@@ -244,7 +250,7 @@ function formMatcher(form: string): (command: Command) => boolean {
   return (command) => names.includes(command.name) && words.every((word) => command.hasWord(word));
 }
 
-/** Whether a script is sent as text or as its hash makes no difference. */
+/** The command variants that a fault's `command=EVAL` or `command=FCALL` also matches. */
 export const scriptCommands = new Map([
   ["EVAL", ["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO"]],
   ["FCALL", ["FCALL", "FCALL_RO"]],
@@ -263,7 +269,7 @@ export const watching = ({ command = "", key = "", nth, holdsReplies, extension 
     let count = 0;
     let heldSource: string | undefined;
     return (link) => {
-      // A process that takes the place of a killed one has the same source, and must not be held up.
+      // A killed worker's replacement connects under the same source name, and its replies must not be held.
       const isLaterConnection = heldSource !== undefined;
       return {
         command(command): ReplyAction | undefined {
@@ -281,11 +287,11 @@ export const watching = ({ command = "", key = "", nth, holdsReplies, extension 
   },
 });
 
-/** What one client has sent about one key. */
+/** The state that is tracked per client and key, to recognize lock renewals. */
 interface KnownKey {
-  /** The node where the client first named the key. A client that renews on five nodes extends one lock, not five. */
+  /** The node to which the client first sent this key. Only renewals there count, so that renewing on five nodes counts once. */
   node: string;
-  /** Arguments that were sent with the key and may be its token. */
+  /** The arguments sent with this key that may be the lock's owner token. */
   words: Set<string>;
   /** The client has given the key a time to live. */
   expires: boolean;
@@ -323,7 +329,7 @@ const maxKeys = 100_000;
 const bareExpiry: ReadonlySet<string> = new Set(["PEXPIRE", "EXPIRE", "PEXPIREAT", "EXPIREAT"]);
 
 function setsExpiry({ name, words, scriptText }: Command): boolean {
-  // The proxy does not see the commands of a script, only its text.
+  // The proxy cannot see what a script executes, so guess from its Lua source whether it sets a TTL.
   if (scriptText !== undefined) return /expire|['"](px|ex)['"]/i.test(scriptText);
   return readExpiry(name, words.slice(1).map(String)) !== undefined;
 }
@@ -334,7 +340,7 @@ function onlyIfAbsent(command: Command): boolean {
   return /['"]nx['"]|setnx/i.test(command.scriptText ?? "");
 }
 
-/** Arguments of eight characters and more that are neither the key, nor a number, nor the script. */
+/** Lists the arguments that could be a lock's owner token: at least eight characters long, and not the key, a number or the script. */
 function possibleTokens(command: Command, key: string): string[] {
   const from = command.scriptText === undefined ? 1 : 2;
   return command.words

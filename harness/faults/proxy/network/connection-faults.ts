@@ -42,7 +42,10 @@ export const reset = networkFault({
   },
 });
 
-/** Nobody listens at the node's address. If only some clients are meant, their connections are reset at once. */
+/**
+ * Closes the proxy's listening port for the node. If only some clients are targeted, their connections are accepted and immediately
+ * reset instead.
+ */
 export const refuse = networkFault({
   name: "refuse",
   summary: "New connections are refused, and existing ones are closed",
@@ -57,7 +60,7 @@ export const refuse = networkFault({
   },
 });
 
-/** A relay that is up while its server is away, such as a published port of Docker, accepts a connection and then breaks it. */
+/** Imitates a relay whose server is down, such as a published Docker port, which accepts a connection and then breaks it. */
 export const resetHandshake = networkFault({
   name: "reset-handshake",
   summary: "Open connections are closed. New connections are accepted, then reset as soon as the client sends data",
@@ -72,7 +75,7 @@ export const resetHandshake = networkFault({
   },
 });
 
-/** As a load balancer or a NAT gateway does. A connection that waits in BLPOP or for messages is idle, too. */
+/** Imitates the idle timeout of a load balancer or NAT gateway. Connections that wait in BLPOP or for pub/sub messages count as idle. */
 export const dropIdle = networkFault({
   name: "drop-idle",
   summary: "Idle connections are dropped, with a reset or silently",
@@ -106,7 +109,6 @@ export const dropIdle = networkFault({
     },
 });
 
-/** Delays the end of a connection. */
 export const slowClose = networkFault({
   name: "slow-close",
   summary: "Delays the closing of a connection",
@@ -165,8 +167,8 @@ function afterBytes(link: Link, direction: Direction, limit: number, action: () 
 }
 
 /**
- * The `timeout` of Toxiproxy, which is not a fault of a plan. Nothing passes in `direction`. The connection is closed
- * `after` a number of ms, and otherwise when the fault is over.
+ * Implements Toxiproxy's `timeout` toxic, which is not available in fault plans. It drops all data in `direction`, and closes the
+ * connection after `after` ms, or else when the toxic is removed.
  */
 export const toxiproxyTimeout: ProxyBehaviour = {
   prepare(parameters) {

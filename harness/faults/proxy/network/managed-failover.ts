@@ -3,8 +3,8 @@ import type { Command } from "../resp/command.ts";
 import { redisErrors } from "./command-faults.ts";
 
 /**
- * A failover behind one address. The server plays the new primary. To the connections that are open now, the proxy
- * makes it look like the demoted one: a replica that is in step. So the fault needs no second server, and loses no write.
+ * Simulates a managed service's failover with a single server. New connections see that server as the new primary, while the proxy
+ * makes it look like an up-to-date read-only replica to existing ones. No write is lost.
  */
 export const managedFailover = networkFault({
   name: "managed-failover",
@@ -45,12 +45,15 @@ const UNBLOCKED = "UNBLOCKED force unblock from blocking operation, instance sta
 const ROLE = Buffer.from("*5\r\n$5\r\nslave\r\n$9\r\n127.0.0.1\r\n:6379\r\n$9\r\nconnected\r\n:0\r\n");
 
 function demoted(link: Link): LinkFault {
-  // Redis does this to its blocked clients when it becomes a replica.
+  // When Redis becomes a replica, it disconnects blocked clients with an UNBLOCKED error.
   if (link.isBlocked()) link.close(errorReply(UNBLOCKED));
   return { command: asReplica };
 }
 
-/** ElastiCache's `close-on-replica-write`. Only the reply shows whether a script tried to write. */
+/**
+ * Closes the connection after a READONLY error, like ElastiCache's `close-on-replica-write`. It scans replies, because a request does
+ * not show whether a script will write.
+ */
 function closeAtRefusal(link: Link): Shaper {
   let isRefused = false;
   return (bytes, dueMs, pass) => {
@@ -69,14 +72,18 @@ function asReplica(command: Command): CommandAction | undefined {
   if (command.writes) return REFUSED;
   if (name === "ROLE") return { kind: "edit-reply", edit: (reply) => (isRoleOfPrimary(reply) ? ROLE : reply) };
   if (name === "INFO") return { kind: "edit-reply", edit: infoOfReplica };
-  // Only the server knows whether a script writes. The read-only form of the command lets it run until it tries.
+  // Only the server knows whether a script writes. Send it as EVAL_RO or the like, so that it fails at its first write, as on a
+  // replica.
   if (SCRIPT_CALLS.has(name)) return { kind: "edit-reply", sentAs: `${name}_RO`, edit: withReadOnlyErrors };
   return undefined;
 }
 
 const SCRIPT_CALLS: ReadonlySet<string> = new Set(["EVAL", "EVALSHA", "FCALL"]);
 
-/** Redis 6.2 has no read-only form, so that every script is refused there. */
+/**
+ * Matches the errors for a write in a read-only script. Redis 6.2 lacks the `_RO` commands, so there every script is treated as
+ * writing.
+ */
 const SCRIPT_WROTE =
   /^-ERR (?:Write commands are not allowed from read-only scripts\.|Can not execute a script with write flag[^\r]*|unknown command .\w+_RO[^\r]*)/gm;
 

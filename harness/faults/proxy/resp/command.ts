@@ -2,9 +2,9 @@ import { createHash } from "node:crypto";
 import { findKeys, isWrite } from "../../../redis/commands.ts";
 import type { Frame } from "./framers.ts";
 
-/** A request as faults look at it. Only what a fault asks for is computed. */
+/** A parsed Redis request, for faults to match against. Its keys and script text are computed lazily. */
 export class Command {
-  /** Upper case: `SET`, `EVALSHA`. */
+  /** The command's name in upper case, such as `SET` or `EVALSHA`. */
   readonly name: string;
   /** The name and the arguments. */
   readonly words: readonly Buffer[];
@@ -21,7 +21,7 @@ export class Command {
     return findKeys(this.name, this.words.slice(1)).map(String);
   }
 
-  /** Whether a replica refuses it. Not for scripts: what they do is known only when they run. */
+  /** Whether this is a write command, which a replica would reject. This cannot be known for scripts before they run. */
   get writes(): boolean {
     return isWrite(this.name, this.words[1]?.toString("latin1", 0, 32));
   }
@@ -40,7 +40,7 @@ export class Command {
     if (first === undefined) return undefined;
     if (this.name === "EVAL" || this.name === "EVAL_RO") return first;
     if (this.name === "EVALSHA" || this.name === "EVALSHA_RO") return this.scripts.textOf(first);
-    // A function has a name in place of a text.
+    // FCALL carries no source code, so use the function's name.
     if (this.name === "FCALL" || this.name === "FCALL_RO") return first;
     return undefined;
   }
@@ -74,7 +74,7 @@ export class KnownScripts {
 
 const maxScripts = 10_000;
 
-/** The same request under another name. */
+/** Re-encodes a RESP request with a different command name. */
 export function renamedRequest(frame: Buffer, name: string): Buffer {
   const words = [Buffer.from(name), ...requestArguments(frame).slice(1)];
   const parts = words.flatMap((word) => [Buffer.from(`$${word.length}\r\n`), word, Buffer.from("\r\n")]);
@@ -104,7 +104,7 @@ function lengthAt(frame: Buffer, from: number): { value: number; next: number } 
   return { value: Number(frame.toString("latin1", from, end)), next: end + 2 };
 }
 
-/** Words between blanks, quoted as Redis has it: "..." with escapes, '...' with \' only. */
+/** Splits an inline command into words by Redis's quoting rules: "..." supports escapes, and '...' supports only \'. */
 function inlineArguments(frame: Buffer): Buffer[] {
   const line = frame.toString("latin1", 0, frame.length).replace(/\r?\n$/, "");
   const words = line.match(/"(?:\\.|[^"\\])*"|'(?:\\'|[^'])*'|[^\s"']+/g) ?? [];
@@ -126,9 +126,9 @@ function unquoted(word: string): string {
  */
 export type CommandKind =
   | "plain"
-  /** Redis does not answer it: an empty line, `*0`. */
+  /** A request that Redis does not answer: an empty line or `*0`. */
   | "ignored"
-  /** One reply, for which the server may let the client wait: BLPOP, XREAD. */
+  /** A command that may block before its single reply, such as BLPOP or XREAD. */
   | "blocking"
   | "client"
   | "multi"
@@ -140,16 +140,16 @@ export type CommandKind =
   | "reset"
   /** PSYNC and SYNC: what follows is a replication stream. */
   | "replication"
-  /** EVAL and SCRIPT: one reply, and a script to remember. */
+  /** EVAL and SCRIPT, whose Lua source the proxy caches to resolve later EVALSHA calls. */
   | "script";
 
-/** Finds the kind by the command's name. For plain commands this takes a few comparisons and no string. */
+/** Classifies a request by its command name. This is a hot path, so ordinary commands are recognized without allocating a string. */
 export function commandKind(frame: Frame): CommandKind {
   const isInOneChunk = frame.earlierParts.length === 0;
   const bytes = isInOneChunk ? frame.chunk : frame.bytes;
   const start = isInOneChunk ? frame.start : 0;
   if (bytes[start] !== asterisk) return inlineKind(bytes, start);
-  // "*<count>\r\n$<length>\r\n<name>"
+  // Locate the command name in the RESP header: "*<count>" CRLF "$<length>" CRLF "<name>".
   let at = start + 1;
   if (bytes[at] === minus || (bytes[at] === zero && bytes[at + 1] === carriageReturn)) return "ignored";
   while (bytes[at] !== dollar) if (++at >= bytes.length) return "plain";
@@ -198,7 +198,7 @@ const kinds = new Map<string, CommandKind>([
   ["script", "script"],
 ]);
 
-/** 1 at `length * 256 + first letter` of each name above. */
+/** A lookup table that quickly rules out ordinary commands. It has a 1 at `length * 256 + first byte` for each name in `kinds`. */
 const isCandidate = new Uint8Array(13 * 256);
 for (const name of kinds.keys()) isCandidate[name.length * 256 + name.charCodeAt(0)] = 1;
 

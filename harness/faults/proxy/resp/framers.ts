@@ -1,6 +1,6 @@
 /**
- * One RESP frame: a request, a reply or a push. The framer uses the same object for every frame, so that nobody may
- * keep it. Payloads are copied only if `bytes` is read of a frame that came in several chunks.
+ * One RESP frame: a request, a reply or a push. The framer reuses one instance, so callers must not retain it. Data is copied only
+ * when `bytes` is read for a frame that spans several chunks.
  */
 export class Frame {
   /** The chunk in which the frame ends. Its part there is `[start, end)`. */
@@ -24,9 +24,9 @@ export class Frame {
  */
 export abstract class Framer {
   readonly frame = new Frame();
-  /** True: all parts of an unfinished frame are kept, for someone who passes on whole frames only. */
+  /** Whether to buffer all of an incomplete frame, rather than only its start. Needed when only whole frames are forwarded. */
   keepsWholeFrames = false;
-  /** The stream is no RESP, or no longer. There are no frames from then on. */
+  /** Set once the stream cannot be parsed as RESP. No further frames are reported. */
   hasGivenUp = false;
   /** A frame has begun and not ended. */
   isMidFrame = false;
@@ -114,8 +114,8 @@ const noBytes = Buffer.alloc(0);
 const maxKeptBytes = 64 * 1024;
 
 /**
- * Finds requests in a client's bytes: arrays of bulk strings, and inline commands. What Redis does not answer (an empty
- * line, `*0`) is a frame too.
+ * Splits a client's byte stream into requests: arrays of bulk strings, and inline commands. Empty lines and `*0`, which Redis does not
+ * answer, also count as frames.
  */
 export class RequestFramer extends Framer {
   private state: RequestState = RequestState.start;

@@ -1,4 +1,5 @@
-// A process of a simulation in a real run. It is started early, and waits until the stage says which file it runs.
+// The entry point of each program's process when a simulation runs in real time. It starts in advance, and waits for its parent to
+// name the file to run.
 import { writeSync } from "node:fs";
 import Module, { syncBuiltinESMExports } from "node:module";
 import type { Socket } from "node:net";
@@ -34,7 +35,7 @@ async function launch({ file, args, env, cwd, seed, ...rest }: Launch): Promise<
   if (cwd !== undefined) process.cwd = () => cwd;
   os.hostname = () => env.HOSTNAME ?? name;
   syncBuiltinESMExports();
-  // The same jitter as in virtual time.
+  // Seed `Math.random`, so that the program's random delays match those of the virtual run.
   const numbers = new Random().seed(seed, 1);
   Math.random = () => numbers.fraction();
   process.on("uncaughtExceptionMonitor", (error) => {
@@ -44,7 +45,7 @@ async function launch({ file, args, env, cwd, seed, ...rest }: Launch): Promise<
   });
   (process.stdin as Socket).unref();
   const { preloads = [] } = rest;
-  // A flaw may be one of the simulation's loader. But only that one can load TypeScript.
+  // Use Node's own loader if asked, to rule out a bug in the simulation's loader. TypeScript still needs the simulation's loader.
   if (usesNodeLoader && [file, ...preloads].every((path) => !/\.[cm]?tsx?$/.test(path))) {
     for (const preload of preloads) await import(pathToFileURL(preload).href);
     Module.runMain(file);

@@ -1,25 +1,26 @@
 import type { ClockChange } from "../../../faults/fault.ts";
 import type { Launch } from "../../scene/stage.ts";
 
-// Lines of JSON between the stage and a real process. Node's IPC channel is left to the program.
+// The JSON lines that a real run's coordinator exchanges with each program's process. They avoid Node's IPC channel, which the program
+// may use itself.
 
-/** What a process must know before it is told its file. */
+/** The settings that a child process receives at startup, before it is told which program to run. */
 export interface Preparation {
   gatewayPort: number;
-  /** What the virtual run has loaded. */
+  /** The modules that the virtual run loaded, which the child preloads. */
   files: readonly string[];
   neededAddons: readonly string[];
   /** True: Node itself loads the program, unless that is TypeScript. */
   usesNodeLoader: boolean;
 }
 
-/** On stdin. */
+/** A message from the parent to a program's process, sent on stdin. */
 export type Order =
   | ({ type: "prepare" } & Preparation)
   | { type: "launch"; launch: Launch }
   | { type: "clock"; change: ClockChange };
 
-/** On the descriptor `NOTICES`. */
+/** A message from a program's process to its parent, sent on the file descriptor `NOTICES`. */
 export type Notice =
   | { type: "ready" }
   | { type: "listens"; port: number; actual?: number | undefined }

@@ -25,12 +25,15 @@ const flushing = (databases: (call: ServerCall) => Server["databases"]) =>
     for (const database of databases(call)) database.clear();
   });
 
-/** The model then refuses writes, as a replica whose link is down. It copies nothing. */
+/** REPLICAOF makes the simulated server refuse writes, like a replica whose link is down. No data is replicated. */
 const replicaOf = acting(3, ({ args: [, host, port], server }) => {
   server.follow(/^no one$/i.test(`${host} ${port}`) ? undefined : [host!, parseInteger(port, "Invalid master port")]);
 });
 
-/** A demoted server follows the address that `redis-read-only` gives a real one. */
+/**
+ * Returns the address of the server's primary. During `redis-read-only`, that is the dummy address that the fault also gives a real
+ * server.
+ */
 const findPrimary = (server: Server): Server["primary"] =>
   server.hasTrouble("redis-read-only") ? ["127.0.0.1", 9] : server.primary;
 
@@ -127,7 +130,7 @@ function setConfiguration({ args, server }: ServerCall): void {
 
 const sum = (counts: Iterable<number>) => [...counts].reduce((a, b) => a + b, 0);
 
-/** The lines of INFO that the model can tell the truth about. */
+/** The INFO sections, limited to the fields that the simulated server can report accurately. */
 const SECTIONS: Readonly<Record<string, (server: Server) => string[]>> = {
   Server: () => SERVER_INFO,
   Clients: ({ clients }) => [

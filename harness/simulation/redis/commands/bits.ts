@@ -30,7 +30,10 @@ function withBit(value: string, offset: number, bit: number): string {
   return overwrite(value, offset >>> 3, String.fromCharCode((value.charCodeAt(offset >>> 3) & ~mask) | (bit * mask)));
 }
 
-/** @param width of a field: then `#2` is the third field of this width */
+/**
+ * Parses a bit offset.
+ * @param width the BITFIELD field width, which enables offsets such as `#2` for the third field
+ */
 function parseOffset(text: string, width?: number): number {
   const error = "bit offset is not an integer or out of range";
   const offset =
@@ -81,7 +84,7 @@ function findBit({ db, key, args }: Call): Reply {
   if (value === undefined) return bit === 1 ? -1 : 0;
   const [from, to] = parseBitRange(value, args.slice(3), true);
   for (let at = from; at < to; at++) if (bitAt(value, at) === bit) return at;
-  // Without an end, the string goes on with zeros.
+  // If BITPOS has no end argument, Redis treats the string as padded with zero bits.
   return bit === 0 && args.length < 5 && from < to ? to : -1;
 }
 

@@ -12,16 +12,16 @@ export interface Call {
   /** The server's clock when the command began, whole ms. It stands still while a command or script runs. */
   nowMs: number;
   server: {
-    /** A whole number below the limit. Every model draws the same numbers, so that a simulation can be repeated. */
+    /** Returns a pseudo-random integer below `limit`. The sequence is fixed, so that simulations are reproducible. */
     random(limit: number): number;
-    /** The value of a directive of CONFIG. */
+    /** Returns a configuration value, as CONFIG GET would. */
     setting(name: string): string;
   };
 }
 
 /** A row of the command table. A subcommand has a row of its own, such as `xgroup create`. */
 export interface Command {
-  /** How many arguments, with the name; -2: two or more. */
+  /** The number of arguments, including the command name. A negative arity is a minimum: -2 means two or more. */
   arity: number;
   run(call: Call): Reply | Wait;
 }
@@ -30,13 +30,13 @@ export interface Command {
 export class Wait {
   /** The keys that the command waits for. Empty: it waits for another condition, see `RedisModel.retryWaits`. */
   readonly keys: readonly string[];
-  /** 0: for ever. */
+  /** How long the command blocks. 0 means forever. */
   readonly timeoutMs: number;
   /** Called after each change of one of the keys. Undefined: the command goes on waiting. */
   readonly retry: (nowMs: number, key: string) => Reply | undefined;
-  /** The reply when the time is over. */
+  /** The reply when the blocking command times out. */
   otherwise: Reply;
-  /** The reply in a transaction, which never waits, if it is another one. */
+  /** The reply inside MULTI, where commands never block. Defaults to the timeout reply. */
   inTransaction?: Reply | undefined;
 
   constructor(options: Pick<Wait, "keys" | "timeoutMs" | "retry" | "otherwise" | "inTransaction">) {
@@ -48,7 +48,7 @@ export class Wait {
   }
 }
 
-/** Takes something from the first of the keys that has something. Undefined: none has. */
+/** Tries `take` on each key in order, and returns the first reply, or undefined if all keys are empty. */
 export function takeFirst(keys: readonly string[], take: (key: string) => Reply | undefined): Reply | undefined {
   for (const key of keys) {
     const reply = take(key);
@@ -57,7 +57,7 @@ export function takeFirst(keys: readonly string[], take: (key: string) => Reply 
   return undefined;
 }
 
-/** Like `takeFirst`, but waits until one of the keys holds this type. */
+/** Implements a blocking pop: takes from the first non-empty key, or blocks until one of the keys holds a value of `type`. */
 export function takeOrWait(
   db: Keyspace,
   {
@@ -77,7 +77,7 @@ export function takeOrWait(
   return takeFirst(keys, take) ?? new Wait({ keys, timeoutMs, retry, otherwise: NULL_ARRAY, inTransaction });
 }
 
-/** The list of ioredis has neither the flags of subcommands nor the commands of Valkey. */
+/** The flags of subcommands and Valkey commands, which are missing from ioredis's command table. */
 const OTHER_FLAGS = {
   write: /^(xgroup |function (load|restore|delete|flush)|delifeq)/,
   denyoom: /^(xgroup create|function (load|restore))/,
@@ -91,7 +91,7 @@ const OTHER_FLAGS = {
  * @param fullName in lower case, with the subcommand
  */
 export function commandHasFlag(fullName: string, flag: keyof typeof OTHER_FLAGS): boolean {
-  // The list is of Redis 8. Redis 7 lets a client subscribe without free memory.
+  // ioredis's command table describes Redis 8. Redis 7, which is simulated here, allows subscribing when out of memory.
   if (flag === "denyoom" && fullName.endsWith("subscribe")) return false;
   return exists(fullName) ? hasFlag(fullName, flag) : OTHER_FLAGS[flag].test(fullName);
 }
@@ -134,7 +134,7 @@ export function parseOptions<Name extends string>(
   return options;
 }
 
-/** One of these words, in any case. */
+/** Matches `text` case-insensitively against `choices`, and throws a syntax error if none matches. */
 export function parseChoice<Word extends string>(text: string | undefined, ...choices: Word[]): Word {
   return choices.find((choice) => choice === text?.toUpperCase()) ?? failSyntax();
 }
@@ -160,7 +160,7 @@ export function parseAtLeast(lowest: number, text: string | undefined, error: st
 
 export const parseCount = (text: string): number => parseAtLeast(0, text, "value is out of range, must be positive");
 
-/** A number whose sign is a direction, so that its negative must fit into 64 bits, too. */
+/** Parses an integer whose sign selects a direction or mode. Redis negates such values, so it rejects -2^63. */
 export function parseSigned(text: string | undefined): number {
   if (text === "-9223372036854775808")
     fail("value is out of range, value must between -9223372036854775807 and 9223372036854775807");

@@ -58,7 +58,7 @@ function persist({ db, key }: Call): Reply {
   return Number(expires);
 }
 
-/** -2: there is no such key; -1: it never expires. */
+/** Implements TTL and its variants. Returns -2 if the key does not exist, and -1 if it has no expiry. */
 function expiry({ db, key }: Call, unitMs: number, fromMs: number): Reply {
   const atMs = db.expiresAtMs(key);
   if (atMs === undefined) return -2;
@@ -83,7 +83,7 @@ function scan({ db, args }: Call): Reply {
   return [cursor, page.filter((key) => type === undefined || typeOf(db.get(key)) === type)];
 }
 
-/** What a pattern of SORT names for an item: `#`, `weight_*` or `hash_*->field`. */
+/** Resolves a BY or GET pattern of SORT for one item: `#`, `weight_*` or `hash_*->field`. */
 function lookUp(db: Keyspace, pattern: string, item: string): string | null {
   if (pattern === "#") return item;
   const [, before, after, field] = /^([^*]*)\*(.*?)(?:->(.+))?$/s.exec(pattern) ?? [];

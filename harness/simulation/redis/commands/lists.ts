@@ -55,7 +55,7 @@ export const listCommands: Record<string, Command> = {
 
 function push(db: Keyspace, key: string, side: Side, items: readonly string[]): number {
   const list = db.as("list", key) ?? [];
-  // A call takes only so many arguments.
+  // Push in chunks, because spreading too many arguments overflows the stack.
   for (let at = 0; at < items.length; at += 10_000) {
     const some = items.slice(at, at + 10_000);
     if (side === "LEFT") list.unshift(...some.reverse());
@@ -65,7 +65,7 @@ function push(db: Keyspace, key: string, side: Side, items: readonly string[]): 
   return list.length;
 }
 
-/** Undefined: there is no such list. */
+/** Pops up to `count` items from one end of a list. Returns undefined if the list does not exist. */
 function take(
   db: Keyspace,
   key: string,
@@ -107,7 +107,7 @@ function popMany({ db, args }: Call, timeout?: string): Reply | Wait {
 
 function move({ db, key, args }: Call, from: Side, to: Side): Reply | undefined {
   if (db.as("list", key)) db.as("list", args[2]!);
-  // The item arrives before the source is saved: a list of one item that is rotated keeps its expiry.
+  // Push to the destination before saving the source, so that rotating a one-item list does not delete the key and its expiry.
   return take(db, key, from, 1, (items) => push(db, args[2]!, to, items))?.[0];
 }
 

@@ -2,7 +2,7 @@ import { globMatcher } from "../../../redis/glob.ts";
 import { NotSimulatedError } from "../gaps.ts";
 import { type Call, fail, failSyntax, parseInteger, parseOptions, parseSigned } from "./command.ts";
 
-/** Draws different items. With a negative count, items may come again. */
+/** Picks `count` distinct random items. A negative count allows duplicates, as in SRANDMEMBER. */
 export function sample<Item>({ server }: Call, items: readonly Item[], count: number): Item[] {
   if (items.length === 0) return [];
   if (count < -1e7) throw new NotSimulatedError("a reply of more than ten million random members");
@@ -28,7 +28,10 @@ export function parseSample(args: readonly string[], option: string): { count: n
 
 /** Redis returns a collection up to this size in one page. */
 export const SMALL_COLLECTION = 128;
-/** Each page looks at all names, so a large collection gets pages that are longer than COUNT. Redis may do that, too. */
+/**
+ * Caps the pages of a SCAN, because each page iterates over all names. Large collections then return more than COUNT per page, which
+ * Redis allows.
+ */
 const MOST_PAGES = 64;
 
 export function parseCursor(text: string): number {
@@ -36,10 +39,10 @@ export function parseCursor(text: string): number {
 }
 
 /**
- * One page of SCAN and its like. The cursor is a position among the hashes of the names. So a name that is there all the
- * time comes exactly once, whatever else changes. As in Redis, a page can be empty before the end.
- * @param from where the cursor is among the arguments
- * @param lengths further options of this command
+ * Returns one page of SCAN, HSCAN, SSCAN or ZSCAN. The cursor is a position in the names' hash space, so a name that exists throughout
+ * the scan is returned exactly once. As in Redis, a page can be empty before the end.
+ * @param from the index of the cursor in `args`
+ * @param lengths the command's extra options, with their numbers of values
  */
 export function scanPage<Name extends string>(
   args: readonly string[],

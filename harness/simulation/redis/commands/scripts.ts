@@ -8,7 +8,7 @@ import { fail, parseInteger } from "./command.ts";
 import { acting } from "./connection.ts";
 import type { ScriptRun, Server, ServerCall, ServerCommand } from "./server.ts";
 
-/** A script ends before the model reads the next command. */
+/** SCRIPT KILL never finds a running script, because the simulated server finishes each script before it reads the next command. */
 const kill: ServerCommand = { arity: 2, run: () => new ErrorReply("NOTBUSY No scripts in execution right now.") };
 
 export const scriptCommands: Record<string, ServerCommand> = {
@@ -56,7 +56,7 @@ export const scriptCommands: Record<string, ServerCommand> = {
 };
 
 const FLAGS = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
-/** Begins what FUNCTION DUMP gives. Only the model can restore it. */
+/** The prefix of a simulated FUNCTION DUMP payload. The format is not compatible with real Redis. */
 const DUMP_SIGN = "simulated-functions";
 
 function failSubcommand(args: readonly string[]): never {
@@ -68,7 +68,7 @@ function shebangOf(code: string): string[] | undefined {
   return /^#!(.*)\r?\n/.exec(code)?.[1]?.trim().split(/\s+/);
 }
 
-/** Undefined: the script has no `#!` line. */
+/** Parses the flags in a script's `#!lua` line. Returns undefined if there is no such line. */
 function flagsOf(script: string): string[] | undefined {
   if (!script.startsWith("#!")) return undefined;
   const [engine, ...options] = shebangOf(script) ?? fail("Invalid script shebang");
@@ -100,12 +100,15 @@ function parseKeys(args: readonly string[], notInteger?: string): [keys: string[
   return [args.slice(3, 3 + count), args.slice(3 + count)];
 }
 
-/** What a script or function calls. One with flags is refused before it starts, if it may write and the server does not allow that now. */
+/**
+ * Creates the `redis.call` backend for a script or function. A script that declares flags and may write is rejected up front if the
+ * server currently refuses writes.
+ */
 function hostFor({ args, client, server }: ServerCall, flags: readonly string[] | undefined): LuaHost {
   const isReadOnlyCall = /_ro$/i.test(args[0]!);
   const mayWrite = flags !== undefined && !flags.includes("no-writes");
   if (mayWrite && isReadOnlyCall) fail("Can not execute a script with write flag using *_ro command.");
-  // DEL is a write that needs no memory.
+  // Ask whether the server would refuse a typical write. DEL represents `allow-oom` scripts, because it is allowed when out of memory.
   const refusal = mayWrite ? server.refusalOf(flags.includes("allow-oom") ? "del" : "set") : undefined;
   if (refusal !== undefined) throw new ErrorReply(refusal);
   const isReadOnly = isReadOnlyCall || (flags !== undefined && !mayWrite);
@@ -114,7 +117,7 @@ function hostFor({ args, client, server }: ServerCall, flags: readonly string[] 
   return { call: (words) => server.callFromScript(run, words) };
 }
 
-/** Only one script runs at a time. */
+/** The pseudo-client that issues the commands of scripts. One is enough, because scripts never run concurrently. */
 const SCRIPT_CLIENT = new Client(
   0,
   "lua",
@@ -123,7 +126,7 @@ const SCRIPT_CLIENT = new Client(
 );
 
 function evaluate(call: ServerCall, find: () => string): Reply {
-  // Redis knows at once that a hash of another length is wrong.
+  // Redis rejects a SHA-1 of the wrong length before it parses the other arguments, so raise that error first.
   if (call.key.length !== 40 && /sha/i.test(call.args[0]!)) find();
   const [keys, argv] = parseKeys(call.args);
   const script = find();
@@ -133,8 +136,8 @@ function evaluate(call: ServerCall, find: () => string): Reply {
 }
 
 /**
- * Runs an `ownerScript` without the interpreter. Undefined: it is another script, or one of its commands would fail.
- * The interpreter must run it then, because it reports errors as Redis does.
+ * A fast path that runs a lock's usual check-the-token script without Lua. Returns undefined for any other script, or if a command
+ * would fail, because only the interpreter reports errors as Redis does.
  */
 function runOwnerScript(
   { args, db, server }: ServerCall,

@@ -7,12 +7,12 @@ import { type Call, fail, parseInteger, type Wait } from "./command.ts";
 export { NotSimulatedError } from "../gaps.ts";
 
 export interface ScriptRun {
-  /** Stands for the script: it has a database of its own. */
+  /** The pseudo-client that issues the script's commands, with its own selected database. */
   client: Client;
-  /** The name of the client that runs it. */
+  /** The name of the client that invoked the script. */
   sender: string;
   isReadOnly: boolean;
-  /** True: Redis has decided that the script may write, and refuses nothing any more. */
+  /** Set once the script has been allowed to write. Its later writes are then never refused, so that it stays atomic. */
   isAdmitted: boolean;
 }
 
@@ -21,7 +21,7 @@ export class Statistics {
   changes = 0;
   expiredKeys = 0;
   evictedKeys = 0;
-  /** By the first word of the error. */
+  /** Error counts by error prefix, such as `WRONGTYPE`. */
   readonly errors = new Map<string, number>();
   readonly commands = new Map<string, { calls: number; rejected: number; failed: number }>();
 }
@@ -35,31 +35,31 @@ export interface Login {
   password: string;
 }
 
-/** What a `ServerCommand` can use of the model. */
+/** The parts of the simulated Redis server that command implementations can access. */
 export interface Server extends Readonly<Call["server"]> {
   readonly databases: readonly Keyspace[];
   readonly clients: ReadonlySet<Client>;
-  /** Undefined: clients need not log in. */
+  /** The required credentials, or undefined if clients need not authenticate. */
   readonly login: Login | undefined;
   readonly takesAnyLogin: boolean;
-  /** By their SHA-1. */
+  /** The source of each cached Lua script, by SHA-1. */
   readonly scripts: Map<string, string>;
-  /** By their names. Only `setLibraries` changes it. */
+  /** The loaded function libraries, by name. Change them only through `setLibraries`. */
   libraries: ReadonlyMap<string, Library>;
   statistics: Statistics;
   /** The address that REPLICAOF has named. Undefined: this is a primary. */
   primary: readonly [host: string, port: number] | undefined;
-  /** Whether the client whose command runs now finds the server in this state. */
+  /** Whether an injected error state, such as out of memory, applies to the current command's client. */
   hasTrouble(trouble: Trouble): boolean;
-  /** The clock with its fraction of a millisecond. */
+  /** The server's time in ms, including the fraction. */
   exactNowMs(): number;
   setLibraries(libraries: Server["libraries"]): void;
   configure(name: string, value: string): void;
   follow(primary: Server["primary"]): void;
   commandNames(): string[];
-  /** The error with which a command is refused now. */
+  /** Returns the error, such as OOM or READONLY, with which the server would currently reject a command, if any. */
   refusalOf(command: string): string | undefined;
-  /** The error with which a queued command is refused now. */
+  /** Returns the error with which the server would currently reject a command queued by MULTI, if any. */
   refusalOfQueued(args: readonly string[]): string | undefined;
   close(client: Client): void;
   /** Ends the wait of a blocked client. */
@@ -79,7 +79,7 @@ export interface ServerCall extends Call {
 /** A command that concerns the connection or the server, and not only the keys of one database. */
 export interface ServerCommand {
   arity: number;
-  /** Undefined: the command has sent its replies itself. */
+  /** Executes the command. Returns undefined if the command has already sent its replies. */
   run(call: ServerCall): Reply | Wait | undefined;
 }
 
@@ -112,7 +112,7 @@ export const describeMaxmemory = (server: Server): string[] => [
   `maxmemory_policy:${server.setting("maxmemory-policy")}`,
 ];
 
-/** A short INFO, for a server whose role is decided outside the model. */
+/** Builds a minimal INFO reply with the replication role and replica count that the caller supplies. */
 export const infoOf = (server: Server, role: "master" | "slave", replicas: number) =>
   formatInfo([
     ["Server", SERVER_INFO],

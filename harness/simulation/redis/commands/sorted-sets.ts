@@ -134,7 +134,10 @@ function remove(call: Call): Reply {
   return removed;
 }
 
-/** Reads `5`, `(5`, `-inf`, or `[a`, `(a`, `-`, `+`. It gives a test for the members before this end of a range. */
+/**
+ * Parses a range bound: `5`, `(5` or `-inf` for scores, and `[a`, `(a`, `-` or `+` for members. Returns a predicate for the members
+ * that sort before the bound.
+ */
 function parseBound(text: string, by: By, isUpper: boolean): (one: ScoredMember) => boolean {
   const takesEqual = text.startsWith("(") !== isUpper;
   if (by === "SCORE") {
@@ -147,7 +150,7 @@ function parseBound(text: string, by: By, isUpper: boolean): (one: ScoredMember)
   return ({ member }) => member < bound || (takesEqual && member === bound);
 }
 
-/** The ranks of the range that follows the key, as arguments of `slice`. */
+/** Converts a command's min and max arguments to a half-open range of ranks, for `slice`. */
 function within(call: Call, by: By, isReversed = false): [from: number, to: number] {
   const [, , first, second] = call.args as [string, string, string, string];
   if (by === "RANK") {
@@ -165,7 +168,7 @@ function within(call: Call, by: By, isReversed = false): [from: number, to: numb
   return [from, Math.max(from, firstNot(members, high))];
 }
 
-/** Runs ZRANGE, which has the kind of range in its options, or an older command, which has it in its name. */
+/** Implements ZRANGE. Legacy commands such as ZRANGEBYSCORE pass their range type and direction as `named`, instead of as options. */
 function range(call: Call, named?: { by: By; isReversed: boolean }, target?: string): Reply {
   const { REV, BYSCORE, BYLEX, LIMIT, WITHSCORES } = parseOptions(call.args, 4, {
     REV: 0,
@@ -199,7 +202,7 @@ function removeRange(call: Call, by: By): Reply {
   return removed;
 }
 
-/** Undefined: there is no such set. */
+/** Pops up to `count` of the lowest or highest members. Returns undefined if the sorted set does not exist. */
 function take(db: Keyspace, key: string, end: End, count: number): ScoredMember[] | undefined {
   const set = db.as("zset", key);
   if (!set || count === 0) return set && [];
@@ -232,7 +235,7 @@ function popMany({ db, args }: Call, timeout?: string): Reply | Wait {
     : takeOrWait(db, { type: "zset", keys, timeout }, from);
 }
 
-/** Infinity minus infinity, 0 times infinity, and -0 are 0 here. */
+/** Maps NaN (from inf - inf or 0 * inf) and -0 to 0, as Redis does when it aggregates scores. */
 const orZero = (score: number) => score || 0;
 const sum = (a: number, b: number) => orZero(a + b);
 const AGGREGATES = { SUM: sum, COUNT: sum, MIN: Math.min, MAX: Math.max };

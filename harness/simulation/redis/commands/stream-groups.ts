@@ -162,7 +162,7 @@ function readGroup({ db, args, nowMs }: Call): Reply | Wait {
   });
 }
 
-/** A deleted entry has no fields. */
+/** Redelivers a pending stream entry. If the entry was deleted, the reply has its id and no fields. */
 function deliverAgain(stream: Stream, pending: PendingEntry, atMs: number): Reply {
   const entry = findById(stream.entries, pending.id);
   if (!entry) return [formatId(pending.id), NULL_ARRAY];
@@ -215,7 +215,7 @@ interface Claim {
   minIdleMs: number;
   justId: boolean;
   deliveredAtMs: number;
-  /** Redis ignores a negative count. */
+  /** XCLAIM's RETRYCOUNT option, which sets the delivery count. A negative value is ignored. */
   retryCount: number;
 }
 

@@ -26,8 +26,8 @@ export const streamCommands: Record<string, Command> = {
 export const ID = /^(\d{1,20})(?:-(\d{1,20}))?$/;
 
 /**
- * An id as clients write it: `5-3`, or `5`.
- * @param missingSequence the number where only the milliseconds are given
+ * Parses a stream id such as `5-3` or `5`.
+ * @param missingSequence the sequence number to use if the id has none
  */
 export function parseId(text: string, missingSequence = 0n): StreamId {
   const [ms, sequence = missingSequence] = ID.exec(text)?.slice(1).filter(Boolean).map(BigInt) ?? [];
@@ -36,7 +36,7 @@ export function parseId(text: string, missingSequence = 0n): StreamId {
   return (ms << 64n) | sequence;
 }
 
-/** `-` is the first id of all, `+` the last. */
+/** Parses a stream range bound, where `-` is the smallest possible id and `+` the largest. */
 export const parseRangeId = (text: string, missingSequence = 0n): StreamId =>
   text === "-" ? 0n : text === "+" ? LAST_ID : parseId(text, missingSequence);
 
@@ -53,12 +53,12 @@ export function parseEnd(text: string): StreamId {
 export const entryReply = ({ id, fields }: StreamEntry): Reply => [formatId(id), fields];
 
 interface Trimming {
-  /** How many entries are too many. */
+  /** Counts the oldest entries that MAXLEN or MINID would trim. */
   surplus?: (stream: Stream) => number;
   isApproximate?: boolean;
   limit?: number;
   mustExist?: boolean;
-  /** Where the arguments go on. */
+  /** The index of the first argument after the trimming options. */
   next: number;
 }
 
@@ -93,7 +93,10 @@ function parseTrimming(args: readonly string[], isAdding: boolean): Trimming {
 
 const blockLength = ({ server }: Call) => Number(server.setting("stream-node-max-entries"));
 
-/** With `~`, only whole blocks go, and by default at most 100 of them. */
+/**
+ * Trims a stream, and returns the number of entries removed. Approximate trimming (`~`) removes only whole blocks, by default at most
+ * 100.
+ */
 function removeSurplus(call: Call, stream: Stream, { surplus, isApproximate, limit }: Trimming): number {
   const { entries } = stream;
   let count = surplus?.(stream) ?? 0;
@@ -197,8 +200,8 @@ export function parseRead(args: readonly string[]) {
 }
 
 /**
- * Replies with what the streams have, or waits for one of them.
- * @param readOne gets the place of a key among the keys. Undefined: this stream has nothing
+ * Replies with the streams' new entries, or blocks until one stream has some.
+ * @param readOne reads the stream at an index of `keys`, and returns undefined if it has no new entries
  */
 export function readOrWait(
   { keys, blockMs }: { keys: readonly string[]; blockMs: number | undefined },

@@ -52,11 +52,11 @@ type SetOptions = Partial<Record<keyof typeof SET_OPTIONS | "PERSIST", readonly 
 function refuseConflicts(options: SetOptions): void {
   const { EX, PX, EXAT, PXAT, KEEPTTL, PERSIST, NX, XX, IFEQ, IFNE } = options;
   if ([EX, PX, EXAT, PXAT, KEEPTTL, PERSIST].filter(Boolean).length > 1 || (NX && XX) || (IFEQ && IFNE)) failSyntax();
-  // Redis 8 takes NX or XX after a comparison, and not before it.
+  // Redis 8 accepts NX or XX after IFEQ or IFNE, but not before.
   if ((IFEQ || IFNE) && /[NX]X.*IF/.test(Object.keys(options).join())) failSyntax();
 }
 
-/** The time at which the options let a key expire. */
+/** Converts the EX, PX, EXAT or PXAT option to an absolute expiry time in ms. */
 function expiryOf({ args, nowMs }: Call, { EX, PX, EXAT, PXAT }: SetOptions): number {
   const given = PX ?? EX ?? EXAT ?? PXAT;
   if (!given) return NEVER;
@@ -154,7 +154,7 @@ function append({ db, key, args }: Call): Reply {
   return value.length;
 }
 
-/** A range within a string. An end before the first byte means the first byte here, unlike in lists. */
+/** Converts a GETRANGE range to `slice` arguments. Unlike in list ranges, an end before the first byte is clamped to that byte. */
 export const stringSlice = (length: number, start: number, stop: number): [from: number, to: number] =>
   start < 0 && stop < 0 && start > stop ? [0, 0] : sliceOf(length, start, Math.max(stop, -length));
 

@@ -18,7 +18,7 @@ import { transactionCommands } from "./transactions.ts";
 
 export type CommandTable = Readonly<Record<string, ServerCommand>>;
 
-/** Every command of the model, under the headings of the reference. */
+/** All simulated Redis commands, grouped by their headings in the reference documentation. */
 export const COMMAND_GROUPS: Readonly<Record<string, CommandTable>> = {
   Strings: stringCommands,
   Bits: bitCommands,
@@ -42,7 +42,7 @@ const CONTAINERS = new Set(
   [...COMMANDS.keys()].filter((name) => name.includes(" ")).map((name) => name.split(" ")[0]!),
 );
 
-/** The name of a command's row: in lower case, and with the subcommand. */
+/** Returns a command's key in the command table: its lowercase name plus any subcommand, such as `xgroup create`. */
 export function rowName(args: readonly string[], overrides: CommandTable): string {
   const name = args[0]!.toLowerCase();
   return CONTAINERS.has(name) && args.length > 1 && !Object.hasOwn(overrides, name)
@@ -51,8 +51,8 @@ export function rowName(args: readonly string[], overrides: CommandTable): strin
 }
 
 /**
- * The command of this name, or the error with which Redis refuses a name or a number of arguments.
- * @throws NotSimulatedError if only the model lacks the command
+ * Looks up a command, or returns Redis's error for an unknown name or a wrong number of arguments.
+ * @throws NotSimulatedError if real Redis has the command but the simulation does not
  */
 export function findCommand(
   name: string,

@@ -32,7 +32,7 @@ export const transactionCommands: Record<string, ServerCommand> = {
   unwatch: { arity: 1, run: ({ client }) => endTransaction(client) },
 };
 
-/** @param watched `db:key` */
+/** Whether a watched key, given as `db:key`, currently exists. */
 const exists = (server: Server, watched: string) =>
   server.databases[Number.parseInt(watched, 10)]!.has(watched.slice(watched.indexOf(":") + 1));
 
