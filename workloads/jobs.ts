@@ -19,7 +19,7 @@ const jobs = {
     },
   },
 
-  /** This job does not check whether another job wrote in between. Jobs share a key with `--keys N`. */
+  /** An unguarded read-modify-write, which relies on the lock alone. Jobs contend for a key only with `--keys N`. */
   "read-modify-write": {
     summary:
       "Reads a per-key counter, simulates work, and writes the counter back, so concurrent jobs can lose an update",
@@ -30,7 +30,7 @@ const jobs = {
     },
   },
 
-  /** A job like this needs no lock. */
+  /** An idempotent job, which is correct even without a lock. */
   upsert: {
     summary: "Simulates work, then writes a row idempotently: running the job twice gives the same row",
     idempotent: true,
@@ -41,8 +41,8 @@ const jobs = {
   },
 
   /**
-   * The effect log refuses the number once a later holder has written. The job has failed then, and is tried again. The
-   * control has no lock, and writes without a fencing token.
+   * A fenced write. It is rejected once a later lock holder has written, and the job is then retried. The control run has no lock, and
+   * so writes without a token.
    */
   invoice: {
     summary:
@@ -74,7 +74,7 @@ const jobs = {
 
 export default jobs;
 
-/** Every job that ships. */
+/** The registry of built-in jobs. */
 export const jobRegistry: readonly RegistryEntry[] = Object.entries(jobs).map(([name, { summary }]) => ({
   name,
   summary,

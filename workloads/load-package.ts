@@ -17,19 +17,19 @@ export class MissingPackageError extends Error {
   override readonly name = "MissingPackageError";
 }
 
-/** Virtual time makes thousands of locks, and each search for a package reads files. */
+/** Caches resolved package paths, because a simulation creates thousands of locks, and each resolution reads files. */
 const located = new Map<string, string>();
 
 let requireFile = (path: string): unknown => createRequire(path)(path);
 
-/** Virtual time has a `require` of its own, since its processes must not share modules. */
+/** Overrides how packages are loaded. Simulations use this to give each simulated process its own copy of a module. */
 export function replaceRequire(other: typeof requireFile): void {
   requireFile = other;
 }
 
 /**
- * Loads a package when it is asked for: from beside holdfast, else from the working directory.
- * @returns what the package exports
+ * Loads an optional package, resolved from Holdfast's installation or else from the working directory.
+ * @returns the package's exports
  * @throws MissingPackageError
  */
 export function loadPackage<Exports>(wanted: WantedPackage, from?: readonly string[]): Exports {

@@ -3,19 +3,22 @@ import type { RegistryEntry } from "../../harness/contracts/module-ref.ts";
 import { zoo } from "./zoo.ts";
 
 export interface CrdtEntry extends RegistryEntry {
-  /** `reference`: the project's own types. `policy`: what databases do. `library`: npm packages. `broken`: the zoo. */
+  /**
+   * `reference`: Holdfast's own CRDTs. `policy`: databases' conflict policies. `library`: npm packages. `broken`: deliberately buggy
+   * CRDTs.
+   */
   family: "reference" | "policy" | "library" | "broken";
-  /** The expected verdict of a campaign. */
+  /** Whether the convergence test is expected to pass for this CRDT. */
   expected: "correct" | "broken";
-  /** For a broken type: the oracles that catch it. */
+  /** For a deliberately broken CRDT, the checks that are expected to detect its bug. */
   caughtBy?: readonly OracleName[];
-  /** For a type that is expected to be correct: the defects that campaigns found, as a phrase. */
+  /** A short description of any defects that testing has found in a CRDT that is meant to be correct. */
   found?: string;
-  /** Whom a write waits for, for policies, as a phrase; `none`: nobody. */
+  /** For a conflict policy, a short description of the coordination that each write needs, or `none`. */
   cost?: string;
 }
 
-/** Modules with several data types, and those outside of `types`. Each other data type has a module of its own name. */
+/** The module paths of the CRDTs that do not follow the default, `crdts/types/NAME`. */
 const modules: Readonly<Record<string, string>> = {
   "delta-counter": "crdts/types/delta",
   "delta-set": "crdts/types/delta",

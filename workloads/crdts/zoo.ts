@@ -1,6 +1,9 @@
 import type { OracleName } from "../../harness/contracts/crdt-adapter.ts";
 
-/** A module in broken/, the mistake as its author would have thought it, and the oracles that count as catching it. */
+/**
+ * Describes a deliberately broken CRDT: its module in broken/, the false assumption behind its bug, and the checks that should detect
+ * it.
+ */
 type BrokenEntry = readonly [module: string, wrongThought: string, ...caughtBy: [OracleName, ...OracleName[]]];
 
 /** Every CRDT that is broken on purpose, in the order in which they are listed. */

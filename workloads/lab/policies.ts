@@ -9,7 +9,7 @@ import { crdtRegistry } from "../crdts/registry.ts";
 import { crdtDocument } from "../crdts/types/document.ts";
 import type { LabRegion } from "./scene.ts";
 
-/** What one region shows of the mug at the end. */
+/** A region's final values for the lesson's example product, a mug. */
 export interface MugRow {
   readonly price: number;
   readonly stock: number;
@@ -23,11 +23,11 @@ export interface PolicyOutcome {
   readonly lost: readonly string[];
   /** Writes that were refused while the link was down, each with the reason. */
   readonly refused: readonly string[];
-  /** What a write costs, as the registry says it. */
+  /** The coordination that each write needs under this policy, from the CRDT registry. */
   readonly cost: string;
 }
 
-/** The story of scene 1 under every policy. */
+/** The results of replaying the lesson's first scene under each conflict policy. */
 export interface PlayedPolicies {
   readonly id: string;
   readonly title: string;
@@ -46,7 +46,7 @@ const WRITES = [
   { region: "cai", name: "Cairo's tag", operation: rowOperation("add", KEY, { element: "sale" }) },
 ] as const;
 
-/** Messages are opaque to this scene. */
+/** The conflict policies to compare. The cast erases their message types, which this scene never inspects. */
 const ADAPTERS = [rowLww(), rowHandler({}), fieldLww(), homeRegion(), crdtDocument(), consensus()] as CrdtAdapter[];
 
 export function playPolicies(): PlayedPolicies {

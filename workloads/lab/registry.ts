@@ -6,7 +6,7 @@ import { naiveRows } from "./scenes/naive-rows.ts";
 import { escrow, oversell, uniqueAtHome, uniqueEverywhere } from "./scenes/stock.ts";
 
 export interface LabScene {
-  /** `1` to `4`, `5a` to `5e`, `6`. */
+  /** The scene's id on the command line: `1` to `4`, `5a` to `5e`, or `6`. */
   readonly id: string;
   readonly title: string;
   play(): PlayedScene | PlayedPolicies;

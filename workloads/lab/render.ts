@@ -12,16 +12,16 @@ import {
 
 interface LabRenderOptions {
   color: boolean;
-  /** Columns of the terminal. Under 72 the regions stand below each other. */
+  /** The terminal's width. Below 72 columns, the regions are stacked instead of side by side. */
   width: number;
 }
 
-/** A scene step by step, or the table of policies. */
+/** A lesson result to render: a step-by-step scene, or the comparison of conflict policies. */
 type Played = PlayedScene | PlayedPolicies;
 
 type Colors = ReturnType<typeof createColors>;
 
-/** A line of a column, styled after it was padded. */
+/** One line of a region's column. `style` is applied after padding, so that colour codes do not affect the width. */
 interface Cell {
   text: string;
   style: (text: string) => string;
@@ -37,7 +37,7 @@ export function renderLab(played: Played, options: LabRenderOptions): string {
   return `${renderLabSteps(played, options).join("\n")}\n`;
 }
 
-/** The scene in the pieces between which a reader may want to pause: the opening, each step or row, the moral. */
+/** Renders a scene in chunks, between which the reader can pause: the introduction, each step or table row, and the conclusion. */
 export function renderLabSteps(played: Played, { color, width }: LabRenderOptions): string[] {
   const colors = createColors(color);
   const usable = Math.max(30, Math.min(width, MAX_WIDTH));
@@ -104,7 +104,7 @@ function regions(step: PlayedStep, colors: Colors, width: number): string[] {
   });
 }
 
-/** Whether both regions are unchanged. Then only the link is shown. */
+/** Whether a step changed neither region, in which case only the network link's state is printed. */
 function nothingMoved({ number, fra, cai }: PlayedStep): boolean {
   const isStill = (region: RegionSnapshot) =>
     region.changed.length === 0 && region.answer === undefined && !region.clockMoved;

@@ -1,4 +1,4 @@
-/** The two regions of the lesson. */
+/** The two regions of the CRDT lesson: Frankfurt and Cairo. */
 export type LabRegion = "fra" | "cai";
 
 export const LAB_REGIONS: readonly LabRegion[] = ["fra", "cai"];
@@ -9,7 +9,7 @@ export interface RegionStage<State> {
   /** What the region's wall clock shows, in ms. Time moves only when a step says so. */
   readonly wallMs: number;
   readonly state: State;
-  /** What the region answered in this step. */
+  /** The region's response to this step's request, such as accepting or refusing a write. */
   readonly answer?: Answer | undefined;
 }
 
@@ -26,11 +26,11 @@ interface LabStage<State> {
 }
 
 interface SceneStep<State> {
-  /** What happens, in a sentence. */
+  /** A sentence that narrates the step. */
   readonly say: string;
-  /** Why it matters, for a reader who sees it for the first time. */
+  /** An optional explanation of why the step matters. */
   readonly why?: string | undefined;
-  /** Absent: the step only shows its text. */
+  /** Computes the regions' next state. Without it, the step is only narration. */
   readonly act?: (stage: LabStage<State>) => LabStage<State>;
 }
 
@@ -42,12 +42,12 @@ export interface Line {
   readonly inside?: string;
 }
 
-/** A scene of the lesson, as data: a start, and steps that are pure functions of the stage. */
+/** A scene of the CRDT lesson: the two regions' initial state, and steps that are pure functions of that state. */
 export interface Scene<State = unknown> {
-  /** `1` to `4`, `5a` to `5e`. */
+  /** The scene's id on the command line: `1` to `4`, or `5a` to `5e`. */
   readonly id: string;
   readonly title: string;
-  /** What one has to know beforehand, paragraph by paragraph. */
+  /** The paragraphs that introduce the scene. */
   readonly setting: readonly string[];
   readonly start: LabStage<State>;
   readonly steps: readonly SceneStep<State>[];
@@ -68,7 +68,7 @@ export interface RegionSnapshot {
 }
 
 export interface PlayedStep {
-  /** From 0, the start. */
+  /** The step's number. Step 0 is the initial state. */
   readonly number: number;
   readonly say: string;
   readonly why?: string | undefined;
@@ -99,7 +99,7 @@ export function playScene<State>(scene: Scene<State>): PlayedScene {
   return { id, title, setting, steps, moral };
 }
 
-/** The stage after the last step: where another scene may go on. */
+/** Returns a scene's final state, so that another scene can continue from it. */
 export function playedToEnd<State>({ start, steps }: Scene<State>): LabStage<State> {
   return steps.reduce((stage, { act }) => (act === undefined ? stage : act(withoutAnswers(stage))), start);
 }
@@ -145,7 +145,7 @@ function withoutAnswers<State>({ fra, cai, link }: LabStage<State>): LabStage<St
   return { fra: { wallMs: fra.wallMs, state: fra.state }, cai: { wallMs: cai.wallMs, state: cai.state }, link };
 }
 
-/** The region's next state, and what it answered, if it did. */
+/** Computes a region's next state, optionally paired with a response to display. */
 type Change<State> = (region: RegionStage<State>) => State | readonly [State, Answer];
 
 /** A step in which one region does something by itself. */
@@ -221,7 +221,7 @@ function changed<State>(region: RegionStage<State>, outcome: State | readonly [S
     : { wallMs: region.wallMs, state: outcome };
 }
 
-/** States are objects, never lists. */
+/** Distinguishes a `[state, answer]` pair from a bare state, which is never an array. */
 function isAnswered<State>(outcome: State | readonly [State, Answer]): outcome is readonly [State, Answer] {
   return Array.isArray(outcome);
 }

@@ -15,13 +15,13 @@ import {
 } from "./support.ts";
 
 /**
- * Locks that are wrong on purpose, sorted by the kind of mistake. Each proves that its check finds the mistake: registry.ts
- * names the check. On one server, each is `set-nx` in which `broken` replaces some functions.
+ * Deliberately broken locks, grouped by kind of bug. Each proves that a check, named in registry.ts, detects its bug. The
+ * single-server ones are the `set-nx` lock with some methods overridden.
  */
 export default {
-  // Mistakes of the release
+  // Locks with bugs in their release
 
-  /** The release deletes the key, whoever has it by then. */
+  /** Deliberate bug: release deletes the key without checking its owner. */
   "broken-release-without-owner": broken({
     wrong: ({ client, redisKey }) => ({
       async release(key) {
@@ -34,7 +34,7 @@ export default {
     }),
   }),
 
-  /** The release looks at the owner with one command, and deletes with the next. */
+  /** Deliberate bug: release checks the owner with GET and then sends DEL, which is not atomic. */
   "broken-get-then-del": broken({
     wrong: ({ client, redisKey }) => ({
       async release(key, token) {
@@ -48,9 +48,9 @@ export default {
     }),
   }),
 
-  // Mistakes of the lease
+  // Locks with bugs in their expiry
 
-  /** The key is there before its TTL is. A process that dies in between leaves the key there for ever. */
+  /** Deliberate bug: sets the TTL in a second command, so a crash in between leaves the key locked forever. */
   "broken-setnx-then-pexpire": broken({
     wrong: ({ client, redisKey }) => ({
       async acquire(key, ttlMs) {
@@ -66,7 +66,7 @@ export default {
     }),
   }),
 
-  /** The key has no TTL, since its holder will release it. A holder that dies leaves the key there for ever. */
+  /** Deliberate bug: the key has no TTL, so a holder that dies leaves it locked forever. */
   "broken-no-ttl": broken({
     capabilities: { lease: "never" },
     wrong: ({ client, redisKey }) => ({
@@ -83,8 +83,8 @@ export default {
   }),
 
   /**
-   * The lease is a time of day in the value: one client's clock sets it, and another client's clock judges it. This is the
-   * recipe of the old page on SETNX. Taking over is atomic here, so that only the clock is wrong.
+   * Deliberate bug: stores the expiry as a timestamp, which one client's clock sets and another's evaluates, as in the old recipe in
+   * Redis's SETNX docs. The takeover is atomic here, so that clock skew is the only flaw.
    */
   "broken-wall-clock": broken({
     scripts: {
@@ -113,7 +113,7 @@ export default {
 
   "broken-redlock-without-validity": redlockWithoutValidity(),
 
-  // Mistakes of the renewal
+  // Locks with bugs in their renewal
 
   /** Renews on a timer, ignores whether that worked, and never tells its holder of a loss. */
   "broken-never-tells": broken({
@@ -137,8 +137,8 @@ export default {
   }),
 
   /**
-   * The release does not stop the timer, and relies on the renewal to notice that the key is gone. So one more renewal
-   * follows every release. If the next holder was quicker, its key is renewed for ever.
+   * Deliberate bug: release does not stop the renewal timer, which runs until it finds the key gone. If the next holder acquires
+   * first, that holder's key is renewed forever.
    */
   "broken-renewal-outlives-release": broken({
     capabilities: { renewal: "auto" },
@@ -169,7 +169,7 @@ export default {
     },
   }),
 
-  // Mistakes about who holds the lock
+  // Locks with bugs in their owner or fencing tokens
 
   /** One token for a whole process, so that the jobs of a process do not exclude one another. */
   "broken-reentrant-by-process": broken({
@@ -205,8 +205,8 @@ return 1`,
   }),
 
   /**
-   * A command of its own makes the fencing token after the grant. When that command is late by more than the lease, the next
-   * holder has the lower token.
+   * Deliberate bug: gets the fencing token in a separate command after acquiring. If that command is delayed beyond the lease, the
+   * next holder has the lower token.
    */
   "broken-fence-after-set": broken({
     capabilities: { fencing: "non-atomic" },
@@ -228,9 +228,9 @@ return 1`,
     },
   }),
 
-  // Mistakes about errors and waiting
+  // Locks with bugs in their error handling or waiting
 
-  /** When Redis answers with an error, or not at all, the lock is granted. */
+  /** Deliberate bug: treats a Redis error or timeout as a successful acquire. */
   "broken-grants-on-error": broken({
     wrong: ({ client, redisKey }) => ({
       async acquire(key, ttlMs) {
@@ -241,7 +241,7 @@ return 1`,
     }),
   }),
 
-  /** A SET that got no answer is sent again, and finds the key that the first SET wrote. */
+  /** Deliberate bug: retries SET NX after a lost reply, and mistakes its own key for another holder's. */
   "broken-refused-by-itself": broken({
     wrong: ({ client, redisKey }) => ({
       async acquire(key, ttlMs) {
@@ -258,12 +258,9 @@ return 1`,
     }),
   }),
 
-  /**
-   * A worker that is refused waits until the holder publishes its release, and asks again. A holder that dies publishes
-   * nothing, and neither does a key that expires.
-   */
+  /** Deliberate bug: waiters retry only when a release is published, which never happens if the holder dies or the key expires. */
   "broken-waits-for-release": broken({
-    // The lock claims that it asks again as soon as the key is free.
+    // Declare a short wait limit, because this lock claims to retry as soon as the key is free.
     capabilities: { budgetMs: 2_000 },
     scripts: {
       /** Deletes the key if it is the caller's, and notifies the waiters. ARGV: token, channel. */
@@ -291,7 +288,7 @@ return 1`,
           listener.on("message", hear);
         });
         await listener.subscribe(channel);
-        // The holder may have released before anyone listened.
+        // Check again after subscribing, because the holder may have released in the meantime.
         if ((await client.get(redisKey(key))) === holder) await released;
         await listener.unsubscribe(channel);
       }
@@ -329,9 +326,9 @@ return 1`,
 interface Broken<Names extends string> {
   /** The capabilities that differ from those of `set-nx`. */
   capabilities?: Partial<LockCapabilities>;
-  /** Further scripts of the client. */
+  /** Extra Lua scripts to define on the lock's ioredis client. */
   scripts?: Scripts<Names>;
-  /** The functions that replace those of `set-nx`. */
+  /** Returns the buggy methods that override those of the correct `set-nx` lock. */
   wrong(parts: SetNx<Names> & { context: LockContext }): Partial<Lock>;
 }
 
@@ -382,7 +379,7 @@ function thirdOf(ttlMs: number): number {
 /** A Redlock that counts the majority, but does not subtract the time of the acquire from the lease. */
 function redlockWithoutValidity(): LockModule {
   const capabilities: LockCapabilities = { renewal: "none", fencing: "none", nodes: 5, client: "ioredis 6" };
-  /** Longer than any lease: the lock waits for every node that may still answer. */
+  /** A per-node timeout longer than any lease, so that a slow acquire can succeed after its lease has expired. */
   const longMs = 60_000;
   return {
     capabilities,

@@ -13,7 +13,7 @@ const noneCapabilities: LockCapabilities = {
   decides: false,
 };
 
-/** The control. It grants every acquire at once, without a server. */
+/** The no-op lock for the control run. Every acquire succeeds immediately, without a server. */
 const none: LockModule = {
   capabilities: noneCapabilities,
   createLock() {
@@ -45,8 +45,8 @@ const capabilities: LockCapabilities = {
 type Ask = { ask: "acquire"; key: string } | { ask: "release"; key: string; token: string };
 
 /**
- * Asks the mutex server of the run. This lock is right, since one process decides, and sees when a holder ends. So a
- * finding against it shows a mistake of the checks.
+ * A known-correct lock, backed by one server process that sees when holders exit. Any finding against it is therefore a bug in
+ * Holdfast's checks.
  */
 const mutexServer: LockModule = {
   capabilities,

@@ -49,7 +49,7 @@ export function gatherVotes(pending: readonly Promise<Vote>[]): Promise<Vote[]> 
  * One of Redlock's independent nodes. Each call resolves within its time limit, with `silent` if the node did not answer.
  */
 export interface RedlockNode {
-  /** From 1. */
+  /** The Redis node's number, starting at 1. */
   node: number;
   db: number;
   set(key: string, token: string, ttlMs: number, limitMs: number): Promise<Vote>;
@@ -58,14 +58,14 @@ export interface RedlockNode {
   close(): void;
 }
 
-/** How long createLock waits for a node, ms. A node that is not there is left out until it comes back. */
+/** How long `createLock` waits for a node to connect. After that, the lock works without the node until it comes up. */
 const CONNECT_LIMIT_MS = 2_000;
 
 const LONGEST_RECONNECT_PAUSE_MS = 1_000;
 
 /**
- * Connects to a node. A command for a node that is away fails at once. No command is sent again after a reconnect, since a
- * key that is set long after the vote would only keep others out.
+ * Connects to one Redlock node. Commands fail immediately while it is down, and are never resent, because a late SET would only block
+ * other clients.
  */
 export async function connectRedlockNode(node: LockNode, index: number): Promise<RedlockNode> {
   const client = connectNode(

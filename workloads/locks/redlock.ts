@@ -23,7 +23,7 @@ const capabilities: LockCapabilities = { renewal: "manual", fencing: "none", nod
 const optionShape = {
   /** Time limit for one command on one node, ms. */
   nodeTimeoutMs: milliseconds.optional(),
-  /** Attempts after the first. */
+  /** How many times a failed acquire is retried. */
   retries: z.coerce.number().int().nonnegative().optional(),
   /** The longest pause before a retry, ms. The pause is random, so that clients do not split the vote again. */
   retryDelayMs: milliseconds.optional(),
@@ -117,7 +117,7 @@ function notGranted(outcome: "no" | "open", votes: readonly Vote[]): AcquireOutc
   return { outcome: "failed", error: new Error("too many nodes failed, so no majority was possible"), nodeErrors };
 }
 
-/** Did a majority say that the key is not the caller's? */
+/** Whether a majority of nodes reported that the caller does not own the key. */
 function isDenied(votes: readonly Vote[]): boolean {
   return votes.filter(({ vote }) => vote === "no").length >= majorityOf(votes.length);
 }

@@ -89,19 +89,19 @@ const broken: readonly BrokenEntry[] = [
     name: "broken-refused-by-itself",
     summary: "set-nx that retries a command when it gets no reply",
     wrongThought: "A command that got no reply was not executed",
-    // The key that it leaves behind ends with its lease, as that of a dead holder does.
+    // Harmless, because the orphaned key expires with its TTL, just like a dead holder's.
     caughtBy: { scenario: "redis-stop", check: "liveness", isHarmless: true },
   },
 ];
 
-/** Locks that are wrong on purpose. Each proves that its check finds the mistake. */
+/** The deliberately broken locks. Each proves that one of Holdfast's checks detects its bug. */
 export const brokenLocks: readonly LockRegistryEntry[] = broken.map((entry) => ({
   ...entry,
   module: `locks/broken#${entry.name}`,
   family: "broken",
 }));
 
-/** Every lock that ships, in the order in which it is listed. */
+/** The registry of built-in locks, in display order. */
 export const lockRegistry: readonly LockRegistryEntry[] = [
   {
     name: "none",

@@ -60,8 +60,8 @@ export interface RenewedHold {
 
 interface Renewals {
   /**
-   * Renews from now on.
-   * @param askedAtMs when the acquire was called: the lease cannot end earlier than its TTL from then
+   * Starts renewing a held lock.
+   * @param askedAtMs when acquire was called. The lease lasts at least one TTL from then
    */
   begin(hold: RenewedHold, options: { askedAtMs: number; everyMs: number }): void;
   /** Stops renewing. A renewal in flight may still reach the server, but before any later command. */
@@ -72,7 +72,7 @@ interface Renewals {
 
 interface Renewed extends RenewedHold {
   everyMs: number;
-  /** The lease lasts at least until then, by this process's monotonic clock. */
+  /** The earliest time at which the lease can expire, on this process's monotonic clock. */
   leaseEndsAtMs: number;
   timer?: NodeJS.Timeout;
   underWay: boolean;

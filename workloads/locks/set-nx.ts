@@ -15,7 +15,7 @@ import {
 
 export const capabilities: LockCapabilities = { renewal: "none", fencing: "none", nodes: 1, client: "ioredis 6" };
 
-/** The simplest lock. */
+/** The basic single-server lock: SET NX PX to acquire, and a script that checks the owner to release. */
 const setNx: LockModule = {
   capabilities,
   createLock(context) {
@@ -29,13 +29,16 @@ type OwnerScripts = "extendIfOwner" | "releaseIfOwner";
 /** The lock `set-nx` with its client and helpers. Other locks of one server replace some of its functions. */
 export interface SetNx<Names extends string = never> {
   client: WithScripts<Names | OwnerScripts>;
-  /** The key in Redis that stands for a key of the lock. */
+  /** Maps a lock's name to its prefixed Redis key. */
   redisKey(key: string): string;
   /** `SET key token PX ttl NX`, released by its owner only, never renewed. */
   setNx: Lock;
 }
 
-/** @param scripts further scripts of the client */
+/**
+ * Creates the basic SET NX lock, and exposes its client for variants to build on.
+ * @param scripts extra Lua scripts to define on the client
+ */
 export function createSetNx<Names extends string = never>(
   context: LockContext,
   name: string,
@@ -118,18 +121,18 @@ const setNxFenced: LockModule = {
 
 const doneMarkerCapabilities: LockCapabilities = { ...capabilities, oncePerKey: true };
 
-/** How long a job that was done is remembered, ms: longer than any queue here may take to deliver it once more. */
+/** How long a finished job's marker is kept. It must exceed the queue's longest redelivery delay. */
 const DEFAULT_HORIZON_MS = 3_600_000;
 
-/** KEYS: lock, mark. ARGV: token, TTL in ms. The mark is looked at first: done work is refused even while unlocked. */
+/** Acquires the lock unless the job is marked as done. KEYS: lock, done marker. ARGV: token, TTL in ms. */
 const ACQUIRE_UNLESS_DONE = `
 if redis.call("EXISTS", KEYS[2]) == 1 then return "done" end
 if redis.call("SET", KEYS[1], ARGV[1], "NX", "PX", ARGV[2]) then return "granted" end
 return "held"`;
 
 /**
- * KEYS: lock, mark. ARGV: token, horizon in ms, or 0 when the work was not done. Work that was done is marked even if the
- * lease ended meanwhile: it was done anyway.
+ * Releases the lock, and marks a finished job as done even if its lease has expired. KEYS: lock, done marker. ARGV: token, and the
+ * marker's TTL in ms, or 0 for an unfinished job.
  */
 const RELEASE_AND_MARK = `
 if tonumber(ARGV[2]) > 0 then redis.call("SET", KEYS[2], ARGV[1], "PX", ARGV[2]) end

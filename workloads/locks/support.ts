@@ -8,9 +8,9 @@ import {
   type ReleaseOutcome,
 } from "../../harness/contracts/lock-adapter.ts";
 
-// What the locks share: their clients, what an error means, and their options.
+// Shared helpers for the built-in locks: Redis clients, error classification and option parsing.
 
-/** Scripts by the name under which the client has them. */
+/** Lua scripts for ioredis, keyed by the method names that they get on the client. */
 export type Scripts<Names extends string> = Readonly<Record<Names, { lua: string; numberOfKeys: number }>>;
 
 /** Methods that ioredis adds to a client for its scripts: keys first, then arguments. */
@@ -48,7 +48,7 @@ export function connectNode(
   options: Omit<RedisOptions, "replyMapping"> = {},
 ): Redis {
   const redisOptions = { ...ioredisOptions(node, { commandTimeoutMs }), ...options };
-  // A cluster client has the commands of a single one.
+  // The cast is safe, because ioredis's `Cluster` has the same command methods as `Redis`.
   const client = node.cluster
     ? (new Cluster(node.cluster.nodes, {
         redisOptions,
@@ -65,7 +65,7 @@ export const RELEASE_IF_OWNER = `if redis.call("get", KEYS[1]) == ARGV[1] then r
 /** Renews the key only if its value is the caller's token. ARGV: token, TTL in ms. */
 export const EXTEND_IF_OWNER = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("pexpire", KEYS[1], ARGV[2]) else return 0 end`;
 
-/** Releases a key by the script that deletes it for its owner only, which the client has as `releaseIfOwner`. */
+/** Releases a lock with the client's compare-and-delete script, and classifies the result. */
 export async function releaseIfOwner(
   client: WithScripts<"releaseIfOwner">,
   physicalKey: string,
@@ -100,7 +100,7 @@ export function acquireError(error: unknown): { outcome: "failed" | "indetermina
   return { outcome: isServerRefusal(error) ? "failed" : "indeterminate", error };
 }
 
-/** The same for a release or an extension. */
+/** The outcome of a release or extend that threw: `failed` if Redis rejected the command, or `unknown` if it may have run. */
 export function updateError(error: unknown): { outcome: "failed" | "unknown"; error: unknown } {
   return { outcome: isServerRefusal(error) ? "failed" : "unknown", error };
 }
@@ -108,7 +108,7 @@ export function updateError(error: unknown): { outcome: "failed" | "unknown"; er
 /** A duration in whole milliseconds, as an option of a lock. */
 export const milliseconds = z.coerce.number().int().positive();
 
-/** A cache. Virtual time makes thousands of locks with the same options, and parsing would take most of that time. */
+/** Caches parsed lock options. A simulation creates thousands of locks with the same options, and parsing would dominate that time. */
 const optionsRead = new Map<string, unknown>();
 
 /**
@@ -135,8 +135,8 @@ export function readOptions<Shape extends z.ZodRawShape>(
 }
 
 /**
- * How often the library retries an acquire. The option `retries` decides. Without it, the library retries only where the lock may wait.
- * @param libraryDefault how often it retries if its user says nothing
+ * Returns how often a library should retry an acquire: the `retries` option if set, else `libraryDefault` if the lock may wait, else
+ * 0.
  */
 export function readRetries(lock: string, { options, mayWait }: LockContext, libraryDefault = 0): number {
   const { retries } = readOptions(lock, { retries: z.coerce.number().int().nonnegative().optional() }, options);

@@ -103,9 +103,12 @@ export const delayedDelete: Scenario = {
   ],
 };
 
-/** Unlike in `delayed-delete`, each step waits for the previous one, and a release by a script is not delayed. */
+/**
+ * Builds a trial in which a release's DEL arrives after another worker has taken the lock. Unlike in `delayed-delete`, each step waits
+ * for the previous one, and releases by Lua script are not delayed.
+ */
 function lateDelete(name: string, summary: string, atRelease?: { fault: string; reach: ReachCondition }): Scenario {
-  // Worker 2 waits until worker 1 has the key. Later jobs make sure that worker 2 gets it too.
+  // Pause worker 2 so that worker 1 acquires first, and delay worker 1's DEL. Later jobs make sure that worker 2 then gets the key.
   const faults =
     "worker-stop(target=worker:2, at=0ms, for=1s), delay-request(command='DEL|UNLINK', target=client:1, for=1s)";
   return {
@@ -211,7 +214,7 @@ export const delayedFence: Scenario = {
 
 interface Applied {
   name: string;
-  /** What Redis has carried out: `an acquire`. */
+  /** The operation that Redis executed, as a phrase for the summary, such as "an acquire". */
   what: string;
   operation: "acquire" | "release";
   /** What a correct lock does with the reply to the repeated command. */
@@ -279,7 +282,7 @@ interface Forgotten {
   forMs: number;
 }
 
-/** Between the second grant and its release every server loses its scripts. */
+/** Builds a scenario in which every server loses its script cache between the second acquire and its release. */
 function scriptsForgotten({ name, summary, fault, parameters = [], forMs }: Forgotten): Scenario {
   return {
     name,

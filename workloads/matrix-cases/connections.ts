@@ -1,4 +1,5 @@
-// Connection faults for locks that cannot be searched in virtual time. They hit an acquire, a held lock and a release.
+// Trials that break connections during an acquire, while a lock is held, and during a release. They are for locks that cannot run in
+// virtual time.
 import {
   LONGEST_OUTAGE_MS,
   type ReachCondition,
@@ -80,8 +81,8 @@ const hitContestedAcquire = (fault: string): ReachCondition => ({
 });
 
 /**
- * With several workers, a healthy one would do the jobs of a worker whose client never reconnects. The only worker's second job is
- * redelivered until it gets the key that the failed release left behind, so a correct lock ends this trial after one TTL.
+ * Tests that a lock's client reconnects after an outage. It uses one worker, because a healthy second one would hide the failure. The
+ * second job is redelivered until the unreleased key expires, so a correct lock finishes after one TTL.
  */
 const recovery: Scenario = {
   name: "recovery-after-outage",
@@ -107,7 +108,10 @@ const recovery: Scenario = {
 const needsAutoRenewal = ({ capabilities }: ScenarioLock): string | undefined =>
   capabilities.renewal === "auto" ? undefined : "the lock is not renewed";
 
-/** An error may end a thread that renews all keys of its process. Only a later job of that process tells this from a long backoff. */
+/**
+ * Tests that renewal works again after an outage, which may have killed the process's renewal thread. Only a later job in the same
+ * process distinguishes that from a long backoff.
+ */
 const renewalAfterOutage: Scenario = {
   name: "renewal-after-outage",
   summary: "A holder's renewals fail during an outage, and the same worker later runs a job that outlasts the TTL",
@@ -149,7 +153,7 @@ const renewalAfterTakeover: Scenario = {
     ttlMs: 1_000,
     ownTimerMs: CLIENT_READ_TIMEOUT_MS,
     load: { jobs: jobsOfOneKey(Array(2).fill({ atMs: 0, forMs: 4_000 })) },
-    // Worker 2 waits until worker 1 has the key.
+    // Pause worker 2 so that worker 1 acquires first, and then cut worker 1 off from Redis.
     faults: "worker-stop(target=worker:2, at=0ms, for=1s), refuse(target=client:1, on=grant, for=1s)",
     takeoverWaitsMs: { "worker-stop": takeoverWaitMs(lock), refuse: 4_000 },
     roundMs: 1_000,
@@ -169,8 +173,8 @@ const renewalAfterTakeover: Scenario = {
 };
 
 /**
- * What a lock does with a connection error shows only after its client's last retry. The first job reveals the lock's key. The second
- * asks during the outage, which ends once that job has been refused, has failed or has run.
+ * Builds a trial whose outage outlasts the client's retries, so that the lock must handle a connection error. The first job reveals
+ * the lock's key. The second acquires during the outage, which ends once that job has been refused, has failed or has run.
  */
 const untilClientGivesUp = (name: string, outage: string, fault: string, target: string): Scenario => ({
   name,
@@ -196,7 +200,7 @@ const untilClientGivesUp = (name: string, outage: string, fault: string, target:
   reach: [faultHitCall(fault, "acquire")],
 });
 
-/** Selects every command that has a key. A new connection's handshake passes, so that a retry reaches the fault too. */
+/** A fault filter that matches every command with a key. Connection handshakes are unaffected, so retries reach the fault too. */
 const LOCK_COMMANDS = "key='*'";
 
 /** The long trials come first, so that the others run while they wait. */
@@ -211,7 +215,8 @@ export const connectionTrials: readonly Scenario[] = [
     "pause-between",
     LOCK_COMMANDS,
   ),
-  // The fault `reset` has an `after` parameter of its own, which would let each new connection work for that long.
+  // Use `reset-handshake`, because `reset` would take the trigger's `after` as its own parameter, and let each new connection work for
+  // that long.
   connectionTrial(
     "connection-reset",
     "Connections are reset before commands reach Redis",

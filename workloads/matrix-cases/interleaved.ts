@@ -1,15 +1,18 @@
-// Races between two jobs of one process, for locks that cannot be searched in virtual time. They need no fault: the proxy only holds one
-// reply, to keep open a gap that a thread switch opens for microseconds.
+// Trials that race two jobs within one process, for locks that cannot run in virtual time. The proxy only delays one reply, which
+// widens a race window that normally lasts microseconds.
 import type { ReachCondition, Scenario, ScenarioJob } from "../../harness/contracts/scenario.ts";
 import { callsOf, windowsOf } from "./reach.ts";
 
 type Operation = "acquire" | "release";
 
 const TTL_MS = 3_000;
-/** How many commands of a call are held, one after the other. A release with WATCH, GET and a transaction has the most. */
+/**
+ * Step n delays the reply to an operation's nth command. Three steps cover the longest case, a release with WATCH, GET and a
+ * transaction.
+ */
 const STEPS = [1, 2, 3];
 const STEP_MS = 2_500;
-/** The times within one step. The first job's call starts during the hold, and the second job outlasts both. */
+/** When the proxy holds a reply within each step. The first job's call starts in this window, and the second job outlasts both. */
 const HOLD = { atMs: 400, forMs: 750 };
 const FIRST_JOB = { acquire: { atMs: 550, forMs: 50 }, release: { atMs: 0, forMs: 550 } };
 const SECOND_JOB = { atMs: 850, forMs: 700 };
@@ -55,7 +58,7 @@ const interleaved = (operation: Operation): Scenario => ({
     faults: STEPS.map(
       (step) => `pause-between(key='*', nth=${step}, at=${startOfStepMs(step) + HOLD.atMs}ms, for=${HOLD.forMs}ms)`,
     ).join(", "),
-    // A key that the last step leaves behind must expire within the round.
+    // Add one TTL, so that any key that the last step leaves behind expires within the round.
     roundMs: STEPS.length * STEP_MS + TTL_MS,
   }),
   reach: [secondJobAsked(operation)],

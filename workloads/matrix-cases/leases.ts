@@ -31,7 +31,10 @@ export const pauseAfterGrant: Scenario = {
   reach: [faultWithinHold("worker-stop"), othersAskedTooLate],
 };
 
-/** The answer of antirez to Kleppmann: if the pause comes before the lock checks the elapsed time, the lock must notice it. */
+/**
+ * From antirez's reply to Kleppmann's Redlock critique: a pause that occurs before the lock checks the elapsed time must make the
+ * acquire fail.
+ */
 export const pauseBeforeCheck: Scenario = {
   name: "pause-before-check",
   summary: "The replies to an acquire are delayed, and its worker is paused, until the TTL has expired",
@@ -97,7 +100,7 @@ export const slowJob: Scenario = {
   ],
 };
 
-/** Why a lock has a token: a late release must not delete the lock of the next holder. */
+/** Tests the owner check: a release after the TTL has expired must not delete the next holder's lock. */
 export const overrunRelease: Scenario = {
   name: "overrun-release",
   summary:
@@ -194,7 +197,7 @@ const lateHolderPremises: readonly Premise[] = [
   { check: "late effects", class: "after a long stop", why: whyLateHolder },
   { check: "duplicates", class: "concurrent", why: whyLateHolder },
   { check: "duplicates", class: "sequential", why: whyLateHolder },
-  // A fencing token stops a late writer only after the next holder has written.
+  // Lost updates are expected even with fencing, which rejects a late writer only after the next holder has written.
   { check: "lost work", class: "lost update", why: whyLateHolder },
 ];
 
@@ -208,15 +211,15 @@ export const shortLease: Scenario = {
     ...quick,
     workers: 4,
     ttlMs: 1_000,
-    // A job of 300 ms ends before the first renewal. The stopped worker renews when it is resumed, and must not renew
-    // another worker's lock.
+    // Normal 300 ms jobs end before this first renewal. Only the paused worker renews, on resuming, and it must not extend the next
+    // holder's lock.
     renewEveryMs: 400,
     load: { jobs: shortLeaseJobs },
     faults: [
-      // A release in two steps: its DEL arrives when the lease is over.
+      // Targets a non-atomic release (GET, then DEL): the DEL arrives after the lease has expired.
       "delay-request(command='DEL|UNLINK', delay=900ms, target=client:1)",
       "worker-stop(on=grant, after=50ms, for=2s, target=worker:2)",
-      // An acquire in two steps: the second one fails, or never comes. Then the holder dies.
+      // Targets a non-atomic acquire (SETNX, then EXPIRE): the EXPIRE fails or is never sent, and then the holder dies.
       "error-reply(command='PEXPIRE|EXPIRE', error=TRYAGAIN, target=client:3)",
       "worker-kill(on=grant, after=50ms, target=worker:3)",
       `pause-between(command='${ACQUIRE}', target=client:4, for=600ms)`,

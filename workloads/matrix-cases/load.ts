@@ -3,7 +3,7 @@ import { needsOwnAcquire } from "./needs.ts";
 import { callsOf, eventsOf, faultDuringAcquire, faultHappened, faultWithinHold, holdWindowsOf } from "./reach.ts";
 import { ACQUIRE, quick, steadyJobs } from "./timing.ts";
 
-/** The scenarios that have this fault test more than clocks. So a lock whose clock cannot be moved runs them without it. */
+/** The clock skew fault for a scenario. Locks in other languages, whose clocks cannot be shifted, run the scenario without it. */
 const wrongClock = ({ isBridged }: ScenarioLock): string[] =>
   isBridged ? [] : ["worker-clock(target=worker:3, offset=+60s)"];
 
@@ -19,7 +19,7 @@ export const article: Scenario = {
     visibilityMs: 2_000,
     queueOn: "lock",
     load: { perMinute: 1_200, time: { kind: "lognormal", p50Ms: 650, p99Ms: 4_000, maxMs: 3_000 } },
-    // The faults of the profile `article`. The worker stops while Redis answers, and for longer than the visibility timeout.
+    // The default faults. The worker is paused after Redis has resumed, for longer than the queue's visibility timeout.
     faults: [
       "jitter(base=0.2ms, p99=1.5ms)",
       "redis-pause(at=600ms, for=2s)",
@@ -53,10 +53,10 @@ export const contention: Scenario = {
     load: { perMinute: 5_400, keys: KEYS, time: { kind: "lognormal", p50Ms: 15, p99Ms: 80, maxMs: 150 } },
     faults: [
       "jitter(base=0.2ms, p99=5ms)",
-      // Finds locks that compare times of two workers, or make fencing tokens of them.
+      // Clock skew exposes locks that compare different workers' clocks, or derive fencing tokens from the time.
       ...wrongClock(lock),
       "redis-pause(at=1s, for=700ms)",
-      // At the end of the round, since a key whose release fails stays until its TTL ends.
+      // Inject errors late in the round, because a failed release blocks its key for a whole TTL.
       `error-reply(command='${ACQUIRE}', probability=0.3, error=TRYAGAIN, at=3.2s, for=600ms)`,
     ].join(", "),
     roundMs: 4_000,
@@ -146,7 +146,7 @@ export const jobThrows: Scenario = {
     ...quick,
     workers: 2,
     concurrency: 2,
-    // Much longer than the wait for the next delivery: a lock that is not released but only expires is found.
+    // The TTL far exceeds the redelivery delay, to expose a lock that is left to expire instead of being released.
     ttlMs: 5_000,
     job: "fails-once",
     load: { jobs: steadyJobs({ everyMs: 200, untilMs: 1_500, forMs: 100 }) },

@@ -3,20 +3,20 @@ import type { ScenarioLock } from "../../harness/contracts/scenario.ts";
 /** Gives the reason why a scenario does not apply to a lock, or undefined if it does. */
 type Need = (lock: ScenarioLock) => string | undefined;
 
-/** A lock that runs a function counts too, because it may renew itself without declaring it. */
+/** Limits a scenario to self-renewing locks. Callback-style locks qualify too, because they may renew without declaring it. */
 export const needsRenewal: Need = ({ capabilities }) =>
   capabilities.renewal === "auto" || capabilities.tellsLoss === false
     ? undefined
     : "this test applies only to locks that renew themselves";
 
-/** For locks that renew themselves, or that their holder renews. */
+/** Limits a scenario to locks that can be renewed, automatically or manually. */
 export const needsSomeRenewal: Need = (lock) =>
   lock.capabilities.renewal === "none" && needsRenewal(lock) !== undefined ? "this lock cannot be renewed" : undefined;
 
 export const needsNoRenewal: Need = ({ capabilities }) =>
   capabilities.renewal === "auto" ? "this test applies only to locks that do not renew themselves" : undefined;
 
-/** For scenarios in which a holder outlives its TTL. */
+/** Limits a scenario to locks that expire, so that a holder can outlive its TTL. */
 export const needsTtl: Need = ({ capabilities }) =>
   capabilities.lease === "never"
     ? "this lock never expires, so no other worker can take it over from a slow holder"
@@ -41,11 +41,11 @@ export const needsCommandTimeout: Need = ({ capabilities }) =>
 export const needsSentinel: Need = ({ capabilities }) =>
   capabilities.sentinel === false ? "this lock does not support Redis Sentinel" : undefined;
 
-/** For scenarios that delay or lose the lock's own commands. */
+/** Limits a scenario to locks that send Redis commands, which the proxy can delay or drop. */
 export const needsRedis: Need = ({ capabilities }) =>
   capabilities.usesRedis === false ? "this test disrupts Redis commands, and this lock sends none" : undefined;
 
-/** For scenarios in which jobs compete for a key. The lock inside a queue has one key for each job. */
+/** Excludes a queue's built-in job lock from scenarios in which jobs compete for a key, because it has one key per job. */
 export const needsOwnAcquire: Need = ({ queue }) =>
   queue === undefined ? undefined : "this is the queue's built-in job lock, which other jobs cannot request";
 
@@ -54,7 +54,7 @@ export const needsQueue =
   ({ queue }) =>
     queue === name ? undefined : `this test applies only to the built-in lock of the queue ${name}`;
 
-/** Combines needs. The result gives the reason of the first need that is not met. */
+/** Combines a scenario's preconditions into one, which returns the reason of the first that fails. */
 export const firstOf =
   (...needs: readonly Need[]): Need =>
   (lock) => {

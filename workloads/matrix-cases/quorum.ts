@@ -5,7 +5,7 @@ import { jobsOfOneKey, quick, steadyJobs } from "./timing.ts";
 
 const TTL_MS = 500;
 
-/** Nodes that receive every byte and never answer. A client without a time limit waits for them without end. */
+/** Builds a scenario in which some of five nodes accept data but never answer. A client without a timeout waits for them forever. */
 function hole(nodes: 1 | 3, commandTimeoutMs?: number): Scenario {
   const limit = commandTimeoutMs === undefined ? "" : `, with a command timeout of ${commandTimeoutMs} ms`;
   return {
@@ -44,7 +44,7 @@ interface SplitView {
   name: string;
   summary: string;
   correctLock: string;
-  /** What happens to node 3, which belongs to both majorities. */
+  /** The fault to inject on node 3, the only node that both clients' majorities share. */
   fault: string;
   faultName: string;
 }

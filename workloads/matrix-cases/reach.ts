@@ -4,10 +4,10 @@ import type { FaultDetail, HistoryEvent } from "../../harness/contracts/history.
 import type { LockCapabilities } from "../../harness/contracts/lock-adapter.ts";
 import type { ReachCondition } from "../../harness/contracts/scenario.ts";
 
-// Reach conditions: what must happen in a run, so that the scenario can judge the lock. The shared conditions come
-// first, then the functions that read the history.
+// Reach conditions check that the situation that a scenario is meant to test actually occurred in a run. If it did not, the run says
+// nothing about the lock. The shared conditions come first, and then the helpers that read the history.
 
-/** A fault of this name began while a lock was held. If the fault targets a worker, this worker must be the holder. */
+/** Requires that the named fault began while a lock was held. If the fault targets a worker, that worker must be the holder. */
 export function faultWithinHold(fault: string): ReachCondition {
   return {
     name: `${fault} began while a lock was held`,
@@ -15,7 +15,7 @@ export function faultWithinHold(fault: string): ReachCondition {
   };
 }
 
-/** Each fault of this name with each hold during which it began. */
+/** Pairs each occurrence of the named fault with each lock that was held when it began. */
 export function withinHold(round: ArmRound, fault: string): { window: FaultWindow; hold: HoldWindow }[] {
   const holds = holdWindowsOf(round);
   return windowsOf(round, fault).flatMap((window) =>
@@ -26,7 +26,7 @@ export function withinHold(round: ArmRound, fault: string): { window: FaultWindo
   );
 }
 
-/** A fault of this name was in force while an acquire waited for its answer. */
+/** Requires that the named fault was active while an acquire was in progress. */
 export function faultDuringAcquire(fault: string): ReachCondition {
   return {
     name: `${fault} was active while an acquire waited for its answer`,
@@ -43,12 +43,15 @@ export const faultHitCall = (fault: string, operation: "acquire" | "release"): R
     windowsOf(round, fault).some((window) => callsOf(round, operation).some((call) => wasHit(call, window))),
 });
 
-/** A call that is still waiting when an outage ends must have spent this long in it. Otherwise it may not have sent anything yet. */
+/**
+ * A lock call that outlasts an outage counts as hit only if it overlapped the outage this long. Otherwise it may not have sent
+ * anything yet.
+ */
 const MIN_WAIT_IN_OUTAGE_MS = 500;
 
 /**
- * Whether a fault affected one of the call's commands. The proxy records this for a fault that selects commands. It cannot see a
- * connection that an outage refused, so an outage hit the call if the call ran, or waited, while nothing could reach Redis.
+ * Whether a fault affected a lock call. For command faults, the proxy records the hits. It cannot see refused connections, so for an
+ * outage this checks whether the call ran or waited during that outage.
  */
 export function wasHit(call: Window, fault: FaultWindow): boolean {
   if (fault.hits) {
@@ -95,7 +98,10 @@ export const othersAskedTooLate: ReachCondition = {
   },
 };
 
-/** A request from before the fault shows nothing about it. A holder that was told of its loss needs no rival. */
+/**
+ * Requires that a held lock was contested after the fault began, since earlier requests do not test the fault. It is also met if the
+ * holder was told that it lost the lock.
+ */
 export const othersAskedAfter = (fault: string): ReachCondition => ({
   name: `another job requested a held key after ${fault} began`,
   reached: (round) => withinHold(round, fault).some(({ window, hold }) => wasContested(round, hold, window.startNs)),
@@ -161,7 +167,10 @@ interface Window {
 
 type FaultWindow = Window & Pick<FaultDetail, "hits">;
 
-/** When the faults of this name were active. An instant fault has no length. An unhealed fault lasts to the end. */
+/**
+ * Returns the periods in which the named fault was active. An instantaneous fault has zero length, and an unhealed one lasts to the
+ * end.
+ */
 export function windowsOf({ events }: ArmRound, name: string): FaultWindow[] {
   const windows = new Map<string, FaultWindow>();
   // At the end of a round, every lasting fault is healed. So a fault without a heal event was instant.
@@ -189,7 +198,7 @@ interface HoldWindow extends Window {
   worker: number;
   key: string;
   execution: string;
-  /** When its acquire was called. */
+  /** When acquire was called for this lock. */
   askedNs: number;
 }
 
@@ -199,7 +208,8 @@ export function holdWindowsOf({ events }: ArmRound): HoldWindow[] {
   const asked = new Map<string, number>();
   const endNs = events.at(-1)?.atNs ?? 0;
   for (const { op, phase, execution = "", worker, key = "", token, outcome, atNs } of events) {
-    // In virtual time a kill and the death share one instant, which still belongs to the hold.
+    // Add 1 ns, because in virtual time the kill and the exit have the same timestamp, and the kill must count as while the lock was
+    // held.
     if (op === "worker" && (outcome === "killed" || outcome === "crashed"))
       for (const hold of holds) if (hold.worker === worker) hold.endNs = Math.min(hold.endNs, atNs + 1);
     if (op === "acquire" && phase === "invoke") asked.set(execution, atNs);
@@ -250,6 +260,6 @@ export function eventsOf({ events }: ArmRound, op: HistoryEvent["op"], outcome?:
   return events.filter((event) => event.op === op && (outcome === undefined || event.outcome === outcome));
 }
 
-/** What the lock said about itself when its workers started. */
+/** Returns the capabilities that the lock declared when its workers started. */
 export const declaredCapabilities = (round: ArmRound): Partial<LockCapabilities> =>
   eventsOf(round, "worker", "ready").find(({ detail }) => detail?.capabilities)?.detail?.capabilities ?? {};

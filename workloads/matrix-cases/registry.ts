@@ -27,7 +27,7 @@ import { eviction, failoverLostWrite, flush, minorityPrimary, outage, redisStop 
 import { isSearched } from "./timing.ts";
 import { bullmqScenarios, killBetween, killHolder, rollingDeploy } from "./workers.ts";
 
-/** Every scenario, in the order of the table. */
+/** All lock scenarios, in the order in which the results table lists them. */
 export const scenarioRegistry: readonly Scenario[] = [
   article,
   contention,

@@ -32,7 +32,7 @@ function lostRenewals(name: string, summary: string, faultName: string, fault: s
       {
         name: "the fault hit a renewal",
         usualReason: "It hits 30% of the renewals at random, so try another --seed.",
-        // Histories of releases before 0.6.0 have no `hits`.
+        // Requires that the fault hit a command while the lock was held. Histories from before 0.6.0 have no `hits`, and are accepted.
         reached: (round) =>
           withinHold(round, faultName).some(
             ({ window: { hits }, hold }) => hits?.some(({ atNs }) => atNs < hold.endNs) ?? true,
@@ -83,7 +83,7 @@ export const slowNetwork: Scenario = {
   reach: [othersAskedAfterTtl],
 };
 
-/** On five nodes every lock takes five times as many commands, so there are fewer locks. */
+/** The load for single-server and five-node locks. The latter send five times as many commands, so they get fewer cycles. */
 const onOneServer = { cycles: 2_000, inFlight: 100 };
 const onSeveral = { cycles: 600, inFlight: 25 };
 /** The share of the planned locks that must have been released. */
@@ -99,7 +99,7 @@ export const releaseRacesRenewal: Scenario = {
     workers: 2,
     ttlMs: 1_000,
     visibilityMs: 1_000,
-    // A hold lasts up to one TTL, and every library renews at least once within a TTL.
+    // Hold each lock for up to one TTL, within which every library renews at least once.
     load: { ...(capabilities.nodes > 1 ? onSeveral : onOneServer), holdMs: 1_000 },
     faults: "jitter(base=0.2ms, p99=20ms)",
     roundMs: 7_000,

@@ -18,8 +18,8 @@ import { jobsOfOneKey, quick, steadyJobs, worker1First } from "./timing.ts";
 const LAG_MS = 600;
 
 /**
- * A lock that only knows its first server never asks the new primary, so the scenario says nothing about it. A lock
- * that does not use Redis always meets this condition. If the trace does not show the key, a grant is enough.
+ * Requires that the lock contacted the new primary after a Sentinel failover, without which the scenario tests nothing. Locks that do
+ * not use Redis always qualify. If the command trace does not show the key, a successful acquire is enough.
  */
 const promotedWasAsked: ReachCondition = {
   name: "a lock was requested from the primary that the sentinels promoted",

@@ -1,18 +1,18 @@
 import type { ScenarioJob, ScenarioLock, ScenarioPlan } from "../../harness/contracts/scenario.ts";
 
-/** Most scenarios use these times: a job that was refused comes again soon. */
+/** Queue settings for fast redelivery, so that a job that failed to get its lock is retried soon. */
 export const quick = { visibilityMs: 100, claimIntervalMs: 30 } as const satisfies Partial<ScenarioPlan>;
 
 /**
- * A fault by which worker 1 gets the lock first: the requests of the other workers take 150 ms longer. The faults of a
- * scenario can then be aimed at worker 1 as the holder.
+ * Returns a latency fault that delays the other workers' requests by 150 ms, so that worker 1 acquires first. A scenario can then
+ * target worker 1 as the holder.
  */
 export const worker1First = (others: number, forTime = "600ms", at?: string): string =>
   `latency(base=150ms, direction=requests, target=client:2${others > 1 ? `..${others + 1}` : ""}, for=${forTime}${at ? `, at=${at}` : ""})`;
 
 /**
- * The same for two workers and any lock. The proxy cannot delay a lock that does not use Redis. For such a lock worker 2 is
- * stopped until worker 1 has had time to acquire. Jobs may begin at `fromMs`.
+ * Returns faults that let worker 1 acquire before worker 2, and the earliest job start. The proxy cannot delay a lock that does not
+ * use Redis, so in that case worker 2 is paused instead.
  */
 function worker1FirstOfTwo({ capabilities }: ScenarioLock): { faults: string; fromMs: number } {
   return capabilities.usesRedis === false
@@ -49,18 +49,18 @@ export function steadyJobs(times: { everyMs: number; untilMs: number; forMs: num
   return jobs;
 }
 
-// The Redis commands that locks use. The proxy cannot distinguish a renewal from a release if both use EVAL. So a
-// scenario selects the command by the time of its fault.
+// Fault filters for the commands of each lock operation. The proxy cannot tell a renewal from a release if both use EVAL, so scenarios
+// distinguish them by timing.
 
 export const ACQUIRE = "SET|SETNX|EVAL";
 export const RENEW = "EVAL|PEXPIRE|SET";
-/** Creates a fencing token, by itself or within the script that takes the lock. */
+/** The commands that may generate a fencing token, either separately or within the acquire script. */
 export const MINT = "INCR|HINCRBY|EVAL";
 export const DELETE = "DEL|UNLINK|EVAL";
 
 /**
- * How long a fault waits for another worker to take over a key. A lock may ignore the TTL that it is given. The search in virtual
- * time waits for such a lock's own TTL at no cost, but any other lock needs the real wait.
+ * How long a fault waits for another worker to take over a key. A lock may ignore the requested TTL and use a longer one. The
+ * virtual-time search covers that case cheaply, so only locks that cannot be simulated need the long wait.
  */
 export const takeoverWaitMs = (lock: ScenarioLock): number => (isSearched(lock) ? 3_000 : 65_000);
 

@@ -80,7 +80,7 @@ function createWorker(context: QueueContext): QueueConsumer {
   forwardEvents(worker, onEvent);
 
   async function process(job: BullmqJob, token = ""): Promise<void> {
-    // A fetch that was waiting when the worker paused still brings its job.
+    // A fetch that was in flight when the worker paused can still return a job. Postpone such a job, like any unacknowledged one.
     if (taking && (await deliver(job, token))) return;
     await postpone(job, token, context);
     throw new DelayedError();
@@ -139,7 +139,7 @@ function completionOf(job: BullmqJob): Promise<void> {
         return next;
       } catch (error) {
         const cause = goneOr(error);
-        // Any other error is a connection error, and the worker tries again.
+        // Reject only if BullMQ refused the completion. Other errors are connection errors, which its worker retries.
         if (cause !== error) reject(cause);
         throw error;
       }
@@ -187,7 +187,7 @@ function createManualConsumer(context: QueueContext): QueueConsumer {
         return new Promise<undefined>((resolve) => setTimeout(() => resolve(undefined), 50));
       });
       if (job && taking) void handle(job, token, handler);
-      // A fetch that was waiting when the worker paused still brings its job.
+      // A fetch that was in flight when the worker paused can still return a job, so put that job back.
       else if (job) await postpone(job, token, context).catch(() => {});
     }
   }
@@ -209,7 +209,7 @@ function createManualConsumer(context: QueueContext): QueueConsumer {
       lockKey: `${worker.toKey(job.id ?? "")}:lock`,
       ack() {
         acknowledged ??= complete().catch((error: unknown) => {
-          // Allow another call, because the reply may have been lost.
+          // Let the caller retry the acknowledgement, because its reply may have been lost.
           acknowledged = undefined;
           throw error;
         });
@@ -268,7 +268,7 @@ const loadBullmq = (): Bullmq => loadPackage<Bullmq>(bullmqPackage);
 
 const QUEUE_NAME = "jobs";
 
-/** BullMQ's own prefix below that of the run. */
+/** BullMQ's usual key prefix, nested under the run's prefix. */
 const bullmqPrefix = (keyPrefix: string) => `${keyPrefix}bull`;
 
 /** BullMQ's default: how often a job may stall. */
@@ -300,7 +300,10 @@ export function bullmqSettings({ visibilityMs, options = {} }: Pick<QueueContext
   return { lockDuration: lockDurationMs, stalledInterval: stalledIntervalMs ?? lockDurationMs, maxStalledCount };
 }
 
-/** Schedules a job's redelivery. Unlike an error, this uses none of its attempts, which a dead worker's lock could outlast. */
+/**
+ * Schedules a job's redelivery without failing it. Failures would use up the job's attempts, perhaps before a dead worker's lock has
+ * expired.
+ */
 const postpone = (job: BullmqJob, token: string, { visibilityMs }: QueueContext): Promise<void> =>
   job.moveToDelayed(Date.now() + visibilityMs, token);
 
@@ -314,7 +317,7 @@ function toDelivery(
     ...job.data,
     id: job.id ?? "",
     attempt: job.attemptsStarted,
-    // BullMQ's lock of the job shows which worker has it.
+    // Checks that this worker still owns the job, by comparing the token in BullMQ's job lock.
     look: async () => (await client.get(lockKey)) === token,
     ack,
   };
@@ -344,7 +347,7 @@ function forwardEvents(worker: BullmqWorker, onEvent: QueueContext["onEvent"]): 
   worker.on("error", ({ message }) => emit({ event: "error", message }));
 }
 
-/** Adds jobs to a BullMQ queue. The job's name is its id, so that BullMQ's events name it. */
+/** Creates a BullMQ producer. Holdfast's job name is used as the BullMQ job id, so that BullMQ's events identify the job. */
 function createProducer({ node, keyPrefix, visibilityMs }: QueueProducerContext): QueueProducer {
   const { Queue } = loadBullmq();
   const queue = new Queue(QUEUE_NAME, { connection: ioredisOptions(node), prefix: bullmqPrefix(keyPrefix) });

@@ -2,7 +2,7 @@ import type { QueueRegistryEntry } from "../../harness/contracts/module-ref.ts";
 
 const bullmqOptions = ["lockDurationMs", "stalledIntervalMs", "maxStalledCount"];
 
-/** Every queue that ships. */
+/** The registry of built-in queues. */
 export const queueRegistry: readonly QueueRegistryEntry[] = [
   {
     name: "streams",

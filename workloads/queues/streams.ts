@@ -12,8 +12,8 @@ import type {
 
 const GROUP = "workers";
 /**
- * How long one blocking read waits on the server, ms. Redis serves the oldest read first. So a short time would change
- * by chance which worker gets the next job.
+ * The timeout of a blocking XREADGROUP. Redis serves the longest-waiting reader first, so frequent timeouts would randomize which
+ * worker gets the next job.
  */
 const BLOCK_MS = 30_000;
 /** The warm-up of a producer: how many batches it sends, and how many jobs a batch has. */
@@ -40,7 +40,7 @@ const GIVE_BACK = `
 local pending = redis.call("XPENDING", KEYS[1], ARGV[1], ARGV[4], ARGV[4], 1, ARGV[2])[1]
 if pending then redis.call("XCLAIM", KEYS[1], ARGV[1], ARGV[2], 0, ARGV[4], "IDLE", ARGV[3], "RETRYCOUNT", pending[4] - 1) end`;
 
-/** Acknowledged messages leave the stream, so that its length is what is waiting or pending. */
+/** Acknowledges a message and deletes it, so that the stream's length counts only waiting and pending jobs. */
 const ACKNOWLEDGE = `
 redis.call("XACK", KEYS[1], ARGV[1], ARGV[2])
 return redis.call("XDEL", KEYS[1], ARGV[2])`;
@@ -70,9 +70,10 @@ function createConsumer(context: QueueContext): QueueConsumer {
   let loop: Promise<void> = Promise.resolve();
 
   function begin(handler: DeliveryHandler, [id, fields, deliveries = 1]: Message): void {
-    // A read and a claim can both ask for the last free slot.
+    // Return the message if there is no capacity. XREADGROUP and XAUTOCLAIM run concurrently, and may both fetch for the last free
+    // slot.
     if (running >= context.concurrency) {
-      // After an error, the message comes again when its visibility timeout has passed.
+      // Errors can be ignored, because the message is redelivered after its visibility timeout anyway.
       client.giveBack(stream, GROUP, context.consumer, context.visibilityMs, id).catch(() => {});
       return;
     }
@@ -207,7 +208,7 @@ function createProducer({ node, keyPrefix }: Pick<QueueContext, "node" | "keyPre
       xdel = 0,
       xlen = 0,
     }) {
-      // Each of the three scripts calls one command that nothing else sends.
+      // Count the queue's script calls by the one command that is unique to each of its three scripts.
       const scripts = xautoclaim + xclaim + xack;
       return 2 * scripts + xadd + xreadgroup + xpending + xdel + xlen;
     },
@@ -220,7 +221,7 @@ function createProducer({ node, keyPrefix }: Pick<QueueContext, "node" | "keyPre
 function connect(node: LockNode): QueueClient {
   const client = new Redis({
     ...ioredisOptions(node),
-    // A queue's client waits for its server for as long as it takes.
+    // Retry commands indefinitely while Redis is unavailable.
     maxRetriesPerRequest: null,
     scripts: {
       claim: { lua: CLAIM, numberOfKeys: 1 },

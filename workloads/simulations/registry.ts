@@ -2,7 +2,7 @@
 export interface ShippedSimulation {
   name: string;
   summary: string;
-  /** What is wrong with the version `broken/NAME`. */
+  /** Describes the bug in the simulation's deliberately broken variant, `broken/NAME`. */
   bug: string;
   needsPackage?: string;
 }

@@ -47,7 +47,7 @@ export interface RealOrder {
   /** The same schedule in virtual time, with its timeline. */
   virtual: VirtualRun;
   redis: RedisInstallation;
-  /** Passed to the simulation unchanged. See `ScheduleRunRequest.hints`. */
+  /** Extra settings for a race condition scenario, which are passed through unchanged. */
   hints?: unknown;
   /**
    * Set to check whether a fault-free failure also occurs on real processes. The run then uses Node's own loader, and ends as soon as

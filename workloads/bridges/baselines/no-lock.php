@@ -1,5 +1,5 @@
 <?php
-// The baseline of the throughput benchmark: it crosses the bridge, and locks nothing.
+// A no-op lock. The throughput benchmark uses it to measure the cost of calling into this language.
 function with_lock(string $name, int $ttlMs, callable $work): void
 {
     $work();

@@ -1,4 +1,4 @@
-"""The baseline of the throughput benchmark: it crosses the bridge, and locks nothing."""
+"""A no-op lock. The throughput benchmark uses it to measure the cost of calling into this language."""
 
 
 def with_lock(name, ttl_ms, work):

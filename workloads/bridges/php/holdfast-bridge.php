@@ -1,6 +1,6 @@
 <?php
-// Lets Holdfast call with_lock($name, $ttlMs, $work) of the file that is its argument. Each call has a fiber (PHP 8.1).
-// Fibers take turns only within $work. So the lock must not wait for a key, because its holder may be in this process.
+// Lets Holdfast call with_lock($name, $ttlMs, $work) in the file named on the command line. Each call runs in its own fiber (PHP 8.1).
+// Fibers switch only within $work. So the lock must not block on a key, because its holder may be in this process.
 namespace HoldfastBridge;
 
 final class JobFailed extends \RuntimeException {}
@@ -49,7 +49,7 @@ function refuse(string $reason): never
     exit(1);
 }
 
-// What the lock prints goes to stderr, so that it is not taken for a report.
+// Redirect the lock's own output to stderr, because stdout carries the messages to Holdfast.
 ini_set('display_errors', 'stderr');
 ob_start(function (string $text): string {
     fwrite(STDERR, $text);

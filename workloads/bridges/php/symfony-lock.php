@@ -17,7 +17,7 @@ function connect(): Redis
 function with_lock(string $name, int $ttlMs, callable $work): void
 {
     static $redis, $factory;
-    // A client of phpredis that has lost its server does not connect again.
+    // Reconnect explicitly, because a phpredis client that has lost its server stays disconnected.
     if (!$redis?->isConnected()) $factory = new LockFactory(new RedisStore($redis = connect()));
     $lock = $factory->createLock($name, $ttlMs / 1000, autoRelease: false);
     if (!$lock->acquire()) return;

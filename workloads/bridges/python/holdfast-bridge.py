@@ -1,4 +1,4 @@
-"""Lets Holdfast call with_lock(name, ttl_ms, work) of the file that is its argument. Each call has a thread."""
+"""Lets Holdfast call with_lock(name, ttl_ms, work) in the file named on the command line. Each call runs in its own thread."""
 import importlib.util
 import inspect
 import json
@@ -9,7 +9,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from time import perf_counter_ns
 
-# What the lock prints goes to stderr, so that it is not taken for a report.
+# Redirect the lock's own output to stderr, because stdout carries the messages to Holdfast.
 reports = os.fdopen(os.dup(1), "w")
 os.dup2(2, 1)
 reporting = threading.Lock()
@@ -61,5 +61,5 @@ for line in sys.stdin:
         threads.submit(run, call, *arguments)
     else:
         endings[call].put(*arguments)
-# The worker is gone, so nobody would end the calls that still wait.
+# Holdfast has closed stdin. Exit immediately, because the pending lock calls would never be finished.
 os._exit(0)

@@ -1,4 +1,4 @@
-# Lets Holdfast call with_lock(name, ttl_ms) { work } of the file that is its argument. Each call has a thread.
+# Lets Holdfast call with_lock(name, ttl_ms) { work } in the file named on the command line. Each call runs in its own thread.
 require "json"
 
 module HoldfastBridge
@@ -40,7 +40,7 @@ module HoldfastBridge
   end
 end
 
-# What the lock prints goes to stderr, so that it is not taken for a report.
+# Redirect the lock's own output to stderr, because stdout carries the messages to Holdfast.
 $stdout.reopen($stderr)
 begin
   load ARGV[0]
@@ -49,5 +49,5 @@ rescue ScriptError, StandardError => e
 end
 abort "it must define with_lock(name, ttl_ms), which yields" unless respond_to?(:with_lock, true)
 HoldfastBridge.serve
-# The worker is gone, so nobody would end the calls that still wait.
+# Holdfast has closed stdin. Exit immediately, because the pending lock calls would never be finished.
 exit!(0)

@@ -1,21 +1,21 @@
 import type { CrdtAdapter, CrdtModule, Mutant } from "../../../harness/contracts/crdt-adapter.ts";
 import { zoo } from "../zoo.ts";
 
-/** The name and the mistake of a CRDT that is broken on purpose. Both come from zoo.ts. */
+/** The name and bug description of a deliberately broken CRDT, both from the list in zoo.ts. */
 export interface BrokenHead {
   name: string;
   broken: Mutant;
 }
 
-/** A data type that gets its name from the zoo. */
+/** A CRDT definition without its name and bug description, which zoo.ts supplies. */
 export type Unnamed<Type> = Omit<Type, "name" | "broken">;
 
 type Maker = (broken: BrokenHead, options: Readonly<Record<string, unknown>>) => object;
 
 /**
- * The CRDTs of one module, by name.
- * @param makers the functions that make the adapters, by their names in zoo.ts
- * @param adapterOptions the options of the adapters that have any, by the same names
+ * Builds a module's deliberately broken CRDTs, adding each one's metadata from zoo.ts.
+ * @param makers the adapter factories, keyed by their names in zoo.ts
+ * @param adapterOptions the options that some adapters accept, under the same keys
  */
 export function brokenCrdts(
   makers: Readonly<Record<string, Maker>>,

@@ -51,7 +51,7 @@ export const crdts = brokenCrdts(
   { "counter-overflow": { bits: "Number of bits in the logical counter, 2 by default" } },
 );
 
-/** A document that merges its fields with `choose`. Everything else is correct. */
+/** Creates a replica class that resolves field conflicts with the deliberately faulty `choose`, and is otherwise correct. */
 function fieldsBy(choose: (ours: Register, theirs: Register) => Register): DocumentReplicaClass {
   const merges = {
     ...DOCUMENT_MERGES,
@@ -64,7 +64,7 @@ function fieldsBy(choose: (ours: Register, theirs: Register) => Register): Docum
   };
 }
 
-/** Fields without deletions. So a mistake with timestamps always shows as the wrong write winning. */
+/** A schema without deletions, so that a timestamp bug always shows up as the wrong write winning. */
 const WRITES_ONLY: readonly Field[] = [
   { name: "fields", type: "map", keys: DEFAULT_KEYS, conflict: "lww", deletable: false },
 ];
@@ -150,7 +150,10 @@ class DriftRefusedTooLate extends DocumentReplica {
   }
 }
 
-/** @param bits the width of the counter. Real clocks have 16 bits. Fewer bits overflow within a short schedule */
+/**
+ * Creates a replica class whose hybrid logical clock's counter wraps around.
+ * @param bits the counter's width. Real clocks use 16 bits, but fewer overflow within a short test
+ */
 function overflowing(bits: number): DocumentReplicaClass {
   const mask = 2 ** bits - 1;
   return class extends DocumentReplica {

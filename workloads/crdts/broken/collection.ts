@@ -21,7 +21,7 @@ export const crdts = brokenCrdts({
 
   "collects-by-age": (broken) => pureAdapter({ ...collectsByAge, ...broken }),
 
-  /** This set collects after each message, and considers only the regions that it can reach. */
+  /** Deliberate bug: garbage-collects tombstones once the reachable regions have seen them, ignoring the unreachable ones. */
   "collects-by-live-members": (broken) =>
     pureAdapter({
       ...collectedSetType,
@@ -52,10 +52,7 @@ export const crdts = brokenCrdts({
       receive: (ours, theirs, { id, regions }) => collectStable(mergeForgetting(id, ours, theirs), regions),
     }),
 
-  /**
-   * A state may be old in one part and new in another. This set ignores only states that are old in all parts, and so
-   * takes in removed elements again.
-   */
+  /** Deliberate bug: ignores only incoming states that are entirely old. A partly old state then resurrects removed elements. */
   "ignores-only-old-states": (broken) =>
     pureAdapter({
       ...collectedSetType,
@@ -66,25 +63,24 @@ export const crdts = brokenCrdts({
 });
 
 /**
- * Merges as the collected set does, but keeps an add that the sender has removed together with its tombstone. A usual
- * set with tombstones treats an add as removed only if there is a tombstone for it. So such a set must not remove
- * tombstones too early.
+ * A merge that treats an add as removed only if there is a tombstone for it, as an ordinary OR-set does. If the sender has
+ * garbage-collected that tombstone too early, the removal is lost.
  */
 function mergeTrustingTombstones(region: string, ours: CollectedSet, theirs: CollectedSet): CollectedSet {
   return mergeCollectedSets(region, ours, withAdds(theirs, ours));
 }
 
-/** Like `mergeTrustingTombstones`, but also accepts an add again that this replica has collected. */
+/** Like `mergeTrustingTombstones`, but also resurrects adds whose tombstones this replica has garbage-collected. */
 function mergeForgetting(region: string, ours: CollectedSet, theirs: CollectedSet): CollectedSet {
   return mergeCollectedSets(region, withAdds(ours, theirs), withAdds(theirs, ours));
 }
 
-/** A correct collection: it drops only what every region is known to have seen. */
+/** Correct garbage collection: drops only the tombstones that every region is known to have seen. */
 function collectStable(set: CollectedSet, regions: readonly string[]): CollectedSet {
   return collectTombstones(set, stableCut(set, regions));
 }
 
-/** The set with the other's adds, as if it had never collected them. */
+/** Returns `set` plus each of `other`'s adds for which it has no tombstone, even adds that it has already garbage-collected. */
 function withAdds(set: CollectedSet, other: CollectedSet): CollectedSet {
   let { elements } = set;
   for (const [at, element] of other.elements.keys.entries()) {
@@ -105,7 +101,7 @@ interface AgeingSet {
 
 const GRACE_MS = 60_000;
 
-/** This set collects old tombstones after each message. */
+/** Deliberate bug: garbage-collects tombstones by age, whether or not every region has seen them. */
 const collectsByAge: Unnamed<PureType<AgeingSet, CollectedSet, VersionVector>> = {
   fields: collectedSetType.fields,
   initial: (context) => ({ set: collectedSetType.initial(context), seenAtMs: emptyMap() }),

@@ -93,7 +93,7 @@ interface Slots {
 const copy = ({ p, n }: Slots): Slots => ({ p: new Map(p), n: new Map(n) });
 const sum = (slots: Map<string, number>) => [...slots.values()].reduce((total, value) => total + value, 0);
 
-/** A counter that changes its slots in place, and hands them out. */
+/** Deliberate bug: a counter that exports its mutable state without copying it, so later updates change earlier snapshots. */
 class SnapshotSharesLiveState implements Replica<Slots, Slots> {
   private readonly context: ReplicaContext<Slots>;
   private readonly slots: Slots;
@@ -137,11 +137,11 @@ class SnapshotSharesLiveState implements Replica<Slots, Slots> {
 
 interface PurseAndCounter {
   readonly counter: BoundedCounter;
-  /** Extra rights, which this type wrongly adds when a transfer arrives again. */
+  /** The extra quota that this broken counter gains when a transfer is delivered twice. */
   readonly purse: number;
 }
 
-/** The sum of the rights that other regions gave to this region. */
+/** Returns the quota that the counter's grants leave to this region, ignoring what it has used. */
 function received({ granted }: BoundedCounter, { id }: PureContext): number {
   return rightsOf({ granted, used: { keys: [], values: [] } }, id);
 }

@@ -34,7 +34,7 @@ import {
 } from "../types/version-vector.ts";
 import { brokenCrdts } from "./broken-crdts.ts";
 
-/** A set, and what each other region has acknowledged. */
+/** A delta-replicated set, with the version that each peer region has acknowledged. */
 interface Acknowledging {
   readonly set: DeltaState<LiveAdds, SetChange>;
   readonly acknowledged: SortedMap<VersionVector>;
@@ -81,7 +81,7 @@ export const crdts = brokenCrdts({
       },
     }),
 
-  /** A region that comes back from an old backup lacks what it had acknowledged. */
+  /** Deliberate bug: never resends acknowledged deltas, although a region that is restored from a backup has lost them. */
   "acknowledged-for-ever": (broken) =>
     pureAdapter<Acknowledging, Acknowledged, VersionVector>({
       ...broken,
@@ -139,7 +139,7 @@ export const crdts = brokenCrdts({
       },
     }),
 
-  /** This set detects duplicates by their tags, but applies operations without waiting for their causes. */
+  /** Deliberate bug: deduplicates operations but does not apply them in causal order, so a remove can overtake its add. */
   "remove-before-add-dropped": (broken) =>
     pureAdapter({
       ...opSetType,
@@ -163,7 +163,7 @@ export const crdts = brokenCrdts({
       ],
     }),
 
-  /** Operations are broadcast once. A received operation is never sent again. */
+  /** Deliberate bug: does not save buffered operations. Each is broadcast only once, so a restart loses them for good. */
   "buffer-lost-at-restart": (broken) =>
     pureAdapter({
       ...opSetType,
@@ -185,7 +185,7 @@ export const crdts = brokenCrdts({
       },
     }),
 
-  /** The operations that are ready are applied as one batch: first the removes, then the adds. */
+  /** Deliberate bug: applies a batch's removes before its adds, instead of in causal order. */
   "batch-in-map-order": (broken) =>
     pureAdapter({
       ...opSetType,
@@ -200,7 +200,7 @@ export const crdts = brokenCrdts({
       },
     }),
 
-  /** Increments are recognised when they come again, resets are not. */
+  /** Deliberate bug: deduplicates redelivered increments, but applies a redelivered reset again. */
   "reset-applied-again": (broken) =>
     pureAdapter({
       ...opCounterType,

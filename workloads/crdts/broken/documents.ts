@@ -26,7 +26,7 @@ export const crdts = brokenCrdts({
   "deletion-without-timestamp": (broken) => documentAdapter({ ...broken, replica: DeletionWithoutTimestamp }),
 });
 
-/** The fields of a row, with the promise to keep `NaN`, `-0` and `undefined`. */
+/** The row schema, extended to require that special values such as `NaN`, `-0` and `undefined` are preserved. */
 const EVERY_VALUE = ROW_FIELDS.map((field) => (field.type === "map" ? { ...field, values: DEFAULT_VALUES } : field));
 
 /** `{ ...ours, ...theirs }`: merges only the top level of nested maps, and replaces the deeper levels. */
@@ -51,7 +51,7 @@ class DropsOneSidedKeys extends DocumentReplica {
   }
 }
 
-/** The state that is compared, hashed or used as an ETag is its JSON, with keys in the order in which they came. */
+/** Deliberate bug: compares state as JSON with keys in arrival order, so equal documents get different hashes or ETags. */
 class JsonKeyOrder extends DocumentReplica {
   private readonly order: string[] = [];
 

@@ -19,7 +19,10 @@ const LAST_POSITION = 1;
 const shownItems = ({ items, erased }: Items): Item[] =>
   items.filter(({ id }) => !erased.includes(id)).sort((a, b) => a.position - b.position || (a.id < b.id ? -1 : 1));
 
-/** Two people who type at one place get the same positions, so their passages are mixed. */
+/**
+ * Deliberate bug: a list with fractional positions. Concurrent inserts at one index get the same positions, so two users' text is
+ * interleaved.
+ */
 const positions: Omit<PureType<Items>, "name"> = {
   fields: [{ name: "items", type: "list" }],
   initial: () => ({ items: [], erased: [] }),
@@ -46,7 +49,7 @@ export const crdts = brokenCrdts({
   "undo-of-anybody": (broken) =>
     pureAdapter({ ...outlineType({ ...outlineRules, toUndo: (log) => newestOf(log) }), ...broken }),
 
-  /** A move frees the old place and makes a new place. So two concurrent moves of an item make two places. */
+  /** Deliberate bug: implements a move as erase plus insert, so two concurrent moves duplicate the item. */
   "move-as-erase-and-insert": (broken) =>
     pureAdapter({
       ...outlineType({

@@ -110,7 +110,7 @@ function found(set: OrSet, element: string, locale: string): string {
 }
 
 interface ViewedSet extends TaggingSet {
-  /** Adds that the live view hides. */
+  /** The adds that are hidden from the displayed value, but wrongly remain in the replicated state. */
   readonly hidden: Tags;
 }
 

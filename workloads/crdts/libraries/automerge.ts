@@ -29,7 +29,7 @@ type AutomergeMessage =
 
 interface AutomergeSaved {
   readonly document: Uint8Array;
-  /** The change of each own operation. */
+  /** The encoded Automerge change for each of this replica's local operations. */
   readonly own: readonly (Uint8Array | undefined)[];
 }
 
@@ -56,8 +56,8 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
     const time = Math.floor(this.context.clock.now() / 1000);
     const before = this.document;
     const changed = automerge.change(before, { time }, (draft) => change(automerge, draft, operation));
-    // Without an element to remove, automerge makes no change. An empty change still tells the others what this
-    // region knew.
+    // Removing an absent element produces no Automerge change. Record an empty one, so that peers still learn the operation's causal
+    // history.
     this.document = changed === before ? automerge.emptyChange(before, { time }) : changed;
     this.own.push(automerge.getLastLocalChange(this.document));
     this.shown = undefined;
@@ -81,8 +81,8 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
   }
 
   /**
-   * Undefined when the peer has heads that are not in this document. automerge ignores such heads, and the message
-   * would hold more than what the peer lacks.
+   * Exports the changes since the peer's heads. Returns undefined if any head is unknown here, because Automerge would ignore it and
+   * export too much.
    */
   private exportSince(encoding: string, since: Heads): AutomergeMessage | undefined {
     const { automerge, document } = this;
@@ -130,19 +130,19 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
     };
   }
 
-  /** The values of all maximal writes. */
+  /** Returns all concurrent values of a multi-value register. */
   private valuesOf(key: string): unknown[] {
     const conflicts = this.automerge.getConflicts(this.document.multi, key);
     if (conflicts === undefined) return [this.document.multi[key]];
-    // The versions of automerge list the writes in different orders.
+    // Sort by operation id, because Automerge versions list conflicts in different orders.
     return Object.keys(conflicts)
       .sort()
       .map((id) => conflicts[id]);
   }
 
   /**
-   * The sync protocol may send the whole document if that is shorter, and with it changes that still wait for others.
-   * That is more than the peer lacks, and more than the other encodings hold.
+   * Exports through Automerge's sync protocol. That may send the whole document, including buffered changes, which is more than the
+   * other encodings contain. In that case this falls back to a plain list of changes.
    */
   private exportSync(since: Heads): AutomergeMessage {
     const { automerge, document } = this;
@@ -154,7 +154,10 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
     return { kind: "changes", changes };
   }
 
-  /** `save` also holds changes that wait for their causes, which the other encodings leave out. */
+  /**
+   * Exports the whole document. Avoids `save` while changes are buffered for missing dependencies, because the other encodings omit
+   * those.
+   */
   private exportWhole(): AutomergeMessage {
     const { automerge, document } = this;
     if (!this.isWaiting) return { kind: "document", bytes: automerge.save(document) };
@@ -162,7 +165,7 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
     return { kind: "document", bytes: automerge.saveSince(document, []) };
   }
 
-  /** Whether the document has received changes whose causes have not arrived. */
+  /** Whether the document has buffered changes whose dependencies have not arrived. */
   private get isWaiting(): boolean {
     return this.automerge.getMissingDeps(this.document, []).length > 0;
   }
@@ -175,7 +178,7 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
   }
 }
 
-/** Hexadecimal, as actor ids are. */
+/** Formats a replica's number as an Automerge actor id, which must be hexadecimal. */
 const actorId = (number: number) => number.toString(16).padStart(32, "0");
 const GENESIS_ACTOR = "f".repeat(32);
 function change(automerge: Automerge, draft: Content, operation: Operation): void {
@@ -188,7 +191,7 @@ function change(automerge: Automerge, draft: Content, operation: Operation): voi
       delete (field === "map" ? draft.map : draft.multi)[key];
       break;
     case "add":
-      // Each value is new, because automerge makes no operation when the same value is written again.
+      // Write a unique value, because Automerge records no operation when the same value is written again.
       draft.set[element] = number;
       break;
     case "remove":
@@ -219,15 +222,18 @@ function takesEmptyKeys(automerge: Automerge): boolean {
 }
 
 /**
- * Old versions cannot read the newer sync messages. Real peers agree on a format, but here the sender simulates its
- * peer. So each format has its own name, and a mix of old and new versions uses neither.
+ * Names the sync message format of this Automerge version. Real peers negotiate a format, but here the sender simulates its peer. With
+ * distinct names, a mix of old and new versions has no sync encoding in common, and skips it.
  */
 function syncEncodingOf(automerge: Automerge): string {
   const [, message] = automerge.generateSyncMessage(automerge.init(), automerge.initSyncState());
   return message !== null && "supportedCapabilities" in automerge.decodeSyncMessage(message) ? "sync" : "sync-v1";
 }
 
-/** The first document of all replicas. They must share its containers, because separately made containers do not merge. */
+/**
+ * Creates the initial document from which all replicas start. Maps and lists that replicas created separately would conflict instead
+ * of merging.
+ */
 function makeGenesis(automerge: Automerge): AutomergeSaved {
   const empty = automerge.init<Content>({ actor: GENESIS_ACTOR });
   const made = automerge.change(empty, { time: 0 }, (draft) => {
@@ -249,7 +255,7 @@ const SINCE_ENCODINGS: readonly Encoding[] = [
   { name: "sync-since", kind: "delta" },
 ];
 
-/** Before version 3, the API with strings as texts is in the namespace `next` or `unstable`. */
+/** Returns the Automerge API in which strings are collaborative text. Before version 3, it is in the `next` or `unstable` namespace. */
 function withTexts(automerge: Automerge): Automerge {
   const { next, unstable } = automerge as unknown as Partial<Record<"next" | "unstable", Automerge>>;
   return automerge.splice === undefined ? (next ?? unstable ?? automerge) : automerge;
@@ -266,7 +272,7 @@ export function createAdapter(
 ): CrdtAdapter<AutomergeMessage, AutomergeSaved, Heads> {
   const wanted = { name: "@automerge/automerge", version: "3.5.0", ...source };
   const automerge = withTexts(loadPackage<Automerge>(wanted, source && [source.from]));
-  // Features that versions before 2.2 lack are not tested with them.
+  // Skip the features that the installed Automerge lacks, as versions before 2.2 do.
   const keys = DEFAULT_KEYS.filter((key) => key !== "__proto__" && (key !== "" || takesEmptyKeys(automerge)));
   const mayInterleave = isOn(options, "keepsPassages") ? "never" : "backwards";
   const hasSince = [automerge.getChangesSince, automerge.saveSince, automerge.inspectChange].every(Boolean);

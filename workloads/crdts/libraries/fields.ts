@@ -6,7 +6,7 @@ import {
   type MapField,
 } from "../../../harness/contracts/crdt-fields.ts";
 
-/** A map whose conflict policy is the library's own: any maximal write may win, as long as all agree. */
+/** Declares a map field with a library-defined conflict policy: any of the concurrent writes may win, as long as all replicas agree. */
 export function mapField(keys: readonly string[] = DEFAULT_KEYS): MapField {
   return { name: "map", type: "map", keys, conflict: "any", values: DEFAULT_VALUES };
 }
@@ -18,7 +18,10 @@ export const TEXT_FIELD: ListField = { name: "text", type: "list", fresh: (n) =>
 
 export const COUNTER_FIELD: Field = { name: "count", type: "counter" };
 
-/** An option that is true or false. Default: false. @throws TypeError for another value */
+/**
+ * Reads a boolean adapter option, which defaults to false.
+ * @throws TypeError for any other type
+ */
 export function isOn(options: Readonly<Record<string, unknown>>, name: string): boolean {
   const value = options[name] ?? false;
   if (typeof value === "boolean") return value;

@@ -28,14 +28,14 @@ type LoroMessage =
   | { readonly kind: "shallow"; readonly bytes: Uint8Array; readonly start: LoroVersion }
   | { readonly kind: "json"; readonly json: string };
 
-/** Peer -> how many of its operations are known, sorted by peer. */
+/** A Loro version vector: pairs of peer id and operation count, sorted by peer. */
 type LoroVersion = readonly (readonly [PeerID, number])[];
 
 interface LoroSaved {
   readonly snapshot: Uint8Array;
-  /** Updates that wait for their causes: no snapshot holds them. */
+  /** Updates that are buffered for missing dependencies. They are saved separately, because Loro's snapshots omit them. */
   readonly pending: Uint8Array | undefined;
-  /** For each own operation, the library's count of own operations after it. */
+  /** Loro's local operation counter after each of this replica's test operations. */
   readonly ends: readonly number[];
 }
 
@@ -44,7 +44,7 @@ type Context = ReplicaContext<LoroSaved>;
 /** The origin of changes that the undo manager ignores. */
 const NOT_UNDONE = "not-undone";
 
-/** Without NaN, which the JSON encodings turn into null. */
+/** The special values to test. NaN is excluded, because Loro's JSON encodings turn it into null. */
 const VALUES: readonly unknown[] = [-0, undefined, null, "", [], {}];
 
 class LoroReplica implements Replica<LoroMessage, LoroSaved, LoroVersion> {
@@ -53,7 +53,7 @@ class LoroReplica implements Replica<LoroMessage, LoroSaved, LoroVersion> {
   private readonly peer: PeerID;
   private readonly ends: number[];
   private readonly context: Context;
-  /** Made with the first undo. */
+  /** Loro's undo manager, which is created only when undo is tested. */
   private undoManager: UndoManager | undefined;
   private shown: unknown;
   private known: LoroVersion | undefined;
@@ -169,8 +169,8 @@ class LoroReplica implements Replica<LoroMessage, LoroSaved, LoroVersion> {
   }
 
   /**
-   * The history since the version of the peer, and the values at its start. It is only for peers that know everything
-   * before. For others, the library may or may not add the earlier history.
+   * Exports a shallow snapshot: the state at the peer's version, plus the history since. Only a peer with all earlier history can rely
+   * on importing it.
    */
   private exportShallow(since: LoroVersion): LoroMessage {
     const own = new Map(this.version());
@@ -201,7 +201,7 @@ class LoroReplica implements Replica<LoroMessage, LoroSaved, LoroVersion> {
   }
 }
 
-/** A node of the tree. `meta.name` is its name in the schedule. */
+/** A node of a Loro tree. `meta.name` is the name by which test operations refer to it. */
 interface Node {
   id: TreeID;
   meta: { name: string };
@@ -240,7 +240,7 @@ export function createAdapter(
 ): CrdtAdapter<LoroMessage, LoroSaved, LoroVersion> {
   const wanted = { name: "loro-crdt", version: "1.17.1", ...source };
   const loro = loadPackage<Loro>(wanted, source && [source.from]);
-  // Features that an older version lacks are not tested with it.
+  // Detect features, so that those missing from an older Loro version are skipped.
   const has = (name: keyof LoroDoc) => name in loro.LoroDoc.prototype;
   const canExport = (mode: ExportMode) => {
     try {

@@ -15,7 +15,7 @@ type Yjs = typeof import("yjs");
 
 const NOTHING_TO_UNDO = "NOTHING_TO_UNDO";
 
-/** One or several updates, in the first or the second format. */
+/** One or more Yjs updates, in the V1 or V2 encoding. */
 interface YjsMessage {
   readonly format: 1 | 2;
   readonly updates: readonly Uint8Array[];
@@ -23,7 +23,7 @@ interface YjsMessage {
 
 interface YjsSaved {
   readonly document: Uint8Array;
-  /** The update of each own operation; undefined where an operation made none. */
+  /** The Yjs update for each of this replica's local operations, or undefined for a no-op. */
   readonly own: readonly (Uint8Array | undefined)[];
 }
 
@@ -43,7 +43,7 @@ class YjsReplica implements Replica<YjsMessage, YjsSaved, YjsVersion> {
   private readonly text: InstanceType<Yjs["Text"]>;
   private readonly own: (Uint8Array | undefined)[];
   private lastUpdate: Uint8Array | undefined;
-  /** Made with the first undo: it costs time in each transaction. */
+  /** Created only when undo is tested, because an undo manager slows down every transaction. */
   private undoManager: InstanceType<Yjs["UndoManager"]> | undefined;
   private readonly undoable: ConstructorParameters<Yjs["UndoManager"]>[0];
   private shown: unknown;
@@ -51,15 +51,14 @@ class YjsReplica implements Replica<YjsMessage, YjsSaved, YjsVersion> {
 
   constructor(yjs: Yjs, context: Context, saved: YjsSaved | undefined, undoesKeys: boolean) {
     this.yjs = yjs;
-    // Yjs would draw a random id, which takes longer than all the rest of making a document.
+    // Pass a guid, because generating a random one is the slowest part of creating a Y.Doc.
     this.document = new yjs.Doc({ guid: context.id });
     this.map = this.document.getMap("map");
     this.list = this.document.getArray("list");
     this.text = this.document.getText("text");
     this.undoable = [this.list, this.text, ...(undoesKeys ? [this.map] : [])];
     if (saved !== undefined) yjs.applyUpdate(this.document, saved.document);
-    // The id is set after loading. Yjs changes the id of a document that receives operations of this id which it did
-    // not make.
+    // Set `clientID` only after loading. Yjs picks a new id if a document receives operations that carry its own id.
     this.document.clientID = context.number;
     this.own = [...(saved?.own ?? [])];
     this.document.on("afterTransaction", (transaction) => {
@@ -81,8 +80,7 @@ class YjsReplica implements Replica<YjsMessage, YjsSaved, YjsVersion> {
       this.undoManager = new this.yjs.UndoManager(this.undoable, { captureTimeout: 0 });
       return NOTHING_TO_UNDO;
     }
-    // There is no listener at other times: for a listener, Yjs encodes an update of every transaction, also of
-    // received ones.
+    // Listen only during local operations. With a listener attached, Yjs also encodes an update for every remote transaction.
     this.document.on("update", this.keepUpdate);
     try {
       if (!isUndo) this.change(operation);
@@ -178,7 +176,7 @@ const SECOND_FORMAT: readonly Encoding[] = [
   { name: "update-v2", kind: "full" },
   { name: "diff-v2", kind: "delta" },
 ];
-/** Made from updates alone, without a document. */
+/** The encodings that Yjs computes directly from binary updates, without a Y.Doc. */
 const WITHOUT_DOCUMENT: readonly Encoding[] = [
   { name: "diff-of-update", kind: "delta" },
   { name: "own-merged", kind: "operations" },
@@ -196,8 +194,7 @@ export async function createAdapter(
   source?: PackageSource,
 ): Promise<CrdtAdapter<YjsMessage, YjsSaved, YjsVersion>> {
   const undoesKeys = isOn(options, "undoesKeys");
-  // The CommonJS build of Yjs reads every function of its dependency lib0 through a getter. This takes a tenth of the
-  // time of a schedule.
+  // Import Yjs as an ES module. Its CommonJS build calls lib0 through getters, which costs a tenth of the run time.
   const yjs = await importPackage<Yjs>({ name: "yjs", version: "13.6.33" }, source);
   return {
     name: "yjs",
@@ -211,13 +208,13 @@ export async function createAdapter(
       { name: "update-v1", kind: "full" },
       { name: "diff-v1", kind: "delta" },
       { name: "own-updates", kind: "operations" },
-      // Features that an older version lacks are not tested with it.
+      // Skip the encodings that the installed Yjs version lacks.
       ...(yjs.encodeStateAsUpdateV2 === undefined ? [] : SECOND_FORMAT),
       ...(yjs.diffUpdate === undefined ? [] : WITHOUT_DOCUMENT),
       ...(yjs.convertUpdateFormatV1ToV2 === undefined ? [] : CONVERTED),
     ],
-    // An operation waits for those of its own client and for its neighbours in the text or map, not for everything
-    // that its author knew.
+    // When updates are missing, Yjs applies what it can: an operation waits only for its client's earlier ones and for its
+    // neighbouring items.
     underGaps: "partial",
     exportsPending: true,
     create: (context) => new YjsReplica(yjs, context, undefined, undoesKeys),

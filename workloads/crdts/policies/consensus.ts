@@ -6,23 +6,22 @@ import { changeRow, emptyRow, type PlainRow, ROW_FIELDS, showRow } from "./row.t
 /** A row at a position in the total order of all writes. */
 interface CommittedRow {
   readonly row: PlainRow;
-  /** Counts the writes of all regions, in the order agreed on. */
+  /** The write's position in the consensus log that all regions share. */
   readonly position: number;
 }
 
-/** What a majority of the members holds: the end of the log, and the region that wrote it. */
+/** The state agreed by a majority of regions: the latest committed row, and the region that wrote it. */
 interface Quorum {
   latest: CommittedRow;
   writer: number;
-  /** The indexes of members that lost their disks. A replacement may ask for writes, but has no vote. */
+  /** The indexes of the regions that lost their disks. Their replacements may propose writes, but cannot vote. */
   readonly lost: Set<number>;
 }
 
 /**
- * Writes in one order that all regions agree on, as in Spanner and CockroachDB. Each write needs a round trip to a
- * majority (Paxos, Raft do the same), and afterwards there is no conflict. Here the vote is taken at once between the
- * regions that reach each other. A region without a majority refuses writes. Messages bring the agreed writes to the
- * other regions, which can read them then.
+ * Models consensus replication, as in Spanner and CockroachDB: all writes are totally ordered, so there are no conflicts. Paxos and
+ * Raft need a round trip to a majority per write. Here the reachable regions vote instantly, and a region without a majority rejects
+ * writes. Other regions see a write once a message delivers it.
  * Source: L. Lamport: The Part-Time Parliament (ACM TOCS, 1998).
  */
 class ConsensusReplica implements Replica<CommittedRow, CommittedRow, number> {

@@ -14,10 +14,8 @@ interface FieldwiseRow {
 }
 
 /**
- * In each field, the write with the greater hybrid logical clock wins. So edits of different fields both stay. A
- * counter or a set is a field, too, and is read, changed and written as a whole. Of two sales at the same time, one
- * is lost.
- * Cassandra stores its cells in this way, with wall clocks.
+ * Last-writer-wins per field, by hybrid logical clock, so concurrent edits of different fields both survive. Counters and sets are
+ * overwritten as whole fields, so one of two concurrent increments is lost. Cassandra stores cells this way, with wall clocks.
  */
 const fieldLwwType: PureType<FieldwiseRow> = {
   name: "field-lww",

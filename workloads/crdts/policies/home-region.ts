@@ -9,7 +9,7 @@ import { changeRow, emptyRow, type PlainRow, ROW_FIELDS, showRow } from "./row.t
 interface HomeRow {
   readonly home: string;
   readonly value: PlainRow;
-  /** Counts the writes, the creation being 1. */
+  /** The number of writes to the row, starting at 1 for its creation. */
   readonly version: number;
 }
 
@@ -50,7 +50,7 @@ function joined<Value>(rows: HomeRows, part: (row: PlainRow) => SortedMap<Value>
   return rows.values.reduce((all, { value }) => mergeMaps(all, part(value), (one) => one), emptyMap<Value>());
 }
 
-/** The write belongs elsewhere. Nothing was changed. */
+/** Thrown when a region other than a row's home region tries to write it. The row is unchanged. */
 export class NotHomeError extends Error {
   readonly code = "NOT_HOME";
   readonly home: string;

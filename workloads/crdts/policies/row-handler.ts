@@ -11,12 +11,12 @@ import {
 } from "../types/version-vector.ts";
 import { changeRow, emptyRow, type PlainRow, ROW_FIELDS, showRow } from "./row.ts";
 
-/** What a user writes: the row to keep when both regions changed it without knowing of each other. */
+/** A user-defined conflict handler: returns the row to keep when two regions have changed it concurrently. */
 type ConflictHandler = (local: PlainRow, remote: PlainRow) => PlainRow;
 
 interface VersionedRow {
   readonly row: PlainRow;
-  /** Distinguishes a conflict from a plain update. */
+  /** The row's version vector, which distinguishes concurrent writes from successive ones. */
   readonly version: VersionVector;
 }
 
@@ -46,7 +46,10 @@ function rowHandlerType(name: string, handler: ConflictHandler): PureType<Versio
   };
 }
 
-/** The best that a handler can do with two rows: it keeps every key, the greater value, the lower stock and all tags. */
+/**
+ * A commutative conflict handler, the best possible without history: it keeps all keys, the greater field, the lower counter and the
+ * union of sets.
+ */
 const carefulHandler: ConflictHandler = (local, remote) => ({
   fields: mergeMaps(local.fields, remote.fields, (a, b) => (sortKey(a) >= sortKey(b) ? a : b)),
   counters: mergeMaps(local.counters, remote.counters, Math.min),
@@ -74,7 +77,10 @@ export function createAdapter({ handler = "careful" }: Readonly<Record<string, u
   return pureAdapter(rowHandlerType("row-handler", chosen)) as CrdtAdapter;
 }
 
-/** Any total order works, if it is the same in all regions and distinguishes different values. */
+/**
+ * Maps a value to a string for tie-breaking. Any total order works, if it is the same in all regions and distinguishes different
+ * values.
+ */
 function sortKey(value: unknown): string {
   return Object.is(value, -0) ? "number:-0" : `${typeof value}:${JSON.stringify(value) ?? ""}:${String(value)}`;
 }

@@ -9,7 +9,7 @@ export interface StampedRow {
   readonly region: string;
 }
 
-/** The row with the greater `updatedAt`, whole; a tie is decided by the region. */
+/** Returns the row with the later `updatedAt`. The region's name breaks ties. */
 export function laterRow(a: StampedRow, b: StampedRow): StampedRow {
   if (a.updatedAt === b.updatedAt) return a.region >= b.region ? a : b;
   return a.updatedAt > b.updatedAt ? a : b;

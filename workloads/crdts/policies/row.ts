@@ -26,7 +26,7 @@ export function changeRow(row: PlainRow, { kind, key, value, element, amount }: 
   return { fields, counters, sets: mapWith(sets, key, kind === "add" ? [...others, element].sort() : others) };
 }
 
-/** What a client sees, for the fields of `ROW_FIELDS`. */
+/** Converts a row to its user-visible value, in the shape that `ROW_FIELDS` declares. */
 export function showRow({ fields, counters, sets }: PlainRow): unknown {
   return {
     fields: new Map(mapEntries(fields)),
@@ -35,7 +35,7 @@ export function showRow({ fields, counters, sets }: PlainRow): unknown {
   };
 }
 
-/** One row with fields, counters and sets: what the document and every database policy replicates. */
+/** The schema of a row with fields, counters and sets, which the document CRDT and all database conflict policies share. */
 export const ROW_FIELDS: readonly Field[] = [
   { name: "fields", type: "map", keys: DEFAULT_KEYS, conflict: "lww" },
   { name: "counters", type: "counter", keys: DEFAULT_KEYS },

@@ -4,22 +4,22 @@ import { emptyMap, mapGet, mapHas, mapWith, mergeMaps, type SortedMap } from "..
 import { compareTags, type Tag } from "../types/version-vector.ts";
 import { homeOfKey, NotHomeError } from "./home-region.ts";
 
-/** An address was given to this owner. */
+/** Records that a region assigned an email address to an owner. */
 interface Claim {
   readonly owner: string;
   readonly tag: Tag;
 }
 
 /**
- * Says who owns which e-mail address. A merge cannot keep addresses unique: two regions may both find an address
- * free, and both give it away. The merge can only keep both claims and show the conflict. A register would hide one
- * of them, and that customer would lose the account. It helps to decide about each address in one region, its home.
- * Source: P. Bailis et al.: Coordination Avoidance in Database Systems (VLDB 2015), table 2: uniqueness of specific
- * values is not invariant confluent.
+ * Maps email addresses to their owners, to show that merging cannot enforce uniqueness. Two regions may both find an address free and
+ * assign it. The merge then keeps both claims, whereas a register would silently drop one account. The fix is to assign each address
+ * only in its home region.
+ * Source: P. Bailis et al.: Coordination Avoidance in Database Systems (VLDB 2015), table 2: uniqueness of specific values is not
+ * invariant confluent.
  */
 export type Directory = SortedMap<readonly Claim[]>;
 
-/** The address has an owner. Nothing was changed. */
+/** Thrown when a claimed email address already has an owner. The directory is unchanged. */
 class TakenError extends Error {
   readonly code = "TAKEN";
 
@@ -44,9 +44,9 @@ export function claimLocally(directory: Directory, address: string, owner: strin
 }
 
 /**
- * Claims an address if `region` is its home.
+ * Claims an email address, provided that `tag.region` is its home region.
  * @param regions all regions, in the same order everywhere
- * @throws NotHomeError naming the region to ask; TakenError
+ * @throws NotHomeError with the region to ask, or TakenError
  */
 export function claimAtHome(
   directory: Directory,
@@ -77,7 +77,7 @@ function mergeClaims(a: readonly Claim[], b: readonly Claim[]): readonly Claim[]
 
 interface ClaimingDirectory {
   readonly directory: Directory;
-  /** How many tags this region used up. */
+  /** The sequence number of this region's last operation, from which unique tags are made. */
   readonly sequence: number;
 }
 

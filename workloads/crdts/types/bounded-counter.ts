@@ -12,7 +12,7 @@ import { emptyMap, mapGet, mapWith, mergeMaps, type SortedMap } from "./sorted-m
 export interface BoundedCounter {
   /** Sender -> receiver -> total of the transferred units. `granted[r][r]` has the units that region r added itself. */
   readonly granted: SortedMap<SortedMap<number>>;
-  /** Region -> units used up, in all. */
+  /** The total number of units that each region has consumed. */
   readonly used: SortedMap<number>;
 }
 
@@ -22,7 +22,7 @@ export function emptyBoundedCounter(): BoundedCounter {
   return EMPTY;
 }
 
-/** A region has fewer rights than it wants to use or give. */
+/** Thrown when a region tries to consume or transfer more than its quota ("rights") of a bounded counter. */
 export class InsufficientRightsError extends Error {
   readonly code = "INSUFFICIENT_RIGHTS";
 
@@ -38,7 +38,10 @@ export function increase(counter: BoundedCounter, region: string, amount: number
   return grant(counter, region, region, amount);
 }
 
-/** @throws InsufficientRightsError if `region` has too few rights, even if other regions have enough */
+/**
+ * Consumes `amount` units of `region`'s quota.
+ * @throws InsufficientRightsError if that quota is too small, even if other regions have enough
+ */
 export function decrease(counter: BoundedCounter, region: string, amount: number): BoundedCounter {
   assertRights(counter, region, amount);
   if (amount === 0) return counter;
@@ -49,7 +52,7 @@ export function decrease(counter: BoundedCounter, region: string, amount: number
 }
 
 /**
- * Transfers rights. The sender loses them at once. The receiver gets them when the state arrives.
+ * Transfers quota between regions. The sender loses it immediately, and the receiver gains it on merging this state.
  * @throws InsufficientRightsError
  */
 export function transferRights(counter: BoundedCounter, from: string, to: string, amount: number): BoundedCounter {

@@ -1,18 +1,21 @@
 /**
- * Writes a state or a message as text, and reads it again. It keeps what JSON loses: undefined, NaN, -0, the
- * infinities and bigint. `__proto__` is a key like any other. It takes only lists and plain objects.
+ * Serializes a CRDT state or message made of arrays and plain objects. Unlike plain JSON, it preserves undefined, NaN, -0, the
+ * infinities, bigints and `__proto__` keys.
  */
 export function encodeState(state: unknown): string {
   return JSON.stringify(isPlain(state) ? state : escaped(state));
 }
 
-/** @throws SyntaxError if the text is no JSON; TypeError if it uses an escape that `encodeState` never writes */
+/**
+ * Parses the output of `encodeState`.
+ * @throws SyntaxError for invalid JSON, or TypeError for an unknown escape
+ */
 export function decodeState(text: string): unknown {
   const state: unknown = JSON.parse(text);
   return text.includes(`"${MARK}`) ? unescaped(state) : state;
 }
 
-/** Marks an escape. Keys that begin with it are doubled, so that no object is taken for an escape. */
+/** The key prefix that marks an encoded non-JSON value. It is doubled in user keys that start with it, to avoid ambiguity. */
 const MARK = "$";
 
 /** Whether JSON keeps the value unchanged. This is true of most states, and checking is cheaper than copying. */

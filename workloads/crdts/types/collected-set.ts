@@ -17,7 +17,7 @@ import {
   withTag,
 } from "./version-vector.ts";
 
-/** A removed add, and its remove. If there are several removes, `by` is the least tag. */
+/** Records that the add with `tag` was removed by the operation `by`. Of several removes, the lowest tag is kept. */
 interface Tombstone {
   readonly tag: Tag;
   readonly by: Tag;
@@ -25,7 +25,7 @@ interface Tombstone {
 
 interface CollectedMembership {
   readonly live: Tags;
-  /** Sorted by `tag`. */
+  /** The element's removed adds, sorted by `tag`. */
   readonly tombstones: readonly Tombstone[];
 }
 
@@ -77,7 +77,10 @@ export function collectedSetValues({ elements }: CollectedSet): string[] {
   return elements.keys.filter((_, index) => (elements.values[index] as CollectedMembership).live.length > 0);
 }
 
-/** @param region the owner of `ours`. Its row of the matrix becomes the merged version */
+/**
+ * Merges a peer's state into this replica's.
+ * @param region the owner of `ours`, whose entry in the version matrix becomes the merged version
+ */
 export function mergeCollectedSets(region: string, ours: CollectedSet, theirs: CollectedSet): CollectedSet {
   const ignored = dominates(ours.version, theirs.version);
   const version = ignored ? ours.version : mergeVersions(ours.version, theirs.version);
@@ -88,14 +91,14 @@ export function mergeCollectedSets(region: string, ours: CollectedSet, theirs: C
   return { elements, version, matrix };
 }
 
-/** What every region of the membership is known to have seen. */
+/** Returns the version vector of the operations that every region is known to have seen. */
 export function stableCut({ matrix }: CollectedSet, membership: readonly string[]): VersionVector {
   return commonVersion(membership.map((region) => mapGet(matrix, region) ?? emptyVersion()));
 }
 
 /**
- * Drops the tombstones of removes within the cut.
- * @param cut at most what every region has seen, as from `stableCut`
+ * Garbage-collects the tombstones whose removes `cut` covers.
+ * @param cut a version that every region has reached, as from `stableCut`
  */
 export function collectTombstones(set: CollectedSet, cut: VersionVector): CollectedSet {
   let elements = set.elements;
@@ -165,7 +168,10 @@ function mergeMembership(
     : { live, tombstones };
 }
 
-/** If this replica knows a remove but lacks its tombstone, it has collected the tombstone. It does not take it again. */
+/**
+ * Merges two tombstone lists. Skips incoming tombstones that this replica has already garbage-collected: it lacks them, but its
+ * version covers their remove.
+ */
 function mergeTombstones(
   ours: readonly Tombstone[],
   theirs: readonly Tombstone[],
@@ -202,7 +208,10 @@ export const collectedSetType: PureType<CollectedSet, CollectedSet, VersionVecto
     }),
   }),
   version: ({ version }) => version,
-  /** Two sources show what every region has seen: the type's matrix, which also learns from third regions, and the runner's versions. */
+  /**
+   * Garbage-collects what all regions have seen, according to either the set's own version matrix or the versions that the test runner
+   * supplies.
+   */
   collect(set, { regions, versions }) {
     const heard = commonVersion(versions.map((version) => version ?? emptyVersion()));
     return collectTombstones(set, mergeVersions(stableCut(set, regions), heard));

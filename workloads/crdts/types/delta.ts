@@ -43,7 +43,7 @@ export interface DeltaState<State, Change> {
 /** The functions that a data type needs for replication by deltas. */
 export interface DeltaType<State, Change> {
   readonly empty: State;
-  /** The state after a change. `version` is what the state knows. */
+  /** Applies a delta to a state whose version vector is `version`. */
   join(state: State, version: VersionVector, change: Change): State;
   /** Combines two changes into one. */
   joinChanges(earlier: Change, later: Change): Change;
@@ -55,7 +55,7 @@ export function emptyDeltaState<State, Change>(type: DeltaType<State, Change>): 
   return { state: type.empty, version: emptyVersion(), log: [] };
 }
 
-/** Carries out a local operation, given as its change. Every operation is counted, also one that changes nothing. */
+/** Applies a local operation's delta. The version advances even if the operation changes nothing. */
 export function applyChange<State, Change>(
   type: DeltaType<State, Change>,
   { state, version, log }: DeltaState<State, Change>,
@@ -67,7 +67,7 @@ export function applyChange<State, Change>(
   return { state: type.join(state, version, change), version: withTag(version, tag), log: [...log, delta] };
 }
 
-/** What a peer that knows `since` lacks, as one change; undefined if it lacks nothing. */
+/** Combines everything that a peer at version `since` lacks into one delta. Returns undefined if the peer is up to date. */
 export function deltaSince<State, Change>(
   type: DeltaType<State, Change>,
   { version, log }: DeltaState<State, Change>,
@@ -78,9 +78,9 @@ export function deltaSince<State, Change>(
 }
 
 /**
- * The region's own operations with these sequence numbers as one change, for every peer alike.
- * @param from the first, counting from 1
- * @param to the last, included
+ * Combines a range of the region's local operations into one delta, for broadcast.
+ * @param from the first sequence number, starting at 1
+ * @param to the last sequence number, inclusive
  */
 export function ownDelta<State, Change>(
   type: DeltaType<State, Change>,
@@ -155,7 +155,7 @@ export interface ByDelta<State, Change> {
   show(state: State): unknown;
 }
 
-/** Makes a type that is replicated by deltas: what a peer lacks, the region's own latest changes, or the whole state. */
+/** Builds a delta-state CRDT with three message encodings: what a peer lacks, the region's latest local changes, or the full state. */
 export function byDelta<State, Change>({
   name,
   fields,
@@ -188,8 +188,7 @@ export function byDelta<State, Change>({
 }
 
 /**
- * A counter that sends only what has changed: the new sum of one region. A sum can arrive twice without harm. An
- * increment would then be counted twice.
+ * A delta-state counter. Each delta is one region's new total, which, unlike an increment, is safe to deliver twice.
  * Source: Almeida et al. 2018, figure 1.
  */
 export const deltaCounter: DeltaType<PnCounter, PnCounter> = {
@@ -215,12 +214,12 @@ export const deltaCounterType = byDelta<PnCounter, PnCounter>({
   show: (counter) => ({ count: counterValue(counter) }),
 });
 
-/** Element -> the adds that keep it in the set. */
+/** Maps each element to the tags (unique ids) of its adds that have not been removed. */
 export type LiveAdds = SortedMap<Tags>;
 
 export interface SetChange {
   readonly live: LiveAdds;
-  /** The adds that this change is about. Those of them that are not in `live` were removed. */
+  /** The delta's causal context: the tags of all adds that it covers. Those missing from `live` were removed. */
   readonly context: Tags;
 }
 
@@ -259,7 +258,10 @@ export function removeChange(live: LiveAdds, element: string): SetChange {
   return { live: emptyMap(), context: mapGet(live, element) ?? NO_TAGS };
 }
 
-/** An add stays if both have it, or if the side without it does not know it. */
+/**
+ * Merges two sets' live adds. An add survives if both sides have it, or if the side that lacks it has never seen it, and so cannot
+ * have removed it.
+ */
 function joinLive(
   ours: LiveAdds,
   weKnow: (tag: Tag) => boolean,

@@ -16,7 +16,7 @@ export interface Document {
   readonly sets: SortedMap<OrSet>;
 }
 
-/** How the parts of a document merge. The broken documents replace one of them. */
+/** The merge functions for a document's three parts. Deliberately broken variants override one of them. */
 interface DocumentMerges {
   fields(a: SortedMap<Register>, b: SortedMap<Register>): SortedMap<Register>;
   counters(a: SortedMap<PnCounter>, b: SortedMap<PnCounter>): SortedMap<PnCounter>;
@@ -39,20 +39,26 @@ export function deleteField(document: Document, name: string, timestamp: Timesta
   return { fields, counters: document.counters, sets: document.sets };
 }
 
-/** @throws TypeError if `delta` is no integer */
+/**
+ * Adds `delta` to the document's named counter.
+ * @throws TypeError if `delta` is not an integer
+ */
 export function addToCounterOf(document: Document, name: string, region: string, delta: number): Document {
   const counter = mapGet(document.counters, name);
   const counters = mapWith(document.counters, name, addToCounter(counter ?? emptyCounter(), region, delta));
   return { fields: document.fields, counters, sets: document.sets };
 }
 
-/** @param tag never used before, by anyone */
+/**
+ * Adds an element to the document's named set.
+ * @param tag a globally unique id for this add
+ */
 export function addToSetOf(document: Document, name: string, element: string, tag: Tag): Document {
   const sets = mapWith(document.sets, name, addToSet(mapGet(document.sets, name) ?? emptySet(), element, tag));
   return { fields: document.fields, counters: document.counters, sets };
 }
 
-/** The same document if the element is not in the set. */
+/** Removes an element from the document's named set. Returns the same object if the element is absent. */
 export function removeFromSetOf(document: Document, name: string, element: string): Document {
   const set = mapGet(document.sets, name);
   if (set === undefined) return document;
@@ -86,7 +92,7 @@ export function mergeDocuments(a: Document, b: Document, merges: DocumentMerges 
   return { fields, counters, sets };
 }
 
-/** The fields that are there, deleted ones left out, in sorted order. */
+/** Returns the values of the fields that are not deleted, sorted by name. */
 function fieldValues({ keys, values }: Document["fields"]): Map<string, unknown> {
   const map = new Map<string, unknown>();
   for (let index = 0; index < keys.length; index += 1) {
@@ -96,7 +102,7 @@ function fieldValues({ keys, values }: Document["fields"]): Map<string, unknown>
   return map;
 }
 
-/** A counter that is back at 0 stays. */
+/** Returns each counter's value, including counters that are back at 0. */
 function counterValues({ keys, values }: Document["counters"]): Map<string, number> {
   const map = new Map<string, number>();
   for (let index = 0; index < keys.length; index += 1) {
@@ -105,7 +111,7 @@ function counterValues({ keys, values }: Document["counters"]): Map<string, numb
   return map;
 }
 
-/** A set that was emptied stays. */
+/** Returns each set's elements, including sets that have become empty. */
 function elementsOfSets({ keys, values }: Document["sets"]): Map<string, string[]> {
   const map = new Map<string, string[]>();
   for (let index = 0; index < keys.length; index += 1) {
@@ -115,9 +121,8 @@ function elementsOfSets({ keys, values }: Document["sets"]): Map<string, string[
 }
 
 /**
- * The plain object for a client: `{ price: 120, stock: 7, tags: ["new", "sale"] }`. It has no prototype, so that
- * every name is allowed. If a field, a counter and a set have the same name, the set is shown. Without a set, it is
- * the counter.
+ * Converts a document to a plain object, such as `{ price: 120, stock: 7, tags: ["new", "sale"] }`. The object has no prototype, so
+ * any name is allowed. On a name clash, a set overrides a counter, which overrides a field.
  */
 export function view({ fields, counters, sets }: Document): Record<string, unknown> {
   const plain: Record<string, unknown> = Object.create(null);
@@ -127,7 +132,7 @@ export function view({ fields, counters, sets }: Document): Record<string, unkno
   return plain;
 }
 
-/** The whole state, and the sender's clock. */
+/** A sync message: the sender's full document and its hybrid logical clock. */
 export interface DocumentMessage {
   readonly stamp: Timestamp;
   readonly document: Document;
@@ -136,7 +141,7 @@ export interface DocumentMessage {
 export interface DocumentSaved {
   readonly stamp: Timestamp;
   readonly document: Document;
-  /** How many tags were used up. */
+  /** The sequence number of this region's last set add, from which unique tags are made. */
   readonly sequence: number;
 }
 
@@ -145,7 +150,7 @@ export type DocumentAdapter = CrdtAdapter<DocumentMessage, DocumentSaved>;
 
 const NOTHING = new Map<string, never>();
 
-/** One region with one document. The broken documents replace one of its methods. */
+/** One region's replica of the document CRDT. Deliberately broken variants subclass it and override a method. */
 export class DocumentReplica implements Replica<DocumentMessage, DocumentSaved> {
   protected readonly context: DocumentContext;
   protected readonly maxDriftMs: number;
@@ -163,7 +168,7 @@ export class DocumentReplica implements Replica<DocumentMessage, DocumentSaved> 
     this.context = context;
     this.maxDriftMs = maxDriftMs;
     this.document = saved === undefined ? emptyDocument() : saved.document;
-    // A save may be opened on another device, whose stamps must differ from those of the first.
+    // Use this replica's own node id, because a saved state may be loaded on another device, whose timestamps must stay distinct.
     this.clock = saved === undefined ? initialHlc(context.id) : { ...saved.stamp, node: context.id };
     this.sequence = saved === undefined ? 0 : saved.sequence;
   }
@@ -246,11 +251,11 @@ export type DocumentReplicaClass = new (
 
 interface DocumentAdapterOptions {
   name?: string;
-  /** Default 60,000. */
+  /** How far a remote timestamp may be ahead of the local wall clock. Defaults to 60,000 ms. */
   maxDriftMs?: number;
-  /** What a schedule uses of the document. Default: all of it. */
+  /** The fields that generated operations may use. Defaults to all of them. */
   fields?: readonly Field[];
-  /** A broken replica class, for the zoo. */
+  /** Overrides the replica class, for the deliberately broken variants. */
   replica?: DocumentReplicaClass;
   broken?: Mutant;
 }
@@ -289,7 +294,7 @@ export function createAdapter(options: Readonly<Record<string, unknown>>): Docum
   throw new TypeError(`maxDriftMs is ${JSON.stringify(maxDriftMs)}. Give a number of milliseconds, such as 300000.`);
 }
 
-/** Each part of the row by its own CRDT, as in Redis Enterprise active-active and in Riak's data types. */
+/** The conflict policy that gives each part of a row its own CRDT, as Redis Enterprise Active-Active and Riak's data types do. */
 export const crdtDocument = (): DocumentAdapter =>
   documentAdapter({
     name: "crdt-document",

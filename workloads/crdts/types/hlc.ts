@@ -4,10 +4,9 @@ import type { Clock } from "../../../harness/contracts/clock.ts";
 export const DEFAULT_MAX_DRIFT_MS = 60_000;
 
 /**
- * The timestamp of a local event. Never goes back, whatever the wall clock does.
- * @param last the last timestamp of this clock, which is its whole state
- * @param wallMs the wall clock, in ms
+ * Advances a hybrid logical clock for a local event. It never goes back, even if the wall clock does.
  * Source: Kulkarni et al. 2014, figure 5, "send or local event".
+ * @param last the clock's previous timestamp, which is its whole state
  */
 export function tickHlc(last: Timestamp, wallMs: number): Timestamp {
   return wallMs > last.l ? { l: wallMs, c: 0, node: last.node } : { l: last.l, c: last.c + 1, node: last.node };
@@ -57,7 +56,7 @@ interface HybridLogicalClockOptions {
   /** The region's id. Unique, and never used again by a region that lost its state. */
   node: string;
   clock: Clock;
-  /** Default 60,000. */
+  /** How far a remote timestamp may be ahead of the local wall clock. Defaults to 60,000 ms. */
   maxDriftMs?: number;
   /** The last timestamp before a restart, so that no old one is issued again. */
   saved?: { l: number; c: number };
@@ -100,9 +99,9 @@ export class HybridLogicalClock {
 export interface Timestamp {
   /** Greatest wall clock seen, in ms since the epoch. */
   readonly l: number;
-  /** Counts the events that share `l`. */
+  /** The logical counter, which orders events with the same wall time `l`. */
   readonly c: number;
-  /** The region that issued it. */
+  /** The region that issued the timestamp, which breaks ties. */
   readonly node: string;
 }
 
@@ -115,7 +114,7 @@ export function compareTimestamps(a: Timestamp, b: Timestamp): number {
   return a.node < b.node ? -1 : 1;
 }
 
-/** As the lesson and the reports print it: `(220000,2,cai)`. */
+/** Formats a hybrid logical timestamp as `(wall time,counter,region)`, such as `(220000,2,cai)`. */
 export function formatTimestamp({ l, c, node }: Timestamp): string {
   return `(${l},${c},${node})`;
 }

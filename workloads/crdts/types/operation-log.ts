@@ -19,7 +19,7 @@ import {
   withTag,
 } from "./version-vector.ts";
 
-/** An operation as it is sent. */
+/** An operation with its unique id and causal dependencies, as replicas exchange it. */
 export interface LoggedOperation<Payload> {
   readonly tag: Tag;
   /** The operations that must be applied first: those that the region knew when it made this operation. */
@@ -36,11 +36,11 @@ export interface LoggedOperation<Payload> {
  */
 export interface OperationState<State, Payload> {
   readonly state: State;
-  /** What was applied. */
+  /** The version vector of the operations that have been applied. */
   readonly version: VersionVector;
   /** All applied operations, in the order in which they were applied here. */
   readonly log: readonly LoggedOperation<Payload>[];
-  /** Operations that wait for their causes, sorted by tag. */
+  /** The received operations whose causal dependencies are still missing, sorted by tag. */
   readonly pending: readonly LoggedOperation<Payload>[];
 }
 
@@ -61,7 +61,7 @@ export function issue<State, Payload>(
   return applied(ours, effect, { tag: nextTag(ours.version, region), causes: ours.version, payload });
 }
 
-/** Takes operations in, in any order and any number of times. */
+/** Receives remote operations, tolerating reordering and duplicates. */
 export function receiveOperations<State, Payload>(
   ours: OperationState<State, Payload>,
   effect: Effect<State, Payload>,
@@ -77,7 +77,7 @@ export function receiveOperations<State, Payload>(
   );
 }
 
-/** The operations that a peer with this version lacks. Those that wait here are passed on as well. */
+/** Lists the operations that a peer at version `since` lacks, including those still buffered here. */
 export function operationsSince<State, Payload>(
   { log, pending }: OperationState<State, Payload>,
   since: VersionVector,
@@ -85,7 +85,7 @@ export function operationsSince<State, Payload>(
   return [...log, ...pending].filter(({ tag }) => !covers(since, tag));
 }
 
-/** @param from the first of the region's own operations, counting from 1; @param to the last, included */
+/** Lists the region's local operations with sequence numbers `from` to `to`, inclusive and starting at 1. */
 export function ownOperations<State, Payload>(
   { log }: OperationState<State, Payload>,
   region: string,
@@ -95,7 +95,7 @@ export function ownOperations<State, Payload>(
   return log.filter(({ tag }) => tag.region === region && tag.sequence >= from && tag.sequence <= to);
 }
 
-/** Applies waiting operations until none of them has all its causes. */
+/** Applies buffered operations until all remaining ones have missing dependencies. */
 function drain<State, Payload>(
   ours: OperationState<State, Payload>,
   effect: Effect<State, Payload>,
@@ -152,7 +152,10 @@ export interface ByOperation<State, Payload> {
   show(state: State): unknown;
 }
 
-/** Makes a type that is replicated by operations: the region's own ones, those that a peer lacks, or all there are. */
+/**
+ * Builds an operation-based CRDT with three message encodings: the region's local operations, those that a peer lacks, or the full
+ * log.
+ */
 export function byOperation<State, Payload>({
   name,
   fields,
@@ -193,7 +196,7 @@ interface TakenBack {
   readonly total: number;
 }
 
-/** An op-based counter with a reset that takes back the increments it saw, and no others. */
+/** An operation-based counter whose reset cancels only the increments that it has observed, and not concurrent ones. */
 export interface OpCounter {
   /** Region -> sum of its increments. */
   readonly totals: SortedMap<number>;
@@ -214,7 +217,10 @@ export function incrementOperation(amount: number): CounterOperation {
   return { kind: "increment", amount };
 }
 
-/** @param version what the counter's region has applied */
+/**
+ * Creates a reset that cancels the increments seen so far.
+ * @param version the resetting replica's version vector
+ */
 export function resetOperation({ totals }: OpCounter, version: VersionVector): CounterOperation {
   const takenBack = {
     keys: totals.keys,
@@ -254,7 +260,7 @@ export type OpSet = SortedMap<Tags>;
 
 export type SetOperation =
   | { readonly kind: "add"; readonly element: string }
-  /** `adds`: those that the remover saw. */
+  /** A remove lists the tags of the adds that its replica had observed. */
   | { readonly kind: "remove"; readonly element: string; readonly adds: Tags };
 
 export function emptyOpSet(): OpSet {
@@ -265,7 +271,10 @@ export function removeOperation(set: OpSet, element: string): SetOperation {
   return { kind: "remove", element, adds: mapGet(set, element) ?? NO_TAGS };
 }
 
-/** Without tombstones: a remove is never applied before the adds that it takes. Needs causal delivery. */
+/**
+ * Applies an add or a remove. No tombstones are needed, because causal delivery ensures that a remove follows the adds that it
+ * cancels.
+ */
 export const setEffect: Effect<OpSet, SetOperation> = (set, operation, tag) => {
   const adds = mapGet(set, operation.element) ?? NO_TAGS;
   const after = operation.kind === "add" ? unionTags(adds, [tag]) : withoutTags(adds, operation.adds);

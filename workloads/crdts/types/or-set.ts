@@ -2,7 +2,7 @@ import { type PureType, pureAdapter } from "./pure-adapter.ts";
 import { emptyMap, mapGet, mapWith, mergeMaps, type SortedMap } from "./sorted-map.ts";
 import { NO_TAGS, type Tag, type Tags, unionTags, withoutTags } from "./version-vector.ts";
 
-/** What is known of one element. */
+/** One element's state in an observed-remove set: the tags of its live and removed adds. */
 export interface Membership {
   /** Adds that no known remove took away. The element is in the set as long as there is one. */
   readonly live: Tags;
@@ -21,7 +21,10 @@ export function emptySet(): OrSet {
   return emptyMap();
 }
 
-/** @param tag a tag that was never used before, by anyone */
+/**
+ * Adds an element to the set.
+ * @param tag a globally unique id for this add
+ */
 export function addToSet(set: OrSet, element: string, tag: Tag): OrSet {
   const membership = mapGet(set, element);
   return mapWith(
@@ -68,7 +71,7 @@ function sameTags(a: Tags, b: Tags): boolean {
 
 export interface TaggingSet {
   readonly set: OrSet;
-  /** How many tags this region used up. */
+  /** The sequence number of this region's last add, from which unique tags are made. */
   readonly sequence: number;
 }
 

@@ -1,7 +1,7 @@
 import type { Operation } from "../../../harness/contracts/crdt-fields.ts";
 import { type PureType, pureAdapter } from "./pure-adapter.ts";
 
-/** One operation as every replica keeps it. Its id is its counter and its region. */
+/** An entry in the replicated operation log, identified by its counter and region. */
 export interface Entry {
   readonly counter: number;
   readonly region: string;
@@ -9,9 +9,9 @@ export interface Entry {
   readonly field: string;
   readonly key: string;
   readonly value: unknown;
-  /** In the list: the place behind which the item is put, "" for the beginning. In the tree: the node above. */
+  /** For a list, the id of the position to insert after, or "" for the start. For a tree, the parent node. */
   readonly below: string;
-  /** `move` in the list: the place that the item leaves. `undo`: the operation that is taken back. */
+  /** For a list `move`, the id of the item's old position. For `undo`, the id of the undone operation. */
   readonly replaces: string;
 }
 
@@ -21,18 +21,18 @@ interface Place {
   readonly item: unknown;
 }
 
-/** All operations, by counter, then by region: an order that every replica agrees on, causes first. */
+/** The CRDT's state: all operations, sorted by counter and then region. All replicas agree on this order, and it respects causality. */
 export interface Outline {
   readonly log: readonly Entry[];
 }
 
-/** The rules that the broken outlines replace. */
+/** The conflict rules for undo, list moves and tree moves. Deliberately broken variants override one of them. */
 export interface OutlineRules {
   /** The operation that the next undo of this region takes back. */
   toUndo(log: readonly Entry[], region: string): Entry | undefined;
-  /** The ids of the places at which an item shows, given the inserts and moves in force. */
+  /** Returns the ids of the occupied list positions, given the inserts and moves that have not been undone. */
   takenPlaces(placed: readonly Entry[]): Iterable<string>;
-  /** Whether a node may be put below another; `parents` has the node above each. */
+  /** Whether a tree node may be moved under `parent`. `parents` maps each node to its current parent. */
   mayHaveParent(node: string, parent: string, parents: ReadonlyMap<string, string>): boolean;
 }
 
@@ -64,13 +64,13 @@ export function newestOf(log: readonly Entry[]): Entry | undefined {
 const undoneIn = (log: readonly Entry[]): ReadonlySet<string> =>
   new Set(log.filter(({ kind }) => kind === "undo").map(({ replaces }) => replaces));
 
-/** The operations in force on one field. */
+/** Lists a field's operations that have not been undone. */
 function inForce({ log }: Outline, field: string): Entry[] {
   const undone = undoneIn(log);
   return log.filter((entry) => entry.field === field && !undone.has(idOf(entry)));
 }
 
-/** The places of the list at which something shows. */
+/** Computes the visible list: the occupied positions in order, each with its item. */
 function placesOf(outline: Outline, { takenPlaces }: OutlineRules): Place[] {
   const places: Place[] = [];
   for (const entry of outline.log) {

@@ -8,9 +8,9 @@ import { emptyMap, mapGet, mapWith, mergeMaps, type SortedMap } from "./sorted-m
  * Source: Shapiro et al. 2011 (RR-7506), 3.1.3.
  */
 export interface PnCounter {
-  /** Region -> sum of what it added. */
+  /** The sum of each region's increments. */
   readonly p: SortedMap<number>;
-  /** Region -> sum of what it took away, as a positive number. */
+  /** The sum of each region's decrements, as a positive number. */
   readonly n: SortedMap<number>;
 }
 
@@ -43,7 +43,6 @@ export function mergeCounters(a: PnCounter, b: PnCounter): PnCounter {
   return p === b.p && n === b.n ? b : { p, n };
 }
 
-/** @throws TypeError */
 export function assertInteger(delta: number): void {
   if (!Number.isSafeInteger(delta)) throw new TypeError(`A counter increment must be an integer, but got ${delta}.`);
 }

@@ -21,7 +21,7 @@ import { decodeState, encodeState } from "./codec.ts";
 export interface PureType<State extends object, Message = State, Version = unknown> {
   name: string;
   fields: readonly Field[];
-  /** Default: one, `state`, of kind `full`. */
+  /** The supported message encodings. Defaults to a single one, `state`, which sends the full state. */
   encodings?: readonly Encoding[];
   network?: NetworkNeeds;
   underGaps?: "applied" | "buffered" | "partial";
@@ -35,7 +35,10 @@ export interface PureType<State extends object, Message = State, Version = unkno
   message(state: State, encoding: string, request: ExportRequest<Version>, context: PureContext): Message | undefined;
   receive(state: State, message: Message, context: PureContext): State | string;
   show(state: State, context: PureContext): unknown;
-  /** The part of the state that the merge laws compare. Default: the whole state. */
+  /**
+   * The part of the state that is compared when checking that merges are commutative, associative and idempotent. Defaults to all of
+   * it.
+   */
   essence?(state: State): unknown;
   /** The part of the state that is saved. Default: the whole state. */
   save?(state: State): State;
@@ -56,7 +59,7 @@ export function pureAdapter<State extends object, Message, Version>(
   const create = (context: ReplicaContext<State>, state: State) =>
     new PureReplica(type, context as unknown as PureContext, state);
   return {
-    // The declarations of a type have the same names as those of an adapter.
+    // Copy declarations such as `name` and `fields`, which `PureType` and the adapter name identically.
     ...type,
     style: "immutable",
     encodings: type.encodings ?? [{ name: "state", kind: "full" }],

@@ -15,7 +15,7 @@ export function emptyMap<Value>(): SortedMap<Value> {
   return EMPTY;
 }
 
-/** From entries in any order; the last of equal keys wins. */
+/** Builds a sorted map from unsorted entries. For duplicate keys, the last entry wins. */
 export function mapOf<Value>(entries: Iterable<readonly [string, Value]>): SortedMap<Value> {
   let map = emptyMap<Value>();
   for (const [key, value] of entries) map = mapWith(map, key, value);

@@ -1,8 +1,7 @@
 import { emptyMap, mapGet, mapWith, mergeMaps, type SortedMap } from "./sorted-map.ts";
 
 /**
- * How many operations of each region are known. It is only right for states that know the operations of a region from
- * the first one on, without a gap.
+ * Counts the known operations of each region. It is valid only if a state has each region's operations without gaps.
  * Source: D. S. Parker et al.: Detection of Mutual Inconsistency in Distributed Systems (IEEE TSE, 1983).
  */
 export type VersionVector = SortedMap<number>;
@@ -15,7 +14,7 @@ export function sequenceOf(version: VersionVector, region: string): number {
   return mapGet(version, region) ?? 0;
 }
 
-/** Is the operation known? */
+/** Whether a version vector includes the operation with this tag. */
 export function covers(version: VersionVector, { region, sequence }: Tag): boolean {
   return sequence <= sequenceOf(version, region);
 }
@@ -33,7 +32,7 @@ export function mergeVersions(a: VersionVector, b: VersionVector): VersionVector
   return mergeMaps(a, b, Math.max);
 }
 
-/** Does `a` know everything that `b` knows? */
+/** Whether version vector `a` includes every operation that `b` does. */
 export function dominates(a: VersionVector, b: VersionVector): boolean {
   if (a === b) return true;
   for (let index = 0; index < b.keys.length; index += 1) {
@@ -62,7 +61,7 @@ export function commonVersion(versions: readonly VersionVector[]): VersionVector
  */
 export interface Tag {
   readonly region: string;
-  /** From 1. */
+  /** The operation's number within its region, starting at 1. */
   readonly sequence: number;
 }
 
@@ -108,7 +107,7 @@ export function withoutTags(a: Tags, b: Tags): Tags {
   return kept.length === a.length ? a : kept;
 }
 
-/** `cai:3`. */
+/** Formats a tag as `region:sequence`, such as `cai:3`. */
 export function formatTag({ region, sequence }: Tag): string {
   return `${region}:${sequence}`;
 }

@@ -25,11 +25,11 @@ import {
   type Scene,
 } from "../scene.ts";
 
-/** A region with the mug as a document, and a hybrid logical clock. */
+/** A region's state in the lesson: the example product (a mug) as a document CRDT, and a hybrid logical clock. */
 export interface Mug {
   readonly document: Document;
   readonly clock: Timestamp;
-  /** How many tags this region used up. */
+  /** The sequence number of this region's last set add, from which unique ids are made. */
   readonly sequence: number;
 }
 
@@ -69,7 +69,7 @@ const removeTag =
     sequence,
   });
 
-/** The message carries the whole document and the sender's clock. */
+/** Merges the other region's full document and clock into this region's state. */
 export function receive({ state, wallMs }: At, sent: Mug): Mug {
   if (driftMs(sent.clock, wallMs) > LAB_GUARD_MS)
     throw new RangeError("The lab's limit on clock drift is large enough for its clock offsets.");
@@ -80,7 +80,7 @@ export function receive({ state, wallMs }: At, sent: Mug): Mug {
   };
 }
 
-/** The mug as Frankfurt entered it at 200,000, and as Cairo, then at 80,000, received it. */
+/** Builds the initial state: Frankfurt creates the product at wall time 200,000 ms, and Cairo receives it at its own 80,000 ms. */
 function newMugs(): Record<LabRegion, Mug> {
   let fra: Mug = { document: emptyDocument(), clock: initialHlc("fra"), sequence: 0 };
   for (const change of [setPrice(100), changeStock(10), addTag("new")]) fra = change({ state: fra, wallMs: 200_000 });
@@ -100,7 +100,7 @@ export function showMug({ document, clock }: Mug): Line[] {
   ];
 }
 
-/** `p {fra 10} n {cai 2}`. */
+/** Formats a PN-counter's increments and decrements by region, such as `p {fra 10} n {cai 2}`. */
 export function showSlots({ p, n }: PnCounter): string {
   const side = (slots: SortedMap<number>) => mapEntries(slots).map(([region, amount]) => `${region} ${amount}`);
   return `p {${side(p).join(", ")}} n {${side(n).join(", ")}}`;

@@ -11,9 +11,9 @@ import { loadPackage } from "../../load-package.ts";
 import { acquireError, connectNode, onlyNode, readRetries, updateError } from "../support.ts";
 import { npmPackages } from "./registry.ts";
 
-/** An object that can hold one lock. ioredis-lock and redislock, from which it was made, both give such objects. */
+/** The lock object that both redislock and its fork ioredis-lock return. It holds one lock at a time. */
 interface LockObject {
-  /** The token. It is a private field of the libraries. */
+  /** The lock's owner token, a private field in both libraries. */
   readonly _id: string;
   acquire(key: string): PromiseLike<unknown>;
   extend(ttlMs: number): PromiseLike<unknown>;
@@ -30,7 +30,7 @@ interface IoredisLock {
 
 const ioredisLockCapabilities: LockCapabilities = { renewal: "manual", fencing: "none", nodes: 1, client: "ioredis 6" };
 
-/** ioredis-lock 4.0.0. It asks for ioredis 4 as its peer; it works with 5 and 6. */
+/** The adapter for ioredis-lock 4.0.0. It declares ioredis 4 as a peer dependency, but also works with 5 and 6. */
 const ioredisLock: LockModule = {
   capabilities: ioredisLockCapabilities,
   changedDefaults: lockObjectChanges,
@@ -87,7 +87,7 @@ const redislock: LockModule = {
     const { createLock } = loadPackage<Redislock>(npmPackages.redislock);
     const { createClient } = loadPackage<CallbackRedis>(npmPackages.callbackRedis);
     const node = onlyNode(context, "redislock");
-    // Its options are those of ioredis, but `username` is called `user`.
+    // node-redis 3 takes the same options as ioredis, except that `username` is called `user`.
     const { username: user, ...options } = ioredisOptions(node);
     const client = createClient({ ...options, user });
     client.on("error", () => {});
@@ -111,7 +111,7 @@ interface Made {
   close: () => void;
 }
 
-/** The libraries wrap every error of the server and of the connection and keep only its message. */
+/** The shared adapter for ioredis-lock and redislock. Both wrap server and connection errors, and keep only the message. */
 function createLockObjects({ context, name, capabilities, makeLock, close }: Made): Lock {
   const retries = readRetries(name, context);
   const { db } = onlyNode(context, name);

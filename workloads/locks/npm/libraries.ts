@@ -16,23 +16,23 @@ import { majorityOf } from "../quorum.ts";
 import { connectNode, isServerRefusal } from "../support.ts";
 import { npmPackages } from "./registry.ts";
 
-// What the adapters of npm libraries share.
+// Shared helpers for the adapters of npm lock libraries.
 
-/** One call that a library made to one of its nodes, with its result. */
+/** One recorded call from a lock library to a Redis client, with its result. */
 export interface NodeCall {
-  /** From 1. */
+  /** The Redis node's number, starting at 1. */
   node: number;
   method: string;
   args: readonly unknown[];
   result: { reply: unknown } | { error: unknown };
 }
 
-/** What a library's nodes answered during one operation. */
+/** A recording of the Redis calls that a lock library makes during one acquire, extend or release. */
 export interface NodeTape {
   calls: NodeCall[];
   /** The first error of each node, in the order of the nodes. */
   errors(): NodeError[];
-  /** Runs the operation, and records what its nodes answer, also when the answer comes late. */
+  /** Runs a lock operation and records its Redis calls, including replies that arrive after it has returned. */
   record<Value>(operation: () => Promise<Value>): Promise<Value>;
 }
 
@@ -48,13 +48,14 @@ export function failureOf(
 }
 
 export interface NodeLog {
-  /** Notes every call of an asynchronous method of a node's client. The call itself is left as it is. */
+  /** Spies on an async method of a node's Redis client, without changing its behaviour. */
   watch(node: number, client: object, method: string): void;
   tape(): NodeTape;
 }
 
 /**
- * The calls of the current operation. All locks share this storage, because each further storage slows every promise.
+ * Collects the current lock operation's Redis calls. All locks share one `AsyncLocalStorage`, because each instance slows every
+ * promise.
  */
 const current = new AsyncLocalStorage<NodeCall[]>();
 
@@ -91,7 +92,7 @@ export function createNodeLog(): NodeLog {
   };
 }
 
-/** A script that the server does not know yet is no error: libraries send it in full then. */
+/** NOSCRIPT does not count as a failure, because libraries then resend the full script. */
 const isUnknownScript = (error: unknown) => error instanceof Error && error.message.startsWith("NOSCRIPT");
 
 function firstErrors(calls: readonly NodeCall[]): NodeError[] {
@@ -102,13 +103,13 @@ function firstErrors(calls: readonly NodeCall[]): NodeError[] {
   return [...errors].map(([node, error]) => ({ node, error })).sort((a, b) => a.node - b.node);
 }
 
-/** The nodes of a library that works with ioredis: its clients with ioredis's defaults, each one watched. */
+/** A lock library's ioredis clients, one per node, with default settings and recorded calls. */
 export interface IoredisNodes {
   clients: Redis[];
   log: NodeLog;
-  /** The name that the library gets for this key. */
+  /** Returns the prefixed resource name to pass to the library for a lock key. */
   keyOf(key: string): string;
-  /** The same physical key on every node. */
+  /** Lists a Redis key once per node, for locks that store it on every node. */
   everywhere(physical: string): PhysicalKey[];
   close(): Promise<void>;
 }
@@ -133,8 +134,8 @@ export function connectIoredisNodes(context: LockContext, lock: string): Ioredis
 }
 
 /**
- * The outcome of a failed acquire, from the answers of the nodes. Indeterminate: a majority did not answer, and may
- * have set the key. Failed: the nodes without an error are no majority. Refused: all other cases.
+ * Classifies an unsuccessful acquire by its nodes' errors. `indeterminate`: a majority did not answer, and may have set the key.
+ * `failed`: too many nodes had errors to reach a majority. `refused`: anything else.
  */
 export function notGranted(
   error: unknown,
@@ -188,8 +189,8 @@ export const nodeRedisOptions = ({
 const CONNECT_LIMIT_MS = 2_000;
 
 /**
- * A client of node-redis 5 with its defaults. Its command timeout ends when the command is written. So the client waits
- * for ever for a server that does not answer.
+ * Connects a node-redis 5 client with default settings. Its command timeout applies only until a command is written, so it waits
+ * forever for an unresponsive server.
  */
 export async function connectNodeRedis(node: LockNode, { commandTimeoutMs }: LockContext): Promise<NodeRedisClient> {
   const { createClient } = loadPackage<NodeRedis>(npmPackages.nodeRedis5);
@@ -202,15 +203,15 @@ export async function connectNodeRedis(node: LockNode, { commandTimeoutMs }: Loc
   return client;
 }
 
-/** A hold of a library that runs the holder's routine and releases when it ends. */
+/** A held lock of a callback-style library, which releases the lock when the callback finishes. */
 export interface RoutineHold {
-  /** Lets the routine end, or throw what the job threw. */
+  /** Finishes the library's callback, rejecting it with `thrown` if the job failed. */
   end(thrown?: unknown): void;
-  /** Settles with the library's release. */
+  /** Settles when the library has released the lock. */
   ended: Promise<unknown>;
 }
 
-/** The routine that a library runs while it holds the lock. It lasts until `end` is called. */
+/** Creates the promise that keeps a callback-style library's lock held until `end` is called. */
 export function createRoutine(): { routine: Promise<void>; end: RoutineHold["end"] } {
   let end: RoutineHold["end"] = () => {};
   const routine = new Promise<void>((resolve, reject) => {
@@ -220,9 +221,9 @@ export function createRoutine(): { routine: Promise<void>; end: RoutineHold["end
 }
 
 /**
- * Ends the routine, with the error of the job if there was one, and waits for the library's release. If the library then
- * throws the error of the job again, the release was all right.
- * @throws whatever else the library rejects with
+ * Releases a callback-style lock by finishing its callback, with the job's error if any. A library that rethrows that error has still
+ * released successfully.
+ * @throws any other error from the library
  */
 export async function endRoutine({ end, ended }: RoutineHold, thrown?: unknown): Promise<void> {
   end(thrown);
@@ -239,7 +240,7 @@ const textOf = (error: unknown): string => (error instanceof Error ? error.messa
 /** How long the libraries' releases may take when the lock closes, ms. */
 const CLOSE_LIMIT_MS = 1_000;
 
-/** Ends every routine that still runs. */
+/** Releases all callback-style locks that are still held, waiting at most `CLOSE_LIMIT_MS`. */
 export async function endAll(holds: ReadonlyMap<string, RoutineHold>): Promise<void> {
   const all = [...holds.values()];
   for (const hold of all) hold.end();
@@ -261,7 +262,10 @@ interface UsingLibrary<Handle, Locker> extends Pick<Lock, "capabilities" | "redi
   ): Promise<unknown>;
   grantOf(handle: Handle): Grant;
   notGranted(error: unknown, tape: NodeTape): AcquireOutcome;
-  /** @param tape what the nodes answer from the end of the routine on */
+  /**
+   * Determines the outcome of the library's release.
+   * @param tape the Redis calls made since the callback finished
+   */
   released(ended: Promise<void>, tape: NodeTape): Promise<ReleaseOutcome>;
 }
 

@@ -15,7 +15,7 @@ interface AsyncStorage {
 }
 
 interface MurLockService {
-  /** This field is private. Nothing else can end a connection whose server does not answer. */
+  /** murlock's private Redis client, which is the only way to disconnect from an unresponsive server. */
   readonly redisClient?: { isOpen: boolean; disconnect(): Promise<void> };
   onModuleInit(): Promise<void>;
   onApplicationShutdown(): Promise<void>;
@@ -43,9 +43,8 @@ const CONNECT_LIMIT_MS = 2_000;
 const CLOSE_LIMIT_MS = 1_000;
 
 /**
- * murlock 4.4.0. Its service is made as NestJS would make it, from its options and an asynchronous storage, and started
- * by the lifecycle hook that NestJS would call; no application is needed. Its client is its own, redis 4, which has
- * no time limit for a command. A hold is what `runWithLock` runs.
+ * The adapter for murlock 4.4.0. It constructs and initializes the service as NestJS would, without an application, and holds locks
+ * through `runWithLock`. murlock uses its own node-redis 4 client, which has no command timeout.
  */
 const murlock: LockModule = {
   capabilities,

@@ -62,9 +62,9 @@ function redisKitCapabilities(renewal: "auto" | "manual"): LockCapabilities {
 }
 
 export default {
-  /** The holder calls acquire, extend and release. */
+  /** Manual renewal: the caller invokes acquire, extend and release. */
   "redis-kit-lock": redisKitLock("redis-kit-lock", "manual", redisKitChanges),
-  /** The library extends, and does not tell the holder when that fails. */
+  /** Automatic renewal by the library, which does not tell the holder when a renewal fails. */
   "redis-kit-lock-auto": redisKitLock("redis-kit-lock-auto", "auto", redisKitAutoChanges),
 };
 

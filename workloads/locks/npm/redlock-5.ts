@@ -22,10 +22,10 @@ import {
 } from "./libraries.ts";
 import { npmPackages } from "./registry.ts";
 
-/** A hold of redlock, and of what was forked from it. */
+/** The handle of an acquired lock in the redlock package and its forks. */
 export interface Redlock5Lock {
   value: string;
-  /** ms since the epoch. */
+  /** When the lock expires, in ms since the epoch. */
   expiration: number;
 }
 
@@ -50,7 +50,7 @@ type Redlock5Class = new (clients: readonly Redis[], settings?: Redlock5Settings
 const EXTENSION_THRESHOLD_MS = 500;
 const ROOM_ABOVE_THRESHOLD_MS = 100;
 
-/** The default of redlock 4, redlock 5 and its fork. */
+/** The default `retryCount` of redlock 4, redlock 5 and @sesamecare-oss/redlock. */
 export const RETRY_COUNT = 10;
 
 const oneAttempt: ChangedDefault = {
@@ -91,10 +91,10 @@ export default {
   "sesamecare-redlock-using": using("sesamecare-redlock-using", npmPackages.sesamecareRedlock, makeSesamecareRedlock),
 };
 
-/** Loads the library. Gives the function that makes its Redlock from the clients of its nodes. */
+/** Loads a Redlock package, and returns a factory that takes one Redis client per node. */
 type LoadRedlock = (context: LockContext) => (clients: readonly Redis[]) => Redlock5;
 
-/** The holder calls acquire, extend and release. */
+/** Defines a Redlock adapter with manual renewal: the caller invokes acquire, extend and release. */
 function manual(name: string, library: NeededPackage, load: LoadRedlock): LockModule {
   return {
     capabilities: manualCapabilities,
@@ -104,7 +104,7 @@ function manual(name: string, library: NeededPackage, load: LoadRedlock): LockMo
   };
 }
 
-/** `using()`: the library renews, and aborts its signal when that fails. */
+/** Defines a Redlock adapter based on `using()`, which renews automatically and aborts a signal if that fails. */
 function using(name: string, library: NeededPackage, load: LoadRedlock): LockModule {
   return {
     capabilities: usingCapabilities,
@@ -116,7 +116,7 @@ function using(name: string, library: NeededPackage, load: LoadRedlock): LockMod
 
 interface Made {
   context: LockContext;
-  /** The lock's name here. */
+  /** The lock's name in Holdfast's registry, for error messages. */
   name: string;
   make: (clients: readonly Redis[]) => Redlock5;
 }
@@ -127,7 +127,7 @@ function createManual({ context, name, make }: Made): Lock {
   return manualRedlock(nodes, make(nodes.clients), { retryCount }, refusal);
 }
 
-/** acquire, extend and release, each called by the holder. redlock 4 has the same functions under other names. */
+/** Adapts redlock 5's manual API: acquire, extend and release. The redlock 4 adapter reuses this by renaming its methods. */
 export function manualRedlock(
   nodes: IoredisNodes,
   redlock: Omit<Redlock5, "using">,
@@ -176,7 +176,7 @@ export function manualRedlock(
   };
 }
 
-/** `using()`: the library renews by itself and aborts its signal when that fails. */
+/** Adapts redlock's `using()`, which renews automatically and aborts a signal if that fails. */
 function createUsing({ context, name, make }: Made): Lock {
   const retryCount = readRetries(name, context, RETRY_COUNT);
   const nodes = connectIoredisNodes(context, name);

@@ -60,7 +60,7 @@ function universal(name: string, shape: Shape): LockModule {
   };
 }
 
-/** How many lock objects are kept, since the library has a circuit breaker in each. The oldest ones are dropped first. */
+/** The size of the cache of lock objects, which are reused because each has its own circuit breaker. The oldest are evicted first. */
 const KEPT_LOCKS = 1_000;
 
 interface Opened {
@@ -78,7 +78,7 @@ function open(context: LockContext, name: string, { quorum, using }: Shape): Ope
   const { IoredisAdapter, createLock, createRedlock } = loadPackage<Universal>(npmPackages.redlockUniversal);
   const nodes = connectIoredisNodes({ ...context, nodes: quorum ? context.nodes : context.nodes.slice(0, 1) }, name);
   const log = createNodeLog();
-  // The library's adapter is watched, and not the client, since the adapter has a time limit of 5 s of its own.
+  // Record calls on the library's Redis adapter rather than on the client, to also see the adapter's own 5 s timeouts.
   const adapters = nodes.clients.map((client, index) => {
     const adapter = new IoredisAdapter(client);
     for (const method of ["setNX", "delIfMatch", "extendIfMatch"]) log.watch(index + 1, adapter, method);
@@ -118,11 +118,11 @@ function open(context: LockContext, name: string, { quorum, using }: Shape): Ope
 const grantOf = ({ value, acquiredAt, ttl }: LockHandle): Grant => ({
   outcome: "granted",
   token: value,
-  // The library does not return this time, but its own `using` computes it in this way.
+  // The library does not expose the lock's expiry, so compute it as its own `using` does.
   validUntil: acquiredAt + ttl,
 });
 
-/** acquire, extend and release, each called by the holder. */
+/** Adapts redlock-universal's manual API: acquire, extend and release. */
 function createUniversal(context: LockContext, name: string, shape: Shape): Lock {
   const opened = open(context, name, shape);
   const holds = new Map<string, { lock: UniversalLock; handle: LockHandle }>();

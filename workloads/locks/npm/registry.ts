@@ -19,7 +19,7 @@ export const npmPackages = {
 
 interface NpmEntry extends Pick<LockRegistryEntry, "name" | "summary"> {
   library: NeededPackage;
-  /** The file that the lock shares with others. Absent: the lock has a file of its own name. */
+  /** The adapter's file, if several locks share it. Defaults to the lock's name. */
   file?: string;
 }
 

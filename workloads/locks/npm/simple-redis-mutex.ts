@@ -29,7 +29,7 @@ const changedDefaults: readonly ChangedDefault[] = [
   { option: "timeout", libraryDefault: 30_000, used: "the TTL", why: "set to the run's TTL" },
 ];
 
-/** Keys of the library. They are the same for all its users on a server, and cannot have the prefix of the run. */
+/** simple-redis-mutex hard-codes these key names, so they cannot start with the run's key prefix. */
 const LOCK_PREFIX = "@simple-redis-mutex:lock-";
 const COUNTER = "@simple-redis-mutex:fencing-tokens";
 
@@ -61,7 +61,8 @@ const simpleRedisMutex: LockModule = {
         const tape = log.tape();
         try {
           if (context.mayWait) {
-            // The SET follows a message of the subscriber, so the tape does not have it. The fencing token is unique, too.
+            // A waiting `lock` sends its SET from a pub/sub handler, where the owner token cannot be recorded. Use the unique fencing
+            // token instead.
             const release = await lock(client, nameOf(key), { timeout: ttlMs });
             const token = String(release.fencingToken);
             holds.set(token, release);

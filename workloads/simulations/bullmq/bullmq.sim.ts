@@ -26,7 +26,7 @@ const simulation = (VERSION: string) =>
     await sim.run("8s");
     await sim.settle("20s");
     assert.ok(sent.includes("welcome"), "the welcome mail was never sent");
-    // A worker whose clock was ahead has sent digests early, so none may have been due since.
+    // Check the next scheduled run instead of counting digests: a worker whose clock was ahead may have sent them early.
     const { next = 0 } = (await queue.getJobScheduler("digest")) ?? {};
     assert.ok(next > Date.now() - 1_000, "the scheduler has stopped");
   });

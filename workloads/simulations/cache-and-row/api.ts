@@ -11,7 +11,7 @@ const isBroken = process.env.VERSION === "broken";
 const FILL = `-- fill if the lease stands
 if redis.call("GET", KEYS[1]) == ARGV[1] then redis.call("SET", KEYS[1], ARGV[2], "EX", 60) end`;
 
-/** An invalidation deletes the lease, too. So a price that was read before it never gets into the cache. */
+/** Fills the cache only if this reader's lease is intact. Invalidation deletes the lease, so a stale price is never cached. */
 async function read(): Promise<string> {
   const cached = await redis.get("price");
   if (cached !== null && !cached.startsWith("lease")) return cached;
@@ -28,14 +28,14 @@ async function raise(): Promise<string> {
   try {
     await db.query("begin");
     const { rows } = await db.query("update products set price = price + 1 where id = 1 returning price");
-    // Until the COMMIT, a reader still sees the old row, and fills the cache with it again.
+    // The bug: invalidating before COMMIT lets a concurrent reader cache the old row again.
     if (isBroken) await redis.del("price");
     await db.query("commit");
     isCommitted = true;
     if (!isBroken) await redis.del("price");
     return String(rows[0].price);
   } finally {
-    // With true, the pool closes the connection, which rolls its transaction back.
+    // `release(true)` closes the connection, which rolls back an uncommitted transaction.
     db.release(!isCommitted);
   }
 }

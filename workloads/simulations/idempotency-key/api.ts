@@ -8,7 +8,7 @@ async function pay(key: string): Promise<number> {
   // The claim expires, or a server that dies would block the payment for ever.
   const state = await redis.set(`payment:${key}`, "pending", "PX", CLAIM_MS, "NX", "GET");
   if (state !== null) return state === "paid" ? 200 : 409;
-  // So a retry can get here although the charge was made. Only the provider can tell.
+  // Once the claim expires, a retry can get here after a successful charge. Only the provider's idempotency key stops a second one.
   const headers: Record<string, string> = process.env.VERSION === "broken" ? {} : { "idempotency-key": key };
   const charge = await fetch("https://pay.example/charges", { method: "POST", headers });
   if (!charge.ok) return 502;

@@ -6,14 +6,14 @@ const redis = new Redis(process.env.REDIS_URL!).on("error", () => {});
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 pool.on("error", () => {}).on("connect", (client) => client.on("error", () => {}));
 
-/** Ids are drawn at the INSERT, and become visible at the COMMIT. So a lower id can appear after the cursor has passed it. */
+/** The broken version: ids are assigned at INSERT but become visible at COMMIT, so the cursor can skip a lower id that commits late. */
 async function publishAfterCursor(db: pg.PoolClient): Promise<void> {
   const cursor = Number(await redis.get("cursor"));
   const { rows } = await db.query("select id, order_id from outbox where id > $1 order by id", [cursor]);
   for (const { id, order_id } of rows) await redis.multi().sadd("published", order_id).set("cursor", id).exec();
 }
 
-/** An event leaves the table only when it has been published. Two relays pass over each other's rows. */
+/** Commits an event's deletion only after publishing it. SKIP LOCKED keeps two relays from taking the same rows. */
 async function publishAndDelete(db: pg.PoolClient): Promise<void> {
   await db.query("begin");
   const { rows } = await db.query(
@@ -27,6 +27,6 @@ const publish = process.env.VERSION === "broken" ? publishAfterCursor : publishA
 for (;;) {
   await sleep(400);
   const db = await pool.connect().catch(() => undefined);
-  // With an error, the pool closes the connection, which rolls its transaction back.
+  // Passing an error to `release` closes the connection, which rolls back its transaction.
   if (db) db.release(await publish(db).catch((error) => error));
 }

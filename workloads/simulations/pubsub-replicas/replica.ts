@@ -24,5 +24,5 @@ process.on("message", () => {
   publish();
 });
 
-// Redis keeps no message for a subscriber that is away. So a replica must repeat what it knows.
+// Pub/sub drops messages for disconnected subscribers, so each replica republishes its state periodically.
 if (process.env.VERSION !== "broken") setInterval(publish, 2_000);

@@ -11,7 +11,7 @@ async function signUp(name: string): Promise<void> {
     await db.connect();
     await db.query("begin");
     await db.query("insert into users (name) values ($1) on conflict do nothing", [name]);
-    // The worker can take this job before the COMMIT, and then finds no user.
+    // The bug: a worker can take this job before the COMMIT, and then finds no user.
     if (isBroken) await redis.rpush("welcome", name);
     await db.query("commit");
   } finally {

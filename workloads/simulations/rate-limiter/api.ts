@@ -5,7 +5,7 @@ const LIMIT = 3;
 const WINDOW_MS = 20_000;
 const redis = new Redis(process.env.REDIS_URL!).on("error", () => {});
 
-/** Another request can come between the two commands. */
+/** The broken version: concurrent requests can read the same count between this GET and SET. */
 async function countInTwoSteps(key: string): Promise<number> {
   const count = Number(await redis.get(key)) + 1;
   if (count <= LIMIT) await redis.set(key, count, "PX", WINDOW_MS);

@@ -4,7 +4,7 @@ import { defineSimulation } from "holdfast";
 const simulation = (VERSION: string) =>
   defineSimulation(async (sim) => {
     const api = sim.spawn("./api.ts", { count: 2, env: { VERSION } });
-    // A request fails when its server is killed.
+    // Returns a request's HTTP status, or undefined if it failed because its server was killed.
     const request = () =>
       api.fetch("/", { headers: { "x-user": "ada" } }).then(
         ({ status }) => status,
