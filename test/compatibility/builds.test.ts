@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { openCommand, thisPackage, unpack } from "./package.ts";
 
-// Both builds call themselves 0.4.0, but they have other verdicts and other generators.
+// Both builds report version 0.4.0, but they differ in their verdicts and schedule generators.
 const [first, second] = await Promise.all([unpack("c265100a"), unpack("763a7a41")]);
 const command = openCommand(thisPackage, second);
 afterAll(async () => {
@@ -11,12 +11,12 @@ afterAll(async () => {
   for (const cwd of [first, second]) rmSync(cwd, { recursive: true, force: true });
 });
 
-test("merge refuses the shards of two builds of one version", async () => {
+test("harness merge rejects shards from different commits, even with the same version number", async () => {
   const { exitCode, stderr } = await command.run("merge", join(first, "matrix-1"), "matrix-2");
   expect([exitCode, stderr]).toEqual([64, expect.stringMatching(/c265100a.*763a7a41/s)]);
 });
 
-test("compare names two builds of one version", async () => {
+test("harness compare shows both commits when results come from different builds of one version", async () => {
   const { stdout } = await command.run(
     "compare",
     join(first, "lock-virtual"),

@@ -27,26 +27,35 @@ async function expectToOpenWhole(cwd: string, folder: string) {
   return stored;
 }
 
-test.each(withRedelivery)("a redelivery of $release opens, and fails again with the same values", async ({ cwd }) => {
-  const stored = (await expectToOpenWhole(cwd, REDELIVERY)).counterexample;
-  const { status, counterexample } = await resultOf(cwd, "replay", join(REDELIVERY, "counterexample.json"));
-  expect([status, counterexample.property]).toEqual(["failed", stored.property]);
-  for (const { message } of [stored, counterexample]) expect(message).toMatch(/total.*value=1\n.*total.*value=2/);
-});
+test.each(withRedelivery)(
+  "a job redelivery finding stored by release $release still opens and replays with the same values",
+  async ({ cwd }) => {
+    const stored = (await expectToOpenWhole(cwd, REDELIVERY)).counterexample;
+    const { status, counterexample } = await resultOf(cwd, "replay", join(REDELIVERY, "counterexample.json"));
+    expect([status, counterexample.property]).toEqual(["failed", stored.property]);
+    for (const { message } of [stored, counterexample]) expect(message).toMatch(/total.*value=1\n.*total.*value=2/);
+  },
+);
 
 // stored.test.ts opens this result, as it does every result of `harness app`.
-test.each(withCrashSteps)("check gives each crash step of $release its stored outcome", async ({ cwd }) => {
-  const outcomes = ({ crashSteps }) => crashSteps.steps.map(({ outcome }) => outcome);
-  const stored = outcomes(json(cwd, CRASH_STEPS, "result.json"));
-  expect(stored).toContain("lost");
-  expect(outcomes(await resultOf(cwd, "check", CRASH_STEPS))).toEqual(stored);
-});
+test.each(withCrashSteps)(
+  "harness check reproduces the crash test outcomes stored by release $release",
+  async ({ cwd }) => {
+    const outcomes = ({ crashSteps }) => crashSteps.steps.map(({ outcome }) => outcome);
+    const stored = outcomes(json(cwd, CRASH_STEPS, "result.json"));
+    expect(stored).toContain("lost");
+    expect(outcomes(await resultOf(cwd, "check", CRASH_STEPS))).toEqual(stored);
+  },
+);
 
-test.each(withBenchmarks)("the lock benchmarks of $release open, survive a check, and compare", async ({ cwd }) => {
-  const { latency, fullLoad } = await expectToOpenWhole(cwd, LOCK_BENCHMARKS);
-  expect(latency[0].acquire.count).toBeGreaterThan(0);
-  expect(await resultOf(cwd, "check", LOCK_BENCHMARKS)).toMatchObject({ latency, fullLoad });
-  const comparison = await resultOf(cwd, "compare", LOCK_BENCHMARKS, LOCK_BENCHMARKS);
-  expect(comparison).toMatchObject({ comparable: true, findings: [] });
-  expect(JSON.stringify(comparison)).toContain("acquire.p50");
-});
+test.each(withBenchmarks)(
+  "lock benchmarks stored by release $release still work with report, check and compare",
+  async ({ cwd }) => {
+    const { latency, fullLoad } = await expectToOpenWhole(cwd, LOCK_BENCHMARKS);
+    expect(latency[0].acquire.count).toBeGreaterThan(0);
+    expect(await resultOf(cwd, "check", LOCK_BENCHMARKS)).toMatchObject({ latency, fullLoad });
+    const comparison = await resultOf(cwd, "compare", LOCK_BENCHMARKS, LOCK_BENCHMARKS);
+    expect(comparison).toMatchObject({ comparable: true, findings: [] });
+    expect(JSON.stringify(comparison)).toContain("acquire.p50");
+  },
+);

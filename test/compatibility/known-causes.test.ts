@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { KNOWN_CAUSES, openCommand, thisPackage, unpackThoseWith } from "./package.ts";
 
-describe.each(await unpackThoseWith(KNOWN_CAUSES))("the causes that $release accepted", ({ cwd }) => {
+describe.each(await unpackThoseWith(KNOWN_CAUSES))("known-findings files written by release $release", ({ cwd }) => {
   const command = openCommand(thisPackage, cwd);
   afterAll(async () => {
     await command.close();
@@ -14,7 +14,7 @@ describe.each(await unpackThoseWith(KNOWN_CAUSES))("the causes that $release acc
   test.each([
     ["lock", 0],
     ["replicas", 2],
-  ])("still cover the findings of the %s", async (name, code) => {
+  ])("still match today's findings for the %s", async (name, code) => {
     const folder = join(cwd, KNOWN_CAUSES, name);
     const args = JSON.parse(readFileSync(join(folder, "arguments.json"), "utf8"));
     const { exitCode, stdout, stderr } = await command.run(

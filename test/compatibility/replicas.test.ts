@@ -8,7 +8,7 @@ afterAll(() => {
   for (const { cwd } of projects) rmSync(cwd, { recursive: true, force: true });
 });
 
-describe.each(projects)("the applications of defineReplicas of $release", ({ cwd }) => {
+describe.each(projects)("defineReplicas results stored by release $release", ({ cwd }) => {
   const command = openCommand(thisPackage, cwd);
   afterAll(() => command.close());
   const names = readdirSync(join(cwd, REPLICAS));
@@ -21,26 +21,26 @@ describe.each(projects)("the applications of defineReplicas of $release", ({ cwd
     return JSON.parse(stdout).crdts[0];
   }
 
-  test.each(names)("each counterexample of %s fails again by the same oracle", async (name) => {
+  test.each(names)("each counterexample of %s still fails the same check", async (name) => {
     const { failures } = storedOf(name);
     expect(failures).not.toEqual([]);
     for (const { file, oracle } of failures)
       expect((await replay(join(REPLICAS, name, file))).failed, file).toEqual({ [oracle]: 1 });
   });
 
-  test.each(names)("the seed of %s gives the same schedules", async (name) => {
+  test.each(names)("the stored seed of %s still generates the same schedules", async (name) => {
     const { events, failed } = storedOf(name);
-    // A plan has the absolute path of the application, in which the recorder has replaced the folder of the project.
+    // Stored plans use /project/ as a placeholder in the application's absolute path.
     const plan = join(cwd, REPLICAS, name, "plan.json");
     writeFileSync(plan, readFileSync(plan, "utf8").replaceAll("/project/", `${cwd}/`));
     expect(await replay(join(REPLICAS, name))).toMatchObject({ events, failed });
   });
 
-  test("the emitted tests run, and fail by their finding", async () => {
+  test("the generated regression tests still fail with their original findings", async () => {
     const fileOf = (name: string) => `replicas-${name}.test.ts`;
     const failures = await failuresOfTests(cwd, names.map(fileOf));
     for (const file of names.map(fileOf)) {
-      // Above each emitted test, a comment has what its finding expected.
+      // Each generated test is preceded by a comment that states its finding's expected result.
       const expected = [...readFileSync(join(cwd, file), "utf8").matchAll(/^\/\/ expected: (.*)/gm)];
       expect(expected).not.toEqual([]);
       const unwrapped = failures[file].map((failure) => failure?.replaceAll(/\s+/g, " "));

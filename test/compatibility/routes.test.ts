@@ -4,7 +4,7 @@ import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { commandOf, thisPackage } from "./package.ts";
 
-test("every route of `harness proxy` answers as it was released", async () => {
+test("every HTTP route of harness proxy keeps its released status code and response fields", async () => {
   const server = execa("node", [commandOf(thisPackage), "proxy", "--port", "0"], { reject: false });
   onTestFinished(async () => {
     server.kill();

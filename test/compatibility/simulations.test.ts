@@ -5,14 +5,14 @@ import { RECONNECT_MS } from "../../harness/app/trial/recovery-bound.ts";
 import { differingRows, failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
 
 /**
- * Below the message of an assertion, Node may add a comparison, whose form depends on its version. A program that never recovers has no time of
- * its own: the message says when the run stopped asking, which is at its first look after the bound.
+ * The stable part of a failure message. It omits the diff that Node appends to assertions, which varies by version, and the wait
+ * for recovery, which depends on when the run last polled.
  */
 const firstLine = (message: string) => message.split("\n")[0].replace(/^[\d.]+ s (?=after the faults were healed)/, "");
 
 const ownPart = (message: string) => differingRows(message) ?? firstLine(message);
 
-/** Of these releases, only the scenarios are replayed before each change. test/heavy replays the rest, whose kinds earlier releases have, too. */
+/** For these releases, the gate replays only the scenarios. test/long replays the other kinds, which earlier releases also cover. */
 const SPLIT_RELEASES = ["c265100a"];
 const isHeavy = process.env.HOLDFAST_TEST_PART === "heavy";
 const runsHere = (release: string, name: string) =>
@@ -26,7 +26,7 @@ afterAll(() => {
 });
 
 describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
-  "the simulations of $release",
+  "simulation counterexamples stored by release $release",
   ({ release, cwd }) => {
     const command = openCommand(thisPackage, cwd);
     afterAll(() => command.close());
@@ -37,7 +37,7 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
       return { ...counterexample, name, folder, message: ownPart(counterexample.message) };
     });
 
-    // A replay never searches, so another schedule cannot stand in for the stored one.
+    // A replay never searches, so the failure can come only from the stored schedule.
     test.each(runs)("$name fails again for the same property, with the same message", async (run) => {
       const { folder, property, message, schedule } = run;
       const args = ["replay", join(folder, "counterexample.json"), "--json", "--reporter", "terminal"];
@@ -55,8 +55,8 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
       });
     });
 
-    test("the emitted tests run, and fail with the stored message", async () => {
-      // Each counterexample was replayed above. One emitted test stands for each way of naming the simulation.
+    test("the generated regression tests still fail with the stored message", async () => {
+      // Every counterexample was replayed above, so run only one generated test for each way of naming a simulation.
       const origin = (name: string) => /^(app|due|scenario|copied|shipped)-/.exec(name)?.[1] ?? "own";
       const kinds = [...new Map(runs.map((run) => [origin(run.name), run])).values()];
       const files = kinds.map(({ name, folder, test: emitted }) => {

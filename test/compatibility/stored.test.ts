@@ -16,10 +16,10 @@ import {
   WARM,
 } from "./package.ts";
 
-/** The interval is left out, because the releases computed one that covered less than its 95 %. */
+/** Job counts without the confidence interval, which older releases computed too narrowly. */
 const counts = ({ arms }) => arms.map(({ name, jobs: { duplicateRate95: _, ...jobs } }) => ({ name, jobs }));
 
-describe.each(releases)("the files of %s", (release) => {
+describe.each(releases)("files stored by release %s", (release) => {
   let cwd = "";
   let command: ReturnType<typeof openCommand>;
   beforeAll(async () => {
@@ -36,7 +36,7 @@ describe.each(releases)("the files of %s", (release) => {
   const stored = (...folders: string[]) => folders.filter((folder) => existsSync(join(cwd, folder)));
   const apps = () => readdirSync(cwd).filter((name) => /^app(-|$)/.test(name));
 
-  /** A verdict may be corrected, so any verdict will do. A refusal or a crash will not. */
+  /** Runs a command and accepts any verdict, because verdicts may be corrected. Usage errors and crashes fail the test. */
   async function harness(...args: string[]) {
     const ended = await command.run(...args);
     expect(ended.exitCode, `${args.join(" ")}: ${ended.stderr}`).toBeLessThanOrEqual(2);
@@ -44,7 +44,7 @@ describe.each(releases)("the files of %s", (release) => {
   }
   const resultOf = async (...args: string[]) => JSON.parse((await harness(...args, "--json")).stdout);
 
-  test("report reads every field of every kind of result, and makes all reports", async () => {
+  test("harness report reads every field of every result kind, and writes all report formats", async () => {
     const folders = [
       ...stored("lock", "matrix-1", "converge", "converge-1", "bench", "compare", "explore"),
       ...stored(`${SIMULATED}/lose-reply-twice`, `${SIMULATED}/copied-bullmq`, "simulation"),
@@ -57,15 +57,15 @@ describe.each(releases)("the files of %s", (release) => {
     writeFileSync(join(cwd, "copy.mjs"), copy);
     await harness("report", ...folders, "--reporter", "terminal,html,markdown,junit,./copy.mjs");
     for (const folder of folders) {
-      // The one migration of results: a seed of generator 1 says so.
+      // Undo the only migration of results, which adds `--generator 1` to old commands.
       const read = JSON.parse(text(`${folder}/read.json`).replaceAll(" --generator 1", ""));
       expect(read, folder).toMatchObject(json(`${folder}/result.json`));
       expect(text(`${folder}/report.html`)).toContain("</html>");
     }
   });
 
-  test("export reads every field of every event, as text and in the binary form", async () => {
-    // Arms run side by side, so only the order within each counts.
+  test("harness export reads every event field from both text and binary histories", async () => {
+    // The compared configurations (arms) run concurrently, so only the event order within each matters.
     const byArm = (a, b) => String(a.arm).localeCompare(String(b.arm));
     const eventsIn = (folder: string) =>
       text(`${folder}/history.ndjson`)
@@ -85,12 +85,12 @@ describe.each(releases)("the files of %s", (release) => {
     expect(exported("new/folder/history.json")).toMatchObject(eventsIn("lock"));
   });
 
-  test("check finds in the histories what the release found", async () => {
+  test("harness check reproduces the stored job counts and matrix cells", async () => {
     expect(counts(await resultOf("check", "lock"))).toMatchObject(counts(json("lock/result.json")));
     expect((await resultOf("check", "matrix-1")).cells).toMatchObject([{ lock: "set-nx", scenario: "slow-job" }]);
   });
 
-  test("check counts the same jobs in the history of an app, and a program that failed still fails", async () => {
+  test("harness check reproduces an app run's job counts and whether it failed", async () => {
     for (const folder of apps()) {
       const { status, jobs } = json(`${folder}/result.json`);
       const { done, twice, lost } = jobs;
@@ -100,9 +100,9 @@ describe.each(releases)("the files of %s", (release) => {
     }
   });
 
-  test("replay runs a plan, and keeps every field of it", async () => {
+  test("harness replay runs a stored plan and preserves all its fields", async () => {
     await harness("replay", "lock", "--virtual", "--reporter", "terminal");
-    // A plan names built-in workloads by their place in the package that wrote it.
+    // Ignore the paths of built-in workloads, which point into the release that wrote the plan.
     const withoutPaths = JSON.parse(text("lock/plan.json"), (key, value) => (key === "path" ? undefined : value));
     expect(json("harness-results/latest/plan.json")).toMatchObject(withoutPaths);
     for (const file of stored("explore/defect-1.json"))
@@ -110,19 +110,19 @@ describe.each(releases)("the files of %s", (release) => {
   });
 
   test.runIf(["23ceb799", "c265100a", "763a7a41"].includes(release))(
-    "a plan in virtual time gives the same duplicates",
+    "replaying a virtual-time plan gives the same job and duplicate counts",
     async () => {
       const replayed = await resultOf("replay", "lock-virtual", "--virtual");
       expect(counts(replayed)).toMatchObject(counts(json("lock-virtual/result.json")));
     },
   );
 
-  test("compare takes stored results", async () => {
+  test("harness compare accepts the stored lock result", async () => {
     expect((await resultOf("compare", "lock", "lock")).kind).toBe("compare");
   });
 
   test.runIf(["c265100a", "763a7a41"].includes(release)).each(PAGES)(
-    "a lone report.html of %s compares as its result does",
+    "harness compare treats the report.html of %s like its result.json",
     async (name) => {
       const page = `pages/${name}/report.html`;
       expect(readEmbeddedResults(text(page), page)).toMatchObject([json(`${name}/result.json`)]);
@@ -133,7 +133,7 @@ describe.each(releases)("the files of %s", (release) => {
 
   test("a default convergence result compares with one of today, without --force", async () => {
     await harness("converge", "--schedules", "20", "--seed", "7", "--threads", "1", "--reporter", "terminal");
-    // Results of two major versions of Node never compare.
+    // Use the current Node version, because results from different major versions are not comparable.
     const old = json("converge-default/result.json");
     writeFileSync(
       join(cwd, "base.json"),
@@ -142,7 +142,7 @@ describe.each(releases)("the files of %s", (release) => {
     expect(await resultOf("compare", "base.json", "latest")).toMatchObject({ comparable: true, findings: [] });
   });
 
-  test("a seed gives the same schedules, or its generator is refused by name", async () => {
+  test("a stored seed generates the same CRDT schedules, or is rejected if it needs the retired generator 1", async () => {
     const { exitCode, stdout, stderr } = await command.run("replay", "converge", "--json");
     const [old] = json("converge/result.json").crdts;
     if (json(`converge/${old.failures[0].file}`).schema === "harness.counterexample/1") {
@@ -154,7 +154,7 @@ describe.each(releases)("the files of %s", (release) => {
     expect(crdts[0]).toMatchObject({ events: old.events, histogram: old.histogram, failed: old.failed });
   });
 
-  test("merge joins the shards of a campaign, with their counterexamples", async () => {
+  test("harness merge combines stored converge shards and keeps their counterexamples", async () => {
     const { crdts } = await resultOf("merge", "converge-1", "converge-2");
     const files = (crdt) => crdt.failures.map(({ file }) => file);
     const ofShards = ["converge-1", "converge-2"].flatMap((shard) => files(json(`${shard}/result.json`).crdts[0]));
@@ -163,7 +163,7 @@ describe.each(releases)("the files of %s", (release) => {
     for (const file of ofShards) expect(json(`harness-results/latest/${file}`).crdt.name).toBe("row-lww");
   });
 
-  test("every counterexample fails again, by the same oracle and the same steps", async () => {
+  test("every CRDT counterexample still fails the same check with the same steps", async () => {
     const [{ failures }] = json("converge/result.json").crdts;
     const program = `import { replay } from "holdfast";
       for (const file of process.argv.slice(1))
@@ -173,7 +173,7 @@ describe.each(releases)("the files of %s", (release) => {
       ["--input-type=module", "-e", program, ...failures.map(({ file }) => file)],
       { cwd },
     );
-    // The final exchange is no part of the file, and reports may show more of it.
+    // Compare only the stored steps, because reports may now show more of the final sync.
     const course = ({ oracle, steps, values, eventsAfter }) => ({
       oracle,
       values,
@@ -182,7 +182,7 @@ describe.each(releases)("the files of %s", (release) => {
     expect(stdout.split("\n").map((line) => course(JSON.parse(line)))).toEqual(failures.map(course));
   });
 
-  test("replay takes a counterexample with its keys in any order, and stores it in the current format", async () => {
+  test("harness replay accepts a counterexample with reordered JSON keys, and saves it in the current format", async () => {
     const [{ file, oracle }] = json("converge/result.json").crdts[0].failures;
     const reversed = Object.fromEntries(Object.entries(json(`converge/${file}`)).reverse());
     writeFileSync(join(cwd, "reversed.json"), JSON.stringify(reversed, undefined, 2));
@@ -193,7 +193,7 @@ describe.each(releases)("the files of %s", (release) => {
     });
   });
 
-  test("emitted tests run, and fail by their finding", async () => {
+  test("generated regression tests still fail with their original findings", async () => {
     for (const file of stored("explore/defect-1.regression.mjs")) cpSync(join(cwd, file), join(cwd, "defect.test.mjs"));
     const messages = Object.values(await failuresOfTests(cwd, stored("emitted.test.ts", "defect.test.mjs"))).flat();
     const ofLocks = messages.filter((message) => /FAILED|did not hold/.test(message));
@@ -205,7 +205,7 @@ describe.each(releases)("the files of %s", (release) => {
     expect(ofLocks, messages.join("\n")).toHaveLength(stored("defect.test.mjs").length);
   });
 
-  test.runIf(release === "acc76cc")("a replica still finds its shared service in context.world", async () => {
+  test.runIf(release === "acc76cc")("a CRDT adapter that uses context.world still works", async () => {
     const adapter = `import inner from "./init/my-crdt.ts";
       const { create, ...rest } = inner.createAdapter();
       export const createAdapter = () => ({ ...rest, create: (context) => context.world.set("leader", 0) && create(context) });`;
@@ -214,7 +214,7 @@ describe.each(releases)("the files of %s", (release) => {
     expect(status).not.toBe("failed");
   });
 
-  test("the files of init work: a configuration, which variables override, a lock and a data type", async () => {
+  test("the configuration, lock and CRDT generated by harness init still work, with environment overrides", async () => {
     const config = ["--config", "init/harness.config.ts", "--reporter", "terminal"];
     const env = { HARNESS_SCHEDULES: "20", HARNESS_THREADS: "0" };
     const converged = await execa("node", [commandOf(thisPackage), "converge", ...config, "--json"], { cwd, env });
@@ -222,12 +222,12 @@ describe.each(releases)("the files of %s", (release) => {
     expect(JSON.parse(converged.stdout).crdts).toMatchObject(
       names.map((name) => ({ name, schedules: 20, failures: [] })),
     );
-    // A dry run loads each lock, and makes one of it.
+    // A dry run loads and instantiates each lock.
     const { arms } = await resultOf("lock", ...config, "--dry-run");
     expect(arms.map(({ name }) => name)).toEqual(expect.arrayContaining(["set-nx", "my-lock"]));
   });
 
-  test("merge joins the cells of a matrix", async () => {
+  test("harness merge combines stored matrix shards", async () => {
     const { cells } = await resultOf("merge", "matrix-1", "matrix-2");
     expect(cells).toMatchObject(
       [...json("matrix-1/result.json").cells, ...json("matrix-2/result.json").cells].map(

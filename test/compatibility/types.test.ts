@@ -5,13 +5,13 @@ import ts from "typescript";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { manifestOf, REPLICAS, releases, thisPackage, unpack } from "./package.ts";
 
-/** What users write and hand in. A value of the released type must still fit. */
+/** Types that users pass to Holdfast. A value of the released type must still be assignable. */
 const GIVEN =
   /Options$|Module$|Field$|Outcome$|^(Config|CrdtAdapter|Replica|Encoding|Own\w+|Lock|CreateLock|LockCapabilities|Queue(Consumer|Producer)|Reporter\w*|Check|ComparedSide|SimulationDefinition|ReplicasDefinition|AppScenario)$/;
-/** What users get and read. It must still have each field, with its type. A field may have more words than before. */
+/** Types that Holdfast returns to users. Each released field must keep its type, though string unions may grow. */
 const READ =
   /.Result$|Context$|^(Replayed|LockNode|LockPlan|Operation|OracleFacts|Job|JobExecution|HistoryEvent|Finding|OutputLine|Process(Message|Exit)|SentCommand|TestRedisAddress)$/;
-/** What users get and call. It is read, and each of its methods must still take what it took. */
+/** Types whose methods users call. They are checked like READ, and each method must still accept its released arguments. */
 const CALLED = /^(Sim|SimProcess|ProcessGroup|TestRedis|TestRedisClient|TestFault|Picker)$/;
 
 const options: ts.CompilerOptions = {
@@ -57,7 +57,7 @@ function programFor(project: string, entry: string): string {
     .flatMap((symbol) => {
       const { name } = symbol;
       const { flags } = symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
-      // A constant that `export type *` lets through is of no use to a program.
+      // Skip constants, which `export type *` exposes only as types.
       if (flags & ts.SymbolFlags.Value && /^[A-Z_]+$/.test(name)) return [];
       if (flags & ts.SymbolFlags.Value)
         return `const call_${name}: Given<Arguments<typeof Now.${name}>> = {} as Arguments<typeof Old.${name}>;`;
@@ -80,7 +80,7 @@ ${HELPERS}
 ${uses.join("\n")}`;
 }
 
-/** Where 7cfd61a0 changed a type of acc76cc, only one of the two can hold. docs/compatibility.md lists these. */
+/** Release 7cfd61a0 changed these types of acc76cc, so both cannot be supported. docs/compatibility.md lists them. */
 const CHANGED_BY_7CFD61A0 =
   /-acc76cc-.* const (\w+_Check|read_Replayed|read_ReplicaContext|keys_ReplayFile|keys_FaultDescription):/;
 
@@ -108,7 +108,7 @@ test.each(releases)("programs that were written against the declarations of %s s
   if (existsSync(simulations))
     for (const name of readdirSync(simulations, { recursive: true }))
       if (name.endsWith(".sim.ts")) files.push(join(simulations, name));
-  // A user's project has its own declarations of pg, which are no part of the promise.
+  // Stub the types of pg, which users supply themselves and which Holdfast does not guarantee.
   writeFileSync(join(project, "pg.d.ts"), 'declare module "pg";');
   files.push(join(project, "pg.d.ts"), ...own.map((name) => join(project, name)));
   const program = ts.createProgram(files, options, host);

@@ -12,7 +12,7 @@ async function search(options) {
   return exploreResultSchema.parse(JSON.parse(stdout));
 }
 
-// The fixture has each mistake, and the change that the advice beside it asks for.
+// The fixture implements each bug, and also the fix that Holdfast advises for it.
 describe.each([
   ["host in the key", "Derive the key only from the lock's name"],
   ["HOSTNAME in the key", "Derive the key only from the lock's name"],
@@ -36,14 +36,14 @@ describe.each([
   ["no wait for the job", "it must wait for it"],
   ["plain DEL after 30 s", "Compare the token and delete the key in one Lua script"],
   ["grant after 30 s", "Grant the lock only if Redis answers OK"],
-])("%s", (mistake, advice) => {
-  test("fails, with the advice", async () => {
+])("harness explore on a lock with the bug '%s'", (mistake, advice) => {
+  test("fails the lock and advises the matching fix", async () => {
     const { status, defects, findings } = await search({ mistake });
     expect(status).toBe("failed");
     expect(findings[defects[0].findings[0]].diagnosis?.fix, JSON.stringify(defects[0].steps)).toContain(advice);
   });
 
-  test("passes when it is mended so", async () => {
+  test("passes the lock once the advised fix is applied", async () => {
     const { status, findings } = await search({ mistake, isMended: true });
     expect(status, findings.find(({ inherent }) => !inherent)?.message).toBe("passed");
   });

@@ -25,8 +25,8 @@ afterAll(() => supervisor.close());
 beforeEach(() => server.flush());
 
 /**
- * A type of a user's own that loses updates. Where HALT names a file, it makes that file in the middle of a part and goes
- * no further until the file is gone: what befalls the agent then befalls it at work.
+ * A custom CRDT that loses updates. If HALT names a file, the CRDT creates it in the middle of a shard and blocks until it is
+ * deleted, so that a test can signal an agent that is certainly busy.
  */
 const mine = `
 import { createAdapter as create } from ${JSON.stringify(resolve("dist/workloads/crdts/policies/row-lww.js"))};
@@ -58,7 +58,7 @@ function machine(own = mine): string {
   return cwd;
 }
 
-/** Starts an agent that ends with the test, and collects what it says. */
+/** Starts an agent that is killed when the test ends, and collects its stderr. */
 function startAgent(name: string, { cwd = machine(), halt }: { cwd?: string; halt?: string } = {}) {
   const args = ["agent", "--redis", redis, "--name", name, "--threads", "1", "--lease", "2s"];
   const agent = execa(process.execPath, [bin, ...args], {
@@ -81,7 +81,7 @@ const parse = (text: string): ConvergeResult => convergeResultSchema.parse(JSON.
 const withUrl = (args: readonly string[]) => args.map((word) => (word === "URL" ? redis : word));
 const startCampaign = (cwd: string) => startHarness(withUrl([...campaign, ...onAgents]), cwd);
 
-test("two of four agents are lost at work, one comes back late: the result is that of one machine", async () => {
+test("a distributed search gives the single-machine result even if one agent is killed and another freezes mid-shard", async () => {
   const cwd = machine();
   const alone = parse((await startHarness(campaign, cwd)).stdout);
   expect(alone.crdts[0]!.failures.length).toBeGreaterThan(0);
@@ -107,7 +107,7 @@ test("two of four agents are lost at work, one comes back late: the result is th
   expect(new Set(shards.map(({ id }) => id))).toEqual(new Set(["third", "fourth"]));
   expect(shards.filter(({ attempts }) => attempts === 2)).toHaveLength(2);
 
-  // Its answer comes when its part has long been another's: nobody takes it.
+  // The resumed agent's shard has been reassigned, so its late result must be ignored.
   const answers = await answersOf(result.id);
   stopped.kill("SIGCONT");
   await until(() => stopped.said().includes("was reassigned") || stopped.said().includes("Missing lock"));
@@ -117,14 +117,14 @@ test("two of four agents are lost at work, one comes back late: the result is th
   expect(result.replay).toBe(alone.replay);
 });
 
-/** The answer that the queue holds of each part. What an agent says of its progress binds nobody, and may come late. */
+/** The result that the queue stores for each shard. Progress updates are excluded, because they may arrive late. */
 async function answersOf(id: string): Promise<(string | null)[]> {
   const keys = (await server.admin.keys(`holdfast:*:${id}.*`)).filter((key) => /\.\d+$/.test(key)).sort();
   expect(keys).toHaveLength(6);
   return Promise.all(keys.map((key) => server.admin.hget(key, "returnvalue")));
 }
 
-test("an agent that is asked to end gives its part back at once", async () => {
+test("an agent that receives SIGTERM requeues its shard for another agent", async () => {
   const cwd = machine();
   const at = join(cwd, "at");
   const first = startAgent("first", { halt: at });
@@ -140,16 +140,19 @@ test("an agent that is asked to end gives its part back at once", async () => {
   expect(result.shards!.every(({ id }) => id === "second")).toBe(true);
 });
 
-test.runIf(process.platform === "linux")("processes that an adapter starts end with their part", async () => {
-  const cwd = machine(mine + startChildren("children"));
-  startAgent("starter", { cwd });
-  const args = ["converge", "--crdt", "./mine.mjs", "--schedules", "1", "--seed", "7", "--agents", redis];
-  await startHarness(args, cwd);
-  const children = childrenIn(join(cwd, "children"));
-  await until(() => !children.some((child) => isAlive(child)));
-});
+test.runIf(process.platform === "linux")(
+  "an agent kills a CRDT adapter's child processes when the shard ends",
+  async () => {
+    const cwd = machine(mine + startChildren("children"));
+    startAgent("starter", { cwd });
+    const args = ["converge", "--crdt", "./mine.mjs", "--schedules", "1", "--seed", "7", "--agents", redis];
+    await startHarness(args, cwd);
+    const children = childrenIn(join(cwd, "children"));
+    await until(() => !children.some((child) => isAlive(child)));
+  },
+);
 
-test("an agent whose file is another one takes nothing into the result", async () => {
+test("a distributed search exits with 69 if an agent has a different version of the CRDT file", async () => {
   const cwd = machine();
   const other = startAgent("other", { cwd: machine(`${mine}\n// changed`) });
   const { exitCode, stderr } = await startCampaign(cwd);
@@ -158,7 +161,7 @@ test("an agent whose file is another one takes nothing into the result", async (
   other.kill();
 });
 
-test("Ctrl-C keeps what was answered and takes the rest out of the queue", async () => {
+test("Ctrl-C saves a distributed search as interrupted and removes its waiting shards from the queue", async () => {
   const cwd = machine();
   const at = join(cwd, "at");
   startAgent("slow", { halt: at });
@@ -167,7 +170,7 @@ test("Ctrl-C keeps what was answered and takes the rest out of the queue", async
   running.kill("SIGINT");
   const { exitCode, stdout } = await running;
   expect(exitCode).toBe(130);
-  // Nobody had answered yet: the run has a result anyway, and it says so.
+  // No agent has finished a shard, but the run still stores a result that explains why it is empty.
   expect(parse(stdout)).toMatchObject({
     status: "interrupted",
     statusReason: expect.stringContaining("before any agent had returned a result"),
@@ -179,9 +182,9 @@ test("Ctrl-C keeps what was answered and takes the rest out of the queue", async
   expect(left).toHaveLength(1);
 });
 
-test("without bullmq: what to install", async () => {
+test("distributed runs tell the user to install bullmq if it is missing", async () => {
   const cwd = folderForTest();
-  // The package as a user has it, where bullmq is not beside it.
+  // Copy the package with only its required dependencies, which exclude bullmq.
   for (const name of ["dist", "package.json"]) cpSync(name, join(cwd, "holdfast", name), { recursive: true });
   for (const name of Object.keys(JSON.parse(readFileSync("package.json", "utf8")).dependencies)) {
     mkdirSync(dirname(join(cwd, "node_modules", name)), { recursive: true });
@@ -206,10 +209,13 @@ test.each([
   [["converge", "--agents", "redis://127.0.0.1:1", "--schedules", "9", "--time", "3s"], 64, "remove --time"],
   [["converge", "--shards", "3"], 64, "--shards requires --agents."],
   [["converge", "--agents", "redis://127.0.0.1:1", "--schedules", "9"], 69, "cannot be used"],
-])("%j is refused", async (args, code, message) => {
-  const cwd = folderForTest();
-  const { stderr, exitCode } = await startHarness(args, cwd);
-  expect(stderr).toContain(message);
-  expect(exitCode).toBe(code);
-  expect(readdirSync(cwd)).toEqual([]);
-});
+])(
+  "the invalid distributed-run command %j fails with an explanation and writes no files",
+  async (args, code, message) => {
+    const cwd = folderForTest();
+    const { stderr, exitCode } = await startHarness(args, cwd);
+    expect(stderr).toContain(message);
+    expect(exitCode).toBe(code);
+    expect(readdirSync(cwd)).toEqual([]);
+  },
+);

@@ -8,8 +8,8 @@ const runCron = (due: string, periodMs: number, way: string, part = "") =>
     ...["--env", `PERIOD_MS=${periodMs}`, "--env", `PART=${part}`, "--", "node", "cron.mjs", way],
   ]);
 
-describe("the schedule that runs across a month", { timeout: 300_000 }, () => {
-  // The patterns take their parts from "Thu, 01 Jan 2026 00:20:00 GMT".
+describe("a cron job that is simulated for a whole month", { timeout: 300_000 }, () => {
+  // Each pattern extracts the lock key from a date such as "Thu, 01 Jan 2026 00:20:00 GMT".
   test.each([
     ["minute", "10m", 600_000, ":(..):", "01-01 01:20"],
     ["minute and second", "1s", 1_000, ":(..:..)", "01-01 01:00"],
@@ -17,13 +17,16 @@ describe("the schedule that runs across a month", { timeout: 300_000 }, () => {
     ["hour", "1h", 3_600_000, "(..):", "01-02 02:00"],
     ["weekday and time", "*/10 * * * *", 600_000, "(...),.* (..:..):", "01-08 00:10"],
     ["day of the month", "@daily", 86_400_000, ", (..)", "02-02 00:00"],
-  ])("a key of only the %s blocks a tick of %s", async (_, due, periodMs, part, missed) => {
-    const { result } = await runCron(due, periodMs, "part-of-time", part);
-    expect(result.counterexample).toMatchObject({
-      steps: [],
-      message: expect.stringContaining(`run of 2026-${missed}`),
-    });
-  });
+  ])(
+    "is reported to miss a run if its lock key contains only the %s (--due %s)",
+    async (_, due, periodMs, part, missed) => {
+      const { result } = await runCron(due, periodMs, "part-of-time", part);
+      expect(result.counterexample).toMatchObject({
+        steps: [],
+        message: expect.stringContaining(`run of 2026-${missed}`),
+      });
+    },
+  );
 
   test.each([
     ["claims", "1s", 1_000],
@@ -31,7 +34,7 @@ describe("the schedule that runs across a month", { timeout: 300_000 }, () => {
     ["catches-up", "10m", 600_000],
     ["catches-up", "1m", 60_000],
     ["catches-up", "1s", 1_000],
-  ])("the sound job %s passes with %s", async (way, due, periodMs) => {
+  ])("passes if it is correct (variant %s, --due %s)", async (way, due, periodMs) => {
     const { exitCode, stdout } = await runCron(due, periodMs, way);
     expect(exitCode, stdout).toBe(0);
   });

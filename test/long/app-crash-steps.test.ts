@@ -11,7 +11,7 @@ const onLinux = describe.runIf(process.platform === "linux").concurrent;
 const atMostOnce = [...sent, "--guarantee", "at-most-once"];
 const within = (deadline) => [...atLeastOnce, "--recover-within", deadline];
 
-onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
+onLinux("the crash test, which kills a worker after each command of a job", { timeout: 1_800_000 }, () => {
   test.for([
     ["no sweeper", atLeastOnce, ["WAY=no sweeper"], ["never done"]],
     ["a mark that outlasts the timeout", atLeastOnce, ["TIMEOUT_S=30", "MARK_S=60"], ["never done"]],
@@ -44,13 +44,13 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
     ["an idempotency key", ["--effect-http", "path"], ["TIMEOUT_S=5"], []],
     ["a timeout within the deadline", within("15m"), [], []],
     ["a timeout past the deadline", within("10s"), [], ["slow recovery"]],
-  ])("with %s", async ([, options, variables, expected], { expect }) => {
+  ])("reports the expected findings for a queue with %s", async ([, options, variables, expected], { expect }) => {
     const { classes, exitCode, steps, why } = await killAtEachStep(options, ...variables);
     expect([exitCode, classes], why).toEqual([expected.length, expected]);
     expect(steps.length).toBeGreaterThan(2);
   });
 
-  test("does not fail on a repeat that only the fast clock shows", async ({ expect }) => {
+  test("is UNKNOWN, not FAILED, if a duplicate job appears only with an accelerated clock", async ({ expect }) => {
     const { result, why } = await killAtEachStep(sent, "SWEEP_MS=400000");
     expect([result.status, why]).toEqual(["unknown", expect.stringContaining("fast clock was inconclusive")]);
   });
@@ -58,7 +58,7 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
   test.for([
     ["acknowledges for a dead child", "lost"],
     ["retries for a dead child", "safe"],
-  ])("kills only the child of a parent that %s", async ([way, outcome], { expect }) => {
+  ])("also kills the job's child process alone, and judges a parent that %s", async ([way, outcome], { expect }) => {
     const { result, why } = await killAtEachStep(atLeastOnce, `WAY=${way}`, "TIMEOUT_S=30");
     expect(result.crashSteps.otherCrashes, why).toMatchObject([{ kind: "child process", outcome }]);
   });
@@ -66,15 +66,18 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
   test.for([
     ["skips", "failed", /Redis bull:mail:wait: none, expected/],
     ["deduplicates", "passed", /"Redis bull:orders:\*\.ats"/],
-  ])("compares the follow-up job of a BullMQ worker whose retry %s it", async ([way, status, text], { expect }) => {
-    const file = fixture("follow-up.mjs");
-    const work = ["--workers", "1", "--only-faults", "worker-kill", "--start", `node ${file} {id}`];
-    const { result, why } = await runApp([...atLeastOnce, ...work, "--env", `WAY=${way}`], ["node", file]);
-    expect(result?.status, why).toBe(status);
-    expect(JSON.stringify(result.crashSteps)).toMatch(text);
-  });
+  ])(
+    "checks that the follow-up job is still enqueued when a BullMQ retry %s it",
+    async ([way, status, text], { expect }) => {
+      const file = fixture("follow-up.mjs");
+      const work = ["--workers", "1", "--only-faults", "worker-kill", "--start", `node ${file} {id}`];
+      const { result, why } = await runApp([...atLeastOnce, ...work, "--env", `WAY=${way}`], ["node", file]);
+      expect(result?.status, why).toBe(status);
+      expect(JSON.stringify(result.crashSteps)).toMatch(text);
+    },
+  );
 
-  test("prints the finished steps if it is interrupted", async ({ expect }) => {
+  test("prints the crash points tested so far after Ctrl-C", async ({ expect }) => {
     const file = fixture("crash-queue.mjs");
     const work = [
       "--listen",
@@ -95,7 +98,7 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
     expect([exitCode, stdout]).toEqual([130, expect.stringMatching(/EVAL.*lost\s+not.confirmed/)]);
   });
 
-  test("shows both claims of a job that runs twice", async ({ expect }) => {
+  test("shows the Redis commands of both workers that ran a duplicated job", async ({ expect }) => {
     const { why } = await killAtEachStep(sent, "WAY=two commands");
     expect(why).toMatch(/the workers had sent LPOP waiting, HSET taken\. A new worker sent .*LPOP waiting.*repeated/);
   });
@@ -104,7 +107,7 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
     ["", []],
     ["retries at start-up", ["slow recovery"]],
   ])(
-    "without clock jumps, only a job that returns by the deadline is safe: %j",
+    "requires redelivery by the real deadline if the program's clock cannot be advanced (variant %j)",
     async ([way, expected], { expect }) => {
       const [binary, file] = [join(home, `connection-${expected.length}`), fixture("crash-queue.mjs")];
       await execa(findGo(), ["build", "-o", binary, fixture("connection.go")]);
@@ -121,40 +124,40 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
   test.for([
     ["WAY=", "safe,safe,safe,safe"],
     ["WAY=two commands", "safe,lost,safe,safe,safe"],
-  ])("reads effects in Redis through --effect-command: %s", async ([way, expected], { expect }) => {
+  ])("counts job effects stored in Redis through --effect-command (%s)", async ([way, expected], { expect }) => {
     const { outcomes, why } = await killAtEachStep(ledger, "LEDGER=1", way);
     expect(outcomes, why).toBe(expected);
   });
 
-  test("gives way to timed kills if --effect-command reads a file", async ({ expect }) => {
+  test("falls back to timed kills if --effect-command reads job effects from a file", async ({ expect }) => {
     const { result, exitCode, why } = await killAtEachStep(ledger, `LEDGER_FILE=${join(home, "ledger.txt")}`);
     expect(exitCode, why).toBe(0);
     expect(result.leftOut.join()).toContain("effects are stored outside");
   });
 
-  test("gives way to timed kills if the program keeps state in a file", async ({ expect }) => {
+  test("falls back to timed kills if the program keeps state in a file", async ({ expect }) => {
     const { result, exitCode, why } = await killAtEachStep(atLeastOnce, "WAY=file");
     expect(exitCode, why).toBe(0);
     expect(result.leftOut.join()).toContain("state outside Redis and PostgreSQL");
   });
 });
 
-onLinux("a worker that takes several jobs", { timeout: 1_800_000 }, () => {
+onLinux("the crash test of a worker that claims jobs in batches", { timeout: 1_800_000 }, () => {
   const file = fixture("crash-batch.mjs");
   const work = [...atLeastOnce, "--workers", "1", "--start", `node ${file} {id}`, "--only-faults", "worker-kill"];
 
-  test("passes if it acknowledges them late, and a slow sweeper returns them", async ({ expect }) => {
+  test("passes if the jobs are acknowledged last and a slow sweeper requeues them", async ({ expect }) => {
     const { result, why } = await runApp([...work, "--env", "SWEEP_MS=60000"], ["node", file]);
     expect(result.crashSteps.otherCrashes, why).toMatchObject([{ kind: "several jobs", outcome: "safe" }]);
   });
 
-  test("does not lose a job by printing into another job's line", async ({ expect }) => {
+  test("reports no lost job when concurrent jobs print to the same output line", async ({ expect }) => {
     const { result, why } = await runApp([...work, "--env", "MIXES=1"], ["node", file]);
     expect(result.status, why).toBe("passed");
     expect(result.leftOut.join()).toContain("concurrent jobs printed into the same line");
   });
 
-  test("is unknown if its library still holds a job, and another process may sweep", async ({ expect }) => {
+  test("is UNKNOWN if a job remains in the queue and another process might still requeue it", async ({ expect }) => {
     const idler = `node -e "require('net').connect(new URL(process.env.REDIS_URL).port, '127.0.0.1')"`;
     const program = ["sh", "-c", `${idler} & exec node ${file}`];
     const { result, why } = await runApp([...work, "--env", "SWEEP_MS=86400000"], program);
@@ -162,21 +165,21 @@ onLinux("a worker that takes several jobs", { timeout: 1_800_000 }, () => {
   });
 });
 
-onLinux("a timed kill", { timeout: 1_800_000 }, () => {
+onLinux("a run in which a killed worker leaves its job claimed", { timeout: 1_800_000 }, () => {
   const file = fixture("crash-queue.mjs");
   const work = [...atLeastOnce, "--workers", "1", "--start", `node ${file} {id}`, "--only-faults", "worker-kill"];
 
   test.for([
     ["failed", ["--env", "WAY=no sweeper", "--assume", "no-restorable-state"], /still be in taken/],
     ["unknown", ["--topology", "sentinel"], /stored in taken.*--recover-within/],
-  ])("is %s with %j", async ([status, options, message], { expect }) => {
+  ])("gets the status %s with the options %j", async ([status, options, message], { expect }) => {
     const { result, why } = await runApp([...work, ...options], ["node", file]);
     expect([result?.status, why]).toEqual([status, expect.stringMatching(message)]);
   });
 });
 
-onLinux("a timed reset", { timeout: 1_800_000 }, () => {
-  test("hits a request between its claim and its effect", async ({ expect }) => {
+onLinux("an injected connection reset", { timeout: 1_800_000 }, () => {
+  test("interrupts a request after it has claimed its job and before the job takes effect", async ({ expect }) => {
     const [service, port] = [fixture("claims-request.mjs"), await freePort()];
     const options = ["--workers", "1", "--env", `PORT=${port}`, "--start", `API_PORT=${port} node ${service} {id}`];
     const { result, why } = await runApp(
@@ -188,8 +191,8 @@ onLinux("a timed reset", { timeout: 1_800_000 }, () => {
   });
 });
 
-onLinux("the baseline", { timeout: 1_800_000 }, () => {
-  test("does not call a job lost that is retried after ten minutes", async ({ expect }) => {
+onLinux("harness app without faults", { timeout: 1_800_000 }, () => {
+  test("does not report a job as lost if it is retried after ten minutes", async ({ expect }) => {
     const file = fixture("crash-queue.mjs");
     const work = ["--workers", "1", "--jobs", "3", "--start", `node ${file} {id}`, "--env", "WAY=postpones"];
     const { result, why } = await runApp([...sent, ...work, "--faults", "none"], ["node", file]);

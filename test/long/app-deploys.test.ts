@@ -10,8 +10,8 @@ const deploy = (effect: string, guarantee: string, ...variables: string[]) =>
     ...["--", "node", "long-job.mjs"],
   ]);
 
-describe("stops in virtual time", { timeout: 300_000 }, () => {
-  test("a job that SIGTERM cuts off before its effect is a warning", async () => {
+describe("graceful worker shutdown in virtual time", { timeout: 300_000 }, () => {
+  test("a job that SIGTERM interrupts before it takes effect gives a warning, not a failure", async () => {
     const { exitCode, result } = await deploy("finished", "at-least-once", "JOB_MS=5000");
     expect([exitCode, result.warnings]).toEqual([
       0,
@@ -19,18 +19,18 @@ describe("stops in virtual time", { timeout: 300_000 }, () => {
     ]);
   });
 
-  test("a repeat after the stop of the quiet hour names SIGTERM", async () => {
+  test("a duplicate job after a shutdown is attributed to SIGTERM", async () => {
     const { counterexample } = (await deploy("began", "at-least-once", "JOB_MS=5000")).result;
     expect(counterexample.steps).toEqual([]);
     expect(counterexample.message).toMatch(/only told to stop.*got SIGTERM, and ended at once/s);
   });
 
-  test("a drain within the grace passes without a warning", async () => {
+  test("a worker that finishes its job within the grace period passes without a warning", async () => {
     const { exitCode, result } = await deploy("began", "exactly-once", "JOB_MS=5000", "DRAINS=1");
     expect([exitCode, result.warnings]).toEqual([0, []]);
   });
 
-  test("a drain that outlasts the grace is a kill", async () => {
+  test("a worker whose job outlasts the grace period is reported as killed", async () => {
     const { exitCode, result } = await deploy("began", "at-least-once", "JOB_MS=50000", "DRAINS=1");
     expect(exitCode).toBe(0);
     expect(result.warnings.join()).toMatch(/interrupts a job.*killed after its grace period of 30 s/);

@@ -22,11 +22,11 @@ const runCron = (due: string, periodMs: number, way: string, ...flags: string[])
     way,
   );
 
-describe("scheduled work", { timeout: 300_000 }, () => {
+describe("cron jobs in virtual time (--due)", { timeout: 300_000 }, () => {
   test.each([
     ["unlocked", /was done twice/],
     ["keeps-too-long", /was due, and had no effect/],
-  ])("%s fails without a fault", async (way, message) => {
+  ])("the buggy job '%s' fails without any injected fault", async (way, message) => {
     const { result } = await runCron("10m", 600_000, way);
     expect(result.counterexample).toMatchObject({ steps: [], message: expect.stringMatching(message) });
   });
@@ -34,20 +34,20 @@ describe("scheduled work", { timeout: 300_000 }, () => {
   test.each([
     ["1s", 1_000],
     ["144h", 144 * HOUR_MS],
-  ])("a sound job passes with a period of %s", async (due, periodMs) => {
+  ])("a correct job passes with a period of %s", async (due, periodMs) => {
     expect((await runCron(due, periodMs, "claims")).exitCode).toBe(0);
   });
 
-  test("a program that runs at every other tick is refused", async () => {
+  test("a job that runs half as often as --due says is a usage error", async () => {
     expect((await runCron("*/5 * * * *", 600_000, "claims")).exitCode).toBe(64);
   });
 
-  test("later ticks must run again", async () => {
+  test("a job that never runs again after a worker kill violates recovery", async () => {
     const { violated } = await runCron("@hourly", HOUR_MS, "releases", "--only-faults", "worker-kill");
     expect(violated).toEqual(["recovery"]);
   });
 
-  test("a tick may be missed within the program's own lease, unless that is long or the user has a bound", async () => {
+  test("runs missed during a short lock TTL pass, but fail with a long TTL or a stricter --recover-within", async () => {
     const run = (minutes: number, ...flags: string[]) =>
       runCron(`${minutes}m`, minutes * 60_000, "one-key", "--only-faults", "delay-request,refuse", ...flags);
     expect((await run(3)).result).toMatchObject({ status: "passed", assumptions: [{ name: "lease" }] });
@@ -57,19 +57,19 @@ describe("scheduled work", { timeout: 300_000 }, () => {
     ).toEqual(["recovery"]);
   });
 
-  test("a key with the present time does not survive a pause, and the finding says why", async () => {
+  test("a lock key built from the current time causes a duplicate after a pause, and the finding advises the scheduled time", async () => {
     const { result } = await runCron("10m", 600_000, "present-time", "--only-faults", "worker-stop");
     expect(result.counterexample.message).toMatch(/was done twice.*from its scheduled time instead of/s);
   });
 
-  test("a key with the local time misses the hour that comes twice", async () => {
+  test("a lock key built from local time misses the hour that repeats when daylight saving ends", async () => {
     const inBerlin = (way: string) => runCron("0 * * * *", HOUR_MS, way, "--env", "TZ=Europe/Berlin");
     const { result } = await inBerlin("local-time");
     expect(result.counterexample.message).toMatch(/2026-10-25 02:00:00 GMT\+1 was due.*The clocks had gone back/s);
     expect((await inBerlin("claims")).exitCode).toBe(0);
   });
 
-  test("a program that polls is paused between ticks, unless the user forbids it", async () => {
+  test("a polling job's idle time between runs is skipped, unless --assume no-idle-waits is given", async () => {
     const run = (...flags: string[]) =>
       runCron("2h", 2 * HOUR_MS, "claims", "--env", "POLL_MS=1000", "--faults", "none", ...flags);
     expect((await run()).result).toMatchObject({ status: "passed", assumptions: [{ name: "idle-waits" }] });
@@ -77,13 +77,13 @@ describe("scheduled work", { timeout: 300_000 }, () => {
     expect([result.status, result.assumptions]).toEqual(["passed", undefined]);
   });
 
-  test("without --due, the verdict says that no work could be missed", async () => {
+  test("without --due, the result says that missed runs were not tested", async () => {
     const flags = ["--effect", "tick (\\d+)", "--env", "PERIOD_MS=1000", "--faults", "none"];
     const { result } = await project().app(...flags, "--", "node", "cron.mjs", "claims");
     expect(result.leftOut).toContainEqual(expect.stringMatching(/^missed work.*--due/));
   });
 
-  test("a schedule that uses up the time names the command that it repeats", async () => {
+  test("when polling uses up --time, the result names the repeated Redis command", async () => {
     const { result } = await runCron(
       "24h",
       24 * HOUR_MS,
@@ -106,23 +106,23 @@ const runQueue = (leaseMs: number, fault: string, ...flags: string[]) =>
     ...["--env", `LEASE_MS=${leaseMs}`, ...flags, "--", "node", "leases.mjs"],
   ]);
 
-describe("late work", { timeout: 300_000 }, () => {
+describe("late job redelivery in virtual time", { timeout: 300_000 }, () => {
   test.each([
     [HOUR_MS / 4, /its effect 15(\.\d)? min after/],
     [4 * HOUR_MS, /its effect [45](\.\d+)? h after/],
-  ])("a job that comes back after %i ms is a limit", async (leaseMs, message) => {
+  ])("a job that is redelivered after %i ms passes, and its delay is reported", async (leaseMs, message) => {
     const { exitCode, result } = await runQueue(leaseMs, "worker-kill");
     expect(exitCode).toBe(0);
     expect(JSON.stringify(result.limits)).toMatch(message);
   });
 
-  test("with --recover-within, it violates recovery, and not the guarantee", async () => {
+  test("a redelivery later than --recover-within is reported as slow recovery, not as a lost job", async () => {
     const { violated, result } = await runQueue(HOUR_MS / 4, "worker-kill", "--recover-within", "1m");
     expect(violated).toEqual(["recovery"]);
     expect(result.counterexample.message).toContain("late, but not lost");
   });
 
-  test("a missed run and a later repeat are not said to have lost nothing", async () => {
+  test("a missed cron run followed by a duplicate is not described as 'late, but not lost'", async () => {
     const { cwd, app } = project();
     writeFileSync(
       join(cwd, "repeats.mjs"),
@@ -143,17 +143,19 @@ describe("late work", { timeout: 300_000 }, () => {
     expect(limits).not.toContain("not lost");
   });
 
-  test("a job that would come back after ten days fails", async () => {
+  test("a job that is redelivered only after ten days fails the run", async () => {
     expect((await runQueue(240 * HOUR_MS, "worker-kill")).exitCode).toBe(1);
   });
 
-  test("the pauses of the wait do not free a job that a worker keeps", async () => {
+  test("skipping ahead in time does not hide a job that a live worker never finishes", async () => {
     expect((await runQueue(30_000, "reset")).exitCode).toBe(0);
     expect((await runQueue(30_000, "reset", "--env", "KEEPS=1")).violated).toEqual(["at least once"]);
   });
 });
 
-test("a client leaves a demoted primary only if its connection is closed", { timeout: 300_000 }, async () => {
+test("a worker recovers from a simulated failover only if the demoted Redis primary closes its connections", {
+  timeout: 300_000,
+}, async () => {
   expect((await runQueue(30_000, "managed-failover(old=closed)")).exitCode).toBe(0);
   expect((await runQueue(30_000, "managed-failover")).violated).toEqual(["recovery"]);
 });

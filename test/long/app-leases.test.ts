@@ -1,4 +1,4 @@
-// That a real run records late releases, last commands and keys without a TTL. Their rules are tested in unit/harness/app.
+// Checks that real runs record late releases, last commands and keys without a TTL. unit/harness/app tests how they are judged.
 import { expect, test, vi } from "vitest";
 import { blamesProgram, enqueue, fixture, runApp, sent } from "../support/run-app.ts";
 
@@ -7,13 +7,13 @@ vi.setConfig({ testTimeout: 600_000 });
 test.each([
   ["a lock that always expires in its job fails", [], ["lock too short"]],
   ["a claim that is meant to expire does not fail", ["--env", "CLAIMS=1"], []],
-])("%s", async (_, env, expected) => {
+])("harness app detects lock TTLs that are too short: %s", async (_, env, expected) => {
   const options = [...sent, "--start", `${enqueue} 6`, "--faults", "none", ...env, ...blamesProgram];
   const { classes, why } = await runApp(options, ["node", fixture("short-lease.mjs")]);
   expect(classes, why).toEqual(expected);
 });
 
-test("stuck work names the command before the kill, and the counter that is left", async () => {
+test("a stuck-job finding names the killed worker's last command and the key it left without a TTL", async () => {
   const faults = ["--faults", "worker-kill(on=effect, nth=2, target=worker:1)", "--duration", "10s"];
   const options = [...sent, "--workers", "1", ...faults, "--recover-within", "3s", ...blamesProgram];
   const { why } = await runApp(options, ["node", fixture("counts-slots.mjs")]);

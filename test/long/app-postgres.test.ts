@@ -13,7 +13,7 @@ const bin = (existsSync(VERSIONS) ? readdirSync(VERSIONS) : [])
   .map((version) => join(VERSIONS, version, "bin"))
   .findLast((folder) => existsSync(join(folder, "initdb")));
 
-describe.skipIf(bin === undefined)("rows in PostgreSQL as effects", () => {
+describe.skipIf(bin === undefined)("counting job effects as PostgreSQL rows with --effect-command", () => {
   let folder = "";
   let server: ReturnType<typeof spawn> | undefined;
   const variables = () => ({
@@ -31,7 +31,7 @@ describe.skipIf(bin === undefined)("rows in PostgreSQL as effects", () => {
     if (user) chownSync(folder, user.uid, user.gid);
     const data = join(folder, "data");
     await execa(`${bin}/initdb`, ["-D", data, "-U", "test", "-A", "trust", "--no-sync"], { ...user, cwd: folder });
-    // It listens only at a socket in its folder.
+    // The server listens only on a Unix socket in its own folder.
     server = spawn(`${bin}/postgres`, ["-D", data, "-k", folder, "-h", "", "-F"], {
       ...user,
       cwd: folder,
@@ -49,44 +49,48 @@ describe.skipIf(bin === undefined)("rows in PostgreSQL as effects", () => {
   test.concurrent.for([
     { table: "plain", status: "failed" },
     { table: "guarded", status: "passed" },
-  ])("with the table $table, the run has $status", { timeout: 1_800_000 }, async ({ table, status }, { expect }) => {
-    const env = Object.entries({ ...variables(), TABLE: table }).flatMap(([name, value]) => [
-      "--env",
-      `${name}=${value}`,
-    ]);
-    const options = [
-      "--effect-command",
-      `psql -Atc 'SELECT order_id FROM ${table}'`,
-      "--start",
-      `node ${fixture("add-orders.mjs")}`,
-    ];
-    const { result, why } = await runApp(
-      [...env, ...options, "--only-faults", "worker-stop,worker-kill"],
-      ["node", fixture("payouts.mjs")],
-    );
-    expect(result, why).toMatchObject({ status, jobs: { lost: 0, unfinished: 0 } });
-    expect(result?.takeOvers).toBeGreaterThan(0);
-    expect(result?.findings.map(({ check }) => check).includes("duplicates")).toBe(status === "failed");
-  });
+  ])(
+    "reports duplicates only without a unique constraint (table $table, status $status)",
+    { timeout: 1_800_000 },
+    async ({ table, status }, { expect }) => {
+      const env = Object.entries({ ...variables(), TABLE: table }).flatMap(([name, value]) => [
+        "--env",
+        `${name}=${value}`,
+      ]);
+      const options = [
+        "--effect-command",
+        `psql -Atc 'SELECT order_id FROM ${table}'`,
+        "--start",
+        `node ${fixture("add-orders.mjs")}`,
+      ];
+      const { result, why } = await runApp(
+        [...env, ...options, "--only-faults", "worker-stop,worker-kill"],
+        ["node", fixture("payouts.mjs")],
+      );
+      expect(result, why).toMatchObject({ status, jobs: { lost: 0, unfinished: 0 } });
+      expect(result?.takeOvers).toBeGreaterThan(0);
+      expect(result?.findings.map(({ check }) => check).includes("duplicates")).toBe(status === "failed");
+    },
+  );
 });
 
-describe.skipIf(bin === undefined)("the private PostgreSQL of a real run", { timeout: 1_800_000 }, () => {
+describe.skipIf(bin === undefined)("the PostgreSQL server that harness app starts", { timeout: 1_800_000 }, () => {
   const service = ["node", fixture("rows.mjs")];
   const orders = [
     ...["--postgres", fixture("virtual/schema.sql"), "--effect-sql", "SELECT url FROM orders"],
     ...["--request", "POST /orders/{id}", "--workers", "1", "--jobs", "10"],
   ];
 
-  test.concurrent("has TLS, runs statements at the same time, and a pool outlasts its restart", async ({ expect }) => {
+  test.concurrent("supports TLS and concurrent statements, and a connection pool recovers from its restart", async ({
+    expect,
+  }) => {
     const options = ["--env", "ONCE=1", "--check", `${service.join(" ")} overlap`, "--only-faults", "postgres-restart"];
     const { result, states, why } = await runApp([...orders, ...options], service);
     expect(states, why).toMatchObject({ "exactly once": "held", recovery: "held", check: "held" });
     expect(result?.outcomes).toMatchObject([{ name: "postgres-restart", did: "returned errors" }]);
   });
 
-  test.concurrent("is reached by the default faults of the network, also in a service without Redis", async ({
-    expect,
-  }) => {
+  test.concurrent("is subject to network faults, even if the service does not use Redis", async ({ expect }) => {
     const options = [
       "--env",
       "ONE_CLIENT=1",
@@ -102,65 +106,81 @@ describe.skipIf(bin === undefined)("the private PostgreSQL of a real run", { tim
     expect(result?.leftOut).toContainEqual(expect.stringContaining("Redis faults (no worker connected"));
   });
 
-  test.concurrent("loses the reply to a statement that a fault names", async ({ expect }) => {
+  test.concurrent("causes a duplicate row when a fault resets the connection on an INSERT", async ({ expect }) => {
     const faults = ["--faults", "reset(on=command(INSERT), for=1ms, target=postgres)", "--duration", "5m"];
     const { result, why } = await runApp([...orders, ...faults], service);
     expect(result?.jobs.twice, why).toBeGreaterThan(0);
   });
 });
 
-describe.skipIf(bin === undefined)("faults of a worker that claims rows", { timeout: 1_800_000 }, () => {
-  const letters = ["--postgres", fixture("table-queue.sql"), "--request", "POST /{id}", "--jobs", "8", "--rate", "4/s"];
-  const run = (...options: string[]) =>
-    runApp([...letters, "--only-faults", "worker-kill", ...options], ["node", fixture("table-queue.mjs")]);
-  const atLeastOnce = [...sent, "--guarantee", "at-least-once"];
-  const rows = ["--effect-sql", "SELECT invoice FROM sent"];
-
-  test.for(["commit", "redis"])("lose the job of a claim by %s", async (claim, { expect }) => {
-    const { result, states, why } = await run(...atLeastOnce, "--env", `CLAIM=${claim}`);
-    expect(states["at least once"], why).toBe("violated");
-    expect(JSON.stringify(result?.findings)).toContain("'taken'");
-    expect(why).toContain("may still be in PostgreSQL");
-  });
-
-  test("lose no job that has a long timeout", async ({ expect }) => {
-    const { result, states, why } = await run(...atLeastOnce, "--env", "TIMEOUT=15 minutes");
-    expect(states["at least once"], why).toBe("held");
-    expect(result?.jobs.lost).toBe(0);
-  });
-
-  test("run in the next trial after a clock jump", async ({ expect }) => {
-    const faults = [
-      "--only-faults",
-      "worker-kill,reset",
-      "--assume",
-      "no-separate-trials",
-      "--env",
-      "TIMEOUT=15 minutes",
+describe.skipIf(bin === undefined)(
+  "harness app on a worker whose queue is a PostgreSQL table",
+  { timeout: 1_800_000 },
+  () => {
+    const letters = [
+      "--postgres",
+      fixture("table-queue.sql"),
+      "--request",
+      "POST /{id}",
+      "--jobs",
+      "8",
+      "--rate",
+      "4/s",
     ];
-    const { exitCode, why } = await runApp(
-      [...letters, ...atLeastOnce, ...faults],
-      ["node", fixture("table-queue.mjs")],
+    const run = (...options: string[]) =>
+      runApp([...letters, "--only-faults", "worker-kill", ...options], ["node", fixture("table-queue.mjs")]);
+    const atLeastOnce = [...sent, "--guarantee", "at-least-once"];
+    const rows = ["--effect-sql", "SELECT invoice FROM sent"];
+
+    test.for(["commit", "redis"])(
+      "reports a lost job if the worker is killed after claiming it (claim method: %s)",
+      async (claim, { expect }) => {
+        const { result, states, why } = await run(...atLeastOnce, "--env", `CLAIM=${claim}`);
+        expect(states["at least once"], why).toBe("violated");
+        expect(JSON.stringify(result?.findings)).toContain("'taken'");
+        expect(why).toContain("may still be in PostgreSQL");
+      },
     );
-    expect(exitCode, why).toBe(0);
-  });
 
-  test("repeat a job whose row comes back after its effect", async ({ expect }) => {
-    const { result, why } = await run(...rows, "--env", "TIMEOUT=10 seconds");
-    expect(result?.jobs.lost, why).toBe(0);
-    expect(result?.jobs.twice, why).toBeGreaterThan(0);
-  });
+    test("reports no lost job if a killed worker's claim expires after 15 minutes", async ({ expect }) => {
+      const { result, states, why } = await run(...atLeastOnce, "--env", "TIMEOUT=15 minutes");
+      expect(states["at least once"], why).toBe("held");
+      expect(result?.jobs.lost).toBe(0);
+    });
 
-  test("do not count the wait for a lost job as recovery", async ({ expect }) => {
-    const { states, why } = await runApp(
-      [...letters, ...atLeastOnce, "--only-faults", "reset"],
-      ["node", fixture("table-queue.mjs")],
-    );
-    expect(states, why).toMatchObject({ "at least once": "violated", recovery: "held" });
-  });
+    test("still passes the next fault after advancing the clock to expire a claim", async ({ expect }) => {
+      const faults = [
+        "--only-faults",
+        "worker-kill,reset",
+        "--assume",
+        "no-separate-trials",
+        "--env",
+        "TIMEOUT=15 minutes",
+      ];
+      const { exitCode, why } = await runApp(
+        [...letters, ...atLeastOnce, ...faults],
+        ["node", fixture("table-queue.mjs")],
+      );
+      expect(exitCode, why).toBe(0);
+    });
 
-  test("do no harm to a job in one transaction", async ({ expect }) => {
-    const { states, why } = await run(...rows, "--env", "CLAIM=lock");
-    expect(states["exactly once"], why).toBe("held");
-  });
-});
+    test("reports a duplicate if a job's claim expires after the job took effect", async ({ expect }) => {
+      const { result, why } = await run(...rows, "--env", "TIMEOUT=10 seconds");
+      expect(result?.jobs.lost, why).toBe(0);
+      expect(result?.jobs.twice, why).toBeGreaterThan(0);
+    });
+
+    test("reports a lost job without also reporting slow recovery", async ({ expect }) => {
+      const { states, why } = await runApp(
+        [...letters, ...atLeastOnce, "--only-faults", "reset"],
+        ["node", fixture("table-queue.mjs")],
+      );
+      expect(states, why).toMatchObject({ "at least once": "violated", recovery: "held" });
+    });
+
+    test("passes exactly-once if each job runs in a single transaction", async ({ expect }) => {
+      const { states, why } = await run(...rows, "--env", "CLAIM=lock");
+      expect(states["exactly once"], why).toBe("held");
+    });
+  },
+);

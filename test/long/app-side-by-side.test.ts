@@ -1,4 +1,4 @@
-// Which programs have their trials side by side. The rules of the queue are in unit/harness/app/side-by-side.test.ts.
+// Tests which programs may have their fault trials run in parallel. unit/harness/app/side-by-side.test.ts tests the scheduling.
 import { once } from "node:events";
 import net from "node:net";
 import { join } from "node:path";
@@ -23,15 +23,15 @@ async function run(uses: string, place: string | number = "", ...more: string[])
   return { reason: result.faultsReason, overlap: second.events[0].atNs < first.events.at(-1).atNs };
 }
 
-describe.runIf(process.platform === "linux").concurrent("the trials of a worker", () => {
-  test("that uses only Redis run side by side", async ({ expect }) => {
+describe.runIf(process.platform === "linux").concurrent("the fault trials of harness app", () => {
+  test("run in parallel if the worker uses only Redis", async ({ expect }) => {
     expect(await run("nothing")).toEqual({
       overlap: true,
       reason: expect.stringContaining("2 trials run in parallel"),
     });
   });
 
-  test("do not run their checks at once", async ({ expect }) => {
+  test("never run two --check commands concurrently, even in parallel trials", async ({ expect }) => {
     const check = "mkdir checking && sleep 15 && rmdir checking";
     expect(await run("nothing", "", "--check", check)).toMatchObject({ overlap: true });
   });
@@ -43,7 +43,7 @@ describe.runIf(process.platform === "linux").concurrent("the trials of a worker"
     ["a server", /connects to port \d+/],
     ["a Unix socket", /uses the socket .*a Unix socket/],
     ["a lock folder", /all trials will run again, one at a time/],
-  ])("that uses %s run in a row, and pass", async ([uses, reason], { expect, onTestFinished }) => {
+  ])("run sequentially and pass if the worker uses %s", async ([uses, reason], { expect, onTestFinished }) => {
     const port = /port|server/.test(uses) ? await freePort() : undefined;
     const path = join(home, uses);
     if (/server|socket/.test(uses)) {

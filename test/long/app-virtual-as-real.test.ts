@@ -1,4 +1,4 @@
-// These programs run only in virtual time. They test rules that it shares with real runs.
+// Checks that virtual-time runs follow the same rules as real runs.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -26,14 +26,17 @@ test.each([
   [250, 1],
   // The run does not wait this long for a first effect.
   [600, 64],
-])("an unsafe command %d s into a job ends with exit code %d", async (seconds, exitCode) => {
-  const late = `setTimeout(async () => {
+])(
+  "harness app --virtual on a job that sends a non-idempotent INCR after %d s exits with %d",
+  async (seconds, exitCode) => {
+    const late = `setTimeout(async () => {
     console.log((await redis.incr(url)) > 1 ? "BAD" : "", "done", url.slice(1)); }, ${seconds}e3);`;
-  const run = await runProgram(serve(late), ...requests, ...effect, "--never", "BAD", "--only-faults", "reset");
-  expect([run.exitCode, run.violated]).toEqual([exitCode, exitCode === 1 ? ["never"] : undefined]);
-});
+    const run = await runProgram(serve(late), ...requests, ...effect, "--never", "BAD", "--only-faults", "reset");
+    expect([run.exitCode, run.violated]).toEqual([exitCode, exitCode === 1 ? ["never"] : undefined]);
+  },
+);
 
-test("a worker of another queue does not pass, although no effect is expected", async () => {
+test("a worker that listens on the wrong queue is a usage error, even without --effect", async () => {
   const code = 'setInterval(() => redis.set("alive", 1), 5_000); await redis.duplicate().blpop("other", 0);';
   const { exitCode, stderr } = await runProgram(code, ...queue, ...calm, "--never", "BAD");
   expect([exitCode, stderr]).toEqual([64, expect.stringContaining("Jobs are waiting in jobs, but no worker")]);
@@ -42,18 +45,18 @@ test("a worker of another queue does not pass, although no effect is expected", 
 test.each([
   ["keeps its results in a list", 'for (;;) await redis.blmove("jobs", "results", "LEFT", "RIGHT", 0);'],
   ["asks only every two minutes", 'setInterval(() => redis.lpop("jobs", 100), 120_000);'],
-])("a worker that %s passes without effects", async (_, code) => {
+])("a queue worker that %s passes without --effect", async (_, code) => {
   const { exitCode, stdout, stderr } = await runProgram(code, ...queue, ...calm, "--never", "BAD");
   expect(exitCode, stdout + stderr).toBe(0);
 });
 
-test("a worker that ends after each job is started again", async () => {
+test("a simulated worker that exits after each job is restarted, with a warning", async () => {
   const code = 'console.log("done", (await redis.blpop("jobs", 0))[1]); process.exit(0);';
   const { exitCode, result } = await runProgram(code, ...queue, ...effect, ...calm);
   expect([exitCode, result.warnings]).toEqual([0, [expect.stringContaining("exited with code 0")]]);
 });
 
-test("a worker that ends with code 0 before any work stays down, and the others do the jobs", async () => {
+test("a simulated worker that exits with 0 before any job is not restarted, and the other worker does the jobs", async () => {
   const code = `const starts = await redis.incr("starts");
     if (starts === 1) process.exit(0);
     if (starts > 2) console.log("BAD");
@@ -71,18 +74,18 @@ test("a worker that ends with code 0 before any work stays down, and the others 
   expect(exitCode, stdout + stderr).toBe(0);
 });
 
-test("an error after the run's own SIGTERM is no crash without faults", async () => {
+test("an exception in a worker's SIGTERM handler does not fail the run if Holdfast sent the signal", async () => {
   const code = `process.on("SIGTERM", () => { throw new Error("in shutdown"); }); ${serve()}`;
   const run = await runProgram(code, ...requests, "--only-faults", "worker-terminate");
   expect(run).toMatchObject({ exitCode: 0, violated: [] });
 });
 
-test("a carriage return ends a line", async () => {
+test("--never treats a carriage return in the program's output as a line break", async () => {
   const run = await runProgram(serve('console.log("50 %\\rBAD");'), ...requests, ...calm, "--never", "^BAD");
   expect(run.violated).toEqual(["never"]);
 });
 
-test("a pass names what the run could not do", async () => {
+test("a virtual-time result lists what it did not test and the options that it ignored", async () => {
   const { result } = await runProgram(
     serve(),
     ...requests,

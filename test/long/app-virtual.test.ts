@@ -10,8 +10,8 @@ const queue = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs {
 const worker = ["--", "node", "worker.mjs"];
 const orders = ["--request", "POST /orders/{id}"];
 
-describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => {
-  test("lists a repeat beside a crash, each with its own replay, and warns of a key that lost its TTL", async () => {
+describe("harness app --virtual", { timeout: 300_000 }, () => {
+  test("reports a duplicate and a crash as separately replayable findings, and warns of a key without a TTL", async () => {
     const { cwd, harness } = project();
     writeFileSync(
       join(cwd, "three.mjs"),
@@ -45,7 +45,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect(again.violated).toContain("exactly once");
   });
 
-  test("a repeat is a violation or not, as the guarantee says", async () => {
+  test("fails a duplicate job by default, but allows it with --guarantee at-least-once", async () => {
     const { app } = project();
     const safe = [...queue, "--env", "SAFE=1", "--skip-faults", "worker-terminate"];
     expect((await app(...safe, ...worker)).result.counterexample.message).toMatch(/was done twice/);
@@ -64,7 +64,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect((await app(...once, ...worker)).exitCode).toBe(0);
   });
 
-  test("a job that waits in a sorted set is stuck, unless it comes back within a day", async () => {
+  test("reports a job left in a sorted set as stuck, unless it is redelivered within a day", async () => {
     const { cwd, app, harness } = project();
     const source = readFileSync("test/fixtures/app/hour.mjs", "utf8").replace("sleep(40)", "sleep(2_000)");
     writeFileSync(join(cwd, "hour.mjs"), source.replaceAll('"waiting"', '"jobs"'));
@@ -87,7 +87,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect([late.exitCode, late.result.limits[0].message]).toEqual([0, expect.stringContaining("late, but not lost")]);
   });
 
-  test("the receiver of effects gets every request, but its answer may be lost", async () => {
+  test("drops --effect-http responses, which exposes a retry without an idempotency key", async () => {
     const { cwd, app } = project();
     const source = readFileSync(join(cwd, "worker.mjs"), "utf8");
     const sends = (send) => source.replace(/console\.log\(.*\);/, send);
@@ -113,7 +113,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect((await app(...mail, "again.mjs")).result.counterexample.message).toMatch(/was done twice/);
   });
 
-  test("SIGTERM excuses no repeat, unless the worker outlasts its grace and is killed", async () => {
+  test("fails a duplicate job after SIGTERM, unless the worker was killed after its grace period", async () => {
     const { cwd, app } = project();
     const afterEffect = 'await redis.get("tax"); while (globalThis.isTold) await sleep(1_000); if (SAFE) await';
     const source = readFileSync(join(cwd, "worker.mjs"), "utf8").replace("if (SAFE) await", afterEffect);
@@ -125,7 +125,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect(killed.exitCode, killed.stdout).toBe(0);
   });
 
-  test("says why a lost job has no name if its effects have none", async () => {
+  test("explains that a lost job cannot be identified if the output has no job ids", async () => {
     const { cwd, app } = project();
     const source = readFileSync(join(cwd, "worker.mjs"), "utf8");
     writeFileSync(join(cwd, "nameless.mjs"), source.replace("sent invoice ", `sent invoice \${crypto.randomUUID()} `));
@@ -135,14 +135,14 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     );
   });
 
-  test("counts the jobs of a batch that repeats its names", async () => {
+  test("detects lost jobs even if every batch reuses the same job ids", async () => {
     const { app } = project();
     const batch = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs", "--only-faults", "worker-kill"];
     expect((await app(...batch, ...worker)).result.counterexample.message).toMatch(/^Job [abc] was accepted/);
     expect((await app(...batch, "--env", "SAFE=1", "--guarantee", "at-least-once", ...worker)).exitCode).toBe(0);
   });
 
-  test("judges answers, forbidden lines and roles, of an npm script too", async () => {
+  test("applies --answer-within, --never and --role to a service started by npm start", async () => {
     const { app } = project();
     const within = [...orders, "--answer-within", "2s"];
     expect((await app(...within, "--env", "TIMEOUT_MS=9000", "--", "npm", "start")).violated).toEqual([
@@ -152,7 +152,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect((await app(...orders, "--never", "stored /orders/5", "--", "npm start")).violated).toEqual(["never"]);
   });
 
-  test("breaks no connection of a process to itself", async () => {
+  test("injects no fault into a process's connection to itself", async () => {
     const { cwd, app } = project();
     const asksItself = `process.env.PORT = "4100";
       await import("./server.mjs");
@@ -172,7 +172,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect(exitCode, stdout).toBe(0);
   });
 
-  test("the check waits for writes that a client holds back, and one that cannot load is bad input", async () => {
+  test("runs --check only after buffered writes reach Redis, and rejects a check script that cannot load", async () => {
     const { cwd, app } = project();
     const client = `import { Redis } from "ioredis";
       const redis = new Redis({ maxRetriesPerRequest: null, retryStrategy: () => 20_000 }).on("error", () => {});`;
@@ -205,7 +205,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect(await checked("typo.mjs")).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("typo.mjs") });
   });
 
-  test("the exit code of --start decides whether its job was accepted, and only without a fault is an error a mistake", async () => {
+  test("tolerates a failing --start command during a fault, but treats it as a usage error otherwise", async () => {
     const { cwd, app } = project();
     const client = `const post = (path) => fetch(process.env.APP_URL + path, { method: "POST" });
       const [taken, order] = [await post("/taken"), await post("/orders/" + process.argv[2])];
@@ -218,14 +218,14 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect([refused.exitCode, refused.stderr]).toEqual([64, expect.stringContaining("POST /taken: status 401")]);
   });
 
-  test("a service that ends at once is not told to wait longer", async () => {
+  test("says that a service exited before listening, instead of reporting a start-up timeout", async () => {
     const { cwd, app } = project();
     writeFileSync(join(cwd, "ends.mjs"), "");
     const { exitCode, stderr } = await app(...orders, "--", "node", "ends.mjs");
     expect([exitCode, stderr]).toEqual([64, expect.stringContaining("The program exited before it listened on PORT.")]);
   });
 
-  test("an end by a signal is a crash, and one key for all jobs loses them", async () => {
+  test("reports process.abort() as a crash, and reports jobs that share one Idempotency-Key", async () => {
     const { cwd, app } = project();
     const source = readFileSync(join(cwd, "server.mjs"), "utf8");
     writeFileSync(join(cwd, "aborts.mjs"), `${source}\nredis.on("close", () => process.abort());`);
@@ -241,7 +241,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect(shared.result.counterexample.message).toContain("Different jobs share one Idempotency-Key");
   });
 
-  test("with --postgres, a check reads the rows, in virtual time and for real", async () => {
+  test("lets --check read the --postgres rows, as real runs do", async () => {
     const { harness, app } = project();
     const rows = [...orders, "--postgres", "schema.sql", "--env", "ROWS=1", "--check", "node check.mjs"];
     const found = await app(...rows, "--only-faults", "reset", "--", "npm start");
@@ -263,7 +263,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     expect(real.held, real.stderr).toContain("check");
   });
 
-  test("init writes the run as a simulation and as a workflow, without its secret", async () => {
+  test("is exported by harness init as a simulation and a CI workflow, without secrets", async () => {
     const { cwd, harness, app } = project();
     expect((await harness(["init", "--ci"])).exitCode).toBe(64);
     const secret = "s3cr3t-of-the-test";

@@ -18,7 +18,7 @@ const worker = ["node", fixture("worker.mjs")];
 const service = ["node", fixture("service.mjs")];
 const given = (faults: string) => ["--faults", faults, "--duration", "10s"];
 
-test.concurrent("a worker with idempotency keys, which connects again after READONLY, passes each default fault", async ({
+test.concurrent("a worker that uses idempotency keys and reconnects after READONLY passes every default fault", async ({
   expect,
 }) => {
   const options = ["--effect-http", "path", "--start", enqueue, "--env", "IDEMPOTENT=1", "--env", "RECONNECTS=1"];
@@ -40,7 +40,7 @@ test.concurrent("a worker with idempotency keys, which connects again after READ
   );
 });
 
-test.concurrent("after an outage, a timer that has ended and clients that were left open are warnings", async ({
+test.concurrent("harness app warns of a stopped timer and of leaked connections after a Redis outage", async ({
   expect,
 }) => {
   const roles = ["--role", `api=node ${fixture("api.mjs")}`, "--role", `cron=node ${fixture("ticks.mjs")}`];
@@ -54,7 +54,7 @@ test.concurrent("after an outage, a timer that has ended and clients that were l
   );
 });
 
-test.concurrent("a client that stays with a hung primary is stuck, and one that follows the sentinels recovers", async ({
+test.concurrent("a client that stays on a hung Redis primary is reported as stuck, and one that follows Sentinel passes", async ({
   expect,
 }) => {
   const options = ["--request", "POST /orders/{id}", "--workers", "1", "--topology", "sentinel"];
@@ -68,15 +68,18 @@ test.concurrent("a client that stays with a hung primary is stuck, and one that 
 test.concurrent.for([
   { what: "is slower than most", env: "ASKS=" },
   { what: "asks Redis first", env: "ASKS=1" },
-])("a kill waits for the effect in a file, also if its job $what", async ({ env }, { expect }) => {
-  const [program, log] = [["node", fixture("acknowledges.mjs")], join(home, `labels-${env}.log`)];
-  const options = ["--effect-file", log, "--effect", "labelled (\\S+)", "--env", `LOG=${log}`, "--env", "ACK=last"];
-  const work = ["--start", `${program.join(" ")} add`, "--env", env, "--only-faults", "worker-kill"];
-  const { states, why } = await runApp([...options, ...work], program);
-  expect(states["exactly once"], why).toBe("violated");
-});
+])(
+  "a worker kill is delayed until the job has written to --effect-file, even if the job $what",
+  async ({ env }, { expect }) => {
+    const [program, log] = [["node", fixture("acknowledges.mjs")], join(home, `labels-${env}.log`)];
+    const options = ["--effect-file", log, "--effect", "labelled (\\S+)", "--env", `LOG=${log}`, "--env", "ACK=last"];
+    const work = ["--start", `${program.join(" ")} add`, "--env", env, "--only-faults", "worker-kill"];
+    const { states, why } = await runApp([...options, ...work], program);
+    expect(states["exactly once"], why).toBe("violated");
+  },
+);
 
-test.concurrent("a subscriber that does not subscribe again is stuck, and `harness replay` finds it again", async ({
+test.concurrent("a subscriber that does not resubscribe is reported as stuck, and harness replay reproduces it", async ({
   expect,
 }) => {
   const program = ["node", fixture("listener.mjs")];
@@ -90,7 +93,7 @@ test.concurrent("a subscriber that does not subscribe again is stuck, and `harne
   expect(JSON.parse(again.stdout)).toMatchObject({ seed: deaf.result?.seed, findings: [{ fault: "reset-handshake" }] });
 });
 
-test.concurrent("a pause makes a worker with a lock repeat its job, and a failover makes it crash", async ({
+test.concurrent("harness app reports both a duplicate job after a worker pause and a crash after a failover", async ({
   expect,
 }) => {
   const faults = ["--only-faults", "worker-stop,managed-failover(old=closed)"];
@@ -99,7 +102,9 @@ test.concurrent("a pause makes a worker with a lock repeat its job, and a failov
   expect(stderr).not.toContain("Warning");
 });
 
-test.concurrent("a worker that acknowledges before its work loses a job", async ({ expect }) => {
+test.concurrent("harness app reports a lost job if a killed worker acknowledged it before doing the work", async ({
+  expect,
+}) => {
   const program = ["node", fixture("acknowledges.mjs")];
   const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
   const first = await runApp([...options, "--env", "ACK=first"], program);
@@ -108,18 +113,20 @@ test.concurrent("a worker that acknowledges before its work loses a job", async 
   expect(first.why).toMatch(/sent XACK orders .* The test killed worker/);
 });
 
-test.concurrent("a kill comes before the acknowledgement, also if the effect does not name its worker", async ({
+test.concurrent("a worker is killed between a job's HTTP call and its acknowledgement, even if the call does not identify the worker", async ({
   expect,
 }) => {
   const program = ["node", fixture("acknowledges.mjs")];
   const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
-  // The effects of the fast worker come first, and must not be taken for that of the worker that is hit.
+  // The fast worker's effects arrive first, and must not be attributed to the worker that will be killed.
   const variables = ["--env", "ACK=last", "--env", "WEBHOOK=1", "--env", "WORKER={worker}"];
   const { states, why } = await runApp([...options, ...variables], program);
   expect(states["exactly once"], why).toBe("violated");
 });
 
-test.concurrent("a kill that may have come before the effect is a warning", async ({ expect }) => {
+test.concurrent("harness app warns if it cannot tell whether the killed worker had already made its job's HTTP call", async ({
+  expect,
+}) => {
   const program = ["node", fixture("acknowledges.mjs")];
   const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
   const warnings = async (...variables: string[]) =>
@@ -129,19 +136,25 @@ test.concurrent("a kill that may have come before the effect is a warning", asyn
   expect(await warnings()).not.toContainEqual(unsure);
 });
 
-test.concurrent("a kill between SETNX and EXPIRE stops periodic work for ever", async ({ expect }) => {
+test.concurrent("harness app reports a lock that never expires after a kill between SETNX and EXPIRE", async ({
+  expect,
+}) => {
   const options = ["--never", "impossible", "--only-faults", "worker-kill", "--recover-within", "8s", ...blamesProgram];
   expect((await runApp(options, ["node", fixture("two-commands.mjs")])).classes).toEqual(["locked for ever"]);
 });
 
-test.concurrent("a worker that shuts down is offered another batch", async ({ expect }) => {
+test.concurrent("harness app submits more jobs during a worker's graceful shutdown, which exposes an exactly-once violation", async ({
+  expect,
+}) => {
   const program = ["node", fixture("drains.mjs")];
   const options = ["--workers", "1", "--start", `${program.join(" ")} add`, "--only-faults", "worker-terminate"];
   const { states, why } = await runApp([...sent, ...options], program);
   expect(states["exactly once"], why).toBe("violated");
 });
 
-test.concurrent("requests go to the role that listens, and a kill hits each role", async ({ expect }) => {
+test.concurrent("with several --role programs, requests go to the HTTP server and each role is killed in its own trial", async ({
+  expect,
+}) => {
   const roles = ["--role", `api=node ${fixture("api.mjs")}`, "--role", `mailer:2=node ${fixture("pops.mjs")}`];
   const { result, why } = await runApp(
     [...roles, ...sent, "--request", "POST /invoices/{id}", "--only-faults", "worker-kill"],
@@ -155,28 +168,34 @@ test.concurrent("requests go to the role that listens, and a kill hits each role
   expect(why).toMatch(/The test killed mailer [23]/);
 });
 
-test.concurrent("faults hit a program that only publishes and subscribes", async ({ expect }) => {
+test.concurrent("harness app injects faults into a program that uses only Redis pub/sub", async ({ expect }) => {
   const options = ["--effect", "got (\\S+)", "--workers", "1", "--only-faults", "worker-kill,reset"];
   const { result, states, why } = await runApp(options, ["node", fixture("subscriber.mjs")]);
   expect(states, why).toMatchObject({ recovery: "held", "exactly once": "not tested" });
   expect(result?.outcomes?.map(({ name }) => name)).toEqual(["worker-kill", "worker-kill", "reset"]);
 });
 
-test.concurrent("a slow timer meets the scripts that a restart has removed", async ({ expect }) => {
+test.concurrent("harness app finds the crash of a slow timer whose Lua script was removed by a Redis restart", async ({
+  expect,
+}) => {
   const options = ["--never", "impossible", "--workers", "1", "--env", "SCRIPT=1", "--only-faults", "redis-restart"];
   const { classes, why } = await runApp(options, ["node", fixture("ticks.mjs")]);
   expect(classes, why).toEqual(["worker crashed"]);
 });
 
-test.concurrent("workers that wait in BRPOP are not stuck because a killed one has lost a job", async ({ expect }) => {
+test.concurrent("idle workers blocked in BRPOP are not reported as stuck when a killed worker loses a job", async ({
+  expect,
+}) => {
   const options = [...sent, "--start", enqueue, "--guarantee", "at-most-once", "--env", "SLOW={worker}"];
-  // The others have done all other jobs by then.
+  // By 6 s, the other workers have finished all remaining jobs.
   const faults = given("worker-kill(at=6s, target=worker:1)");
   const { states, classes, why } = await runApp([...options, ...faults], ["node", fixture("pops.mjs")]);
   expect([classes, states["at most once"]], why).toEqual([[], "held"]);
 });
 
-test.concurrent("a write that the demoted server refuses is the cause, also outside a script", async ({ expect }) => {
+test.concurrent("a client whose plain writes are refused after a failover is reported as staying on the replica", async ({
+  expect,
+}) => {
   const options = ["--never", "impossible", "--workers", "1", "--recover-within", "4s", ...blamesProgram];
   const program = `const redis = new (require("${resolve("node_modules/ioredis")}"))(process.env.REDIS_URL);
     setInterval(() => redis.incr("beats").catch(() => {}), 200);`;
@@ -184,7 +203,7 @@ test.concurrent("a write that the demoted server refuses is the cause, also outs
   expect(classes, why).toEqual(["stays on the replica"]);
 });
 
-test.concurrent("the evidence has the command by which a restarted worker takes back the jobs of others", async ({
+test.concurrent("a finding's evidence shows the RPOPLPUSH with which a restarted worker requeued other workers' jobs", async ({
   expect,
 }) => {
   const faults = given("worker-kill(on=effect, nth=2, after=100ms, target=worker:2)");
@@ -194,7 +213,9 @@ test.concurrent("the evidence has the command by which a restarted worker takes 
   );
 });
 
-test.concurrent("a worker that deletes the lock of another fails", async ({ expect }) => {
+test.concurrent("harness app reports an ownership violation when a worker deletes another worker's lock", async ({
+  expect,
+}) => {
   const faults = given("worker-stop(on=grant, nth=2, for=2500ms, target=worker:1)");
   const { states, why } = await runApp(
     [...sent, "--start", `${enqueue} 80`, ...faults],
@@ -203,7 +224,9 @@ test.concurrent("a worker that deletes the lock of another fails", async ({ expe
   expect(states.ownership, why).toBe("violated");
 });
 
-test.concurrent("a job whose worker gave up the command that took it is stuck", async ({ expect }) => {
+test.concurrent("a job is reported as stuck if its worker timed out on the LMOVE that claimed it", async ({
+  expect,
+}) => {
   const faults = given("pause-between(command=LMOVE, key=waiting, on=effect#5, for=3s)");
   const options = [...sent, "--start", enqueue, "--workers", "1", ...faults, "--recover-within", "5s"];
   const { states, why } = await runApp([...options, ...blamesProgram], ["node", fixture("gives-up.mjs")]);
@@ -211,26 +234,26 @@ test.concurrent("a job whose worker gave up the command that took it is stuck", 
   expect(why).toMatch(/stuck in active:\d+/);
 });
 
-test.concurrent("a client of sentinels recovers after a failover", async ({ expect }) => {
+test.concurrent("harness app passes recovery for a Sentinel client after a failover", async ({ expect }) => {
   const options = ["--request", "POST /orders/{id}", "--workers", "1", "--topology", "sentinel"];
   const { result, states, why } = await runApp([...options, "--only-faults", "redis-failover"], service);
   expect(result?.trials?.[1], why).toMatchObject({ fault: "redis-failover", struck: true });
   expect(states.recovery, why).toBe("held");
 });
 
-test.concurrent("keys in two slots fail on a cluster", async ({ expect }) => {
+test.concurrent("harness app reports a command whose keys span two Redis Cluster slots", async ({ expect }) => {
   const work = ["--request", "POST /orders/{id}", "--jobs", "4", "--workers", "1", "--faults", "none"];
   const cluster = ["--topology", "cluster", "--env", "CLUSTER=1", "--env", "TWO_KEYS=1"];
   const { classes, why } = await runApp([...work, ...cluster], service);
   expect(classes, why).toEqual(["cross slot"]);
 });
 
-test.concurrent("workers at one port are told apart, and neither a stubborn one nor its daemon outlives the run", async ({
+test.concurrent("harness app distinguishes workers on one Redis port, and kills those that ignore SIGTERM along with their daemons", async ({
   expect,
 }) => {
   const port = await freePort("127.0.0.1");
   const options = ["--listen", `${port}`, "--env", `REDIS_URL=redis://127.0.0.1:${port}`, "--env", "STUBBORN=1"];
-  // No other process sleeps for so long. Without prlimit, the run cannot find a process that has dropped its environment.
+  // The unique duration identifies the daemon. Without prlimit, Holdfast cannot find a process that has cleared its environment.
   const daemon = `sleep ${1e6 + process.pid}`;
   const startsDaemon = spawnSync("prlimit", ["--version"]).status === 0 ? `env -i setsid ${daemon} &` : "";
   const program = ["sh", "-c", `${startsDaemon} exec ${worker.join(" ")}`];
@@ -242,19 +265,22 @@ test.concurrent("workers at one port are told apart, and neither a stubborn one 
   expect(spawnSync("pgrep", ["-fx", daemon], { encoding: "utf8" }).stdout).toBe("");
 });
 
-test.concurrent.runIf(canBeAlone())("programs that always use port 6379 find Redis there", async ({ expect }) => {
-  const usual = "REDIS_URL=redis://127.0.0.1:6379";
-  const work = ["--effect", "sent invoice (\\S+)", "--start", `${usual} ${enqueue}`, "--faults", "none"];
-  const program = ["env", usual, "node", fixture("worker.mjs")];
-  const { stdout, stderr } = await harnessAlone(["app", "--json", "--quiet", ...work, "--", ...program], home);
-  if (stdout === "") throw new Error(stderr);
-  const result = appResultSchema.parse(JSON.parse(stdout));
-  expect(result.jobs).toMatchObject({ done: 40, twice: 0 });
-  expect(result.locks).toMatchObject([{ name: "lock:*", granted: 40, ofJobs: true }]);
-});
+test.concurrent.runIf(canBeAlone())(
+  "a program with port 6379 hard-coded reaches the run's Redis server",
+  async ({ expect }) => {
+    const usual = "REDIS_URL=redis://127.0.0.1:6379";
+    const work = ["--effect", "sent invoice (\\S+)", "--start", `${usual} ${enqueue}`, "--faults", "none"];
+    const program = ["env", usual, "node", fixture("worker.mjs")];
+    const { stdout, stderr } = await harnessAlone(["app", "--json", "--quiet", ...work, "--", ...program], home);
+    if (stdout === "") throw new Error(stderr);
+    const result = appResultSchema.parse(JSON.parse(stdout));
+    expect(result.jobs).toMatchObject({ done: 40, twice: 0 });
+    expect(result.locks).toMatchObject([{ name: "lock:*", granted: 40, ofJobs: true }]);
+  },
+);
 
 test.concurrent.runIf(canBeAlone())(
-  "a Redis with data at port 6379 is left alone, unless the program does not use it",
+  "harness app protects an existing Redis with data on port 6379, and runs only if the program does not use it",
   async ({ expect }) => {
     const { server: binary, env } = await findRedis();
     const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`);
@@ -351,17 +377,20 @@ test.concurrent.for([
     ],
     says: [/Add --topology sentinel/],
   },
-])("a program that $what is told as such", async ({ program, options = batch, says }, { expect }) => {
-  const { result, exitCode, stderr } = await runApp(options, program);
-  expect({ result, exitCode }).toEqual({ result: undefined, exitCode: 64 });
-  for (const words of says) expect(stderr).toMatch(words);
-});
+])(
+  "harness app exits with 64 and an explanation for a program that $what",
+  async ({ program, options = batch, says }, { expect }) => {
+    const { result, exitCode, stderr } = await runApp(options, program);
+    expect({ result, exitCode }).toEqual({ result: undefined, exitCode: 64 });
+    for (const words of says) expect(stderr).toMatch(words);
+  },
+);
 
 /** A Python with the package redis, if this machine has one. */
 const python = ["python3", "/usr/bin/python3"].find((each) => spawnSync(each, ["-c", "import redis"]).status === 0);
 
 test.concurrent.skipIf(python === undefined)(
-  "a Python worker does jobs, and its locks are seen",
+  "harness app counts a Python worker's jobs and detects its Redis locks",
   async ({ expect }) => {
     const options = ["--effect", "sent invoice (\\S+)", "--start", `${enqueue} 20`, "--faults", "none"];
     const { result, exitCode } = await runApp(options, [python ?? "", fixture("worker.py")]);
@@ -374,17 +403,20 @@ test.concurrent.skipIf(python === undefined)(
 test.concurrent.for([
   ["claims", 0],
   ["unlocked", 1],
-] as const)("with --due, the job that is %s has the exit code %i", async ([way, code], { expect }) => {
-  const options = [
-    "--due",
-    "3s",
-    "--env",
-    "PERIOD_MS=3000",
-    "--effect",
-    "report sent",
-    "--only-faults",
-    "worker-clock",
-  ];
-  const { exitCode, why } = await runApp(options, ["node", fixture("virtual/cron.mjs"), way]);
-  expect(exitCode, why).toBe(code);
-});
+] as const)(
+  "under clock skew, harness app --due on the cron job variant '%s' exits with %i",
+  async ([way, code], { expect }) => {
+    const options = [
+      "--due",
+      "3s",
+      "--env",
+      "PERIOD_MS=3000",
+      "--effect",
+      "report sent",
+      "--only-faults",
+      "worker-clock",
+    ];
+    const { exitCode, why } = await runApp(options, ["node", fixture("virtual/cron.mjs"), way]);
+    expect(exitCode, why).toBe(code);
+  },
+);

@@ -5,7 +5,7 @@ import { folderForTest, startHarness } from "../support/run-harness.ts";
 
 const short = ["--time", "20ms", "--rounds", "2"];
 
-test("locks, the proxy, a data type and the clock are timed, against their peers, and two results compare", async () => {
+test("harness bench measures locks, the proxy, a CRDT and the clock, and harness compare accepts its result", async () => {
   const folder = folderForTest();
   const names = ["lock", "proxy", "crdt/pn-counter", "clock", "measure"];
   const { stdout, stderr, exitCode } = await startHarness(["bench", ...names, ...short, "--json"], folder);
@@ -44,7 +44,7 @@ test("locks, the proxy, a data type and the clock are timed, against their peers
 test.each([
   [["bench", "lock/setnx"], 'There is no benchmark "lock/setnx". Did you mean "lock/set-nx"?', 64],
   [["bench", "--time", "20"], '"20" has no unit', 64],
-])("%j is refused", async (args, message, code) => {
+])("the invalid benchmark command %j exits with a usage error", async (args, message, code) => {
   const { stderr, exitCode } = await startHarness(args, folderForTest());
   expect(stderr).toContain(message);
   expect(exitCode).toBe(code);

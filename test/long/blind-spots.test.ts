@@ -1,11 +1,11 @@
-// Races that pauses between statements do not show, and writes that a recorder could lose.
+// Tests races that cannot be forced by pausing between SQL statements, and writes that request recording could miss.
 import { expect, test } from "vitest";
 import { makeLibrary } from "../fixtures/library/project.ts";
 import { FIXED, NO_FAULTS } from "../fixtures/scenario/project.ts";
 
 const FLAGS = [...NO_FAULTS, "--workers", "1"];
 
-test("scenarios that share their processes fail inside a statement, and late work is still seen", async () => {
+test("scenarios that share server processes still find races within one SQL statement and in background work", async () => {
   const scenarios = `import * as all from "./scenarios.mjs";
 export const { card, cardInOneText } = all;
 export const remind = { actions: { remind: ({ client }) => client()("/remind", { method: "POST" }) } };`;
@@ -20,7 +20,7 @@ export const remind = { actions: { remind: ({ client }) => client()("/remind", {
   expect((await makeLibrary().play("card", ...FLAGS, ...FIXED)).exitCode).toBe(0);
 });
 
-test("plain pairs find a race that lies between no two commands", async () => {
+test("two concurrent requests reveal a race that no pause between database commands can force", async () => {
   const { counterexample, said } = await makeLibrary().play("lend", ...FLAGS);
   expect(counterexample?.message ?? said).toContain("stored the same row twice in loans");
   expect(counterexample.schedule.faults).toEqual([]);
@@ -37,7 +37,7 @@ await db.end();`;
 
 const record = (...steps) => makeLibrary({ "tests.mjs": makeTests(steps) }).run("--tests", "node tests.mjs", ...FLAGS);
 
-test("each write belongs to a tested request or is named, and a read is not left out", async () => {
+test("--tests attributes each database write to a tested route or lists it as untested, and does not list read-only routes", async () => {
   const steps = [
     "POST /fines/waive",
     "POST /fines/charge",
@@ -56,13 +56,13 @@ test("each write belongs to a tested request or is named, and a read is not left
   expect(leftOut.join()).not.toContain("/search");
 });
 
-test("a race that comes only once is no pass, however many routes hold", async () => {
+test("--tests is UNKNOWN if one route's race does not reproduce, even when all other routes pass", async () => {
   const { exitCode, routes, said } = await record("POST /reserve", "POST /visit", "POST /borrow", "POST /enrol");
   expect(routes?.map(({ grade }) => grade) ?? said).toEqual(["left out", "held", "held", "held"]);
   expect(exitCode).toBe(2);
 });
 
-test("a race is found in a table that the tests drop for good", async () => {
+test("--tests finds a race in a table that the user's test suite later drops", async () => {
   const { exitCode, routes } = await record("POST /late", "drop table members");
   expect([exitCode, routes]).toMatchObject([
     1,

@@ -12,7 +12,7 @@ import { referencedLockResult } from "../fixtures/results/referenced-result.ts";
 import { standInBuild } from "../fixtures/results/stand-in-build.ts";
 import { folderForTest, leftoversOf, startHarness, until } from "../support/run-harness.ts";
 
-/** Stores results as runs would have, and gives the folder to run in. */
+/** Writes the results into a new project's harness-results folder, and returns the project's path. */
 function stored(results: Readonly<Record<string, Result>>): string {
   const cwd = folderForTest();
   for (const [name, result] of Object.entries(results)) {
@@ -31,8 +31,8 @@ async function compare(cwd: string, ...args: string[]) {
 const twelve = (options: { seed: number; addedMs?: number; weather?: number }) =>
   noisyLockResult({ rounds: 12, ...options });
 
-describe("two stored results", () => {
-  test("of one configuration pass, and leave one HTML file", async () => {
+describe("harness compare on two stored results", () => {
+  test("passes two runs of the same configuration, and writes an HTML report", async () => {
     const cwd = stored({ base: twelve({ seed: 1 }), head: twelve({ seed: 2 }) });
     const { exitCode, result } = await compare(cwd, "base", "harness-results/head/result.json");
     expect(exitCode).toBe(0);
@@ -43,7 +43,7 @@ describe("two stored results", () => {
     expect(readFileSync(join(folder, "report.html"), "utf8")).toContain("harness-results/head/result.json");
   });
 
-  test("show 3 ms more, and fail because of it only when asked to", async () => {
+  test("shows a 3 ms slowdown, but fails on it only with --gate-unpaired", async () => {
     const cwd = stored({ base: twelve({ seed: 1 }), head: twelve({ seed: 2, addedMs: 3 }) });
     const shown = await compare(cwd, "base", "head");
     expect(shown).toMatchObject({ exitCode: 0, result: { verdict: "inconclusive", paired: false } });
@@ -56,7 +56,7 @@ describe("two stored results", () => {
     expect(await compare(cwd, "base", "head", "--gate-unpaired", ...wide)).toMatchObject({ exitCode: 0 });
   });
 
-  test("with references and different seeds fail for a slower lock, and not for a slower machine", async () => {
+  test("uses reference timings to fail a slower lock but not a slower machine", async () => {
     const cwd = stored({
       base: referencedLockResult({ seed: 1 }),
       busy: referencedLockResult({ seed: 2, roundTripMs: 2.7 }),
@@ -74,7 +74,7 @@ describe("two stored results", () => {
     });
   });
 
-  test("of real runs have references, which add to no count of commands", async () => {
+  test("gets reference timings from real runs, which do not count them as lock commands", async () => {
     const cwd = folderForTest();
     const load = ["--faults", "none", "--duration", "2s", "--rounds", "1", "--job-time", "5ms", "--no-control"];
     const { stdout } = await startHarness(["lock", ...load, "--json"], cwd);
@@ -84,7 +84,7 @@ describe("two stored results", () => {
     expect(redisUsage.commands).toBe(4 * jobs.executed);
   });
 
-  test("of virtual time compare without a seed", async () => {
+  test("accepts virtual-time runs with different seeds, and notes the difference", async () => {
     const cwd = folderForTest();
     for (const out of ["base", "head"])
       await startHarness(["lock", "--virtual", "--faults", "none", "--duration", "3s", "--out", out], cwd);
@@ -93,7 +93,7 @@ describe("two stored results", () => {
     expect(result?.leftOut).toEqual([expect.stringContaining("the seeds differ")]);
   });
 
-  test("thresholds may stand in the configuration file", async () => {
+  test("reads regression thresholds from the configuration file", async () => {
     const cwd = stored({ base: twelve({ seed: 1 }), head: twelve({ seed: 2, addedMs: 3 }) });
     const thresholds = { p50: 900, p90: 900, "acquire.p99": 900, "response.p99": "900" };
     writeFileSync(join(cwd, "harness.config.json"), JSON.stringify({ compare: { thresholds, gateUnpaired: true } }));
@@ -102,7 +102,7 @@ describe("two stored results", () => {
     expect(result?.metrics.find(({ metric }) => metric === "acquire.p99")?.threshold).toBe(9);
   });
 
-  test("fail on what broke, whatever the figures say, with its evidence", async () => {
+  test("fails on a new safety violation regardless of timings, and reports it", async () => {
     const broken = lockResult({ status: "failed", lockDuplicates: 2, findings: [overlapFinding()] });
     const cwd = stored({ base: lockResult(), head: broken });
     const { exitCode, result } = await compare(cwd, "base", "head", "--reporter", "markdown,junit,html");
@@ -111,13 +111,13 @@ describe("two stored results", () => {
     const folder = join(cwd, "harness-results", result?.id ?? "");
     expect(readFileSync(join(folder, "report.md"), "utf8")).toContain("exclusion");
     expect(readdirSync(folder)).toContain("junit.xml");
-    // The other way round it is said that it vanished, and nothing fails.
+    // With base and head swapped, the violation is reported as vanished and the comparison passes.
     const mended = await compare(cwd, "head", "base");
     expect(mended.exitCode).toBe(0);
     expect(mended.result?.correctness[0]).toMatchObject({ change: "vanished" });
   });
 
-  test("that are not comparable are refused with the difference, unless forced", async () => {
+  test("rejects different configurations and names the difference, unless --force is given", async () => {
     const head = { ...lockResult(), config: { ...lockResult().config, workers: 8 } };
     const cwd = stored({ base: lockResult(), head, other: convergeResult() });
     const refused = await compare(cwd, "base", "head");
@@ -129,7 +129,7 @@ describe("two stored results", () => {
     expect(kinds.stderr).toContain("A lock result cannot be compared with a converge result");
   });
 
-  test("are compared by what their options mean, not by how they were written", async () => {
+  test("treats equivalent option values, such as 15s and 15000ms, as equal", async () => {
     const written = (config: Record<string, string | string[]>): Result => {
       const result = lockResult();
       return { ...result, config: { ...result.config, ...config } };
@@ -158,7 +158,7 @@ describe("two stored results", () => {
     expect(refused.stderr).toContain("rate: 1200/min vs. 1201; job: webhook(a=1, b=2) vs. webhook(a=1,b=3). ");
   });
 
-  test("with an option left out in one and its default written in the other are the same", async () => {
+  test("treats an omitted option as equal to its explicit default", async () => {
     const { config, ...result } = convergeResult();
     const cwd = stored({
       base: { ...result, config },
@@ -170,7 +170,7 @@ describe("two stored results", () => {
   test.each([
     ["converge", convergeResult(), failedConvergeResult()],
     ["matrix", matrixResult(), { ...matrixResult(), cells: matrixResult().cells.map(broke) }],
-  ] as const)("of %s fail on what appeared", async (_kind, base, head) => {
+  ] as const)("fails when the newer %s result has a new violation", async (_kind, base, head) => {
     const cwd = stored({ base, head });
     expect(await compare(cwd, "base", "base")).toMatchObject({ exitCode: 0 });
     const { exitCode, result } = await compare(cwd, "base", "head", "--force");
@@ -178,21 +178,21 @@ describe("two stored results", () => {
     expect(result?.verdict).toBe("broke");
   });
 
-  test("of bench compare benchmark by benchmark", async () => {
+  test("compares the metrics of two harness bench results", async () => {
     const cwd = stored({ base: benchResult(), head: benchResult() });
     const { exitCode, result } = await compare(cwd, "base", "head");
     expect(exitCode).toBe(0);
     expect(result?.metrics.length).toBeGreaterThan(0);
   });
 
-  test("latest is the newest run, and no comparison", async () => {
+  test("resolves 'latest' to the newest run, skipping comparison results", async () => {
     const cwd = stored({
       base: twelve({ seed: 1 }),
       "lock-20260101T000000Z-aaaaaa": lockResult({ seed: 1 }),
       "lock-20260201T000000Z-bbbbbb": twelve({ seed: 2 }),
     });
     expect((await compare(cwd, "base")).result?.head.label).toBe("lock-20260201T000000Z-bbbbbb");
-    // By now the link points to the comparison.
+    // The `latest` symlink now points to the previous comparison.
     expect((await compare(cwd, "base", "latest")).result?.head.label).toBe("lock-20260201T000000Z-bbbbbb");
   });
 
@@ -202,7 +202,7 @@ describe("two stored results", () => {
     [["base", "base", "--threshold", "p98=3"], "there is no such metric. Did you mean"],
     [["base", "base", "--threshold", "p99"], "use a value such as acquire.p99=15"],
     [["base", "base", "--pairs", "4"], "works only with --run or --calibrate"],
-  ])("%j is refused", async (args, message) => {
+  ])("rejects the arguments %j with a usage error", async (args, message) => {
     const cwd = stored({ base: lockResult() });
     const { exitCode, stderr } = await compare(cwd, ...args);
     expect(stderr).toContain(message);
@@ -210,7 +210,7 @@ describe("two stored results", () => {
   });
 });
 
-describe("two builds in turns", () => {
+describe("harness compare running two builds alternately", () => {
   const calls = (cwd: string) => readFileSync(join(cwd, "calls.txt"), "utf8").trim().split("\n");
   const builds = (head: Parameters<typeof standInBuild>[2] = {}) => {
     const cwd = folderForTest();
@@ -219,7 +219,7 @@ describe("two builds in turns", () => {
     return cwd;
   };
 
-  test("of the same speed are unchanged; they take turns ABBA, both with the same seeds", async () => {
+  test("runs them in ABBA order with shared seeds, and reports equal speed as unchanged", async () => {
     const cwd = builds();
     const common = ["--common", "lock --rate 600", "--round", "1s", "--seed", "100"];
     const { exitCode, result } = await compare(cwd, "--run", "base", "head", "--pairs", "10", ...common);
@@ -237,7 +237,7 @@ describe("two builds in turns", () => {
     expect(stored_).toMatchObject({ kind: "compare", pairs: 10, seed: 100 });
   });
 
-  test("3 ms more is a regression, confirmed by a second batch, and fails", async () => {
+  test("fails on a 3 ms slowdown that a second batch of runs confirms", async () => {
     const cwd = builds({ addedMs: 3 });
     const { exitCode, result } = await compare(cwd, "--run", "base", "head", "--pairs", "10");
     expect(exitCode).toBe(1);
@@ -245,20 +245,20 @@ describe("two builds in turns", () => {
     expect(calls(cwd)).toHaveLength(40);
   });
 
-  test("3 ms more that a second batch does not show again is inconclusive: no success with --strict", async () => {
+  test("reports an unconfirmed 3 ms slowdown as inconclusive, which exits with 2 under --strict", async () => {
     const cwd = builds({ addedMs: 3, onlyFirst: 10 });
     const { exitCode, result } = await compare(cwd, "--run", "base", "head", "--pairs", "10", "--strict");
     expect(exitCode).toBe(2);
     expect(result).toMatchObject({ verdict: "inconclusive", status: "unknown", confirmed: false });
   });
 
-  test("too few pairs are inconclusive, and it says how many it takes", async () => {
+  test("says how many pairs of runs are required when --pairs is too low", async () => {
     const { exitCode, result } = await compare(builds({ addedMs: 3 }), "--run", "base", "head", "--pairs", "4");
     expect(exitCode).toBe(0);
     expect(result?.statusReason).toContain("requires 9");
   });
 
-  test("--calibrate gives the noise of a configuration against itself, and the thresholds to use", async () => {
+  test("measures one build's noise with --calibrate, and recommends thresholds", async () => {
     const cwd = builds();
     const { exitCode, result } = await compare(
       cwd,
@@ -271,7 +271,7 @@ describe("two builds in turns", () => {
     );
     expect(exitCode).toBe(0);
     const p50 = result?.calibration?.find(({ metric }) => metric === "acquire.p50");
-    // The stand-in gives both sides of a pair the same: no noise at all.
+    // The stub build returns identical timings for both runs of a pair, so the noise is zero.
     expect(p50).toMatchObject({ noise: 0, threshold: 0.05 });
     const { stdout } = await startHarness(["report"], cwd);
     expect(stdout).toMatch(/default\s+thresholds\s+are\s+sufficient/);
@@ -282,7 +282,7 @@ describe("two builds in turns", () => {
     [["--run", "base"], "--run needs two arguments"],
     [["--run", "base lock", "head converge"], "A lock run cannot be compared with a converge run."],
     [["--run", "base", "head", "--gate-unpaired"], "applies only to two stored results"],
-  ])("%j is refused", async (args, message) => {
+  ])("rejects the arguments %j with a usage error", async (args, message) => {
     const { exitCode, stderr } = await compare(builds(), ...args);
     expect(stderr).toContain(message);
     expect(exitCode).toBe(64);
@@ -291,7 +291,7 @@ describe("two builds in turns", () => {
   test.each([
     ["base", "head --wait", 0],
     ["base", "head --wait-after 3", 2],
-  ])("interrupted, what is complete is compared, and can be read: %s, %s", async (base, head, complete) => {
+  ])("stores a readable comparison of the completed pairs after Ctrl-C (%s, %s)", async (base, head, complete) => {
     const cwd = builds();
     const child = startHarness(["compare", "--run", base, head, "--json"], cwd);
     await until(() => existsSync(join(cwd, "waits")));
@@ -306,13 +306,13 @@ describe("two builds in turns", () => {
     expect(report.stdout).toContain(`after ${complete} of 12 pairs`);
     expect(report.stdout.includes("INTERRUPTED  Nothing was compared.")).toBe(complete === 0);
     expect(report.exitCode).toBe(0);
-    // It has no history itself.
+    // A comparison has no event history for `harness check` to judge.
     const check = await startHarness(["check"], cwd);
     expect(check.stderr).toContain("is a run of kind compare, which has no history to check");
     expect(check.exitCode).toBe(64);
   });
 
-  test("a round that fails half-way: the pairs before it are compared, and it is said why", async () => {
+  test("compares the completed pairs and reports the error if a build fails midway", async () => {
     const cwd = builds();
     const { exitCode, stderr, result } = await compare(cwd, "--run", "base", "head --fail-after 3");
     expect(exitCode).toBe(69);
@@ -326,15 +326,18 @@ test.each([
   [["--lok set-nx", "--lock set-nx"], /^--lok set-nx: There is no option --lok/],
   [["--lock set-nx", "--lock nosuch"], /^--lock nosuch: there is no such lock/],
   [["converge --regions 1", "converge"], /^converge --regions 1: (?!--regions)/],
-])("what a side cannot run is refused before the other side starts: %j", async (sides, message) => {
-  const cwd = folderForTest();
-  const { exitCode, stdout, stderr } = await startHarness(["compare", "--run", ...sides], cwd);
-  expect({ exitCode, stdout }).toEqual({ exitCode: 64, stdout: "" });
-  expect(stderr).toMatch(message);
-  expect(existsSync(join(cwd, "harness-results"))).toBe(false);
-});
+])(
+  "harness compare --run rejects invalid arguments for either build before it runs anything: %j",
+  async (sides, message) => {
+    const cwd = folderForTest();
+    const { exitCode, stdout, stderr } = await startHarness(["compare", "--run", ...sides], cwd);
+    expect({ exitCode, stdout }).toEqual({ exitCode: 64, stdout: "" });
+    expect(stderr).toMatch(message);
+    expect(existsSync(join(cwd, "harness-results"))).toBe(false);
+  },
+);
 
-test("--dry-run prints the seed that it has drawn, and starts nothing", async () => {
+test("harness compare --dry-run prints a random seed and runs nothing", async () => {
   const cwd = folderForTest();
   const plan = async () => {
     const { stdout } = await startHarness(
@@ -349,7 +352,7 @@ test("--dry-run prints the seed that it has drawn, and starts nothing", async ()
   expect(existsSync(join(cwd, "harness-results"))).toBe(false);
 });
 
-test("two configurations of a real lock run in turns", async () => {
+test("harness compare --run on two real locks reports the fenced lock's extra commands as a regression", async () => {
   const cwd = folderForTest();
   const common = "lock --rate 6000 --faults none --job-time constant(1ms) --workers 1";
   const pairs = ["--pairs", "2", "--round", "300ms"];
@@ -364,7 +367,7 @@ test("two configurations of a real lock run in turns", async () => {
   );
   expect(stderr).not.toContain("internal");
   expect(result).toMatchObject({ of: "lock", paired: true, correctness: [], rounds: { base: 1 } });
-  // The token of the fenced lock costs commands. One pair shows that, and nothing about speed.
+  // A fencing token costs extra commands. One pair of runs is enough to compare command counts, but not latency.
   const regressed = result?.metrics.filter(({ verdict }) => verdict === "regressed").map(({ metric }) => metric);
   expect([exitCode, regressed]).toEqual([1, ["commands"]]);
   expect(result?.metrics.find(({ metric }) => metric === "acquire.p50")?.note).toBe("not enough rounds");

@@ -1,4 +1,4 @@
-// What only a container engine can show; where none answers, docker.test.ts tests what can be tested without one.
+// These tests need Docker or Podman. docker.test.ts covers what can be tested without a container engine.
 
 import { chownSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -14,12 +14,12 @@ const engine = ["docker", "podman"].find(
   (name) => execaSync(name, ["version", "--format", "{{.Server.Version}}"], { reject: false }).exitCode === 0,
 );
 const image = "localhost/holdfast-test";
-/** Somebody who is not root: the owner of the results, as `$(id -u):$(id -g)`. */
+/** The containers run as a non-root user, as with `--user $(id -u):$(id -g)`. */
 const self = [process.getuid?.() ?? 0, process.getgid?.() ?? 0] as const;
 const [uid, gid] = self[0] === 0 ? [4321, 4321] : self;
 const short = ["--rounds", "1", "--duration", "4s", "--seed", "4"];
 
-/** A folder of that user. */
+/** Creates a folder owned by the user that the containers run as. */
 function ownedFolder(): string {
   const folder = join(folderForTest(), "owned");
   mkdirSync(folder, { mode: 0o755 });
@@ -35,12 +35,12 @@ const containers = async (name: string) =>
     .split("\n")
     .filter((line) => line !== "");
 
-describe.runIf(engine !== undefined)("the image", () => {
+describe.runIf(engine !== undefined)("the Docker image", () => {
   beforeAll(async () => {
     await execa(engine!, ["build", "--file", "docker/Dockerfile", "--tag", image, "."]);
   }, 600_000);
 
-  test("has all that a run needs, and keeps the results as their folder's owner", async () => {
+  test("runs harness lock with its bundled Redis, and writes results as the mounted folder's owner", async () => {
     const folder = ownedFolder();
     const { stdout } = await inImage(["--volume", `${folder}:/work/harness-results`], ["lock", ...short, "--json"]);
     const result = lockResultSchema.parse(JSON.parse(stdout));
@@ -57,7 +57,7 @@ describe.runIf(engine !== undefined)("the image", () => {
     expect(statSync(join(folder, "harness-results", "latest", "result.json")).uid).toBe(uid);
   });
 
-  test("gives its libraries to ES modules too", async () => {
+  test("lets a user's ES module import its bundled libraries", async () => {
     const folder = ownedFolder();
     writeFileSync(
       join(folder, "mine.mjs"),
@@ -68,7 +68,7 @@ describe.runIf(engine !== undefined)("the image", () => {
     expect(stderr).toContain("lacks `acquire`");
   });
 
-  test("plays a part in each pod of the Indexed Job, and puts them together", async () => {
+  test("runs one shard per pod of the Kubernetes Indexed Job example, and merges the results", async () => {
     const folder = ownedFolder();
     const job = parse(readFileSync("docker/examples/indexed-job.yaml", "utf8"));
     const [{ command, args }] = job.spec.template.spec.containers;
@@ -84,7 +84,7 @@ describe.runIf(engine !== undefined)("the image", () => {
     expect(whole).toMatchObject({ status: "passed", crdts: [{ schedules: 600, schedulesAsked: 600 }] });
   });
 
-  test("is stopped by its engine in time, with what was recorded kept", async () => {
+  test("saves an interrupted result and exits with 143 on docker stop", async () => {
     const folder = ownedFolder();
     const name = `holdfast-test-${process.pid}`;
     const run = inImage(["--name", name, "--volume", `${folder}:/work/harness-results`], ["lock", "--seed", "4"]);
@@ -101,7 +101,7 @@ describe.runIf(engine !== undefined)("the image", () => {
 });
 
 describe.runIf(engine !== undefined && process.platform === "linux")("--runtime docker", () => {
-  test("pauses, kills and restarts real containers, and leaves none", async () => {
+  test("pauses, kills and restarts Redis containers, and removes them afterwards", async () => {
     const cwd = folderForTest();
     const faults = "redis-pause(at=0.5s, for=1s), redis-kill(at=1.2s, for=0.5s)";
     const args = [
@@ -126,7 +126,7 @@ describe.runIf(engine !== undefined && process.platform === "linux")("--runtime 
     expect(await containers("holdfast-lock-")).toEqual([]);
   });
 
-  test("leaves no container when it is killed while they are stopped", async () => {
+  test("removes paused Redis containers even if the run is killed", async () => {
     const cwd = folderForTest();
     const args = [
       "lock",

@@ -26,7 +26,7 @@ async function failuresOf(run: ReturnType<typeof harness>): Promise<ConvergeFail
   return JSON.parse(stdout).crdts[0].failures;
 }
 
-test("the same seed gives the same counterexamples, byte for byte, on one thread and on two", async () => {
+test("harness converge gives identical counterexamples for the same seed on one and two threads", async () => {
   const args = ["converge", "--crdt", "field-lww", "--schedules", "40", "--seed", "5", "--json"];
   const once = await failuresOf(harness(...args, "--threads", "1"));
   const again = await failuresOf(harness(...args, "--threads", "1"));
@@ -36,14 +36,14 @@ test("the same seed gives the same counterexamples, byte for byte, on one thread
   expect(JSON.stringify(onTwo)).toBe(JSON.stringify(once));
 });
 
-describe("a replica that misbehaves", () => {
-  test("throws: the exception is the failure, in as few steps as it takes", async () => {
+describe("harness converge with a faulty CRDT adapter", () => {
+  test("reports an exception as a crash, with a minimal counterexample", async () => {
     const [failure] = await failuresOf(bad("throws", "--schedules", "50", "--json"));
     expect(failure).toMatchObject({ oracle: "CRASH", actual: "apply() threw RangeError: the slot is full" });
     expect(failure!.eventsAfter).toBeLessThan(6);
   });
 
-  test("hangs: the step deadline ends it, and the campaign goes on", async () => {
+  test("reports a hang at --step-deadline and continues the search", async () => {
     const run = bad("hangs", "--schedules", "3", "--threads", "1", "--step-deadline", "300ms", "--json");
     const failures = await failuresOf(run);
     expect(failures.length).toBeGreaterThan(1);
@@ -51,7 +51,7 @@ describe("a replica that misbehaves", () => {
     expect(failures[0]!.steps.at(-1)!.text).toMatch(/^iad receives m\d from fra$/);
   });
 
-  test("hangs in an exhaustive search: the schedule that hung is the failure, and lies in its file", async () => {
+  test("saves the schedule that hung during an exhaustive search as a counterexample", async () => {
     const fault = `${fixture("bad-counter.mjs")}(fault=hangs, at=5)`;
     const args = ["--exhaustive", "--depth", "3", "--step-deadline", "200ms", "--threads", "2", "--json"];
     const { stdout, stderr, exitCode } = await harness("converge", "--crdt", fault, ...args);
@@ -71,30 +71,30 @@ describe("a replica that misbehaves", () => {
     expect(JSON.parse(readFileSync(stored, "utf8")).steps).toHaveLength(failures[0].eventsAfter);
   });
 
-  test("hangs because of earlier schedules: no step is accused", async () => {
+  test("reports a hang caused by earlier schedules as NOT-REPEATABLE", async () => {
     const args = ["--schedules", "100", "--threads", "1", "--step-deadline", "300ms", "--json"];
     const failures = await failuresOf(bad("hangs late", ...args));
     expect(failures).toMatchObject([{ oracle: "NOT-REPEATABLE", steps: [] }]);
   });
 
-  test("is slower than a very short deadline: the run has a result", async () => {
+  test("still produces a result when --step-deadline is only 1 ms", async () => {
     const args = ["--step-deadline", "1ms", "--schedules", "100", "--seed", "3", "--json"];
     const { stdout, stderr, exitCode } = await harness("converge", "--crdt", "pn-counter", ...args);
     expect([0, 1], stderr).toContain(exitCode);
     for (const { oracle } of JSON.parse(stdout).crdts[0].failures) expect(oracle).toBe("NOT-REPEATABLE");
   });
 
-  test("leaks memory: its thread ends, and this is the failure", async () => {
+  test("reports a memory leak as an out-of-memory crash", async () => {
     const failures = await failuresOf(bad("leaks", "--schedules", "10000", "--threads", "1", "--json"));
     expect(failures).toMatchObject([{ oracle: "CRASH", actual: expect.stringContaining("ran out of memory") }]);
   });
 
-  test("changes a message: it is found by the message's fingerprint", async () => {
+  test("reports a mutated message as INPUT-MUTATED", async () => {
     const failures = await failuresOf(bad("mutates", "--schedules", "20", "--oracles", "all", "--json"));
     expect(failures.map(({ oracle }) => oracle)).toContain("INPUT-MUTATED");
   });
 
-  test("answers with what the contract does not know: it is told what the contract is", async () => {
+  test("reports an invalid return value from receive(), and states the valid ones", async () => {
     const [failure] = await failuresOf(bad("answers", "--schedules", "20", "--json"));
     expect(failure).toMatchObject({
       oracle: "CRASH",
@@ -103,19 +103,22 @@ describe("a replica that misbehaves", () => {
     });
   });
 
-  test.each([0, 1])("prints on stdout, on %i threads beside: stdout keeps the one document", async (threads) => {
-    const { stdout, stderr, exitCode } = await bad("prints", "--schedules", "3", "--threads", `${threads}`, "--json");
-    expect(exitCode, stderr).toBe(0);
-    expect(JSON.parse(stdout).crdts[0].name).toBe("bad-counter");
-    expect(stderr).toContain("a word of its own");
-  });
+  test.each([0, 1])(
+    "redirects the adapter's stdout to stderr so that the JSON stays valid (--threads %i)",
+    async (threads) => {
+      const { stdout, stderr, exitCode } = await bad("prints", "--schedules", "3", "--threads", `${threads}`, "--json");
+      expect(exitCode, stderr).toBe(0);
+      expect(JSON.parse(stdout).crdts[0].name).toBe("bad-counter");
+      expect(stderr).toContain("a word of its own");
+    },
+  );
 
-  test("reads the clock of the machine: it is told that wrong clocks were not tested", async () => {
+  test("warns when the adapter reads the system clock", async () => {
     const { stdout } = await bad("reads the clock", "--schedules", "3", "--threads", "1", "--json");
     expect(JSON.parse(stdout).warnings.join()).toContain("reads the system clock (Date.now)");
   });
 
-  test("does not repeat itself: it is told so first, and nothing that could pass by chance is written", async () => {
+  test("reports nondeterminism first, and writes no counterexample or regression test", async () => {
     const test = join(folder, "drifts.test.ts");
     const { stdout, stderr } = await bad("drifts", "--schedules", "40", "--emit-test", test, "--json");
     const [crdt] = JSON.parse(stdout).crdts;
@@ -128,7 +131,7 @@ describe("a replica that misbehaves", () => {
   });
 
   test.runIf(existsSync("/dev/full"))(
-    "a journal that cannot be written ends the campaign, and is no failure of the type",
+    "exits with 69 without blaming the adapter if the --journal disk is full",
     async () => {
       const run = await harness("converge", "--crdt", "pn-counter", "--schedules", "20", "--journal", "/dev/full");
       expect(run.stderr).toMatch(/^\/dev\/full could not be written: there is no space left \(ENOSPC\)\./m);
@@ -137,7 +140,7 @@ describe("a replica that misbehaves", () => {
     },
   );
 
-  test("takes the whole process along: the journal has the last step, and the result has the type before it", async () => {
+  test("keeps the last journal step and earlier CRDTs' results if the adapter kills the process", async () => {
     const journal = join(folder, "journal.ndjson");
     const types = ["--crdt", "row-lww", "--crdt", `${fixture("bad-counter.mjs")}(fault=aborts)`];
     const limits = ["--seed", "7", "--ops", "30", "--schedules", "20", "--threads", "1"];
@@ -156,7 +159,7 @@ describe("a replica that misbehaves", () => {
   });
 });
 
-test("Ctrl-C keeps what was found", async () => {
+test("harness converge reports the failures found so far after Ctrl-C", async () => {
   const child = harness("converge", "--crdt", "row-lww", "--time", "60s", "--seed", "7", "--json");
   let interrupted = false;
   for await (const line of child.iterable({ from: "stderr" })) {
@@ -172,7 +175,7 @@ test("Ctrl-C keeps what was found", async () => {
   expect(crdts[0].failures[0].steps.length).toBeGreaterThan(0);
 });
 
-test("a step that hangs without a deadline ends at the first Ctrl-C", async () => {
+test("one Ctrl-C stops harness converge --threads 0 while an adapter hangs", async () => {
   const child = bad("hangs", "--schedules", "50", "--threads", "0", "--step-deadline", "300ms", "--json");
   const killed = setTimeout(() => child.kill("SIGKILL"), 20_000);
   for await (const line of child.iterable({ from: "stderr" })) {
@@ -185,7 +188,7 @@ test("a step that hangs without a deadline ends at the first Ctrl-C", async () =
   expect(JSON.parse(stdout)).toMatchObject({ status: "interrupted", threads: 0 });
 });
 
-test("an exhaustive search that is far from its end stops at the first Ctrl-C, with what it has", async () => {
+test("one Ctrl-C stops an exhaustive CRDT search, which reports its partial coverage", async () => {
   const child = harness("converge", "--exhaustive", "--depth", "12", "--time", "10m", "--json");
   let interrupted = false;
   for await (const line of child.iterable({ from: "stderr" })) {
@@ -205,7 +208,7 @@ test("an exhaustive search that is far from its end stops at the first Ctrl-C, w
 test.runIf(process.platform === "linux").each([
   { end: "passes", last: "", expected: { exitCode: 0 } },
   { end: "is killed", last: 'process.kill(process.pid, "SIGKILL");', expected: { signal: "SIGKILL" } },
-])("processes that an adapter starts end with a run that $end", async ({ last, expected }) => {
+])("a CRDT adapter's child processes are cleaned up when the run $end", async ({ last, expected }) => {
   writeFileSync(
     join(folder, "starter.mjs"),
     `import * as counter from ${JSON.stringify(fixture("bad-counter.mjs"))};
@@ -219,11 +222,11 @@ export function createAdapter() {
   const children = childrenIn(join(folder, "children"));
   expect(ended).toMatchObject(expected);
   expect(children).toHaveLength(2);
-  // The supervisor has ended by now: it had the same stderr as the command.
+  // The supervisor has already exited, because it shared the stderr pipe that was awaited.
   expect(children.filter((child) => isAlive(child))).toEqual([]);
 });
 
-test("a run that fails in the middle leaves no thread behind: its process ends", async () => {
+test("converge() stops its worker threads after an error, so that the calling process can exit", async () => {
   const program = join(folder, "program.mjs");
   writeFileSync(
     program,
@@ -244,7 +247,7 @@ test.each([
     "in an unsupported format",
   ],
   ["damaged", (text: string) => text.replace('"regions": 2', '"regions": 1'), "is damaged:\n  - regions"],
-])("a counterexample that is %s is refused", async (_, spoil, message) => {
+])("harness replay rejects a counterexample file that is %s", async (_, spoil, message) => {
   await harness("converge", "--crdt", "row-lww", "--seed", "7", "--index", "0", "--out", "results");
   const [file] = JSON.parse(readFileSync(join(folder, "results/latest/result.json"), "utf8")).crdts[0].failures;
   const text = readFileSync(join(folder, "results/latest", file.file), "utf8");
@@ -254,7 +257,7 @@ test.each([
   expect(exitCode).toBe(64);
 });
 
-test("a depth that would take years is refused, with the number of schedules", async () => {
+test("an exhaustive search that would take years is rejected with an estimate of its size", async () => {
   const { stderr, exitCode } = await harness("converge", "--exhaustive", "--depth", "20");
   expect(stderr).toMatch(
     /A search to depth 20 would run about \d\.\de\+\d+ schedules with 3 regions, and take .* years/,
@@ -262,7 +265,7 @@ test("a depth that would take years is refused, with the number of schedules", a
   expect(exitCode).toBe(64);
 });
 
-test("a type that is in no zoo, with a fault that only three replicas show", async () => {
+test("harness converge passes a custom sequence CRDT, and finds a planted ordering bug that needs three replicas", async () => {
   const type = relative(folder, fixture("sequence.ts"));
   const args = ["--schedules", "60", "--seed", "3", "--json"];
   const correct = await harness("converge", "--crdt", type, ...args);

@@ -20,28 +20,34 @@ test.each([
     { actual: expect.stringContaining("a timer, a listener or a call that nobody awaits threw SyntaxError") },
   ],
   ["odd", { kind: "deafJoiner" }, { oracle: "LATE-JOINER" }],
-])("%s with %o fails for one cause", async (name, options, cause) => {
-  // About one schedule in 200 shows the race, so it gets the depth of a default search.
-  const schedules = name === "libraries" ? 60 : options.bug === "race" ? MIN_SCHEDULES.replicas : 200;
-  expect((await search(`apps/${name}`, options, { regions: 3, schedules })).causes).toMatchObject([cause]);
-});
+])(
+  "the convergence search reports exactly one root cause for the buggy app %s with %o",
+  async (name, options, cause) => {
+    // About one schedule in 200 shows the race, so it gets the depth of a default search.
+    const schedules = name === "libraries" ? 60 : options.bug === "race" ? MIN_SCHEDULES.replicas : 200;
+    expect((await search(`apps/${name}`, options, { regions: 3, schedules })).causes).toMatchObject([cause]);
+  },
+);
 
-test.each(["floating", "timer", "wrapped"])("a lost request that nobody handles is a crash: %s", async (push) => {
-  const { causes } = await search("apps/background", { push });
-  expect(causes[0]).toMatchObject({ oracle: "CRASH", actual: expect.stringContaining("a call that nobody awaits") });
-});
+test.each(["floating", "timer", "wrapped"])(
+  "the convergence search reports an unhandled rejection from a lost sync request as a crash (%s)",
+  async (push) => {
+    const { causes } = await search("apps/background", { push });
+    expect(causes[0]).toMatchObject({ oracle: "CRASH", actual: expect.stringContaining("a call that nobody awaits") });
+  },
+);
 
-test("a cursor that is a timestamp fails without any fault", async () => {
+test("the convergence search finds the bug in a timestamp sync cursor without injecting a fault", async () => {
   expect((await search("apps/notes", { bug: "tie" })).causes[0]).toMatchObject({ needs: ["write()"] });
 });
 
-test("messages that answer each other forever never come to rest", async () => {
+test("replicas that echo each other's messages forever are reported as NO-QUIESCENCE", async () => {
   expect((await search("apps/messages", { echoes: true }, { schedules: 2, ops: 9, regions: 3 })).causes).toMatchObject([
     { oracle: "NO-QUIESCENCE" },
   ]);
 });
 
-test("an endless loop in an action is a crash", async () => {
+test("an infinite loop in a replica's action is reported with that action as the last step", async () => {
   const { causes } = await search("apps/odd", { kind: "spins" }, { schedules: 2, stepDeadlineMs: 500 });
   expect(causes[0].steps.at(-1).text).toBe("add() runs");
 });
@@ -61,11 +67,11 @@ test.each([
   ["messages", { order: "causal" }, { schedules: 600 }],
   ["states", { storageMs: 200 }, {}],
   ["states", {}, { regions: 9 }],
-])("%s with %o passes", async (name, options, plan) => {
+])("the convergence search passes the correct app %s with %o", async (name, options, plan) => {
   expect(await search(`apps/${name}`, options, plan)).toMatchObject({ causes: [], status: "passed" });
 });
 
-test("a drift guard is assumed in the open, and is not met within the declared skew", async () => {
+test("an app that rejects large clock drift passes with a reported assumption, which maxClockSkewMs makes unnecessary", async () => {
   const guard = expect.objectContaining({ name: "drift guard" });
   expect(await search("apps/states", { guards: true })).toMatchObject({
     status: "passed",
@@ -78,17 +84,20 @@ test.each([
   [{ kind: "map", keys: 100, mostRows: 2 }, 3],
   [{ kind: "map", keys: 200, badKey: "k199" }, 1],
   [{ kind: "maximum", badFrom: 2_900 }, 1],
-])("the mistake of %o is in reach", async (options, eventsAfter) => {
-  expect((await search("bounds", options, { schedules: 1_500 })).causes).toMatchObject([{ eventsAfter }]);
-});
+])(
+  "the convergence search generates enough keys and large enough values to find the bug in %o",
+  async (options, eventsAfter) => {
+    expect((await search("bounds", options, { schedules: 1_500 })).causes).toMatchObject([{ eventsAfter }]);
+  },
+);
 
-test("some schedules have hundreds of rows, and generator 3 keeps its two", async () => {
+test("generated schedules reach over 300 rows, while generator version 3 still uses only two", async () => {
   const reach = async (plan) =>
     (await search("bounds", { kind: "map", keys: 1_000 }, { ops: 60, ...plan })).crdt.reached.rows;
   expect(await reach({ schedules: 1_500 })).toBeGreaterThan(300);
   expect(await reach({ schedules: 200, generator: 3 })).toBe(2);
 });
 
-test("a server with pages passes", async () => {
+test("the convergence search passes a server that paginates its sync responses", async () => {
   expect(await search("bounds", { kind: "pages" }, { schedules: 300 })).toMatchObject({ causes: [], status: "passed" });
 });

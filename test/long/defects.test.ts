@@ -10,9 +10,9 @@ const rows = [...locksSection.matchAll(/\| `([\w-]+)` +\| `([\w-]+)` +\|$/gm)].m
   scenario,
 ]);
 
-test("the page has its rows", () => expect(rows.length).toBeGreaterThan(10));
+test("docs/defects.md lists more than ten lock defects", () => expect(rows.length).toBeGreaterThan(10));
 
-test.each(rows)("%s shows its defect in %s", async (lock, scenario) => {
+test.each(rows)("the documented defect of the lock %s reproduces in the scenario %s", async (lock, scenario) => {
   const args = ["matrix", "--virtual", "--seed", "1", "--lock", lock, "--scenario", scenario, "--json"];
   const { stdout } = await startHarness(args, folderForTest());
   const [{ verdict, reason }] = JSON.parse(stdout).cells;

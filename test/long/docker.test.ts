@@ -1,4 +1,4 @@
-// No container engine is on every machine that runs the tests: what can be tested without one is.
+// Tests the Docker files and `--runtime docker` without a container engine, which not every machine has.
 
 import { randomBytes } from "node:crypto";
 import { chmodSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
@@ -16,35 +16,38 @@ interface Compose {
 }
 const compose = (file: string): Compose => parse(readFileSync(join("docker/compose", file), "utf8"));
 
-test.each(["single", "replicated", "redlock"])("the servers of %s.yaml start with their directives", async (name) => {
-  const redis = await findRedis();
-  const confs = Object.values(compose(`${name}.yaml`).services).flatMap(
-    ({ environment }) => environment?.REDIS_CONF ?? [],
-  );
-  const distinct = [...new Set(confs.map((conf) => conf.replaceAll(/node-\d/g, "127.0.0.1")))];
-  for (const conf of distinct) {
-    const folder = folderForTest();
-    const file = join(folder, "redis.conf");
-    const port = await freePort("127.0.0.1");
-    writeFileSync(
-      file,
-      conf
-        .replace(/^port .*$/m, `port ${port}`)
-        .replace('"/data"', `"${folder}"`)
-        .replace("bind 0.0.0.0", "bind 127.0.0.1"),
+test.each(["single", "replicated", "redlock"])(
+  "Redis starts with each configuration in the Compose file %s.yaml",
+  async (name) => {
+    const redis = await findRedis();
+    const confs = Object.values(compose(`${name}.yaml`).services).flatMap(
+      ({ environment }) => environment?.REDIS_CONF ?? [],
     );
-    const server = execa(redis.server, [file], { env: redis.env, reject: false });
-    onTestFinished(() => void server.kill("SIGKILL"));
-    let log = "";
-    server.stdout.on("data", (text) => {
-      log += text;
-    });
-    await until(() => /Ready to accept connections|FATAL|Bad directive/.test(log) || server.exitCode !== null);
-    expect(log).toMatch(/Ready to accept connections/);
-  }
-});
+    const distinct = [...new Set(confs.map((conf) => conf.replaceAll(/node-\d/g, "127.0.0.1")))];
+    for (const conf of distinct) {
+      const folder = folderForTest();
+      const file = join(folder, "redis.conf");
+      const port = await freePort("127.0.0.1");
+      writeFileSync(
+        file,
+        conf
+          .replace(/^port .*$/m, `port ${port}`)
+          .replace('"/data"', `"${folder}"`)
+          .replace("bind 0.0.0.0", "bind 127.0.0.1"),
+      );
+      const server = execa(redis.server, [file], { env: redis.env, reject: false });
+      onTestFinished(() => void server.kill("SIGKILL"));
+      let log = "";
+      server.stdout.on("data", (text) => {
+        log += text;
+      });
+      await until(() => /Ready to accept connections|FATAL|Bad directive/.test(log) || server.exitCode !== null);
+      expect(log).toMatch(/Ready to accept connections/);
+    }
+  },
+);
 
-describe("commands of the compose files", () => {
+describe("the CLI accepts the command in each Docker Compose file", () => {
   const commands = readdirSync("docker/compose").flatMap((file) =>
     Object.values(compose(file).services).flatMap(({ image, command }) =>
       image === "holdfast" && command ? [[file, command] as const] : [],
@@ -58,41 +61,44 @@ describe("commands of the compose files", () => {
   });
 });
 
-test.runIf(process.platform === "linux")("--runtime docker: a run whose servers are containers", async () => {
-  const cwd = folderForTest();
-  const local = await findRedis();
-  const engine = join(cwd, "engine");
-  for (const folder of ["bin", "path"]) mkdirSync(join(engine, folder), { recursive: true });
-  const variables = Object.entries(local.env).map(([key, value]) => `export ${key}='${value}'\n`);
-  writeFileSync(join(engine, "bin/redis-server"), `#!/bin/sh\n${variables.join("")}exec '${local.server}' "$@"\n`);
-  chmodSync(join(engine, "bin/redis-server"), 0o755);
-  symlinkSync(resolve("test/fixtures/redis/fake-engine.sh"), join(engine, "path/docker"));
-  const args = ["lock", "--runtime", "docker", "--topology", "replicated", "--rate", "600", "--duration", "2s"];
-  const more = ["--rounds", "1", ROUNDS_ONLY, "--faults", "redis-pause(at=0.3s, for=0.2s)", "--seed", "7", "--json"];
-  const run = await execa(process.execPath, [bin, ...args, ...more], {
-    cwd,
-    reject: false,
-    env: {
-      PATH: `${join(engine, "path")}:${process.env.PATH}`,
-      FAKE_ENGINE: engine,
-      XDG_CACHE_HOME: join(cwd, randomBytes(4).toString("hex")),
-    },
-  });
-  const result = lockResultSchema.parse(JSON.parse(run.stdout));
-  expect(result.environment.redis?.how).toBe("container");
-  expect(result.faults.every(({ injectedAtMs, healedAtMs }) => injectedAtMs !== null && healedAtMs !== null)).toBe(
-    true,
-  );
-  const calls = readFileSync(join(engine, "calls"), "utf8");
-  // The two nodes, the queue and the witness, each a container of its own. A run has two such sets, so that rounds overlap.
-  expect(calls.match(/^run .*--name holdfast-lock-.* redis-server \//gm)).toHaveLength(8);
-  expect(calls).toMatch(/^kill --signal STOP holdfast-lock-/m);
-  expect(
-    readdirSync(engine)
-      .filter((name) => name.endsWith(".pid"))
-      .map((name) => isAlive(join(engine, name))),
-  ).not.toContain(true);
-});
+test.runIf(process.platform === "linux")(
+  "--runtime docker starts each Redis server in a container, injects faults through the engine, and cleans up",
+  async () => {
+    const cwd = folderForTest();
+    const local = await findRedis();
+    const engine = join(cwd, "engine");
+    for (const folder of ["bin", "path"]) mkdirSync(join(engine, folder), { recursive: true });
+    const variables = Object.entries(local.env).map(([key, value]) => `export ${key}='${value}'\n`);
+    writeFileSync(join(engine, "bin/redis-server"), `#!/bin/sh\n${variables.join("")}exec '${local.server}' "$@"\n`);
+    chmodSync(join(engine, "bin/redis-server"), 0o755);
+    symlinkSync(resolve("test/fixtures/redis/fake-engine.sh"), join(engine, "path/docker"));
+    const args = ["lock", "--runtime", "docker", "--topology", "replicated", "--rate", "600", "--duration", "2s"];
+    const more = ["--rounds", "1", ROUNDS_ONLY, "--faults", "redis-pause(at=0.3s, for=0.2s)", "--seed", "7", "--json"];
+    const run = await execa(process.execPath, [bin, ...args, ...more], {
+      cwd,
+      reject: false,
+      env: {
+        PATH: `${join(engine, "path")}:${process.env.PATH}`,
+        FAKE_ENGINE: engine,
+        XDG_CACHE_HOME: join(cwd, randomBytes(4).toString("hex")),
+      },
+    });
+    const result = lockResultSchema.parse(JSON.parse(run.stdout));
+    expect(result.environment.redis?.how).toBe("container");
+    expect(result.faults.every(({ injectedAtMs, healedAtMs }) => injectedAtMs !== null && healedAtMs !== null)).toBe(
+      true,
+    );
+    const calls = readFileSync(join(engine, "calls"), "utf8");
+    // The two nodes, the queue and the witness each get a container. A run starts two such sets, so that rounds can overlap.
+    expect(calls.match(/^run .*--name holdfast-lock-.* redis-server \//gm)).toHaveLength(8);
+    expect(calls).toMatch(/^kill --signal STOP holdfast-lock-/m);
+    expect(
+      readdirSync(engine)
+        .filter((name) => name.endsWith(".pid"))
+        .map((name) => isAlive(join(engine, name))),
+    ).not.toContain(true);
+  },
+);
 
 function isAlive(file: string): boolean {
   try {
@@ -103,7 +109,7 @@ function isAlive(file: string): boolean {
   }
 }
 
-test("--runtime docker without an engine says what to do", async () => {
+test("--runtime docker tells the user to install Docker or Podman if neither is found", async () => {
   const cwd = folderForTest();
   const { exitCode, stderr } = await execa(process.execPath, [bin, "lock", "--runtime", "docker"], {
     cwd,

@@ -7,7 +7,7 @@ import { exploreResultSchema } from "../../harness/results/explore-schema.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { bin, folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
 
-test("a release without a check of the owner is found; its plan shows it again, and its test fails until it is mended", async () => {
+test("harness explore finds a release without an owner check, and writes a replayable plan and a regression test", async () => {
   const cwd = folderForTest();
   const args = ["--lock", "broken-release-without-owner", "--seed", "1", "--time", "3s", "--json"];
   const { exitCode, stdout, stderr } = await startHarness(["explore", ...args], cwd);
@@ -18,7 +18,7 @@ test("a release without a check of the owner is found; its plan shows it again, 
   const defect = defects.find(({ tag }) => tag.startsWith("ownership"))!;
   expect(defect.inherent).toBe(false);
   const finding = findings[defect.findings[0]!];
-  // A replay is the latest run after it.
+  // Resolve the `latest` symlink now, because each replay moves it.
   const searched = realpathSync(latestRun(cwd));
   const written = readFileSync(join(searched, defect.test!), "utf8");
 
@@ -72,7 +72,7 @@ test("a release without a check of the owner is found; its plan shows it again, 
   expect(mended.exitCode, mended.stdout).toBe(0);
 });
 
-test("a defect is told while the search goes on, and an interrupted search keeps it", async () => {
+test("harness explore prints a defect as soon as it is found, and keeps it after Ctrl-C", async () => {
   const args = ["explore", "--lock", "broken-get-then-del", "--time", "10m", "--json"];
   const run = startHarness(args, folderForTest());
   run.stderr.on("data", (text: Buffer) => {
@@ -90,7 +90,7 @@ async function aimedDefects(file: string) {
     .map((defect) => ({ ...defect, diagnosis: findings[defect.findings[0]].diagnosis }));
 }
 
-test("a renewal that counts a server without the key for its majority is found, and no cause is guessed", async () => {
+test("harness explore finds a renewal that counts servers without the key toward its quorum, and guesses no cause", async () => {
   expect(await aimedDefects("counts-every-reply.ts")).toMatchObject([
     {
       tag: "renewal: ran out",
@@ -103,25 +103,25 @@ test("a renewal that counts a server without the key for its majority is found, 
   ]);
 });
 
-test("a lease that is counted from before the wait is found without any fault, and the lock gets no margins", async () => {
+test("a lock that starts timing its lease before it waits fails without a fault, and no safety margins are reported", async () => {
   const { defects, margins } = await exploreFixture("counts-before-it-waits.mjs", "--seed", "1", "--schedules", "1");
   expect(defects).toContainEqual(expect.objectContaining({ tag: "validity: used-up lease", steps: [] }));
   expect(margins).toEqual([]);
 });
 
-test("a WATCH that two jobs of one worker share is found by an aimed schedule", async () => {
+test("harness explore finds an ownership violation when two jobs share one connection's WATCH", async () => {
   expect(await aimedDefects("shares-its-watch.mjs")).toContainEqual(
     expect.objectContaining({ tag: "ownership: deleted" }),
   );
 });
 
-test("a timer that outlives a failed release is one defect, and renewing after half of the TTL is none", async () => {
+test("a renewal timer that survives a failed release is the only defect reported for a lock that renews at half its TTL", async () => {
   expect(await aimedDefects("leaks-its-timer.ts")).toMatchObject([
     { tag: "orphan lock: renewed after a failed release", needsExactTiming: false },
   ]);
 });
 
-test("a semaphore that trusts the clocks fails, and passes if the user leaves their faults out", async () => {
+test("a semaphore that trusts workers' clocks fails, but passes with --skip-faults worker-clock", async () => {
   expect(await aimedDefects("trusts-its-clock.mjs")).toMatchObject([{ tag: "exclusion: worker's clock" }]);
   const options = ["--seed", "1", "--schedules", "300", "--skip-faults", "worker-clock"];
   const { status, leftOut } = await exploreFixture("trusts-its-clock.mjs", ...options);
@@ -133,7 +133,7 @@ test.each([
   ["script without a check in the retry", "DEL does not check"],
   ["DEL in the retry under a long lease", "DEL does not check"],
   ["counted tokens", "Both holders had the same token"],
-])("the search builds the schedule in which a warning does harm: %s", async (mistake, cause) => {
+])("harness explore proves that a suspicious lock pattern deletes another holder's key: %s", async (mistake, cause) => {
   expect(await aimedDefects(`one-mistake.mjs(mistake=${mistake})`)).toMatchObject([
     { tag: "ownership: deleted", needsExactTiming: false, diagnosis: { cause: expect.stringContaining(cause) } },
   ]);
@@ -142,7 +142,7 @@ test.each([
 test.each([
   ["one token", "ownership: deleted", "Both holders had the same token", "exclusion: broken promise"],
   ["renewal without a TTL", "renewal: ran out", "did not reset its TTL", "exclusion: broken promise"],
-])("%s is one defect, with what follows from it", async (mistake, tag, cause, consequence) => {
+])("the lock bug '%s' and its consequences are reported as one defect", async (mistake, tag, cause, consequence) => {
   const file = `one-mistake.mjs(mistake=${mistake})`;
   const { defects, findings, suspicions } = await exploreFixture(file, "--seed", "1", "--schedules", "200");
   const [defect, ...others] = defects.filter(({ inherent }) => !inherent);
@@ -154,7 +154,7 @@ test.each([
   expect(suspicions.map((one) => one.tag)).not.toContain("hygiene: token used again");
 });
 
-test("only a defect of a search can be compared with a real run", async () => {
+test("harness replay --real rejects a file that is not a saved defect, and cannot be combined with --virtual", async () => {
   const cwd = folderForTest();
   writeFileSync(join(cwd, "plan.json"), "{}");
   const { exitCode, stderr } = await startHarness(["replay", "./plan.json", "--real"], cwd);
@@ -165,7 +165,7 @@ test("only a defect of a search can be compared with a real run", async () => {
 
 const ownLock = resolve("test/fixtures/locks/plain-client.mjs");
 
-test("a lock that is an ES module, with a client from npm, is searched", async () => {
+test("harness explore tests a lock written as an ES module that imports a Redis client from npm", async () => {
   const { stdout, stderr } = await startHarness(
     ["explore", "--lock", ownLock, "--time", "1s", "--json"],
     folderForTest(),
@@ -183,7 +183,7 @@ test.each([
   ],
   ["process.exit", "process.exit(3);", "process.exit(3) was called"],
   ["an error in a nextTick", 'process.nextTick(() => { throw new Error("thrown in a tick"); });', "thrown in a tick"],
-])("%s ends its worker, and a lock that ends every worker fails", async (_, line, said) => {
+])("harness explore fails a lock that crashes every worker through %s, and quotes the error", async (_, line, said) => {
   const cwd = folderForTest();
   const lock = join(cwd, "ends-workers.mjs");
   const text = readFileSync(ownLock, "utf8").replace(
@@ -197,7 +197,7 @@ test.each([
   expect(exitCode).toBe(1);
 });
 
-test("a lock that does not exist is bad usage, and leaves no folder behind", async () => {
+test("harness explore exits with 64 for an unknown lock or a queue's built-in lock", async () => {
   const cwd = folderForTest();
   const { exitCode, stderr } = await startHarness(["explore", "--lock", "set-nxx"], cwd);
   expect(exitCode).toBe(64);
@@ -207,7 +207,7 @@ test("a lock that does not exist is bad usage, and leaves no folder behind", asy
   expect(queue.exitCode).toBe(64);
 });
 
-test.skipIf(process.platform !== "linux")("it runs in a terminal, too", async () => {
+test.skipIf(process.platform !== "linux")("harness explore completes when its output is a terminal", async () => {
   const cwd = folderForTest();
   const command = `${process.execPath} ${bin} explore --lock set-nx --seed 1 --time 1s`;
   const { stdout } = await execa("script", ["--quiet", "--return", "--command", command, "/dev/null"], {
@@ -226,12 +226,12 @@ async function exploreFixture(file: string, ...args: string[]) {
 test.each([
   ["adds-the-drift.ts", "valid grant"],
   ["shares-its-timer.ts", "release"],
-])("%s violates %s in the aimed schedules, which no seed changes", async (file, name) => {
+])("the buggy lock %s violates '%s' in the targeted schedules that every search runs first", async (file, name) => {
   const { properties } = await exploreFixture(file, "--time", "1ms");
   expect(properties).toContainEqual(expect.objectContaining({ name, state: "violated" }));
 });
 
-test("a seed and a number of schedules give the same result on one core and on three", async () => {
+test("harness explore gives the same result on one and three cores for a fixed seed and schedule count", async () => {
   const onCores = async (cores: string) => {
     const result = await exploreFixture("plain-client.mjs", "--seed", "4", "--schedules", "150", "--cores", cores);
     const { properties, findings, tried, margins } = result;

@@ -20,7 +20,7 @@ function putOnPath(): void {
   writeFileSync(join(folder, "harness"), script, { mode: 0o755 });
 }
 
-/** Their examples need other hosts, or the parts of a campaign: they have tests of their own. */
+/** These commands' examples need other hosts or shard results, so they are tested elsewhere. */
 const needOthers: ReadonlySet<string> = new Set(["agent", "worker", "merge"]);
 
 test("every example in the help works as pasted", async () => {
@@ -31,7 +31,7 @@ test("every example in the help works as pasted", async () => {
   mkdirSync(join(folder, ".config/fish/completions"), { recursive: true });
   const locks = JSON.stringify(resolve("dist/workloads/locks/set-nx.js"));
   writeFileSync(join(folder, "my-lock.ts"), `import locks from ${locks};\nexport default locks["set-nx"];\n`);
-  // Some look at the latest run: there is one, short and without faults, so that it passes as a measurement of cost.
+  // Some examples read the latest result, so create one with a short run without faults.
   const run = await harness([
     "lock",
     "--faults",
@@ -55,13 +55,13 @@ test("every example in the help works as pasted", async () => {
     const help = (await harness([name, "--help-all"])).stdout;
     const examples = [...help.split("\nExamples:\n")[1]!.matchAll(/^ {2}(harness .*)$/gm)].map(([, line = ""]) => line);
     expect(examples.length).toBeGreaterThanOrEqual(2);
-    // Examples of runs are followed as far as their plan; runs have tests of their own.
+    // Examples run with HARNESS_DRY_RUN, which only plans a run. Full runs are tested elsewhere.
     for (const example of needOthers.has(name) ? [] : examples) {
       if (name === "proxy") {
         await listensUntilStopped(example, { ...env, HARNESS_PORT: "0" });
         continue;
       }
-      // This one takes a search before it, as in explore.test.ts.
+      // `replay --real` needs a counterexample from an earlier search.
       if (example.endsWith("--real")) continue;
       const cwd = await folderFor(example, env);
       const { exitCode, stderr } = await execa("sh", ["-c", example], { cwd, env, reject: false, input: "" });
@@ -71,14 +71,14 @@ test("every example in the help works as pasted", async () => {
   }
 }, 300_000);
 
-/** Where an example runs: those that make results of their own have a place of their own, so that the latest stays. */
+/** Chooses an example's working folder. Examples that store results get their own, so that the shared `latest` is unchanged. */
 async function folderFor(example: string, env: Record<string, string>): Promise<string> {
   if (example.includes("--resume")) return await folderWithMatrix(env);
   if (example.includes("../base")) return folderBesideBuild();
   return example.includes("compare") ? folderToCompare() : folder;
 }
 
-/** The latest run, and a base to compare it with. */
+/** Creates a project with a latest result and a base result to compare it with. */
 function folderToCompare(): string {
   const cwd = join(folder, "compare");
   const results = join(folder, "harness-results");
@@ -96,12 +96,12 @@ async function folderWithMatrix(env: Record<string, string>): Promise<string> {
     reject: false,
     env: { ...env, HARNESS_DRY_RUN: "false" },
   });
-  // Without a verdict, as on a busy machine, it is a matrix too.
+  // A busy machine may give UNKNOWN (2), which still leaves a matrix to resume.
   expect([0, 2]).toContain(exitCode);
   return cwd;
 }
 
-/** Two checkouts that are built, side by side: `../base` and this one. */
+/** Creates two built sibling checkouts, `base` and `head`, and returns the path of `head`. */
 function folderBesideBuild(): string {
   for (const name of ["base", "head"]) {
     mkdirSync(join(folder, "builds", name), { recursive: true });

@@ -12,7 +12,7 @@ import { checkNamed } from "../unit/harness/lock/checks/hand-written.ts";
 
 const exclusion = checkNamed("exclusion");
 
-/** The other host's CLOCK_MONOTONIC is so much ahead, s. */
+/** How far the remote host's CLOCK_MONOTONIC is ahead, in seconds. */
 const AHEAD_S = 100_000;
 const token = "token-of-this-test";
 
@@ -28,7 +28,7 @@ function works(...command: [string, ...string[]]): boolean {
 const canSkew = works("unshare", "--time", "--monotonic", String(AHEAD_S), "true");
 const skewed = canSkew ? ["unshare", "--time", "--monotonic", String(AHEAD_S)] : [];
 
-/** A host of its own: a network namespace behind a pair of virtual cables. Undefined where it cannot be made. */
+/** Emulates a remote host with a network namespace and a veth pair. Returns undefined if they cannot be created. */
 function makeHost(): { address: string; enter: string[] } | undefined {
   const name = `hf${process.pid}`;
   const [near, far] = ["10.231.77.1", "10.231.77.2"];
@@ -46,7 +46,7 @@ function makeHost(): { address: string; enter: string[] } | undefined {
   return made ? { address: near, enter: ["ip", "netns", "exec", name] } : undefined;
 }
 
-/** A run with one worker here and one on another host, both after one key. */
+/** Runs `harness lock` with one local worker and one remote worker. */
 async function runJoined(args: readonly string[], host = "127.0.0.1", enter: readonly string[] = []) {
   const cwd = folderForTest();
   const port = await freePort(host);
@@ -80,7 +80,7 @@ const busy = [
   "5",
 ];
 
-/** The same history as if the other host's clock had been laid on wrongly, and nobody knew. */
+/** Shifts the remote worker's events and drops its clock measurements, to imitate an undetected clock offset. */
 function laidWrong(stored: StoredRun, byMs: number): StoredRun {
   const change = (event: HistoryEvent): HistoryEvent =>
     event.worker === 2 ? { ...event, atNs: event.atNs + byMs * 1e6 } : event;
@@ -96,7 +96,7 @@ function laidWrong(stored: StoredRun, byMs: number): StoredRun {
   };
 }
 
-/** How long before the nearest grant of the first worker the second one had its own, ms. */
+/** The signed time between the two workers' closest grants of the same key, in ms. */
 function apartMs(grants: readonly HistoryEvent[]): number {
   const [here = [], there = []] = [1, 2].map((worker) => grants.filter((grant) => grant.worker === worker));
   const differences = here.flatMap(({ atNs, key, round }) =>
@@ -105,8 +105,8 @@ function apartMs(grants: readonly HistoryEvent[]): number {
   return differences.reduce((nearest, next) => (Math.abs(next) < Math.abs(nearest) ? next : nearest));
 }
 
-describe("a worker on another host", () => {
-  test("with a clock of its own: no false alarm, though its lock passes from hand to hand all the time", async () => {
+describe("a lock run with a remote worker", () => {
+  test("reports no false mutual exclusion violation under contention when the hosts' clocks differ", async () => {
     const faults = [
       ROUNDS_ONLY,
       "--faults",
@@ -129,25 +129,26 @@ describe("a worker on another host", () => {
       expect(fault.injectedAtMs).not.toBeNull();
     }
     const clocks = clocksOf(stored);
-    // Three arms, and two incarnations of the worker in each.
+    // Three configurations run, and the worker starts twice in each.
     expect(clocks.length).toBeGreaterThanOrEqual(6);
     for (const { detail } of clocks) {
       const { offsetNs, boundNs } = detail as { offsetNs: number; boundNs: number };
       expect(boundNs).toBeGreaterThan(0);
       expect(boundNs).toBeLessThan(1e9);
-      // A host counts from its own beginning, so that the skew itself does not show; a wrong one would in the times.
+      // Each host measures time from its own start, so the offset does not reveal the skew. A wrong offset would distort event
+      // times.
       expect(Number.isFinite(offsetNs)).toBe(true);
     }
     const grants = eventsOf(stored).filter(
       ({ op, phase, arm }) => op === "acquire" && phase === "ok" && arm === "set-nx",
     );
     expect(new Set(grants.map(({ worker }) => worker))).toEqual(new Set([1, 2]));
-    // That it can fail: two grants, one after the other, laid on one moment by a wrong clock are an alarm at once.
+    // Show that the check can fail: a wrong clock offset that aligns two consecutive grants must be reported.
     expect(exclusion.check(stored)).toEqual([]);
     expect(exclusion.check(laidWrong(stored, apartMs(grants)))).not.toEqual([]);
   });
 
-  test("an overlap that is real is found, over a network of its own", async (context) => {
+  test("detects two simultaneous lock holders across a network namespace", async (context) => {
     const host = makeHost();
     if (!host) context.skip("no network namespace can be made here");
     const short = [
@@ -176,7 +177,7 @@ describe("a worker on another host", () => {
     expect(Number(longest[1]) * (longest[2] === "s" ? 1e9 : 1e6)).toBeGreaterThan(worst);
   });
 
-  test("runs a lock of the user's own only if it has the same file", async () => {
+  test("fails if the user's lock file is missing on the remote host", async () => {
     const cwd = folderForTest();
     writeFileSync(join(cwd, "mine.mjs"), "export const createLock = () => { throw new Error('here'); };");
     const port = await freePort("127.0.0.1");
@@ -194,7 +195,7 @@ describe("a worker on another host", () => {
   });
 });
 
-test("a host that is lost ends the run; what was recorded is kept", async () => {
+test("a lock run exits with 69 and keeps its history when a remote worker's host disconnects", async () => {
   const cwd = folderForTest();
   const port = await freePort("127.0.0.1");
   const env = { HARNESS_JOIN_TOKEN: token };
@@ -213,7 +214,7 @@ test("a host that is lost ends the run; what was recorded is kept", async () => 
   expect((await readStoredRun(latestRun(cwd))).armRounds.length).toBeGreaterThan(0);
 });
 
-test("who does not know the token is sent away", async () => {
+test("harness worker --join is rejected if its token is wrong", async () => {
   const cwd = folderForTest();
   const port = await freePort("127.0.0.1");
   const run = startHarness(

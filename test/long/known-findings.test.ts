@@ -43,8 +43,8 @@ function simulation(banned: Record<string, string[]>) {
 
 const outcomes = ({ known }) => known.map(({ faults, outcome }) => `${faults}: ${outcome}`).sort();
 
-describe("known findings of a simulation", { timeout: 300_000 }, () => {
-  test("one accept collects all faults of a defect; another fault is new; a replay still fails; a fix is noticed", async () => {
+describe("accepted (known) findings of a simulation", { timeout: 300_000 }, () => {
+  test("harness accept covers the faults seen so far, while new faults and replays still fail and a fix is reported", async () => {
     const { cwd, harness, entries, search, ban } = simulation({ "is quick": ["slow"] });
     expect((await search("delay-reply,delay-request")).exitCode).toBe(1);
     cpSync(join(latestRun(cwd), "counterexample.json"), join(cwd, "slow.json"));
@@ -73,7 +73,7 @@ describe("known findings of a simulation", { timeout: 300_000 }, () => {
     expect(outcomes(fixed.result)).toEqual(["delay-reply: no harm", "delay-request: not tested"]);
   });
 
-  test("shards go on past a known finding, and their merge lists it", async () => {
+  test("sharded searches continue past an accepted finding, and the merged result lists it", async () => {
     const { harness, search } = simulation({ "is quick": ["slow"] });
     await search("delay-reply");
     await harness("accept");
@@ -96,7 +96,7 @@ describe("known findings of a simulation", { timeout: 300_000 }, () => {
   });
 });
 
-describe("known findings of other commands", { timeout: 300_000 }, () => {
+describe("accepted (known) findings", { timeout: 300_000 }, () => {
   const queue = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs {id}", "--only-faults", "worker-kill"];
 
   test("app --virtual: a known lost job does not hide a job that is done twice", async () => {
@@ -114,7 +114,7 @@ describe("known findings of other commands", { timeout: 300_000 }, () => {
     expect([twice.exitCode, twice.result.counterexample.kind]).toEqual([1, "duplicates"]);
   });
 
-  test("converge: the shards and their merge pass, and another data type fails", async () => {
+  test("harness converge and merge pass the accepted CRDT, but still fail a different one", async () => {
     const { harness } = project("test/fixtures/known");
     const converge = (crdt: string, ...more: string[]) =>
       harness("converge", "--crdt", crdt, "--schedules", "60", "--threads", "1", "--seed", "1", ...more);
@@ -132,7 +132,7 @@ describe("known findings of other commands", { timeout: 300_000 }, () => {
   });
 });
 
-test("one accepted cause passes a lock that fails open with any seed, and hides none of ten bugs", {
+test("accepting that a lock fails open makes it pass with any seed, and hides none of ten other bugs", {
   timeout: 900_000,
 }, async () => {
   const { harness, entries } = project("test/fixtures/known");
@@ -154,7 +154,7 @@ test("one accepted cause passes a lock that fails open with any seed, and hides 
 });
 
 test.each(["acquire", "release"])(
-  "an accepted lock that fails open must lock again within five minutes of a failed %s",
+  "a lock that is accepted as failing open must still resume locking within five minutes of a failed %s",
   {
     timeout: 900_000,
   },

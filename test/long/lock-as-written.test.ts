@@ -18,7 +18,7 @@ const adapter = ["--lock", fixture("adapter.ts")];
 const BROKEN_CALL = "withLock(name, ttlMs, work, { checksOwner: false })";
 const search = ["explore", "--schedules", "10", "--seed", "1"];
 
-/** Runs the command while servers listen at the addresses of the lock, and expects that nothing reaches them. */
+/** Runs the command with decoy servers at the lock's own Redis addresses, and asserts that none gets a connection. */
 async function harness(args: readonly string[], { servers = 1, cwd = folderForTest(), program = bin } = {}) {
   let connections = 0;
   const ports = await Promise.all(
@@ -45,27 +45,30 @@ const locks = [
   ["a module that needs REDIS_URL", ["--lock", fixture("needs-url.mjs"), "--call", "withLock(name, ttlMs, work)"]],
 ] as const;
 
-test.each(locks)("%s passes in virtual time", async (_, lock) => {
+test.each(locks)("an unmodified lock written as %s passes in virtual time", async (_, lock) => {
   const { all, exitCode } = await harness([...search, ...lock]);
   expect(exitCode, all).toBe(0);
   expect(all).not.toContain("Unhandled error event");
 });
 
-test.each(locks)("%s holds on real processes", async (_, lock) => {
+test.each(locks)("an unmodified lock written as %s passes on real processes", async (_, lock) => {
   const { all, exitCode, cwd } = await harness(["matrix", "--scenario", "same-key", "--seed", "1", ...lock]);
   expect(exitCode, all).toBe(0);
   const { cells } = JSON.parse(readFileSync(join(latestRun(cwd), "result.json"), "utf8"));
   expect(cells, all).toMatchObject([{ verdict: "held" }]);
 });
 
-test.each(["lock(name, ttlSeconds)", "lock(name)"])("a job outlives the lease that %s really has", async (acquire) => {
-  const lock = ["--lock", fixture("token-by-name.mjs"), "--call", `${acquire}; unlock(name)`];
-  const { all, exitCode } = await harness([...search, ...lock]);
-  expect(exitCode, all).toBe(1);
-  expect(all).toContain("✗ ownership");
-});
+test.each(["lock(name, ttlSeconds)", "lock(name)"])(
+  "harness explore finds an ownership bug by outlasting the TTL that the call %s actually sets",
+  async (acquire) => {
+    const lock = ["--lock", fixture("token-by-name.mjs"), "--call", `${acquire}; unlock(name)`];
+    const { all, exitCode } = await harness([...search, ...lock]);
+    expect(exitCode, all).toBe(1);
+    expect(all).toContain("✗ ownership");
+  },
+);
 
-test("a defect keeps the call in its test and in its plan", async () => {
+test("a lock defect's regression test and replay file both keep the --call expression", async () => {
   const { all, exitCode, cwd } = await harness([...search, "--lock", fixture("with-lock.mjs"), "--call", BROKEN_CALL]);
   expect(exitCode, all).toBe(1);
   expect(all).toContain("✗ ownership");
@@ -95,15 +98,18 @@ test.each([
     ["--virtual", ROUNDS_ONLY, "--faults", "incident", "--duration", "12s", "--rounds", "3"],
     ["./src/lock.mjs"],
   ],
-])("%s takes the call from the configuration, also in a folder below it", async (command, args, lock) => {
-  const project = makeProject();
-  const config = { [command]: { lock, call: "withLock(name, ttlMs, work)" } };
-  writeFileSync(join(project, "harness.config.json"), JSON.stringify(config));
-  const { all, exitCode } = await harness([command, "--seed", "1", ...args], { cwd: join(project, "src") });
-  expect(exitCode, all).toBe(0);
-});
+])(
+  "harness %s reads the lock's call option from the configuration file, even from a subfolder",
+  async (command, args, lock) => {
+    const project = makeProject();
+    const config = { [command]: { lock, call: "withLock(name, ttlMs, work)" } };
+    writeFileSync(join(project, "harness.config.json"), JSON.stringify(config));
+    const { all, exitCode } = await harness([command, "--seed", "1", ...args], { cwd: join(project, "src") });
+    expect(exitCode, all).toBe(0);
+  },
+);
 
-test("the API takes the call, and the test that it writes fails until the lock is mended", async () => {
+test("the library API accepts the call option, and its regression test fails until the lock is fixed", async () => {
   const cwd = makeProject();
   const program = join(cwd, "search.mjs");
   writeFileSync(
@@ -127,7 +133,7 @@ test("the API takes the call, and the test that it writes fails until the lock i
   expect(mended.exitCode, mended.all).toBe(0);
 });
 
-test("a module with several addresses is refused only if it uses them", async () => {
+test("a lock module with several Redis addresses is rejected only if it uses more than one", async () => {
   expect((await harness([...search, ...withLock], { servers: 2 })).exitCode).toBe(0);
   const usesBoth = withLock.with(-1, "other.get(name); withLock(name, ttlMs, work)");
   const { all, exitCode } = await harness([...search, ...usesBoth], { servers: 2 });

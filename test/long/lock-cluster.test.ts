@@ -3,7 +3,7 @@ import { ROUNDS_ONLY, runLock } from "../support/run-harness.ts";
 
 const base = ["--topology", "cluster", "--rounds", "1", "--workers", "2", "--seed", "1"];
 
-test("a lock that the replica never got is granted again after the failover", async () => {
+test("on Redis Cluster, a failover that loses an unreplicated lock is reported as a mutual exclusion violation", async () => {
   const longJobs = ["--job-time", "constant(8s)", "--ttl", "30s", "--visibility", "1s", "--concurrency", "64"];
   const { result } = await runLock([
     ...[...base, ...longJobs, "--duration", "4s"],
@@ -17,7 +17,7 @@ test("a lock that the replica never got is granted again after the failover", as
   ).toContain("broken assumption");
 });
 
-test("a sound lock is not blamed while a node restarts or is cut off", async () => {
+test("on Redis Cluster, a correct lock passes while nodes restart or are partitioned", async () => {
   const faults = "redis-restart(emptied=no, at=1s, target=node:2), partition(target=node:3, at=5s, for=1s)";
   const { result } = await runLock([
     ...base,

@@ -6,7 +6,7 @@ import { folderForTest, latestRun, runLock, startHarness } from "../support/run-
 
 const fixture = (name: string) => resolve("test/fixtures/locks", name);
 
-test("the default run of a lock of one's own also tries it in virtual time, and says what was found there", async () => {
+test("harness lock also searches a user's lock in virtual time by default, and reports that search", async () => {
   const cwd = folderForTest();
   const run = ["lock", "--lock", fixture("plain-client.mjs"), "--duration", "4s", "--rounds", "1", "--json"];
   const { stdout, stderr } = await startHarness(run, cwd);
@@ -20,22 +20,22 @@ test("the default run of a lock of one's own also tries it in virtual time, and 
   expect(shown.replaceAll(/\s+/g, " ")).toMatch(/\d+ schedules in virtual time/);
 });
 
-test("a lock whose extend gives whole seconds is found by the default run, and again when its plan is replayed", async () => {
+test("harness lock finds a renewal that rounds the TTL to whole seconds, and a replay reproduces it", async () => {
   const lock = fixture("extends-in-seconds.ts");
   const { result, folder } = await runLock(["--duration", "4s", "--rounds", "1", "--seed", "2", "--lock", lock]);
   const { stdout } = await startHarness(["replay", folder, "--virtual", "--json"], folderForTest());
   for (const { trials, findings } of [result, lockResultSchema.parse(JSON.parse(stdout))]) {
-    // Beside the run, the lock is searched in virtual time.
+    // Ignore the trials that come from the accompanying virtual-time search.
     const planned = trials?.map(({ scenario }) => scenario).filter((scenario) => scenario !== "virtual-time");
     expect(planned).toEqual(["contention", "short-lease", "job-throws", "slow-network"]);
     expect(findings.map(({ check, class: kind }) => `${check}: ${kind}`)).toContain("renewal: shortened lease");
   }
 });
 
-test("what was found in virtual time fails the default run if it happens on real processes, too", async () => {
+test("a defect found in virtual time fails harness lock if it reproduces on real processes", async () => {
   const cwd = folderForTest();
   const lock = join(cwd, "takes-always.ts");
-  // Two workers that want one key are enough for this mistake, so that it happens on every machine.
+  // Without NX, any two contending workers expose the bug, regardless of the machine's speed.
   const text = readFileSync("test/fixtures/locks/plain-client.mjs", "utf8").replace(', "NX"', "");
   writeFileSync(lock, `// @ts-nocheck\nconst typed: string = "";\n${text}`);
   symlinkSync(resolve("node_modules"), join(cwd, "node_modules"));
@@ -53,7 +53,7 @@ test("what was found in virtual time fails the default run if it happens on real
   expect(plan.trials).toHaveLength(trials.length);
 });
 
-test("the benchmarks use the run's jitter, overlap the Redis pause, and add no jobs to the rounds", async () => {
+test("lock benchmarks measure latency under --jitter and a Redis pause, without changing the run's job counts", async () => {
   const { result, stderr } = await runLock(["--duration", "5s", "--jitter", "150ms"]);
   expect(stderr).toMatch(/running workers.*measuring the latency/s);
   const [{ acquire, underPause }] = result.latency;
@@ -67,7 +67,7 @@ test("the benchmarks use the run's jitter, overlap the Redis pause, and add no j
   expect(result.arms.map(({ jobs }) => jobs.offered)).toEqual([100, 100, 100]);
 });
 
-test("a worker that crashes only in a benchmark fails the run, and a second check of it", async () => {
+test("a worker crash during the latency benchmark fails both harness lock and a later harness check", async () => {
   vi.stubEnv("LOCK_CHANGE", "crash");
   onTestFinished(() => vi.unstubAllEnvs());
   const lock = ["--lock", fixture("changed-lock.mjs"), "--call", "withLock(name, ttlMs, work)"];
@@ -77,7 +77,7 @@ test("a worker that crashes only in a benchmark fails the run, and a second chec
   expect((await startHarness(["check", folder], folderForTest())).exitCode).toBe(1);
 });
 
-test("a lock that stops working in a benchmark passes neither the run nor a second check of it", async () => {
+test("a lock that stops working during a benchmark is UNKNOWN in both harness lock and a later harness check", async () => {
   vi.stubEnv("LOCK_CHANGE", "leak");
   onTestFinished(() => vi.unstubAllEnvs());
   const lock = ["--lock", fixture("changed-lock.mjs"), "--call", "withLock(name, ttlMs, work)"];
@@ -89,7 +89,7 @@ test("a lock that stops working in a benchmark passes neither the run nor a seco
 test.each([
   ["failsOpen", /Redis saw only \d+ writes/],
   ["stopsReleasing", /\d+ keys remained in Redis/],
-])("a lock that %s only under a benchmark's load does not pass", async (name, reason) => {
+])("a lock whose bug (%s) appears only under benchmark load is UNKNOWN", async (name, reason) => {
   const lock = ["--lock", fixture("wears-out.mjs"), "--call", `${name}(redis, name, ttlMs, work)`];
   const { result } = await runLock([...lock, "--faults", "none", "--rounds", "1", "--rate", "120"]);
   expect(result).toMatchObject({ status: "unknown", statusReason: expect.stringMatching(reason) });
@@ -97,7 +97,7 @@ test.each([
 });
 
 test.each(["streams", "bullmq"])(
-  "on %s, shared workers do every job with both handlers, and only one is traced",
+  "on the %s queue, the same workers run each job with the plain and the careful handler, and only the latter is traced",
   async (queue) => {
     const { result, folder } = await runLock(["--queue", queue, "--duration", "5s"]);
     expect(result.findings.filter(({ inherent }) => !inherent)).toEqual([]);

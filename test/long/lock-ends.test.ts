@@ -9,7 +9,7 @@ import { folderForTest, latestRun, leftovers, startHarness, until } from "../sup
 const args = ["lock", "--duration", "12s", "--seed", "1"];
 const temporaryFolders = () => readdirSync(tmpdir()).filter((name) => /^holdfast-[0-9a-f]{12}$/.test(name));
 
-/** Starts the article's run and waits until its workers have recorded something. */
+/** Starts a default lock run and waits until its workers have recorded events. */
 async function startRun() {
   const cwd = folderForTest();
   const before = temporaryFolders();
@@ -23,7 +23,7 @@ async function startRun() {
   return { harness, cwd, pid: harness.pid!, ownFolder: join(tmpdir(), ownFolder!) };
 }
 
-/** A disk of its own, below the given folder; undefined where none can be mounted. */
+/** Mounts a small tmpfs inside the folder. Returns undefined if mounting is not possible. */
 async function smallDisk(folder: string, size: string): Promise<string | undefined> {
   const disk = join(folder, "disk");
   mkdirSync(disk);
@@ -33,7 +33,7 @@ async function smallDisk(folder: string, size: string): Promise<string | undefin
   return disk;
 }
 
-/** The process of a run, among others that may run beside it, whose command line matches. */
+/** Finds the pid of this run's process whose command line matches, ignoring concurrent runs. */
 function processOf(harnessPid: number, program: RegExp): number {
   const found = readdirSync("/proc").find((name) => {
     try {
@@ -49,15 +49,15 @@ function processOf(harnessPid: number, program: RegExp): number {
 
 const gone = (pid: number, folder: string) => () => leftovers(pid).length === 0 && !existsSync(folder);
 
-describe("however a run ends, nothing of it is left, and what was recorded can be read", () => {
-  test("kill -9 of the orchestrator", async () => {
+describe("an aborted harness run", () => {
+  test("cleans up and leaves a readable result after kill -9 of its main process", async () => {
     const { harness, cwd, pid, ownFolder } = await startRun();
     expect(leftovers(pid).length).toBeGreaterThan(4);
     process.kill(pid, "SIGKILL");
     await harness;
     await until(gone(pid, ownFolder));
     expect(readResult(latestRun(cwd)).status).toBe("interrupted");
-    // How long it went on is known from what it wrote down.
+    // The duration is recovered from the recorded events.
     const told = await startHarness(["report", "--reporter", "terminal"], cwd);
     expect(told.stdout).toMatch(/seed 1, [\d.]+ m?s in all\./);
     // What was recorded can be judged and reported anyway.
@@ -75,7 +75,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
   test.each([
     ["SIGINT", 130],
     ["SIGTERM", 143],
-  ] as const)("%s: the result is saved as interrupted, exit code %i", async (signal, code) => {
+  ] as const)("cleans up after %s, saves an interrupted result and exits with %i", async (signal, code) => {
     const { harness, cwd, pid, ownFolder } = await startRun();
     process.kill(pid, signal);
     const { exitCode } = await harness;
@@ -87,7 +87,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
     expect(existsSync(join(latestRun(cwd), "report.html"))).toBe(true);
   });
 
-  test("a second Ctrl-C ends it at once", async () => {
+  test("exits with 130 and cleans up after a second Ctrl-C", async () => {
     const { harness, pid, ownFolder } = await startRun();
     process.kill(pid, "SIGINT");
     process.kill(pid, "SIGINT");
@@ -105,7 +105,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
     ["a Redis", /\/node-1\//, "The Redis server node:1 was killed externally (SIGKILL)."],
     ["the witness", /\/witness\//, "The Redis server witness was killed externally (SIGKILL)."],
     ["the proxy", /\/faults\/proxy\/[^ ]*entry\.js/, "The proxy between workers and servers was killed externally"],
-  ])("kill -9 of %s: said by its name, exit code 69, and nothing left", async (_what, program, said) => {
+  ])("names the killed process, exits with 69 and cleans up after kill -9 of %s", async (_what, program, said) => {
     const { harness, cwd, pid, ownFolder } = await startRun();
     process.kill(processOf(pid, program), "SIGKILL");
     const { exitCode, stderr } = await harness;
@@ -118,7 +118,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
     expect(result.statusReason).toContain(said);
   });
 
-  test("kill -9 of the supervisor: the orchestrator cleans up in its place, and says so", async () => {
+  test("still cleans up after kill -9 of its cleanup process, and reports the kill", async () => {
     const { harness, cwd, pid, ownFolder } = await startRun();
     const supervisor = readdirSync("/proc").find(
       (name) =>
@@ -134,7 +134,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
     expect(readResult(latestRun(cwd)).statusReason).toContain("This run's cleanup process");
   });
 
-  test("Ctrl-C while a server does not come up", async () => {
+  test("leaves no process after Ctrl-C while Redis hangs at start-up", async () => {
     const cwd = folderForTest();
     const sleeper = join(cwd, "redis-server");
     writeFileSync(
@@ -150,7 +150,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
   });
 
   test.runIf(process.platform === "linux" && process.getuid?.() === 0)(
-    "a disk that fills up: 69, the path, and what was recorded",
+    "exits with 69, names the path and keeps a result when the disk fills up",
     async () => {
       const cwd = folderForTest();
       const disk = await smallDisk(cwd, "2m");
@@ -181,7 +181,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
   );
 
   test.runIf(process.platform === "linux" && process.getuid?.() === 0)(
-    "a full disk under the results of every other command: 69 and the path",
+    "exits with 69 and names the path on a full disk in converge, matrix, compare and bench",
     async () => {
       const cwd = folderForTest();
       const disk = await smallDisk(cwd, "16k");

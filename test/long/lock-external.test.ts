@@ -57,7 +57,7 @@ const start = (args: readonly string[], cwd: string) =>
   execa(process.execPath, [bin, "lock", "--json", ...args], {
     cwd,
     reject: false,
-    // The locks as written connect to OWN_PORTS, and are led to the server of the run.
+    // The fixture locks connect to OWN_PORTS, and Holdfast redirects them to the run's server.
     env: { NODE_EXTRA_CA_CERTS: certificate, OWN_PORTS: String(unusedPort) },
   });
 
@@ -80,7 +80,7 @@ async function expectUntouched(): Promise<void> {
   }
 }
 
-/** After a kill the supervisor removes them, as soon as the processes are gone. */
+/** Waits for the supervisor to delete the run's keys, which it does once a killed run's processes have exited. */
 async function untilOwnKeysAreGone(): Promise<void> {
   let own = 1;
   while (own > 0) {
@@ -96,22 +96,25 @@ test.each([
     /NOAUTH.*The lock's Redis client sends no password\. Give it the node's `username` and `password`/,
   ],
   ["sends a wrong one", "login=wrong", /WRONGPASS.*The lock's Redis client sends different credentials/],
-])("a lock whose client %s is told so before the load, exit 64", async (_, mistake, said) => {
-  const lock = `${resolve("test/fixtures/locks/connects-wrongly.ts")}(${mistake})`;
-  const cwd = folderForTest();
-  const { stderr, exitCode } = await start(
-    ["--redis", `redis://:${ENCODED}@127.0.0.1:${server.port}`, "--faults", "none", "--lock", lock, ...load],
-    cwd,
-  );
-  expect(stderr).toMatch(said);
-  expect(stderr).toContain("ioredisOptions(node)");
-  expect(exitCode).toBe(64);
-  // Nothing was measured: there is no run to look at.
-  expect(existsSync(latestRun(cwd))).toBe(false);
-  await untilOwnKeysAreGone();
-});
+])(
+  "with a password-protected Redis, a lock whose client %s exits with 64 before any job runs",
+  async (_, mistake, said) => {
+    const lock = `${resolve("test/fixtures/locks/connects-wrongly.ts")}(${mistake})`;
+    const cwd = folderForTest();
+    const { stderr, exitCode } = await start(
+      ["--redis", `redis://:${ENCODED}@127.0.0.1:${server.port}`, "--faults", "none", "--lock", lock, ...load],
+      cwd,
+    );
+    expect(stderr).toMatch(said);
+    expect(stderr).toContain("ioredisOptions(node)");
+    expect(exitCode).toBe(64);
+    // No result is stored, because nothing was measured.
+    expect(existsSync(latestRun(cwd))).toBe(false);
+    await untilOwnKeysAreGone();
+  },
+);
 
-describe("on a server of somebody else", () => {
+describe("with an external Redis server (--redis)", () => {
   const delay = [ROUNDS_ONLY, "--faults", "latency(base=2ms), reset(at=0.5s, for=0.1s)"];
   test.each([
     ["with a password", () => [`redis://:${ENCODED}@127.0.0.1:${server.port}`, ...delay]],
@@ -130,14 +133,14 @@ describe("on a server of somebody else", () => {
     ],
     ["through a unix socket", () => [`unix://:${ENCODED}@${join(folder, "s.sock")}?db=1`, "--faults", "none"]],
     ["with BullMQ", () => [`redis://:${ENCODED}@127.0.0.1:${server.port}`, "--faults", "none", "--queue", "bullmq"]],
-  ])("%s: runs, leaves every foreign key and none of its own, and never shows the password", async (_, given) => {
+  ])("a lock run %s keeps existing keys, deletes its own, and never reveals the password", async (_, given) => {
     const cwd = folderForTest();
     const { stdout, stderr, exitCode } = await start(["--redis", ...given(), ...load], cwd);
     const result = lockResultSchema.parse(JSON.parse(stdout));
     expect(result.faults.flatMap(({ error }) => error ?? [])).toEqual([]);
     expect(result.arms.at(-1)?.jobs).toMatchObject({ lost: 0, duplicated: 0 });
-    // A reset between a command and its reply makes the client send it again, and be refused by its own token: that is
-    // found, now and then, and nothing else is.
+    // If a reset drops a reply, the client resends the command and is blocked by its own token. Only the findings that this
+    // occasionally causes are allowed.
     const resent = ["linearizability", "liveness"];
     expect(resent).toEqual(expect.arrayContaining(result.findings.map(({ check }) => check)));
     expect(result.findings.length > 0 ? [1] : [0, 2], stderr).toContain(exitCode);
@@ -148,7 +151,7 @@ describe("on a server of somebody else", () => {
   test.each([
     ["MONITOR", ["--trace", "on", "--faults", "none"]],
     ["DEBUG", [ROUNDS_ONLY, "--faults", "redis-sleep(at=0.2s, for=0.1s)", "--allow-faults-on-external"]],
-  ])("that refuses %s is named before a run that needs it begins", async (command, flags) => {
+  ])("a run that needs %s exits with 69 if the server forbids that command", async (command, flags) => {
     const cwd = folderForTest();
     const { stderr, exitCode } = await start(
       ["--redis", `redis://ann:${ENCODED}@127.0.0.1:${server.port}`, ...flags, ...load],
@@ -159,7 +162,7 @@ describe("on a server of somebody else", () => {
     await expectUntouched();
   });
 
-  test("the adapter of the documentation logs in as an ACL user, over TLS", async () => {
+  test("the documented lock adapter logs in as an ACL user over TLS", async () => {
     const cwd = folderForTest();
     mkdirSync(join(cwd, "node_modules"));
     symlinkSync(resolve("."), join(cwd, "node_modules", "holdfast"));
@@ -167,7 +170,7 @@ describe("on a server of somebody else", () => {
     const { files } = readPage(readFileSync("docs/reference/lock-adapters.md", "utf8"));
     const { name: file, contents } = files.find(({ name }) => name.startsWith("my-lock."))!;
     writeFileSync(join(cwd, file), contents);
-    // The names of its keys are its own.
+    // The documented adapter chooses its own key names, so this user needs access to all keys.
     await server.admin.call("ACL", "SETUSER", "bea", "on", ">of-bea", "~*", "+@all", "-@dangerous");
     const given = ["--redis", `rediss://bea:of-bea@localhost:${tlsPort}/2`, "--faults", "none"];
     const { stdout, stderr } = await start(
@@ -212,7 +215,7 @@ describe("on a server of somebody else", () => {
     await expectUntouched();
   });
 
-  test("a lock that tells its address when it fails gives no password away", async () => {
+  test("the password is redacted from a lock's error messages and output", async () => {
     const cwd = folderForTest();
     writeFileSync(
       join(cwd, "tells.mjs"),
@@ -238,7 +241,7 @@ describe("on a server of somebody else", () => {
   test.each([
     ["SIGINT", 130],
     ["SIGKILL", undefined],
-  ] as const)("a run that is ended half-way by %s leaves nothing either", async (signal, code) => {
+  ] as const)("a run stopped by %s leaves no keys or processes behind", async (signal, code) => {
     const cwd = folderForTest();
     const args = ["--redis", `redis://:${ENCODED}@127.0.0.1:${server.port}`, "--faults", "none", "--duration", "20s"];
     const run = start([...args, "--rounds", "1"], cwd);
@@ -253,7 +256,7 @@ describe("on a server of somebody else", () => {
     await expectUntouched();
   });
 
-  test("doctor finds what killed runs have left, says how to remove it, and removes no more than it is told", async () => {
+  test("harness doctor lists keys left by killed runs, and removes only those of the named run", async () => {
     const url = `redis://:${ENCODED}@127.0.0.1:${server.port}`;
     const [old, other] = ["lock-20260131T120005Z-3f9a1c", "lock-20260201T120005Z-a0a0a0"];
     await server.admin.mset({
@@ -277,7 +280,7 @@ describe("on a server of somebody else", () => {
     await expectUntouched();
   });
 
-  test("doctor refuses what is no run, and a run without a server", async () => {
+  test("harness doctor --remove-keys-of rejects an invalid run id or a missing --redis", async () => {
     const refused = await startHarness(["doctor", "--redis", "redis://127.0.0.1:1", "--remove-keys-of", "*"], folder);
     expect(refused).toMatchObject({
       exitCode: 64,
@@ -288,7 +291,7 @@ describe("on a server of somebody else", () => {
   });
 
   test.each(["redis-pause", "redis-kill", "redis-flush", "redis-clock(step=+10s)", "redis-eviction"])(
-    "%s is refused: it would hurt others",
+    "the fault %s is rejected because it would affect other clients",
     async (fault) => {
       const url = `redis://:${ENCODED}@127.0.0.1:${server.port}`;
       const { exitCode, stderr } = await startHarness(
@@ -303,7 +306,7 @@ describe("on a server of somebody else", () => {
     },
   );
 
-  test("faults that must see commands are refused over TLS", async () => {
+  test("faults that inspect Redis commands are rejected over TLS", async () => {
     const fault = "error-reply(command=SET, error=READONLY)";
     const args = ["lock", "--redis", `rediss://localhost:${tlsPort}`, ROUNDS_ONLY, "--faults", fault];
     const { exitCode, stderr } = await startHarness(args, folderForTest());

@@ -35,7 +35,7 @@ test.each([
     "counting",
     /does not support PFADD.*trials on real processes instead.*FAILED.*After an error or a timeout, skip the job/,
   ],
-])("the broken lock %s fails with its cause", async (name, finding) => {
+])("harness explore fails the buggy lock '%s' and explains the cause", async (name, finding) => {
   expect(await explore(`${name}(name, ttlMs, work, true)`)).toEqual({
     exitCode: 1,
     text: expect.stringMatching(finding),
@@ -47,18 +47,18 @@ test.each([
   ["twoKeys", /PASSED/],
   ["timesOut", /the lock is not renewed.*PASSED/],
   ["needsRealClock", /the clock stands still.*PASSED.* trials on real processes/],
-])("the sound lock %s passes", async (name, said) => {
+])("harness explore passes the correct lock '%s'", async (name, said) => {
   expect(await explore(`${name}(name, ttlMs, work)`)).toEqual({ exitCode: 0, text: expect.stringMatching(said) });
 });
 
 const SHORT_VIRTUAL_RUN = ["--virtual", "--duration", "5s", "--rounds", "1"];
 
-test("a lock that polls passes the trials, although its own TTL outlasts them", async () => {
+test("a polling lock passes even if its hard-coded TTL is longer than the fault trials", async () => {
   const { result } = await runLock([...lockOf("polling(name, work)"), ...SHORT_VIRTUAL_RUN]);
   expect(result.status, result.statusReason).toBe("passed");
 });
 
-test("a run in virtual time does not fail a lock that works only on real processes", async () => {
+test("harness lock --virtual is UNKNOWN, not FAILED, for a lock that needs a real clock", async () => {
   const { result } = await runLock([...lockOf("needsRealClock(name, ttlMs, work)"), ...SHORT_VIRTUAL_RUN]);
   expect(result).toMatchObject({
     status: "unknown",
@@ -67,6 +67,6 @@ test("a run in virtual time does not fail a lock that works only on real process
   });
 });
 
-test("renewal that stops after one error is found under a lease of the lock's own choice", async () => {
+test("harness explore finds a renewal that stops after one error, even with a hard-coded five-minute TTL", async () => {
   expect((await explore("renewing(name, 300_000, work, true)")).text).toMatch(/1\) The lock stopped renewing/);
 });

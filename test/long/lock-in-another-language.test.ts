@@ -19,18 +19,24 @@ for (const [needs, interpreter, file] of [
   ["ruby and redis-rb", findRubyWithRedis(), "ruby/redis-rb-lock.rb"],
   ["php and symfony/lock", findPhpWithSymfonyLock(), "php/symfony-lock.php"],
 ])
-  test.skipIf(interpreter === undefined)(`with ${needs}, the lock of init holds`, async () => {
-    const expected = { "kill-holder": "held", "job-throws": "held", "client-clock-step": "not-applicable" };
-    const lock = `workloads/bridges/${file}`;
-    expect(await verdictsOf(lock, `interpreter=${interpreter}`, Object.keys(expected))).toEqual(expected);
-  });
+  test.skipIf(interpreter === undefined)(
+    `the lock template for ${needs} survives a killed holder and a job that throws`,
+    async () => {
+      const expected = { "kill-holder": "held", "job-throws": "held", "client-clock-step": "not-applicable" };
+      const lock = `workloads/bridges/${file}`;
+      expect(await verdictsOf(lock, `interpreter=${interpreter}`, Object.keys(expected))).toEqual(expected);
+    },
+  );
 
-test.skipIf(python === undefined)("with python3 and redis-py, a lock without NX breaks", async () => {
-  const verdicts = await verdictsOf("test/fixtures/locks/bridged/no-nx.py", `interpreter=${python}`, ["same-key"]);
-  expect(verdicts).toEqual({ "same-key": "broke" });
-});
+test.skipIf(python === undefined)(
+  "a Python lock that omits NX fails when two workers request the same key",
+  async () => {
+    const verdicts = await verdictsOf("test/fixtures/locks/bridged/no-nx.py", `interpreter=${python}`, ["same-key"]);
+    expect(verdicts).toEqual({ "same-key": "broke" });
+  },
+);
 
-test.skipIf(python === undefined)("with python3 and redis-py, a stop and a kill end the lock's renewals", async () => {
+test.skipIf(python === undefined)("pausing or killing a worker also stops its Python lock's renewals", async () => {
   const expected = { "slow-job": "held", "pause-after-grant": "broke", "kill-holder": "held" };
   const options = `interpreter=${python}, renews=true`;
   expect(await verdictsOf("test/fixtures/locks/bridged/renewing.py", options, Object.keys(expected))).toEqual(expected);
@@ -48,25 +54,31 @@ test.skipIf(python === undefined).each([
   [{ DOWN_SECONDS: "6" }, undefined, []],
   [{ TIMEOUT_SECONDS: "0.9" }, undefined, []],
   [{ READ_TIMEOUT_SECONDS: "60" }, undefined, []],
-])("the trials of a Python lock with %o find: %s", async (env, property, trials) => {
-  for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
-  onTestFinished(() => void vi.unstubAllEnvs());
-  const renews = /^re(new|writes)/.test(env.MISTAKE);
-  const lock = `${resolve("test/fixtures/locks/bridged/mistakes.py")}(interpreter=${python}, renews=${renews})`;
-  const { result } = await runLock(["--lock", lock, "--duration", "5s", "--rounds", "1", "--seed", "1"]);
-  const violated = result.properties.filter(({ state }) => state === "violated").map(({ name }) => name);
-  expect(violated).toEqual(property ? expect.arrayContaining([property]) : []);
-  const broken = result.trials.filter(({ verdict }) => verdict === "broke").map(({ scenario }) => scenario);
-  expect(broken).toEqual(expect.arrayContaining(trials));
-});
+])(
+  "harness lock on a Python lock configured with %o reports this violated property, if any: %s",
+  async (env, property, trials) => {
+    for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const renews = /^re(new|writes)/.test(env.MISTAKE);
+    const lock = `${resolve("test/fixtures/locks/bridged/mistakes.py")}(interpreter=${python}, renews=${renews})`;
+    const { result } = await runLock(["--lock", lock, "--duration", "5s", "--rounds", "1", "--seed", "1"]);
+    const violated = result.properties.filter(({ state }) => state === "violated").map(({ name }) => name);
+    expect(violated).toEqual(property ? expect.arrayContaining([property]) : []);
+    const broken = result.trials.filter(({ verdict }) => verdict === "broke").map(({ scenario }) => scenario);
+    expect(broken).toEqual(expect.arrayContaining(trials));
+  },
+);
 
 test.skipIf(python === undefined).each([
   ["", "broke"],
   ["1", "held"],
-])("with LOCAL_TOKEN=%j, a thread that acquires during another's release gives: %s", async (isLocal, verdict) => {
-  vi.stubEnv("LOCAL_TOKEN", isLocal);
-  onTestFinished(() => void vi.unstubAllEnvs());
-  const lock = `${resolve("test/fixtures/locks/bridged/shared-token.py")}(interpreter=${python})`;
-  const { result } = await runLock(["--lock", lock, "--duration", "5s", "--skip-tests", "benchmarks", "--seed", "1"]);
-  expect(result.trials.findLast(({ scenario }) => scenario === "interleaved-release").verdict).toBe(verdict);
-});
+])(
+  "a Python lock needs thread-local tokens when an acquire overlaps a release (LOCAL_TOKEN=%j, verdict %s)",
+  async (isLocal, verdict) => {
+    vi.stubEnv("LOCAL_TOKEN", isLocal);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const lock = `${resolve("test/fixtures/locks/bridged/shared-token.py")}(interpreter=${python})`;
+    const { result } = await runLock(["--lock", lock, "--duration", "5s", "--skip-tests", "benchmarks", "--seed", "1"]);
+    expect(result.trials.findLast(({ scenario }) => scenario === "interleaved-release").verdict).toBe(verdict);
+  },
+);

@@ -18,20 +18,20 @@ async function search(call) {
   return { ...result, findings, failures };
 }
 
-test("removing a ticket shows that it blocks the lock, and its line is named", async () => {
+test("a leftover wait-list entry without a TTL is diagnosed as blocking the lock, with the line that wrote it", async () => {
   const { failures } = await search("inLine(redis, name, ttlMs, work)");
   expect(failures).toMatchObject([
     { cause: expect.stringMatching(/RPUSH at \S*leaves-behind.mjs:\d+ .* has no TTL.* removed it/) },
   ]);
 });
 
-test("restarting a worker shows that its process keeps an error", async () => {
+test("a lock that keeps failing in one process is diagnosed by restarting that worker", async () => {
   const { failures } = await search("chained(redis, name, ttlMs, work)");
   expect(failures).toMatchObject([{ cause: expect.stringContaining("restarted the worker") }]);
 });
 
 test.each([1_500, 150_000])(
-  "a waiter that takes the key as it gives up after %d ms fails without a fault",
+  "a lock that acquires its key but throws at its %d ms deadline fails without an injected fault",
   async (waitMs) => {
     const { failures } = await search(`untilDeadline(redis, name, work, ${waitMs}, false)`);
     expect(failures).toEqual([{ steps: [], cause: expect.stringContaining("threw after Redis had written its key") }]);
@@ -43,7 +43,7 @@ test.each([
   [50_000, false, [180_000]],
   [5_000, true, []],
 ])(
-  "a command timeout of %d ms, with a release after it: %s, leaves keys for %j ms",
+  "a timed-out acquire passes, with a warning if it orphans its key (timeout %d ms, releases: %s, blocked for %j ms)",
   async (timeoutMs, isFixed, blockedMs) => {
     const { failures, suspicions } = await search(
       `client = connect(${timeoutMs}); withTimeout(client, name, work, ${isFixed})`,
@@ -53,7 +53,7 @@ test.each([
 );
 
 test.each([20, 2_000])(
-  "a waiter that drops the key of its last try fails, with random pauses of about %d ms",
+  "a lock that throws although its last retry acquired the key fails (retry delay about %d ms)",
   async (pauseMs) => {
     const { failures } = await search(`withTries(redis, name, ttlMs, work, ${pauseMs})`);
     expect(failures[0]?.cause).toContain("threw after Redis had written its key");
@@ -61,14 +61,14 @@ test.each([20, 2_000])(
 );
 
 test.each(["ttlMs", "30000"])(
-  "a process that stays busy after a failed release fails, with the TTL %s",
+  "a lock that stays marked as held in memory after a failed release fails (TTL %s)",
   async (ttl) => {
     const { failures } = await search(`remembering(redis, name, ${ttl}, work, false)`);
     expect(failures[0]?.cause).toContain("restarted the worker");
   },
 );
 
-test("a retry after the release fails without a fault", async () => {
+test("a lock wrapper that retries its job after releasing the lock fails without an injected fault", async () => {
   const { failures } = await search("retryingLater(redis, name, ttlMs, work, false)");
   expect(failures).toMatchObject([{ cause: expect.stringContaining("during the retry") }]);
 });
@@ -84,6 +84,6 @@ test.each([
   "untilDeadline(redis, name, work, 15000, true)",
   "retrying(redis, name, ttlMs, work, 500)",
   "retrying(redis, name, ttlMs, work, 50000)",
-])("%s passes", async (call) => {
+])("harness explore passes the correct lock %s", async (call) => {
   expect(await search(call)).toMatchObject({ status: "passed", failures: [] });
 });

@@ -16,7 +16,7 @@ const run = (command: string, cwd: string) =>
 const commandIn = (output: string) => /npx harness .*/.exec(output)?.[0] ?? expect.fail(output);
 
 const CLIENT = 'new (require("ioredis"))().on("error", () => {})';
-/** Each of its three clients would be stale in the next process, if processes shared globals or packages. */
+/** A project that caches Redis clients in three ways. Each would be stale if simulated processes shared globals or packages. */
 const MONOREPO = {
   "tsconfig.json": '{ "extends": ["not-installed", "./config/base.json"] }',
   "config/base.json": '{ "compilerOptions": { "experimentalDecorators": true, "paths": { "@/*": ["../src/*"] } } }',
@@ -41,7 +41,7 @@ const MONOREPO = {
     }`,
 };
 
-test("the suggested command passes a provider in a monorepo, in virtual time and on real processes", async () => {
+test("the suggested command tests a dependency-injected lock class in a monorepo, in virtual time and on real processes", async () => {
   const cwd = writeProject(MONOREPO);
   const first = await run("npx harness explore --lock ./src/lock.ts", cwd);
   expect(first.exitCode).toBe(64);
@@ -51,7 +51,7 @@ test("the suggested command passes a provider in a monorepo, in virtual time and
   expect(real.exitCode, real.all).toBe(0);
 });
 
-test("a call that does not fit is refused with one that does", async () => {
+test("a --call that does not match the lock's signature is rejected with a corrected command", async () => {
   const cwd = writeProject({ "lock.mjs": `${CORE} export const withLock = hold;` });
   const { all, exitCode } = await run(
     "npx harness explore --lock ./lock.mjs --call 'withLock(name, ttlMs, work)'",
@@ -61,7 +61,7 @@ test("a call that does not fit is refused with one that does", async () => {
 });
 
 test.each(["explore", "lock", "matrix"])(
-  "%s suggests a call for --renews, but refuses it for an adapter",
+  "harness %s --renews suggests a --call for a plain lock module, and is rejected for a lock adapter",
   async (command) => {
     const cwd = writeProject({ "lock.mjs": `${CORE} export const withLock = hold;` });
     const suggested = await run(`npx harness ${command} --lock ./lock.mjs --renews`, cwd);
@@ -71,7 +71,7 @@ test.each(["explore", "lock", "matrix"])(
   },
 );
 
-test("a printed wrapper passes once its argument is corrected", async () => {
+test("the wrapper file suggested for a lock with an unknown parameter passes once the user fills in that argument", async () => {
   const cwd = writeProject({
     "lock.mjs": `${CORE} export function withLock(redis, key, region, fn) {
       if (region !== "eu") throw new Error("unknown region");
@@ -86,7 +86,7 @@ test("a printed wrapper passes once its argument is corrected", async () => {
   );
 });
 
-test("a lock that is switched off without its own variable is not blamed for that", async () => {
+test("a lock that is disabled by a missing environment variable is a usage error that says which variable to export", async () => {
   const cwd = writeProject({
     "lock.cjs": `${CORE} const redis = process.env.SHOP_REDIS_URL && ${CLIENT};
       exports.withLock = (key, fn) => (redis ? hold(redis, key, 9000, fn) : fn());`,
@@ -97,7 +97,7 @@ test("a lock that is switched off without its own variable is not blamed for tha
   expect((await run(`${/export SHOP_REDIS_URL=.*/.exec(all)}; ${command}`, cwd)).all).toMatch(/PASSED .* schedules/);
 });
 
-test("the suggested command keeps its options, and finds an unchecked DEL over REST, which real processes confirm", async () => {
+test("the suggested command for an Upstash REST lock keeps the user's options and finds its unchecked DEL", async () => {
   const cwd = writeProject({
     // The re-export must not hide which client the lock uses.
     "store.mjs": 'import { Redis } from "@upstash/redis";\nexport { Redis };',
@@ -116,16 +116,21 @@ test("the suggested command keeps its options, and finds an unchecked DEL over R
   await expect.poll(replay, { timeout: 240_000 }).toContain("It happens on real processes");
 });
 
-test.each(["explore", "lock"])("%s ends with the error of a lock that cannot work", async (command) => {
-  const cwd = writeProject({ "lock.mjs": 'export async function withLock() { throw new Error("no tenant is set"); }' });
-  const { all, exitCode } = await run(`npx harness ${command} --lock ./lock.mjs --call 'withLock(name, work)'`, cwd);
-  expect([exitCode, all.replace(/\s+/g, " ")]).toEqual([
-    64,
-    expect.stringContaining('acquire threw "no tenant is set"'),
-  ]);
-});
+test.each(["explore", "lock"])(
+  "harness %s exits with 64 and quotes the error of a lock that always throws",
+  async (command) => {
+    const cwd = writeProject({
+      "lock.mjs": 'export async function withLock() { throw new Error("no tenant is set"); }',
+    });
+    const { all, exitCode } = await run(`npx harness ${command} --lock ./lock.mjs --call 'withLock(name, work)'`, cwd);
+    expect([exitCode, all.replace(/\s+/g, " ")]).toEqual([
+      64,
+      expect.stringContaining('acquire threw "no tenant is set"'),
+    ]);
+  },
+);
 
-test("workers have reflect-metadata, their own ids, and the variables that a large package has set", async () => {
+test("each simulated worker gets reflect-metadata, fresh globals, and the environment variables set by a large dependency", async () => {
   const cwd = writeProject({
     "node_modules/settings/index.js": `process.env.REGION = "eu";${" ".repeat(200_000)}`,
     "lock.mjs": `import "settings"; ${CORE}
@@ -146,7 +151,7 @@ test.each([
   ["lock --virtual", 0, /PASSED/],
   ["lock --keys 3", 64, /fixed key/],
   ["lock --redis redis://redis.invalid --dry-run", 64, /fixed key/],
-])("with a fixed key, %s exits with %d", async (command, code, text) => {
+])("for a lock with a hard-coded key, harness %s exits with %d", async (command, code, text) => {
   const cwd = writeProject({
     "lock.mjs": `${CORE} export const nightly = (redis, fn) => hold(redis, "nightly", 60_000, fn);`,
   });

@@ -12,8 +12,8 @@ afterAll(() => server.close());
 
 const proxiesLeft = async () => Object.keys((await (await fetch(`${server.url}/proxies`)).json()) as object);
 
-describe("an existing Toxiproxy server as the network of a run", () => {
-  test("carries it, with the faults that it can do, and keeps nothing of it", async () => {
+describe("harness lock --toxiproxy", () => {
+  test("injects supported faults through the Toxiproxy server, and removes its proxies afterwards", async () => {
     const faults = "latency(base=5ms), refuse(at=0.7s, for=0.3s), black-hole(target=node:1, at=1.2s, for=0.2s)";
     const load = [
       "--duration",
@@ -45,13 +45,13 @@ describe("an existing Toxiproxy server as the network of a run", () => {
     ["error-reply(command=SET, error=READONLY)", /cannot inject error-reply: it does not parse Redis commands/],
     ["partition(a=client:1, b=node:1)", /Toxiproxy/],
     ["redis-pause(on=command(SET), for=100ms)", /cannot trigger redis-pause/],
-  ])("%s is refused, 64", async (faults, reason) => {
+  ])("rejects the unsupported fault %s with exit code 64", async (faults, reason) => {
     const args = ["lock", "--toxiproxy", server.url, ROUNDS_ONLY, "--faults", faults];
     const { exitCode, stderr } = await startHarness(args, folderForTest());
     expect({ exitCode, stderr }).toEqual({ exitCode: 64, stderr: expect.stringMatching(reason) });
   });
 
-  test("one that is not there: how to go on, 69", async () => {
+  test("exits with 69 and stores nothing if the Toxiproxy server is unreachable", async () => {
     const args = ["lock", "--toxiproxy", "http://127.0.0.1:9", ROUNDS_ONLY, "--faults", "latency(base=1ms)"];
     const cwd = folderForTest();
     const { exitCode, stdout, stderr } = await startHarness(args, cwd);

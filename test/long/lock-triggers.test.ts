@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
 import { type LockRun, ROUNDS_ONLY, runLock } from "../support/run-harness.ts";
 
-/** A short run: one round, jobs that take no time to speak of. */
+/** Options for a run of one short round. */
 const quick = (jobTime: string) => [
   ...["--rounds", "1", "--duration", "2s", "--workers", "2", "--rate", "600", "--job-time", `constant(${jobTime})`],
   ...["--visibility", "500ms"],
@@ -17,7 +17,7 @@ function eventsOf({ folder }: LockRun, arm: string): HistoryEvent[] {
 
 const faultErrors = ({ result }: LockRun) => result.faults.flatMap(({ error }) => error ?? []);
 
-describe("a fault on a command is in force when the command is applied and its client does not know it", () => {
+describe("faults triggered between a Redis command and its reply", () => {
   test("a worker killed between the two commands of an acquire leaves a key without a TTL behind", async () => {
     const trouble = 'worker-kill(on=command(SETNX, "*lock:*"), nth=3, target=worker:1)';
     const run = await runLock([
@@ -40,11 +40,11 @@ describe("a fault on a command is in force when the command is applied and its c
     const first = asked.filter(({ incarnation }) => incarnation === 1);
     expect(first.length).toBeGreaterThan(answered.length);
     expect(kill.atNs).toBeGreaterThan(first.at(-1)!.atNs);
-    // The key stays for ever, so its job is never done.
+    // The key never expires, so its job never runs.
     expect(run.result.findings.map(({ check }) => check)).toContain("lost work");
   });
 
-  test("SCRIPT FLUSH between acquire and release, and a worker stopped before it learns of its grant", async () => {
+  test("SCRIPT FLUSH after an acquire breaks no release, and a paused worker sees its acquire reply only after resuming", async () => {
     const trouble =
       'redis-script-flush(on=command(SET NX, "*lock:*"), nth=2), ' +
       'worker-stop(on=command(SET NX, "*lock:*"), nth=4, target=worker:2, for=500ms)';
@@ -56,17 +56,17 @@ describe("a fault on a command is in force when the command is applied and its c
     const events = eventsOf(run, "set-nx");
     const [stop, resume] = events.filter(({ op, detail }) => op === "fault" && detail?.name === "worker-stop");
     const during = (event: HistoryEvent) => event.atNs > stop!.atNs && event.atNs < resume!.atNs;
-    // It had asked before it was stopped, and heard of it after.
+    // The worker sent its acquire before the pause, and received the reply after it.
     const mine = events.filter(({ op, worker }) => op === "acquire" && worker === 2);
     expect(mine.filter(during)).toEqual([]);
     const open = mine.filter(({ atNs, phase }) => phase === "invoke" && atNs < stop!.atNs).at(-1)!;
     const answer = mine.find(({ phase, execution }) => phase !== "invoke" && execution === open.execution)!;
     expect(answer.atNs).toBeGreaterThan(resume!.atNs);
-    // NOSCRIPT is answered by sending the script: no release failed.
+    // No release fails, because the client resends the script after NOSCRIPT.
     expect(events.filter(({ op, phase }) => op === "release" && phase === "fail")).toEqual([]);
   });
 
-  test("on=extend comes with the first renewal", async () => {
+  test("a fault with on=extend waits for the lock's first renewal", async () => {
     const trouble = "redis-pause(on=extend, for=100ms)";
     const args = ["--lock", "set-nx-renewing", "--ttl", "600ms", ROUNDS_ONLY, "--faults", trouble];
     const run = await runLock([...quick("400ms"), ...args]);
@@ -76,7 +76,7 @@ describe("a fault on a command is in force when the command is applied and its c
   });
 });
 
-describe("two clients see different majorities of five nodes", () => {
+describe("Redlock when two partitioned clients reach majorities that share one node", () => {
   // client:1 reaches 1, 2, 3 and client:2 reaches 3, 4, 5: node 3 decides.
   const split = "partition(a=client:1, b=node:4+node:5), partition(a=client:2, b=node:1+node:2)";
   const quorum = ["--topology", "redlock", "--lock", "redlock", "--keys", "1", "--ttl", "10s", "--on-skip", "drop"];
@@ -89,16 +89,16 @@ describe("two clients see different majorities of five nodes", () => {
       .map(({ class: kind }) => kind);
 
   test.each([
-    // After the grant: what is set after the jump does not expire by it, and a node that is away at the vote does not count.
+    // Inject after the grant: a clock jump expires only existing keys, and a node that is down during the acquire does not vote.
     ["a clock that jumps", "redis-clock(step=+20s, target=node:3, on=grant)"],
     ["a node that forgets", "redis-restart(target=node:3, on=grant)"],
-  ])("%s breaks Redlock", async (_, fault) => {
+  ])("violates mutual exclusion given %s", async (_, fault) => {
     const run = await runLock([...args, ROUNDS_ONLY, "--faults", `${split}, ${fault}`]);
     expect(faultErrors(run)).toEqual([]);
     expect(overlaps(run)).toEqual(["broken assumption"]);
   });
 
-  test("without it the lock holds", async () => {
+  test("keeps mutual exclusion if the shared node is healthy", async () => {
     const run = await runLock([...args, ROUNDS_ONLY, "--faults", split]);
     expect(faultErrors(run)).toEqual([]);
     expect(overlaps(run)).toEqual([]);

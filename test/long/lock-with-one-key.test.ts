@@ -22,7 +22,7 @@ export async function withLock(_name, ttlMs, work) {
 test.each([
   ["with NX", "passed", ', "NX"'],
   ["without NX", "failed", ""],
-])("a lock that sets one key for all names %s has %s", async (_, status, condition) => {
+])("a lock that uses one Redis key for all names, set %s, gets the status %s", async (_, status, condition) => {
   const cwd = folderForTest();
   writeFileSync(join(cwd, "lock.mjs"), lockWith(condition));
   symlinkSync(resolve("node_modules"), join(cwd, "node_modules"));

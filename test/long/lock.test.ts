@@ -18,8 +18,8 @@ import {
 
 const fixture = (name: string) => resolve("test/fixtures/locks", name);
 
-describe("the experiment", () => {
-  test("with trouble enough the control doubles jobs and the lock does not", async () => {
+describe("harness lock", () => {
+  test("shows duplicate jobs without a lock and none with it when Redis and a worker are paused", async () => {
     const trouble = "redis-pause(at=0.5s, for=2s), worker-stop(at=1s, for=2.4s, target=worker:1)";
     const args = ["--duration", "8s", "--rounds", "2", "--rate", "600", "--job-time", "constant(2200ms)"];
     const { result, folder, exitCode } = await runLock([...args, ROUNDS_ONLY, "--faults", trouble, "--seed", "11"]);
@@ -41,7 +41,7 @@ describe("the experiment", () => {
     expect(JSON.parse(first!)).toHaveProperty("atNs");
   });
 
-  test("under the default faults each lock goes through the trials: one is broken by them, one stands them", async () => {
+  test("passes a correct lock and fails a SETNX-then-PEXPIRE lock in the default fault trials", async () => {
     const locks = ["--lock", "set-nx", "--lock", "broken-setnx-then-pexpire"];
     const { result, folder, exitCode } = await runLock(["--duration", "4s", "--rounds", "1", "--seed", "2", ...locks]);
     const trials = result.trials?.map(({ scenario, arm, verdict }) => `${arm} ${scenario}: ${verdict}`);
@@ -54,7 +54,7 @@ describe("the experiment", () => {
     expect(lockResultSchema.parse(JSON.parse(again.stdout)).trials).toEqual(result.trials);
   });
 
-  test("a lease shorter than the job: exclusion breaks as an expired hold, with evidence, exit 1", async () => {
+  test("reports a mutual exclusion violation with evidence when the TTL is shorter than the job", async () => {
     const args = ["--ttl", "500ms", "--job-time", "constant(3s)", "--duration", "4s", "--rounds", "1", "--rate", "120"];
     const { result, exitCode } = await runLock([
       ...args,
@@ -70,7 +70,7 @@ describe("the experiment", () => {
     expect({ status: result.status, exitCode }).toEqual({ status: "failed", exitCode: 1 });
   });
 
-  test("acknowledged after the release, jobs run again, one after the other, and the advice says why", async () => {
+  test("reports duplicates and advises --ack inside when jobs are acknowledged after the release", async () => {
     const args = [
       "--ack",
       "after",
@@ -83,7 +83,7 @@ describe("the experiment", () => {
       "--job-time",
       "constant(300ms)",
     ];
-    // The queue stands still with the lock's server, so that jobs are delivered again.
+    // The queue shares the lock's paused Redis server, so jobs are redelivered.
     const trouble = ["--queue-on", "lock", ROUNDS_ONLY, "--faults", "redis-pause(at=1s, for=2s)"];
     const { result, exitCode } = await runLock([...args, ...trouble, "--seed", "5"]);
     const lock = armOf(result, "set-nx");
@@ -95,7 +95,7 @@ describe("the experiment", () => {
     expect(exitCode).toBe(1);
   });
 
-  test("where the control shows nothing the run has no power: unknown, exit 2, and what would do", async () => {
+  test("is UNKNOWN if the faults cause no duplicates even without a lock", async () => {
     const args = [
       ROUNDS_ONLY,
       "--faults",
@@ -113,7 +113,7 @@ describe("the experiment", () => {
     expect(result.faults.map(({ name }) => name)).toEqual(["latency", "latency", "latency"]);
   });
 
-  test("without faults it is a measurement of cost, and says that it is no more", async () => {
+  test("says that a run with --faults none measures only performance", async () => {
     const args = ["--faults", "none", "--job-time", "constant(20ms)", "--duration", "2s", "--rounds", "1"];
     const { result, exitCode } = await runLock(args);
     expect({ status: result.status, exitCode }).toEqual({ status: "passed", exitCode: 0 });
@@ -121,7 +121,7 @@ describe("the experiment", () => {
     expect(result.statusReason).toMatch(/safety/i);
   });
 
-  test("--rate max counts cycles and nothing else", async () => {
+  test("measures only lock cycles per second with --rate max", async () => {
     const { result, exitCode } = await runLock([
       "--rate",
       "max",
@@ -138,7 +138,7 @@ describe("the experiment", () => {
     expect(result.findings).toEqual([]);
   });
 
-  test("one seed, one plan, byte for byte", async () => {
+  test("prints an identical plan for the same seed, and a different one for another seed", async () => {
     const args = ["lock", "--dry-run", "--json", "--seed", "7"];
     const [first, again] = await Promise.all([0, 1].map(() => startHarness(args, folderForTest())));
     expect(first!.stdout).toBe(again!.stdout);
@@ -147,10 +147,10 @@ describe("the experiment", () => {
   });
 });
 
-describe("a user's lock", () => {
+describe("harness lock with a user's lock file", () => {
   const quick = ["--faults", "none", "--job-time", "constant(20ms)", "--duration", "2s", "--rounds", "1"];
 
-  test("is an arm like any other, from a TypeScript file, and a broken one is found", async () => {
+  test("loads a TypeScript lock and finds its mutual exclusion bug", async () => {
     const trouble = [
       ROUNDS_ONLY,
       "--faults",
@@ -168,7 +168,7 @@ describe("a user's lock", () => {
   test.each([
     ["refuses-to-start.ts", /LICENCE_KEY is not set/],
     ["without-release.cjs", /`release`/],
-  ])("%s: its reason, exit 64", async (file, reason) => {
+  ])("exits with 64 and the reason for the unusable lock %s", async (file, reason) => {
     const { exitCode, stderr } = await startHarness(["lock", ...quick, "--lock", fixture(file)], folderForTest());
     expect(stderr).toMatch(reason);
     expect(exitCode).toBe(64);
@@ -181,7 +181,7 @@ describe("a user's lock", () => {
       1,
       /ends-its-process\.ts crashes its workers: 5 of them .* last error: .*the pool is empty/,
     ],
-  ])("%s breaks the run off by its name, exit %i", async (file, code, reason) => {
+  ])("aborts on the misbehaving lock %s, names the file and exits with %i", async (file, code, reason) => {
     const args = ["lock", "--duration", "1s", "--rounds", "1", "--faults", "none", "--workers", "2", "--no-control"];
     const { exitCode, stderr } = await startHarness([...args, "--lock", fixture(file)], folderForTest());
     expect(stderr).toMatch(reason);
@@ -198,7 +198,7 @@ describe("a user's lock", () => {
     expect(run.exitCode).toBe(code);
   });
 
-  test("a createLock that never resolves: its name within seconds, 64, nothing left", async () => {
+  test("exits with 64 and cleans up if createLock() never resolves", async () => {
     const harness = startHarness(["lock", ...quick, "--lock", fixture("never-made.ts")], folderForTest());
     const { exitCode, stderr } = await harness;
     expect(stderr).toMatch(/^createLock\(\) in .*never-made\.ts had not returned after 10 s\. Look for a promise/m);
@@ -206,7 +206,7 @@ describe("a user's lock", () => {
     await until(() => leftovers(harness.pid!).length === 0);
   });
 
-  test("a close() that never resolves: a finding that names it, and nothing left", async () => {
+  test("reports a finding and cleans up if close() never resolves", async () => {
     const cwd = folderForTest();
     const args = ["lock", "--json", "--no-control", "--faults", "none", "--duration", "500ms", "--rounds", "1"];
     const harness = startHarness([...args, "--workers", "2", "--lock", fixture("never-closed.ts")], cwd);
@@ -223,7 +223,7 @@ describe("a user's lock", () => {
     await until(() => leftovers(harness.pid!).length === 0);
   });
 
-  test("a worker that runs out of memory: said as what it is, exit 69, and no unplanned exit of the lock", async () => {
+  test("exits with 69 without blaming the lock if a worker runs out of memory", async () => {
     const cwd = folderForTest();
     const args = ["lock", "--no-control", "--faults", "none", "--duration", "1s", "--rounds", "1", "--workers", "1"];
     const { exitCode, stderr } = await execa(
@@ -238,7 +238,7 @@ describe("a user's lock", () => {
     expect(findings.filter(({ class: kind }) => kind === "unplanned exit")).toEqual([]);
   });
 
-  test("a worker that crashes is seen, counted and replaced; its jobs come again", async () => {
+  test("counts and replaces crashed workers, and loses none of their jobs", async () => {
     const { result } = await runLock([...quick, "--lock", fixture("crashes-on-third.ts")]);
     const arm = armOf(result, "crashes-on-third");
     expect(arm.crashes).toBeGreaterThan(0);

@@ -13,7 +13,7 @@ function historyOf(folder: string): HistoryEvent[] {
   return lines.map((line) => JSON.parse(line) as HistoryEvent);
 }
 
-describe("locks from npm, built and in real workers", () => {
+describe("npm lock libraries in real workers", () => {
   const oneNode = ["redis-semaphore", "redlock-universal", "redlock-universal-using", "node-redis-warlock"];
   const others = ["simple-redis-mutex", "ioredis-lock", "redislock", "murlock"];
 
@@ -26,7 +26,7 @@ describe("locks from npm, built and in real workers", () => {
     ["single", others],
     ["redlock", quorum],
     ["redlock", [...otherQuorum, ...rest]],
-  ])("topology %s: %j each execute every job under their own lock", async (topology, locks) => {
+  ])("on the topology %s, each of %j runs every job exactly once", async (topology, locks) => {
     const args = [...locks.flatMap((lock) => ["--lock", lock]), "--topology", topology];
     const { result, folder, exitCode } = await runLock([...quiet, ...args, "--duration", "1s", "--seed", "7"]);
     const history = historyOf(folder);
@@ -40,8 +40,8 @@ describe("locks from npm, built and in real workers", () => {
   });
 });
 
-describe("BullMQ", () => {
-  test("as queue and lock: a stopped worker's job stalls, runs again, and the first run goes on to its effect", async () => {
+describe("harness lock with BullMQ", () => {
+  test("a paused worker's job stalls and runs twice when BullMQ's own lock is the only protection", async () => {
     const queue = "bullmq(lockDurationMs=1s, stalledIntervalMs=300ms)";
     const { result, folder } = await runLock([
       ...["--lock", "bullmq", "--queue", queue, "--ttl", "1s", "--workers", "2", "--rate", "600", "--rounds", "1"],
@@ -58,7 +58,7 @@ describe("BullMQ", () => {
     expect(history).toContainEqual(expect.objectContaining({ op: "ack", phase: "fail", outcome: "gone" }));
   });
 
-  test("fetched and completed by hand, jobs are acknowledged inside the lock", async () => {
+  test("the bullmq-manual queue supports --ack inside and runs every job exactly once", async () => {
     const args = ["--lock", "set-nx", "--queue", "bullmq-manual", "--ack", "inside", "--duration", "1s", "--seed", "1"];
     const { result, exitCode } = await runLock([...quiet, ...args]);
     const { jobs } = armOf(result, "set-nx");
@@ -67,8 +67,8 @@ describe("BullMQ", () => {
   });
 });
 
-describe("jobs", () => {
-  test("read-modify-write: the control loses updates, and the witness shows it; under a lock every one is there", async () => {
+describe("the built-in job types of harness lock", () => {
+  test("read-modify-write loses updates without a lock, and none with one", async () => {
     const args = [
       "--job",
       "read-modify-write",
@@ -101,7 +101,7 @@ describe("jobs", () => {
     expect(result.findings.filter(({ class: kind }) => kind === "lost update")).toEqual([]);
   });
 
-  test("invoice with fencing: a holder that was stopped beyond its lease is refused by its old token", async () => {
+  test("invoice rejects the stale fencing token of a holder that was paused past its TTL", async () => {
     const { result, folder } = await runLock([
       ...["--job", "invoice", "--lock", "set-nx-fenced", "--ttl", "400ms", "--visibility", "300ms", "--workers", "2"],
       ...["--keys", "1", "--rate", "300", "--job-time", "constant(60ms)", "--duration", "4s", "--rounds", "1"],
@@ -121,7 +121,7 @@ describe("jobs", () => {
     for (const arm of ["set-nx-fenced", "none"]) expect(armOf(result, arm).jobs.lost).toBe(0);
   });
 
-  test("a job that needs a fencing token is refused for a lock that mints none", async () => {
+  test("a job that needs fencing tokens is rejected for a lock that issues none", async () => {
     const { stderr, exitCode } = await startHarness(["lock", "--job", "invoice", "--lock", "set-nx"], folderForTest());
     expect(stderr).toContain("needs a fencing token");
     expect(exitCode).toBe(64);
@@ -132,13 +132,13 @@ test.each([
   [["--lock", "bullmq", "--queue", "streams"], "use --queue bullmq, or remove --queue"],
   [["--queue", "bullmq", "--ack", "inside"], "or use --queue bullmq-manual"],
   [["--lock", "redlock-5"], "needs 5 independent Redis nodes"],
-])("%j is refused before anything starts", async (args, message) => {
+])("harness lock rejects the incompatible options %j", async (args, message) => {
   const { stderr, exitCode } = await startHarness(["lock", ...args], folderForTest());
   expect(stderr).toContain(message);
   expect(exitCode).toBe(64);
 });
 
-test("a package that is not installed ends with 69, and with what to install, before anything starts", async () => {
+test("harness lock exits with 69 and the npm install command if a lock's package is missing", async () => {
   const adapter = resolve("test/fixtures/locks/needs-a-package.mjs");
   const { stderr, exitCode } = await startHarness(["lock", "--lock", adapter], folderForTest());
   expect(stderr).toContain("no-such-lock-library is not installed");
@@ -146,6 +146,6 @@ test("a package that is not installed ends with 69, and with what to install, be
   expect(exitCode).toBe(69);
 });
 
-test("every lock of the registry is built", () => {
+test("the build contains a module for every built-in lock", () => {
   for (const { module } of lockRegistry) expect(existsSync(`dist/workloads/${module.split("#")[0]}.js`)).toBe(true);
 });

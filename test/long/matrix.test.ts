@@ -9,7 +9,7 @@ const verdicts = ({ cells }: MatrixResult) =>
   Object.fromEntries(cells.map(({ lock, scenario, verdict }) => [`${lock} ${scenario}`, verdict]));
 
 describe("harness matrix", () => {
-  test("two locks in two scenarios: what held and what broke, by which check, with evidence that can be judged again", async () => {
+  test("gives a verdict for each lock and scenario, and stores histories that can be checked again", async () => {
     const cwd = folderForTest();
     const locks = ["--lock", "set-nx", "--lock", "broken-get-then-del"];
     const scenarios = ["--scenario", "slow-job", "--scenario", "delayed-delete"];
@@ -56,7 +56,7 @@ describe("harness matrix", () => {
     expect((JSON.parse(resumed.stdout) as MatrixResult).config).toEqual({ ...result.config, failOn: ["broke"] });
   });
 
-  test("a matrix in which nothing was judged is unknown, and says why", async () => {
+  test("is UNKNOWN, with the reason, if no scenario applies to the lock", async () => {
     const cwd = folderForTest();
     const { exitCode, stdout } = await startHarness(
       ["matrix", "--lock", "set-nx", "--scenario", "hole-1-of-5", "--reporter", "terminal"],
@@ -74,7 +74,7 @@ describe("harness matrix", () => {
     [["--shard", "3/2"], /write 2\/5/],
     [["--lock", "set-nx", "--lock", "set-nx"], /given twice/],
     [["--resume", "nowhere"], /There is no run at/],
-  ])("%j is refused before anything starts", async (args, message) => {
+  ])("rejects the arguments %j and writes no files", async (args, message) => {
     const cwd = folderForTest();
     const { exitCode, stderr } = await startHarness(["matrix", ...args], cwd);
     expect(exitCode).toBe(64);
@@ -82,7 +82,7 @@ describe("harness matrix", () => {
     expect(readdirSync(cwd)).toEqual([]);
   });
 
-  test("--dry-run shows every cell's faults and conditions and starts nothing; shards are parts of the whole", async () => {
+  test("lists the planned faults with --dry-run, and plans half of the cells with --shard 1/2", async () => {
     const cwd = folderForTest();
     const args = ["matrix", "--dry-run", "--lock", "set-nx", "--seed", "1"];
     const [whole, half] = await Promise.all([startHarness(args, cwd), startHarness([...args, "--shard", "1/2"], cwd)]);
@@ -92,7 +92,7 @@ describe("harness matrix", () => {
     expect(readdirSync(cwd)).toEqual([]);
   });
 
-  test("Ctrl-C keeps what was found and leaves nothing behind; --resume runs the rest and nothing twice", async () => {
+  test("keeps finished cells after Ctrl-C, and runs only the remaining ones with --resume", async () => {
     const cwd = folderForTest();
     const scenarios = ["script-flush", "kill-holder", "slow-job"].flatMap((name) => ["--scenario", name]);
     const harness = startHarness(["matrix", "--lock", "set-nx", ...scenarios, "--side-by-side", "1"], cwd);
@@ -121,7 +121,7 @@ describe("harness matrix", () => {
   });
 });
 
-test("parts of a matrix are one table, with every cell's history; one that ran twice is a conflict", async () => {
+test("harness merge combines matrix shards with their histories, and rejects a cell that appears in two shards", async () => {
   const cwd = folderForTest();
   const of = ["--lock", "set-nx", "--scenario", "slow-job,delayed-delete", "--seed", "3"];
   const part = (number: number, out: string) =>
@@ -139,7 +139,7 @@ test("parts of a matrix are one table, with every cell's history; one that ran t
   expect(result.shards?.map(({ shard }) => shard)).toEqual(["1/2", "2/2"]);
   const latest = join(cwd, "harness-results", "latest");
   expect(readdirSync(join(latest, "cells"))).toHaveLength(2);
-  // As any other matrix, it can be judged again from its histories.
+  // `harness check` can judge the merged matrix again from its histories.
   const again = matrixResultSchema.parse(JSON.parse((await startHarness(["check", "--json"], cwd)).stdout));
   expect(again.cells.map(({ verdict }) => verdict)).toEqual(["broke", "held"]);
 

@@ -8,7 +8,7 @@ import { folderForTest, startHarness } from "../support/run-harness.ts";
 const campaign = ["converge", "--crdt", "row-lww,document", "--schedules", "50", "--seed", "7", "--threads", "1"];
 const parse = (text: string): ConvergeResult => convergeResultSchema.parse(JSON.parse(text));
 
-test("parts of a campaign, merged from the artifacts of a CI, are the whole", async () => {
+test("merging a convergence search's shards from CI artifacts gives the unsharded result", async () => {
   const cwd = folderForTest();
   const whole = parse((await startHarness([...campaign, "--json"], cwd)).stdout);
   await Promise.all(
@@ -55,7 +55,7 @@ test.each([
   [["matrix", "--shard", "1/2"], "Give every shard the same --seed"],
   [["converge", "--shard", "1/2"], "Give every shard the same --seed"],
   [["converge", "--shard", "1/2", "--seed", "7", "--zoo"], "cannot be sharded"],
-])("%j is refused", async (args, message) => {
+])("the invalid shard or merge command %j exits with 64 and writes no files", async (args, message) => {
   const cwd = folderForTest();
   const { stderr, exitCode } = await startHarness(args, cwd);
   expect(stderr).toContain(message);
@@ -63,7 +63,7 @@ test.each([
   expect(readdirSync(cwd)).toEqual([]);
 });
 
-test("a whole campaign is no part of one", async () => {
+test("harness merge rejects a result that is not a shard", async () => {
   const cwd = folderForTest();
   await startHarness(["converge", "--schedules", "20", "--seed", "7"], cwd);
   const { stderr, exitCode } = await startHarness(["merge", "harness-results"], cwd);
@@ -71,7 +71,7 @@ test("a whole campaign is no part of one", async () => {
   expect(exitCode).toBe(64);
 });
 
-test("lock runs are no parts of a whole: refused, with what there is instead", async () => {
+test("harness merge rejects lock results and suggests harness worker --join", async () => {
   const cwd = folderForTest();
   for (const name of ["one", "two"]) {
     mkdirSync(join(cwd, name));

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { armOf, ROUNDS_ONLY, runLock } from "../support/run-harness.ts";
 
-// The checker under test: a lock that cannot be wrong, under trouble enough to break others.
-test("no check finds anything against the mutex server, whatever happens to workers, network and Redis", async () => {
+// Tests the checks for false positives, with a lock that is correct by construction and faults that break other locks.
+test("the known-correct mutex server gets no false findings under worker, network and Redis faults", async () => {
   const trouble = [
     "jitter(base=0.2ms, p99=3ms)",
     "redis-pause(at=1s, for=1.5s)",

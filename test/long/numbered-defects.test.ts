@@ -26,7 +26,7 @@ const listCommands = ({ stdout }, label) =>
     line.split(" "),
   );
 
-test("accepting a deliberate choice by its number leaves the bug beside it, in both commands", async () => {
+test("accepting one numbered lock defect leaves the other failing, across harness lock and harness explore", async () => {
   const { harness, explore, lock } = testLock("counter, fails open");
   const first = await lock("1");
   expect(listTitles(first)).toEqual([
@@ -45,7 +45,7 @@ test("accepting a deliberate choice by its number leaves the bug beside it, in b
   expect(third.exitCode, third.stdout).toBe(0);
 });
 
-test("calls that hang in acquire and in release are one defect, which one entry covers, and which the advice fixes", async () => {
+test("hangs in acquire and release are reported as one defect, which can be accepted once or fixed as advised", async () => {
   const { harness, explore } = testLock("forgets");
   const first = await explore("1");
   expect(listTitles(first)).toEqual([expect.stringContaining("did not return in time")]);
@@ -56,7 +56,7 @@ test("calls that hang in acquire and in release are one defect, which one entry 
   expect((await testLock("forgets, timeout").explore("1")).exitCode).toBe(0);
 });
 
-test("a lock that ignores a refusal has one defect, whoever owns the key", async () => {
+test("a lock that ignores a refused acquire is reported with exactly one defect", async () => {
   expect(listTitles(await testLock("ignores refusal").explore("1"))).toHaveLength(1);
 });
 
@@ -72,7 +72,7 @@ function testWorker(options, ...args) {
   };
 }
 
-test("a worker's duplicate can be accepted by its number, or fixed as advised", async () => {
+test("a duplicate-job finding no longer fails the run once it is accepted by number or fixed as advised", async () => {
   const options = ["--guarantee", "at-most-once", "--only-faults", "worker-kill", "--schedules", "25"];
   const { harness, search } = testWorker(options);
   const first = await search("1");
@@ -86,7 +86,7 @@ test.each([
   ["explore", "SIGINT", /Found: /, () => testLock("counter").explore("1", "100000")],
   ["lock", "SIGTERM", /Found: /, () => testLock("counter").lock("1")],
   ["app --virtual", "SIGTERM", /Found.*done twice/, () => testWorker(["--time", "10m"]).search("1")],
-])("%s prints what it has confirmed when it gets %s", async (_, signal, announcement, start) => {
+])("harness %s prints the defects confirmed so far when it receives %s", async (_, signal, announcement, start) => {
   const run = start();
   let heard = "";
   run.stderr.on("data", (chunk) => {

@@ -4,8 +4,8 @@ import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { canBeAlone, lockAlone } from "../support/one-loopback-address.ts";
 import { folderForTest, latestRun, ROUNDS_ONLY } from "../support/run-harness.ts";
 
-describe.runIf(canBeAlone())("a system with one loopback address", () => {
-  test("jobs flow, and a fault still meets the client that it is aimed at and no other", async () => {
+describe.runIf(canBeAlone())("harness lock on a machine with only one loopback address", () => {
+  test("injects a fault into only the targeted client", async () => {
     const cwd = folderForTest();
     const faults = "error-reply(command=SET, error=OOM, target=client:1-node:1, for=1s)";
     const { stdout, stderr } = await lockAlone(
@@ -24,7 +24,7 @@ describe.runIf(canBeAlone())("a system with one loopback address", () => {
     expect([...new Set(refusedWorkers)]).toEqual([1]);
   });
 
-  test("faults on the connections of replicas and sentinels are refused, with the reason", async () => {
+  test("rejects faults on replication links, and explains why", async () => {
     const args = ["--topology", "replicated", "--duration", "1s", ROUNDS_ONLY, "--faults", "redis-failover(at=0.2s)"];
     const { exitCode, stderr } = await lockAlone(args, folderForTest());
     expect({ exitCode, stderr }).toEqual({ exitCode: 69, stderr: expect.stringMatching(/one loopback address/) });

@@ -8,7 +8,7 @@ import { project } from "../support/simulations/project.ts";
 
 vi.setConfig({ testTimeout: 900_000 });
 
-/** Stands for the user's own database, and counts who comes. */
+/** Creates a project whose settings point to a decoy for the user's database, which counts connections. */
 async function projectWithOwnServer(files) {
   let connections = 0;
   const server = net.createServer((socket) => {
@@ -44,14 +44,14 @@ await client.end();`;
 const COMMON = ["app", "--workers", "1", "--jobs", "2", "--faults", "none", "--request", "POST /{id}"];
 const start = (cwd, ...options) => startHarness([...COMMON, ...options, "--", "node", "server.mjs"], cwd);
 
-test("a migration and a real program reach the private server through a variable of .env", async () => {
+test("a database URL in .env is redirected to Holdfast's PostgreSQL for both the migration and the program", async () => {
   const { cwd, countConnections } = await projectWithOwnServer({ "migrate.mjs": migrate("process.loadEnvFile()") });
   const run = await start(cwd, "--listen", "0", "--postgres", "node migrate.mjs");
   expect(run.exitCode, run.stderr).toBe(0);
   expect(countConnections()).toBe(0);
 });
 
-test("a migration that lets .env win is stopped before it connects", async () => {
+test("a migration that overrides its environment from .env is stopped before it reaches the user's database", async () => {
   const load = 'Object.assign(process.env, parseEnv(readFileSync(".env", "utf8")))';
   const { cwd, countConnections } = await projectWithOwnServer({ "migrate.mjs": migrate(load) });
   const run = await start(cwd, "--virtual", "--postgres", "node migrate.mjs");
@@ -60,14 +60,14 @@ test("a migration that lets .env win is stopped before it connects", async () =>
   expect(countConnections()).toBe(0);
 });
 
-test("a real run stops if its program never reaches the private server", async () => {
+test("harness app --postgres exits with 64 if the program never connects to Holdfast's PostgreSQL", async () => {
   const { cwd } = await projectWithOwnServer({});
   const run = await start(cwd, "--listen", "0", "--postgres", "empty", "--env", "NO_SQL=1");
   expect(run.exitCode).toBe(64);
   expect(run.stderr).toMatch(/never\s+connected/);
 });
 
-test("Ctrl-C ends a setup command", async () => {
+test("Ctrl-C interrupts a hanging --postgres setup command", async () => {
   const { cwd } = await projectWithOwnServer({});
   const run = start(cwd, "--virtual", "--postgres", "touch began; sleep 3600");
   await vi.waitFor(() => expect(existsSync(join(cwd, "began"))).toBe(true), { timeout: 600_000 });
@@ -75,7 +75,7 @@ test("Ctrl-C ends a setup command", async () => {
   expect((await run).stdout).toContain("INTERRUPTED");
 });
 
-test("a real run that also writes to a Redis from its own settings is stopped, and does not pass", async () => {
+test("harness app stops a program with a hard-coded Redis address before it sends anything there", async () => {
   let received = "";
   const own = net.createServer((socket) => socket.on("error", () => {}).on("data", (bytes) => (received += bytes)));
   await once(own.listen(0, "127.0.0.1"), "listening");

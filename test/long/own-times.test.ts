@@ -10,17 +10,25 @@ test.each([
   ["ttlMs: 30000", ["--renews"], ["renewal"]],
   ["ttlMs, tries: 10", [], []],
   ["ttlMs, tries: 150, forgets: true", [], ["release"]],
-])("a lock that waits, with { %s } and %j, violates %j", async (options, flags, violated) => {
-  const lock = ["--lock", resolve("test/fixtures/locks/waiting.mjs"), "--call", `withLock(name, work, { ${options} })`];
-  const { stdout } = await startHarness(
-    ["explore", ...lock, ...flags, "--seed", "1", "--time", "1ms", "--json"],
-    folderForTest(),
-  );
-  const others = JSON.parse(stdout).properties.filter(({ state }) => state !== "held");
-  expect(others).toMatchObject(violated.map((name) => ({ name, state: "violated" })));
-});
+])(
+  "a blocking lock with the options { %s } and the flags %j violates exactly the properties %j",
+  async (options, flags, violated) => {
+    const lock = [
+      "--lock",
+      resolve("test/fixtures/locks/waiting.mjs"),
+      "--call",
+      `withLock(name, work, { ${options} })`,
+    ];
+    const { stdout } = await startHarness(
+      ["explore", ...lock, ...flags, "--seed", "1", "--time", "1ms", "--json"],
+      folderForTest(),
+    );
+    const others = JSON.parse(stdout).properties.filter(({ state }) => state !== "held");
+    expect(others).toMatchObject(violated.map((name) => ({ name, state: "violated" })));
+  },
+);
 
-test("a job that went back to the queue is not lost while all workers wait for a long lease", async () => {
+test("a requeued job is not reported as lost while all workers wait for a lock with a long TTL", async () => {
   const lock = [
     "--lock",
     resolve("test/fixtures/locks/waiting.mjs"),
@@ -35,7 +43,7 @@ test("a job that went back to the queue is not lost while all workers wait for a
 });
 
 test.each([5_000, 50_000, 500_000])(
-  "a plain DEL after a failed release is found with a lease of %i ms",
+  "harness explore finds a lock that falls back to an unchecked DEL after a failed release (TTL %i ms)",
   async (ttlMs) => {
     const call = `withLock(name, work, { ttlMs: ${ttlMs}, tries: 0, forces: true })`;
     const { stdout } = await startHarness(
@@ -59,13 +67,16 @@ test.each([5_000, 50_000, 500_000])(
   },
 );
 
-test.each([5_000, 50_000])("a pause that outlasts a renewed lease of %i ms is reported as a limit", async (ttlMs) => {
-  const call = `withLock(name, work, { ttlMs: ${ttlMs}, renews: true })`;
-  const lock = ["--lock", resolve("test/fixtures/locks/waiting.mjs"), "--call", call];
-  const { stdout, exitCode } = await startHarness(
-    ["explore", ...lock, "--seed", "1", "--time", "1ms"],
-    folderForTest(),
-  );
-  expect(stdout).toContain("Not guaranteed: mutual exclusion if a job or a pause outlasts the TTL.");
-  expect(exitCode).toBe(0);
-});
+test.each([5_000, 50_000])(
+  "a worker pause longer than a renewing lock's %i ms TTL is reported as 'not guaranteed', not as a failure",
+  async (ttlMs) => {
+    const call = `withLock(name, work, { ttlMs: ${ttlMs}, renews: true })`;
+    const lock = ["--lock", resolve("test/fixtures/locks/waiting.mjs"), "--call", call];
+    const { stdout, exitCode } = await startHarness(
+      ["explore", ...lock, "--seed", "1", "--time", "1ms"],
+      folderForTest(),
+    );
+    expect(stdout).toContain("Not guaranteed: mutual exclusion if a job or a pause outlasts the TTL.");
+    expect(exitCode).toBe(0);
+  },
+);

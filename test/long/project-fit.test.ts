@@ -83,19 +83,22 @@ test.each([
   ["a shared PORT", 2, 'await post("/votes", String(env.PORT))', undefined, []],
   ["a start that outlasts a test", 2, `${OWN_DATABASE} await post("/votes")`, SLOW_START, ["--env", "LIMIT_MS=7000"]],
   ["sessions in memory", 2, 'await post("/login"); await post("/votes")', undefined, ["--env", "NEEDS_SESSION=1"]],
-])("the race is found despite %s, in %i runs of the tests", async (_, runs, tests, server, flags) => {
-  const { status, routes, leftOut, testRuns } = await start(tests, server, ...flags).finish();
-  expect([status, testRuns]).toEqual(["failed", runs]);
-  expect(routes).toMatchObject([{ route: "POST /votes", grade: "wrong data" }]);
-  expect(leftOut.join()).not.toContain("that failed");
-});
+])(
+  "harness app --tests finds a race despite %s, and runs the user's suite %i times",
+  async (_, runs, tests, server, flags) => {
+    const { status, routes, leftOut, testRuns } = await start(tests, server, ...flags).finish();
+    expect([status, testRuns]).toEqual(["failed", runs]);
+    expect(routes).toMatchObject([{ route: "POST /votes", grade: "wrong data" }]);
+    expect(leftOut.join()).not.toContain("that failed");
+  },
+);
 
-test("two successes of a request that only sets a state are a warning", async () => {
+test("two concurrent successes of a request that only sets a state give a warning, not a failure", async () => {
   const { status, warnings } = await start('await post("/star")').finish();
   expect([status, warnings]).toEqual(["passed", [expect.stringMatching(/^POST .star: .* both succeeded.* 409/)]]);
 });
 
-test("the likeliest race comes first and is printed immediately, and Ctrl-C ends with FAILED and the table", async () => {
+test("--tests tries the likeliest race first, prints it immediately, and still reports FAILED after Ctrl-C", async () => {
   const { cwd, child, finish } = start(
     'await post("/notes"); await post("/votes")',
     undefined,

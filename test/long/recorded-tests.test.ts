@@ -7,7 +7,7 @@ import { project } from "../support/simulations/project.ts";
 
 const read = (name) => readFileSync(join(import.meta.dirname, "../fixtures/parallel-tests", name), "utf8");
 
-test("long polls, streams and requests at once pass, and routes that never ran alone are graded", async () => {
+test("--tests records a suite with long polls, streams and concurrent requests, and grades each route", async () => {
   const { run } = makeService({ "server.mjs": read("server.mjs"), "tests.mjs": read("tests.mjs") });
   const { routes, said } = await run("--tests", "node tests.mjs", "--workers", "1", ...NO_FAULTS);
   expect(routes?.map(({ route, grade }) => `${route}: ${grade}`).sort() ?? said).toEqual([
@@ -28,7 +28,7 @@ await send("/orders", { headers });
 await send("/tags", { headers });
 writeFileSync("ended", "");`;
 
-test("a replay ends the tests at its request, and knows the bookkeeping that later ones have shown", async () => {
+test("replaying a --tests finding stops the suite at the failing request, and still ignores bookkeeping columns", async () => {
   const { run, cwd, harness } = makeService({ "tests.mjs": WRITE_THEN_READ });
   const { counterexample } = await run("--tests", "node tests.mjs", "--workers", "1", ...NO_FAULTS);
   expect(counterexample.message).toContain("accounts.cents");
@@ -46,7 +46,7 @@ test("a replay ends the tests at its request, and knows the bookkeeping that lat
   expect(await replay(rest)).toEqual([1, false, true]);
 });
 
-test("a single-use request is tested, though it changes only a token or a key", async () => {
+test("--tests checks single-use requests for races even if they change only a token or a key", async () => {
   const tests = `for (const route of ["/login", "/refresh", "/redeem"])
     await fetch(process.env.BASE_URL + route, { method: "POST", body: '{"token":"ann"}' });`;
   const { routes } = await makeService({ "tests.mjs": tests }).run("--tests", "node tests.mjs", ...NO_FAULTS);
@@ -57,7 +57,7 @@ test("a single-use request is tested, though it changes only a token or a key", 
   ]);
 });
 
-test("the table names the routes for which the time was too short", async () => {
+test("--tests lists routes as untested and exits with 2 when --time runs out", async () => {
   const { run } = makeService({ "tests.mjs": WRITE_THEN_READ });
   const { exitCode, routes } = await run("--tests", "node tests.mjs", "--workers", "1", "--time", "1s");
   expect([exitCode, routes.map(({ grade }) => grade)]).toEqual([2, ["left out", "left out"]]);
@@ -98,14 +98,14 @@ function runInPackage(files, path) {
   return startHarness(["app", ...flags, "--tests", `node tests.mjs ${path}`, "--", "node", "server.mjs"], cwd);
 }
 
-test("failed tests are counted, and the setup runs in the current folder", async () => {
+test("--tests reports how many of the user's tests failed, and runs the migration in the current folder", async () => {
   const files = { "api/migrate.mjs": MIGRATION, "migrate.mjs": "throw 1" };
   const { exitCode, stdout, stderr } = await runInPackage(files, "/api/tags");
   expect(exitCode, stderr).toBe(0);
   expect(JSON.parse(stdout).leftOut).toContain("the remaining requests of 2 tests that failed");
 });
 
-test("a setup of the package's folder still works, and tests with other paths are told so", async () => {
+test("--tests finds a migration in the package root, and exits with 64 if no URL prefix fits the suite's requests", async () => {
   const { exitCode, stderr } = await runInPackage({ "migrate.mjs": MIGRATION }, "/labels");
   expect([exitCode, stderr.replaceAll(/\s+/g, " ")]).toEqual([
     64,

@@ -1,4 +1,4 @@
-// The fault `redeliver`: a job comes twice, or before the request that has added it has ended.
+// Tests the `redeliver` fault, which delivers a job twice, and jobs that run before the request that enqueued them ends.
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -60,7 +60,7 @@ async function run(variables, flags = [...ONLY, ...WORKER], moreSql = "") {
 const LEASE = `"idempotent" breaks if the job's lease expires`;
 const DEATH = '"idempotent" breaks if a worker dies after another has skipped its job';
 
-describe("a job of --start", () => {
+describe("delivering a queued job twice", () => {
   test.each([
     ["QUEUE=list STYLE=lock-only", /^Redelivered after it finished, the job.*not a later redelivery/s],
     [
@@ -72,7 +72,7 @@ describe("a job of --start", () => {
     ["QUEUE=table STYLE=check", /^Two workers .* twice in labels.*No lock keeps the second worker out/s],
     ["QUEUE=listen STYLE=one-statement", /^Two workers .* twice in labels/],
     ["QUEUE=bullmq STYLE=count-in-redis", /^Two workers .* left Redis labels at 2 instead of 1/],
-  ])("fails with %s", async (variables, story) => {
+  ])("fails the non-idempotent worker %s, and explains why", async (variables, story) => {
     const { exitCode, said, counterexample, further } = await run(variables);
     expect(exitCode, said).toBe(1);
     expect(counterexample.message).toMatch(story);
@@ -89,7 +89,7 @@ describe("a job of --start", () => {
     ["QUEUE=list STYLE=wait-for-lock", [LEASE]],
     // The pause outlasts this lease many times.
     ["QUEUE=table STYLE=wait-for-lock LEASE_MS=700", [LEASE]],
-  ])("passes with %s, within its limits", async (variables, expected) => {
+  ])("passes the idempotent worker %s, and lists what is not guaranteed", async (variables, expected) => {
     const { exitCode, said, limits } = await run(variables);
     expect([exitCode, limits], said).toEqual([0, expected]);
   });
@@ -112,16 +112,19 @@ create trigger note after ${events} on jobs for each row execute function note()
     ["STYLE=sets", 0],
     ["STYLE=adds-once", 0],
     ["STYLE=adds-with-guarded-ack", 0],
-  ])("a table that is also the queue has its data compared: %s", async (variables, expected) => {
-    const table = `create table refunds (shop int, id int, primary key (shop, id), done bool default false, tries int default 0,
+  ])(
+    "detects a double update in a table that is also the queue, and only then fails (%s)",
+    async (variables, expected) => {
+      const table = `create table refunds (shop int, id int, primary key (shop, id), done bool default false, tries int default 0,
   lease timestamptz default '2000-01-01', updated_at timestamptz, paid int default 0, is_paid bool default false,
   cents int generated always as (paid * 100) stored);`;
-    const worker = ["--start", "node refunds.mjs {id}", "--", "node", "refunds.mjs"];
-    const { exitCode, said, counterexample, leftOut } = await run(variables, [...ONLY, ...worker], table);
-    expect(exitCode, said).toBe(expected);
-    expect(leftOut.join()).toContain("(refunds except paid");
-    if (expected) expect(counterexample.message).toContain("refunds.paid at 20 instead of 10");
-  });
+      const worker = ["--start", "node refunds.mjs {id}", "--", "node", "refunds.mjs"];
+      const { exitCode, said, counterexample, leftOut } = await run(variables, [...ONLY, ...worker], table);
+      expect(exitCode, said).toBe(expected);
+      expect(leftOut.join()).toContain("(refunds except paid");
+      if (expected) expect(counterexample.message).toContain("refunds.paid at 20 instead of 10");
+    },
+  );
 
   const PIPELINED = [...ONLY, "--start", "node pipelined.mjs {id}", "--", "node", "pipelined.mjs"];
 
@@ -140,7 +143,7 @@ create trigger note after ${events} on jobs for each row execute function note()
     expect([exitCode, said]).toEqual([2, expect.stringContaining("the pause made it time out")]);
   });
 
-  test("a limit is a violation if its fault is named, and a repeat is none if the guarantee allows it", async () => {
+  test("fails on an expired lease if worker-stop is requested, and allows duplicates under at-least-once", async () => {
     const named = await run("STYLE=lock-and-check", ["--only-faults", "redeliver,worker-stop", ...WORKER]);
     expect([named.exitCode, named.counterexample?.message]).toEqual([1, expect.stringContaining("had expired")]);
     const allowed = await run("STYLE=check", [...ONLY, "--guarantee", "at-least-once", ...WORKER]);
@@ -153,7 +156,7 @@ create trigger note after ${events} on jobs for each row execute function note()
   test.each([
     ["STYLE=call", 1],
     ["STYLE=call-with-key", 0],
-  ])("an outside call with %s gives the exit code %i", async (variables, expected) => {
+  ])("requires an idempotency key on external calls (%s exits with %i)", async (variables, expected) => {
     const { exitCode, said } = await run(variables, [...ONLY, "--scenario", "post.mjs", ...WORKER]);
     expect(exitCode, said).toBe(expected);
   });
@@ -162,7 +165,7 @@ create trigger note after ${events} on jobs for each row execute function note()
     ["STYLE=nothing", [], "The job changed no row"],
     ["QUEUE=elsewhere", ["--start-within", "20s"], "No worker took the job, which is waiting in letters"],
     ["STYLE=check", ["--workers", "1"], "No second worker took the job"],
-  ])("is UNKNOWN with %s %j", async (variables, flags, reason) => {
+  ])("is UNKNOWN if nothing could be tested (%s %j)", async (variables, flags, reason) => {
     const { exitCode, said } = await run(variables, [...ONLY, ...flags, ...WORKER]);
     expect([exitCode, said]).toEqual([2, expect.stringContaining(reason)]);
   });
@@ -172,12 +175,12 @@ create trigger note after ${events} on jobs for each row execute function note()
     ["STYLE=count-for-a-month", "left Redis quota at 2"],
     ["STYLE=count-beside-queue", "left Redis depot:total at 2"],
     ["STYLE=add-another", "left Redis letters at"],
-  ])("sees the harm beside right rows with %s", async (variables, harm) => {
+  ])("detects duplicated side effects that are delayed or stored in Redis (%s)", async (variables, harm) => {
     const { counterexample, said } = await run(variables, [...ONLY, "--bail", ...WORKER]);
     expect(counterexample?.message ?? said).toContain(harm);
   });
 
-  test("its finding replays, is accepted, and is gone for compare after the fix", async () => {
+  test("gives a finding that can be replayed and accepted, and that harness compare later shows as fixed", async () => {
     const { cwd, counterexample, id } = await run("QUEUE=list");
     const harness = (...args) => startHarness(args, cwd);
     const again = () => harness("app", "--postgres", "schema.sql", "--env", "QUEUE=list", ...ONLY, ...WORKER);
@@ -192,21 +195,21 @@ create trigger note after ${events} on jobs for each row execute function note()
   });
 });
 
-describe("a real run", () => {
+describe("the job redelivery test on real processes", () => {
   const EFFECT = ["--effect", "printed (\\S+)", "--listen", "0"];
   const trials = [
     "--skip-faults",
     "refuse,reset-handshake,redis-restart,postgres-restart,drop-idle,delay-request,managed-failover,redis-kill,worker-clock,worker-stop,worker-kill,reset,partition,redis-pause,worker-terminate",
   ];
 
-  test("begins with it, and fails on a queue that can deliver a job again", async () => {
+  test("runs before the other faults, and fails a non-idempotent BullMQ worker", async () => {
     const flags = [...EFFECT, "--bail", "--bullmq", "parcels", "--", "node", "depot.mjs"];
     const { kind, exitCode, said, redelivery, leftOut } = await run("QUEUE=bullmq STYLE=print-a-line", flags);
     expect([kind, exitCode, leftOut.at(-1)], said).toEqual(["app", 1, "all trials (--bail)"]);
     expect(redelivery.counterexample.message).toContain("its effect once too often");
   });
 
-  test("has a limit on a home-made queue, and goes on with the trials", async () => {
+  test("reports duplicates on a custom queue as 'not guaranteed', and lets the run continue", async () => {
     const effect = ["--effect-sql", "select parcel from labels", "--listen", "0"];
     const { limits, jobs, said } = await run("QUEUE=list STYLE=check", [...effect, ...trials, ...WORKER]);
     expect(limits, said).toEqual(['"idempotent" breaks if your queue delivers the job again']);
@@ -217,17 +220,17 @@ describe("a real run", () => {
     [[...EFFECT, "--scenario", "post.mjs", ...WORKER], "would call your real providers"],
     [[...ONLY, "--topology", "sentinel", ...WORKER], "a single Redis server"],
     [[...ONLY, "--request", "POST /orders", "--", "node", "depot.mjs"], "--start or --bullmq"],
-  ])("refuses %j", async (flags, reason) => {
+  ])("rejects the unsupported options %j", async (flags, reason) => {
     const { exitCode, stderr } = await run("STYLE=check", flags);
     expect([exitCode, stderr.replaceAll(/\s+/g, " ")]).toEqual([64, expect.stringContaining(reason)]);
   });
 });
 
-describe("the job of a request", () => {
+describe("a job enqueued by an HTTP request", () => {
   test.each([
     ["STYLE=check", "wrong data"],
     ["STYLE=claim", "held"],
-  ])("with %s has its row in the table of routes: %s", async (variables, grade) => {
+  ])("gets its own row in the route table (worker %s, grade '%s')", async (variables, grade) => {
     const { routes, said } = await run(`QUEUE=bullmq ${variables}`, [...ONLY, "--tests", "node tests.mjs", ...ROLES]);
     expect(Object.fromEntries(routes.map((row) => [row.route, row.grade])), said).toEqual({
       "POST /orders": "held",
@@ -246,13 +249,18 @@ describe("the job of a request", () => {
 test.concurrent.for([
   ["ship", "passed"],
   ["refund", "failed"],
-])("a queue that claims a job by raising its score delivers it twice: %s", async ([write, status], { expect }) => {
-  const work = { queue: "sorted set", store: "redis", steps: [[write], ["receipt"]], guarantee: "exactly-once" };
-  const { result } = await redeliverToWorker({ ...drawRecipe(1, 1), ...work });
-  expect(result.status, result.statusReason).toBe(status);
-});
+])(
+  "redelivery works on a sorted-set queue, and fails only a non-idempotent job (%s)",
+  async ([write, status], { expect }) => {
+    const work = { queue: "sorted set", store: "redis", steps: [[write], ["receipt"]], guarantee: "exactly-once" };
+    const { result } = await redeliverToWorker({ ...drawRecipe(1, 1), ...work });
+    expect(result.status, result.statusReason).toBe(status);
+  },
+);
 
-test.concurrent("a job without any check passes under at-least-once, with one limit", async ({ expect }) => {
+test.concurrent("a non-idempotent job passes under at-least-once, with one 'not guaranteed' note", async ({
+  expect,
+}) => {
   const work = { queue: "stream", store: "redis", steps: [["refund"]], checksReceipt: false };
   const { result } = await redeliverToWorker({ ...drawRecipe(1, 1), ...work, guarantee: "at-least-once" });
   expect([result.status, result.limits.length], result.statusReason).toEqual(["passed", 1]);

@@ -1,4 +1,4 @@
-// What the harness relies on in ioredis, and what those who write locks on it must know.
+// Pins the ioredis behaviour that Holdfast and lock authors rely on.
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { connect, createServer, type Socket } from "node:net";
@@ -27,7 +27,7 @@ afterAll(async () => {
 const connections = async () => ((await server.admin.client("LIST")) as string).trim().split("\n").length;
 
 describe("ioredis", () => {
-  it("says errors of a connection on standard error when nobody listens for them, and is silent otherwise", async () => {
+  it("logs connection errors to stderr only if there is no error listener", async () => {
     const said = vi.spyOn(console, "error").mockImplementation(() => {});
     onTestFinished(() => said.mockRestore());
     const port = await freePort();
@@ -41,7 +41,7 @@ describe("ioredis", () => {
     expect(said).toHaveBeenCalled();
   });
 
-  it("connects at once, unless it is told to be lazy: then with the first command", async () => {
+  it("connects immediately, or on the first command with lazyConnect", async () => {
     const before = await connections();
     const lazy = new Redis({ port: server.port, lazyConnect: true });
     const eager = new Redis({ port: server.port });
@@ -56,7 +56,7 @@ describe("ioredis", () => {
     expect(await connections()).toBe(before + 2);
   });
 
-  it("sends a command again by itself when the connection ends before its reply: INCR counts twice", async () => {
+  it("resends a command whose reply was lost in a disconnect, so INCR is applied twice", async () => {
     const { port, dropNextReply } = await relay();
     const client = new Redis({ port, retryStrategy: () => 10 });
     client.on("error", () => {});
@@ -66,7 +66,7 @@ describe("ioredis", () => {
     expect(await client.incr("counter")).toBe(2);
   });
 
-  it("with autoResendUnfulfilledCommands off, leaves such a command without any outcome: only a time limit ends it", async () => {
+  it("with autoResendUnfulfilledCommands off, never settles a command whose reply was lost, unless it has a timeout", async () => {
     for (const limit of [{}, { commandTimeout: 300 }]) {
       const { port, dropNextReply } = await relay();
       const client = new Redis({ port, retryStrategy: () => 10, autoResendUnfulfilledCommands: false, ...limit });
@@ -76,7 +76,7 @@ describe("ioredis", () => {
       dropNextReply();
       const outcome = client.incr("counter").catch((error: Error) => error.message);
       await new Promise((resolve) => client.once("ready", () => resolve(undefined)));
-      // Connected again, and answering: the command is forgotten, not late. It was applied anyway.
+      // The client has reconnected and works, so it has abandoned the INCR, which Redis did apply.
       expect(await client.get("counter")).toBe("1");
       if (limit.commandTimeout) expect(await outcome).toBe("Command timed out");
       else expect(await Promise.race([outcome, setTimeout(500, "nothing")])).toBe("nothing");
@@ -102,8 +102,8 @@ describe("ioredis", () => {
   });
 });
 
-describe("the client for looking after a server", () => {
-  it("gives a stopped server up after its time limit, and is well afterwards", async () => {
+describe("the Redis admin client", () => {
+  it("times out on a paused server, and works again once the server resumes", async () => {
     const client = adminClient({ port: server.port, commandTimeout: 200 });
     onTestFinished(() => client.disconnect());
     expect(await answers(client, 5_000)).toBe(true);
@@ -114,13 +114,13 @@ describe("the client for looking after a server", () => {
     expect(await answers(client, 5_000)).toBe(true);
   });
 
-  it("finds a server again after a restart", async () => {
+  it("reconnects after a server restart", async () => {
     await server.restart();
     expect(await answers(server.admin, 5_000)).toBe(true);
   });
 });
 
-/** Passes everything on to the server, and can end the connection instead of passing on the next reply. */
+/** Starts a TCP relay to Redis that can close the connection instead of forwarding the next reply. */
 async function relay() {
   const sockets: Socket[] = [];
   let dropping = false;

@@ -1,4 +1,4 @@
-// There is no container engine on every machine that runs the tests: a script that behaves like one stands in for it.
+// A stub script replaces the container engine, which not every test machine has.
 import { randomBytes } from "node:crypto";
 import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -30,7 +30,7 @@ beforeAll(async () => {
     system: {
       ...machine,
       env: { ...clean, PATH: join(engine, "path") },
-      // The engine's own programs come from the usual places.
+      // The stub engine needs the normal PATH for the programs that it calls.
       run: (file, args, options) => machine.run(file, args, { ...options, env: process.env }),
     },
     cache: join(engine, "cache"),
@@ -61,7 +61,7 @@ const processOf = async (server: { admin: { info(section: string): Promise<strin
   Number(/^process_id:(\d+)/m.exec(await server.admin.info("server"))?.[1]);
 
 describe.runIf(process.platform === "linux")("a Redis in a container", () => {
-  it("is found when there is nothing else, and its tools are scripts", async () => {
+  it("is used when no local Redis is found, and provides a working redis-cli", async () => {
     expect(redis).toMatchObject({ how: "container", container: { network: "host" } });
     const { stdout, exitCode } = await thisMachine().run(redis.cli!, ["--version"]);
     expect([exitCode, stdout]).toEqual([0, expect.stringContaining(redis.version)]);
@@ -86,7 +86,7 @@ describe.runIf(process.platform === "linux")("a Redis in a container", () => {
     });
   });
 
-  it("does not outlive its run, though it is no child of it and does not know its id", async () => {
+  it("is removed when the run ends, although it is not a child process of the run", async () => {
     let pid = 0;
     await withServer(async (server) => {
       pid = await processOf(server);
@@ -97,7 +97,7 @@ describe.runIf(process.platform === "linux")("a Redis in a container", () => {
     expect(readFileSync(join(engine, "calls"), "utf8")).toMatch(/^rm --force holdfast-test-/m);
   });
 
-  it("is missed when it ends by itself", async () => {
+  it("reports an unexpected exit with its log", async () => {
     await withServer(async (server) => {
       process.kill(await processOf(server), "SIGTERM");
       expect((await server.unplannedExit).log).toContain("bye bye");

@@ -15,9 +15,12 @@ test.each([
   ["passed", "--virtual --cores 1 --faults none"],
   ["passed", "--network private --workers 1 --jobs 5 --faults none"],
   ["failed", "--only-faults redeliver"],
-])("a queue in another database than REDIS_URL has %s with %s", async (status, flags) => {
-  const options = ["--json", "--bullmq", "mail", "--effect", "sent (\\S+)", ...flags.split(" ")];
-  const command = ["node", "--env-file=app.env", "worker.mjs"];
-  const { stdout, stderr } = await startHarness(["app", ...options, "--", ...command], project(FILES, ["bullmq"]));
-  expect(JSON.parse(stdout || "{}").status, stderr + stdout.slice(0, 3000)).toBe(status);
-});
+])(
+  "a BullMQ worker that uses a different Redis database than REDIS_URL gets the status %s with %s",
+  async (status, flags) => {
+    const options = ["--json", "--bullmq", "mail", "--effect", "sent (\\S+)", ...flags.split(" ")];
+    const command = ["node", "--env-file=app.env", "worker.mjs"];
+    const { stdout, stderr } = await startHarness(["app", ...options, "--", ...command], project(FILES, ["bullmq"]));
+    expect(JSON.parse(stdout || "{}").status, stderr + stdout.slice(0, 3000)).toBe(status);
+  },
+);

@@ -27,7 +27,7 @@ beforeAll(async () => {
 });
 afterAll(() => supervisor.close());
 
-/** A server that belongs to somebody else, as far as the run is concerned. */
+/** Starts a Redis server that the code under test treats as external. */
 async function foreign(
   config: RedisServerOptions["config"] = {},
   rest: Partial<RedisServerOptions> = {},
@@ -54,10 +54,10 @@ async function failure(...urls: string[]): Promise<Error> {
   );
 }
 
-describe("a server of somebody else", () => {
-  it("keeps every foreign key; its own are removed at each reset and at the end", async () => {
+describe("an external Redis server", () => {
+  it("keeps existing keys, while the run's keys are deleted on each reset and at the end", async () => {
     const server = await foreign();
-    // The second looks like the prefix to a careless pattern.
+    // A careless glob pattern would confuse the second key with the run's prefix.
     const others = ["theirs", "holdfast:test?run:x", "holdfast:test-run", "xholdfast:test-run:"];
     for (const key of others) await server.admin.set(key, "theirs");
     const topology = await connect(`redis://127.0.0.1:${server.port}`);
@@ -74,7 +74,7 @@ describe("a server of somebody else", () => {
     await expect(node!.pause()).rejects.toThrow("an external server");
   });
 
-  it("is used in its own database, the others are left alone", async () => {
+  it("is cleaned only in the database that its URL names", async () => {
     const server = await foreign();
     const three = new Redis({ host: server.host, port: server.port, db: 3 });
     onTestFinished(() => three.disconnect());
@@ -103,7 +103,7 @@ describe("a server of somebody else", () => {
     expect(await bySocket.nodes[0]?.admin.client("INFO")).toContain(`laddr=${socket}:0`);
   });
 
-  it("is behind the network that is given, a unix socket too", async () => {
+  it("is routed through the given proxy, even on a Unix socket", async () => {
     const server = await foreign({ unixsocket: join(folder, "n.sock") });
     const asked: unknown[] = [];
     const network = {
@@ -126,7 +126,7 @@ describe("a server of somebody else", () => {
     ]);
   });
 
-  it.runIf(hasOpenssl())("is reached over TLS when its authority is known, and refused when it is not", async () => {
+  it.runIf(hasOpenssl())("is reached over TLS only if its certificate authority is trusted", async () => {
     const [key, cert] = [join(folder, "key.pem"), join(folder, "cert.pem")];
     const subject = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1"];
     execFileSync(
@@ -155,8 +155,8 @@ describe("a server of somebody else", () => {
   });
 });
 
-describe("a server that cannot be used", () => {
-  it("is refused with the reason and without the password", async () => {
+describe("connecting to an unusable external Redis server", () => {
+  it("fails with the reason, without revealing the password", async () => {
     const closed = await foreign({ databases: "2" }, { password: "right" });
     const port = closed.port;
     const cases: [string, RegExp][] = [
@@ -174,21 +174,21 @@ describe("a server that cannot be used", () => {
     }
   });
 
-  it("is a replica, or part of a cluster", async () => {
+  it("fails for a replica or a cluster member", async () => {
     const [primary, replica, member] = await Promise.all([foreign(), foreign(), foreign({ "cluster-enabled": "yes" })]);
     await replica.admin.replicaof(primary.host, primary.port);
     expect((await failure(`redis://127.0.0.1:${replica.port}`)).message).toContain("it is a replica");
     expect((await failure(`redis://127.0.0.1:${member.port}`)).message).toContain("Redis Cluster");
   });
 
-  it("answers nothing: the time to connect is limited", async () => {
+  it("times out and suggests TLS if the server never answers", async () => {
     const silent = await listening(createServer(() => {}));
     expect((await failure(`redis://127.0.0.1:${silent}`)).message).toContain(
       "no answer within 2 s; if the server requires TLS, use rediss://",
     );
   });
 
-  it("is named twice", async () => {
+  it("fails if two URLs name the same server", async () => {
     const error = await failure("redis://127.0.0.1:7000/1", "redis://:x@127.0.0.1:7000/2");
     expect(error).toBeInstanceOf(UsageError);
     expect(error.message).toContain("redis://:***@127.0.0.1:7000/2 twice");
@@ -196,7 +196,7 @@ describe("a server that cannot be used", () => {
 });
 
 describe("deleteOwnKeys", () => {
-  it("takes a prefix as it is written, and refuses one that could be anybody's", async () => {
+  it("treats glob characters in the prefix literally, and rejects an empty prefix", async () => {
     const server = await foreign();
     await server.admin.mset("a*[b]:1", "x", "axxb:1", "x", "a*[b]:2", "x");
     expect(await deleteOwnKeys(server.admin, "a*[b]:")).toBe(2);

@@ -9,13 +9,13 @@ import { faketimeEnvironment } from "../../harness/redis/faketime.ts";
 import { startTopology } from "../../harness/redis/topologies/registry.ts";
 import { connect, fate, folder, inject, place, redis, supervisor, systemOf } from "../support/faulted-redis.ts";
 
-test("redis-misconf on a replica: it refuses writes, and lives on with what its primary sends", async () => {
+test("a replica keeps replicating during the redis-misconf fault, and resyncs after it", async () => {
   const topology = await startTopology.replicated({ redis, supervisor, folder: mkdtempSync(join(folder, "m-")) });
   const [primary, replica] = topology.nodes.map(({ direct }) => connect(direct)) as [Redis, Redis];
   const injection = await inject("redis-misconf", {}, 60_000, systemOf(topology), "node:2");
   await primary.set("lock:a", "token");
   await expect.poll(() => replica.get("lock:a")).toBe("token");
-  // What it must load anew meanwhile, it can load once it is healed.
+  // Restarting the primary forces a full resync, which the replica can complete once the fault is healed.
   await inject("redis-restart", {}, 60_000, systemOf(topology));
   await injection.heal();
   expect(topology.nodes[1]!.server!.alive).toBe(true);
@@ -27,7 +27,7 @@ test("redis-misconf on a replica: it refuses writes, and lives on with what its 
   await topology.stop();
 });
 
-test("redis-clock and redis-flush on a replica: its keys expire and go, and those of its primary do not", async () => {
+test("the redis-clock and redis-flush faults on a replica remove its keys but not the primary's", async () => {
   const topology = await startTopology.replicated({ redis, supervisor, folder: mkdtempSync(join(folder, "f-")) });
   const [primary, replica] = topology.nodes.map(({ direct }) => connect(direct)) as [Redis, Redis];
   await primary.set("lock:a", "token");
@@ -50,11 +50,11 @@ test("redis-clock and redis-flush on a replica: its keys expire and go, and thos
   await topology.stop();
 });
 
-test("redis-faketime: the server's own clock jumps, and runs fast", async () => {
+test("the redis-faketime fault shifts or accelerates the server's clock, so that keys expire early", async () => {
   const env = await faketimeEnvironment(redis, { supervisor });
   const topology = await startTopology.single({ redis, supervisor, folder: mkdtempSync(join(folder, "f-")), env });
   const moved = connect(place(topology));
-  /** Seconds between the server's clock and ours. A slow reply is no difference between clocks. */
+  /** The server's clock offset in seconds, excluding the reply's latency. */
   const offBy = async () => {
     const askedAtMs = Date.now();
     const serverMs = Number((await moved.time())[0]) * 1_000;
@@ -69,7 +69,7 @@ test("redis-faketime: the server's own clock jumps, and runs fast", async () => 
   await jump.heal();
   expect(Math.abs(await offBy())).toBeLessThan(2);
 
-  // By its own clock it would outlive the test.
+  // At normal clock speed, this key would outlive the test.
   await moved.set("lock:b", "first", "PX", 200_000, "NX");
   const fast = await inject("redis-faketime", { speed: 50 }, 60_000, systemOf(topology));
   expect(await moved.get("lock:b")).toBe("first");
@@ -80,7 +80,7 @@ test("redis-faketime: the server's own clock jumps, and runs fast", async () => 
 });
 
 test.runIf(process.getuid?.() === 0)(
-  "redis-disk-full: writes are refused, reads are not, and it recovers",
+  "the redis-disk-full fault rejects writes but not reads, until it is healed",
   async () => {
     const disk = join(folder, "disk");
     const { unmount } = await mountSmallDisk(disk, supervisor);
@@ -98,7 +98,7 @@ test.runIf(process.getuid?.() === 0)(
   },
 );
 
-test("redis-failover: the lock that was granted last is unknown to the new primary", async () => {
+test("the redis-failover fault loses a lock that was granted during the replication lag", async () => {
   const proxy = await startFaultProxy({ supervisor, seed: 1 });
   const network = { addNode: (node: Parameters<typeof proxy.addNode>[0]) => proxy.addNode(node), sourceAddress };
   const topology = await startTopology.replicated({
@@ -112,7 +112,7 @@ test("redis-failover: the lock that was granted last is unknown to the new prima
   await expect.poll(() => replica.get("lock:early")).toBe("token");
 
   const failing = inject("redis-failover", { lag: 3_000 }, 60_000, systemOf(topology, proxy));
-  // From then on the replica hears nothing.
+  // Wait until the proxy has cut off replication.
   await expect.poll(async () => (await proxy.stats()).faults.length).toBeGreaterThan(0);
   expect(await primary.set("lock:a", "first", "PX", 60_000, "NX")).toBe("OK");
   const injection = await failing;

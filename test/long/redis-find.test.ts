@@ -17,7 +17,7 @@ beforeEach(() => {
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
 });
 
-/** This machine without the Redis that may be installed on it: the programs of its PATH, but for those. */
+/** Describes this machine with the Redis programs removed from its PATH. */
 function withoutRedis(env: NodeJS.ProcessEnv = {}) {
   const programs = join(folder, "programs");
   if (!existsSync(programs)) linkProgramsWithoutRedis(programs);
@@ -31,8 +31,8 @@ async function until(fact: () => boolean): Promise<void> {
   while (!fact()) await new Promise((resolve) => setTimeout(resolve, 10));
 }
 
-describe.runIf(hasApt(thisMachine()))("a private copy from this system's packages", () => {
-  it("runs, with all its tools, and is there at once the next time", async () => {
+describe.runIf(hasApt(thisMachine()))("a private Redis installation made from apt packages", () => {
+  it("has a working server and tools, and is reused from the cache", async () => {
     const system = withoutRedis();
     const lines: string[] = [];
     const made = await findRedis({ system, cache, onProgress: (line) => lines.push(line) });
@@ -46,7 +46,7 @@ describe.runIf(hasApt(thisMachine()))("a private copy from this system's package
     expect(copies()).toHaveLength(1);
   });
 
-  it("is made without package lists, without writing to the system's", async () => {
+  it("works without apt package lists, and does not modify the system's lists", async () => {
     const lists = join(folder, "lists");
     mkdirSync(lists);
     writeFileSync(join(folder, "apt.conf"), `Dir::State::lists "${lists}";\n`);
@@ -56,7 +56,7 @@ describe.runIf(hasApt(thisMachine()))("a private copy from this system's package
     expect(copies()).toHaveLength(1);
   });
 
-  it("is whole or not there when the harness is killed in the middle, and the pieces go the next time", async () => {
+  it("is never left half-installed after a kill, and the next run removes its temporary files", async () => {
     const fixture = join(import.meta.dirname, "../fixtures/redis/find.ts");
     const child = spawn(process.execPath, ["--import", "jiti/register", fixture], {
       env: withoutRedis({ HOLDFAST_CACHE: cache }).env,
@@ -66,7 +66,7 @@ describe.runIf(hasApt(thisMachine()))("a private copy from this system's package
     const pieces = () => copies().filter((name) => name.includes(".making-"));
     const packages = () => pieces().some((name) => existsSync(join(cache, "redis", name, "packages")));
     await until(() => packages() || child.exitCode !== null);
-    // The group: apt-get would go on writing for a moment, as there is no supervisor here.
+    // Kill the whole process group, because no supervisor is here to stop apt-get.
     killProcessGroup(child);
     await until(() => child.exitCode !== null || child.signalCode !== null);
     if (pieces().length > 0) expect(copies()).toEqual(pieces());

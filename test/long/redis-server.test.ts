@@ -38,8 +38,8 @@ async function configOf(server: RedisServer, name: string): Promise<string> {
   return ((await server.admin.config("GET", name)) as string[])[1] ?? "(none)";
 }
 
-describe("a server of a run", () => {
-  it("is on loopback only, keeps nothing on disk, lets DEBUG through, and works in a folder of its own", async () => {
+describe("a Redis server started by Holdfast", () => {
+  it("binds to loopback, disables persistence, allows DEBUG and uses its own folder", async () => {
     const server = await start();
     expect(await server.ping()).toBe(true);
     expect(await configOf(server, "bind")).toBe("127.0.0.1");
@@ -54,13 +54,13 @@ describe("a server of a run", () => {
     expect(await server.admin.eval("return cjson.encode({1})", 0)).toBe("[1]");
   });
 
-  it("may be started many at a time, each on its own port", async () => {
+  it("gets a unique port when several start concurrently", async () => {
     const several = await Promise.all(Array.from({ length: 6 }, () => start()));
     expect(new Set(several.map(({ port }) => port)).size).toBe(6);
     expect(await Promise.all(several.map((server) => server.ping()))).toEqual(Array(6).fill(true));
   });
 
-  it("is paused: nothing answers, time goes on; and resumed", async () => {
+  it("does not answer while paused, and its keys still expire", async () => {
     const server = await start();
     await server.admin.set("key", "value", "PX", 50);
     await server.pause();
@@ -72,7 +72,7 @@ describe("a server of a run", () => {
     expect(await server.admin.get("key")).toBeNull();
   });
 
-  it("loses everything when it is killed and restarted, and its client finds it again", async () => {
+  it("loses its data when killed and restarted, and its admin client reconnects", async () => {
     const server = await start();
     await server.admin.set("key", "value");
     const before = server.pid;
@@ -84,14 +84,14 @@ describe("a server of a run", () => {
     expect(await server.admin.get("key")).toBeNull();
   });
 
-  it("is restarted out of a pause too", async () => {
+  it("can be restarted while paused", async () => {
     const server = await start();
     await server.pause();
     await server.restart();
     expect(await server.ping()).toBe(true);
   });
 
-  it("has nothing left to continue when it was killed out of the pause, before or meanwhile", async () => {
+  it("ignores resume() if it was killed while paused", async () => {
     const server = await start();
     await server.pause();
     await server.kill();
@@ -102,7 +102,7 @@ describe("a server of a run", () => {
     expect(server.alive).toBe(false);
   });
 
-  it("keeps what it has with an append-only file, unless it is to come back empty", async () => {
+  it("keeps its data across a restart with AOF, unless the restart asks to empty it", async () => {
     const server = await start({ persistence: "aof" });
     await server.admin.set("key", "value");
     await server.restart();
@@ -112,7 +112,7 @@ describe("a server of a run", () => {
     expect(readdirSync(server.folder, { recursive: true }).join()).toContain(".aof");
   });
 
-  it("comes back with other directives and another environment", async () => {
+  it("can restart with a different configuration and environment", async () => {
     const server = await start({ config: { maxclients: "50" } });
     await server.restart({ config: { maxclients: "60" }, env: { HOLDFAST_TEST: "seen" } });
     expect(await configOf(server, "maxclients")).toBe("60");
@@ -121,7 +121,7 @@ describe("a server of a run", () => {
     }
   });
 
-  it("is emptied of keys and of scripts", async () => {
+  it("loses all keys and scripts on flush()", async () => {
     const server = await start();
     await server.admin.set("key", "value");
     const script = (await server.admin.script("LOAD", "return 1")) as string;
@@ -130,7 +130,7 @@ describe("a server of a run", () => {
     expect(await server.admin.script("EXISTS", script)).toEqual([0]);
   });
 
-  it("tells of an exit that nobody had asked for, with its last words; not of one that was", async () => {
+  it("reports an unexpected exit with its log, but not a requested kill", async () => {
     const [dying, killed] = await Promise.all([start(), start()]);
     await killed.kill();
     process.kill(dying.pid!, "SIGTERM");
@@ -141,14 +141,14 @@ describe("a server of a run", () => {
     await expect(dying.pause()).rejects.toThrow("is not running");
   });
 
-  it("asks for a password everywhere when it is given one", async () => {
+  it("stays reachable across a restart when it has a password", async () => {
     const server = await start({ password: 'se "cr" et' });
     expect(await server.ping()).toBe(true);
     await server.restart();
     expect(await server.ping()).toBe(true);
   });
 
-  it("comes from its source address when it connects elsewhere", async () => {
+  it("uses its configured source address for outgoing connections", async () => {
     const primary = await start();
     const replica = await start({ sourceAddress: "127.0.2.7" });
     await replica.admin.replicaof(primary.host, primary.port);
@@ -163,7 +163,7 @@ describe("a server of a run", () => {
     expect(await sentinel.admin.call("SENTINEL", "MASTERS")).toEqual([]);
   });
 
-  it("says what the server said when it does not come up", async () => {
+  it("fails with the server's own error message if it cannot start", async () => {
     const failure = start({ config: { "no-such-directive": "1" } });
     await expect(failure).rejects.toThrow(UnavailableError);
     await expect(failure).rejects.toThrow(/no-such-directive/);
@@ -172,7 +172,7 @@ describe("a server of a run", () => {
     );
   });
 
-  it("takes another port when somebody is faster", async () => {
+  it("picks another port if its port is taken just before start-up", async () => {
     const thief = createServer();
     onTestFinished(() => void thief.close());
     let stolen = 0;
@@ -185,7 +185,7 @@ describe("a server of a run", () => {
     const slow = {
       ...redis,
       server: program,
-      // Read between the choice of the port and the start of the server.
+      // This getter runs after the port is chosen and before the server starts.
       get env() {
         if (stolen === 0) {
           const written = readFileSync(join(folder, name.replace(":", "-"), "redis.conf"), "utf8");
@@ -201,7 +201,7 @@ describe("a server of a run", () => {
     expect(await server.ping()).toBe(true);
   });
 
-  it("comes back on its port though that is taken for a moment", async () => {
+  it("restarts on the same port even if the port is briefly in use", async () => {
     const server = await start();
     await server.kill();
     const thief = createServer((socket) => socket.destroy());
@@ -213,7 +213,7 @@ describe("a server of a run", () => {
     expect(await server.ping()).toBe(true);
   });
 
-  it("does not outlive an orchestrator that is killed, stopped or not, and leaves no folder", async () => {
+  it("is removed with its folder when the main process is killed, even while paused", async () => {
     const fixture = join(import.meta.dirname, "../fixtures/redis/orchestrator.ts");
     const child = spawn(process.execPath, ["--import", "jiti/register", fixture, `${supervisor.runId}-child`], {
       stdio: ["ignore", "pipe", "inherit"],
@@ -222,7 +222,7 @@ describe("a server of a run", () => {
     const { pids, folder: theirs } = JSON.parse(line) as { pids: number[]; folder: string };
     expect(pids).toHaveLength(5);
     if (process.platform === "linux") {
-      // The mark by which the supervisor finds even a server that it was not told of.
+      // The run id in the environment lets the supervisor find servers that were never registered with it.
       const marks = pids.map((pid) =>
         readFileSync(`/proc/${pid}/environ`, "latin1").includes(`${supervisor.runId}-child`),
       );
@@ -233,7 +233,7 @@ describe("a server of a run", () => {
     while (existsSync(theirs)) await new Promise((r) => setTimeout(r, 10));
   });
 
-  it("is gone once it is stopped, which may be said twice", async () => {
+  it("exits on stop(), which is safe to call twice", async () => {
     const server = await start();
     const { pid } = server;
     await server.stop();

@@ -45,7 +45,7 @@ const keysOn = (topology: RunningTopology) => Promise.all(topology.nodes.map(({ 
 const rolesOn = (topology: RunningTopology) => Promise.all(topology.nodes.map(({ admin }) => roleOf(admin)));
 const primaryOf = ({ sentinelGroup }: RunningTopology) => sentinelGroup!.primary().catch(() => -1);
 
-/** A network that passes everything on, and knows who came to whom: `node:2>node:1`. */
+/** A network of plain TCP relays that records each connection's source and target, such as `node:2>node:1`. */
 function relays(): NodeNetwork & { seen: Set<string>; cut(name: string): void } {
   const seen = new Set<string>();
   const sockets = new Map<string, Set<Socket>>();
@@ -89,8 +89,8 @@ function relays(): NodeNetwork & { seen: Set<string>; cut(name: string): void } 
   };
 }
 
-describe.each(["single", "replicated", "sentinel", "redlock"] as const)("topology %s", (name) => {
-  it("is what its description says, empties itself, and comes back whole after a kill", async () => {
+describe.each(["single", "replicated", "sentinel", "redlock"] as const)("the Redis topology %s", (name) => {
+  it("starts its declared nodes, and reset() empties and restores them after a kill", async () => {
     const shape = topologyNamed(name)!;
     const topology = await start(name);
     expect(topology.nodes.map((node) => node.name)).toEqual(
@@ -114,7 +114,7 @@ describe.each(["single", "replicated", "sentinel", "redlock"] as const)("topolog
 });
 
 describe("a replicated topology", () => {
-  it("replicates through the network, each replica known by its source address and announced by its listener", async () => {
+  it("replicates through the proxy, and each replica announces its proxied address", async () => {
     const network = relays();
     const topology = await start("replicated", { network });
     const [primary, replica] = topology.nodes;
@@ -124,7 +124,7 @@ describe("a replicated topology", () => {
     expect(replica!.address.port).not.toBe(replica!.direct.port);
   });
 
-  it("promoted by hand, with its link cut, lacks what the primary took last", async () => {
+  it("loses the latest write when a disconnected replica is promoted", async () => {
     const network = relays();
     const topology = await start("replicated", { network });
     const [primary, replica] = topology.nodes;
@@ -143,7 +143,7 @@ describe("a replicated topology", () => {
   });
 });
 
-it("a replica that was killed comes back as a replica, a sentinel as one that watches", async () => {
+it("a restarted Redis replica resumes replication, and a restarted sentinel resumes monitoring", async () => {
   const topology = await start("sentinel");
   const { server } = topology.nodes[2]!;
   const sentinel = topology.sentinelGroup!.sentinels[0]!.server;
@@ -158,7 +158,7 @@ it("a replica that was killed comes back as a replica, a sentinel as one that wa
 });
 
 describe("a sentinel topology", () => {
-  it("fails over when the primary is killed: clients that ask the sentinels write on; reset brings node:1 back", async () => {
+  it("fails over when the primary is killed, lets clients keep writing, and restores the original primary on reset", async () => {
     const topology = await start("sentinel");
     const { sentinels, primaryName } = topology.sentinelGroup!;
     const client = new Redis({
@@ -186,7 +186,7 @@ describe("a sentinel topology", () => {
     expect(await topology.nodes[0]!.admin.get("again")).toBe("x");
   });
 
-  it("fails over when the primary is only unreachable, for sentinels and replicas, through the network", async () => {
+  it("fails over when the primary is alive but unreachable", async () => {
     const network = relays();
     const topology = await start("sentinel", { network });
     for (const link of [
@@ -201,13 +201,13 @@ describe("a sentinel topology", () => {
     expect(network.seen).not.toContain("other:1>node:1");
     network.cut("node:1");
     await until(async () => (await primaryOf(topology)) > 0);
-    // The old primary goes on as one: whoever still reaches it gets its answers.
+    // The old primary still acts as a primary for any client that can reach it.
     expect(await roleOf(topology.nodes[0]!.admin)).toBe("master");
     expect(topology.nodes[0]!.server!.alive).toBe(true);
   });
 });
 
-it("leaves nothing behind when one of its servers does not start", async () => {
+it("starting a Redis topology fails with the server's error if a node cannot start", async () => {
   const failing = start("redlock", { config: { "no-such-directive": "1" } });
   await expect(failing).rejects.toThrow("no-such-directive");
 });

@@ -80,21 +80,24 @@ const combinations = Object.keys(SUBJECTS).flatMap((subject) =>
   Object.keys(RUNNERS).map((runner) => [subject, runner]),
 );
 
-test.for(combinations)("%s: the test for %s is red while the bug is there", async ([subject, runner]) => {
-  const { files, emit, says } = SUBJECTS[subject];
-  const cwd = project({ "package.json": "{}", ...files(false) }, runner === "node:test" ? [] : [runner]);
-  const command = [...RUNNERS[runner], await emit(cwd, runner)];
-  const red = await node(cwd, command);
-  expect([red.exitCode, red.all]).toEqual([1, expect.stringContaining(says)]);
+test.for(combinations)(
+  "the regression test generated for a %s bug fails under %s until the bug is fixed",
+  async ([subject, runner]) => {
+    const { files, emit, says } = SUBJECTS[subject];
+    const cwd = project({ "package.json": "{}", ...files(false) }, runner === "node:test" ? [] : [runner]);
+    const command = [...RUNNERS[runner], await emit(cwd, runner)];
+    const red = await node(cwd, command);
+    expect([red.exitCode, red.all]).toEqual([1, expect.stringContaining(says)]);
 
-  // A green test of a lock or a simulation searches, so one runner is enough. Jest is the one with a sandbox.
-  if (runner !== "jest" && subject !== "replicas") return;
-  for (const [name, text] of Object.entries(files(true))) writeFileSync(join(cwd, name), text);
-  const green = await node(cwd, command);
-  expect(green.exitCode, green.all).toBe(0);
-});
+    // A passing lock or simulation test runs a slow search, so check it only in Jest, whose sandbox is the hardest case.
+    if (runner !== "jest" && subject !== "replicas") return;
+    for (const [name, text] of Object.entries(files(true))) writeFileSync(join(cwd, name), text);
+    const green = await node(cwd, command);
+    expect(green.exitCode, green.all).toBe(0);
+  },
+);
 
-test("the counterexample of a simulation is stored without a secret, and gets it back from the environment", async () => {
+test("a saved counterexample omits secrets, and its replay reads them from the environment", async () => {
   // A fault names the key of its command, unless the key looks like an id.
   const secret = "unguessablecounter";
   const env = { COUNTER_TOKEN: secret };

@@ -1,4 +1,4 @@
-// With `--tests`, routes share one wait for a repair, without losing a repair or a finding.
+// With `--tests`, all routes share one wait for background repair of partial writes. Sharing it must not change any verdict.
 import { expect, test } from "vitest";
 import { makeService } from "../fixtures/scenario/project.ts";
 
@@ -29,10 +29,13 @@ async function run(...flags) {
   return { failed, waits: stderr.match(/Waiting/g)?.length };
 }
 
-test("three routes that repair nothing wait once", async () => {
+test("three routes that leave partial writes all fail after a single shared wait for recovery", async () => {
   expect(await run()).toEqual({ failed: ["POST /a", "POST /b", "POST /c"], waits: 1 });
 });
 
-test.each([100, 8000])("a route that repairs its work after %i ms passes, and the others fail", async (ms) => {
-  expect((await run("--env", `REPAIR_MS=${ms}`)).failed).toEqual(["POST /b", "POST /c"]);
-});
+test.each([100, 8000])(
+  "a route that completes its partial write after %i ms passes, while routes that never do so fail",
+  async (ms) => {
+    expect((await run("--env", `REPAIR_MS=${ms}`)).failed).toEqual(["POST /b", "POST /c"]);
+  },
+);

@@ -4,12 +4,12 @@ import { exampleResults } from "../fixtures/results/all.ts";
 import { chromiumPath, withoutBrowser } from "../support/browser.ts";
 import { useReportPages } from "../support/report-pages.ts";
 
-/** What lies outside the window sideways and cannot be scrolled to. */
+/** A browser expression that lists the elements that overflow the viewport horizontally. */
 const cutOff = `[...document.querySelectorAll('main h1, main h2, main h3, main p, main figure')]
   .filter((one) => one.offsetParent && (one.getBoundingClientRect().right > innerWidth + 1 || one.getBoundingClientRect().left < 0))
   .map((one) => one.outerHTML.slice(0, 120))`;
 
-/** Texts of drawings that lie on each other or leave their drawing. */
+/** A browser expression that lists the chart labels that overlap each other or extend outside their chart. */
 const collisions = `[...document.querySelectorAll('main figure svg[role=img]')].filter((one) => one.getBoundingClientRect().width > 0).flatMap((svg) => {
   const frame = svg.getBoundingClientRect();
   const texts = [...svg.querySelectorAll('text')].map((one) => ({ said: one.textContent, box: one.getBoundingClientRect() })).filter(({ box }) => box.width > 0);
@@ -30,7 +30,7 @@ describe.skipIf(chromiumPath === undefined)(`the layout of each HTML report${wit
       { colorScheme: "light", width: 1440 },
       { colorScheme: "dark", width: 375 },
     ] as const)(
-      "is sound in $colorScheme at $width px: no error, no request, no serious fault, no overflow",
+      "renders in $colorScheme mode at $width px without errors, network requests, accessibility violations or overflow",
       async ({ colorScheme, width }) => {
         const { page, troubles } = await open(name, make(), { colorScheme, viewport: { width, height: 800 } });
         expect(await findSeriousFaults(page)).toEqual([]);
@@ -42,7 +42,7 @@ describe.skipIf(chromiumPath === undefined)(`the layout of each HTML report${wit
       },
     );
 
-    it("shows everything essential without JavaScript, and printed", async () => {
+    it("shows the verdict and details without JavaScript and in print", async () => {
       const { page } = await open(name, make(), { javaScriptEnabled: false });
       const result = make();
       const text = (await page.locator("body").textContent())?.replaceAll("\u00a0", " ");
@@ -56,7 +56,7 @@ describe.skipIf(chromiumPath === undefined)(`the layout of each HTML report${wit
       await page.setViewportSize({ width: 720, height: 1000 });
       expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(720);
       for (const details of (await page.locator("main details").all()).slice(0, 6)) {
-        // The list for phones is not on paper, where the table is.
+        // The mobile list is hidden in print, which shows the table instead.
         if (!(await details.isVisible())) continue;
         const [first] = await details.locator(":scope > :not(summary)").all();
         expect(await first?.isVisible(), (await details.textContent())?.slice(0, 200)).toBe(true);

@@ -1,4 +1,4 @@
-// One table of scenarios, which must get the same verdicts in virtual time and on warm processes.
+// Each scenario must get the same verdict in virtual time and on reused real processes.
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
@@ -9,7 +9,7 @@ const only = (fault) => ["--only-faults", fault, "--recover-within", "2s"];
 describe.each([
   ["in virtual time", VIRTUAL],
   ["on real processes", []],
-])("%s", (_, testbed) => {
+])("HTTP service scenarios %s", (_, testbed) => {
   test.each([
     ["later", NO_FAULTS, "Two concurrent calls of later left accounts.cents at 101 instead of 102."],
     ["extend", NO_FAULTS, "left accounts.paid_until at (now + "],
@@ -19,15 +19,18 @@ describe.each([
     ["transfer", only("reset"), "After a fault, transfer left accounts.cents"],
     ["graphql", only("reset"), "After a fault, graphql left accounts.cents at 100 instead of 101"],
     ["wedged", only("worker-kill"), "After a fault, wedged no longer works: it gets 409"],
-  ])("%s fails for its harm, and its fix passes", async (name, flags, harm) => {
-    const { play } = makeService();
-    const broken = await play(name, ...testbed, ...flags, "--bail");
-    expect(broken.counterexample?.message ?? broken.said).toContain(harm);
-    const fixed = await play(name, ...testbed, ...flags, ...FIXED);
-    expect(fixed.exitCode, fixed.said).toBe(0);
-  });
+  ])(
+    "the buggy endpoint '%s' fails with a description of the damage, and its fixed version passes",
+    async (name, flags, harm) => {
+      const { play } = makeService();
+      const broken = await play(name, ...testbed, ...flags, "--bail");
+      expect(broken.counterexample?.message ?? broken.said).toContain(harm);
+      const fixed = await play(name, ...testbed, ...flags, ...FIXED);
+      expect(fixed.exitCode, fixed.said).toBe(0);
+    },
+  );
 
-  test("the 422 of an optimistic lock is a warning, unless the refused request has left something", async () => {
+  test("a 422 from optimistic locking is only a warning, unless the rejected request wrote data", async () => {
     const { play } = makeService();
     const { exitCode, warnings } = await play("optimistic", ...testbed, ...NO_FAULTS, ...FIXED);
     expect([exitCode, warnings]).toEqual([
@@ -38,7 +41,7 @@ describe.each([
     expect(counterexample.message).toContain("stored the same row twice in orders");
   });
 
-  test("a link from an encoded mail leads to one finding, with its read and its write in two lanes", async () => {
+  test("a race behind an emailed link gives one finding, whose timeline shows both servers' reads and writes", async () => {
     const { play, cwd } = makeService();
     const { counterexample, further, said } = await play("mail", ...testbed, ...NO_FAULTS);
     expect(further).toBeUndefined();
@@ -55,7 +58,7 @@ describe.each([
     ]);
   });
 
-  test("a heartbeat is no effect, and a misspelt entry of ignore is named", async () => {
+  test("background heartbeat writes are ignored, and a misspelt ignore entry gives a warning", async () => {
     const beat = `BEAT_MS=${testbed === VIRTUAL ? 7_000 : 200}`;
     const { exitCode, said, warnings } = await makeService().play(
       "monitored",
@@ -69,14 +72,14 @@ describe.each([
     expect(warnings).toEqual([expect.stringContaining('"acounts"')]);
   });
 
-  test("an action or a read that never succeeds is not tested", async () => {
+  test("an action or observation that never succeeds is reported as not tested", async () => {
     const { exitCode, properties } = await makeService().play("refused", ...testbed, ...FIXED, ...NO_FAULTS);
     const untested = properties.filter(({ state }) => state === "not tested").map(({ name }) => name);
     expect(untested).toEqual(["refused: observe", "refused: missing"]);
     expect(exitCode).toBe(2);
   });
 
-  test("shards together try each pair once", async () => {
+  test("two shards together test each pair of actions exactly once", async () => {
     const { play, harness } = makeService();
     const folders = [];
     for (const shard of ["1/2", "2/2"])
@@ -88,7 +91,7 @@ describe.each([
   });
 });
 
-test("in virtual time, background work counts a minute after its answer, and a reservation may expire then", async () => {
+test("in virtual time, a race in work done a minute after the response fails, but an expiring reservation passes", async () => {
   const { play } = makeService();
   const flags = [...VIRTUAL, ...NO_FAULTS, "--env", "LATE_MS=60000"];
   expect((await play("later", ...flags)).exitCode).toBe(1);
@@ -107,7 +110,7 @@ test("a search that ends before each action was tried is UNKNOWN", async () => {
   expect([exitCode, said]).toEqual([2, expect.stringContaining("several: transfer")]);
 });
 
-test("a table with a journal gives the same verdicts, also in a replay on real processes", async () => {
+test("a 10,000-row table, whose changes are journaled, gives the same verdicts in virtual time and in a real replay", async () => {
   const schema = `${readFileSync("test/fixtures/scenario/schema.sql")} INSERT INTO accounts (cents) SELECT generate_series(1, 10000);`;
   const { play, harness } = makeService({ "schema.sql": schema });
   expect((await play("add", ...VIRTUAL, ...FIXED)).exitCode).toBe(0);

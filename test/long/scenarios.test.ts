@@ -31,13 +31,13 @@ const ONCE = `if (await redis.get("paid")) return;
 if (!(await charge()).ok) return 502;
 await redis.set("paid", 1);`;
 
-test("a race in the first trial does not hide a half-done request", async () => {
+test("a scenario search reports both a race and a non-atomic request in the same endpoint", async () => {
   const { text } = await run({ "server.mjs": serverWith(ONCE), "s.mjs": PAYS });
   expect(text).toContain("✗ serializable");
   expect(text).toContain("✗ atomic");
 });
 
-test("an error of an outside service that nobody reads is found, but not with --faults none", async () => {
+test("a scenario search finds an ignored error from an external service, except with --faults none", async () => {
   const files = { "server.mjs": serverWith('await charge("order-1");'), "s.mjs": PAYS };
   const { text, exitCode } = await run(files);
   expect(text).toContain("After an error from pay.example, act omitted a POST pay.example/charges");
@@ -50,7 +50,7 @@ test("an error of an outside service that nobody reads is found, but not with --
   expect(calm.exitCode).toBe(0);
 });
 
-test("a late answer repeats a call, which --guarantee at-least-once allows", async () => {
+test("an external call that is retried after a timeout fails as a duplicate, unless --guarantee is at-least-once", async () => {
   const handler = `while (!(await charge().catch((error) => (error.name === "TimeoutError" ? {} : Promise.reject(error)))).ok);`;
   const files = { "server.mjs": serverWith(handler), "s.mjs": PAYS };
   const { text, exitCode } = await run(files);
@@ -61,7 +61,7 @@ test("a late answer repeats a call, which --guarantee at-least-once allows", asy
   expect(allowed.exitCode).toBe(0);
 });
 
-test("a timer that finishes half-done work once a minute is waited for", async () => {
+test("a request counts as atomic if a once-a-minute timer completes its partial work", async () => {
   const top = `const finish = async () => (await redis.get("due")) && (await charge("order-1")).ok && (await redis.del("due"));
 setInterval(() => finish().catch(() => {}), 60_000);`;
   const handler = 'await redis.set("due", 1);\nawait finish().catch(() => {});';
@@ -75,7 +75,7 @@ test.each([
   ["port: 465", "smtp"],
   ['port: 587, requireTLS: true, authMethod: "LOGIN"', "smtp"],
   ["port: 587, pool: true", "smtp-starttls"],
-])("Nodemailer with %s reaches the stand-in %s by its name", async (options, standIn) => {
+])("mail sent by Nodemailer with %s is captured by the %s stub", async (options, standIn) => {
   const top = `import nodemailer from "nodemailer";
 const mail = nodemailer.createTransport({ host: "smtp.example", ${options}, auth: { user: "u", pass: "p" } });`;
   const handler = `if (await redis.get("sent")) return;
@@ -86,7 +86,7 @@ await redis.set("sent", 1);`;
   expect(text).toContain('+ mail: to="ann@example.com" subject="Welcome" body="Grüße, Ann"');
 });
 
-test("a mail server without a stand-in gives UNKNOWN, with the line to add", async () => {
+test("a scenario that sends mail without an SMTP stub is UNKNOWN, and prints the configuration to add", async () => {
   const top = 'import nodemailer from "nodemailer";';
   const handler = 'await nodemailer.createTransport({ host: "smtp.example" }).sendMail({ to: "ann@example.com" });';
   const { text, exitCode } = await run({ "server.mjs": serverWith(handler, top), "s.mjs": PAYS });
@@ -94,7 +94,7 @@ test("a mail server without a stand-in gives UNKNOWN, with the line to add", asy
   expect(exitCode).toBe(2);
 });
 
-test("all exports run, and the work of a queue's worker counts", async () => {
+test("every exported scenario runs, and races in a BullMQ worker's jobs are detected", async () => {
   const connection = "const connection = { url: process.env.REDIS_URL };";
   const files = {
     "server.mjs": serverWith(
@@ -124,18 +124,21 @@ new Worker("q", async () => {
 test.each([
   ["1", 0, "✓ atomic"],
   ["attempt", 1, "idempotency key had been used with different parameters"],
-])("a retry whose key is in the body, with the parameter %s, exits with %s", async (parameter, code, expected) => {
-  const handler = `const key = crypto.randomUUID();
+])(
+  "a stub rejects a retry that reuses its body's idempotency key with changed parameters (parameter %s, exit code %s)",
+  async (parameter, code, expected) => {
+    const handler = `const key = crypto.randomUUID();
 for (let attempt = 1; ; attempt++) {
   const body = JSON.stringify({ key, note: ${parameter} });
   const response = await fetch("https://pay.example/charges", { method: "POST", body }).catch(() => {});
   if (response?.ok) return void (await redis.set("paid", 1));
   if (response?.status === 400) return 402;
 }`;
-  const stub = "{ idempotencyKey: ({ body }) => JSON.parse(body).key, answer: () => Response.json({}) }";
-  const scenario = scenarioWith(`observe: ({ client }) => client()("/paid"), services: { "pay.example": ${stub} }`);
-  const files = { "server.mjs": serverWith(handler), "s.mjs": `export default ${scenario};` };
-  const { text, exitCode } = await run(files, ["--only-faults", "reset"]);
-  expect(text).toContain(expected);
-  expect(exitCode).toBe(code);
-});
+    const stub = "{ idempotencyKey: ({ body }) => JSON.parse(body).key, answer: () => Response.json({}) }";
+    const scenario = scenarioWith(`observe: ({ client }) => client()("/paid"), services: { "pay.example": ${stub} }`);
+    const files = { "server.mjs": serverWith(handler), "s.mjs": `export default ${scenario};` };
+    const { text, exitCode } = await run(files, ["--only-faults", "reset"]);
+    expect(text).toContain(expected);
+    expect(exitCode).toBe(code);
+  },
+);

@@ -21,7 +21,10 @@ function opened(client) {
 const clientOf = ({ url, tls }) => opened(new Redis(url, { tls, retryStrategy: () => 5, maxRetriesPerRequest: null }));
 const firstError = async (options) => String((await once(opened(new Redis(options)), "error"))[0]);
 
-/** The replies to inline commands on one connection. They go one by one: in a pipeline, Redis can leave out a WRONGPASS. */
+/**
+ * Sends inline commands on one connection and returns the replies. They are not pipelined, because Redis may then omit a
+ * WRONGPASS.
+ */
 async function repliesTo({ host, port }, ...commands) {
   const socket = connect(port, host).on("error", () => {});
   const lines = socket[Symbol.asyncIterator]();
@@ -34,8 +37,8 @@ async function repliesTo({ host, port }, ...commands) {
   return replies;
 }
 
-describe.each(["real", "simulated"])("a %s server", (server) => {
-  test("with a password, answers only after the login", async () => {
+describe.each(["real", "simulated"])("testRedis() with a %s server", (server) => {
+  test("requires AUTH before other commands when a password is set", async () => {
     const redis = await start({ server, password: "secret" });
     expect(redis.url).toBe(`redis://:secret@127.0.0.1:${redis.port}`);
     const commands = ["GET a", "HELLO 2", "AUTH wrong", "AUTH other secret", "AUTH secret", "PING", "RESET", "PING"];
@@ -43,7 +46,7 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
     expect(codes).toEqual(["-NOAUTH", "-NOAUTH", "-WRONGPASS", "-WRONGPASS", "+OK", "+PONG", "+RESET", "-NOAUTH"]);
   });
 
-  test("with a user and TLS, refuses every other way in", async () => {
+  test("rejects plaintext, untrusted TLS and wrong credentials when a user and TLS are set", async () => {
     const { host, port, tls } = await start({ server, ...login, tls: true });
     expect(await firstError({ host, port, ...login, tls: {} })).toMatch(/self.signed certificate/);
     expect(await firstError({ host, port, tls, password: login.password })).toContain("WRONGPASS");
@@ -51,7 +54,7 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
     expect((await repliesTo({ host, port }, "PING").catch(() => [])).join()).not.toMatch(/PONG|NOAUTH/);
   });
 
-  test("with a user and TLS, serves ioredis and node-redis, and has its faults, log, clock and reset", async () => {
+  test("supports ioredis, node-redis, faults, the command log, the clock and reset when a user and TLS are set", async () => {
     const redis = await start({ server, ...login, tls: true });
     const client = clientOf(redis);
     expect(await client.client("INFO")).toContain("user=app");
@@ -73,7 +76,7 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
     expect(await client.incr("orders")).toBe(1);
   });
 
-  test("reset undoes CONFIG SET, also one that refuses writes", async () => {
+  test("undoes CONFIG SET on reset(), even a setting that blocks writes", async () => {
     const redis = await start({ server });
     const client = clientOf(redis);
     const before = await client.config("GET", "*");
@@ -85,39 +88,42 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
   });
 });
 
-test("the model names what it lacks: more users, and TTLs of hash fields", async () => {
+test("the simulated Redis rejects ACL SETUSER and HEXPIRE with an error that names the unsupported command", async () => {
   const client = clientOf(await start({ server: "simulated", ...login }));
   await expect(client.acl("SETUSER", "other")).rejects.toThrow("lacks ACL");
   await expect(client.call("HEXPIRE", "a", 1, "FIELDS", 1, "b")).rejects.toThrow("lacks HEXPIRE");
 });
 
-/** Redis 7.0 shows a flag only after a reset of the user, and later versions always. */
+/** Lists ACL users without the sanitize-payload flag, which Redis versions report differently. */
 const listUsers = async (client) => (await client.acl("LIST")).map((line) => line.replace(" sanitize-payload", ""));
 
-describe.each([{}, { password: "secret" }, login])("reset of a real server with %j", (options) => {
-  test.each([
-    ["ACL SETUSER other on >word +@all", "CONFIG SET requirepass changed", "CONFIG REWRITE"],
-    ["ACL SETUSER app on >word -get"],
-    ["ACL SETUSER default -@all"],
-  ])("undoes %s, also for the next restart", async (...commands) => {
-    const redis = await start({ server: "real", ...options });
-    const client = clientOf(redis);
-    const users = await listUsers(client);
-    for (const command of commands) await client.call(...command.split(" "));
-    await redis.reset();
-    expect(await listUsers(clientOf(redis))).toEqual(users);
-    await redis.fault("redis-restart");
-    expect(await listUsers(clientOf(redis))).toEqual(users);
-  });
-});
+describe.each([{}, { password: "secret" }, login])(
+  "testRedis().reset() on a real server with the options %j",
+  (options) => {
+    test.each([
+      ["ACL SETUSER other on >word +@all", "CONFIG SET requirepass changed", "CONFIG REWRITE"],
+      ["ACL SETUSER app on >word -get"],
+      ["ACL SETUSER default -@all"],
+    ])("undoes %s, even after a later restart", async (...commands) => {
+      const redis = await start({ server: "real", ...options });
+      const client = clientOf(redis);
+      const users = await listUsers(client);
+      for (const command of commands) await client.call(...command.split(" "));
+      await redis.reset();
+      expect(await listUsers(clientOf(redis))).toEqual(users);
+      await redis.fault("redis-restart");
+      expect(await listUsers(clientOf(redis))).toEqual(users);
+    });
+  },
+);
 
-test("redis-loading works on a server with a login", async () => {
+test("the redis-loading fault returns LOADING errors on a server that requires a login", async () => {
   const redis = await start({ server: "real", ...login });
   await redis.fault("redis-loading");
   await expect(opened(new Redis(redis.url, { enableReadyCheck: false })).get("a")).rejects.toThrow("LOADING");
 });
 
-test("advanceClock shortens the TTLs of hash fields, also on a full server", async ({ skip }) => {
+test("advanceClock shortens the TTLs of hash fields, even when Redis is out of memory", async ({ skip }) => {
   const redis = await start({ server: "real" });
   const client = clientOf(redis);
   skip((await client.call("COMMAND", "INFO", "HPTTL"))[0] === null, "needs Redis 7.4 or later in HARNESS_REDIS_BIN");
@@ -143,7 +149,7 @@ test.each([
       opened(new Redis({ ...sentinel, ...login, tls, sentinelTLS: tls, enableTLSForSentinelMode: true })),
   ],
   ["cluster", ({ nodes, tls }) => opened(new Cluster(nodes, { redisOptions: { ...login, tls } }))],
-])("the topology %s works with a user and TLS", async (topology, open) => {
+])("testRedis() serves the topology %s with an ACL user and TLS", async (topology, open) => {
   const redis = await start({ topology, ...login, tls: true });
   const client = open(redis);
   await client.set("a", "1");
@@ -159,6 +165,6 @@ test.each([
   [{ password: "a\n" }, "a line break"],
   [{ password: 1234 }, "password must be a string, not of the type number."],
   [{ tls: { key: "private" } }, "tls must be a boolean, not of the type object."],
-])("refuses %j", async (options, message) => {
+])("testRedis() rejects the invalid options %j", async (options, message) => {
   await expect(testRedis(options)).rejects.toThrow(message);
 });

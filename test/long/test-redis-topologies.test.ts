@@ -14,7 +14,7 @@ async function start(topology, connect) {
   return { redis, client };
 }
 
-test("a cluster redirects through the proxy, loses the last write in a failover, and is whole after reset", async () => {
+test("a testRedis() cluster routes redirects through the proxy, loses the last write in a failover, and is restored by reset()", async () => {
   const { redis, client } = await start("cluster", ({ nodes }) => new Cluster([nodes[0]]));
   for (const { url } of redis.nodes) {
     const node = new Redis(url);

@@ -1,4 +1,4 @@
-// The user's tests make, use and drop databases and tables as they like.
+// Checks `--tests` with suites that create and drop their own databases and tables.
 import { expect, test } from "vitest";
 import { NO_FAULTS } from "../fixtures/scenario/project.ts";
 import { startHarness } from "../support/run-harness.ts";
@@ -6,7 +6,7 @@ import { project } from "../support/simulations/project.ts";
 
 const TABLE = "create table wallets (id int primary key, cents int)";
 
-// Its pool has no handler for errors, so it ends if anyone breaks its connection.
+// The pool has no error handler, so this server crashes if a database connection is broken.
 const SERVER = `import { createServer } from "node:http";
 import pg from "pg";
 const pool = new pg.Pool();
@@ -99,19 +99,19 @@ test.each([
     }`,
     "select 1",
   ],
-])("tests with %s get their table of routes", async (_, tests, schema) => {
+])("--tests grades each route correctly for a suite that uses %s", async (_, tests, schema) => {
   const { grades, counterexample } = await run(tests, schema);
   expect(grades).toEqual(RIGHT);
   expect(counterexample.message).toMatch(/ left wallets.cents at /);
 });
 
-test("the service stays on its database if the tests fill a second one", async () => {
+test("--tests keeps the service on its own database when the suite also writes to a second one", async () => {
   const tests = `await sql("billing", "create table invoices (id int)"); await post("/racy"); await post("/sound");`;
   const schema = `${TABLE}; insert into wallets values (1, 100); create database billing;`;
   expect((await run(tests, schema, "--env", "SECOND=billing")).grades).toEqual(RIGHT);
 });
 
-test("the clean-up after a refused request does not count as its write", async () => {
+test("--tests does not attribute the suite's cleanup after a rejected request to that request", async () => {
   const tests = `await fill("app");
     const client = new pg.Client();
     await client.connect();

@@ -4,7 +4,7 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
-/** A package of its own with tests of locks and CRDTs, as a user would write them against the built package. */
+/** A temporary user project that tests locks and CRDTs through the built package. */
 let folder: string;
 
 beforeAll(() => {
@@ -18,7 +18,7 @@ const holdfast = (entry: string) => resolve(`dist/harness/api/${entry}.js`);
 const lease = `ttl: "200ms", jobTime: "constant(1s)", visibility: 400, duration: 2_000, rounds: 1, rate: 120,
     faults: "worker-stop(at=1s, for=0.5s)", skipTests: ["plain-handler", "trials", "search", "benchmarks"], seed: 3`;
 
-describe("node:test", () => {
+describe("the library API under node:test", () => {
   test("assertions pass, or show the finding and its evidence", async () => {
     writeFileSync(
       join(folder, "with-node-test.mjs"),
@@ -65,7 +65,7 @@ test("no such option", async () => {
     const stored = /# FOLDER (.*)$/m.exec(stdout)?.[1] ?? "";
     expect(JSON.parse(readFileSync(join(stored, "result.json"), "utf8"))).toMatchObject({ kind: "lock", seed: 3 });
     expect(existsSync(join(stored, "report.html"))).toBe(true);
-    // The same options on the command line are the same plan: what --dry-run prints is what a run stores, byte for byte.
+    // The equivalent CLI flags must give the same plan: `--dry-run` prints exactly what the API run stored.
     const flags = ["--ttl", "200ms", "--job-time", "constant(1s)", "--visibility", "400ms", "--duration", "2s"];
     const more = [
       "--rounds",
@@ -91,8 +91,8 @@ test("no such option", async () => {
   });
 });
 
-describe("vitest", () => {
-  test("the matchers pass, fail with a counterexample, and take neither side of what was not shown", async () => {
+describe("the Vitest matchers", () => {
+  test("pass a correct subject, show a counterexample for a broken one, and reject an inconclusive result even with .not", async () => {
     writeFileSync(
       join(folder, "with-vitest.test.mjs"),
       `import { expect, test } from "vitest";

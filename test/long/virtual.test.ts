@@ -11,7 +11,7 @@ import type { MatrixResult } from "../../harness/results/matrix-schema.ts";
 import { folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
 import { meta } from "../unit/harness/lock/result/meta.ts";
 
-test("harness lock --virtual: the usual result, which says that it is simulated, and the same history for the same seed", async () => {
+test("harness lock --virtual marks its result as simulated, and records the same history for the same seed", async () => {
   const run = async () => {
     const cwd = folderForTest();
     const { stdout, stderr, exitCode } = await startHarness(["lock", "--virtual", "--seed", "5", "--json"], cwd);
@@ -28,7 +28,7 @@ test("harness lock --virtual: the usual result, which says that it is simulated,
   expect(second.events).toEqual(first.events);
 });
 
-/** What these cells come to on real processes. */
+/** The verdict of each lock and scenario on real processes. */
 const ON_REAL_PROCESSES = {
   "set-nx slow-job": "broke",
   "set-nx delayed-delete": "held",
@@ -44,7 +44,7 @@ const ON_REAL_PROCESSES = {
   "redlock node-amnesia": "broke",
 } as const;
 
-test("harness matrix --virtual reaches the verdicts of real processes", async () => {
+test("harness matrix --virtual gives the same verdicts as real processes", async () => {
   const names = Object.keys(ON_REAL_PROCESSES).map((name) => name.split(" ") as [string, string]);
   const flags = (flag: string, values: readonly string[]) => [...new Set(values)].flatMap((value) => [flag, value]);
   const asked = [
@@ -66,7 +66,7 @@ test("harness matrix --virtual reaches the verdicts of real processes", async ()
   expect(verdicts, stderr).toMatchObject(ON_REAL_PROCESSES);
 });
 
-test("a virtual cell has the same events after a cell that has left state in its library", async () => {
+test("in harness matrix --virtual, a lock library's state does not leak from one scenario into the next", async () => {
   const eventsAfter = async (...before: string[]) => {
     const cwd = folderForTest();
     const args = ["matrix", "--virtual", "--seed", "1", "--reporter", "terminal", "--lock", "simple-redis-mutex"];
@@ -89,7 +89,7 @@ test("BullMQ runs in virtual time with its own scripts, and gives a stalled job 
   ]);
 });
 
-test("a run in parts ends at the first part that fails, and only this part has its events", async () => {
+test("a long virtual lock run stops at its first failing segment, and keeps only that segment's events", async () => {
   const args = ["lock", "--no-control", "--faults", "none", "--keys", "1", "--rate", "120", "--duration", "9s"];
   const { stdout } = await startHarness([...args, "--seed", "1", "--dry-run", "--json"], folderForTest());
   const plan = parseLockPlan(JSON.parse(stdout));
@@ -112,17 +112,25 @@ test("a run in parts ends at the first part that fails, and only this part has i
 test.each([
   [0, 2],
   [undefined, 1],
-])("with a bound of %s bytes, two tasks run in %i processes one after the other", async (fullBytes, processes) => {
-  const supervisor = await startSupervisor({ runId: randomUUID() });
-  onTestFinished(async () => void (await supervisor.close()));
-  const tasks = { count: 2, mostProcesses: 1, fullBytes, owner: { supervisor, signal: new AbortController().signal } };
-  const used = new Set();
-  const task = (process) => process.call("residentBytes").then(() => used.add(process));
-  await runTasksOnAllCores(tasks, task, () => false);
-  expect(used.size).toBe(processes);
-});
+])(
+  "with a memory limit of %s bytes per process, two sequential simulation tasks use %i processes",
+  async (fullBytes, processes) => {
+    const supervisor = await startSupervisor({ runId: randomUUID() });
+    onTestFinished(async () => void (await supervisor.close()));
+    const tasks = {
+      count: 2,
+      mostProcesses: 1,
+      fullBytes,
+      owner: { supervisor, signal: new AbortController().signal },
+    };
+    const used = new Set();
+    const task = (process) => process.call("residentBytes").then(() => used.add(process));
+    await runTasksOnAllCores(tasks, task, () => false);
+    expect(used.size).toBe(processes);
+  },
+);
 
-test("the first progress of a long run names its parts, and guesses no time", async () => {
+test("the first progress line of a long virtual run shows 'part 1 of N' without a time estimate", async () => {
   const run = startHarness(["lock", "--virtual", "--duration", "1h"], folderForTest());
   run.stderr.on("data", (text: Buffer) => {
     if (text.includes("simulating")) run.kill("SIGINT");
@@ -130,7 +138,7 @@ test("the first progress of a long run names its parts, and guesses no time", as
   expect((await run).stderr).toMatch(/^simulating part 1 of \d+ · [\d:]+$/m);
 });
 
-test("a sweep has a table for each lock, keeps one step, and cannot pass by that step alone", async () => {
+test("--sweep prints a table per lock, and harness check on it is UNKNOWN because only one load level's history is stored", async () => {
   const cwd = folderForTest();
   const args = ["lock", "--virtual", "--sweep", "workers=1,2", "--keys", "1", "--duration", "400ms", "--rounds", "2"];
   const { exitCode, stdout } = await startHarness(args, cwd);
@@ -142,13 +150,13 @@ test("a sweep has a table for each lock, keeps one step, and cannot pass by that
   expect(checked.stdout).toContain("A sweep stores the history of only one load level");
 });
 
-test("a sweep at a given rate says that a job waits for the queue when its key is taken", async () => {
+test("a fixed-rate --sweep explains that a job whose lock is held waits for redelivery", async () => {
   const args = "lock --virtual --sweep keys=1,2 --rate 50/s --duration 400ms --rounds 1 --seed 1".split(" ");
   const { stdout } = await startHarness([...args, "--job-time", "constant(50ms)"], folderForTest());
   expect(stdout).toContain("A job whose lock is already held waits until the queue delivers it again, after 2s");
 });
 
-test("a property that two locks leave out for different reasons names each lock", async () => {
+test("a property that is untested for two locks for different reasons is listed once per lock", async () => {
   const args = "lock --virtual --rate max --keys 1 --duration 600ms --lock set-nx --lock redis-semaphore --json";
   const { leftOut } = JSON.parse((await startHarness(args.split(" "), folderForTest())).stdout);
   expect(leftOut.filter((line) => /^(renewal|release):/.test(line))).toEqual([
@@ -158,13 +166,13 @@ test("a property that two locks leave out for different reasons names each lock"
   ]);
 });
 
-test("what cannot be simulated is refused before anything starts", async () => {
+test("harness lock --virtual rejects --rate max without --keys 1", async () => {
   const { exitCode, stderr } = await startHarness(["lock", "--virtual", "--rate", "max"], folderForTest());
   expect(exitCode).toBe(64);
   expect(stderr).toContain("--rate max measures cannot be simulated: add --keys 1");
 });
 
-test("what a lock prints in virtual time stays out of the output of the command", async () => {
+test("a lock library's console output in virtual time does not appear in Holdfast's output", async () => {
   const args = ["matrix", "--virtual", "--lock", "simple-redis-mutex", "--scenario", "outage", "--json", "--quiet"];
   const { stdout, stderr } = await startHarness(args, folderForTest());
   expect((JSON.parse(stdout) as MatrixResult).cells).toHaveLength(1);

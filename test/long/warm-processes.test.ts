@@ -4,20 +4,20 @@ import { describe, expect, test, vi } from "vitest";
 import { FIXED, makeService, NO_FAULTS } from "../fixtures/scenario/project.ts";
 import { findPython } from "../support/interpreters.ts";
 
-test("a lease that expires under its paused holder is a limit, unless the user names that fault", async () => {
+test("a lock that expires while its holder is paused fails a scenario only if worker-stop is requested explicitly", async () => {
   const { play } = makeService();
   const { exitCode, limits } = await play("locked", ...FIXED, "--skip-faults", "reset", "--skip-faults", "worker-kill");
   expect([exitCode, limits[0].message]).toEqual([0, expect.stringContaining("if a lease expires")]);
   expect((await play("locked", ...FIXED, "--only-faults", "worker-stop")).exitCode).toBe(1);
 });
 
-test("a lock within the process holds for one process, and not for two", async () => {
+test("a service with an in-process mutex passes with one worker and fails with two", async () => {
   const { play } = makeService();
   expect((await play("inLine", ...NO_FAULTS, "--workers", "1")).exitCode).toBe(0);
   expect((await play("inLine", ...NO_FAULTS)).exitCode).toBe(1);
 });
 
-test("an action with state in memory is not tested, by name", async () => {
+test("an action that depends on in-memory state is reported as not tested", async () => {
   const { exitCode, properties } = await makeService().play("remembered", ...FIXED, ...NO_FAULTS);
   expect(properties.filter(({ state }) => state !== "held")).toMatchObject([
     { name: "remembered", message: expect.stringContaining("Holdfast cannot reset") },
@@ -29,7 +29,7 @@ test.each([
   ["a reference", 3, "writes while idle (tags)"],
   ["a schedule", 4, "One run changed tags"],
 ])(
-  "a timer that writes during %s is named, and a cache that is filled once costs no schedule",
+  "a background timer's write during %s is reported without failing, and a one-time cache fill skips no test",
   async (_, call, note) => {
     const flags = [...NO_FAULTS, "--workers", "1", "--env", `TIMER_AT_CALL=${call}`];
     const { exitCode, said, leftOut, warnings } = await makeService().play("busy", ...flags);
@@ -39,13 +39,13 @@ test.each([
   },
 );
 
-test("what a poll does with the rows of an action is waited for, and compared", async () => {
+test("a scenario waits for a background poller to process an action's rows, and compares the result", async () => {
   const { exitCode, said, leftOut } = await makeService().play("upload", ...NO_FAULTS, "--env", "POLL_MS=500");
   expect(exitCode, said).toBe(0);
   expect(leftOut.join()).not.toContain("is_paid");
 });
 
-test("a race that ends the server behind a slow wrapper is a finding, and the search goes on", async () => {
+test("a race that crashes a server behind a slow shell wrapper is reported along with the other findings", async () => {
   const { play } = makeService({}, "node server.mjs; sleep 0.5; exit 1");
   const { counterexample, further = [], said } = await play("fragile", ...NO_FAULTS, "--workers", "1");
   expect(
@@ -57,7 +57,7 @@ test("a race that ends the server behind a slow wrapper is a finding, and the se
   ]);
 });
 
-test("two races are two findings, though both write one log", async () => {
+test("two different races are reported separately even if both write to the same log", async () => {
   const { counterexample, further = [] } = await makeService().play("logged", ...NO_FAULTS);
   expect([counterexample, ...further].map(({ kind }) => kind)).toEqual([
     expect.stringContaining("join"),
@@ -65,7 +65,7 @@ test("two races are two findings, though both write one log", async () => {
   ]);
 });
 
-test("a service with the addresses of a laptop is tested, and SIGTERM loses no finding and leaves no process", async () => {
+test("a service with hard-coded localhost databases is tested, and SIGTERM keeps its findings and stops its process", async () => {
   const laptop =
     "echo $$ > pid; DATABASE_URL=postgres://shop@localhost/shop REDIS_URL=redis://localhost exec node server.mjs";
   const { start, cwd, harness } = makeService({}, laptop);
@@ -85,12 +85,15 @@ test.each([
   ["echo hello; sleep 600", ["--start-within", "1s"], /did not listen.*hello/s],
   ["echo no config; exit 3", [], /with code 3.*no config/s],
   [`yes ${"flood ".repeat(200)}`, [], /more than 50 MB.*flood/s],
-])("a service that cannot be tested gets an error with its last lines (%#)", async (command, flags, message) => {
-  const { exitCode, stderr } = await makeService({}, command).play("add", ...flags);
-  expect([exitCode, stderr]).toEqual([64, expect.stringMatching(message)]);
-});
+])(
+  "a service that hangs, exits or floods its output at start-up is a usage error that quotes its output (case %#)",
+  async (command, flags, message) => {
+    const { exitCode, stderr } = await makeService({}, command).play("add", ...flags);
+    expect([exitCode, stderr]).toEqual([64, expect.stringMatching(message)]);
+  },
+);
 
-test("a setup that the service refuses gets its last lines, too", async () => {
+test("a scenario setup that gets a 500 response is a usage error that quotes the service's output", async () => {
   const scenarios = `export const add = { actions: { a() {} }, setup: async ({ client }) => (await (await client()("/missing")).json()).user.id };`;
   const { exitCode, stderr } = await makeService(
     { "scenarios.mjs": scenarios },
@@ -99,14 +102,14 @@ test("a setup that the service refuses gets its last lines, too", async () => {
   expect([exitCode, stderr]).toEqual([64, expect.stringMatching(/got 500.*server-1 may say why.*no licence/s)]);
 });
 
-test("a service that ends at a request is quoted, also if it has printed no error", async () => {
+test("a service that exits during a request is reported with its exit code and last output", async () => {
   const server = `import { createServer } from "node:http";
 createServer(() => process.stdout.write("bye\\n", () => process.exit(4))).listen(process.env.PORT);`;
   const { counterexample } = await makeService({ "server.mjs": server }).play("add");
   expect(counterexample.message).toBe("server ended with code 4, after it printed: bye");
 });
 
-test("a client in another language reaches a stub by the proxy variables", async () => {
+test("a non-Node HTTP client reaches the stubs through the proxy environment variables", async () => {
   const server = `import { createServer } from "node:http";
 import { exec } from "node:child_process";
 const calls = "curl -sf -d 1 https://pay.example/a && curl -sf -d 2 http://pay.example/b";
@@ -143,11 +146,11 @@ ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forev
   expect(said).toMatch(/greet.*mail/);
 });
 
-describe("--tests", () => {
+describe("harness app --tests", () => {
   const TESTS = ["--tests", "node tests.mjs", ...NO_FAULTS];
   const listGrades = ({ routes, said }) => routes?.map(({ route, grade }) => `${route}: ${grade}`) ?? said;
 
-  test("grades each writing route, stores no credential, replays, and accepts by route", async () => {
+  test("grades each route that writes, stores no credentials, and supports replay and per-route accept", async () => {
     const { run, cwd, harness } = makeService();
     const result = await run(...TESTS);
     expect(listGrades(result)).toEqual([
@@ -168,7 +171,7 @@ describe("--tests", () => {
     expect([later.counterexample.kind, later.known[0].outcome]).toEqual(["POST /extend", "occurred"]);
   });
 
-  test("passes with a quarter of its routes left out, and not with more", async () => {
+  test("passes with a quarter of the routes untested, and is UNKNOWN with more", async () => {
     const { run } = makeService();
     const flags = [...TESTS, ...FIXED, "--env", "UPLOAD_BYTES=100000000"];
     const one = await run(...flags);
@@ -177,7 +180,7 @@ describe("--tests", () => {
     expect([two.exitCode, two.said]).toEqual([2, expect.stringContaining("2 of 5 routes")]);
   });
 
-  test("refuses tests that send nothing, and names no file that did not run", async () => {
+  test("rejects a test command that sends no request, without blaming test files that did not run", async () => {
     const { run, cwd } = makeService();
     writeFileSync(join(cwd, "api.test.js"), 'const request = require("supertest");\nrequest(app).get("/");');
     const { exitCode, stderr } = await run("--tests", "true");

@@ -19,12 +19,12 @@ function saveScenario(source: string): string[] {
 test.each([
   ["postpones smtp", [ONCE, ONCE, UNRECORDED, ONCE, ONCE, UNRECORDED]],
   ["logsAttempts twoKeys prefix abrupt", Array(6).fill(ONCE)],
-])("the correct worker %s passes", async (traits, expected) => {
+])("harness app passes the correct mail worker '%s' under every fault", async (traits, expected) => {
   const { exitCode, rows, text } = await runMailer(traits);
   expect([exitCode, rows], text).toEqual([0, expected]);
 });
 
-// The correct workers above have each of these fixes.
+// The correct workers above show that each advised fix works.
 test.each([
   ["throwsIfBusy http", "worker-kill", "lost", "job.moveToDelayed"],
   ["claim http", "worker-kill", "lost", "Mark the job as done after its call"],
@@ -33,33 +33,39 @@ test.each([
   ["postpones smtp abrupt", "worker-terminate", "repeated", "worker.close()"],
   ["postpones two", "provider-error", "repeated", "Give each call its own idempotency key"],
   ["plain count", "worker-kill", "repeated", "one MULTI or Lua script"],
-])("the defect of %s shows under %s", async (traits, fault, outcome, fix) => {
-  const { exitCode, rows, text } = await runMailer(traits, "--only-faults", fault);
-  expect([exitCode, rows], text).toEqual([1, [`failed: ${outcome}`]]);
-  expect(text).toContain(fix);
-});
+])(
+  "the buggy mail worker '%s' fails under the fault %s, with advice on the fix",
+  async (traits, fault, outcome, fix) => {
+    const { exitCode, rows, text } = await runMailer(traits, "--only-faults", fault);
+    expect([exitCode, rows], text).toEqual([1, [`failed: ${outcome}`]]);
+    expect(text).toContain(fix);
+  },
+);
 
 test.each([
   // BullMQ redelivers the job only after this lock has expired.
   [20_000, "passed"],
   [3_000_000, "failed"],
-])("throwing on a busy lock with a TTL of %i ms has %s", async (ttlMs, status) => {
-  const { result, text } = await runMailer(
-    "throwsIfBusy key",
-    "--only-faults",
-    "worker-kill",
-    "--env",
-    `LOCK_TTL_MS=${ttlMs}`,
-  );
-  expect(result.status, text).toBe(status);
-});
+])(
+  "a worker that throws on a held lock fails only if the lock outlasts redelivery (TTL %i ms: %s)",
+  async (ttlMs, status) => {
+    const { result, text } = await runMailer(
+      "throwsIfBusy key",
+      "--only-faults",
+      "worker-kill",
+      "--env",
+      `LOCK_TTL_MS=${ttlMs}`,
+    );
+    expect(result.status, text).toBe(status);
+  },
+);
 
 test.each([
   ["plain key", ["--only-faults", "provider-error", "--job-options", "{}"], "`attempts` and `backoff`"],
   ["plain smtp", ["--only-faults", "provider-reply-lost", "--guarantee", "exactly-once"], "no worker can prevent this"],
   ["plain count", ["--only-faults", "redeliver", "--env", "REDIS_URL=localhost"], "total"],
   ["relay http", ["--only-faults", "redeliver"], "mail.example/send"],
-])("%s fails with %j", async (traits, options, shown) => {
+])("harness app fails the mail worker '%s' with the options %j, and explains why", async (traits, options, shown) => {
   const { exitCode, text } = await runMailer(traits, ...options);
   expect(exitCode, text).toBe(1);
   expect(text).toContain(shown);
@@ -76,19 +82,22 @@ test.each([
     ["--network", "private", "--only-faults", "worker-kill", "--effect", "completed (.+)"],
     "after the job's acknowledgement",
   ],
-])("%s is UNKNOWN with %j", async (traits, options, reason) => {
-  const { result, text } = await runMailer(traits, ...options);
-  expect(result?.status, text).toBe("unknown");
-  expect(text).toContain(reason);
-});
+])(
+  "harness app is UNKNOWN, with the reason, for the mail worker '%s' with the options %j",
+  async (traits, options, reason) => {
+    const { result, text } = await runMailer(traits, ...options);
+    expect(result?.status, text).toBe("unknown");
+    expect(text).toContain(reason);
+  },
+);
 
-test("a scenario's stub overrides the default one", async () => {
+test("a scenario file's stub for an external service overrides the default stub", async () => {
   const stubs = saveScenario('export default { services: { "mail.example": () => Response.json({ message: {} }) } };');
   const { rows, text } = await runMailer("plain picky", "--only-faults", "provider-error", ...stubs);
   expect(rows, text).toEqual([ONCE]);
 });
 
-test("reads, token requests and ignored hosts are not effects, and a PUT may be repeated", async () => {
+test("a worker may repeat reads, token requests, PUTs and calls to ignored hosts without a duplicate finding", async () => {
   const ignore = saveScenario('export default { ignore: ["stats.example"] };');
   const { result, rows, text } = await runMailer(
     "plain chatty",

@@ -9,7 +9,7 @@ const NOBODY = 65_534;
 const user = process.getuid() === 0 ? { uid: NOBODY, gid: NOBODY } : {};
 const COMMIT = "git add -A && git -c user.name=t -c user.email=t@example.com commit --allow-empty -m Change";
 
-test("after the README's installation, the workflow passes in a fresh clone without root", {
+test("the generated CI workflow passes in a fresh clone without root, after installing as the README says", {
   timeout: 900_000,
 }, async () => {
   const home = folderForTest();

@@ -24,7 +24,7 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
     git("add", "-A");
     git("commit", "-q", "--allow-empty", "-m", "A change");
   }
-  // The test has no registry, so its packages are those of this repository.
+  // Replace `npm ci` with a link to this repository's packages, so that no registry is needed.
   const install = `ln -sfn ${resolve("node_modules")} node_modules`;
   const offline = (script) => script.replaceAll("npx --no-install harness", `node ${bin}`).replace("npm ci", install);
   const files = { ".gitignore": "node_modules\nharness-results", "package-lock.json": "{}", ".nvmrc": "22" };
@@ -42,12 +42,12 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
     return parse(readFileSync(file, "utf8"));
   }
   const real = (await writeWorkflow()).jobs;
-  // A run without faults has no search, so nothing shows that the lock can be simulated.
+  // A run without faults never tries virtual time, so the generated workflow must not assume that it works.
   expect(JSON.stringify(real.gate)).not.toContain("--virtual");
   expect(JSON.stringify(real.compare)).not.toContain("compare --run");
   expect(JSON.stringify(real.compare)).toContain("harness lock --");
   expect(JSON.stringify(real.compare)).not.toContain("--virtual");
-  // The job that is carried out is that of a run in virtual time, so that no timing decides the test.
+  // Execute the virtual-time workflow, so that the test does not depend on the machine's speed.
   const { on, defaults, jobs } = await writeWorkflow("--virtual");
   expect(on.push.branches).toEqual(["trunk"]);
   expect(jobs.compare.steps[1].with["node-version-file"]).toBe(".nvmrc");

@@ -7,7 +7,7 @@ const path = fileURLToPath(new URL("../../fixtures/converge/last-writer.ts", imp
 
 afterEach(() => vi.restoreAllMocks());
 
-/** Runs a sound type on a machine that gives it this share of a processor. Each look at the clock takes 100 ms there. */
+/** Searches a correct CRDT on a mocked machine that grants it this share of a CPU. Each clock read advances time by 100 ms. */
 async function runWithShare(share: number, timeMs?: number) {
   let nowMs = 0;
   vi.spyOn(performance, "now").mockImplementation(() => (nowMs += 100));
@@ -23,14 +23,17 @@ async function runWithShare(share: number, timeMs?: number) {
 }
 
 test.each([
-  // Even a whole processor of this machine is too slow for the minimum number of schedules.
+  // Even with a full CPU, the mocked machine is too slow to reach the minimum number of schedules.
   { share: 1, status: "passed", seconds: 60 },
   { share: 0.1, status: "passed", seconds: 100 },
   { share: 0.01, status: "unknown", seconds: 300 },
-])("with $share of a processor, the default run takes $seconds s: $status", async ({ share, ...expected }) => {
-  expect(await runWithShare(share)).toEqual(expected);
-});
+])(
+  "with $share of a CPU, the default convergence search extends to $seconds s and ends as $status",
+  async ({ share, ...expected }) => {
+    expect(await runWithShare(share)).toEqual(expected);
+  },
+);
 
-test("a time that the user set is kept", async () => {
+test("a convergence search does not extend an explicit time limit on a busy machine", async () => {
   expect(await runWithShare(0.1, 10_000)).toEqual({ status: "passed", seconds: 10 });
 });

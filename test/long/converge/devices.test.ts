@@ -7,7 +7,7 @@ import { defineTags, searchFiles } from "../../fixtures/converge/search-files.ts
 import { search } from "../../fixtures/converge/search-fixture.ts";
 import { bin, folderForTest } from "../../support/run-harness.ts";
 
-test("an emitted test of devices fails until the application is fixed", async () => {
+test("the --emit-test regression test of a sync app fails until the app is fixed", async () => {
   const cwd = folderForTest();
   const node = (...args) => execa(process.execPath, args, { cwd, reject: false });
   cpSync("examples/sync-websocket", cwd, { recursive: true });
@@ -22,7 +22,7 @@ test("an emitted test of devices fails until the application is fixed", async ()
   expect((await node("a.test.mjs")).exitCode).toBe(0);
 });
 
-test("two shards of devices find what one run finds", async () => {
+test("two merged shards of a sync app's search report the same failures as an unsharded run", async () => {
   const plan = { crdts: [{ name: "list", path: resolve("examples/sync-websocket/replicas.js") }], schedules: 20 };
   const parts = [];
   for (const index of [0, 1]) {
@@ -40,13 +40,13 @@ const SLOW_APPLICATION = defineTags(
   "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);",
 );
 
-test("shrinking a slow application ends early, even without --time", async () => {
+test("counterexample shrinking is cut short for a slow application, even without --time", async () => {
   const { crdt } = await searchFiles({ "replicas.mjs": SLOW_APPLICATION }, { schedules: 8, ops: 90 });
   expect(crdt.failed["VIEW-CHECK"]).toBeGreaterThan(1);
   expect(crdt.failures).toMatchObject([{ shrinkingCutShort: true }]);
 }, 180_000);
 
-test("after SIGTERM, a slow application's run describes one failure of each kind, and ends", async () => {
+test("after SIGTERM, harness converge on a slow application reports one failure of each kind and exits", async () => {
   const cwd = folderForTest();
   writeFileSync(join(cwd, "replicas.mjs"), SLOW_APPLICATION);
   const args = "converge --crdt ./replicas.mjs --seed 1 --threads 1 --time 10m --json".split(" ");
@@ -78,7 +78,7 @@ test("a run whose loading and shrinking exceed --time says where the time went",
 }, 180_000);
 
 test.runIf(process.getBuiltinModule("node:sqlite"))(
-  "SQLite reads its device's clock, even in a column's default",
+  "SQLite's time functions use the simulated device's clock, even in a column default",
   async () => {
     const text = defineTags(
       `environment: "node", check() {

@@ -4,7 +4,7 @@ import { ChunkRunner } from "../../../harness/converge/threads/replica-worker.ts
 
 interface Write {
   readonly by: string;
-  /** 0, 1, 2, ... for each replica. */
+  /** The write's sequence number within its replica, from 0. */
   readonly number: number;
   /** Lamport time. */
   readonly time: number;
@@ -20,7 +20,7 @@ interface Delta {
 }
 
 interface Mistake {
-  /** So many writes may be missing before a delta. */
+  /** The number of missing earlier writes that a replica wrongly tolerates when it accepts a delta. */
   gap?: number;
   /** Deletions are forgotten after this time. */
   keptMs?: number;
@@ -28,7 +28,7 @@ interface Mistake {
 
 const order = (a: Write, b: Write) => a.time - b.time || (a.by < b.by ? -1 : 1);
 
-/** A map as a log of writes. Only the writes that the receiver lacks are sent. Correct without a mistake. */
+/** A map CRDT stored as a log of writes, which sends only the writes that the receiver lacks. It is correct by default. */
 function settings({ gap = 0, keptMs = Number.POSITIVE_INFINITY }: Mistake): CrdtAdapter<Delta, readonly Write[]> {
   const versionOf = (log: readonly Write[]): Version => {
     const version: Record<string, number> = {};
@@ -80,7 +80,7 @@ test.each<[string, Mistake, boolean]>([
   ["nothing, if there is no mistake", {}, false],
   ["a delta that is accepted although one write before it is missing", { gap: 1 }, true],
   ["a deletion that is forgotten after thirty days", { keptMs: 30 * 86_400_000 }, true],
-])("some thousand schedules find %s", (_, mistake, isFound) => {
+])("a search of 3,000 schedules on a delta CRDT finds %s", (_, mistake, isFound) => {
   const plan = { seed: 1, regions: undefined, ops: 60, mode: "fuzz" } as const;
   const { found } = new ChunkRunner(settings(mistake), plan).run({ first: 2_000, stride: 1, count: 3_000 });
   expect(Object.keys(found.counts).length > 0).toBe(isFound);
@@ -125,13 +125,13 @@ function prunedSet(): CrdtAdapter<Tags, Tags> {
 }
 
 interface Tags {
-  /** By the id of the add, its element. */
+  /** Maps each add operation's id to its element. */
   readonly added: ReadonlyMap<string, string>;
-  /** Ids of adds, the oldest first. */
+  /** The ids of removed adds, oldest first. */
   readonly removed: readonly string[];
 }
 
-test("some thousand schedules find a very old message that arrives after hundreds of removals", () => {
+test("a search of 3,000 schedules finds the resurrected element in a set CRDT that prunes old tombstones", () => {
   const plan = { seed: 1, regions: undefined, ops: 60, mode: "fuzz" } as const;
   const { found } = new ChunkRunner(prunedSet() as CrdtAdapter, plan).run({ first: 0, stride: 1, count: 3_000 });
   expect(found.counts).toHaveProperty("RESURRECTED");

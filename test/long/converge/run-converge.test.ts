@@ -14,11 +14,11 @@ const ref = (mistake?: Mistake) => ({
 const run = (options: Partial<ConvergeOptions> & Pick<ConvergeOptions, "crdts">) =>
   runConverge({ seed: 7, threads: 0, ops: 20, ...options });
 
-describe("an exhaustive search that is too large", () => {
-  // Far beyond what could be searched: without a limit it would be refused.
+describe("an exhaustive CRDT search that is too large to finish", () => {
+  // This depth is so large that it is rejected unless a time limit is given.
   const large = { crdts: [ref()], exhaustive: { depth: 12 } };
 
-  test("ends at its limit of time, and says how far it came", async () => {
+  test("stops at its time limit as UNKNOWN, and reports its coverage", async () => {
     let result = await run({ ...large, timeMs: 400 });
     // On a busy machine, the time may be over before the first schedule.
     for (let timeMs = 800; result.crdts[0]!.schedules === 0; timeMs *= 2) result = await run({ ...large, timeMs });
@@ -33,7 +33,7 @@ describe("an exhaustive search that is too large", () => {
     expect(convergeCrdtSchema.parse(crdts[0])).toEqual(crdts[0]);
   });
 
-  test("shows progress before any part has ended, and ends when the signal comes", async () => {
+  test("reports progress from the start, and stops when it is aborted", async () => {
     const controller = new AbortController();
     const counts = new Set<number>();
     const { status, statusReason, crdts } = await run({
@@ -47,7 +47,7 @@ describe("an exhaustive search that is too large", () => {
     expect(statusReason).toMatch(/^Interrupted after [\d,]+ schedules, none of which failed\. The search of correct/);
   });
 
-  test("tells what failed until then", async () => {
+  test("reports the failures found before its time limit", async () => {
     const mistaken = { ...large, crdts: [ref("clock-not-saved")] };
     // On a busy machine, the search needs more time to come to the first failure.
     let result = await run({ ...mistaken, timeMs: 500 });
@@ -60,8 +60,8 @@ describe("an exhaustive search that is too large", () => {
   });
 });
 
-describe("a campaign with two limits", () => {
-  test("that ran fewer schedules than were asked for says so, passed or failed", async () => {
+describe("a CRDT search with both a time limit and a schedule count", () => {
+  test("reports that it ran fewer schedules than requested, whether it passed or failed", async () => {
     const passed = await run({ crdts: [ref()], schedules: 1_000_000, timeMs: 500 });
     expect(passed.status, passed.statusReason).toBe("passed");
     expect(passed.statusReason).toMatch(/Of the 1,000,000 schedules of correct that were requested, [\d,]+ ran\.$/);
@@ -72,7 +72,7 @@ describe("a campaign with two limits", () => {
   });
 });
 
-test("a campaign with the same seed gives the same bytes, and by its index one failure gives the same again", async () => {
+test("a CRDT search is deterministic for a seed, and a failure can be reproduced by its schedule index", async () => {
   const [one, other] = [
     await run({ crdts: [ref("no-tombstone")], schedules: 80 }),
     await run({ crdts: [ref("no-tombstone")], schedules: 80 }),
@@ -88,7 +88,7 @@ test("a campaign with the same seed gives the same bytes, and by its index one f
 });
 
 test.each(["packed", "skips-same"])(
-  "a register with the mistake %s fails, with steps that show it",
+  "a last-writer-wins register with the bug '%s' fails reproducibly",
   async (mistake) => {
     const module = fileURLToPath(new URL("../../fixtures/converge/last-writer.ts", import.meta.url));
     const { status, crdts } = await run({

@@ -10,7 +10,7 @@ function run(adapter: CrdtAdapter, count: number) {
   return { found, chunks };
 }
 
-test("an outline keeps what it promises: undo, moved items and trees", async () => {
+test("the built-in outline CRDT passes the undo, move and tree checks", async () => {
   expect(run(await loadAdapter("outline"), 200).found.counts).toEqual({});
 });
 
@@ -18,7 +18,7 @@ test.each([
   ["broken/undo-of-anybody", "UNDO", "undoes"],
   ["broken/move-as-erase-and-insert", "DOUBLE-COUNT", "moves"],
   ["broken/tree-with-circles", "CIRCLE", "moves"],
-])("%s is found by %s, in a few steps", async (name, oracle, step) => {
+])("the CRDT %s fails the %s check with a counterexample of at most ten steps", async (name, oracle, step) => {
   const { found, chunks } = run(await loadAdapter(name), 2_000);
   const first = found.best.find((each) => each.oracle === oracle);
   const shrunk = chunks.shrinkAndDescribe(first!);

@@ -6,12 +6,18 @@ import { loadAdapter } from "../../unit/workloads/crdts/fixture.ts";
 const failuresOf = (adapter, count, ops) =>
   new ChunkRunner(adapter, { seed: 1, regions: 3, ops, mode: "fuzz" }).run({ first: 0, stride: 1, count }).found.counts;
 
-test.each(soundDeltas())("a delta may have more than its receiver asked for: $name", (adapter) => {
-  expect(failuresOf(adapter, 8_000, 30)).toEqual({});
-});
+test.each(soundDeltas())(
+  "a correct CRDT passes even if its deltas contain more than the receiver asked for: $name",
+  (adapter) => {
+    expect(failuresOf(adapter, 8_000, 30)).toEqual({});
+  },
+);
 
-test.each(["op-counter", "op-set"])("%s passes, whether it declares exportsPending or not", async (name) => {
-  const adapter = await loadAdapter(name);
-  expect(failuresOf(adapter, 1_000, 60)).toEqual({});
-  expect(failuresOf({ ...adapter, exportsPending: false }, 1_000, 60)).toEqual({});
-});
+test.each(["op-counter", "op-set"])(
+  "the CRDT %s passes the convergence search with and without exportsPending",
+  async (name) => {
+    const adapter = await loadAdapter(name);
+    expect(failuresOf(adapter, 1_000, 60)).toEqual({});
+    expect(failuresOf({ ...adapter, exportsPending: false }, 1_000, 60)).toEqual({});
+  },
+);

@@ -14,7 +14,9 @@ afterAll(async () => {
   await Promise.all(servers.map((server) => server.stop()));
 });
 
-test("after close nothing of any lock keeps its process alive, held keys or not", { timeout: 90_000 }, async () => {
+test("no built-in lock keeps its process alive after close(), even if it still holds keys", {
+  timeout: 90_000,
+}, async () => {
   const modules = [...new Set(lockRegistry.map(({ module }) => module))].filter(
     (module) => module !== "locks/controls#mutex-server",
   );

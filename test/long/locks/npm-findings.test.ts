@@ -3,7 +3,7 @@ import { execa } from "execa";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { startTestRedis, type TestRedis } from "../../fixtures/workloads/redis-server.ts";
 
-// What the harness found in libraries, each with a script against the library alone.
+// Reproduces the defects that Holdfast found in npm lock libraries, each with a script that uses only the library.
 
 let servers: TestRedis[];
 
@@ -21,13 +21,13 @@ async function run(script: string): Promise<{ seen: Record<string, unknown>[]; e
   return { seen: seen.map((line) => JSON.parse(line)), stderr, ...(exitCode === undefined ? {} : { exitCode }) };
 }
 
-test("redlock 5 grants a lock whose time is over, and which is gone from the server", async () => {
+test("redlock 5 can grant a lock that has already expired in Redis", async () => {
   const { seen } = await run("redlock-5-dead-grant");
   expect(seen).toEqual([{ granted: true, leftMs: expect.any(Number), onServer: null }]);
   expect(seen[0]!.leftMs).toBeLessThan(0);
 });
 
-test("redlock 5: without a majority of replies an acquire never comes back; a command timeout of its clients helps", async () => {
+test("redlock 5 hangs in acquire when most nodes are silent, unless its clients have a command timeout", async () => {
   const { seen } = await run("redlock-5-mute-nodes");
   expect(seen).toEqual([{ byDefault: "still waiting", withTimeLimit: "ExecutionError" }]);
 });
@@ -37,18 +37,18 @@ test("redlock 5, using(): its signal aborts after the lock was released", async 
   expect(seen).toEqual([{ atRelease: false, onServer: null, afterwards: "Cannot extend an already-expired lock." }]);
 });
 
-test("redlock-universal, createRedlock: one silent node of three keeps everybody out", async () => {
+test("redlock-universal's createRedlock cannot acquire when one of three nodes is silent", async () => {
   const { seen } = await run("redlock-universal-silent-node");
   expect(seen).toEqual([{ outcome: "LockAcquisitionError" }]);
 }, 20_000);
 
-test("redlock-universal, createRedlock: what a failed acquire took on nodes that answered late stays there for a TTL", async () => {
+test("redlock-universal's createRedlock leaves keys on slow nodes for a full TTL after a failed acquire", async () => {
   const { seen } = await run("redlock-universal-left-behind");
   expect(seen).toMatchObject([{ first: "not granted", second: "not granted" }]);
   for (const pttl of (seen[0]!.pttls as number[]).slice(1)) expect(pttl).toBeGreaterThan(25_000);
 });
 
-test("redlock-universal, using(): under a TTL of 1.25 s or less it renews without a pause", async () => {
+test("redlock-universal's using() renews in a tight loop when the TTL is 1.25 s or less", async () => {
   const { seen } = await run("redlock-universal-short-ttl");
   expect(seen).toEqual([{ of1200Ms: expect.any(Number), of1500Ms: expect.any(Number) }]);
   const { of1200Ms, of1500Ms } = seen[0] as Record<string, number>;
@@ -56,25 +56,25 @@ test("redlock-universal, using(): under a TTL of 1.25 s or less it renews withou
   expect(of1500Ms).toBeLessThan(5);
 });
 
-test("redlock-universal: after five acquires that timed out it asks a server that answers again no more", async () => {
+test("redlock-universal's circuit breaker rejects acquires after five timeouts, even though Redis has recovered", async () => {
   const { seen } = await run("redlock-universal-circuit-breaker");
   const acquire = "Circuit breaker is open - Redis is failing";
   expect(seen).toEqual([{ slow: "Command timed out", ping: "PONG", free: true, acquire }]);
 });
 
-test("redis-semaphore: a renewal that fails ends the process, and onLockLost is not told", async () => {
+test("redis-semaphore crashes the process on a failed renewal without calling onLockLost", async () => {
   const { seen, exitCode, stderr } = await run("redis-semaphore-unhandled");
   expect({ seen, exitCode }).toEqual({ seen: [], exitCode: 1 });
   expect(stderr).toContain("_processRefresh");
 });
 
-test("redis-semaphore, RedlockMutex: a key comes back after its release", async () => {
+test("redis-semaphore's RedlockMutex can recreate a key after releasing it", async () => {
   const { seen } = await run("redis-semaphore-key-comes-back");
   expect(seen).toEqual([{ released: true, pttls: [-2, -2, expect.any(Number)] }]);
   expect((seen[0]!.pttls as number[])[2]).toBeGreaterThan(0);
 });
 
-test("redis-semaphore, RedlockMutex: one mute node of three outlasts acquireTimeout", async () => {
+test("redis-semaphore's RedlockMutex waits past acquireTimeout when one of three nodes is silent", async () => {
   const { seen } = await run("redis-semaphore-mute-node");
   expect(seen).toEqual([{ after2s: "still waiting" }]);
 });

@@ -23,7 +23,7 @@ async function make({ module }: { module: string }) {
 }
 
 test.each(npmLocks.filter(({ name }) => tellsOfLoss.includes(name)))(
-  "$name tells its holder when another has the key, and says why",
+  "the $name lock adapter calls onLost with a reason when another client takes its key",
   async (entry) => {
     const lock = await make(entry);
     const lost: { key: string; token: string; reason: string }[] = [];
@@ -44,7 +44,7 @@ test.each(npmLocks.filter(({ name }) => tellsOfLoss.includes(name)))(
 );
 
 test.each(npmLocks.filter(({ name }) => !tellsOfLoss.includes(name)))(
-  "$name has no such signal, and claims none",
+  "the $name lock adapter has no onLost, because its library does not report lost locks",
   async (entry) => {
     const lock = await make(entry);
     expect(lock.onLost).toBeUndefined();

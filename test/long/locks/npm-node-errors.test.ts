@@ -15,11 +15,11 @@ const quorumLocks = await Promise.all(
 ).then((locks) => locks.filter(({ lockModule }) => (lockModule.capabilities?.nodes ?? 1) > 1));
 
 test.each(quorumLocks)(
-  "$name: nodes that answer with an error are named, each with its own",
+  "the quorum lock $name reports each Redis node's error when an acquire fails",
   async ({ lockModule }) => {
     const lock = await lockModule.createLock(lockContext(servers.map(({ port }) => port)));
     granted(await lock.acquire("before", 600, unaborted));
-    // No room for one more key: the server refuses to write, and says so.
+    // With maxmemory at one byte, these servers reject writes with OOM.
     for (const { client } of servers.slice(2)) await client.config("SET", "maxmemory", "1");
     const outcome = await lock.acquire("k", 600, unaborted);
     for (const { client } of servers.slice(2)) await client.config("SET", "maxmemory", "0");
@@ -32,14 +32,17 @@ test.each(quorumLocks)(
   },
 );
 
-test.each(quorumLocks)("$name: a minority that fails does not make a refusal a failure", async ({ lockModule }) => {
-  const lock = await lockModule.createLock(lockContext(servers.map(({ port }) => port)));
-  for (const { node, key } of lock.redisKeys("taken").slice(1)) {
-    await (servers[node - 1] as TestRedis).client.set(key, "somebody else");
-  }
-  await servers[0]?.client.config("SET", "maxmemory", "1");
-  const outcome = await lock.acquire("taken", 600, unaborted);
-  await servers[0]?.client.config("SET", "maxmemory", "0");
-  expect(outcome.outcome).toBe("refused");
-  await lock.close();
-});
+test.each(quorumLocks)(
+  "the quorum lock $name reports a held key as refused, not failed, when a minority of nodes return errors",
+  async ({ lockModule }) => {
+    const lock = await lockModule.createLock(lockContext(servers.map(({ port }) => port)));
+    for (const { node, key } of lock.redisKeys("taken").slice(1)) {
+      await (servers[node - 1] as TestRedis).client.set(key, "somebody else");
+    }
+    await servers[0]?.client.config("SET", "maxmemory", "1");
+    const outcome = await lock.acquire("taken", 600, unaborted);
+    await servers[0]?.client.config("SET", "maxmemory", "0");
+    expect(outcome.outcome).toBe("refused");
+    await lock.close();
+  },
+);

@@ -10,7 +10,7 @@ it("the proxy passes large values in both directions", async () => {
   expect((await client.getBuffer("large"))?.equals(value)).toBe(true);
 });
 
-it("a fault with toxicity spares the same connections for the same seed", async () => {
+it("a proxy fault that affects half of the connections spares the same number for the same seed", async () => {
   const spared = async () => {
     const own = await startProxiedRedis({ seed: 42 });
     try {

@@ -10,7 +10,7 @@ beforeAll(async () => {
 afterAll(() => redis.close());
 
 const clients = 6;
-/** How often a fault is set or cleared. Enough for each of them to be set. */
+/** The number of times that a fault is set or cleared, which is enough to use every kind of fault. */
 const steps = 200;
 
 type Draw = (random: RandomStream) => { name: string; parameters: Record<string, number | string> };
@@ -83,7 +83,7 @@ interface Tally {
   errors: Map<string, number>;
 }
 
-/** Numbered commands whose replies can be told from all others; throws at a reply that belongs to another command. */
+/** Sends commands that each have a unique reply, and throws if one receives another command's reply. */
 async function work(
   client: Redis,
   name: string,
@@ -139,8 +139,8 @@ async function work(
   }
 }
 
-describe("stream integrity", () => {
-  it("no client ever sees another command's reply, whatever is injected and healed", async () => {
+describe("the Redis fault proxy under random faults", () => {
+  it("never gives a client the reply to a different command", async () => {
     const tally: Tally = { replies: 0, errors: new Map() };
     let hasFaults = true;
     const isOver = () => !hasFaults && tally.replies > 500;

@@ -32,8 +32,8 @@ function isAlive(pid: number): boolean {
   }
 }
 
-describe("the proxy's process", () => {
-  it("ends with its parent, however that ends", async () => {
+describe("the fault proxy's process", () => {
+  it("exits when its parent is killed", async () => {
     const owner = execaNode("test/fixtures/proxy/owner.ts", {
       nodePath: process.execPath,
       nodeOptions: ["--import", "jiti/register"],
@@ -47,7 +47,7 @@ describe("the proxy's process", () => {
   });
 
   it.runIf(process.platform === "linux")(
-    "knows the programs of a run at a port that they share, and refuses others",
+    "identifies this run's clients on a shared port, and resets other connections",
     async () => {
       const proxy = await startFaultProxy({ seed: 1 });
       const sources: string[] = [];
@@ -68,7 +68,7 @@ describe("the proxy's process", () => {
     },
   );
 
-  it("tells when it has died, and every call then fails", async () => {
+  it("emits 'died' when it is killed, and rejects later calls", async () => {
     const proxy = await startFaultProxy({ seed: 1 });
     const died = once(proxy, "died");
     process.kill(proxy.pid as number, "SIGKILL");
@@ -79,7 +79,7 @@ describe("the proxy's process", () => {
   });
 
   const maySetPriority = process.getuid?.() === 0 && existsSync("/proc/self/autogroup");
-  it.skipIf(!maySetPriority)("has a high priority while a fault is active, and so has its session", async () => {
+  it.skipIf(!maySetPriority)("raises its own and its session's CPU priority while a fault is active", async () => {
     const supervisor = await startSupervisor({ runId: `proxy-priority-${process.pid}` });
     const proxy = await startFaultProxy({ seed: 1, supervisor });
     const pid = proxy.pid as number;
@@ -97,15 +97,18 @@ describe("the proxy's process", () => {
     await supervisor.close();
   });
 
-  it.skipIf(!maySetPriority)("leaves the priority of a session alone that is not its own", async () => {
-    const session = () => readFileSync("/proc/self/autogroup", "utf8");
-    const before = session();
-    await redis.proxy.setFault("f", { name: "latency", targets: [], parameters: { base: 1 } });
-    expect(session()).toBe(before);
-    await redis.proxy.clearFault("f");
-  });
+  it.skipIf(!maySetPriority)(
+    "does not change the CPU priority of a session that it shares with its parent",
+    async () => {
+      const session = () => readFileSync("/proc/self/autogroup", "utf8");
+      const before = session();
+      await redis.proxy.setFault("f", { name: "latency", targets: [], parameters: { base: 1 } });
+      expect(session()).toBe(before);
+      await redis.proxy.clearFault("f");
+    },
+  );
 
-  it("uses no processor while nothing passes and nothing is delayed", async () => {
+  it("uses almost no CPU while idle", async () => {
     await redis.proxy.setFault("f", { name: "latency", targets: [], parameters: { base: 1 } });
     await redis.client("client:1").ping();
     const before = await redis.proxy.stats();
@@ -116,8 +119,8 @@ describe("the proxy's process", () => {
   });
 });
 
-describe("a listener for one source", () => {
-  it("takes all its connections as that source's", async () => {
+describe("a proxy port dedicated to one client", () => {
+  it("applies that client's faults to every connection on the port", async () => {
     const upstream = { host: "127.0.0.1", port: redis.directPorts[0] as number };
     const { port } = await redis.proxy.addNode({ name: "node:1", upstream, source: "client:7" });
     const client = redis.client("client:1", { port });
@@ -132,7 +135,7 @@ describe("a listener for one source", () => {
 });
 
 describe("replication through the proxy", () => {
-  it("works, and its link can be cut by the replica's name", async () => {
+  it("copies writes, stops during a partition of the replica, and catches up afterwards", async () => {
     const replicaPort = await redis.startRedis(["--bind-source-addr", sourceAddress("node:2")]);
     const { port } = await redis.proxy.addNode({ name: "node:2", upstream: { host: "127.0.0.1", port: replicaPort } });
     const replica = redis.client("client:1", { port });
@@ -148,8 +151,8 @@ describe("replication through the proxy", () => {
   });
 });
 
-/** A server that sends what the test says, to see how the proxy frames it. */
-describe("with a scripted server", () => {
+/** The server sends scripted bytes, to test how the proxy splits them into replies. */
+describe("the fault proxy's RESP framing", () => {
   let proxy: FaultProxy;
   const servers: (() => void)[] = [];
   beforeAll(async () => {
@@ -179,7 +182,7 @@ describe("with a scripted server", () => {
     return { address, sockets };
   }
 
-  it("drops a second reply that comes byte by byte, among pushes and attributes", async () => {
+  it("drops the reply to a duplicated command even if it arrives byte by byte among RESP3 pushes and attributes", async () => {
     const reply = "|1\r\n+ttl\r\n:10\r\n*2\r\n$3\r\na\r\n\r\n:1\r\n";
     const push = ">2\r\n+invalidate\r\n*1\r\n$1\r\nx\r\n";
     let hasAnswered = false;
@@ -204,7 +207,7 @@ describe("with a scripted server", () => {
     await proxy.clearFault("twice");
   });
 
-  it("passes what is no RESP as bytes, and still delays it", async () => {
+  it("forwards non-RESP traffic unchanged", async () => {
     const { address } = await scripted("s2", (socket, text) => socket.write(`HTTP/1.1 ${text}`));
     const socket = connect(address);
     const chunks: string[] = [];

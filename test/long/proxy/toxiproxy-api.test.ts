@@ -49,8 +49,8 @@ async function json(method: string, path: string, body?: string): Promise<{ stat
   return { status: response.status, body: text === "" ? undefined : JSON.parse(text) };
 }
 
-describe("the API, driven by toxiproxy-node-client", () => {
-  it("tells a version of 2", async () => {
+describe("the Toxiproxy-compatible API, called through toxiproxy-node-client", () => {
+  it("reports a 2.x version", async () => {
     expect(JSON.parse(await toxiproxy.getVersion()).version).toMatch(/^2\.\d+\.\d+/);
   });
 
@@ -78,7 +78,7 @@ describe("the API, driven by toxiproxy-node-client", () => {
     await expect(toxiproxy.get("redis")).rejects.toThrow(/404/);
   });
 
-  it("populates, and leaves alone what is the same", async () => {
+  it("creates proxies with populate, and keeps those that are unchanged", async () => {
     const first = await toxiproxy.populate([{ name: "a", listen: "127.0.0.1:0", upstream }]);
     const listen = first.a?.listen as string;
     const again = await toxiproxy.populate([
@@ -89,7 +89,7 @@ describe("the API, driven by toxiproxy-node-client", () => {
     expect(again.b?.enabled).toBe(false);
   });
 
-  it("adds, shows, updates and removes toxics, in force at once", async () => {
+  it("adds, shows, updates and removes toxics with immediate effect", async () => {
     const proxy = await redisProxy();
     const raw = await open(proxy.listen);
     const latency = await proxy.addToxic(toxic("latency", { latency: 60_000 }));
@@ -110,7 +110,7 @@ describe("the API, driven by toxiproxy-node-client", () => {
     expect((await json("GET", "/proxies/redis/toxics")).body).toEqual([]);
   });
 
-  it("resets: toxics gone, proxies enabled", async () => {
+  it("removes all toxics and enables all proxies on reset", async () => {
     const proxy = await redisProxy();
     await proxy.addToxic(toxic("timeout", { timeout: 0 }));
     await proxy.update({ enabled: false, listen: proxy.listen, upstream });
@@ -120,7 +120,7 @@ describe("the API, driven by toxiproxy-node-client", () => {
     await raw.until((text) => text === "+PONG\r\n");
   });
 
-  it("does every toxic of Toxiproxy", async () => {
+  it("implements every Toxiproxy toxic", async () => {
     const proxy = await redisProxy();
     const during = async <Value>(
       type: string,
@@ -157,7 +157,7 @@ describe("the API, driven by toxiproxy-node-client", () => {
       const began = performance.now();
       raw.send(`ECHO ${"x".repeat(200)}\r\n`);
       await raw.until((text) => text.length === 208);
-      // At least 9 pieces of 25 bytes: they may be read together, but not before the pauses between them.
+      // The reply has at least 9 slices of up to 25 bytes. Reads may merge them, but the 8 delays still apply.
       expect(performance.now() - began).toBeGreaterThanOrEqual(8 * 20);
     });
     await during("timeout", { timeout: 0 }, async (raw) => {
@@ -179,7 +179,7 @@ describe("the API, driven by toxiproxy-node-client", () => {
     });
   });
 
-  it("takes the proxy's own faults as types of toxics", async () => {
+  it("accepts Holdfast's Redis faults as additional toxic types", async () => {
     const proxy = await redisProxy();
     const raw = await open(proxy.listen);
     const added = await proxy.addToxic(toxic("error_reply", { command: "SET", error: "OOM" }));
@@ -195,7 +195,7 @@ describe("the API, driven by toxiproxy-node-client", () => {
   });
 });
 
-describe("the API's refusals", () => {
+describe("invalid requests to the Toxiproxy-compatible API", () => {
   it.each([
     ["GET", "/proxies/none", undefined, 404, "proxy not found"],
     ["DELETE", "/proxies/none", undefined, 404, "proxy not found"],
@@ -206,14 +206,14 @@ describe("the API's refusals", () => {
     ["POST", "/proxies", '{"name":"x","upstream":"a:1","listen":"0.0.0.0:0"}', 400, "not loopback"],
     ["POST", "/populate", '[{"name":"x"}]', 400, "upstream at proxy 1"],
     ["GET", "/nothing", undefined, 404, "page not found"],
-  ])("%s %s %s: %s", async (method, path, body, status, message) => {
+  ])("%s %s with the body %s returns status %s", async (method, path, body, status, message) => {
     expect(await json(method, path, body)).toEqual({
       status,
       body: { error: expect.stringContaining(message), status },
     });
   });
 
-  it("of toxics: unknown type, stream, attribute, value, name taken", async () => {
+  it("a toxic with an invalid type, stream, attribute or value, or a duplicate name, is rejected", async () => {
     await redisProxy();
     const post = (body: object) => json("POST", "/proxies/redis/toxics", JSON.stringify(body));
     expect((await post({ type: "latency", attributes: { latency: 1 } })).status).toBe(200);
@@ -229,7 +229,7 @@ describe("the API's refusals", () => {
     expect(await json("POST", "/proxies", JSON.stringify({ name: "redis", upstream }))).toMatchObject({ status: 409 });
   });
 
-  it("turns away browsers", async () => {
+  it("a request with a browser's User-Agent returns 403", async () => {
     const response = await fetch(`${server.url}/proxies`, { headers: { "User-Agent": "Mozilla/5.0" } });
     expect(response.status).toBe(403);
   });
@@ -255,8 +255,8 @@ describe("runProxyServer", () => {
   });
 });
 
-describe("a Toxiproxy server as the network of a run", () => {
-  it("does what it can, and puts everything back", async () => {
+describe("ToxiproxyNetwork", () => {
+  it("injects and clears faults on a Toxiproxy server, and removes its proxies on close", async () => {
     const network = await ToxiproxyNetwork.connect({ url: new URL(server.url), prefix: "run-1", clients: 2 });
     const address = await network.addNode({
       name: "node:1",
@@ -287,7 +287,7 @@ describe("a Toxiproxy server as the network of a run", () => {
     expect(await toxiproxy.getAll()).toEqual({});
   });
 
-  it("tells that no server answers", async () => {
+  it("fails with exit code 69 if the server is unreachable", async () => {
     const url = "http://127.0.0.1:1";
     await expect(ToxiproxyNetwork.connect({ url: new URL(url), prefix: "x", clients: 1 })).rejects.toMatchObject({
       exitCode: 69,

@@ -11,7 +11,7 @@ const crashing = (code) =>
     "a.sim.mjs",
   );
 
-test("a crash that only virtual time has is blamed on the simulation", async () => {
+test("a crash that occurs only in virtual time is UNKNOWN and attributed to the simulator", async () => {
   // Code takes no virtual time.
   const code =
     'const since = performance.now(); Buffer.alloc(1e7, 1); if (performance.now() === since) throw new Error("no time");';
@@ -22,7 +22,7 @@ test("a crash that only virtual time has is blamed on the simulation", async () 
   ]);
 });
 
-test("so is a crash that a real process gets past, until it calls what is refused", async () => {
+test("a virtual-time crash is UNKNOWN if the real process gets past it but then calls an unsupported API", async () => {
   const code = `const since = performance.now(); Buffer.alloc(1e7, 1); if (performance.now() === since) throw new Error("no time");
     process.getBuiltinModule("child_process").execSync("true");`;
   const { status, properties } = await crashing(code);
@@ -32,6 +32,6 @@ test("so is a crash that a real process gets past, until it calls what is refuse
   ]);
 });
 
-test("a crash that a real process has, too, is the program's", async () => {
+test("a virtual-time crash that also occurs in a real process fails the program", async () => {
   expect(await crashing('throw new Error("always");')).toMatchObject({ status: "failed", warnings: [] });
 });

@@ -10,7 +10,7 @@ async function replayReal(cwd) {
   return { exitCode, ...JSON.parse(stdout) };
 }
 
-/** Fails when the processes have ended, with their output and the value of this expression. */
+/** Builds a simulation that waits for `count` exits, then throws the processes' output followed by the expression `more`. */
 const showing = (spawns, count, more = '""') =>
   simulationOf(
     `${spawns}; while (sim.exits.length < ${count}) await sim.run("100ms");
@@ -18,7 +18,7 @@ const showing = (spawns, count, more = '""') =>
     { faults: "none" },
   );
 
-test("real processes share their files, and the disk stays as it is", async () => {
+test("in replay --real, processes see each other's file writes, but the project's files stay unchanged", async () => {
   const cwd = project(
     {
       "data.txt": "real",
@@ -44,7 +44,7 @@ test("real processes share their files, and the disk stays as it is", async () =
   expect(readdirSync(cwd).join()).toBe("a.sim.mjs,data.txt,harness-results,node_modules,read.mjs,write.mjs");
 });
 
-test("a real run accepts any login", async () => {
+test("in replay --real, Redis accepts any username and password", async () => {
   const cwd = project({
     "a.mjs": `import { Redis } from "ioredis"; import { createClient } from "redis";
       for (const url of ["redis://:secret@cache.example", "rediss://app:secret@cache.example"]) {
@@ -57,7 +57,7 @@ test("a real run accepts any login", async () => {
   expect((await replayReal(cwd)).counterexample.message).toBe(`Error: ${Array(6).fill("PONG")}`);
 });
 
-// Virtual time begins at the start of a year. So these calls happen only in the real run.
+// Virtual time starts on 2026-01-01, so this condition is true only on real processes.
 const IS_REAL = 'Date.now() > Date.parse("2026-01-02")';
 
 test.each([
@@ -65,7 +65,7 @@ test.each([
   ["child_process.execFileSync", "a.cjs", 'require("child_process").execFileSync(process.execPath, ["-e", CODE])'],
   ["dgram.Socket.bind", "a.cjs", 'require("dgram").createSocket("udp4").bind(0, "127.0.0.1").close()'],
   ["child_process.spawn", "own.cjs", 'require("child_process").spawn(process.execPath, ["-e", CODE])'],
-])("a real run refuses %s in %s", async (name, file, call) => {
+])("replay --real blocks a call to %s in %s and reports UNKNOWN", async (name, file, call) => {
   const server = await usersServer();
   const code = JSON.stringify(`require("net").connect(${server.port}, "127.0.0.1").on("error", () => {}).end()`);
   const cwd = project({
@@ -82,7 +82,7 @@ test.each([
 test.each([
   ["lock", "--virtual", "--faults", "none", "--duration", "2s"],
   ["explore", "--schedules", "5"],
-])("a lock in virtual time writes into memory: harness %s", async (...args) => {
+])("in virtual time, a lock's file writes never reach the disk (harness %s)", async (...args) => {
   const cwd = project({
     "data.txt": "real",
     "lock.mjs": `import fs from "node:fs"; ${IOREDIS}

@@ -5,7 +5,7 @@ import { counter, IOREDIS, project, simulationOf } from "../../support/simulatio
 import { explore } from "../../support/simulations/search.ts";
 
 test.each(simulationRegistry)(
-  "$name: the broken version fails with one fault, and the correct one passes",
+  "the built-in simulation $name passes, and its broken variant fails with a single fault",
   async ({ name }) => {
     const cwd = project({}, ["bullmq", "pg"]);
     await startHarness(["init", name], cwd);
@@ -15,7 +15,7 @@ test.each(simulationRegistry)(
   },
 );
 
-/** A job is lost only if the recovery after one kill is hit by another. */
+/** This worker loses a job only if it is killed again while it recovers from a first kill. */
 const recovery = {
   "worker.mjs": `${IOREDIS}
     for (;;) {
@@ -32,12 +32,12 @@ const recovery = {
   )}`,
 };
 
-test("a bug that needs two faults is found", async () => {
+test("a simulation search finds a bug that needs two worker kills", async () => {
   const { counterexample } = await explore(project(recovery), "a.sim.mjs");
   expect(counterexample.schedule.faults.map(({ name }) => name)).toEqual(["worker-kill", "worker-kill"]);
 });
 
-test("one core and three give the same result, and a lost write is a limit unless the user asks for it", async () => {
+test("a simulation gives the same result on one and three cores, and Redis data loss fails it only if that fault is requested", async () => {
   const cwd = project({
     "a.mjs": `${IOREDIS} process.send(await redis.set("a", 1));`,
     "a.sim.mjs": `${IOREDIS}\n${simulationOf(`sim.spawn("./a.mjs"); await sim.run("1s"); await sim.settle("9s");
@@ -84,7 +84,7 @@ test.each([
     'sim.always("few", () => !(Math.runs > 5));',
     /did not reproduce in a fresh process/,
   ],
-])("%s is UNKNOWN", async (_, code, more, message) => {
+])("a simulation search is UNKNOWN, with the reason, for %s", async (_, code, more, message) => {
   const cwd = project({
     "a.mjs": `${IOREDIS} ${code}`,
     "a.sim.mjs": simulationOf(`sim.spawn("./a.mjs"); ${more} await sim.run("1s");`),
@@ -96,7 +96,7 @@ test.each([
   ]);
 });
 
-test("a shared package that keeps state is noticed, and the search begins again without sharing", async () => {
+test("a stateful package shared between simulated processes causes no false failure", async () => {
   const cwd = project({
     "node_modules/lodash/index.js": "let id = 0; exports.uniqueId = () => ++id;",
     "a.mjs": `${IOREDIS} import { uniqueId } from "lodash"; await redis.get("a"); process.send(uniqueId());`,

@@ -46,18 +46,18 @@ async function debug(cwd, flag, plan) {
   return stdout.split("\n").map((line) => JSON.parse(line));
 }
 
-test("--inspect stops at a breakpoint for longer than the watchdog allows, and the replay goes on", async () => {
+test("replay --inspect can stay at a breakpoint for longer than the hang timeout and then continue", async () => {
   const cwd = project(files);
   const breakpoints = [{ url: pathToFileURL(join(cwd, "app.ts")).href, lineNumber: 9 }];
   const stops = await debug(cwd, "--inspect", { breakpoints, expression: "orders", staysMs: 35_000 });
   expect(stops).toEqual([{ place: "app.ts:10", value: 3 }]);
 });
 
-test("--break stops in the program at the one call that meets the fault", async () => {
+test("replay --break pauses the debugger at exactly the call that the fault hits", async () => {
   expect(await debug(project(files), "--break", { expression: "order.id" })).toEqual([{ place: "app.ts:7", value: 2 }]);
 });
 
-test("a port that is taken, and flags that do not fit, are refused", async () => {
+test("replay --inspect rejects a port that is in use and incompatible flags", async () => {
   const cwd = project(files);
   const { port } = await usersServer();
   for (const [args, message] of [

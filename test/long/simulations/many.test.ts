@@ -31,7 +31,7 @@ const listVerdicts = ({ simulations }) =>
   Object.fromEntries(simulations.map(({ simulation, status }) => [simulation, status]));
 const replayStored = (cwd, { counterexample }) => harness(cwd, ...counterexample.replay.split(" ").slice(2));
 
-/** Runs two shards, and copies their folders as an upload to a CI does. */
+/** Runs two shards, and copies their result folders as a CI artifact upload would. */
 async function runShards(cwd, command, ...args) {
   for (const number of [1, 2]) {
     await harness(cwd, command, "--shard", `${number}/2`, "--cores", "1", "--out", "local", ...args);
@@ -40,8 +40,8 @@ async function runShards(cwd, command, ...args) {
   }
 }
 
-describe("many simulations", { timeout: 300_000 }, () => {
-  test("a folder has one report, and a file that cannot be loaded hides nothing", async () => {
+describe("searching several simulations or shards", { timeout: 300_000 }, () => {
+  test("a folder gives one report, and a file that fails to load does not hide the other results", async () => {
     const cwd = project(FILES);
     const { exitCode, result } = await harness(
       cwd,
@@ -64,7 +64,7 @@ describe("many simulations", { timeout: 300_000 }, () => {
     expect(asTest.stdout).toContain("the counter never expires");
   });
 
-  test("patterns and files name each simulation once, and each must name one", async () => {
+  test("overlapping paths and globs select each simulation once, and a glob without matches is an error", async () => {
     const cwd = project(FILES);
     const { result } = await harness(cwd, "explore", GOOD, "sims/**/count.*", "--dry-run");
     expect(result.simulations.map(({ name }) => name)).toEqual([GOOD, BAD]);
@@ -74,7 +74,7 @@ describe("many simulations", { timeout: 300_000 }, () => {
     });
   });
 
-  test("from code", async () => {
+  test("explore() accepts a list of simulations, and assertHolds() checks one or all of them", async () => {
     const cwd = project({
       ...FILES,
       "run.mjs": `import { explore } from "holdfast";
@@ -89,7 +89,7 @@ assertHolds(result);`,
     expect(stderr).toContain("not tested: the simulation can be run");
   });
 
-  test("merged shards of a folder have the verdicts, and only all of one search are merged", async () => {
+  test("harness merge keeps each simulation's verdict, and rejects missing or mismatched shards", async () => {
     const cwd = project(FILES);
     await runShards(cwd, "explore", "sims", ...SEARCH);
     const { exitCode, result } = await harness(cwd, "merge", "artifacts");
@@ -106,7 +106,7 @@ assertHolds(result);`,
     expect((await replayStored(cwd, result.simulations[1])).exitCode).toBe(1);
   });
 
-  test("known findings count in a folder and in its merged shards, which must have the same ones", async () => {
+  test("accepted findings apply to folders and merged shards, and shards with different accepted lists are rejected", async () => {
     const cwd = project(FILES);
     const both = ["sims/bad", "sims/good", ...SEARCH];
     const summarize = ({ exitCode, result }) => [exitCode, new Set(result.known.map(({ outcome }) => outcome))];
@@ -125,7 +125,7 @@ assertHolds(result);`,
     expect((await harness(cwd, "merge", "before", "artifacts/part-2")).stderr).toContain("the list of known findings");
   });
 
-  test("a shard that was killed leaves the whole without a verdict", async () => {
+  test("one interrupted shard makes the merged result interrupted", async () => {
     const cwd = project(FILES);
     await runShards(cwd, "explore", GOOD, ...SEARCH);
     expect((await harness(cwd, "merge", "artifacts")).exitCode).toBe(0);
@@ -137,7 +137,7 @@ assertHolds(result);`,
     expect(result).toMatchObject({ status: "interrupted", statusReason: expect.stringContaining("2/2") });
   });
 
-  test("harness app --virtual has shards", async () => {
+  test("shards of harness app --virtual merge into a result with a replayable counterexample", async () => {
     const cwd = project({ "package.json": "{}" });
     cpSync("test/fixtures/app/virtual", cwd, { recursive: true });
     const work = [
@@ -154,7 +154,7 @@ assertHolds(result);`,
     expect((await replayStored(cwd, result)).exitCode).toBe(1);
   });
 
-  test("agents run the shards, and only of the same files below their own folder", async () => {
+  test("a remote agent runs shards only if it has identical files inside its own folder", async () => {
     const supervisor = await startSupervisor({ runId: `test-${randomUUID()}` });
     onTestFinished(() => supervisor.close());
     const folder = makeSupervisedTempFolder(supervisor);

@@ -8,7 +8,7 @@ import { IOREDIS, project, simulationOf } from "../../support/simulations/projec
 const NODE_REDIS = `import { createClient } from "redis";
 const redis = await createClient({ url: process.env.REDIS_URL }).on("error", () => {}).connect();`;
 
-/** Each key and each path ends with the number of the line that sends it. */
+/** Replaces each `@` with its line number, so that every key and URL names the source line that sends it. */
 const numbered = (text) =>
   text
     .split("\n")
@@ -73,13 +73,13 @@ test.each([
   ["ioredis", IOREDIS],
   ["ioredis with automatic pipelines", IOREDIS.replace("REDIS_URL", "REDIS_URL, { enableAutoPipelining: true }")],
   ["node-redis", NODE_REDIS],
-])("each command of %s and each request has its line", async (_, client) => {
+])("the timeline shows the source line of each %s command and each HTTP request", async (_, client) => {
   const { read } = await replay({ "app.mjs": numbered(`${client}\n${CALLS}`) });
   expectOwnLines(read("timeline.txt"), "app.mjs", 14);
 });
 
 test.each(["lose-reply", "reset", "redis-kill", "worker-kill"])(
-  "commands keep their lines at %s, and when they are sent again",
+  "the timeline keeps the right source lines for commands hit by the fault %s or resent after it",
   async (name) => {
     const fault = { name, ms: 300, at: at("INCR side:*", 2) };
     const { read, steps } = await replay({ "app.mjs": numbered(`${IOREDIS}\n${CALLS}`) }, [fault]);
@@ -88,7 +88,7 @@ test.each(["lose-reply", "reset", "redis-kill", "worker-kill"])(
   },
 );
 
-test("each statement has its line, from a pool and from a client", async () => {
+test("the timeline shows the source line of each SQL statement from a pg pool or client", async () => {
   const app = numbered(`import pg from "pg";
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, max: 2 }).on("error", () => {});
 await pool.query("select '@'");
@@ -112,7 +112,7 @@ await client.query("insert into orders values ($1)", ["@"]);`);
   expectOwnLines(read("timeline.txt"), "app.mjs", 10);
 });
 
-test("a fault that holds a process back names the conflicting line of another, and no other line", async () => {
+test("a delay fault's description names only the other process's conflicting write during the delay", async () => {
   const files = {
     "app.mjs": `${IOREDIS}\nawait redis.get("price");`,
     "other.mjs": numbered(`${IOREDIS}
@@ -128,7 +128,7 @@ await redis.del("price");`),
   expect(steps).toEqual([expect.stringMatching(/late\. Meanwhile, other-1 sent SET at other\.mjs:6\.$/)]);
 });
 
-test("a fault in a wrapper names its caller", async () => {
+test("a fault on a command inside a helper function also names the caller's line", async () => {
   const fault = { name: "delay-reply", ms: 30, at: at("GET one:*") };
   const { steps } = await replay({ "app.mjs": numbered(`${IOREDIS}\n${CALLS}`) }, [fault]);
   expect(steps).toEqual(["app-1 sent GET one:* at app.mjs:9 (called from line 10), and the reply came 30 ms late."]);
@@ -141,7 +141,7 @@ test.each([
     "a long line of CommonJS that has the word export in a string",
     { format: "cjs", sourcemap: "linked", minify: true, define: { TEXT: JSON.stringify(";export {}".repeat(200)) } },
   ],
-])("the lines of %s are those of its source", async (_, options) => {
+])("the timeline maps %s back to the original source lines", async (_, options) => {
   const source = numbered(
     `${IOREDIS}\ninterface Gone {\n  is: true;\n}\nasync function main() {\n${CALLS}\n}\nmain(${options.define ? "TEXT" : ""});`,
   );
@@ -154,7 +154,7 @@ test.each([
   expectOwnLines(read("timeline.txt"), "src/app.ts", 14);
 });
 
-test("a library's command has the user's call, or else the library's own place", async () => {
+test("a library's Redis command is attributed to the user's calling line, or to the library if there is none", async () => {
   const app = `import { Queue, Worker } from "bullmq";
 const connection = { url: process.env.REDIS_URL };
 await new Queue("mail", { connection }).add("one", {});
@@ -164,7 +164,7 @@ new Worker("mail", async () => {}, { connection });`;
   expect(timeline).toMatch(/BZPOPMIN .*node_modules\/bullmq\/.*\.js:\d+\)$/m);
 });
 
-test("the page quotes the line as text and without secrets, and GitHub gets an annotation there", async () => {
+test("the HTML report quotes source code escaped and without secrets, and the GitHub reporter annotates the failing line", async () => {
   const app = `${IOREDIS}
 const password = process.env.PW ?? "hunter2-is-mine";
 await redis.incr("hits"); // </pre><script>alert(1)</script>
@@ -178,21 +178,21 @@ const other = "redis://admin:opensesame42@cache.example";`;
   expect(read("report.html") + read("result.json")).not.toMatch(/hunter2|opensesame|<script>alert\(1\)<\/script>\n/);
 });
 
-test("a crash has its stack", async () => {
+test("a simulated process's crash is reported with its stack trace", async () => {
   const app = `function parse(text) {\n  return JSON.parse(text).id;\n}\nsetTimeout(() => parse("null"), 5);`;
   const { stdout, place, read } = await replay({ "app.mjs": app });
   expect(place).toBe("app.mjs:2");
   for (const text of [stdout, read("timeline.txt")]) expect(text).toMatch(/at parse \(app\.mjs:2\)\s+at .*app\.mjs:4/);
 });
 
-test("a crash after a fault is a warning with its line, and has its stack in the finding", async () => {
+test("a crash after a fault is reported with its source line and stack trace", async () => {
   const app = `${IOREDIS}\nawait fetch("http://shop.example/").catch(() => {\n  throw new Error("no shop");\n});`;
   const { stdout } = await replay({ "app.mjs": app }, [{ name: "reset", at: at("GET shop.example/") }]);
   expect(stdout).toContain("After a fault, app crashed: no shop (app.mjs:4)");
   expect(stdout).toMatch(/^ +app-1 crashed: no shop\n +at .*app\.mjs:4/m);
 });
 
-test("the excerpt has the write that was done twice, once with its fault, and no idle poll", async () => {
+test("a finding's timeline shows both copies of a duplicated write and the fault, and omits idle polling", async () => {
   const app = `import { Worker } from "bullmq";
 ${IOREDIS}
 const work = async (job) =>
@@ -215,7 +215,7 @@ assert.equal(await redis.get("total"), "30");`)}`;
   expect(timeline.filter(({ text }) => text.startsWith("BZPOPMIN"))).toEqual([]);
 });
 
-test("the faults and the commands of a lock's defect have their lines", async () => {
+test("a lock defect's report shows the source line of each fault and Redis command", async () => {
   const lock = `import { randomUUID } from "node:crypto";
 import { defineLock, ioredisOptions } from "holdfast";
 import { Redis } from "ioredis";
@@ -249,7 +249,7 @@ export default defineLock({
   expect(read("report.html")).toMatch(/<mark>.*?await redis\.del\(key\);<\/mark>/);
 });
 
-// A text of the line that a reviewer would change, or of the one before it.
+// Each pattern matches the source line that needs the fix, or the line before it.
 test.each([
   ["rate-limiter", /redis\.get\(key\)|redis\.set\(key, count/],
   ["leader-election", /redis\.rpush\("log"|redis\.eval\(RENEW/],
@@ -258,23 +258,27 @@ test.each([
   ["bullmq", /await send\(id, \{\}\)|redis\.sadd\("sent"/],
   ["queue-after-commit", /if \(isBroken\) await redis\.rpush|db\.query\("commit"/],
   ["cache-and-row", /if \(isBroken\) await redis\.del|db\.query\("commit"/],
-  // Its fault meets a correct process.
+  // In this example, the fault hits a process other than the buggy one.
   ["outbox", /from outbox where id >/],
-  // Its mistake is a line that is missing. It shows where a message is sent, or where a replica begins to listen.
+  // This example's bug is a missing line, so the report may point at either the publish or the subscribe call.
   ["pubsub-replicas", /publisher\.publish\(|subscriber\.subscribe\(/],
-])("the faults of broken/%s name its wrong line", { timeout: 240_000 }, async (name, wrong) => {
-  const cwd = project({}, ["bullmq", "pg"]);
-  const args = ["explore", `broken/${name}`, "--seed", "1", "--cores", "1", "--json"];
-  const { steps, sources } = JSON.parse((await startHarness(args, cwd)).stdout).counterexample;
-  const named = sources.flatMap(({ place, notes, firstLine, lines }) => {
-    const line = Number(place.split(":").at(-1));
-    const isNamed = steps.some((step) => step.includes(place) || step.includes(`called from line ${line})`));
-    return isNamed && notes.length > 0 ? [lines[line - firstLine]] : [];
-  });
-  expect(named).toContainEqual(expect.stringMatching(wrong));
-});
+])(
+  "the counterexample for the simulation broken/%s points at the buggy source line",
+  { timeout: 240_000 },
+  async (name, wrong) => {
+    const cwd = project({}, ["bullmq", "pg"]);
+    const args = ["explore", `broken/${name}`, "--seed", "1", "--cores", "1", "--json"];
+    const { steps, sources } = JSON.parse((await startHarness(args, cwd)).stdout).counterexample;
+    const named = sources.flatMap(({ place, notes, firstLine, lines }) => {
+      const line = Number(place.split(":").at(-1));
+      const isNamed = steps.some((step) => step.includes(place) || step.includes(`called from line ${line})`));
+      return isNamed && notes.length > 0 ? [lines[line - firstLine]] : [];
+    });
+    expect(named).toContainEqual(expect.stringMatching(wrong));
+  },
+);
 
-test("a command that a library sends in the next tick has the line that awaits it, as with Prisma", async () => {
+test("a lazily sent command, as in Prisma, is attributed to the source line that awaits it", async () => {
   const lazy = `export const get = (redis, key) => ({
   then: (done) => process.nextTick(() => redis.get(key).then(done)),
 });`;

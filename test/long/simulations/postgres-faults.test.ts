@@ -8,7 +8,7 @@ const OPTIONS = '{ postgres: "./a.sql" }';
 const payWith = (first) =>
   `sim.spawn("./pay.mjs"); ${first}; await sim.run("5s"); print((await query("table payments")).length);`;
 
-test("sim.inject reaches statements", async () => {
+test("sim.inject applies faults to PostgreSQL statements", async () => {
   const cases = [
     ["reset-after-apply(command=COMMIT, nth=1)", "broken 0", "paid 1", "2"],
     ["delay-request(command='INSERT payments', delay=2s, target=postgres)", "paid 2", "1"],
@@ -30,12 +30,12 @@ test("sim.inject reaches statements", async () => {
 test.each([
   [OPTIONS, "redis-kill(target=postgres)", "redis-kill does not apply to the targeted server"],
   ["{}", "postgres-restart(for=1s)", "postgres-restart needs the option postgres"],
-])("with %s, sim.inject refuses %s", async (options, fault, message) => {
+])("with the simulation options %s, sim.inject rejects the inapplicable fault %s", async (options, fault, message) => {
   const run = await startSimulation({ ...PAY, "a.sim.mjs": simulationWith(options, `await sim.inject("${fault}")`) });
   await expect(run()).rejects.toThrow(message);
 });
 
-test("the search aims postgres-restart only at statements, and knows their timeouts", async () => {
+test("a simulation records SQL statements and their timeouts, and can restart PostgreSQL at a chosen statement", async () => {
   const run = await startSimulation({ ...PAY, "a.sim.mjs": simulationWith(OPTIONS, payWith("")) });
   const { commands, times } = await run();
   expect(times.timeoutsMs).toContain(700);
@@ -50,7 +50,7 @@ test("the search aims postgres-restart only at statements, and knows their timeo
   expect(lines).toEqual(["57P01 0", "57P03 1", "paid 2", "1"]);
 });
 
-test("harness app tells two crashes apart by their servers, and warns of a BEGIN within a transaction", async () => {
+test("harness app reports Redis and PostgreSQL client crashes separately, and warns of a nested BEGIN", async () => {
   const server = `import { createServer } from "node:http";
     import { Redis } from "ioredis";
     import pg from "pg";
@@ -74,7 +74,7 @@ test("harness app tells two crashes apart by their servers, and warns of a BEGIN
   expect(warnings.join()).toContain("sent BEGIN on a connection that was in a transaction already");
 }, 300_000);
 
-describe.runIf(process.platform === "linux")("no process and no folder stays", () => {
+describe.runIf(process.platform === "linux")("a simulation's PostgreSQL processes and data folder", () => {
   const tryTo = (read) => {
     try {
       return read();
@@ -82,28 +82,31 @@ describe.runIf(process.platform === "linux")("no process and no folder stays", (
       return "";
     }
   };
-  /** The processes that work in a data folder with the mark of this test, as those of a server do. */
+  /** Lists the processes whose working directory is a PostgreSQL data folder that contains this test's marker file. */
   const listServers = (mark) =>
     readdirSync("/proc")
       .map((pid) => ({ pid, data: tryTo(() => readlinkSync(`/proc/${pid}/cwd`)) }))
       .filter(({ data }) => /holdfast-\w+\/data$/.test(data) && existsSync(`${data}/${mark}`));
   const readState = ({ pid }) => tryTo(() => readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1][0]);
 
-  test.each(["SIGINT", "SIGTERM", "SIGKILL"])("after %s, while a backend is stopped", async (signal) => {
-    const mark = `mark-${process.pid}-${signal}`;
-    const body = `const [a, b] = [await connect(), await connect()];
+  test.each(["SIGINT", "SIGTERM", "SIGKILL"])(
+    "are removed after %s, even while a backend is suspended",
+    async (signal) => {
+      const mark = `mark-${process.pid}-${signal}`;
+      const body = `const [a, b] = [await connect(), await connect()];
       const { rows } = await a.query("select current_setting('data_directory') data, pg_advisory_lock(1)");
       await a.query("copy (select 1) to '" + rows[0].data + "/${mark}'");
       b.query("select pg_advisory_lock(1)");
       for (;;) { await a.query("select 1"); await sim.sleep("1s"); }`;
-    const cwd = project({ "a.sim.mjs": simulationWith("{ postgres: true }", body) }, ["pg"]);
-    const run = startHarness(["explore", "a.sim.mjs", "--cores", "1", "--time", "5m"], cwd);
-    onTestFinished(() => void run.kill("SIGKILL"));
-    await expect.poll(() => listServers(mark).map(readState), { timeout: 60_000, interval: 500 }).toContain("T");
-    const servers = listServers(mark);
-    run.kill(signal);
-    await run;
-    const isLeft = (server) => existsSync(`${server.data}/..`) || !/^Z?$/.test(readState(server));
-    await expect.poll(() => servers.filter(isLeft), { timeout: 30_000 }).toEqual([]);
-  });
+      const cwd = project({ "a.sim.mjs": simulationWith("{ postgres: true }", body) }, ["pg"]);
+      const run = startHarness(["explore", "a.sim.mjs", "--cores", "1", "--time", "5m"], cwd);
+      onTestFinished(() => void run.kill("SIGKILL"));
+      await expect.poll(() => listServers(mark).map(readState), { timeout: 60_000, interval: 500 }).toContain("T");
+      const servers = listServers(mark);
+      run.kill(signal);
+      await run;
+      const isLeft = (server) => existsSync(`${server.data}/..`) || !/^Z?$/.test(readState(server));
+      await expect.poll(() => servers.filter(isLeft), { timeout: 30_000 }).toEqual([]);
+    },
+  );
 });

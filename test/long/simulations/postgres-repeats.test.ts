@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { readFixture, simulationWith, startSimulation } from "../../support/simulations/postgres.ts";
 
-test("200 contended schedules repeat to the byte on another server, in reverse order", async () => {
+test("200 schedules with PostgreSQL lock contention replay identically on another server, in reverse order", async () => {
   const files = {
     "a.sim.mjs": simulationWith(
       '{ postgres: "./schema.sql" }',

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { simulationWith, startSimulation } from "../../support/simulations/postgres.ts";
 import { project, simulationOf } from "../../support/simulations/project.ts";
 
-/** What the simulation prints, which must be the same in a second schedule on the same server. */
+/** Returns a simulation's output, and asserts that a second run on the same server is identical. */
 async function printedBy(options, body, files = {}) {
   const run = await startSimulation({ "a.sim.mjs": simulationWith(options, body), ...files });
   const [first, second] = [await run(), await run()];
@@ -18,13 +18,13 @@ print(await query("select max(id) from users"));`;
 const USERS = "create table users (id serial primary key, name text, at timestamp(0) default current_timestamp)";
 const AT = "2026-01-01 00:00:00";
 
-describe("the setup", () => {
-  test("is a function", async () => {
+describe("a simulation's postgres option", () => {
+  test("accepts a setup function", async () => {
     const options = `{ postgres: () => query("${USERS}; insert into users (name) values ('ann')") }`;
     expect(await printedBy(options, SHOW_AND_CHANGE)).toEqual([[{ id: 1, name: "ann", at: AT }], [{ max: 2 }]]);
   });
 
-  test("is SQL files, as people and pg_dump write them", async () => {
+  test("accepts SQL migration files and pg_dump output", async () => {
     const files = {
       "sql/2_users/up.sql": `\ufeff-- it's the table;\r\n${USERS};\r\ncreate index concurrently on users (name);\r\n-- migrate:down\r\ndrop table users;`,
       "sql/2_users/down.sql": "drop table users;",
@@ -42,7 +42,7 @@ COPY public.users (id, name) FROM stdin;\n7\to'neil;\n\\.\n\nSELECT pg_catalog.s
     ]);
   });
 
-  test("is a dump with its database, its owner and a check that old rows break", async () => {
+  test("accepts a dump with CREATE DATABASE, owners and a NOT VALID constraint", async () => {
     const dump = `--\n-- PostgreSQL database dump\n--\nCREATE DATABASE shop WITH TEMPLATE = template0;\nALTER DATABASE shop OWNER TO ann;\n\\connect shop
       ${USERS};\nALTER TABLE users OWNER TO ann; insert into users (name) values ('a');
       alter table users add check (length(name) > 1) not valid;`;
@@ -52,7 +52,7 @@ COPY public.users (id, name) FROM stdin;\n7\to'neil;\n\\.\n\nSELECT pg_catalog.s
     ]);
   });
 
-  test("is a command", async () => {
+  test("accepts a migration command", async () => {
     const files = {
       "migrate.mjs": `import pg from "pg";
         const wrong = new pg.Client({ password: "guess" }).on("error", () => {});
@@ -77,7 +77,7 @@ COPY public.users (id, name) FROM stdin;\n7\to'neil;\n\\.\n\nSELECT pg_catalog.s
     ['() => query("select nothing")', /failed: .*column "nothing" does not exist/],
     ['"postgres://me@db.example/shop"', /never uses your own server/],
     ["5", /postgres: expected true, a function/],
-  ])("%s is refused", async (option, message) => {
+  ])("rejects %s with a usage error", async (option, message) => {
     const files = {
       "a.sim.mjs": simulationWith(`{ postgres: ${option} }`, ""),
       "bad.sql": "select 1;\n\ntable nothing",
@@ -86,14 +86,14 @@ COPY public.users (id, name) FROM stdin;\n7\to'neil;\n\\.\n\nSELECT pg_catalog.s
     await expect(run()).rejects.toMatchObject({ exitCode: 64, message: expect.stringMatching(message) });
   });
 
-  test("is asked for when a simulation connects without it", async () => {
+  test("is suggested when a simulation connects to PostgreSQL without it", async () => {
     const run = await startSimulation({
       "a.sim.mjs": simulationWith("{}", 'await connect("postgres://db.example/shop")'),
     });
     expect((await run()).gap).toMatch(/connects to PostgreSQL at db.example:5432.*\{ postgres: true \}/);
   });
 
-  test("also serves a client that names a Unix socket", async () => {
+  test("also redirects clients that connect to a Unix socket", async () => {
     const body = 'print(await query("select 1 n", "postgres:///shop?host=/nowhere"))';
     const [served, asked] = await Promise.all(
       ["{ postgres: true }", "{}"].map(async (options) =>
@@ -104,7 +104,7 @@ COPY public.users (id, name) FROM stdin;\n7\to'neil;\n\\.\n\nSELECT pg_catalog.s
     expect(asked.gap).toContain("connects to PostgreSQL at a Unix socket");
   });
 
-  test("may be in a file that needs the server while it loads", async () => {
+  test("works even if the simulation file queries the database while it is imported", async () => {
     const text = simulationWith("{ postgres: true }", "print(early)");
     const run = await startSimulation({
       "a.sim.mjs": text.replace(
@@ -116,7 +116,7 @@ COPY public.users (id, name) FROM stdin;\n7\to'neil;\n\\.\n\nSELECT pg_catalog.s
   });
 });
 
-test("any host, user, password and name lead to the private server, and the setup's own names to their databases", async () => {
+test("a simulation redirects any PostgreSQL URL to its private server, and honours databases and roles that its setup created", async () => {
   const files = {
     "a.sql": `create table t as select 'main' v; create database billing; create role clerk;
       alter role clerk set search_path = books;\n\\connect billing
@@ -132,14 +132,14 @@ test("any host, user, password and name lead to the private server, and the setu
   ]);
 });
 
-test("a role without LOGIN is let in, and stays without it", async () => {
+test("a simulation can connect as a PostgreSQL role without LOGIN, and the role is not altered", async () => {
   const body = `print(await query("select current_user, rolcanlogin from pg_roles where rolname = user", { user: "clerk" }));`;
   expect(await printedBy('{ postgres: "./a.sql" }', body, { "a.sql": "create role clerk" })).toEqual([
     [{ current_user: "clerk", rolcanlogin: false }],
   ]);
 });
 
-test("a login is refused for a missing CONNECT or a limit, but not for Holdfast's connections or those of earlier schedules", async () => {
+test("a simulation enforces PostgreSQL's CONNECT privilege and connection limits, counting only the program's open connections", async () => {
   const schema = `create role clerk login connection limit 2; create role guest login; create role porter login;
     revoke connect on database app from public; grant connect on database app to clerk, porter; alter database app connection limit 3`;
   const body = `const logIn = async (user, application_name) => {
@@ -156,7 +156,7 @@ test("a login is refused for a missing CONNECT or a limit, but not for Holdfast'
   expect(await printedBy('{ postgres: "./a.sql" }', body, { "a.sql": schema })).toEqual([expected, expected]);
 });
 
-test("a list of the tables has the same order in each schedule", async () => {
+test("pg_class lists tables in the same order after the database is reset between schedules", async () => {
   // This is the order in which the rows were written. A query without ORDER BY gets it from some plans.
   const body = `print(await query("select relname from pg_class where relname in ('one', 'two') order by xmin::text::int, relname"));
     await query("insert into one values (1)");`;
@@ -164,14 +164,14 @@ test("a list of the tables has the same order in each schedule", async () => {
   expect(await printedBy('{ postgres: "./a.sql" }', body, files)).toEqual([[{ relname: "one" }, { relname: "two" }]]);
 });
 
-describe("a schedule leaves nothing for the next", () => {
+describe("the PostgreSQL reset between simulated schedules", () => {
   const SCHEMA = `create table parent (id serial primary key, n int); insert into parent (n) values (1);
     create table child (id int references parent); insert into child values (1);
     create table part (n int) partition by list (n); create table part1 partition of part for values in (1);
     create materialized view seen as select id from parent; create unique index on seen (id);
     create function wipe() returns void language sql as 'truncate child';
     create function grow() returns void language plpgsql as 'begin create table made (); end'`;
-  test("a TRUNCATE within a function", async () => {
+  test("undoes a TRUNCATE inside a function", async () => {
     const body = 'print(await query("table child")); await query("select wipe()");';
     expect(await printedBy('{ postgres: "./a.sql" }', body, { "a.sql": SCHEMA })).toEqual([[{ id: 1 }]]);
   });
@@ -190,7 +190,7 @@ describe("a schedule leaves nothing for the next", () => {
     "set my.tenant = 'a'",
     "create database more",
     "create role visitor; grant select on parent to visitor; alter database app set work_mem = '7MB'",
-  ])("%s", async (statement) => {
+  ])("undoes %s", async (statement) => {
     const body = `${LOOK} await query(${JSON.stringify(statement)});
       await assert.rejects(query("insert into child values (99)"), { code: "23503" }); await query("select ctid, * from parent");`;
     const [[start]] = await printedBy('{ postgres: "./a.sql" }', body, { "a.sql": SCHEMA });
@@ -199,7 +199,7 @@ describe("a schedule leaves nothing for the next", () => {
   });
 });
 
-test("the clock is virtual and chance is seeded, also in the usual extensions", async () => {
+test("in a simulation, PostgreSQL's time functions use virtual time and its random functions are seeded, including in extensions", async () => {
   const files = {
     "a.sql": `create schema ext; create extension "uuid-ossp" schema ext; create extension pgcrypto; create extension citext; create extension pg_trgm;
       create function day() returns date language sql as $$ select current_date $$`,
@@ -215,7 +215,7 @@ test("the clock is virtual and chance is seeded, also in the usual extensions", 
   ]);
 });
 
-test("a session finds its own lock, and keeps its role and its settings through DISCARD ALL", async () => {
+test("a simulated PostgreSQL session sees its own lock in pg_locks, and keeps its role and settings after DISCARD ALL", async () => {
   const body = `const client = new (await import("pg")).default.Client({ user: "ann", lock_timeout: 5000 });
     await client.connect(); await client.query("discard all"); await client.query("select pg_advisory_lock(1)");
     print((await client.query(\`select current_user, current_setting('lock_timeout'), count(*) from pg_locks
@@ -225,17 +225,17 @@ test("a session finds its own lock, and keeps its role and its settings through 
   ]);
 });
 
-test("the name of a day is a usual text where no date is expected", async () => {
+test("a simulation leaves 'today' and 'tomorrow' unchanged where SQL expects text", async () => {
   const body = `print(await query({ text: "select upper('today') a, $1::text b", values: ["tomorrow"] }));`;
   expect(await printedBy("{ postgres: true }", body)).toEqual([[{ a: "TODAY", b: "tomorrow" }]]);
 });
 
-test("a parameter 'now' is virtual time where a time is expected, and a text elsewhere", async () => {
+test("a SQL parameter 'now' becomes the virtual time as a timestamp, and stays unchanged as text", async () => {
   const body = `print(await query({ text: "select $1::text a, $2::int b, $3 = now() c", values: ["now", null, "NOW()"] }));`;
   expect(await printedBy("{ postgres: true }", body)).toEqual([[{ a: "now", b: null, c: true }]]);
 });
 
-test("timeouts count wherever they are set, and for as long as PostgreSQL keeps them", async () => {
+test("PostgreSQL lock and statement timeouts fire in virtual time, whether set by role, connection or transaction", async () => {
   const files = {
     "a.sql": "create table t (); create role slow login superuser; alter role slow set lock_timeout = '3s'",
   };
@@ -265,7 +265,7 @@ test("timeouts count wherever they are set, and for as long as PostgreSQL keeps 
   ]);
 });
 
-test("what cannot be simulated is refused by name", async () => {
+test("SQL that cannot run in virtual time, such as pg_sleep(), is reported by name", async () => {
   const HOLD =
     'const [a, b, c] = [await connect(), await connect(), await connect()]; await a.query("begin; table t");';
   const cases = [
@@ -299,7 +299,7 @@ test("what cannot be simulated is refused by name", async () => {
 });
 
 test.each([false, true])(
-  "an ORM that loads entities by their path gets those of its process (fresh: %s)",
+  "an ORM that loads entities by file path gets its own simulated process's classes (fresh: %s)",
   async (isFresh) => {
     const folder = project({
       "node_modules/typeorm/index.js": `exports.register = (entity) => (globalThis.typeormMetadataArgsStorage ??= []).push(entity);

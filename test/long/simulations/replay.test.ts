@@ -7,7 +7,7 @@ import { PAY, simulationWith } from "../../support/simulations/postgres.ts";
 import { counter, project, simulationOf, usersServer } from "../../support/simulations/project.ts";
 import { explore, exploreProgram, harness, IS_TRUE } from "../../support/simulations/search.ts";
 
-test("a counterexample happens on real processes, and no longer when the bug is fixed", async () => {
+test("a simulation's counterexample reproduces on real processes, and its replay passes once the bug is fixed", async () => {
   const cwd = project(counter(false));
   const { counterexample } = await explore(cwd, "count.sim.mjs");
   const file = counterexample.replay.split(" ").at(-1);
@@ -28,7 +28,7 @@ test("a counterexample happens on real processes, and no longer when the bug is 
   await execa(process.execPath, [test], { cwd });
 });
 
-test("on real processes, too, the user's own address of Redis is not used, and injected faults strike", async () => {
+test("replay --real never connects to the user's own Redis address, and applies injected faults", async () => {
   const server = await usersServer();
   const cwd = project({
     "a.mjs": `import { Redis } from "ioredis"; const redis = new Redis("rediss://127.0.0.1:${server.port}").on("error", () => {});
@@ -53,20 +53,23 @@ test.each([
     "redis-loading",
     'process.send(await eager.get("a").then(() => true, ({ message }) => !message.startsWith("LOADING")));',
   ],
-])("%s is found, and happens on real servers at the start that is set", async (name, work) => {
-  const code = `const replica = new Redis("replica.example").on("error", () => {});
+])(
+  "a bug exposed by the fault %s reproduces on real servers, at the simulation's configured start date",
+  async (name, work) => {
+    const code = `const replica = new Redis("replica.example").on("error", () => {});
     const eager = new Redis({ enableReadyCheck: false, retryStrategy: () => 100 }).on("error", () => {});
     const pause = () => new Promise((resolve) => setTimeout(resolve, 100));
     await new Redis("cache.example").set("a", "other");
     if (new Date().getFullYear() === 2031 && (await redis.exists("a")) === 0) { ${work} }`;
-  const redis = [{ address: "replica.example", replicaOf: "localhost" }, { address: "cache.example" }];
-  const options = { redis, faults: [name], start: "2031-05-05" };
-  const { counterexample, replay } = await exploreProgram(code, { options, after: IS_TRUE });
-  expect(counterexample.schedule).toMatchObject({ faults: [{ name }], startMs: Date.UTC(2031, 4, 5) });
-  expect(await replay("--real")).toMatchObject({ status: "failed", mode: "real" });
-});
+    const redis = [{ address: "replica.example", replicaOf: "localhost" }, { address: "cache.example" }];
+    const options = { redis, faults: [name], start: "2031-05-05" };
+    const { counterexample, replay } = await exploreProgram(code, { options, after: IS_TRUE });
+    expect(counterexample.schedule).toMatchObject({ faults: [{ name }], startMs: Date.UTC(2031, 4, 5) });
+    expect(await replay("--real")).toMatchObject({ status: "failed", mode: "real" });
+  },
+);
 
-test("an injected fault at a statement also happens on real processes", async () => {
+test("a fault injected at a SQL COMMIT reproduces with replay --real", async () => {
   const body = `sim.spawn("./pay.mjs"); await sim.inject("reset-after-apply(command=COMMIT, nth=1)"); await sim.run("6s");
     assert.notEqual((await query("table payments")).length, 2);`;
   const cwd = project({ ...PAY, "a.sim.mjs": simulationWith('{ postgres: "./a.sql" }', body) }, ["pg"]);
@@ -74,7 +77,7 @@ test("an injected fault at a statement also happens on real processes", async ()
   expect(await startHarness(["replay", "--real"], cwd)).toMatchObject({ exitCode: 1 });
 });
 
-test("an injected partition of a replica's link has the same effect on real servers", async () => {
+test("a stale read caused by partitioning a Redis replica reproduces with replay --real", async () => {
   const code = `const replica = new Redis("replica.example");
     process.on("message", async () => {
       await redis.set("a", 1); await redis.wait(1, 500); process.send((await replica.get("a")) === "1");
