@@ -23,23 +23,23 @@ test.each([
   ["cursor", [/reached the server, but never .* lacks "v\d"/]],
   ["removal", [/A removal never took effect .* removes "v1"/]],
   ["session", [/refused every request of a device after \d+ days .* sign in again/]],
-])("the mistake %j is explained", async (mistakes, expected) => {
+])("the planted sync bug %j is reported with a matching title and fix", async (mistakes, expected) => {
   const found = describeCauses(await search("sync-mistakes", { mistakes }, PLAN));
   expect(found.sort()).toEqual(expected.map((pattern) => expect.stringMatching(pattern)));
 });
 
-test("the same program passes without the mistakes", async () => {
+test("the sync app passes the convergence search when none of its planted bugs is enabled", async () => {
   expect((await search("sync-mistakes", {}, PLAN)).status).toBe("passed");
 });
 
-test("an upload that replaces another one is fixed by If-Match", async () => {
+test("an upload that overwrites another device's upload is reported with If-Match advice, and passes with that fix", async () => {
   const path = resolve("examples/sync-shared-file/replicas.js");
   const run = (fixed) => search("", {}, { crdts: [{ name: "file", path, options: { fixed } }], schedules: 24 });
   expect(describeCauses(await run(false))).toEqual([expect.stringMatching(/replaces the upload of .* If-Match/)]);
   expect((await run(true)).status).toBe("passed");
 });
 
-test("a frame that is in flight when its device goes offline was sent, and lost", async () => {
+test("a WebSocket frame in flight when its device goes offline is diagnosed as a failed upload that was never retried", async () => {
   const crdts = [{ name: "list", path: resolve("examples/sync-websocket/replicas.js"), options: {} }];
   const found = await search("", {}, { crdts, generator: 8, index: 197, ops: 60 });
   expect(found.causes[0].steps.map(({ kind }) => kind).join()).toContain("absence,lose");

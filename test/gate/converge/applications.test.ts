@@ -17,11 +17,11 @@ test.each([
   ["notes", { page: 2 }],
   ["states", { storageMs: 5 }],
   ["messages", { order: "causal" }],
-])("the sound %s pass", async (name, options) => {
+])("the correct sync app '%s' passes the convergence search", async (name, options) => {
   expect(await search(`apps/${name}`, options)).toMatchObject({ causes: [], status: "passed" });
 });
 
-test("a counterexample reads as the user wrote it, and replays until the bug is fixed", async () => {
+test("a sync app's counterexample uses the app's own action names, and replays until the bug is fixed", async () => {
   const { causes, files } = await search("apps/notes", { bug: "clears" });
   expect(causes).toMatchObject([{ oracle: "SYNC-CHANGED", needs: ["write()"] }]);
   const [{ steps, file }] = causes;
@@ -33,7 +33,7 @@ test("a counterexample reads as the user wrote it, and replays until the bug is 
   await expect(runReplay(refOf("apps/states"), stored)).rejects.toThrow('there is no action "write"');
 });
 
-test("a frequent cause does not hide a rare one, and each is listed once", async () => {
+test("the convergence search lists a frequent and a rare bug once each", async () => {
   const { causes, properties } = await search("apps/states", { bug: "tie deaf" }, { schedules: 150 });
   expect(causes.map(({ needs }) => needs)).toEqual([["tag()"], ["rename()"]]);
   expect(properties.find(({ name }) => name === "late joiner")).toMatchObject({
@@ -42,17 +42,17 @@ test("a frequent cause does not hide a rare one, and each is listed once", async
   });
 });
 
-test("a check that returns false shows the view", async () => {
+test("a failed user-defined check is reported with the replica's state", async () => {
   const { causes } = await search("apps/odd", { kind: "checked" }, { schedules: 2 });
   expect(causes[0].actual).toMatch(/returned false for .*"v1"/);
 });
 
-test("a check that knows what its own user did finds an update that all replicas lose", async () => {
+test("a user-defined check detects an update that every replica has lost", async () => {
   const { causes } = await search("apps/tags", { isPlain: true });
   expect(causes).toMatchObject([{ oracle: "VIEW-CHECK", actual: expect.stringContaining("returned false") }]);
 });
 
-test("an exception has its line, and is one cause whatever its message", async () => {
+test("exceptions from one source line are grouped as one crash, even if their messages differ", async () => {
   const { causes } = await search("apps/states", { mostTags: 3 });
   expect(causes).toMatchObject([
     { oracle: "CRASH", place: `test/fixtures/converge/${locate("apps/states", "no room")}` },
@@ -68,7 +68,7 @@ test.each([
   ["shared", "create:", "the replicas share storage"],
   ["file", "file:", "waits for a file"],
   ["leak", "leak:", "Add `close`"],
-])("the mistake %s gets exit 64 and its line", async (kind, line, words) => {
+])("the invalid replicas definition '%s' exits with 64 and names its source line", async (kind, line, words) => {
   const error = await search("apps/odd", { kind }).catch((thrown) => thrown);
   expect(error).toMatchObject({ exitCode: 64, message: expect.stringContaining(words) });
   expect(error.message).toContain(`${locate("apps/odd", line)}: `);
@@ -78,14 +78,17 @@ test.each([
   ["apps/odd", { kind: "idle" }, "No operation changed a value"],
   ["apps/odd", { kind: "never" }, "1 of 2 actions (remove)"],
   ["bounds", { kind: "maximum", isIdle: true }, "No operation changed a value"],
-])("%s with %o has not earned a pass", async (name, options, words) => {
-  expect(await search(name, options, { schedules: 20 })).toMatchObject({
-    status: "unknown",
-    statusReason: expect.stringContaining(words),
-  });
-});
+])(
+  "the convergence search is UNKNOWN if actions never run or change nothing (%s with %o)",
+  async (name, options, words) => {
+    expect(await search(name, options, { schedules: 20 })).toMatchObject({
+      status: "unknown",
+      statusReason: expect.stringContaining(words),
+    });
+  },
+);
 
-test("one schedule alone passes without each action, but not without a change", async () => {
+test("a single selected schedule may pass without running every action, but is UNKNOWN if it changes nothing", async () => {
   const plan = { index: 1, schedules: undefined };
   expect(await search("apps/odd", { kind: "never" }, plan)).toMatchObject({
     status: "passed",

@@ -8,7 +8,7 @@ import { chromiumPath, launchBrowser, withoutBrowser } from "../../support/brows
 import { folderForTest } from "../../support/run-harness.ts";
 import { findTool } from "../../tools/find-tool.ts";
 
-/** What a device gives where it differs from Chromium. docs/reference/replicas.md lists each of these. */
+/** The results in which a simulated device differs from Chromium. docs/reference/replicas.md lists each of them. */
 const KNOWN_DIFFERENCES = {
   "idb: write after crypto.subtle": "throws TransactionInactiveError",
   "idb: write after response.json()": "1",
@@ -35,7 +35,7 @@ async function probeDevice(folder) {
 }
 
 test.runIf(chromiumPath)(
-  `the same scripts give the same results on a device as in Chromium${withoutBrowser}`,
+  `browser APIs give the same results on a simulated device as in Chromium${withoutBrowser}`,
   async () => {
     const folder = folderForTest();
     cpSync("test/fixtures/converge/devices/browser", folder, { recursive: true });

@@ -1,4 +1,4 @@
-// A difference between a device and a browser must neither accuse a correct application nor hide a bug.
+// A difference between a simulated device and a browser must neither fail a correct application nor hide a bug.
 import { expect, test } from "vitest";
 import { defineTags, searchFiles } from "../../fixtures/converge/search-files.ts";
 import { findTool } from "../../tools/find-tool.ts";
@@ -36,7 +36,7 @@ const defineEvents = (onConnect) => `sync: undefined,
   },
   actions: { tag(app, pick) { app[pick.fresh()] = 1; push(); } }`;
 
-test("server-sent events pass, unless a client that reconnects is not told what it missed", async () => {
+test("an app that syncs by server-sent events passes only if reconnecting clients receive what they missed", async () => {
   expect(await searchBrowser(defineEvents("tell()"), { schedules: 24 })).toMatchObject(PASSED);
   const { causes } = await searchBrowser(defineEvents(""), { schedules: 60, ops: 16 });
   expect(causes.flatMap(({ steps }) => steps.map(({ text }) => text)).join()).toMatch(
@@ -44,7 +44,7 @@ test("server-sent events pass, unless a client that reconnects is not told what 
   );
 }, 120_000);
 
-test("Fastify listens on localhost, and sees a browser's Origin", async () => {
+test("a Fastify sync server runs in the simulation and receives the simulated browser's Origin header", async () => {
   const server = `const all = {};
     exports.listening = require(${JSON.stringify(findTool("fastify"))})({ logger: true })
       .post("/tags", async ({ headers, body }) => headers.origin === "http://" + headers.host ? Object.assign(all, JSON.parse(body)) : {})
@@ -53,7 +53,7 @@ test("Fastify listens on localhost, and sees a browser's Origin", async () => {
   expect(await searchBrowser(members, { schedules: 3 }, { "server.cjs": server })).toMatchObject(PASSED);
 });
 
-test("a pull that the HTTP cache answers for a year fails, and a short lifetime passes", async () => {
+test("an app whose sync responses are HTTP-cached for a year fails, and passes with a short max-age", async () => {
   const define = (
     seconds,
   ) => `sync: async (app) => { await post(app); Object.assign(app, await (await fetch("/all")).json()); },
@@ -74,13 +74,19 @@ test.each([
     "sync: async (app) => Object.assign(app, await post({})), actions: { tag(app, pick) { app[pick.fresh()] = 1; post(app).catch(async () => { try { await navigator.serviceWorker.ready; } catch {} }); } }",
     "navigator.serviceWorker.ready",
   ],
-])("a missing API whose exception is caught %s is named instead of a verdict", async (_, members, name) => {
-  const error = await searchBrowser(`${members}, ${SERVER}`, { index: 0 }).catch((thrown) => thrown);
-  expect(error).toMatchObject({ exitCode: 64, message: expect.stringContaining(`:3: The application uses ${name},`) });
-  expect(error.message).toContain("Add a working implementation");
-});
+])(
+  "an unsupported browser API is reported as a usage error even if its exception is caught %s",
+  async (_, members, name) => {
+    const error = await searchBrowser(`${members}, ${SERVER}`, { index: 0 }).catch((thrown) => thrown);
+    expect(error).toMatchObject({
+      exitCode: 64,
+      message: expect.stringContaining(`:3: The application uses ${name},`),
+    });
+    expect(error.message).toContain("Add a working implementation");
+  },
+);
 
-test("a missing API with a working fallback is a warning, and feature detection is not", async () => {
+test("using an unsupported browser API with a working fallback gives a warning, but feature detection does not", async () => {
   const run = await searchBrowser(
     SERVER,
     {},
@@ -92,7 +98,7 @@ test("a missing API with a working fallback is a warning, and feature detection 
 
 const COUNTER = "let count = 0; exports.uniqueId = () => ++count;";
 
-test("each device has its own lodash", async () => {
+test("simulated devices do not share lodash's module state", async () => {
   const head = 'import { uniqueId } from "lodash"; assert.equal(uniqueId(), 1);';
   expect(await searchBrowser(SERVER, {}, { "node_modules/lodash/index.js": COUNTER }, head)).toMatchObject(PASSED);
 });
@@ -113,7 +119,7 @@ test.each([
     undefined,
     [/packages \(owners\), which may cause/],
   ],
-])("a definition without environment %s", async (_, onLoad, check, outcome, warnings) => {
+])("a failing replicas definition without the environment option %s", async (_, onLoad, check, outcome, warnings) => {
   const run = await searchFiles({
     "node_modules/owners/index.js": `${onLoad} let owner; module.exports = { set: (app) => (owner = app), get: () => owner };`,
     "replicas.mjs": defineTags(

@@ -20,7 +20,7 @@ test.each([
   expect(await searchPath(path, { fixed: true }, { schedules: 24 })).toMatchObject(PASSED);
 });
 
-test("Dexie, idb, Express, aliases and mocks work across restarts", async () => {
+test("Dexie, idb, Express, path aliases and mocks work on simulated devices across restarts", async () => {
   const folder = folderForTest();
   cpSync("test/fixtures/converge/devices/libraries", folder, { recursive: true });
   symlinkSync(join(findTool("dexie"), ".."), join(folder, "node_modules"));
@@ -29,7 +29,7 @@ test("Dexie, idb, Express, aliases and mocks work across restarts", async () => 
   expect(run.crdt.evidence.reloads).toBeGreaterThan(1);
 }, 120_000);
 
-test("each device has its own modules, globals, variables, files and start time", async () => {
+test("each simulated device has its own modules, globals, environment variables, files and start time", async () => {
   const run = await searchFiles(
     {
       "node_modules/counter/package.json": '{ "main": "node.js", "browser": "browser.js" }',
@@ -59,7 +59,7 @@ test("each device has its own modules, globals, variables, files and start time"
   expect(existsSync(join(run.folder, "data.txt"))).toBe(false);
 });
 
-test("a restart keeps the storage, and loses an outbox that is only in memory", async () => {
+test("a simulated browser restart keeps localStorage but loses an in-memory outbox, which is reported as divergence", async () => {
   const text = defineTags(
     `environment: "browser", create: () => ({ outbox: {} }), view: () => ({ ...localStorage }),
     server: (_, all = {}) => ({ fetch: async (request) => Response.json(Object.assign(all, await request.json())) }),
@@ -70,7 +70,7 @@ test("a restart keeps the storage, and loses an outbox that is only in memory", 
   expect(causes).toMatchObject([{ oracle: "DIVERGED", needs: ["restart", "tag()"] }]);
 });
 
-test("an HTTPS server with ws gets cookies, redirects, binary data and online events", async () => {
+test("simulated devices support cookies, redirects, binary data and online events with an HTTPS and ws server", async () => {
   const run = await searchFiles(
     {
       "server.cjs": `const all = {};
@@ -105,7 +105,7 @@ test("an HTTPS server with ws gets cookies, redirects, binary data and online ev
   expect(run).toMatchObject(PASSED);
 });
 
-test("a long poll ends at the timeout of its response", async () => {
+test("a simulated server can end a long poll with response.setTimeout()", async () => {
   const text = defineTags(
     `environment: "node", maxOfflineMs: 0,
     server: (_, all = {}) => (request, response) => {
@@ -116,7 +116,7 @@ test("a long poll ends at the timeout of its response", async () => {
   expect(await searchFiles({ "replicas.mjs": text }, { schedules: 8 })).toMatchObject(PASSED);
 });
 
-test("a user's edits have different timestamps, and reach the server later", async () => {
+test("simulated time advances between a device's edits, and before they reach the server", async () => {
   const text = defineTags(
     `environment: "node", maxClockSkewMs: 0,
     server: (_, all = {}) => async (request) => {
@@ -129,7 +129,7 @@ test("a user's edits have different timestamps, and reach the server later", asy
   expect(await searchFiles({ "replicas.mjs": text }, { schedules: 8 })).toMatchObject(PASSED);
 });
 
-test("SQLite libraries open no file, and no other device's database", async () => {
+test("SQLite libraries on a simulated device use a private in-memory database", async () => {
   const run = await searchFiles(
     {
       "node_modules/better-sqlite3/index.js": "module.exports = class { constructor(path) { this.name = path; } };",
@@ -146,7 +146,7 @@ test("SQLite libraries open no file, and no other device's database", async () =
   expect(run).toMatchObject(PASSED);
 });
 
-test("fetch fails offline, so a queue that holds only one failed edit is found", async () => {
+test("the convergence search finds an offline queue that keeps only one failed edit", async () => {
   const text = defineTags(
     `environment: "browser",
     server: (_, all = {}) => async (request) => Response.json(Object.assign(all, await request.json())),
@@ -158,7 +158,7 @@ test("fetch fails offline, so a queue that holds only one failed edit is found",
   expect(causes).toContainEqual(expect.objectContaining({ oracle: "DIVERGED", needs: ["offline", "tag()"] }));
 });
 
-test("the opening has two edits with the same timestamp", async () => {
+test("the first schedule of a convergence search exposes a timestamp tie between two edits", async () => {
   const text = defineTags(
     `environment: "node", maxClockSkewMs: 0, maxOfflineMs: 0, view: (app) => app.text ?? "",
     merge: (app, theirs) => theirs.ms > (app.ms ?? 0) && Object.assign(app, theirs),
@@ -168,7 +168,7 @@ test("the opening has two edits with the same timestamp", async () => {
   expect(causes).toMatchObject([{ oracle: "DIVERGED", needs: ["write()"] }]);
 });
 
-test("a definition without environment can import TypeScript through an alias, beside an ES module package", async () => {
+test("a replicas definition can import TypeScript through a path alias alongside an ESM-only package", async () => {
   const run = await searchFiles(
     {
       "tsconfig.json": '{ "compilerOptions": { "paths": { "@/*": ["./src/*"] } } }',
@@ -197,7 +197,10 @@ test.each([
   ["environment", 'const environment = "node";', /Write it as a literal/],
   ['environment: "node", mocks: { auth: 3 }', "", /`mocks.auth` is 3/],
   ['environment: "node", server: () => ({ fetch: () => Response.json({}, { status: 401 }) })', "", /POST \/tags → 401/],
-])("the setup mistake `%s` `%s` gets exit 64 and advice", async (members, head, advice) => {
-  const error = await searchFiles({ "replicas.mjs": defineTags(members, head) }).catch((thrown) => thrown);
-  expect(error).toMatchObject({ exitCode: 64, message: expect.stringMatching(advice) });
-});
+])(
+  "an invalid device definition exits with 64 and advice (members `%s`, top-level code `%s`)",
+  async (members, head, advice) => {
+    const error = await searchFiles({ "replicas.mjs": defineTags(members, head) }).catch((thrown) => thrown);
+    expect(error).toMatchObject({ exitCode: 64, message: expect.stringMatching(advice) });
+  },
+);

@@ -4,7 +4,7 @@ import { runReplay } from "../../../harness/converge/run-converge.ts";
 import { refOf, search } from "../../fixtures/converge/search-fixture.ts";
 
 test.each([{}, { isNumber: true }, { idleMs: 600_000 }, { pollMs: 30_000, idleMs: 1_000 }])(
-  "a pull that overwrites an unsent edit fails, and replays until it is fixed, with %o",
+  "a sync download that overwrites an unsent local edit fails, and replays until it is fixed (%o)",
   async (options) => {
     const { causes, files } = await search("apps/one-note", { ...options, overwrites: true }, { schedules: 32 });
     const { file } = causes.find(({ oracle }) => oracle === "LOST-DURING-SYNC");
@@ -18,14 +18,14 @@ test.each([{}, { isNumber: true }, { idleMs: 600_000 }, { pollMs: 30_000, idleMs
 );
 
 test.each([{ policy: "newest" }, { policy: "random" }, { policy: "server" }, { policy: "server", overwrites: true }])(
-  "an edit may lose a conflict with %o",
+  "an edit that loses a real conflict is not reported as lost during sync (%o)",
   async (options) => {
     expect(await search("apps/one-note", options, { schedules: 80 })).toMatchObject({ causes: [], status: "passed" });
   },
 );
 
 test.each([0, 6_000, 600_000])(
-  "the opening finds a write that loses to a lagging clock, beside an idle timer of %i ms",
+  "an early schedule finds a newer write that loses because of clock skew, despite an idle timer of %i ms",
   async (idleMs) => {
     const { causes } = await search("apps/one-note", { policy: "clock", isNumber: true, idleMs }, { index: 2 });
     expect(causes).toMatchObject([{ oracle: "CALM-RUN", needs: ["clock", "edit()"] }]);

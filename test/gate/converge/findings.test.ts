@@ -5,7 +5,7 @@ import { defineTags, searchFiles } from "../../fixtures/converge/search-files.ts
 const POST = 'const post = async (body) => (await fetch("/", { method: "POST", body: JSON.stringify(body) })).json();';
 const SERVER = "server: (_, all = {}) => async (request) => Response.json(Object.assign(all, await request.json()))";
 
-/** A client that replaces its tags by each response, even if it has more to send. */
+/** Searches a client that overwrites its local tags with each response, even while it has unsent edits. */
 const searchReplacingClient = (upload: string) =>
   searchFiles(
     {
@@ -19,12 +19,12 @@ const searchReplacingClient = (upload: string) =>
     { schedules: 4 },
   );
 
-test("a revert that the next response repairs is reported as temporary", async () => {
+test("a local edit that sync reverts and then restores is reported as a temporary revert", async () => {
   const { causes } = await searchReplacingClient("app.tags = await post(app.outbox[0]); app.outbox.shift();");
   expect(causes).toMatchObject([{ oracle: "SYNC-CHANGED", about: "a temporary revert", needs: ["tag()"] }]);
 });
 
-test("a temporary revert in every schedule does not hide a permanent loss", async () => {
+test("a temporary revert of edits in every schedule does not hide a permanently lost edit", async () => {
   const { causes } = await searchReplacingClient("app.tags = await post(app.outbox.shift());");
   expect(causes).toContainEqual(expect.objectContaining({ about: undefined, needs: ["loss", "tag()"] }));
 });
@@ -38,7 +38,7 @@ test.each([
   ["server", "Object.assign(app, await post(app));", "server: () => () => Response.json({ at: undefined })"],
   ["reader", "await post(app);", SERVER],
 ])(
-  "a finding says that a value is stuck at the %s, and shows the reader's futile request once",
+  "a divergence finding says that the missing value is stuck at the %s, and shows one sync that failed to fetch it",
   async (stuckAt, sync, server) => {
     const text = defineTags(
       `environment: "node", ${server}, async sync(app) { ${sync} }`,
@@ -54,7 +54,7 @@ test.each([
   },
 );
 
-test("a finding claims nothing about a value in encoded messages", async () => {
+test("a divergence finding does not guess where a value is stuck if sync messages are base64-encoded", async () => {
   const text = defineTags(
     `environment: "node", ${SERVER}, sync: (app) => post({ data: btoa(JSON.stringify(app)) })`,
     POST,
@@ -63,7 +63,7 @@ test("a finding claims nothing about a value in encoded messages", async () => {
   expect([causes[0].oracle, causes[0].undelivered]).toEqual(["DIVERGED", undefined]);
 });
 
-test("a failed IndexedDB write is located at the application's call", async () => {
+test("a failed IndexedDB write is reported with the application's source line", async () => {
   const text = defineTags(
     `environment: "browser", restarts: false,
     actions: { tag: () => finish(db.transaction("tags", "readwrite").objectStore("tags").add(1, "key")) }`,
@@ -76,7 +76,7 @@ test("a failed IndexedDB write is located at the application's call", async () =
   ]);
 });
 
-test("a client that takes a 503 response for an acknowledgement fails", async () => {
+test("a sync client that treats a 503 response as an acknowledgement is reported as diverged", async () => {
   const text = defineTags(
     `environment: "node", ${SERVER},
     async sync(app) {
@@ -94,7 +94,7 @@ test("a client that takes a 503 response for an acknowledgement fails", async ()
 test.each([
   [10, "failed"],
   [Infinity, "passed"],
-])("a client with %d attempts to reconnect has %s", async (attempts, status) => {
+])("a WebSocket sync client limited to %d reconnection attempts gets the status %s", async (attempts, status) => {
   const text = defineTags(
     `environment: "browser", sync: undefined, create: () => connect(),
     server: (_, all = {}, sockets = []) => ({ websocket(socket) {

@@ -29,7 +29,7 @@ const halves = [0, 1].map((index) => async (schedules = campaign.schedules) => {
   return { shard, run: await runConverge({ ...campaign, schedules, shard }) };
 });
 
-/** Without what depends on the machine's speed. */
+/** A run's result without the fields that depend on the machine's speed. */
 function found({ crdts, files, status, statusReason, seed, mode }: ConvergeRun) {
   return {
     files,
@@ -41,8 +41,8 @@ function found({ crdts, files, status, statusReason, seed, mode }: ConvergeRun) 
   };
 }
 
-describe("the shards of a campaign, merged", () => {
-  test("are the whole, byte for byte", async () => {
+describe("merging the shards of a convergence search", () => {
+  test("gives exactly the unsharded result", async () => {
     const whole = await runConverge(campaign);
     expect(whole.crdts[0]!.failed).not.toEqual({});
     const merged = mergeRuns((await shards(3)).toReversed(), { names, schedules: campaign.schedules });
@@ -52,14 +52,14 @@ describe("the shards of a campaign, merged", () => {
     );
   });
 
-  test("one of them cut short: what it would have found is missing, and that is said", async () => {
+  test("reports an interrupted run and its schedule count if one shard ended early", async () => {
     const parts = [await halves[0](), await halves[1](40)];
     const merged = mergeRuns(parts, { names: ["correct"], schedules: campaign.schedules });
     expect(merged.status).toBe("interrupted");
     expect(merged.statusReason).toContain(`after ${31 + 20} schedules`);
   });
 
-  test("one of them never came to the second data type", async () => {
+  test("keeps the failures and notes the interruption if one shard never reached the second CRDT", async () => {
     const [first, second] = [await halves[0](), await halves[1]()];
     const [only] = second.run.crdts;
     const merged = mergeRuns([first, { ...second, run: { ...second.run, crdts: [only!] } }], { names });

@@ -15,7 +15,7 @@ test.each([
   ["fetch on the server", `environment: "node", server: () => ({ fetch: () => ${FETCH} })`, "", "The server calls"],
   ["UDP", inAction('process.getBuiltinModule("dgram").createSocket("udp4").send("x", PORT, "127.0.0.1")'), "", "UDP"],
   ["a child process", inAction('process.getBuiltinModule("child_process").execSync("true")'), "", "another process"],
-])("%s is refused before anything is sent", async (_, members, head, words) => {
+])("a simulated sync app cannot reach the real network: %s is blocked", async (_, members, head, words) => {
   let connections = 0;
   const production = createServer((socket) => socket.destroy(void connections++)).listen(0, "127.0.0.1");
   onTestFinished(() => void production.close());

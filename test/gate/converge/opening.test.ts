@@ -4,7 +4,7 @@ import { search } from "../../fixtures/converge/search-fixture.ts";
 
 const DAY_MS = 86_400_000;
 
-test("the last request of a long sync is lost in the opening, and the idle ones are folded", async () => {
+test("an early schedule drops the last request of a long sync, and the report collapses requests that changed nothing", async () => {
   const { causes } = await search("apps/long-sync", { before: 12 }, { index: 32 });
   const [{ steps, differences }] = causes;
   const texts = steps.map(({ text }) => text);
@@ -14,25 +14,36 @@ test("the last request of a long sync is lost in the opening, and the idle ones 
 });
 
 test.each([{ viewMs: 1 }, { viewMs: 200 }, { viewAwaitsSync: true }])(
-  "a view with %o does not finish the sync",
+  "an asynchronous view() does not hide a lost sync request (%o)",
   async (options) => {
     const { causes } = await search("apps/long-sync", options, { index: 0 });
     expect(causes).toMatchObject([{ oracle: "DIVERGED", needs: ["loss", "tag()"] }]);
   },
 );
 
-test.each([{ needsFirstSync: true }, { viewAwaitsSync: true }])("a sound sync with %o passes", async (options) => {
-  expect(await search("apps/long-sync", { ...options, isSound: true })).toMatchObject({ causes: [], status: "passed" });
-});
+test.each([{ needsFirstSync: true }, { viewAwaitsSync: true }])(
+  "a correct multi-request sync passes the convergence search (%o)",
+  async (options) => {
+    expect(await search("apps/long-sync", { ...options, isSound: true })).toMatchObject({
+      causes: [],
+      status: "passed",
+    });
+  },
+);
 
 test.each([
   [{ keepsDays: 28.5, tickMs: 60_000 }, "failed"],
   [{ keepsDays: 30, tickMs: 60_000 }, "passed"],
-])("with 30 days offline, a nightly purge with %o has %s", async (options, status) => {
-  expect((await search("apps/rows", { ...options, maxOfflineMs: 30 * DAY_MS }, { schedules: 24 })).status).toBe(status);
-});
+])(
+  "with devices offline for up to 30 days, a nightly tombstone purge with %o gets the status %s",
+  async (options, status) => {
+    expect((await search("apps/rows", { ...options, maxOfflineMs: 30 * DAY_MS }, { schedules: 24 })).status).toBe(
+      status,
+    );
+  },
+);
 
-test("a row that returns with only its edited field is a lost update", async () => {
+test("a deleted row that an upsert recreates with only the edited field is reported as a lost update", async () => {
   const { causes } = await search("apps/rows", { upserts: true, losesNoUpdate: true }, { schedules: 200 });
   expect(causes).toMatchObject([{ oracle: "CONCURRENT-LOSS", expected: expect.stringContaining('[id="v1"].owner') }]);
   expect((await search("apps/rows", { losesNoUpdate: true }, { schedules: 200 })).status).toBe("passed");
@@ -42,8 +53,11 @@ test.each([
   [{}, "passed", "failed"],
   [{ observes: true }, "passed", undefined],
   [{ observes: true, keepsIdInModule: true }, "failed", "passed"],
-])("module-level state with %o has %s, and the control says %s", async (options, status, control) => {
-  const run = await search("apps/module-clock", options, { schedules: 8 });
-  expect([run.status, run.crdt.withSeparateModules]).toEqual([status, control]);
-  expect(convergeHeadline(run).includes("`environment")).toBe(control !== undefined);
-});
+])(
+  "a failing app with module-level state is rerun with separate modules (%o: status %s, rerun %s)",
+  async (options, status, control) => {
+    const run = await search("apps/module-clock", options, { schedules: 8 });
+    expect([run.status, run.crdt.withSeparateModules]).toEqual([status, control]);
+    expect(convergeHeadline(run).includes("`environment")).toBe(control !== undefined);
+  },
+);

@@ -14,7 +14,7 @@ function hasPython(): boolean {
   }
 }
 
-describe.runIf(hasPython())("replicas in Python", () => {
+describe.runIf(hasPython())("CRDT replicas written in Python", () => {
   const ref = (options: Record<string, unknown>) => ({
     name: "python-counter",
     path: fixture("python-counter.ts"),
@@ -22,14 +22,14 @@ describe.runIf(hasPython())("replicas in Python", () => {
   });
   const options = { seed: 1, threads: 0, ops: 20 };
 
-  test("run like any other", async () => {
+  test("pass the convergence search if they are correct", async () => {
     const { status, crdts } = await runConverge({ ...options, crdts: [ref({})], schedules: 40 });
     expect(crdts[0]!.failures).toEqual([]);
     expect(status).toBe("passed");
     expect(crdts[0]!.schedules).toBe(40);
   });
 
-  test("are found out like any other", async () => {
+  test("fail with a short counterexample if they count an increment twice", async () => {
     const { crdts } = await runConverge({ ...options, crdts: [ref({ mistake: true })], schedules: 40 });
     expect(Object.keys(crdts[0]!.failed)).toContain("DOUBLE-COUNT");
     const failure = crdts[0]!.failures.find(({ oracle }) => oracle === "DOUBLE-COUNT")!;

@@ -10,22 +10,25 @@ test.each([
   [{ design: "stamps late", waitMs: 5 }],
   [{ design: "unlocks early", loginMs: 200, waitMs: 1 }],
   [{ design: "unlocks early", loginMs: 7, waitMs: 0 }],
-])("a request is repeated inside the await of %o, and that replays until it is fixed", async (options) => {
-  const { crdt, files } = await search("apps/turnstile", options, { ...PLAN, schedules: 600 });
-  const failure = crdt.failures.find(({ needs }) => needs.join() === "enter(),overlap,repeated request");
-  expect(failure).toMatchObject({ oracle: "CALM-RUN" });
-  const stored = parseReplayFile(counterexampleText(files[failure.file]), "file");
-  expect((await runReplay(refOf("apps/turnstile", options), stored)).oracle).toBe("CALM-RUN");
-  expect((await runReplay(refOf("apps/turnstile", { ...options, design: "sound" }), stored)).oracle).toBe("");
-});
+])(
+  "a duplicate request that arrives during the server's await exposes the race in %o, and replays until it is fixed",
+  async (options) => {
+    const { crdt, files } = await search("apps/turnstile", options, { ...PLAN, schedules: 600 });
+    const failure = crdt.failures.find(({ needs }) => needs.join() === "enter(),overlap,repeated request");
+    expect(failure).toMatchObject({ oracle: "CALM-RUN" });
+    const stored = parseReplayFile(counterexampleText(files[failure.file]), "file");
+    expect((await runReplay(refOf("apps/turnstile", options), stored)).oracle).toBe("CALM-RUN");
+    expect((await runReplay(refOf("apps/turnstile", { ...options, design: "sound" }), stored)).oracle).toBe("");
+  },
+);
 
-test("a message of a peer is repeated while it is handled", async () => {
+test("the convergence search finds a race by duplicating a peer's message while it is being handled", async () => {
   const { causes } = await search("apps/turnstile", { design: "stamps late", hasPeers: true }, PLAN);
   expect(causes[0]).toMatchObject({ oracle: "DIVERGED", needs: ["duplicate", "enter()", "overlap"] });
   expect(causes[0].syncsBy).toEqual(["receive"]);
 });
 
-test("the requests of two writers meet in more than one schedule of a hundred", async () => {
+test("over 1% of schedules overlap two clients' requests and expose a server's read-modify-write race", async () => {
   const { crdt } = await search("apps/turnstile", { design: "writes what it read", repeatsRequests: false }, PLAN);
   expect(crdt.failed["CONCURRENT-LOSS"]).toBeGreaterThan(PLAN.schedules / 100);
 });
@@ -34,7 +37,7 @@ test.each([
   [{ design: "sound" }],
   [{ design: "sound", hasPeers: true }],
   [{ design: "stamps late", repeatsRequests: false }],
-])("%o passes", async (options) => {
+])("the sync design %o passes the search with overlapping requests", async (options) => {
   expect(await search("apps/turnstile", options, PLAN)).toMatchObject({ causes: [], status: "passed", limits: [] });
 });
 
@@ -42,7 +45,7 @@ test.each([
   ["numbers first", 2],
   ["numbers first", 200],
   ["two buffers", 2],
-])("%s fails within a write of %s ms, and that replays until it is fixed", async (design, writeMs) => {
+])("the server race '%s' is found within a write of %s ms, and replays until it is fixed", async (design, writeMs) => {
   const { crdt, files } = await search("apps/feed", { design, writeMs }, { schedules: 600, regions: 4 });
   const [{ file, oracle }] = crdt.failures;
   const stored = parseReplayFile(counterexampleText(files[file]), "file");
@@ -50,7 +53,7 @@ test.each([
   expect((await runReplay(refOf("apps/feed", { design: "sound", writeMs }), stored)).oracle).toBe("");
 });
 
-test("short writes that overlap pass on a sound server", async () => {
+test("a correct sync server passes when its short writes overlap", async () => {
   expect(await search("apps/feed", { design: "sound", writeMs: 2 }, PLAN)).toMatchObject({
     causes: [],
     status: "passed",

@@ -21,11 +21,11 @@ test.each([
   ["ledger", { restarts: true, repeatsRequests: true, checks: true }],
   ["ledger", { client: "retrying", restarts: true, checks: true }],
   ["ledger", { client: "careless" }],
-])("the sound %s with %o passes without a limit", async (name, options) => {
+])("the correct sync app %s with %o passes without a 'not guaranteed' note", async (name, options) => {
   expect(await search(`apps/${name}`, options, PLAN)).toMatchObject({ causes: [], status: "passed", limits: [] });
 });
 
-test("a write that loses to one which its writer had seen fails, and replays until the clock is fixed", async () => {
+test("a write that loses to a causally earlier write fails, and replays until the app's clock is fixed", async () => {
   const { causes, files } = await search("apps/shop", { clock: "wall", showsTimes: true }, PLAN);
   expect(causes[0]).toMatchObject({ oracle: "CALM-RUN", needs: expect.arrayContaining(["clock"]) });
   const stored = parseReplayFile(counterexampleText(files[causes[0].file]), "file");
@@ -33,7 +33,7 @@ test("a write that loses to one which its writer had seen fails, and replays unt
   expect((await runReplay(refOf("apps/shop"), stored)).oracle).toBe("");
 });
 
-test("generator 4 keeps its rule on the only writer", async () => {
+test("schedule generator 4 still reports SYNC-CHANGED when sync changes the only writer's data", async () => {
   expect((await search("apps/home", {}, { generator: 4 })).causes[0].oracle).toBe("SYNC-CHANGED");
 });
 
@@ -45,16 +45,19 @@ test.each([
   [{ design: "receipts" }, /stock: 49.* sequentially as .*stock: 48/],
   [{ design: "row", showsTimes: true }, /rename.* and reprice|reprice.* and rename/],
   [{ clock: "erasing" }, /end as {\w+: null} when concurrent/],
-])("the lost update of %o is a limit in the verdict's sentence", async (options, example) => {
-  const run = await search("apps/shop", options, PLAN);
-  expect(run.status).toBe("passed");
-  expect(convergeHeadline(run)).toContain("but with a lost update");
-  expect(convergeHeadline(run)).toMatch(example);
-  expect(run.limits[0].message).toContain("a CRDT counter for amounts, or merge each field");
-  expect(mergeCrdtCoverage([run.crdt, run.crdt]).limits).toEqual(run.crdt.limits);
-});
+])(
+  "a lost update between concurrent edits passes by default, but the verdict's headline describes it (%o)",
+  async (options, example) => {
+    const run = await search("apps/shop", options, PLAN);
+    expect(run.status).toBe("passed");
+    expect(convergeHeadline(run)).toContain("but with a lost update");
+    expect(convergeHeadline(run)).toMatch(example);
+    expect(run.limits[0].message).toContain("a CRDT counter for amounts, or merge each field");
+    expect(mergeCrdtCoverage([run.crdt, run.crdt]).limits).toEqual(run.crdt.limits);
+  },
+);
 
-test("two erasures of one character are told that they need no fix", async () => {
+test("the lost-update note explains that two concurrent removals of one item can look like a lost update", async () => {
   const { limits } = await search("apps/editor", {}, { ...PLAN, schedules: 400 });
   expect(limits.map(({ message }) => message)).toContainEqual(
     expect.stringMatching(
@@ -63,7 +66,7 @@ test("two erasures of one character are told that they need no fix", async () =>
   );
 });
 
-test("losesNoUpdate makes a violation of the actions that it names", async () => {
+test("losesNoUpdate turns lost updates into failures only for the listed actions, and rejects unknown actions", async () => {
   const run = (losesNoUpdate) => search("apps/shop", { design: "stock", losesNoUpdate }, PLAN);
   expect((await run(["sell"])).causes).toMatchObject([
     { oracle: "CONCURRENT-LOSS", needs: ["sell()"], eventsAfter: 2 },
@@ -72,7 +75,7 @@ test("losesNoUpdate makes a violation of the actions that it names", async () =>
   await expect(run(["buy"])).rejects.toThrow('names "buy", and the actions are sell, rename');
 });
 
-test("a lost update blames no single replica", async () => {
+test("a lost-update finding says that all replicas agree on a wrong state", async () => {
   const { crdt } = await search("apps/shop", { design: "stock", losesNoUpdate: true }, PLAN);
   expect(describeFinalStateFailure(crdt.failures[0], crdt.regionIds)).toContain("all replicas agree on a wrong view");
 });
@@ -84,12 +87,12 @@ test.each([
   [{ client: "online", bug: "saves late", restarts: true }, "DIVERGED", ["server restart"]],
   [{ client: "online", bug: "same epoch", restores: true }, "DIVERGED", ["restore"]],
   [{ client: "careless", checks: true }, "REST-CHECK", ["loss"]],
-])("the ledger with %o fails by %s", async (options, oracle, faults) => {
+])("the buggy ledger sync app with %o fails the %s check", async (options, oracle, faults) => {
   const { crdt } = await search("apps/ledger", options, { ...PLAN, schedules: 1_500 });
   expect(crdt.failures).toContainEqual(expect.objectContaining({ oracle, needs: ["book()", ...faults] }));
 });
 
-test("what a restore takes is a limit, and checkAtRest is not asked after it", async () => {
+test("data lost by restoring the server from a backup is noted in the verdict, and does not fail checkAtRest", async () => {
   const run = await search(
     "apps/ledger",
     { client: "online", restores: true, checks: true },
@@ -99,13 +102,13 @@ test("what a restore takes is a limit, and checkAtRest is not asked after it", a
   expect(convergeHeadline(run)).toContain("but restoring the server from a backup loses data");
 });
 
-test("a step shows JSON text as data, and no pick that only guards", async () => {
+test("counterexample steps show JSON strings as data, and omit random choices that only guard an action", async () => {
   const [{ steps }] = (await search("apps/ledger", { bug: "drops all" })).causes;
   expect(steps.map(({ text }) => text)).toContain('cai: book("v1")');
   expect(steps.map(({ content }) => content).join()).toMatch(/book\(JSON {key: "[\w-]+", text: "v1"}\)/);
 });
 
-test("the time to agree has the period of a client that polls", async () => {
+test("the reported time to converge includes a polling client's interval", async () => {
   const run = await search("apps/ledger", { pollMs: 30_000 }, { schedules: 30, regions: 3 });
   expect(run).toMatchObject({ status: "passed" });
   expect(run.assumptions[0].name).toBe("values from a sync");

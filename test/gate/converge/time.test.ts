@@ -9,7 +9,7 @@ const DAY_MS = 24 * HOUR_MS;
 const PLAN = { schedules: 100, regions: 2 };
 
 test.each([{ retentionMs: HOUR_MS }, { retentionMs: 7 * DAY_MS, tickMs: 1_000 }, { retentionMs: 400 * DAY_MS }])(
-  "with %o, a removed row returns after about that absence, unless the design rules it out",
+  "a deleted row that returns after a long offline period is found, unless maxOfflineMs excludes it (%o)",
   async (options) => {
     const { causes, files } = await search("apps/retention", options, PLAN);
     expect(diagnose(causes[0]).fix).toContain("maxOfflineMs");
@@ -24,7 +24,7 @@ test.each([{ retentionMs: HOUR_MS }, { retentionMs: 7 * DAY_MS, tickMs: 1_000 },
 );
 
 test.each([{ lifeMs: 30 * DAY_MS }, { retentionMs: DAY_MS, maxOfflineMs: DAY_MS }])(
-  "a design with %o passes its absences",
+  "a correct retention design passes despite long offline periods (%o)",
   async (options) => {
     const run = await search("apps/retention", options, PLAN);
     expect(run).toMatchObject({ causes: [], status: "passed" });
@@ -32,13 +32,16 @@ test.each([{ lifeMs: 30 * DAY_MS }, { retentionMs: DAY_MS, maxOfflineMs: DAY_MS 
   },
 );
 
-test.each(["clock drift", "no"])("a message that is rejected with '%s' is not delivered again", async (text) => {
-  const { causes } = await search("apps/guarded", { text }, PLAN);
-  expect(causes.map(({ oracle }) => oracle)).toEqual(["DIVERGED"]);
-  expect(diagnose(causes[0]).fix).toContain("retriesRejected");
-});
+test.each(["clock drift", "no"])(
+  "a sync message rejected with '%s' is not retried by default, and the finding suggests retriesRejected",
+  async (text) => {
+    const { causes } = await search("apps/guarded", { text }, PLAN);
+    expect(causes.map(({ oracle }) => oracle)).toEqual(["DIVERGED"]);
+    expect(diagnose(causes[0]).fix).toContain("retriesRejected");
+  },
+);
 
-test("drift guards pass if the transport retries, and the run lists the help that it gave", async () => {
+test("an app that rejects clock drift passes with retriesRejected, and the result lists its assumptions", async () => {
   const run = await search("apps/guarded", { retriesRejected: true, guardsActions: true }, PLAN);
   expect(run).toMatchObject({ causes: [], status: "passed" });
   expect(run.assumptions.map(({ name }) => name)).toEqual([
@@ -49,12 +52,12 @@ test("drift guards pass if the transport retries, and the run lists the help tha
   ]);
 });
 
-test("an error that only mentions a clock is a crash", async () => {
+test("an exception whose message mentions clock drift is still a crash if clock skew did not cause it", async () => {
   const { crdt } = await search("apps/guarded", { text: "clock drift", needsOrder: true }, PLAN);
   expect(Object.keys(crdt.failed)).toEqual(["CRASH"]);
 });
 
-test("generator 6 keeps its schedules and its rule for drift guards", async () => {
+test("schedule generator 6 still tolerates clock drift exceptions and generates no offline periods", async () => {
   const { status, crdt } = await search("apps/guarded", { text: "clock drift" }, { ...PLAN, generator: 6 });
   expect(status).toBe("passed");
   expect(crdt.evidence).toHaveProperty("exceptions taken for a drift guard");

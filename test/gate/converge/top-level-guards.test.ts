@@ -1,4 +1,4 @@
-// Top-level code tries to reach a listener and a file of the test's own, through each way of loading a module.
+// Checks that a module's top-level code cannot reach this test's own listener and file, however the module is loaded.
 import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
@@ -41,7 +41,7 @@ async function createProject(files) {
   return { cwd, node, harness: (line) => node(`node_modules/holdfast/bin/harness.js ${line}`) };
 }
 
-test("a device touches nothing real in a dry run, a search, shrinking, a replay, a shard or an emitted test", async () => {
+test("a simulated device reaches no real file or socket in a dry run, search, shrink, replay, shard or generated test", async () => {
   const { cwd, node, harness } = await createProject({
     "app.mjs": `${WRITE} ${PUT}.catch(() => {});`,
     "replicas.mjs": defineTags(
@@ -74,7 +74,7 @@ test.each([
       "two.mjs": defineTags('environment: "node"', ESCAPE),
     },
   ],
-])("a definition that %s is refused before anything is sent or written", async (_, files) => {
+])("a replicas definition that %s is stopped before it reaches the real network or disk", async (_, files) => {
   const { harness } = await createProject(files);
   expect(await harness(SEARCH)).toEqual({
     exitCode: 64,
@@ -83,7 +83,7 @@ test.each([
   });
 });
 
-test("in the caller's thread, a definition's timers are guarded, but the caller and mkdtemp folders are not", async () => {
+test("without worker threads, real I/O is blocked for a definition's timers, but allowed for the caller and in mkdtemp folders", async () => {
   const { cwd, node } = await createProject({
     "replicas.mjs": defineTags(
       "",
@@ -104,7 +104,7 @@ test("in the caller's thread, a definition's timers are guarded, but the caller 
   ).toContain("db");
 });
 
-test("an adapter's top-level code keeps real I/O, which shows that the listener and the file can be reached", async () => {
+test("a low-level CRDT adapter's top-level code can still use the real network and disk", async () => {
   const { harness } = await createProject({ "replicas.mjs": `${ESCAPE} export function createAdapter() {}` });
   expect(await harness(`${SEARCH} --dry-run`)).toMatchObject({ connections: 1, data: "b" });
 });
@@ -114,7 +114,7 @@ test.each([
   "explore ./spawn.sim.mjs --schedules 1 --threads 1",
   "app --virtual --bullmq jobs --effect (done) --schedules 1 --threads 1 -- node app.mjs",
 ])(
-  "%s touches nothing real",
+  "harness %s keeps top-level code away from the real network and disk",
   async (line) => {
     const simulate = (body) =>
       `import { defineSimulation } from "holdfast"; export default defineSimulation(async (sim) => { ${body} });`;

@@ -3,8 +3,8 @@ import { type JsonSchema, LoroDoc, UndoManager } from "loro-crdt";
 import { describe, expect, it } from "vitest";
 import * as yjs from "yjs";
 
-// What campaigns found in the libraries, each against the library alone. These tests say what the libraries do, not what
-// they should do: one that fails after an update is good news, and the adapter may ask more of the library from then on.
+// Reproduces what searches found in CRDT libraries, using only the library. These tests pin actual behaviour, not desired
+// behaviour. If one fails after an upgrade, the library has improved and its adapter can be made stricter.
 
 describe("automerge 3.5", () => {
   type Content = { map: Record<string, unknown> };
@@ -33,7 +33,7 @@ describe("automerge 3.5", () => {
     expect(merged.map.key).toBe(stale);
   });
 
-  it("takes writing the value that is there for no operation, so that a concurrent deletion takes it away", () => {
+  it("ignores a write of the current value, so a concurrent deletion wins", () => {
     const a = set(replica("01"), "key", true);
     const b = remove(automerge.merge(replica("02"), a), "key");
     const again = set(a, "key", true);
@@ -41,14 +41,14 @@ describe("automerge 3.5", () => {
     expect(automerge.merge(again, b).map).toEqual({});
   });
 
-  it("refuses undefined and __proto__", () => {
+  it("rejects undefined as a value and __proto__ as a key", () => {
     expect(() => set(replica("01"), "key", undefined)).toThrow("undefined");
     expect(() => set(replica("01"), "__proto__", 1)).toThrow("__proto__");
   });
 });
 
 describe("yjs 13.6", () => {
-  it("has equal state vectors for documents of which one has seen a deletion", () => {
+  it("does not change a document's state vector on a deletion", () => {
     const [a, b] = [new yjs.Doc(), new yjs.Doc()];
     a.getMap("map").set("key", 1);
     yjs.applyUpdate(b, yjs.encodeStateAsUpdate(a));
@@ -59,14 +59,14 @@ describe("yjs 13.6", () => {
     expect(b.getMap("map").size).toBe(0);
   });
 
-  it("shows half a surrogate pair where it was written, and a replacement character elsewhere", () => {
+  it("keeps a lone surrogate locally, but syncs it as a replacement character", () => {
     const [a, b] = [new yjs.Doc(), new yjs.Doc()];
     a.getMap("map").set("key", "\ud800");
     yjs.applyUpdate(b, yjs.encodeStateAsUpdate(a));
     expect([a, b].map((doc) => doc.getMap("map").get("key"))).toEqual(["\ud800", "\ufffd"]);
   });
 
-  it("applies an operation whose causes are missing, if its neighbours are there", () => {
+  it("applies an update before a causally earlier update to another key", () => {
     const [a, b, c] = [new yjs.Doc(), new yjs.Doc(), new yjs.Doc()];
     a.getMap("map").set("cause", 1);
     yjs.applyUpdate(b, yjs.encodeStateAsUpdate(a));
@@ -79,7 +79,7 @@ describe("yjs 13.6", () => {
     expect(c.getMap("map").toJSON()).toEqual({ effect: 2 });
   });
 
-  it("does not undo the deletion of a key that was set and undone since", () => {
+  it("cannot undo a key's deletion after later writes to it were undone", () => {
     const map = new yjs.Doc().getMap("map");
     map.set("key", 0);
     const undoManager = new yjs.UndoManager(map, { captureTimeout: 0 });
@@ -94,7 +94,7 @@ describe("yjs 13.6", () => {
 });
 
 describe("loro 1.17", () => {
-  it("loses NaN on the way through its JSON updates, so that two documents differ for ever", () => {
+  it("turns NaN into null in JSON updates, so two documents diverge permanently", () => {
     const [a, b] = [new LoroDoc(), new LoroDoc()];
     a.getMap("map").set("key", Number.NaN);
     a.commit();
@@ -104,7 +104,7 @@ describe("loro 1.17", () => {
     expect([a, b].map((doc) => doc.getMap("map").get("key"))).toEqual([Number.NaN, null]);
   });
 
-  it("takes writing the value that is there for no operation", () => {
+  it("records no operation for a write of the current value", () => {
     const doc = new LoroDoc();
     doc.getMap("map").set("key", 1);
     doc.commit();
@@ -114,7 +114,7 @@ describe("loro 1.17", () => {
     expect(doc.version().toJSON()).toEqual(before);
   });
 
-  it("removes the value of another replica by an undo", () => {
+  it("removes another replica's concurrent value on undo", () => {
     const [a, b] = [new LoroDoc(), new LoroDoc()];
     a.setPeerId("1");
     b.setPeerId("2");

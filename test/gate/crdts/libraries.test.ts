@@ -5,8 +5,8 @@ const insert = (field: string, value: unknown, index = 0) => operation("insert",
 const asPlain = (site: Site) =>
   JSON.stringify(site.replica.value(), (_, part) => (part instanceof Map ? [...part] : part));
 
-describe.each(["yjs", "automerge", "loro"])("%s", (name) => {
-  it("makes the same bytes in every run, its ids and times being given", async () => {
+describe.each(["yjs", "automerge", "loro"])("the CRDT adapter for %s", (name) => {
+  it("exports identical bytes in every run, given the same ids and clocks", async () => {
     const run = async () => {
       const adapter = await loadAdapter(name);
       const [first, second] = sites(adapter) as [Site, Site];
@@ -18,7 +18,7 @@ describe.each(["yjs", "automerge", "loro"])("%s", (name) => {
     expect(await run()).toBe(await run());
   });
 
-  it("sends again, after a restart, the operations that it made before", async () => {
+  it("can still export its earlier operations after a restart", async () => {
     const adapter = await loadAdapter(name);
     const [first, second] = sites(adapter) as [Site, Site];
     for (const value of [1, 2, 3]) first.replica.apply(insert("list", value));
@@ -30,7 +30,7 @@ describe.each(["yjs", "automerge", "loro"])("%s", (name) => {
     }
   });
 
-  it("shows an operation that came too early once its causes are there, a restart in between", async () => {
+  it("buffers an out-of-order operation across a restart, and applies it once its predecessor arrives", async () => {
     const adapter = await loadAdapter(name);
     const [first, second] = sites(adapter) as [Site, Site];
     for (const value of [1, 2]) first.replica.apply(insert("list", value));

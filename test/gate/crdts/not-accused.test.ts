@@ -4,7 +4,7 @@ import { recordingSchema } from "../../../harness/converge/world/recorded-steps.
 import cases from "../../fixtures/converge/not-accused.json" with { type: "json" };
 import { loadAdapter } from "../../unit/workloads/crdts/fixture.ts";
 
-/** What a library does rightly and what looked like a fault of it. */
-it.each(cases)("$library: $what", async ({ library, recording }) => {
+/** Recorded schedules in which correct library behaviour once looked like a bug. */
+it.each(cases)("correct behaviour of $library is not reported as a bug: $what", async ({ library, recording }) => {
   expect(replayRecording(await loadAdapter(library), recordingSchema.parse(recording))).toMatchObject({ oracle: "" });
 });

@@ -20,12 +20,15 @@ async function typeTogether(library: string, way: "forwards" | "backwards") {
   });
 }
 
-it.each(["yjs", "loro"])("%s keeps passages together, typed forwards and backwards", async (library) => {
-  expect(await typeTogether(library, "forwards")).toMatchObject({ oracle: "" });
-  expect(await typeTogether(library, "backwards")).toMatchObject({ oracle: "" });
-});
+it.each(["yjs", "loro"])(
+  "%s does not interleave concurrently typed text, whether typed forwards or backwards",
+  async (library) => {
+    expect(await typeTogether(library, "forwards")).toMatchObject({ oracle: "" });
+    expect(await typeTogether(library, "backwards")).toMatchObject({ oracle: "" });
+  },
+);
 
-it("automerge mixes passages that are typed backwards", async () => {
+it("automerge interleaves concurrent text that is typed backwards", async () => {
   expect(await typeTogether("automerge", "forwards")).toMatchObject({ oracle: "" });
   expect(await typeTogether("automerge", "backwards")).toMatchObject({
     oracle: "INTERLEAVED",

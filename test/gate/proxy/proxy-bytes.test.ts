@@ -24,14 +24,14 @@ afterEach(async () => {
   for (const id of set) await heal(id);
 });
 
-/** The clock is read before anything is sent: read after it, the time could be shorter than the delay. */
+/** Times `work`. The clock starts before anything is sent, so that the result is never shorter than an injected delay. */
 async function timed<Value>(work: () => Promise<Value>): Promise<{ value: Value; ms: number }> {
   const start = performance.now();
   const value = await work();
   return { value, ms: performance.now() - start };
 }
 
-describe("without a fault", () => {
+describe("the Redis proxy without faults", () => {
   it("passes RESP2, RESP3, inline commands, pipelines, transactions, pub/sub and MONITOR unchanged", async () => {
     const raw = await redis.raw("client:1");
     raw.send("PING\r\n*2\r\n$4\r\nECHO\r\n$2\r\nhi\r\nMULTI\r\nINCR n\r\nEXEC\r\nHELLO 3\r\n");
@@ -48,7 +48,7 @@ describe("without a fault", () => {
     await monitor.until((text) => text.includes('"get" "seen"'));
   });
 
-  it("passes on that either side has closed, or the node is not there", async () => {
+  it("forwards a close from either side, and resets the client if the server is down", async () => {
     const raw = await redis.raw("client:1");
     raw.send("QUIT\r\n");
     expect(await raw.ended()).toBe("end");
@@ -66,8 +66,8 @@ describe("without a fault", () => {
   });
 });
 
-describe("latency", () => {
-  it("delays replies of the targets only, and stops at once when healed", async () => {
+describe("the proxy's latency fault", () => {
+  it("delays only the targeted client's replies, and releases them when healed", async () => {
     const [late, quick] = [redis.client("client:1"), redis.client("client:2")];
     await Promise.all([late.ping(), quick.ping()]);
     const { atNs } = await inject("latency", ["client:1"], { base: 400 });
@@ -88,7 +88,7 @@ describe("latency", () => {
     expect(healed.atNs).toBeGreaterThan(atNs);
   });
 
-  it("delays requests before they are applied", async () => {
+  it("can delay requests before they reach Redis", async () => {
     const client = redis.client("client:1");
     await client.del("a");
     await inject("latency", ["client:1-node:1"], { base: 60_000, direction: "requests" });
@@ -100,7 +100,7 @@ describe("latency", () => {
     expect(await redis.direct().get("a")).toBe("1");
   });
 
-  it("keeps order with random delays", async () => {
+  it("keeps replies in order despite random delays", async () => {
     const client = redis.client("client:1");
     await client.ping();
     await redis.proxy.stats({ reset: true });
@@ -114,11 +114,11 @@ describe("latency", () => {
     );
     expect(received).toEqual(sent);
     const { delayErrors } = await redis.proxy.stats();
-    // How many pieces the replies come in depends on the machine.
+    // The exact count depends on how the machine splits the replies into chunks.
     expect(delayErrors.count).toBeGreaterThan(0);
   });
 
-  it("with toxicity 0 is no fault", async () => {
+  it("affects no connection when its toxicity is 0", async () => {
     await redis.proxy.stats({ reset: true });
     await inject("latency", [], { base: 60_000, toxicity: 0 });
     expect(await redis.client("client:1").ping()).toBe("PONG");
@@ -128,8 +128,8 @@ describe("latency", () => {
   });
 });
 
-describe("bandwidth", () => {
-  it("takes the time that the rate allows", async () => {
+describe("the proxy's bandwidth fault", () => {
+  it("slows a large reply to the configured rate", async () => {
     const client = redis.client("client:1");
     await client.set("large", Buffer.alloc(100_000));
     await inject("bandwidth", ["client:1"], { rate: 200_000 });
@@ -139,21 +139,21 @@ describe("bandwidth", () => {
   });
 });
 
-describe("slicer", () => {
+describe("the proxy's slicer fault", () => {
   it("cuts the stream into small pieces", async () => {
     const raw = await redis.raw("client:1");
     await inject("slicer", ["client:1"], { size: 10, variation: 4, delay: 40 });
     const start = performance.now();
     raw.send(`*2\r\n$4\r\nECHO\r\n$100\r\n${"e".repeat(100)}\r\n`);
     await raw.until((text) => text.length === 108);
-    // At least 8 pieces of 14 bytes. Who reads late gets several at once, but never sooner than their pauses allow.
+    // The reply has at least 8 slices of up to 14 bytes. Reads may merge them, but the 7 delays still apply.
     expect(performance.now() - start).toBeGreaterThanOrEqual(7 * 40);
     expect(raw.text).toBe(`$100\r\n${"e".repeat(100)}\r\n`);
   });
 });
 
-describe("partition", () => {
-  it("lets different clients see different nodes, and loses no byte", async () => {
+describe("the proxy's partition fault", () => {
+  it("blocks individual client-node links, and delivers the buffered bytes when healed", async () => {
     const [a1, a2] = [redis.client("client:1", { node: 1 }), redis.client("client:1", { node: 2 })];
     const [b1, b2] = [redis.client("client:2", { node: 1 }), redis.client("client:2", { node: 2 })];
     await Promise.all([a1, a2, b1, b2].map((client) => client.ping()));
@@ -171,7 +171,7 @@ describe("partition", () => {
     expect(await cut[1]).toBe("OK");
   });
 
-  it("works one way: requests are applied, their replies wait", async () => {
+  it("can block only replies, while requests still reach Redis", async () => {
     const client = redis.client("client:1");
     await client.ping();
     await inject("partition", [], { a: "client:1", b: "node:1", way: "b-to-a" });
@@ -182,7 +182,7 @@ describe("partition", () => {
     expect(await reply).toBe("OK");
   });
 
-  it("holds the bytes of a client that has closed meanwhile: they arrive late", async () => {
+  it("delivers a client's buffered bytes after healing, even if the client has closed", async () => {
     const raw = await redis.raw("client:1");
     raw.send("PING\r\n");
     await raw.until((text) => text === "+PONG\r\n");
@@ -195,7 +195,7 @@ describe("partition", () => {
     await until(async () => (await redis.direct().get("late")) === "1");
   });
 
-  it("holds connections that are made meanwhile", async () => {
+  it("also blocks new connections until it is healed", async () => {
     await inject("partition", ["client:1"], {});
     const client = redis.client("client:1");
     const reply = client.ping();
@@ -205,8 +205,8 @@ describe("partition", () => {
   });
 });
 
-describe("black-hole", () => {
-  it("drops every byte; at the end it resets the connections that lost some, and no others", async () => {
+describe("the proxy's black-hole fault", () => {
+  it("drops all traffic, and on healing resets only the connections that lost bytes", async () => {
     const [talking, idle] = [await redis.raw("client:1"), await redis.raw("client:1")];
     for (const raw of [talking, idle]) {
       raw.send("PING\r\n");
@@ -227,8 +227,8 @@ describe("black-hole", () => {
   });
 });
 
-describe("reset", () => {
-  it("resets existing and new connections at once", async () => {
+describe("the proxy's reset fault", () => {
+  it("resets the target's existing and new connections immediately", async () => {
     const raw = await redis.raw("client:1");
     const other = await redis.raw("client:2");
     await inject("reset", ["client:1"], {});
@@ -245,16 +245,16 @@ describe("reset", () => {
     await other.until((text) => text === "+PONG\r\n");
   });
 
-  it("resets after so many bytes of replies", async () => {
+  it("can reset a connection after a given number of reply bytes", async () => {
     const raw = await redis.raw("client:1");
     await inject("reset", ["client:1"], { bytes: 10 });
     raw.send("PING\r\nPING\r\nPING\r\n");
-    // Node reports a reset that comes right behind data as an end.
+    // Node may report a reset that immediately follows data as a normal end.
     expect(["ECONNRESET", "end"]).toContain(await raw.ended());
     expect("+PONG\r\n+PO").toContain(raw.text);
   });
 
-  it("resets after a time, and not if healed before", async () => {
+  it("can reset a connection after a delay, unless it is healed first", async () => {
     const raw = await redis.raw("client:1");
     await inject("reset", ["client:1"], { after: 60_000 });
     raw.send("PING\r\n");
@@ -265,10 +265,10 @@ describe("reset", () => {
   });
 });
 
-describe("refuse", () => {
-  it("refuses connections to the node and closes those that are there", async () => {
+describe("the proxy's refuse fault", () => {
+  it("refuses new connections to the node and closes existing ones", async () => {
     const raw = await redis.raw("client:1");
-    // The proxy has it for sure: one that still waits to be accepted would be refused.
+    // Wait until the proxy has accepted the connection. Otherwise it would be refused instead of closed.
     raw.send("PING\r\n");
     await raw.until((text) => text === "+PONG\r\n");
     await inject("refuse", ["node:1"], {});
@@ -294,8 +294,8 @@ describe("refuse", () => {
   });
 });
 
-describe("slow-close", () => {
-  it("lets the end arrive late", async () => {
+describe("the proxy's slow-close fault", () => {
+  it("delays the closing of a connection", async () => {
     const raw = await redis.raw("client:1");
     await inject("slow-close", ["client:1"], { delay: 300, direction: "replies" });
     const start = performance.now();
@@ -307,8 +307,8 @@ describe("slow-close", () => {
   });
 });
 
-describe("limit-data", () => {
-  it("closes after exactly so many bytes, even inside a reply", async () => {
+describe("the proxy's limit-data fault", () => {
+  it("closes the connection after exactly the given number of bytes, even mid-reply", async () => {
     const raw = await redis.raw("client:1");
     await inject("limit-data", ["client:1"], { bytes: 10 });
     raw.send("PING\r\nPING\r\nPING\r\n");

@@ -25,8 +25,8 @@ const extend =
   "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('pexpire',KEYS[1],ARGV[2]) else return 0 end";
 const release = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end";
 
-describe("delay-reply", () => {
-  it("delays the replies of some commands, and those behind them, not those before", async () => {
+describe("the proxy's delay-reply fault", () => {
+  it("delays a matching command's reply and later replies, but not earlier ones", async () => {
     const client = redis.client("client:1");
     await client.ping();
     await inject("delay-reply", { command: "SET NX", key: "lock:*", base: 60_000 });
@@ -45,8 +45,8 @@ describe("delay-reply", () => {
   });
 });
 
-describe("pause-between", () => {
-  it("holds the reply back after the command was applied, until it is healed", async () => {
+describe("the proxy's pause-between fault", () => {
+  it("lets Redis apply the command, but withholds the reply until healed", async () => {
     const client = redis.client("client:1");
     await inject("pause-between", { command: "SET" });
     const reply = client.set("a", "1");
@@ -57,8 +57,8 @@ describe("pause-between", () => {
   });
 });
 
-describe("lose-reply", () => {
-  it("loses the nth matching reply and all behind it; requests still arrive; the connection is reset at the end", async () => {
+describe("the proxy's lose-reply fault", () => {
+  it("drops the nth matching reply and all later ones, still forwards requests, and resets the connection when healed", async () => {
     const [raw, spared] = [await redis.raw("client:1"), await redis.raw("client:1")];
     await inject("lose-reply", { command: "INCR", key: "n", nth: 2 });
     raw.send("INCR n\r\nINCR other\r\nINCR n\r\nINCR n\r\nPING\r\n");
@@ -75,8 +75,8 @@ describe("lose-reply", () => {
   });
 });
 
-describe("lose-request", () => {
-  it("loses the request and all behind it, and not the replies to those before", async () => {
+describe("the proxy's lose-request fault", () => {
+  it("drops the matching request and all later ones, but delivers earlier replies", async () => {
     const raw = await redis.raw("client:1");
     await inject("lose-request", { command: "INCR" });
     raw.send("SET a 1\r\nGET a\r\nINCR n\r\nSET b 1\r\n");
@@ -87,7 +87,7 @@ describe("lose-request", () => {
     expect(await redis.direct().mget("a", "n", "b")).toEqual(["1", null, null]);
   });
 
-  it("with a probability", async () => {
+  it("drops only some requests when given a probability", async () => {
     await inject("lose-request", { command: "INCR", probability: 0.5 });
     const clients = Array.from({ length: 40 }, () => redis.client("client:1"));
     let answered = 0;
@@ -107,7 +107,7 @@ describe("lose-request", () => {
   });
 });
 
-describe("reset-after-apply", () => {
+describe("the proxy's reset-after-apply fault", () => {
   it("resets the connection once the command has been applied", async () => {
     const raw = await redis.raw("client:1");
     await inject("reset-after-apply", { command: "SET", key: "lock:?", nth: 1 });
@@ -119,7 +119,7 @@ describe("reset-after-apply", () => {
     expect(await redis.direct().get("lock:a")).toBe("token");
   });
 
-  it("a client that sends SET NX again is refused because of its own token", async () => {
+  it("makes a retrying client's SET NX fail on the key that its first attempt set", async () => {
     const client = redis.client("client:1", { maxRetriesPerRequest: null, retryStrategy: () => 10 });
     await client.ping();
     await inject("reset-after-apply", { command: "SET", nth: 1 });
@@ -128,8 +128,8 @@ describe("reset-after-apply", () => {
   });
 });
 
-describe("error-reply", () => {
-  it("answers in place of the node, in the order of the pipeline", async () => {
+describe("the proxy's error-reply fault", () => {
+  it("answers matching commands with an error instead of forwarding them, in pipeline order", async () => {
     const client = redis.client("client:1");
     await inject("error-reply", { command: "SET|DEL", key: "b", error: "OOM" });
     const results = await client.pipeline().set("a", "1").set("b", "1").get("b").del("b").get("a").exec();
@@ -143,7 +143,7 @@ describe("error-reply", () => {
     expect(await redis.direct().get("b")).toBeNull();
   });
 
-  it("waits for its turn behind a reply that is late", async () => {
+  it("sends its error only after the reply to an earlier blocking command", async () => {
     const raw = await redis.raw("client:1");
     await inject("error-reply", { command: "GET", error: "TRYAGAIN later" });
     raw.send("BLPOP list 0\r\nGET a\r\nPING\r\n");
@@ -154,7 +154,7 @@ describe("error-reply", () => {
     expect(raw.text).toBe("*2\r\n$4\r\nlist\r\n$1\r\nx\r\n-TRYAGAIN later\r\n+PONG\r\n");
   });
 
-  it("aborts the transaction that the command stands in", async () => {
+  it("aborts the transaction that contains the matching command", async () => {
     const client = redis.client("client:1");
     await inject("error-reply", { command: "SET", key: "b", error: "READONLY" });
     await expect(client.multi().set("a", "1").set("b", "1").exec()).rejects.toThrow(/EXECABORT/);
@@ -165,14 +165,14 @@ describe("error-reply", () => {
     ]);
   });
 
-  it("drops the transaction whose EXEC it answers", async () => {
+  it("discards the transaction when it matches EXEC", async () => {
     const client = redis.client("client:1");
     await inject("error-reply", { command: "EXEC", error: "READONLY" });
     await expect(client.multi().set("a", "1").exec()).rejects.toThrow(/READONLY/);
     expect(await client.get("a")).toBeNull();
   });
 
-  it("is silent where CLIENT REPLY is off", async () => {
+  it("sends no error while CLIENT REPLY is off", async () => {
     const raw = await redis.raw("client:1");
     await inject("error-reply", { command: "SET" });
     raw.send("CLIENT REPLY OFF\r\nSET a 1\r\nINCR n\r\nCLIENT REPLY ON\r\nSET a 1\r\nPING\r\n");
@@ -182,7 +182,7 @@ describe("error-reply", () => {
   });
 });
 
-describe("duplicate", () => {
+describe("the proxy's duplicate fault", () => {
   it("sends a command twice and drops the second reply", async () => {
     const client = redis.client("client:1");
     await inject("duplicate", { command: "INCR" });
@@ -190,7 +190,7 @@ describe("duplicate", () => {
     expect(results?.map(([, value]) => value)).toEqual([1, "x", 3, "4"]);
   });
 
-  it("drops the second reply even when it is healed before that; sends commands of transactions and of the connection state once", async () => {
+  it("drops the second reply even after healing, and never duplicates transaction or connection commands", async () => {
     const client = redis.client("client:1");
     await inject("duplicate", {});
     const transaction = await client.multi().incr("m").incr("m").exec();
@@ -209,8 +209,8 @@ describe("duplicate", () => {
   });
 });
 
-describe("scripts", () => {
-  it("tells a renewal from a release by the script's text, by EVAL and by EVALSHA", async () => {
+describe("the proxy's matching of Lua scripts", () => {
+  it("distinguishes a lock renewal from a release by the script's text, for both EVAL and EVALSHA", async () => {
     const client = redis.client("client:1");
     client.defineCommand("extendLock", { numberOfKeys: 1, lua: extend });
     client.defineCommand("releaseLock", { numberOfKeys: 1, lua: release });
@@ -225,7 +225,7 @@ describe("scripts", () => {
   });
 });
 
-describe("in a transaction", () => {
+describe("proxy faults inside MULTI", () => {
   it("a fault on the reply to a command applies to the reply of its EXEC", async () => {
     const raw = await redis.raw("client:1");
     await inject("reset-after-apply", { command: "SET", key: "a" });
@@ -237,8 +237,8 @@ describe("in a transaction", () => {
   });
 });
 
-describe("onCommand", () => {
-  it("comes also where another fault answers the command, and nothing is held up for it", async () => {
+describe("the proxy's onCommand watch", () => {
+  it("fires even if an error-reply fault answers the command, without delaying that error", async () => {
     const client = redis.client("client:1");
     await inject("error-reply", { command: "SET", nth: 1 });
     let applied = 0;
@@ -250,7 +250,7 @@ describe("onCommand", () => {
     expect(await client.set("a", "2")).toBe("OK");
   });
 
-  it("reports a command once it is applied, and holds the client's replies to such commands from then on", async () => {
+  it("fires once Redis has applied the command, and withholds that connection's matching replies until it ends", async () => {
     const [client, other] = [redis.client("client:1"), redis.client("client:2")];
     await Promise.all([client.ping(), other.ping()]);
     let applied = 0;
@@ -273,7 +273,7 @@ describe("onCommand", () => {
     expect(applied).toBe(1);
   });
 
-  it("tells the renewal of a lock from its acquire and its release", async () => {
+  it("distinguishes a lock renewal from an acquire and a release", async () => {
     const client = redis.client("client:1");
     const token = "0c1b4c1e-2f56";
     let renewals = 0;
@@ -289,7 +289,7 @@ describe("onCommand", () => {
     await end();
   });
 
-  it("does not report a command that does not arrive", async () => {
+  it("does not fire until the command reaches Redis", async () => {
     const client = redis.client("client:1");
     await client.ping();
     let applied = 0;
@@ -306,8 +306,8 @@ describe("onCommand", () => {
   });
 });
 
-describe("bad requests", () => {
-  it("refuses what is not there, and goes on", async () => {
+describe("the proxy's control interface", () => {
+  it("rejects unknown faults and duplicate nodes, and keeps working", async () => {
     await expect(redis.proxy.clearFault("nothing")).rejects.toThrow(/No fault nothing/);
     await expect(redis.proxy.setFault("f", { name: "latencyy", targets: [], parameters: {} })).rejects.toThrow(
       /latencyy/,
@@ -319,8 +319,8 @@ describe("bad requests", () => {
   });
 });
 
-describe("delay-request", () => {
-  it("holds a command on its way, and those behind it, until its time or the end of the fault", async () => {
+describe("the proxy's delay-request fault", () => {
+  it("holds a matching command and later ones until the delay passes or the fault is healed", async () => {
     const [client, other] = [redis.client("client:1"), redis.client("client:2")];
     await client.set("lock:a", "mine");
     await inject("delay-request", { command: "DEL", key: "lock:*" });

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { latestRun, startHarness } from "../../support/run-harness.ts";
 import { counter, project } from "../../support/simulations/project.ts";
 
-test("a search finds a bug, shrinks it, and writes a test that stays red until the bug is fixed", async () => {
+test("a simulation search finds and shrinks a bug, and its regression test still fails after the bug is rewritten", async () => {
   const cwd = project(counter(false));
   const { exitCode, stdout } = await startHarness(["explore", "count.sim.mjs", "--seed", "1", "--cores", "1"], cwd);
   expect(exitCode).toBe(1);
@@ -16,7 +16,7 @@ test("a search finds a bug, shrinks it, and writes a test that stays red until t
   expect(readFileSync(join(latestRun(cwd), "timeline.txt"), "utf8")).toMatch(/0\.501 s +count-1 +INCR hits → 2/);
 
   copyFileSync(join(latestRun(cwd), "counterexample.regression.mjs"), join(cwd, "count.test.mjs"));
-  // The same bug with another command, so that the stored fault misses.
+  // Rewrite the bug with another command, so that the stored fault no longer matches.
   writeFileSync(join(cwd, "count.mjs"), counter(false)["count.mjs"].replace('incr("hits")', 'incrby("hits", 1)'));
   const red = await execa(process.execPath, ["count.test.mjs"], { cwd, reject: false });
   expect([red.exitCode, red.stdout]).toEqual([1, expect.stringContaining("count-1  INCRBY hits")]);

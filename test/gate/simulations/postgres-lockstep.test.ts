@@ -24,8 +24,8 @@ const BEHAVIOURS = [
   "now() is the start of the transaction: now at BEGIN,current_timestamp at BEGIN,clock_timestamp later",
 ];
 
-describe("15 races, waits and timeouts", () => {
-  test("on a plain server", async () => {
+describe("15 PostgreSQL races, lock waits and timeouts", () => {
+  test("have the expected outcomes on an ordinary server", async () => {
     const { supervisor } = await startOwner();
     const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
     const server = await startPostgres({ programs, supervisor });
@@ -36,7 +36,7 @@ describe("15 races, waits and timeouts", () => {
     expect(stdout.trim().split("\n")).toEqual(BEHAVIOURS);
   });
 
-  test("in a simulation", async () => {
+  test("have the same outcomes in a simulation as on an ordinary server", async () => {
     const run = await startSimulation({
       "a.sim.mjs": simulationWith("{ postgres: true }", 'sim.spawn("./behaviours.mjs"); await sim.run("10s");'),
       "behaviours.mjs": readFixture("behaviours.mjs"),

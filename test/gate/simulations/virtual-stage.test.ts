@@ -37,7 +37,7 @@ async function run(body, files = {}, faults = [], order = {}) {
   };
 }
 
-/** What a program prints in a simulation that ends well. */
+/** Simulates a program, asserts that the simulation succeeds, and returns the program's output. */
 async function printedBy(file, text, { body = 'await sim.run("5s");', files = {}, options = {} } = {}) {
   const { violation, gap, lines } = await run(
     `const group = sim.spawn("./${file}", ${JSON.stringify(options)});\n${body}`,
@@ -47,7 +47,7 @@ async function printedBy(file, text, { body = 'await sim.run("5s");', files = {}
   return lines;
 }
 
-describe("a file as a process", () => {
+describe("in a simulated Node process", () => {
   test("TypeScript, ES modules and CommonJS import each other", async () => {
     const files = {
       "cycle.ts": 'import { name } from "./main.js"; export const greet = (): string => "hello " + name;',
@@ -63,30 +63,33 @@ describe("a file as a process", () => {
     expect(await printedBy("main.ts", main, { files, options: { args: ["ada"] } })).toEqual(["hello ada 3 false 7"]);
   });
 
-  test.each(["a.mjs", "a.ts"])("a late import shifts no line of %s", async (file) => {
-    const printLine = "console.log(/:(\\d+):/.exec(new Error(sep + EOL).stack)[1]);";
-    const lines = ['import { sep } from "node:path";', printLine, "// late", 'import { EOL } from "node:os";'];
-    lines.push(printLine, "", 'export * from "node:url";', 'import "node:util";');
-    expect(await printedBy(file, lines.join("\n"))).toEqual(["2", "5"]);
-  });
+  test.each(["a.mjs", "a.ts"])(
+    "an import in the middle of %s does not shift stack trace line numbers",
+    async (file) => {
+      const printLine = "console.log(/:(\\d+):/.exec(new Error(sep + EOL).stack)[1]);";
+      const lines = ['import { sep } from "node:path";', printLine, "// late", 'import { EOL } from "node:os";'];
+      lines.push(printLine, "", 'export * from "node:url";', 'import "node:util";');
+      expect(await printedBy(file, lines.join("\n"))).toEqual(["2", "5"]);
+    },
+  );
 
-  test("the imports of a package may lead to a module of Node", async () => {
+  test("a package.json imports entry can resolve to a Node built-in", async () => {
     const files = { "package.json": '{ "imports": { "#path": { "node": "path", "default": "./stub.js" } } }' };
     expect(await printedBy("a.mjs", 'import { sep } from "#path"; console.log(sep)', { files })).toEqual(["/"]);
   });
 
-  test("process.chdir may name the working folder", async () => {
+  test("process.chdir to the current directory is allowed", async () => {
     expect(await printedBy("a.cjs", 'process.chdir(process.cwd()); console.log("there")')).toEqual(["there"]);
   });
 
-  test("an option of node:fs may be undefined", async () => {
+  test("node:fs accepts an option whose value is undefined", async () => {
     const code = `const fs = require("node:fs"); fs.writeFileSync(__dirname + "/made", "x", { mode: undefined });
       console.log(fs.readFileSync(__dirname + "/made", "utf8"))`;
     expect(await printedBy("a.cjs", code)).toEqual(["x"]);
   });
 
   test.each([{ target: "ES2022" }, { target: "ES2021" }, { target: "ESNext", useDefineForClassFields: false }])(
-    "decorated fields are as with tsc and %o",
+    "decorated class fields behave as tsc compiles them with %o",
     async (options) => {
       const compilerOptions = { experimentalDecorators: true, emitDecoratorMetadata: true, ...options };
       const main = `(Reflect as any).metadata = (name, type) => (_, key) => { if (name === "design:type") console.log(key, type.name); };
@@ -115,7 +118,7 @@ describe("a file as a process", () => {
     },
   );
 
-  test.each([true, false])("the types that decorators see are as with tsc and strictNullChecks %s", async (strict) => {
+  test.each([true, false])("decorator type metadata matches tsc's with strictNullChecks %s", async (strict) => {
     const compilerOptions = { experimentalDecorators: true, emitDecoratorMetadata: true, target: "ES2021", strict };
     const main = `const seen = {};
       const show = (type) => (Array.isArray(type) ? type.map(show).join() : String(type?.name));
@@ -146,7 +149,7 @@ describe("a file as a process", () => {
     [{ module: "commonjs", esModuleInterop: true }, "commonjs", "set cjs object"],
     [{ module: "NodeNext" }, "commonjs", "set cjs object"],
     [{ module: "NodeNext" }, "module", "undefined esm object"],
-  ])("imports are as with tsc and %o in a package of the type %s", async (compilerOptions, type, expected) => {
+  ])("imports behave as tsc compiles them with %o in a package of type %s", async (compilerOptions, type, expected) => {
     const files = {
       "tsconfig.json": JSON.stringify({ compilerOptions }),
       "package.json": JSON.stringify({ type }),
@@ -173,19 +176,19 @@ describe("a file as a process", () => {
     ["a.cjs", 'require("half/gone")', /half is installed, but lacks that file/],
     ["a.cjs", 'require("half")', /Run the step that builds or generates/],
     ["a.ts", "function logged(method, context: ClassMethodDecoratorContext) {}", /standard \(TC39\) decorator/],
-  ])("%s with %s is refused with the next step", async (file, text, message) => {
+  ])("the unloadable file %s containing %s is rejected with advice", async (file, text, message) => {
     const files = { "node_modules/half/package.json": "{}", "node_modules/half/index.js": 'require(".made/client")' };
     await expect(printedBy(file, text, { files })).rejects.toThrow(message);
   });
 
-  test("a process finds modules in its NODE_PATH", async () => {
+  test("modules are resolved from NODE_PATH", async () => {
     const env = '{ NODE_PATH: new URL("built", import.meta.url).pathname }';
     const files = { "a.cjs": 'console.log(require("src/users"))', "built/src/users.js": 'module.exports = "found"' };
     const { lines } = await run(`sim.spawn("./a.cjs", { env: ${env} }); await sim.run("1s");`, files);
     expect(lines).toEqual(["found"]);
   });
 
-  test("the timeline has a SELECT of the handshake only if it fails", async () => {
+  test("a Redis client's initial SELECT appears in the timeline only if it fails", async () => {
     const program =
       'const { Redis } = require("ioredis"); for (const db of [1, 99]) new Redis({ db }).on("error", () => {});';
     const { timeline } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": program });
@@ -194,13 +197,13 @@ describe("a file as a process", () => {
     expect(timeline.entries.map(({ reply }) => reply).join()).toContain("DB index is out of range");
   });
 
-  test("an exit with an error is reported with the message that was printed, and not with its stack", async () => {
+  test("a non-zero exit is reported with the printed error message, without its stack", async () => {
     const files = { "a.cjs": 'console.error(new Error("no provider")); process.exit(1);' };
     const { violation } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', files);
     expect(violation.message).toBe("a-1 exited with code 1, after it printed: Error: no provider");
   });
 
-  test("a client that is serialized or printed does not show the state of the simulator", async () => {
+  test("serializing or inspecting a Redis client does not expose the simulator's state", async () => {
     const main = `const redis = new (require("ioredis"))();
       const show = () => {
         const seen = new Set();
@@ -211,11 +214,11 @@ describe("a file as a process", () => {
     expect(await printedBy("a.cjs", main)).toEqual(["true"]);
   });
 
-  test("the timeline has output without its colours", async () => {
+  test("output is recorded in the timeline without ANSI colours", async () => {
     expect(await printedBy("a.cjs", 'console.log("\\x1b[32mready\\x1b[39m")')).toEqual(["ready"]);
   });
 
-  test("no module, package, global or variable of the environment outlives a process, or is seen by another", async () => {
+  test("modules, globals and environment variables are isolated from other processes and from restarts", async () => {
     const files = { "node_modules/state/index.js": "exports.count = 0;" };
     const main = `const state = require("state"); globalThis.seen ??= 0; process.env.SEEN = (process.env.SEEN ?? "") + "x";
       console.log(process.env.HOSTNAME, ++state.count, ++seen, process.env.SEEN); setInterval(() => {}, 1000);`;
@@ -285,7 +288,7 @@ describe("a file as a process", () => {
       [{ code: 3 }],
       2,
     ],
-  ])("it %s", async (_, code, act, exits, starts = 1) => {
+  ])("the program %s", async (_, code, act, exits, starts = 1) => {
     const body = `const [one] = group.processes; await sim.run("50ms"); ${act && `one.${act}`}; await sim.run("2s"); console.log(JSON.stringify(sim.exits));`;
     const lines = await printedBy("a.mjs", `console.log("start"); ${code}`, { body });
     expect(JSON.parse(lines.pop())).toMatchObject(exits);
@@ -302,7 +305,7 @@ describe("a file as a process", () => {
     ]);
   });
 
-  test("the zone is UTC, and not that of the host, unless TZ of the process names another", async () => {
+  test("the time zone is UTC regardless of the host, unless TZ is set", async () => {
     const print = "console.log(new Date().getHours(), Intl.DateTimeFormat().resolvedOptions().timeZone)";
     const body = `sim.spawn("./a.cjs", { env: { TZ: "Europe/Berlin" } });
       sim.spawn("./a.cjs", { args: ["Asia/Tokyo"] }); await sim.run("1s"); ${print};`;
@@ -317,7 +320,7 @@ describe("a file as a process", () => {
     expect(timeline.entries.map(({ text }) => text)).toEqual(["PING", "PING", "exited with code 0"]);
   });
 
-  test("the user's own address of Redis leads to the model, with TLS and both clients", async () => {
+  test("ioredis and node-redis connections to a hard-coded TLS address reach the simulated Redis", async () => {
     const server = await usersServer();
     const main = `import { Redis } from "ioredis"; import { createClient } from "redis";
       await new Redis("rediss://127.0.0.1:${server.port}").set("a", "1");
@@ -325,7 +328,7 @@ describe("a file as a process", () => {
     expect([await printedBy("a.mjs", main), server.connections]).toEqual([["1"], 0]);
   });
 
-  test("any login is accepted", async () => {
+  test("Redis accepts any username and password", async () => {
     const main = `import { Redis } from "ioredis"; import { createClient } from "redis";
       for (const url of ["redis://:secret@cache.example", "rediss://app:secret@cache.example"]) {
         console.log(await new Redis(url).ping());
@@ -334,14 +337,14 @@ describe("a file as a process", () => {
     expect(await printedBy("a.mjs", main)).toEqual(Array(6).fill("PONG"));
   });
 
-  test("MessageChannel and WebAssembly answer, and a week passes", async () => {
+  test("MessageChannel, WebAssembly and a week-long timer work", async () => {
     const main = `const { port1, port2 } = new MessageChannel(); port2.onmessage = ({ data }) => console.log(data); port1.postMessage("over");
       await WebAssembly.instantiate(Uint8Array.of(0, 97, 115, 109, 1, 0, 0, 0));
       setTimeout(() => console.log(new Date().toISOString().slice(0, 10)), 7 * 86_400_000);`;
     expect(await printedBy("a.mjs", main, { body: 'await sim.sleep("8d");' })).toEqual(["over", "2026-01-08"]);
   });
 
-  test("a server takes requests, calls a stand-in by HTTPS, and finishes them before it closes", async () => {
+  test("an HTTP server can call an HTTPS stub, and finishes its requests before it closes", async () => {
     const main = `import http from "node:http"; import https from "node:https";
       const server = http.createServer((request, response) => https.get("https://slow.example" + request.url, (reply) => reply.pipe(response))).listen(8080);
       process.on("SIGTERM", () => server.close(() => process.exit(0)));`;
@@ -354,9 +357,9 @@ describe("a file as a process", () => {
   });
 });
 
-describe("Node as it behaves", () => {
+describe("the simulator's fidelity to Node", () => {
   test.each(["node-probes.mjs", "module-probes.cjs"])(
-    "%s prints the same as in real Node, and repeats to the byte",
+    "%s prints the same output as in real Node, on every run",
     async (name) => {
       const probes = resolve("test/fixtures/simulation", name);
       const body = `sim.spawn(${JSON.stringify(probes)}); await sim.run("9s");`;
@@ -377,7 +380,7 @@ describe("Node as it behaves", () => {
   test.each([
     [{}, "keep-alive keep-alive ECONNREFUSED"],
     [{ closesHttp: true }, "close close ECONNRESET"],
-  ])("HTTP clients with %o, whose idle connections keep no process", async (order, line) => {
+  ])("HTTP keep-alive follows the setting %o, and idle connections keep no process alive", async (order, line) => {
     const body =
       'sim.spawn("./server.cjs"); sim.spawn("./client.cjs"); await sim.run("1s"); console.log(sim.exits.length);';
     const { lines, hasKeptHttpAlive, timeline } = await run(
@@ -390,7 +393,7 @@ describe("Node as it behaves", () => {
     expect(timeline.entries.filter(({ kind }) => kind === "command")).toHaveLength(2);
   });
 
-  test("each process has its own host name, agent and dispatcher", async () => {
+  test("each process has its own host name, global HTTP agent and fetch dispatcher", async () => {
     const main = `const http = require("http"); const key = Symbol.for("undici.globalDispatcher.1");
       const name = require("os").hostname();
       console.log(http.globalAgent.owner, globalThis[key]);
@@ -404,7 +407,7 @@ describe("Node as it behaves", () => {
     ]);
   });
 
-  test("fetch gives up after five minutes without a byte, and a stand-in can stream", async () => {
+  test("fetch times out after five minutes without headers or without body data", async () => {
     const body = `sim.service("silent.example", () => new Promise(() => {}));
       sim.service("slow.example", () => new Response(new ReadableStream()));
       const show = ({ cause }) => console.log(cause.code);
@@ -418,10 +421,10 @@ describe("Node as it behaves", () => {
   });
 });
 
-describe("packages", () => {
+describe("npm packages in a simulation", () => {
   const linked = (name) => JSON.stringify(createRequire(import.meta.url).resolve(name));
 
-  test("a shared ES module may import a package late, which requires another ES module", async () => {
+  test("an ES module shared between processes can dynamically import CommonJS that requires another ES module", async () => {
     const files = {
       "node_modules/@nestjs/late/index.mjs": 'export const load = () => import("./old.cjs");',
       "node_modules/@nestjs/late/old.cjs": 'module.exports = require("./older.cjs");',
@@ -433,7 +436,7 @@ describe("packages", () => {
     expect(await printedBy("a.mjs", main, { files })).toEqual(["loaded"]);
   });
 
-  test("the transports of pino print and write, also right before process.exit", async () => {
+  test("pino transports print and write their logs, even just before process.exit", async () => {
     const main = `const pino = require(${linked("pino")}); const options = { base: null, timestamp: false };
       const pretty = { target: ${linked("pino-pretty")}, options: { colorize: false } };
       const file = { target: "pino/file", level: "warn", options: { destination: process.argv[2], mkdir: true } };
@@ -448,7 +451,7 @@ describe("packages", () => {
     expect(existsSync(log)).toBe(false);
   });
 
-  test("each expect of vitest is a property, and a failed one is a violation with its message", async () => {
+  test("each Vitest expect is reported as a property, and a failing one as a violation with its message", async () => {
     const body = `const { expect } = await import("vitest");
       expect([1]).toEqual([expect.any(Number)]);
       await expect(Promise.resolve(2)).resolves.toBe(2);
@@ -462,7 +465,7 @@ describe("packages", () => {
   });
 });
 
-describe("requests right after spawn", () => {
+describe("HTTP requests to simulated processes that are still starting", () => {
   const files = {
     "a.cjs": `const { HOSTNAME, PORT, STEP_MS } = process.env;
       const server = require("http").createServer((_, response) => response.end(HOSTNAME));
@@ -486,7 +489,7 @@ describe("requests right after spawn", () => {
   });
 });
 
-describe("files", () => {
+describe("files written by a simulated process", () => {
   const files = { "data.txt": "real", "old/a": "a", "old/deep/b": "b", "gone/c": "c", "kept/d": "d" };
   const main = `import fs from "node:fs"; import fsp from "node:fs/promises"; import { finished } from "node:stream/promises";
     import { text } from "node:stream/consumers"; import { promisify } from "node:util";
@@ -523,7 +526,7 @@ describe("files", () => {
       () => fs.writeFileSync(1, "to the descriptor\\n"),
     ]) console.log(JSON.stringify(await (async () => act())().catch(({ code }) => code)));`;
 
-  test("they behave as in real Node, and the disk stays as it is", async () => {
+  test("behave as in real Node, without changing the real disk", async () => {
     const real = project({ ...files, "a.mjs": main });
     const expected = execFileSync(process.execPath, [join(real, "a.mjs")], { encoding: "utf8" });
     const { lines, folder, gap, violation } = await run('sim.spawn("./a.mjs"); await sim.run("1s");', {
@@ -538,7 +541,7 @@ describe("files", () => {
     expect(statSync(join(folder, "data.txt")).mode).toBe(statSync(join(folder, "a.mjs")).mode);
   });
 
-  test("they survive a restart, but not their schedule", async () => {
+  test("survive a process restart, but are discarded before the next schedule", async () => {
     const file = JSON.stringify(join(project({}), "starts"));
     const code = `const fs = require("fs"); fs.appendFileSync(${file}, "x"); setInterval(() => {}, 99);`;
     const body = `await sim.run("1s"); group.processes[0].kill(); await sim.run("1s");
@@ -550,7 +553,7 @@ describe("files", () => {
   });
 });
 
-describe("nothing escapes", () => {
+describe("the simulation sandbox", () => {
   test.each([
     ['require("node:child_process").execSync("true")', /a\.cjs calls child_process\.execSync/],
     ['try { process.report.writeReport(__dirname + "/made") } catch {}', /calls process\.report\.writeReport/],
@@ -563,7 +566,7 @@ describe("nothing escapes", () => {
       `const css = require(${JSON.stringify(resolve("node_modules/lightningcss"))}); try { css.transform({}) } catch {}`,
       /calls transform of the native addon .*lightningcss/,
     ],
-  ])("%s is refused by name", async (code, message) => {
+  ])("blocks %s and names the unsupported call", async (code, message) => {
     const { gap, violation, folder } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": code });
     expect([gap, violation, existsSync(join(folder, "made"))]).toEqual([
       expect.stringMatching(message),
@@ -572,7 +575,7 @@ describe("nothing escapes", () => {
     ]);
   });
 
-  test("a client of another protocol is named, and its server is not reached", async () => {
+  test("blocks and reports a TCP connection that uses an unsupported protocol", async () => {
     const server = await usersServer();
     const code = `require("node:net").connect(${server.port}, "127.0.0.1").on("error", () => {}).write("hello")`;
     const { gap } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": code });
@@ -583,16 +586,19 @@ describe("nothing escapes", () => {
 test.each([
   ["", true],
   ["sim.output.length;", false],
-])("with `%s` in the simulation, a line of output is unread: %s", async (look, isUnread) => {
-  const { timeline } = await run(`sim.spawn("./a.cjs"); await sim.run("1s"); ${look}`, { "a.cjs": "console.log(1)" });
-  expect(timeline.entries.find(({ kind }) => kind === "output").isUnread).toBe(isUnread);
-});
+])(
+  "process output is marked unread unless the simulation accesses it (code `%s`, unread: %s)",
+  async (look, isUnread) => {
+    const { timeline } = await run(`sim.spawn("./a.cjs"); await sim.run("1s"); ${look}`, { "a.cjs": "console.log(1)" });
+    expect(timeline.entries.find(({ kind }) => kind === "output").isUnread).toBe(isUnread);
+  },
+);
 
-describe("a native addon that Holdfast does not know", () => {
+describe("an unknown native addon in a simulation", () => {
   const ADDON = readFileSync(findAddon());
   const WITH_FALLBACK = 'try { module.exports = require("./optional.node") } catch { module.exports = "JavaScript" }';
 
-  test("is left out where its package has a fallback", async () => {
+  test("is not loaded if its package has a JavaScript fallback", async () => {
     const files = { "optional.node": ADDON, "fast.cjs": WITH_FALLBACK };
     expect(await printedBy("a.cjs", 'console.log(require("./fast.cjs"))', { files })).toEqual(["JavaScript"]);
   });
@@ -601,14 +607,14 @@ describe("a native addon that Holdfast does not know", () => {
     ["crash", 'require("./needed.node")'],
     ["throw its own error", 'try { require("./needed.node") } catch { throw new Error("no build") }'],
     ["exit", 'try { require("./needed.node") } catch { console.log("no build"); process.exit(1) }'],
-  ])("loads where the process would %s, and an optional one beside it does not", async (_, load) => {
+  ])("is loaded if the process would otherwise %s, while an optional addon is still skipped", async (_, load) => {
     const files = { "optional.node": ADDON, "needed.node": ADDON, "fast.cjs": WITH_FALLBACK };
     const code = `const fast = require("./fast.cjs"); ${load}; console.log(fast)`;
     expect(await printedBy("a.cjs", code, { files })).toEqual(["JavaScript"]);
   });
 });
 
-describe("properties", () => {
+describe("a simulation's checks", () => {
   test.each([
     [
       'assert.equal(1 + 1, 3, "wrong sum");',
@@ -624,12 +630,12 @@ describe("properties", () => {
       { property: "no crash without faults", message: "crash-1 crashed: oops" },
     ],
     ['sim.spawn("./check.cjs"); await sim.run("1s");', { property: 'require("node:assert").ok(false)' }],
-  ])("%s", async (body, violation) => {
+  ])("report a violation for %s", async (body, violation) => {
     const files = { "crash.cjs": 'throw new Error("oops")', "check.cjs": 'require("node:assert").ok(false);' };
     expect((await run(body, files)).violation).toMatchObject(violation);
   });
 
-  test("an assertion that holds is a property, too, and one that is not reached is none", async () => {
+  test("list passing assertions as checked properties, and omit assertions that never ran", async () => {
     const { checked } = await run(
       'assert.ok(true, "a");\nif (false) assert.ok(2);\nif (1) assert.equal(\n"b",\n"b",\n); sim.nowMs;',
     );
@@ -642,12 +648,12 @@ describe("properties", () => {
     ['sim.always("a", async () => {}); await sim.run(5)', /returns a promise/],
     ['await sim.inject("redis-paws")', /Did you mean.*redis-pause/],
     ["const = 1", /a\.sim\.mjs could not be loaded.*line 4/],
-  ])("%s is the user's mistake", async (body, message) => {
+  ])("treat %s as a usage error", async (body, message) => {
     await expect(run(body)).rejects.toMatchObject({ exitCode: 64, message: expect.stringMatching(message) });
   });
 });
 
-describe("faults", () => {
+describe("faults in a simulation", () => {
   const files = {
     "a.mjs": `${IOREDIS}
       process.on("SIGTERM", () => console.log("SIGTERM"));
@@ -670,7 +676,7 @@ describe("faults", () => {
     [{ name: "reset" }, ["1 0", "2"]],
     [{ name: "redis-restart" }, ["1 0", "2"], 0],
     [{ name: "redis-failover" }, ["1 0", "1"], 0],
-  ])("%o", async (fault, lines, firstAtS) => {
+  ])("%o has the expected effect on a Redis client's replies and timing", async (fault, lines, firstAtS) => {
     const observed = await run('sim.spawn("./a.mjs"); await sim.run("4s"); await sim.settle("4s");', files, [
       { at, ...fault },
     ]);
@@ -678,15 +684,16 @@ describe("faults", () => {
     if (firstAtS !== undefined) expect(observed.times[0]).toBe(firstAtS);
   });
 
-  test("while Redis is down for the processes, the simulation itself reaches it", async () => {
+  test("the simulation's own client still reaches Redis while it is down for the spawned processes", async () => {
     const body = `const { Redis } = await import("ioredis"); const own = new Redis(sim.redis.url); await own.ping();
       sim.spawn("./a.mjs"); await sim.run("1s"); console.log(await own.get("n")); await sim.run("9s");`;
     const { lines, times } = await run(body, files, [{ at, name: "redis-kill", ms: 2_000 }]);
     expect([lines[0], times[0], lines[1][0], times[1] >= 2]).toEqual(["null", 1, "1", true]);
   });
 
-  describe("the printed form of a fault does the same in the fault language", () => {
-    // The second INCR comes at 1.25 s. Its value tells whether keys stayed and whether it ran twice, and the last line whether scripts stayed.
+  describe("a search's fault, printed and passed to sim.inject, has the same effect", () => {
+    // The second INCR runs at 1.25 s. Its value shows whether keys survived and whether it ran twice. The last line shows whether
+    // scripts survived.
     const probe = {
       "a.mjs": `${IOREDIS}
         process.on("SIGTERM", () => console.log("SIGTERM")); redis.on("error", () => {});
@@ -713,7 +720,8 @@ describe("faults", () => {
     };
     const play = (first, faults) => run(`sim.spawn("./a.mjs"); ${first}; await sim.run("14s");`, probe, faults);
 
-    // This simulation has no replica. In virtual time, the `redis-loading` of `sim.inject` has no restart. It has no `close-handshake`.
+    // Skip faults that need a replica or PostgreSQL, `redis-loading` (which sim.inject applies without a restart), and
+    // `close-handshake` (which sim.inject lacks).
     test.each(COMMAND_FAULTS.filter((name) => !/failover|lag|loading|postgres|close/.test(name)))(
       "%s",
       async (name) => {
@@ -729,7 +737,7 @@ describe("faults", () => {
     );
   });
 
-  test("a fault strikes only during sim.run", async () => {
+  test("a fault is injected only during sim.run, not sim.sleep", async () => {
     const { struck } = await run('sim.spawn("./a.mjs"); await sim.sleep("1s");', files, [{ at, name: "reset" }]);
     expect(struck).toEqual([]);
   });
@@ -760,11 +768,11 @@ const runProgram = (code, { options = {}, faults = [], schedule = {}, during = "
 const faultAt = (command, name, ms) => [{ name, ms, at: { process: "a-1", command, nth: 1 } }];
 const WAIT = "await new Promise((resolve) => setTimeout(resolve, 100));";
 
-describe("further servers", () => {
+describe("a simulation with several Redis servers", () => {
   const readBoth = (other) => `const other = new Redis("${other}").on("error", () => {});
     await redis.set("a", 1); ${WAIT} console.log(await other.get("a"), await other.set("b", 1).catch(({ message }) => message.slice(0, 8)));`;
 
-  test("two addresses that are not declared are named", async () => {
+  test("reports two undeclared addresses and shows how to declare them", async () => {
     const { gap } = await runProgram(readBoth("cache.example:7002"));
     expect(gap).toMatch(/a-1 uses Redis at localhost:6379 and at cache\.example:7002.*address: "cache\.example:7002"/);
   });
@@ -774,15 +782,18 @@ describe("further servers", () => {
     ["cache.example:7002", { address: "redis://Cache.example:7002" }, "null OK"],
     ["cache.example:6379", { address: "cache.example", sameAs: "127.0.0.1" }, "1 OK"],
     ["localhost:6380", { address: "127.0.0.1:6380", replicaOf: "localhost:6379" }, "1 READONLY"],
-  ])("%s, declared as %o, reads and writes: %s", async (address, declared, line) => {
-    const { gap, lines } = await runProgram(readBoth(address), { options: { redis: declared && [declared] } });
-    expect([gap, lines]).toEqual([undefined, [line]]);
-  });
+  ])(
+    "routes the address %s according to the declaration %o (read and write results: %s)",
+    async (address, declared, line) => {
+      const { gap, lines } = await runProgram(readBoth(address), { options: { redis: declared && [declared] } });
+      expect([gap, lines]).toEqual([undefined, [line]]);
+    },
+  );
 
   test.each([
     ["SENTINEL", 'new Redis({ sentinels: nodes, name: "main" })'],
     ["CLUSTER", "new Redis.Cluster(nodes)"],
-  ])("a client with several nodes is refused for %s, and not for its addresses", async (name, client) => {
+  ])("rejects a multi-node client because %s is unsupported, not because of its addresses", async (name, client) => {
     const code = `import { Redis } from "ioredis"; const nodes = [7000, 7001].map((port) => ({ host: "127.0.0.1", port }));`;
     const { gap } = await run('sim.spawn("./a.mjs"); await sim.run("1s");', { "a.mjs": `${code} ${client}.get("a");` });
     expect(gap).toContain(`does not support ${name}`);
@@ -790,7 +801,7 @@ describe("further servers", () => {
 
   const withReplica = { redis: [{ address: "replica.example", replicaOf: "localhost" }] };
 
-  test("a replica that lags has old values, and then gets the writes and the messages", async () => {
+  test("serves stale values from a lagging replica, which later receives the writes and pub/sub messages", async () => {
     const code = `const [replica, listener] = [1, 2].map(() => new Redis("replica.example"));
       await listener.on("message", (_, text) => console.log(text)).subscribe("news");
       await redis.set("a", 1); await redis.publish("news", "came"); ${WAIT}
@@ -809,7 +820,7 @@ describe("further servers", () => {
     [writeFault({ name: "replica-lag", ms: 3_000 }), "null 1"],
     ["partition(a=node:1, b=node:3, for=3s)", "1 null"],
     ["latency(target=node:2-node:1, base=500ms, for=3s)", "null 1"],
-  ])("sim.inject(%j) holds back only its replica, which then catches up", async (fault, values) => {
+  ])("delays only the targeted replica for sim.inject(%j), and lets it catch up", async (fault, values) => {
     const code = `const replicas = ["a.example", "b.example"].map((host) => new Redis(host));
       const read = async () => console.log(String(await replicas[0].get("a")), String(await replicas[1].get("a")));
       setTimeout(() => redis.set("a", 1), 2_000); setTimeout(read, 2_100); setTimeout(read, 4_900);`;
@@ -818,7 +829,7 @@ describe("further servers", () => {
     expect(lines).toEqual([values, "1 1"]);
   });
 
-  test("latency on a primary also delays what it sends to its replica", async () => {
+  test("delays replication when the primary has added latency", async () => {
     const code = `const replica = new Redis("a.example");
       const read = async () => console.log(String(await replica.get("a")));
       setTimeout(() => redis.set("a", 1), 2_000); setTimeout(read, 2_100); setTimeout(read, 4_900);`;
@@ -827,7 +838,7 @@ describe("further servers", () => {
     expect((await runProgram(code, { options, during })).lines).toEqual(["null", "1"]);
   });
 
-  test("a fault takes down only the server of its command", async () => {
+  test("kills only the server that received the targeted command", async () => {
     const code = `const other = new Redis("cache.example").on("error", () => {}); await other.ping();
       redis.get("a").then(() => console.log("first")); ${WAIT} await other.get("b"); console.log("second");`;
     const options = { redis: [{ address: "cache.example" }] };
@@ -837,7 +848,7 @@ describe("further servers", () => {
     ]);
   });
 
-  test("sim.inject knows a further server as a node", async () => {
+  test("lets sim.inject target an additional server by its node number", async () => {
     const code = `const other = new Redis("cache.example"); setTimeout(async () => {
       for (const one of [redis, other]) console.log(await one.set("a", 1).catch(({ message }) => message.slice(0, 3))); }, 2_000);`;
     const options = { redis: [{ address: "cache.example" }] };
@@ -850,7 +861,7 @@ describe("further servers", () => {
     [{ redis: [{ address: "a" }, { address: "a:6379" }] }, /a:6379 is declared twice/],
     [{ redis: [{ address: "a", replicaOf: "a" }] }, /which is a replica itself/],
     [{ start: "soon" }, /"soon" is not a time/],
-  ])("%j is the user's mistake", async (options, message) => {
+  ])("rejects the options %j with a usage error", async (options, message) => {
     await expect(runProgram("", { options })).rejects.toMatchObject({
       exitCode: 64,
       message: expect.stringMatching(message),
@@ -858,7 +869,7 @@ describe("further servers", () => {
   });
 });
 
-describe("error replies", () => {
+describe("simulated Redis error faults", () => {
   const code = `const sha = await redis.script("LOAD", "return 1"); await redis.ping();
     const replies = [];
     for (const args of [["GET", "a"], ["DEL", "a"], ["SET", "a", 1], ["EVAL", "return redis.call('INCR', 'n')", 0], ["EVALSHA", sha, 0]])
@@ -870,20 +881,20 @@ describe("error replies", () => {
     ["redis-oom", ["ok,ok,OOM,OOM,ok", "OK"]],
     ["redis-read-only", ["ok,READONLY,READONLY,READONLY,ok", "OK"]],
     ["redis-script-flush", ["ok,ok,ok,ok,NOSCRIPT", "OK"]],
-    // ioredis reads in INFO that the server loads, and waits.
+    // ioredis sees in INFO that the server is loading, and waits.
     ["redis-loading", ["OK", "ok,ok,ok,ok,NOSCRIPT"]],
-  ])("%s refuses what Redis refuses, and spares the simulation", async (name, lines) => {
+  ])("%s rejects the same commands as real Redis, except from the simulation's own client", async (name, lines) => {
     expect((await runProgram(code, { during, faults: faultAt("PING", name, 2_000) })).lines).toEqual(lines);
   });
 
-  test("a client that does not ask whether Redis is ready gets LOADING", async () => {
+  test("redis-loading returns LOADING to a client without a ready check", async () => {
     const eager = `const eager = new Redis({ enableReadyCheck: false }).on("error", () => {});
       console.log(await eager.get("a").catch(({ message }) => message));`;
     const { lines } = await runProgram(eager, { faults: faultAt("GET a", "redis-loading", 2_000) });
     expect(lines).toEqual(["LOADING Redis is loading the dataset in memory"]);
   });
 
-  test("the search learns which commands can get them", async () => {
+  test("each recorded command is tagged with the traits that decide which errors can hit it", async () => {
     const { commands } = await runProgram(code, { order: { keeps: "timeline" } });
     expect(commands.slice(2).map(({ traits }) => String(traits))).toEqual([
       ...["redis", "redis,write", "redis,write,memory", "redis,write,memory", "redis,hash"],
@@ -907,15 +918,18 @@ test.each([
   [{ start: "2028-02-29T23:30:00+01:00" }, {}, "2028-02-29T22:30"],
   [{ start: "2028-02-29T23:30:00" }, {}, "2028-02-29T23:30"],
   [{ start: "2028-02-29" }, { startMs: 86_400_000 }, "1970-01-02T00:00"],
-])("with %o and the schedule %o, the processes and Redis start at %s", async (options, schedule, time) => {
-  const code = `for (const ms of [Date.now(), performance.timeOrigin, 1_000 * (await redis.time())[0]]) console.log(new Date(ms).toISOString().slice(0, 16));`;
-  expect((await runProgram(code, { options, schedule })).lines).toEqual([time, time, time]);
-});
+])(
+  "with the options %o and the schedule %o, the clocks of simulated processes and Redis start at %s",
+  async (options, schedule, time) => {
+    const code = `for (const ms of [Date.now(), performance.timeOrigin, 1_000 * (await redis.time())[0]]) console.log(new Date(ms).toISOString().slice(0, 16));`;
+    expect((await runProgram(code, { options, schedule })).lines).toEqual([time, time, time]);
+  },
+);
 
-describe("a budget of events", () => {
+describe("busy loop detection by an event budget", () => {
   const schedule = { budget: { events: 300, eventsPerSecond: 500 } };
 
-  test("a loop of commands beyond it is named, with its commands and its stack", async () => {
+  test("reports a loop that exceeds the budget, with its Redis commands and stack", async () => {
     const { violation } = await runProgram('async function poll() { for (;;) await redis.get("job:1"); } poll();', {
       schedule,
     });
@@ -929,7 +943,7 @@ describe("a budget of events", () => {
   test.each([
     ["a burst within it", 'for (let n = 0; n < 280; n++) await redis.get("a");'],
     ["a poll that pauses, however long it goes on", 'setInterval(() => redis.get("a"), 20);'],
-  ])("%s is no busy loop", async (_, code) => {
+  ])("does not report %s", async (_, code) => {
     const { violation, checked } = await runProgram(code, { schedule });
     expect([violation, checked]).toEqual([undefined, expect.arrayContaining(["no busy loop"])]);
   });

@@ -3,10 +3,10 @@ import type { Job } from "../../../harness/contracts/job.ts";
 import jobs, { jobRegistry } from "../../../workloads/jobs.ts";
 import { jobExecution, MemoryWitness } from "../../fixtures/workloads/job-execution.ts";
 
-describe.each(jobRegistry)("$name", ({ name }) => {
+describe.each(jobRegistry)("the built-in job $name", ({ name }) => {
   const job: Job = jobs[name as keyof typeof jobs];
 
-  test("has one effect, after its work", async () => {
+  test("records exactly one side effect, after its work", async () => {
     const witness = new MemoryWitness();
     const atWork: number[] = [];
     const work = async () => {
@@ -17,7 +17,7 @@ describe.each(jobRegistry)("$name", ({ name }) => {
     expect(witness.effects).toHaveLength(1);
   });
 
-  test("has none when its lock was lost", async () => {
+  test("records no side effect if its lock was lost", async () => {
     const witness = new MemoryWitness();
     const lost = AbortSignal.abort(new Error("the lock was lost"));
     await expect(job.perform(jobExecution(witness, { signal: lost, fencingToken: 1 }))).rejects.toThrow("was lost");
@@ -27,7 +27,7 @@ describe.each(jobRegistry)("$name", ({ name }) => {
 
 const { invoice, upsert, "read-modify-write": readModifyWrite } = jobs;
 
-/** Starts both before either ends its work. */
+/** Runs two jobs concurrently, so that both start before either finishes. */
 async function together(job: Job, witness: MemoryWitness, tokens: [number, number] = [1, 2]) {
   let go = () => {};
   const started = new Promise<void>((resolve) => {
@@ -42,7 +42,7 @@ async function together(job: Job, witness: MemoryWitness, tokens: [number, numbe
   await Promise.all([a, b]);
 }
 
-test("read-modify-write: one after the other adds up, at the same time an update is lost", async () => {
+test("the read-modify-write job counts correctly in sequence, and loses an update when run concurrently", async () => {
   const apart = new MemoryWitness();
   await readModifyWrite.perform(jobExecution(apart, { job: "j1" }));
   await readModifyWrite.perform(jobExecution(apart, { job: "j2" }));
@@ -53,7 +53,7 @@ test("read-modify-write: one after the other adds up, at the same time an update
   expect(overlapping.versions.get("k1")).toBe(2);
 });
 
-test("upsert: done twice it leaves what it left the first time, and another job leaves something else", async () => {
+test("the upsert job is idempotent, and different jobs write different values", async () => {
   const witness = new MemoryWitness();
   await upsert.perform(jobExecution(witness, { job: "j1", execution: "j1/1@1.1" }));
   const once = new Map(witness.values);
@@ -64,7 +64,7 @@ test("upsert: done twice it leaves what it left the first time, and another job 
   expect(upsert.idempotent).toBe(true);
 });
 
-test("invoice: the older token is refused, and its job fails; the control, which has none, writes without", async () => {
+test("the invoice job fails on a stale fencing token, and still writes if it has no token", async () => {
   const witness = new MemoryWitness();
   await expect(together(invoice, witness, [2, 1])).rejects.toThrow("fencing token 1 is stale");
   expect(witness.versions.get("account k1")).toBe(1);

@@ -32,7 +32,7 @@ function errorOf(load: () => unknown): unknown {
   }
 }
 
-test("a package that is not there: which to install, and a code", () => {
+test("loadPackage throws MISSING_PACKAGE with the npm install command if a package is absent", () => {
   const error = errorOf(() => loadPackage(wanted, from));
   expect(error).toBeInstanceOf(MissingPackageError);
   expect(error).toMatchObject({
@@ -41,37 +41,37 @@ test("a package that is not there: which to install, and a code", () => {
   });
 });
 
-test("another major version does not serve: how to have both", () => {
+test("loadPackage rejects the wrong major version, and shows how to install the right one under an alias", () => {
   install("no-such-lock", { name: "no-such-lock", version: "v5.0.0-beta.2" });
   expect(() => loadPackage(wanted, from)).toThrow(
     "no-such-lock 5.0.0-beta.2 is installed, but version 4 is needed. Install it with: npm install no-such-lock-4@npm:no-such-lock@4.2.0",
   );
 });
 
-test("the alias serves beside another version of the same package, its plain name where it stands alone", () => {
+test("loadPackage prefers a versioned alias, and falls back to the plain package name", () => {
   install("no-such-lock", { name: "no-such-lock", version: "4.9.9" });
   expect(loadPackage(wanted, from)).toEqual({ here: "no-such-lock" });
   install("no-such-lock-4", { name: "no-such-lock", version: "4.2.0" });
   expect(loadPackage(wanted, from)).toEqual({ here: "no-such-lock-4" });
 });
 
-test("is looked for in each place in turn", () => {
+test("loadPackage tries each search location in order", () => {
   install("no-such-lock", { name: "no-such-lock", version: "4.2.0" });
   expect(loadPackage(wanted, [import.meta.url, ...from])).toEqual({ here: "no-such-lock" });
 });
 
-test("exports that point to files that are not shipped give way to main", () => {
+test("loadPackage falls back to main if a package's exports point to missing files", () => {
   const exports = { "./package.json": "./package.json", ".": "./src/index.ts" };
   install("no-such-lock", { name: "no-such-lock", version: "4.2.0", exports });
   expect(loadPackage(wanted, from)).toEqual({ here: "no-such-lock" });
 });
 
-test("a file inside the package", () => {
+test("loadPackage can load a specific file inside a package", () => {
   install("no-such-lock", { name: "no-such-lock", version: "4.2.0" });
   expect(loadPackage({ ...wanted, file: "/inner.js" }, from)).toEqual({ inner: true });
 });
 
-test("the ES module of a package that has one, else what require gives", async () => {
+test("importPackage prefers a package's ES module build, and falls back to require", async () => {
   install("two-builds", { name: "two-builds", version: "1.0.0", module: "module.mjs" });
   writeFileSync(join(folder, "node_modules/two-builds/module.mjs"), "export const here = 'as a module';");
   install("one-build", { name: "one-build", version: "1.0.0" });

@@ -15,8 +15,8 @@ const ref = (mistake?: Mistake) => ({
 const run = (options: Partial<ConvergeOptions> & Pick<ConvergeOptions, "crdts">) =>
   runConverge({ seed: 7, threads: 0, ops: 20, ...options });
 
-describe("a campaign", () => {
-  test("of a correct type passes, and says what it met", async () => {
+describe("a convergence search", () => {
+  test("passes a correct CRDT and reports its schedules and regions", async () => {
     const { status, crdts, files } = await run({ crdts: [ref()], schedules: 40 });
     expect(status).toBe("passed");
     expect(crdts[0]).toMatchObject({
@@ -30,7 +30,7 @@ describe("a campaign", () => {
     expect(files).toEqual({});
   });
 
-  test("of a mistaken type fails with shrunk counterexamples, replay commands and files", async () => {
+  test("fails a buggy CRDT with shrunk counterexamples, replay commands and files", async () => {
     const { status, statusReason, crdts, files } = await run({ crdts: [ref("clock-not-saved")], schedules: 100 });
     expect(status).toBe("failed");
     expect(statusReason).toMatch(/^clock-not-saved: .*HLC-REGRESSED/);
@@ -46,7 +46,7 @@ describe("a campaign", () => {
     expect(crdts[0]!.failed["HLC-REGRESSED"]).toBeGreaterThan(5);
   });
 
-  test("ends by time too, and tells nothing ran when nothing did", async () => {
+  test("stops at its time limit, and does not pass if no schedule ran", async () => {
     const { status, crdts } = await run({ crdts: [ref()], timeMs: 30 });
     // On a busy machine, the time can be over before the first schedule.
     expect(status).toBe(crdts[0]!.schedules > 0 ? "passed" : "unknown");
@@ -54,7 +54,7 @@ describe("a campaign", () => {
     expect(aborted.status).toBe("interrupted");
   });
 
-  test("with --oracles all asks everything of every schedule", async () => {
+  test("passes a correct CRDT with --oracles all", async () => {
     const { status, crdts } = await run({ crdts: [ref()], schedules: 5, oracles: "all" });
     expect(status).toBe("passed");
     expect(crdts[0]!.schedules).toBe(5);
@@ -67,7 +67,7 @@ describe("a campaign", () => {
   });
 });
 
-describe("options that make no sense are refused before anything starts", () => {
+describe("a convergence search rejects", () => {
   test.each<[string, Partial<ConvergeOptions>, RegExp]>([
     ["one region", { regions: 1 }, /regions/],
     ["ten regions", { regions: 10 }, /regions/],
@@ -81,7 +81,7 @@ describe("options that make no sense are refused before anything starts", () => 
     expect(() => parseConvergePlan(plan)).toThrow(message);
   });
 
-  test("a search that would take years, with the number of schedules", async () => {
+  test("an exhaustive depth that would take years, and estimates its number of schedules", async () => {
     const endless = run({ crdts: [ref()], exhaustive: { depth: 12 } });
     await expect(endless).rejects.toMatchObject({
       exitCode: 64,
@@ -90,14 +90,14 @@ describe("options that make no sense are refused before anything starts", () => 
   });
 });
 
-test("an exhaustive search says what it covered", async () => {
+test("an exhaustive CRDT search reports its depth and what it does not cover", async () => {
   const { status, crdts } = await run({ crdts: [ref()], exhaustive: { depth: 1 } });
   expect(status).toBe("passed");
   expect(crdts[0]!.exhaustive).toMatchObject({ depth: 1, exhausted: true, symmetry: true });
   expect(crdts[0]!.exhaustive!.notes.join()).toContain("depends on the order of ids is not covered");
 });
 
-test("an exhaustive search that finds something replays by its file", async () => {
+test("a failure found by an exhaustive CRDT search has a counterexample file and a replay command", async () => {
   const { status, crdts, files } = await run({ crdts: [ref("clock-not-saved")], regions: 2, exhaustive: { depth: 2 } });
   expect(status).toBe("failed");
   const [failure] = crdts[0]!.failures;
@@ -109,14 +109,14 @@ test("an exhaustive search that finds something replays by its file", async () =
   expect(Object.keys(files)).toContain(failure!.file);
 });
 
-test("in the caller's own thread a signal is heard between two chunks", async () => {
+test("a convergence search without worker threads can be aborted by a signal", async () => {
   const controller = new AbortController();
   setImmediate(() => controller.abort());
   const { status } = await run({ crdts: [ref()], timeMs: 3_600_000, signal: controller.signal });
   expect(status).toBe("interrupted");
 });
 
-test("kinds of operations that a type always refuses are named", async () => {
+test("a CRDT that rejects every operation of some kind is UNKNOWN, and the result names those kinds", async () => {
   const path = fileURLToPath(new URL("../../../fixtures/converge/only-increments.mjs", import.meta.url));
   expect(await run({ crdts: [{ name: "mine", path }], schedules: 50 })).toMatchObject({
     status: "unknown",

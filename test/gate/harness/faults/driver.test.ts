@@ -22,7 +22,7 @@ function planned(fault: Partial<PlannedFault> & Pick<PlannedFault, "trigger">): 
 /** The driver needs only the names of nodes and workers. */
 const named = (kind: string) => numbered(kind, 4).map((name) => ({ name })) as never[];
 
-/** A driver over a fault that writes down what is done with it. */
+/** Creates a fault driver whose stub fault logs each injection and healing. */
 function driver(
   faults: PlannedFault[],
   {
@@ -96,7 +96,7 @@ function driver(
   return { driven, log, events, abort };
 }
 
-test("a fault at a time is injected then, and healed after its duration", async () => {
+test("a scheduled fault is injected at its time and healed after its duration", async () => {
   const { driven, log, events } = driver([planned({ trigger: { kind: "at", atMs: 5 }, forMs: 10 })]);
   const loadStart = nowNs();
   driven.start(loadStart);
@@ -110,14 +110,14 @@ test("a fault at a time is injected then, and healed after its duration", async 
 test.each([
   [{}, 5_000],
   [{ grace: 0 }, 0],
-])("a fault gets the defaults that a stored plan lacks: %j", async (parameters, grace) => {
+])("a fault's missing parameters get their defaults when a stored plan has %j", async (parameters, grace) => {
   const injected: PlannedFault[] = [];
   const before = async (fault: PlannedFault) => void injected.push(fault);
   await driver([planned({ trigger: { kind: "at", atMs: 0 }, parameters })], { before }).driven.injectInitial();
   expect(injected).toMatchObject([{ parameters: { grace } }]);
 });
 
-test("its events say what it does with its parameters", async () => {
+test("a fault's inject and heal events record the effects that its parameters imply", async () => {
   const trigger = { kind: "at", atMs: 0 } as const;
   const fast = planned({ trigger, id: "f2", parameters: { speed: 2 }, forMs: 1 });
   const { driven, events } = driver([planned({ trigger, forMs: 1 }), fast]);
@@ -131,7 +131,7 @@ test("its events say what it does with its parameters", async () => {
   expect(effects).toContainEqual(["f2", "inject", { clock: { of: "worker" } }]);
 });
 
-test("a fault at 0 is in force before the load starts and lasts to its end", async () => {
+test("a fault at time 0 without a duration is active from before the workload starts until it ends", async () => {
   const { driven, log } = driver([planned({ trigger: { kind: "at", atMs: 0 } })]);
   await driven.injectInitial();
   expect(log).toEqual(["inject f1"]);
@@ -142,7 +142,7 @@ test("a fault at 0 is in force before the load starts and lasts to its end", asy
   expect(driven.active()).toEqual([]);
 });
 
-test("the load does not wait for ever for a fault that a server takes only after another one", async () => {
+test("the workload starts even if one initial fault's injection is blocked until another heals", async () => {
   const trigger = { kind: "at", atMs: 0 } as const;
   const stop = planned({ trigger, forMs: 1 });
   const order = planned({ trigger, id: "f2", forMs: 1 });
@@ -158,12 +158,12 @@ test("the load does not wait for ever for a fault that a server takes only after
   expect(log).toEqual(["inject f1", "heal f1", "inject f2", "heal f2"]);
 });
 
-test("a fault on an event waits for it; its worker counts and stops itself", async () => {
+test("a fault triggered by a worker's nth lock grant fires once, and tells that worker to pause at the grant", async () => {
   const fault = planned({ trigger: { kind: "on", event: "grant", nth: 3, afterMs: 0 }, forMs: 1 });
   const { driven, log } = driver([fault]);
   expect(driven.triggersFor(1)).toEqual([{ faultId: "f1", event: "grant", nth: 3, stopHere: true }]);
   expect(driven.triggersFor(2)).toEqual([]);
-  // A clock that is to step needs its worker awake.
+  // A clock fault needs its worker to keep running.
   const [clock] = driver([{ ...fault, parameters: { speed: 2 } }]).driven.triggersFor(1);
   expect(clock).toMatchObject({ stopHere: false });
   driven.start(nowNs());
@@ -173,7 +173,7 @@ test("a fault on an event waits for it; its worker counts and stops itself", asy
   expect(driven.triggered({ faultId: "f1", event: "grant", atNs: 2, stopsHere: false })).toBe(false);
 });
 
-test("aimed at a node, the events of all workers are counted together", async () => {
+test("an event-triggered fault on a Redis node counts the events of all workers together", async () => {
   const fault = planned({ targets: ["node:1"], trigger: { kind: "on", event: "grant", nth: 2, afterMs: 0 }, forMs: 1 });
   const { driven, log } = driver([fault]);
   expect(driven.triggersFor(4)).toEqual([{ faultId: "f1", event: "grant", nth: 0, stopHere: false }]);
@@ -185,7 +185,7 @@ test("aimed at a node, the events of all workers are counted together", async ()
   expect(log).toEqual(["inject f1", "heal f1"]);
 });
 
-test("a server does not get the same fault twice at one time", async () => {
+test("a fault is not injected into a server on which the same kind of fault is active", async () => {
   const trigger = { kind: "on", event: "grant", nth: 1, afterMs: 0 } as const;
   const faults = ["f1", "f2"].map((id) => planned({ id, targets: ["node:1"], trigger, forMs: 1 }));
   const { driven, log } = driver(faults, { group: "redis" });
@@ -199,7 +199,7 @@ test("a server does not get the same fault twice at one time", async () => {
   ]);
 });
 
-test("an event that never comes, a failed injection and a failed healing are all written down", async () => {
+test("the fault driver records a trigger that never fired, a failed injection and a failed healing", async () => {
   const never = driver([planned({ trigger: { kind: "on", event: "extend", nth: 1, afterMs: 0 } })]);
   never.driven.start(nowNs());
   await never.driven.allOver();
@@ -217,7 +217,7 @@ test("an event that never comes, a failed injection and a failed healing are all
   expect(unhealed.log).toEqual(["inject f1", "heal f1: does not answer"]);
 });
 
-test("an abort heals what is in force and starts nothing more", async () => {
+test("aborting a run heals the active faults and injects no more", async () => {
   const { driven, log, abort } = driver([
     planned({ trigger: { kind: "at", atMs: 0 } }),
     planned({ id: "f2", trigger: { kind: "at", atMs: 50 }, forMs: 5 }),
@@ -233,7 +233,7 @@ test("an abort heals what is in force and starts nothing more", async () => {
 const atStart = { kind: "at", atMs: 0 } as const;
 const onGrant = { kind: "on", event: "grant", nth: 1, afterMs: 0 } as const;
 
-test("healAll heals every fault, the last one first, also if some fail; then no event counts", async () => {
+test("healAll heals faults in reverse order even if some fail, and disables the remaining triggers", async () => {
   const faults = ["f1", "f2", "f3"].map((id) => planned({ id, trigger: atStart }));
   for (const healFails of [undefined, new Error("no")]) {
     const { driven, log } = driver([...faults, planned({ id: "f4", trigger: onGrant })], { healFails });
@@ -249,24 +249,27 @@ test.each([
   [{ worker: "killed" }, 0, true],
   [{ worker: "killed" }, 1, false],
   [{ worker: "told to end" }, 0, false],
-])("a worker that is to be %j after %i ms stops at the event: %s", (effects, afterMs, stopHere) => {
-  const faults = [planned({ trigger: { ...onGrant, afterMs } }), planned({ id: "f2", trigger: atStart })];
-  const { driven } = driver(faults, { definition: { effects: () => effects } });
-  expect(driven.triggersFor(1)).toMatchObject([{ stopHere }]);
-});
+])(
+  "a worker pauses at a fault's trigger only for an immediate kill (effect %j, delay %i ms, pauses: %s)",
+  (effects, afterMs, stopHere) => {
+    const faults = [planned({ trigger: { ...onGrant, afterMs } }), planned({ id: "f2", trigger: atStart })];
+    const { driven } = driver(faults, { definition: { effects: () => effects } });
+    expect(driven.triggersFor(1)).toMatchObject([{ stopHere }]);
+  },
+);
 
-test("a fault at a worker and a node is counted for all workers together", () => {
+test("a fault that targets both a worker and a node counts the trigger events of all workers together", () => {
   const { driven } = driver([planned({ trigger: onGrant, targets: ["worker:1", "node:1"] })]);
   expect(driven.triggersFor(2)).toMatchObject([{ nth: 0 }]);
 });
 
-describe("on a clock that the test moves", () => {
+describe("the fault driver with fake timers", () => {
   beforeEach(() => void vi.useFakeTimers({ now: 1_000, toFake: ["setTimeout", "clearTimeout", "Date"] }));
   afterEach(() => void vi.useRealTimers());
   const now = () => Date.now() * 1e6;
   const inject = async () => ({ heal: async () => {} });
 
-  /** Runs a round of 60 ms. Each fault gets its event at the time that `eventsMs` has for it. */
+  /** Runs a round of 60 ms. `eventsMs` gives the time of each fault's trigger event. */
   async function round(faults, { eventsMs = {}, abortMs = 500, definition = {}, ...more } = {}) {
     const { driven, events, abort } = driver(faults, { now, definition: { inject, ...definition }, ...more });
     const beganNs = now();
@@ -284,30 +287,30 @@ describe("on a clock that the test moves", () => {
   const at20 = planned({ trigger: { kind: "at", atMs: 20 } });
   const late = planned({ trigger: { ...onGrant, afterMs: 10 }, forMs: 5 });
 
-  test("a fault without a duration ends with the load, unless it has served its purpose before", async () => {
+  test("heals a fault without a duration when the workload ends, or earlier on the fulfilled signal", async () => {
     expect((await round([at20])).told).toEqual(["inject f1 20", "heal f1 60"]);
     const served = new AbortController();
     setTimeout(() => served.abort(), 30);
     expect((await round([at20], { fulfilled: () => served.signal })).told).toEqual(["inject f1 20", "heal f1 30"]);
   });
 
-  test("an event counts until the end of the load", async () => {
+  test("ignores a trigger event that occurs after the workload ends", async () => {
     expect((await round([late], { eventsMs: { f1: 59 } })).told).toEqual(["inject f1 69", "heal f1 74"]);
     expect((await round([late], { eventsMs: { f1: 61 } })).told).toEqual(["no inject f1 60"]);
   });
 
-  test("a missing event is excused by an abort, but not by an arm without a lock", async () => {
+  test("records an error for a trigger that never fired, even in a control run, unless the run was aborted", async () => {
     expect((await round([late], { abortMs: 30 })).told).toEqual([]);
     expect((await round([late], { abortMs: 30, eventsMs: { f1: 25 } })).told).toEqual([]);
     expect((await round([late], { isControl: true })).told).toEqual(["no inject f1 60"]);
   });
 
-  test("the events of all workers fire a fault at the nth, and not before", async () => {
+  test("does not inject a fault before its nth trigger event", async () => {
     const second = planned({ targets: ["node:1"], trigger: { ...onGrant, nth: 2 } });
     expect((await round([second], { eventsMs: { f1: 5 } })).told).toEqual(["no inject f1 60"]);
   });
 
-  test("a lasting fault counts from the end of its injection, and a momentary one from its beginning", async () => {
+  test("timestamps a lasting fault when its injection ends, and an instantaneous fault when it begins", async () => {
     const slowly = (injection) => () => new Promise((resolve) => setTimeout(resolve, 3, injection));
     const lasting = await round([at20], { definition: { inject: slowly(await inject()) } });
     expect([lasting.told[0], lasting.events[0].detail.doneAtNs]).toEqual(["inject f1 23", undefined]);
@@ -315,7 +318,7 @@ describe("on a clock that the test moves", () => {
     expect([told, events[0].detail.doneAtNs - beganNs]).toEqual([["inject f1 20"], 23e6]);
   });
 
-  test("a fault that knows its own times is recorded with them, and with its plan", async () => {
+  test("records the times that a fault reports itself, along with its planned time", async () => {
     const definition = { inject: async () => ({ injectedAtNs: startNs + 7n, heal: async () => startNs + 9n }) };
     const { events } = await round([{ ...at20, targets: ["node:1", "node:2"] }], { definition });
     const detail = { name: "test-fault", target: "node:1 node:2", plannedAtMs: 20 };
@@ -337,18 +340,21 @@ describe("on a clock that the test moves", () => {
       { first: { trigger: onGrant }, second: { trigger: { kind: "at", atMs: 30 } } },
     ],
     ["a fault of workers", false, { group: "worker" }],
-  ])("%s: a second fault is refused: %s", async (_, isRefused, { first, second, group = "redis" }) => {
-    const faults = [
-      { ...at20, targets: ["node:1", "node:2"], ...first },
-      planned({ id: "f2", targets: ["node:2"], trigger: onGrant, ...second }),
-    ];
-    const { told } = await round(faults, { group, eventsMs: { f1: 20, f2: 30 } });
-    expect(told).toContain(`${isRefused ? "no " : ""}inject f2 30`);
-  });
+  ])(
+    "rejects only conflicting overlaps of two faults (%s, rejected: %s)",
+    async (_, isRefused, { first, second, group = "redis" }) => {
+      const faults = [
+        { ...at20, targets: ["node:1", "node:2"], ...first },
+        planned({ id: "f2", targets: ["node:2"], trigger: onGrant, ...second }),
+      ];
+      const { told } = await round(faults, { group, eventsMs: { f1: 20, f2: 30 } });
+      expect(told).toContain(`${isRefused ? "no " : ""}inject f2 30`);
+    },
+  );
 });
 
-describe("a fault that waits for a command", () => {
-  /** A network on which a command comes when told. */
+describe("a fault triggered by a Redis command", () => {
+  /** A stub network on which the test decides when a watched command arrives. */
   function watchedNetwork() {
     const log: string[] = [];
     const watches: (CommandWatch & { come(): void })[] = [];
@@ -366,7 +372,7 @@ describe("a fault that waits for a command", () => {
   }
   const onSet = { kind: "on", event: "command", nth: 2, afterMs: 0, command: "SET NX", keyPattern: "lock:*" } as const;
 
-  test("is in force before the client learns of it", async () => {
+  test("is injected before the client receives the command's reply", async () => {
     const { log: ends, watches, network } = watchedNetwork();
     const { driven, log } = driver([planned({ trigger: onSet, targets: ["worker:2"], forMs: 1 })], { network });
     await driven.injectInitial();
@@ -387,7 +393,7 @@ describe("a fault that waits for a command", () => {
     expect(ends).toEqual(["f1-watch1 ended"]);
   });
 
-  test("counts for each worker apart, and on a link or node for all of it", async () => {
+  test("counts commands per targeted worker, but across all clients of a targeted link or node", async () => {
     const { watches, network } = watchedNetwork();
     const targets = [["worker:1", "worker:2"], ["node:3"], ["client:1-node:2"], ["node:2-node:1"]];
     const faults = targets.map((each, index) => planned({ id: `f${index}`, trigger: onSet, targets: each }));
@@ -406,15 +412,18 @@ describe("a fault that waits for a command", () => {
     [{ event: "extend", command: "EVAL" }, {}, { extension: true }],
     [{ afterMs: 1 }, { worker: "stopped" }, { holdsReplies: false }],
     [{}, { worker: "told to end" }, { holdsReplies: false }],
-  ])("with %j and %j watches with %j, and no worker counts for it", async (trigger, effects, watch) => {
-    const { watches, network } = watchedNetwork();
-    const fault = planned({ trigger: { ...onSet, ...trigger }, targets: ["node:1"] });
-    const { driven } = driver([fault], { network, definition: { effects: () => effects } });
-    await driven.injectInitial();
-    expect([watches, driven.triggersFor(1)]).toMatchObject([[watch], []]);
-  });
+  ])(
+    "with the trigger %j and effects %j, makes the proxy watch with %j and sets no trigger in workers",
+    async (trigger, effects, watch) => {
+      const { watches, network } = watchedNetwork();
+      const fault = planned({ trigger: { ...onSet, ...trigger }, targets: ["node:1"] });
+      const { driven } = driver([fault], { network, definition: { effects: () => effects } });
+      await driven.injectInitial();
+      expect([watches, driven.triggersFor(1)]).toMatchObject([[watch], []]);
+    },
+  );
 
-  test("does not watch the links of a sentinel", async () => {
+  test("ignores the commands that sentinels send", async () => {
     const { watches, network } = watchedNetwork();
     const fault = planned({ trigger: onSet, targets: ["sentinel:1-node:1", "client:1-sentinel:1"] });
     const topology = { sentinelGroup: { sentinels: named("sentinel") } };
@@ -422,14 +431,14 @@ describe("a fault that waits for a command", () => {
     expect(watches[0].targets).toEqual(["client:1-sentinel:1"]);
   });
 
-  test("is refused without a proxy that can watch", async () => {
+  test("is rejected without the built-in proxy", async () => {
     for (const network of [undefined, {}])
       await expect(driver([planned({ trigger: onSet })], { network }).driven.injectInitial()).rejects.toThrow(
         "built-in proxy",
       );
   });
 
-  test("has its watches ended by healAll, once, and an error of that is written down", async () => {
+  test("stops watching once on healAll, and records an error if that fails", async () => {
     const faults = ["f1", "f2"].map((id) => planned({ id, trigger: onSet }));
     const network = { onCommand: async () => () => Promise.reject(new Error("gone")) };
     const { driven, log } = driver(faults, { network });
@@ -439,7 +448,7 @@ describe("a fault that waits for a command", () => {
     expect(log).toEqual(["heal f1: gone", "heal f2: gone"]);
   });
 
-  test("that never comes is a failure, but not where nothing is locked; its watch ends", async () => {
+  test("records an error if the command never occurs, except in a control run without a lock", async () => {
     for (const isControl of [undefined, false, true]) {
       const { log: ends, network } = watchedNetwork();
       const { driven, log } = driver([planned({ trigger: onSet })], { network, isControl });

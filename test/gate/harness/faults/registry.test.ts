@@ -14,18 +14,18 @@ const explicit = (text: string, roundMs: number, seed = 1) => {
   );
 };
 
-test("names and aliases are given once", () => {
+test("fault names, aliases and profile names are all unique", () => {
   const names = faultRegistry.flatMap(({ name, aliases = [] }) => [name, ...aliases]);
   expect(new Set(names).size).toBe(names.length);
   const others = ["random", ...faultProfiles.map(({ name }) => name)];
   expect(names.filter((name) => others.includes(name))).toEqual([]);
 });
 
-test("the faults of servers have the names by which the simulation knows them", () => {
+test("each server fault is exported under its own name", () => {
   expect(Object.values(serverFaults).map(({ name }) => name)).toEqual(Object.keys(serverFaults));
 });
 
-test("each fault has a run that shows it, in test/soak/shown/demonstrations.ts", () => {
+test("every registered fault has a demonstration in test/soak/shown/demonstrations.ts", () => {
   const shown = demonstrations.map(({ fault }) => fault.split(/[ ,]/)[0] ?? "");
   expect(
     faultRegistry
@@ -41,26 +41,32 @@ test.each([
   ["delay-reply", { base: 5, jitter: 2 }, {}],
   ["delay-reply", { base: 5, p99: 300 }, { link: "interrupted", holdsReplies: true }],
   ["pause-between", { pause: 1 }, {}],
-] as const)("%s %j excuses a lock only if the delay is long", (name, parameters, effects) => {
-  expect(faultNamed(name)?.effects(parameters)).toEqual(effects);
-});
+] as const)(
+  "the fault %s with %j counts as a link interruption only if its delay is long",
+  (name, parameters, effects) => {
+    expect(faultNamed(name)?.effects(parameters)).toEqual(effects);
+  },
+);
 
-describe.each(faultRegistry.map((fault) => [fault.name, fault] as const))("%s", (_, fault) => {
-  test("its data are in order: a summary, a target, defaults that read", () => {
-    expect(fault.summary).toMatch(/[^.]$/);
-    expect(fault.targets.length).toBeGreaterThan(0);
-    for (const [name, parameter] of Object.entries(fault.parameters)) {
-      expect(name).toMatch(/^[a-z][a-z0-9-]*$/i);
-      expect(parameter.summary).toMatch(/[^.]$/);
-      if (parameter.default !== undefined) readParameter(parameter, parameter.default);
-      if (parameter.type === "enum") expect(parameter.values?.length).toBeGreaterThan(1);
-      if (parameter.needs !== undefined) expect(fault.parameters).toHaveProperty(parameter.needs);
-    }
-  });
-});
+describe.each(faultRegistry.map((fault) => [fault.name, fault] as const))(
+  "the definition of the fault %s",
+  (_, fault) => {
+    test("has a summary, a target and valid parameters", () => {
+      expect(fault.summary).toMatch(/[^.]$/);
+      expect(fault.targets.length).toBeGreaterThan(0);
+      for (const [name, parameter] of Object.entries(fault.parameters)) {
+        expect(name).toMatch(/^[a-z][a-z0-9-]*$/i);
+        expect(parameter.summary).toMatch(/[^.]$/);
+        if (parameter.default !== undefined) readParameter(parameter, parameter.default);
+        if (parameter.type === "enum") expect(parameter.values?.length).toBeGreaterThan(1);
+        if (parameter.needs !== undefined) expect(fault.parameters).toHaveProperty(parameter.needs);
+      }
+    });
+  },
+);
 
 test.each(faultProfiles.map((profile) => [profile.name, profile] as const))(
-  "the profile %s is made of faults that there are, and fits from its shortest round on",
+  "the fault profile %s expands to valid faults that round-trip as text, for any allowed round length",
   (name, { minRoundMs, summary }) => {
     expect(summary).toMatch(/[^.]$/);
     for (const roundMs of [Math.max(minRoundMs, 200), 5_000, 7_777, 30_000]) {
@@ -71,7 +77,7 @@ test.each(faultProfiles.map((profile) => [profile.name, profile] as const))(
   },
 );
 
-test("random plans of all faults there are can be printed and read back", () => {
+test("random fault plans round-trip through formatting and parsing", () => {
   for (let seed = 0; seed < 150; seed += 1) {
     const faults = explicit("random(faults=4)", 5_000, seed);
     expect(explicit(formatFaults(faults, faultRegistry), 5_000)).toEqual(faults);

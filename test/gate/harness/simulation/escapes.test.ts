@@ -24,21 +24,21 @@ import { setSimulation } from "../../../../harness/simulation/time/current-simul
 import { useImmediates, VirtualProcess, VirtualTime } from "../../../../harness/simulation/time/virtual-time.ts";
 
 const trueSetTimeout = setTimeout;
-// A library may keep the true functions before they are replaced. This listener shows whether they still reach a real socket.
+// A library may capture node:net's functions before the simulator patches them. This listener detects any real connection.
 const { connect: trueConnect, createServer: trueCreateServer } = net;
 let connections = 0;
 const listener = trueCreateServer(() => connections++).listen(0, "127.0.0.1");
 await once(listener, "listening");
 afterAll(() => listener.close());
 
-// Every test file runs in a process of its own, so that this harms no other.
+// Patching Node's built-ins is safe here, because each test file has its own process.
 await prepareThread();
 const { Redis } = await import("ioredis");
 
 const folder = fs.mkdtempSync(join(tmpdir(), "holdfast-escapes-"));
 afterAll(() => fs.rmSync(folder, { recursive: true }));
 
-/** What the function gives in a simulated worker, before the next event of another process. */
+/** Runs `act` in a simulated worker. Returns its result, or "too late" if another process's event ran first. */
 async function inWorker(act: () => unknown): Promise<unknown> {
   const time = new VirtualTime();
   setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0.5 });
@@ -54,17 +54,17 @@ async function inWorker(act: () => unknown): Promise<unknown> {
   return result;
 }
 
-test("functions of node:net that a library has kept lead into the simulated network", async () => {
+test("node:net functions captured before the simulation starts still use the simulated network", async () => {
   const { port } = listener.address();
   const refused = inWorker(() => once(trueConnect(port, "127.0.0.1"), "connect").catch(({ code }) => code));
   expect(await refused).toBe("ECONNREFUSED");
-  // The real listener has this port, so a real server could not have it.
+  // Listening can succeed only on the simulated network, because the real port is taken.
   const listens = inWorker(() => once(trueCreateServer().listen(port, "127.0.0.1"), "listening"));
   expect(await listens).toEqual([]);
   expect(connections).toBe(0);
 });
 
-test("a logger appends to a file in each way, and no virtual time passes", async () => {
+test("asynchronous file writes in a simulated process take no virtual time", async () => {
   const log = join(folder, "logs/log");
   const written = inWorker(async () => {
     await fs.promises.mkdir(join(folder, "logs"));
@@ -94,11 +94,11 @@ test.each<[string, () => unknown, unknown]>([
   ["crypto.subtle.digest", async () => (await crypto.subtle.digest("SHA-1", Buffer.of(1))).byteLength, 20],
   ["dns.lookup", () => promisify(dns.lookup)("localhost"), { address: "127.0.0.1", family: 4 }],
   ["dns.promises.lookup", () => dns.promises.lookup("::1", { all: true }), [{ address: "::1", family: 6 }]],
-])("%s answers at once", async (_, act, expected) => {
+])("in a simulated process, %s completes without taking virtual time", async (_, act, expected) => {
   expect(await inWorker(act)).toEqual(expected);
 });
 
-test("Web Crypto derives keys and seals a session, in the order of the calls", async () => {
+test("Web Crypto key derivation and encryption work in a simulated process, and complete in call order", async () => {
   const { subtle } = crypto;
   const iv = Buffer.alloc(12);
   const aes = { name: "AES-GCM", length: 256, iv };
@@ -116,7 +116,7 @@ test("Web Crypto derives keys and seals a session, in the order of the calls", a
   expect(seen).toEqual([crypto.pbkdf2Sync("a", iv, 20_000, 8, "sha1"), "ann", "OperationError"]);
 });
 
-test("a stream of zlib takes no virtual time, and can be destroyed while it works", async () => {
+test("a zlib stream takes no virtual time, and can be destroyed mid-write", async () => {
   const unzip = (bytes: Buffer) => text(zlib.createGunzip().end(bytes)).catch(({ code }) => code);
   const results = inWorker(() => {
     const destroyed = zlib.createGzip();
@@ -143,12 +143,12 @@ test.each<[string, () => unknown]>([
   ["child_process.spawnSync", () => childProcess.spawnSync("true")],
   ["Atomics.wait", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1)],
   ["worker_threads.Worker", () => new workerThreads.Worker("", { eval: true })],
-])("%s ends the simulation, even if the caller catches the error", async (name, act) => {
+])("calling the unsupported API %s ends the simulation, even if the caller catches the error", async (name, act) => {
   const caught = () => Promise.allSettled([Promise.resolve().then(act)]);
   await expect(inWorker(caught)).rejects.toThrow(`The file ${import.meta.filename} calls ${name}, which cannot`);
 });
 
-test("the results of a computing addon come in the order of the calls, and take no virtual time", async () => {
+test("async calls to a CPU-only native addon such as bcrypt complete in call order and take no virtual time", async () => {
   const addon = guardAddon("/app/node_modules/bcrypt/build/bcrypt_lib.node", {
     byPromise: (ms) => new Promise((resolve) => trueSetTimeout(resolve, ms, ms)),
     byCallback: (ms, done) => void trueSetTimeout(done, ms, null, ms),
@@ -162,18 +162,18 @@ test("the results of a computing addon come in the order of the calls, and take 
   expect(await order).toEqual([30, 20, 1]);
 });
 
-test("another addon can be looked at, and ends the simulation when it is called", async () => {
+test("an unknown native addon's properties can be read, but calling it ends the simulation", async () => {
   const addon = guardAddon("/app/node_modules/db/db.node", { OPEN: 1, inner: { Database: class {} } });
   expect(await inWorker(() => [addon.OPEN, typeof addon.inner.Database.prototype])).toEqual([1, "object"]);
   await expect(inWorker(() => new addon.inner.Database())).rejects.toThrow("calls Database of the native addon /app/");
 });
 
-test("sharp may not use the real disk", async () => {
+test("a simulation stops the sharp addon from writing to the real disk", async () => {
   const sharp = guardAddon("/app/node_modules/@img/sharp-linux-x64/lib/sharp.node", { pipeline() {} });
   await expect(inWorker(() => sharp.pipeline({ fileOut: "a.png" }, () => {}))).rejects.toThrow("on a file");
 });
 
-test("the error names the package that makes the call", async () => {
+test("the error for an API that cannot be simulated names the calling package", async () => {
   const connect = () => new Redis({ tls: {} }).on("error", () => {});
   await expect(inWorker(connect)).rejects.toThrow("The package ioredis calls tls.connect");
 });
@@ -182,7 +182,7 @@ test.each([
   ["send (/app/node_modules/a/node_modules/@b/c/index.js:1:2)", "The package @b/c"],
   ["file:///my%20app/lock.mjs?copy=1&start=2:3:4", "The file /my app/lock.mjs"],
   ["node:internal/util:1:2", "The code under test"],
-])("the caller at %s", (frame, caller) => {
+])("callerIn names the package or file of the stack frame %s", (frame, caller) => {
   expect(callerIn(`Error\n    at /escapes.js:1:1\n    at ${frame}`)).toBe(caller);
 });
 

@@ -5,7 +5,7 @@ import { prepareThread } from "../../../../harness/simulation/node/replace-globa
 import { setSimulation } from "../../../../harness/simulation/time/current-simulation.ts";
 import { VirtualTime } from "../../../../harness/simulation/time/virtual-time.ts";
 
-// Every test file runs in a process of its own, so that this harms no other.
+// Patching Node's built-ins is safe here, because each test file has its own process.
 await prepareThread();
 const { SimulatedServer } = await import("../../../../harness/simulation/servers/servers.ts");
 const { ReplicatingNode } = await import("../../../../harness/simulation/servers/replication.ts");
@@ -40,7 +40,7 @@ async function withSentinels(steps: (client: Redis, nodes: Three, sentinels: Thr
   expect(over).toBe(true);
 }
 
-test("a replica refuses writes, and WAIT counts only the replicas that have a write", () =>
+test("a simulated Redis replica rejects writes, and WAIT counts only replicas that received the write", () =>
   withSentinels(async (client, [, second, third]) => {
     await client.set("k", "1");
     expect(await client.wait(2, 0)).toBe(2);
@@ -51,7 +51,7 @@ test("a replica refuses writes, and WAIT counts only the replicas that have a wr
     expect([second, third].map(({ model }) => model.read(0, "k")?.value)).toEqual(["2", "1"]);
   }));
 
-test("a primary that restarts without keys empties its replicas", () =>
+test("a simulated Redis primary that restarts empty also empties its replicas", () =>
   withSentinels(async (client, [first, second]) => {
     await client.set("k", "1");
     await client.wait(2, 0);
@@ -60,7 +60,7 @@ test("a primary that restarts without keys empties its replicas", () =>
     expect(await connect(second).get("k")).toBeNull();
   }));
 
-test("functions reach the replicas, and go with the data", () =>
+test("simulated Redis replicates function libraries, and loses them when the primary restarts empty", () =>
   withSentinels(async (client, [first, second]) => {
     await client.function(
       "LOAD",
@@ -74,7 +74,7 @@ test("functions reach the replicas, and go with the data", () =>
       await expect(connect(node).fcall_ro("f", 0)).rejects.toThrow("Function not found");
   }));
 
-test("sentinels promote the replica that has most, and later make the former primary a replica", () =>
+test("simulated sentinels promote the most up-to-date replica, and later demote the old primary", () =>
   withSentinels(async (client, [first, second]) => {
     second.kill();
     await client.set("k", "1");
@@ -89,7 +89,7 @@ test("sentinels promote the replica that has most, and later make the former pri
     expect(await Promise.all([first, second].map((node) => connect(node).get("k")))).toEqual(["new", "new"]);
   }));
 
-test("one sentinel alone promotes nobody", () =>
+test("a simulated sentinel does not fail over without a quorum", () =>
   withSentinels(async (_, [first, ...replicas], [, ...others]) => {
     for (const server of [first, ...others]) server.process.stop();
     await sleep(5_000);

@@ -9,7 +9,7 @@ const render = (id: string, width: number, color = false) => {
   return renderLab(scene.play(), { color, width });
 };
 
-describe("the lab on a terminal", () => {
+describe("the terminal output of the CRDT lab", () => {
   it("puts the regions side by side, marks changes, and says whether the link is up", () => {
     const lines = render("1", 100).split("\n");
     const end = lines.findIndex((line) => line.startsWith("7. "));
@@ -24,7 +24,7 @@ describe("the lab on a terminal", () => {
     expect(lines).toContain("    Frankfurt <xx> Cairo");
   });
 
-  it("fits every width, below each other where it is narrow", () => {
+  it("fits every terminal width, and stacks the regions when it is narrow", () => {
     for (const width of [40, 60, 72, 100, 200]) {
       for (const { play } of labScenes) {
         const longest = Math.max(
@@ -38,7 +38,7 @@ describe("the lab on a terminal", () => {
     expect(render("2", 60)).not.toContain("<==>   Cairo");
   });
 
-  it("has colours only when asked, and the same text under them", () => {
+  it("uses colours only on request, without changing the text", () => {
     const plain = render("5e", 100);
     const coloured = render("5e", 100, true);
     expect(coloured).not.toBe(plain);
@@ -46,7 +46,7 @@ describe("the lab on a terminal", () => {
     expect(stripVTControlCharacters(plain)).toBe(plain);
   });
 
-  it("comes in pieces: the opening, each step, the moral", () => {
+  it("is split into an introduction, one piece per step, and a conclusion", () => {
     const [scene] = findScenes("2");
     const played = scene?.play();
     if (played === undefined || !("steps" in played)) throw new Error("Scene 2 has steps.");
@@ -57,6 +57,6 @@ describe("the lab on a terminal", () => {
   });
 });
 
-it("hangs what follows under the first line", () => {
+it("hangingIndent wraps text and indents the lines after the first", () => {
   expect(hangingIndent("- ", "  ", "one two three", 9)).toEqual(["- one two", "  three"]);
 });

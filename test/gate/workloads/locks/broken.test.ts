@@ -6,7 +6,7 @@ import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redi
 import { type Relay, startRelay } from "../../../fixtures/workloads/relay.ts";
 import { test } from "../../../needs-redis.ts";
 
-// Each broken lock is broken in the one way that it says, and is so on a real server.
+// Shows on a real Redis server that each deliberately broken lock has the bug that its name describes.
 
 let redis: TestRedis;
 let relay: Relay;
@@ -37,7 +37,7 @@ const gone = (key: string) =>
     (keys) => keys === 0,
   );
 
-test("release without owner check: frees the lock of whoever has it by then", async () => {
+test("a lock that releases without an owner check deletes the next holder's key", async () => {
   const [a, b] = [await make("broken-release-without-owner"), await make("broken-release-without-owner")];
   const { token } = granted(await a.acquire("k", 30, unaborted));
   await gone("test:lock:k");
@@ -46,7 +46,7 @@ test("release without owner check: frees the lock of whoever has it by then", as
   expect(await redis.client.exists("test:lock:k")).toBe(0);
 });
 
-test("GET, then DEL: what was the own key at GET is another's at DEL", async () => {
+test("a lock that releases with GET then DEL deletes a key that changed owner in between", async () => {
   const [a, b] = [await make("broken-get-then-del", relay.port), await make("broken-get-then-del")];
   const { token } = granted(await a.acquire("k", 300, unaborted));
   const del = relay.holdRequest("\r\ndel\r\n");
@@ -59,7 +59,7 @@ test("GET, then DEL: what was the own key at GET is another's at DEL", async () 
   expect(await redis.client.exists("test:lock:k")).toBe(0);
 });
 
-test("SETNX, then PEXPIRE: who dies in between leaves a key without a lease", async () => {
+test("a lock that acquires with SETNX then PEXPIRE leaves a key without a TTL if it dies in between", async () => {
   const a = await make("broken-setnx-then-pexpire", relay.port);
   const pexpire = relay.holdRequest("pexpire");
   const acquire = a.acquire("k", 50, unaborted);
@@ -70,7 +70,7 @@ test("SETNX, then PEXPIRE: who dies in between leaves a key without a lease", as
   expect(await redis.client.pttl("test:lock:k")).toBe(-1);
 });
 
-test("INCR after SET: the earlier owner gets the higher token", async () => {
+test("a lock that issues its fencing token after SET can give the earlier holder the higher token", async () => {
   const [a, b] = [await make("broken-fence-after-set", relay.port), await make("broken-fence-after-set")];
   const incr = relay.holdRequest("incr");
   const first = a.acquire("k", 300, unaborted);
@@ -81,7 +81,7 @@ test("INCR after SET: the earlier owner gets the higher token", async () => {
   expect(granted(await first).fencingToken).toBeGreaterThan(second.fencingToken as number);
 });
 
-test("Redlock without the validity check: granted when its keys are gone", async () => {
+test("a Redlock without the validity check grants a lock whose keys have already expired", async () => {
   const lock = await make("broken-redlock-without-validity", relay.port);
   const replies = relay.holdReplies();
   const acquire = lock.acquire("k", 100, unaborted);
@@ -95,7 +95,7 @@ test("Redlock without the validity check: granted when its keys are gone", async
   expect(await redis.client.exists("test:lock:k")).toBe(0);
 });
 
-test("renewal that outlives the release: renews the lock of the next holder", async () => {
+test("a lock that keeps renewing after release extends the next holder's key", async () => {
   const lock = await make("broken-renewal-outlives-release", redis.port, { options: { renewEveryMs: 400 } });
   const { token } = granted(await lock.acquire("k", 60_000, unaborted));
   expect(await lock.release("k", token)).toEqual({ outcome: "released" });
@@ -107,7 +107,7 @@ test("renewal that outlives the release: renews the lock of the next holder", as
   expect(await redis.client.get("test:lock:k")).toBe("somebody else");
 });
 
-test("lock by the client's wall clock: a clock that is ahead takes the lock from its holder", async () => {
+test("a lock that expires by the client's wall clock is stolen by a client whose clock is ahead", async () => {
   const a = await make("broken-wall-clock");
   const b = await make("broken-wall-clock", redis.port, { clock: { now: () => Date.now() + 60_000 } });
   const first = granted(await a.acquire("k", 30_000, unaborted));
@@ -116,7 +116,7 @@ test("lock by the client's wall clock: a clock that is ahead takes the lock from
   expect(await a.release("k", first.token)).toEqual({ outcome: "not-owner" });
 });
 
-test("re-entrant by process: two jobs of one process hold one lock, and the first to end frees it", async () => {
+test("a lock that is re-entrant per process admits two jobs, and the first to finish releases it", async () => {
   const [a, b] = [await make("broken-reentrant-by-process"), await make("broken-reentrant-by-process")];
   const other = await make("broken-reentrant-by-process", redis.port, { options: { identity: "another process" } });
   const { token } = granted(await a.acquire("k", 30_000, unaborted));
@@ -126,14 +126,14 @@ test("re-entrant by process: two jobs of one process hold one lock, and the firs
   granted(await other.acquire("k", 30_000, unaborted));
 });
 
-test("no TTL: what a holder leaves behind stays", async () => {
+test("a lock without a TTL leaves its key forever if the holder never releases it", async () => {
   const lock = await make("broken-no-ttl");
   granted(await lock.acquire("k", 10, unaborted));
   await lock.close();
   expect(await redis.client.pttl("test:lock:k")).toBe(-1);
 });
 
-test("never tells: goes on as if nothing had been when another has its key", async () => {
+test("the lock broken-never-tells has no onLost to signal that another client took its key", async () => {
   const lock = await make("broken-never-tells");
   expect(lock.onLost).toBeUndefined();
   granted(await lock.acquire("k", 60, unaborted));
@@ -141,7 +141,7 @@ test("never tells: goes on as if nothing had been when another has its key", asy
   expect(await redis.client.get("test:lock:k")).toBe("somebody else");
 });
 
-test("waits for release: granted when the holder tells, and never when it has died", async () => {
+test("a lock that waits for a release message keeps waiting if the holder's key expires instead", async () => {
   const [a, b, c] = [
     await make("broken-waits-for-release"),
     await make("broken-waits-for-release"),
@@ -161,13 +161,13 @@ test("waits for release: granted when the holder tells, and never when it has di
   // The lock reads the holder before and after it subscribes, and only then waits.
   await until(countGets, (gets) => gets === getsBefore + 2);
   expect(await redis.client.call("PUBSUB", "NUMSUB", `test:released:${second.token}`)).toContain(1);
-  // As its expiry would: without a word.
+  // Delete the key without publishing a release message, as an expiry would.
   await redis.client.del("test:lock:k");
   const outcome = await Promise.race([stranded, new Promise((resolve) => setTimeout(resolve, 300, "still waiting"))]);
   expect(outcome).toBe("still waiting");
 });
 
-test("renewals in whole seconds: the first one takes what is beyond them from the lease", async () => {
+test("a lock that renews in whole seconds shortens its TTL at the first renewal", async () => {
   vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
   try {
     const lock = await make("broken-renews-in-seconds");
@@ -183,7 +183,7 @@ test("renewals in whole seconds: the first one takes what is beyond them from th
   }
 });
 
-test("granted on error: another's key is no obstacle while Redis does not answer", async () => {
+test("a lock that fails open grants a held key while Redis does not answer", async () => {
   await redis.client.set("test:lock:k", "other");
   const lock = await make("broken-grants-on-error", relay.port, { commandTimeoutMs: 50 });
   relay.holdReplies();
@@ -191,7 +191,7 @@ test("granted on error: another's key is no obstacle while Redis does not answer
   expect(await redis.client.get("test:lock:k")).toBe("other");
 });
 
-test("refused by itself: the second SET finds the key of the first, which was answered too late", async () => {
+test("a lock that retries SET after a timeout is refused by its own first attempt's key", async () => {
   const setCalls = async () =>
     Number(/cmdstat_set:calls=(\d+)/.exec(await redis.client.info("commandstats"))?.[1] ?? 0);
   const lock = await make("broken-refused-by-itself", relay.port, { commandTimeoutMs: 700 });

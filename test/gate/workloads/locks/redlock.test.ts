@@ -31,10 +31,10 @@ const values = (key: string, nodes = servers) => Promise.all(nodes.map(({ client
 const nodeErrorsOf = (outcome: AcquireOutcome) =>
   "nodeErrors" in outcome ? outcome.nodeErrors?.map(({ node, error }) => `${node}: ${(error as Error).message}`) : [];
 
-/** A generous limit per node, so that a busy machine decides nothing. */
+/** A generous per-node timeout, so that a busy machine cannot affect the result. */
 const patient = { options: { nodeTimeoutMs: 2_000 } };
 
-test("sets the key on every node, refuses others, and frees every node", async () => {
+test("Redlock sets its key on every node, refuses other clients, and deletes it everywhere on release", async () => {
   const [a, b] = [await make(patient), await make(patient)];
   const { token } = granted(await a.acquire("k", 10_000, unaborted));
   await until(
@@ -51,13 +51,13 @@ test("sets the key on every node, refuses others, and frees every node", async (
   );
 });
 
-test("validUntil is the wall clock plus TTL - elapsed - (1% + 2 ms), elapsed on the monotonic clock", async () => {
+test("Redlock's validUntil is the wall clock plus the TTL, minus monotonic elapsed time and drift (1% + 2 ms)", async () => {
   const times = [1_000, 1_050];
   const lock = await make({ ...patient, clock: { now: () => 5_000_000 }, monotonicMs: () => times.shift() ?? 0 });
   expect(granted(await lock.acquire("valid", 15_000, unaborted)).validUntil).toBe(5_000_000 + 15_000 - 50 - 152);
 });
 
-test("a majority that came too late is no grant, and every node is freed", async () => {
+test("Redlock fails an acquire whose quorum arrives after the TTL, and deletes its keys", async () => {
   const times = [0, 400];
   const lock = await make({ ...patient, monotonicMs: () => times.shift() ?? 0 });
   const outcome = await lock.acquire("late", 300, unaborted);
@@ -66,7 +66,7 @@ test("a majority that came too late is no grant, and every node is freed", async
   expect(await values("late")).toEqual(Array(5).fill(null));
 });
 
-test("two nodes that swallow every byte do not keep it from a grant", async () => {
+test("Redlock acquires and releases while two of five nodes are unresponsive", async () => {
   const lock = await make({ options: { nodeTimeoutMs: 300 } });
   for (const server of servers.slice(0, 2)) server.pause();
   const { token } = granted(await lock.acquire("mute-2", 10_000, unaborted));
@@ -74,7 +74,7 @@ test("two nodes that swallow every byte do not keep it from a grant", async () =
   expect(await lock.release("mute-2", token)).toEqual({ outcome: "released" });
 });
 
-test("three mute nodes: nobody knows; each error is named; the keys are taken back, also where nothing was heard", async () => {
+test("Redlock's acquire is indeterminate when three of five nodes are unresponsive, and it cleans up on all nodes", async () => {
   const lock = await make({ options: { nodeTimeoutMs: 300 } });
   for (const server of servers.slice(0, 3)) server.pause();
   const outcome = await lock.acquire("mute-3", 60_000, unaborted);
@@ -87,7 +87,7 @@ test("three mute nodes: nobody knows; each error is named; the keys are taken ba
   );
 });
 
-test("three nodes that are down: failed, and why is said for each; it goes on when they are back", async () => {
+test("Redlock's acquire fails with each node's error while three of five are down, and succeeds once they return", async () => {
   const lock = await make(patient);
   await Promise.all(servers.slice(2).map((server) => server.kill()));
   const outcome = await until(
@@ -103,7 +103,7 @@ test("three nodes that are down: failed, and why is said for each; it goes on wh
   );
 });
 
-test("a minority of keys held by others does not refuse", async () => {
+test("Redlock acquires even if another client holds the key on a minority of nodes", async () => {
   const lock = await make(patient);
   for (const { client } of servers.slice(0, 2)) await client.set("test:lock:minor", "somebody else");
   const { token } = granted(await lock.acquire("minor", 10_000, unaborted));
@@ -111,14 +111,14 @@ test("a minority of keys held by others does not refuse", async () => {
   expect(await values("minor", servers.slice(0, 2))).toEqual(["somebody else", "somebody else"]);
 });
 
-test("a split vote frees what it took", async () => {
+test("Redlock deletes the keys it set when it fails to reach a quorum", async () => {
   const lock = await make(patient);
   for (const { client } of servers.slice(0, 3)) await client.set("test:lock:split", "somebody else");
   expect(await lock.acquire("split", 10_000, unaborted)).toEqual({ outcome: "refused" });
   expect(await values("split", servers.slice(3))).toEqual([null, null]);
 });
 
-test("extends on a majority, and not what it does not own", async () => {
+test("Redlock extends a lock only with the holder's token", async () => {
   const lock = await make(patient);
   const { token } = granted(await lock.acquire("extend", 5_000, unaborted));
   expect(await lock.extend?.("extend", token, 60_000)).toMatchObject({ outcome: "extended" });
@@ -130,7 +130,7 @@ test("extends on a majority, and not what it does not own", async () => {
   expect(await lock.extend?.("extend", "another token", 60_000)).toEqual({ outcome: "not-owner" });
 });
 
-test("tries again after a random pause when told to, and once when not", async () => {
+test("Redlock retries a refused acquire only if retries are configured", async () => {
   const [once, again] = [
     await make(patient),
     await make({ options: { nodeTimeoutMs: 2_000, retries: 200, retryDelayMs: 20 } }),
@@ -142,7 +142,7 @@ test("tries again after a random pause when told to, and once when not", async (
   granted(await waiting);
 });
 
-test("works on one node", async () => {
+test("Redlock works with a single node", async () => {
   const one = servers.slice(0, 1);
   const [a, b] = [await make(patient, one), await make(patient, one)];
   const { token } = granted(await a.acquire("one", 10_000, unaborted));

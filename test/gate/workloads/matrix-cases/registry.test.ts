@@ -20,35 +20,38 @@ const locks = [
   lockOf("bullmq", { queue: "bullmq" }),
 ];
 
-describe.each(scenarioRegistry.map((scenario) => [scenario.name, scenario] as const))("scenario %s", (_, scenario) => {
-  const applicable = locks.filter((lock) => scenario.notApplicable?.(lock) === undefined);
+describe.each(scenarioRegistry.map((scenario) => [scenario.name, scenario] as const))(
+  "the lock matrix scenario %s",
+  (_, scenario) => {
+    const applicable = locks.filter((lock) => scenario.notApplicable?.(lock) === undefined);
 
-  test("applies to some lock, and gives a plan that can be run for each of them", () => {
-    expect(applicable.length).toBeGreaterThan(0);
-    for (const lock of applicable) {
-      const plan = planMatrixCell(cellOf(lock, scenario), workloads);
-      expect(parseLockPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
-      const last = plan.rounds[0]?.arrivals.at(-1);
-      expect((last?.atUs ?? 0) / 1_000).toBeLessThan(plan.roundMs);
-    }
-  });
+    test("applies to at least one lock, and gives a valid plan for each lock that it applies to", () => {
+      expect(applicable.length).toBeGreaterThan(0);
+      for (const lock of applicable) {
+        const plan = planMatrixCell(cellOf(lock, scenario), workloads);
+        expect(parseLockPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
+        const last = plan.rounds[0]?.arrivals.at(-1);
+        expect((last?.atUs ?? 0) / 1_000).toBeLessThan(plan.roundMs);
+      }
+    });
 
-  test("is not reached by a history in which nothing happened", () => {
-    const plan = planMatrixCell(cellOf(applicable[0]!, scenario), workloads);
-    const empty = { arm: "any", round: 1, events: [] };
-    expect(scenario.reach.length).toBeGreaterThan(0);
-    expect(scenario.reach.some(({ reached }) => reached(empty, plan))).toBe(false);
-  });
+    test("does not count an empty history as having tested it", () => {
+      const plan = planMatrixCell(cellOf(applicable[0]!, scenario), workloads);
+      const empty = { arm: "any", round: 1, events: [] };
+      expect(scenario.reach.length).toBeGreaterThan(0);
+      expect(scenario.reach.some(({ reached }) => reached(empty, plan))).toBe(false);
+    });
 
-  test("says what it is, in sentences without a full stop", () => {
-    for (const text of [scenario.summary, scenario.correctLock, ...scenario.reach.map(({ name }) => name)]) {
-      expect(text).toMatch(/[^.]$/);
-      expect(text.length).toBeGreaterThan(5);
-    }
-  });
-});
+    test("has descriptions that do not end with a full stop", () => {
+      for (const text of [scenario.summary, scenario.correctLock, ...scenario.reach.map(({ name }) => name)]) {
+        expect(text).toMatch(/[^.]$/);
+        expect(text.length).toBeGreaterThan(5);
+      }
+    });
+  },
+);
 
-test("a job outlives its TTL only where the lock can be renewed, or may renew itself", () => {
+test("the slow-network scenario applies only to locks that can be renewed or might renew themselves", () => {
   const slowNetwork = scenarioRegistry.find(({ name }) => name === "slow-network")!;
   const whyNot = (renewal: LockCapabilities["renewal"], tellsLoss = true) =>
     slowNetwork.notApplicable?.(
@@ -60,13 +63,13 @@ test("a job outlives its TTL only where the lock can be renewed, or may renew it
   expect(whyNot("none", false)).toBeUndefined();
 });
 
-test("a default run renews locks, and its TTLs are no whole seconds, so that a lock that rounds them is found", () => {
+test("the default renewal trials use fractional-second TTLs, to expose locks that round them", () => {
   const plans = trialScenarios.map((scenario) => planMatrixCell(cellOf(lockOf("any"), scenario), workloads));
   const telling = plans.filter(({ ttlMs, renewEveryMs }) => ttlMs % 1_000 !== 0 && renewEveryMs !== undefined);
   expect(telling.map(({ ttlMs }) => ttlMs)).toEqual([2_900, 1_900]);
 });
 
-test("names are unique, and each broken lock's scenario is there", () => {
+test("lock scenario names are unique, and the scenario that should catch each broken lock exists", () => {
   const names = scenarioRegistry.map(({ name }) => name);
   expect(new Set(names).size).toBe(names.length);
   const missing = brokenLocks.map(({ caughtBy }) => caughtBy?.scenario ?? "").filter((name) => !names.includes(name));

@@ -17,7 +17,7 @@ afterEach(async () => {
 });
 afterAll(() => redis.stop());
 
-test("the lock lasts as long as the visibility timeout, and stalls are looked for as often, unless told", () => {
+test("BullMQ's lockDuration and stalledInterval default to the visibility timeout, and can be overridden", () => {
   expect(bullmqSettings({ visibilityMs: 2_000 })).toEqual({
     lockDuration: 2_000,
     stalledInterval: 2_000,
@@ -36,7 +36,7 @@ test("the lock lasts as long as the visibility timeout, and stalls are looked fo
 
 const queues: [string, QueueModule][] = Object.entries(bullmqQueues);
 
-describe.each(queues)("%s", (name, queue) => {
+describe.each(queues)("the queue adapter %s", (name, queue) => {
   const LOCK = "test:bull:jobs:job1:lock";
 
   async function start(options: QueueContext["options"], handler: (delivery: Delivery, by: string) => Promise<void>) {
@@ -63,7 +63,7 @@ describe.each(queues)("%s", (name, queue) => {
     return { producer, events };
   }
 
-  test("a job whose lock is gone stalls, goes to another, and is nothing to acknowledge for the first", async () => {
+  test("redelivers a job whose lock was lost, and rejects the first worker's acknowledgement", async () => {
     const deliveries: Delivery[] = [];
     let refusal: unknown;
     const { producer, events } = await start({ stalledIntervalMs: 100 }, async (delivery) => {
@@ -93,7 +93,7 @@ describe.each(queues)("%s", (name, queue) => {
     );
   });
 
-  test("the lock is renewed while the job runs, and the worker tells when it no longer can be", async () => {
+  test("renews a running job's lock, and emits 'lock lost' when renewal fails", async () => {
     let finish = () => {};
     const finished = new Promise<void>((resolve) => {
       finish = resolve;

@@ -6,7 +6,7 @@ import { until } from "../../../fixtures/workloads/lock-context.ts";
 import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
 import { test } from "../../../needs-redis.ts";
 
-// Every queue that ships, held against the contract on a real server.
+// Checks every built-in queue against the queue contract, on a real Redis server.
 
 let redis: TestRedis;
 const closing: { close(): Promise<void> }[] = [];
@@ -22,7 +22,7 @@ afterAll(() => redis.stop());
 
 const VISIBILITY_MS = 400;
 
-describe.each(queueRegistry)("$name", ({ module }) => {
+describe.each(queueRegistry)("the built-in queue $name", ({ module }) => {
   let queue: QueueModule;
   beforeAll(async () => {
     queue = await loadWorkload<QueueModule>(module);
@@ -60,7 +60,7 @@ describe.each(queueRegistry)("$name", ({ module }) => {
 
   const isEmpty = ({ waiting, pending }: { waiting: number; pending: number }) => waiting + pending === 0;
 
-  test("hands over each job once, as it was sent, and is empty when all are acknowledged", async () => {
+  test("delivers each job once with its data, and is empty once all are acknowledged", async () => {
     const jobs = Array.from({ length: 20 }, (_, index) => `job${index}`);
     const producer = await produce(...jobs);
     expect(await producer.depth()).toEqual({ waiting: 20, pending: 0 });
@@ -80,7 +80,7 @@ describe.each(queueRegistry)("$name", ({ module }) => {
     expect(seen[0]).toMatchObject({ key: `key of ${seen[0]?.job}`, durationUs: 1_500, attempt: 1 });
   });
 
-  test("a job that its handler left comes again, and its count says so", async () => {
+  test("redelivers an unacknowledged job with a higher attempt number", async () => {
     const producer = await produce("job1");
     const attempts: number[] = [];
     await consume(async ({ attempt, ack }) => {
@@ -91,7 +91,7 @@ describe.each(queueRegistry)("$name", ({ module }) => {
     expect(attempts).toEqual([1, 2, 3]);
   });
 
-  test("handles no more at once than it may", async () => {
+  test("respects its concurrency limit", async () => {
     const producer = await produce(...Array.from({ length: 12 }, (_, index) => `job${index}`));
     let running = 0;
     let most = 0;
@@ -109,7 +109,7 @@ describe.each(queueRegistry)("$name", ({ module }) => {
     expect(most).toBe(3);
   });
 
-  test("look and ack: this delivery is the latest, and a repeated acknowledgement does no harm", async () => {
+  test("confirms through look() that a delivery is the latest, and tolerates a repeated ack()", async () => {
     const producer = await produce("job1");
     const looks: boolean[] = [];
     await consume(async ({ look, ack }) => {
@@ -121,7 +121,7 @@ describe.each(queueRegistry)("$name", ({ module }) => {
     expect(looks).toEqual([true]);
   });
 
-  test("counts what is waiting and what is pending apart", async () => {
+  test("counts waiting and in-progress jobs separately", async () => {
     const producer = await produce("job1", "job2", "job3");
     let finish = () => {};
     const finished = new Promise<void>((resolve) => {
@@ -143,7 +143,7 @@ describe.each(queueRegistry)("$name", ({ module }) => {
     await until(() => producer.depth(), isEmpty);
   });
 
-  test("paused, it takes no more, and what it has goes on to its acknowledgement", async () => {
+  test("finishes its current job but takes no new one while paused", async () => {
     const producer = await produce("job1");
     let finish = () => {};
     const finished = new Promise<void>((resolve) => {

@@ -8,7 +8,7 @@ const failureOf = (needs, oracle = "SYNC-CHANGED") => ({ oracle, needs, steps: [
 test.each([
   ["sync", "sync"],
   ["receive", "arrive"],
-])("an overlap with %s stays only if the calls pass one after the other", async (call, event) => {
+])("shrinking keeps an action's overlap with %s() only if running them sequentially passes", async (call, event) => {
   const action = {
     event: "action",
     id: 1,
@@ -27,13 +27,13 @@ test.each([
   expect(await shrinkBy(overlaps)).toEqual([action]);
 });
 
-test("each fault of a counterexample is named", () => {
+test("a sync counterexample's diagnosis names every fault that it requires", () => {
   expect(diagnose(failureOf(["add()", "clock", "overlap"])).cause).toBe(
     "This counterexample requires clock skew, or a clock that jumps back. In this counterexample, two calls overlap.",
   );
 });
 
-test("only an application with a server gets advice about one", () => {
+test("syncChangesView is suggested only for an application that has a server", () => {
   expect(diagnose(failureOf(["add()"]), ["server", "cai"]).fix).toContain("syncChangesView");
   expect(diagnose(failureOf(["add()"]), ["fra", "cai"]).fix).toBeUndefined();
 });
@@ -44,12 +44,12 @@ test.each([
   [["receive", "sync"], ["receive()"]],
   [["yjs"], ["yjs()"]],
   [undefined, []],
-])("the advice for an application that syncs by %j names only %j", (syncsBy, named) => {
+])("divergence advice mentions only the app's own sync functions (syncs by %j, mentions %j)", (syncsBy, named) => {
   const { fix } = diagnose({ ...failureOf(["add()"], "DIVERGED"), syncsBy });
   expect(fix?.match(/\w+\(\)/g) ?? []).toEqual(named);
 });
 
-test("a cause without a fault comes first, even if it is rarer and longer", () => {
+test("a failure that needs no fault is reported first, even if it is rarer and longer", () => {
   const plain = failureOf(["add()", "move()", "set()"], "VIEW-CHECK");
   const failures = [failureOf(["add()", "loss"]), failureOf(["add()", "clock"], "VIEW-CHECK"), plain];
   const crdts = [{ name: "notes", schedules: 20, failed: { "SYNC-CHANGED": 9, "VIEW-CHECK": 2 }, failures }];

@@ -4,7 +4,7 @@ import { resolveDistFile } from "../../../../harness/core/folders.ts";
 
 const refOf = (name) => ({ name, path: resolveDistFile(`workloads/crdts/${name}.js`) });
 
-test("rows lose updates under the faults that make writes concurrent or misordered, and the CRDT loses none", async () => {
+test("row-level last-writer-wins loses updates under concurrent or reordered writes, while the document CRDT loses none", async () => {
   const { faults, example } = await compareWithBaseline(refOf("policies/row-lww"), {
     crdts: [refOf("types/document")],
     seed: 1,

@@ -9,19 +9,19 @@ function shard(index, changed) {
 }
 const merged = (second) => mergeRuns([shard(0), shard(1, second)], { names: ["document"], schedules: 100 });
 
-test("the properties of merged shards count the schedules of all", () => {
+test("a property's schedule count is summed across merged converge shards", () => {
   expect(merged({})).toMatchObject({ status: "passed", properties: [{ state: "held", tested: { schedules: 100 } }] });
 });
 
-test("a failure in one shard violates the property", () => {
+test("a divergence in one shard fails the merged converge result", () => {
   expect(merged({ failed: { DIVERGED: 1 } })).toMatchObject({ status: "failed", properties: [{ state: "violated" }] });
 });
 
-test("a shard that was cut short leaves it untested", () => {
+test("an incomplete shard makes the merged converge result interrupted and its properties not tested", () => {
   expect(merged({ schedules: 20 })).toMatchObject({ status: "interrupted", properties: [{ state: "not tested" }] });
 });
 
-test("every schedule belongs to one shard", () => {
+test("schedules are divided evenly among shards, with none left over", () => {
   for (const count of [1, 2, 5, 9]) {
     const parts = Array.from({ length: count }, (_, index) => share(7, { index, count }));
     expect(parts.reduce((sum, part) => sum + part, 0)).toBe(7);

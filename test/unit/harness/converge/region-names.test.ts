@@ -20,6 +20,6 @@ test.each([
   expect(() => read(text)).toThrow(why);
 });
 
-test("the places after the names get default ids that no name has", () => {
+test("unnamed regions get default ids that do not collide with the user's region names", () => {
   expect(listRegionIds({ regionNames: ["cai", "fra2"] }).slice(0, 4)).toEqual(["cai", "fra2", "iad", "gru"]);
 });

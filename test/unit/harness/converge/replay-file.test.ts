@@ -29,8 +29,8 @@ const withOperation = (operation: object) => {
   return JSON.stringify({ schema: "harness.counterexample/2", ...file, steps });
 };
 
-describe("a replay file", () => {
-  test("reads back as it was written, one event a line", () => {
+describe("a CRDT counterexample file", () => {
+  test("round-trips through formatting and parsing, with one event per line", () => {
     const text = formatReplayFile(file);
     expect(parseReplayFile(text, "x.json")).toEqual({ schema: "harness.counterexample/2", ...file });
     expect(text).toContain('\n    {"event":"restart","region":"fra"}\n');
@@ -77,11 +77,11 @@ describe("a replay file", () => {
       withOperation({ kind: "insert", value: 1, index: 50 }),
       /damaged: steps\.0\.index is 50, but the list has at most 0 items at that step/,
     ],
-  ])("that is %s is refused, and the message says so", (_, text, message) => {
+  ])("is rejected with an explanation if it is %s", (_, text, message) => {
     expect(() => parseReplayFile(text, "x.json")).toThrow(message);
   });
 
-  test("does not pass because the type now refuses every operation of a kind", () => {
+  test("throws on replay, instead of passing, if the CRDT now rejects its operations", () => {
     const sound = documentAdapter();
     const refusing: typeof sound = {
       ...sound,
@@ -90,7 +90,7 @@ describe("a replay file", () => {
     expect(() => replayRecording(refusing, file)).toThrow(/step 1: the type refuses every "set" now \(READ_ONLY\)/);
   });
 
-  test("can no longer be replayed, if the type now declares not to survive one of its steps", () => {
+  test("throws on replay if the CRDT now declares one of its faults unsupported", () => {
     const declaring = { ...documentAdapter(), survivesOldBackups: false };
     const steps: ReplayFile["steps"] = [
       { event: "backup", region: "fra" },
@@ -101,7 +101,7 @@ describe("a replay file", () => {
     );
   });
 
-  test("runs again: the mistake shows, the correct type passes", () => {
+  test("fails on replay with the buggy CRDT, and passes with the correct one", () => {
     const mistaken = replayRecording(documentAdapter("clock-not-saved"), file);
     expect(mistaken).toMatchObject({ oracle: "HLC-REGRESSED", failedAt: 1 });
     expect(replayRecording(documentAdapter(), file)).toMatchObject({ oracle: "" });

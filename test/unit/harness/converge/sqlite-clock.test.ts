@@ -36,7 +36,7 @@ test.each([
     ["date", null],
     ["date", null],
   ],
-])("SQLite evaluates %j as %j", ([name, ...args], expected) => {
+])("SQLite time functions get the simulated clock for 'now': %j becomes %j", ([name, ...args], expected) => {
   vi.setSystemTime(NOW);
   onTestFinished(() => void vi.useRealTimers());
   expect(useDeviceClock(new EchoDatabase(), EchoDatabase).functions[name](...args)).toEqual(expected);

@@ -4,8 +4,8 @@ import { fingerprint, same, show } from "../../../../harness/converge/values.ts"
 
 const anything = fc.anything({ withBigInt: true, withDate: true, withMap: true, withSet: true, withTypedArray: true });
 
-describe("same", () => {
-  test("tells NaN, -0, undefined and missing apart, and finds them equal to themselves", () => {
+describe("same(), the deep equality of replica values", () => {
+  test("treats NaN as equal to itself, and distinguishes -0 from 0 and undefined from a missing key", () => {
     expect(same(Number.NaN, Number.NaN)).toBe(true);
     expect(same(-0, 0)).toBe(false);
     expect(same({ a: undefined }, {})).toBe(false);
@@ -15,14 +15,14 @@ describe("same", () => {
     expect(same(null, {})).toBe(false);
   });
 
-  test("does not mind the order of keys, nor the prototype", () => {
+  test("ignores key order and prototypes", () => {
     expect(same({ a: 1, b: [2] }, { b: [2], a: 1 })).toBe(true);
     expect(same(Object.assign(Object.create(null), { a: 1 }), { a: 1 })).toBe(true);
     expect(same(JSON.parse('{"__proto__": 1}'), {})).toBe(false);
     expect(same(JSON.parse('{"__proto__": 1}'), JSON.parse('{"__proto__": 1}'))).toBe(true);
   });
 
-  test("compares maps, sets, dates and bytes by what is in them", () => {
+  test("compares maps, sets, dates and byte arrays by content", () => {
     expect(same(new Map([["a", [1]]]), new Map([["a", [1]]]))).toBe(true);
     expect(same(new Map([["a", 1]]), new Map([["a", 2]]))).toBe(false);
     expect(same(new Set([1, 2]), new Set([2, 1]))).toBe(true);
@@ -43,7 +43,7 @@ describe("same", () => {
   });
 });
 
-test("a fingerprint sees every change, the order of keys included", () => {
+test("fingerprint() distinguishes similar values, including objects with different key order", () => {
   const prints = [0, -0, Number.NaN, undefined, null, "", [], {}, [[]], { a: 1 }, { a: 2 }, { b: 1 }, "a", ["a"]].map(
     fingerprint,
   );
@@ -51,13 +51,13 @@ test("a fingerprint sees every change, the order of keys included", () => {
   expect(fingerprint({ a: 1, b: 2 })).not.toBe(fingerprint({ b: 2, a: 1 }));
 });
 
-test("values are shown as one would write them", () => {
+test("show() formats values like JavaScript literals, and truncates long ones", () => {
   const value = { b: [Number.NaN, -0, undefined, null, ""], a: { __proto__: null, x: 1n }, "1": new Set(["é"]) };
   expect(show(value)).toBe('{"1": Set["é"], a: {x: 1n}, b: [NaN, -0, undefined, null, ""]}');
   expect(show("x".repeat(5_000))).toMatch(/\.\.\. \(5002 characters\)$/);
 });
 
-test("a fingerprint sees every byte, wherever it stands and however long the rest is", () => {
+test("a byte array's fingerprint changes with any byte and with its length", () => {
   for (let length = 1; length <= 9; length++) {
     const bytes = Uint8Array.from({ length }, (_, at) => 250 + at);
     const prints = [fingerprint(bytes), fingerprint(bytes.subarray(1)), fingerprint(Uint8Array.of(...bytes, 0))];

@@ -6,7 +6,7 @@ import { convergeResult, failedConvergeResult, zooResult } from "../../../fixtur
 
 const crdts = (failed: Record<string, number>) => failedConvergeResult().crdts.map((crdt) => ({ ...crdt, failed }));
 
-test("a finding says in plain words what broke in which data type, however it was found", () => {
+test("converge findings name the CRDT and describe the failure in plain words, in random and exhaustive searches", () => {
   const found = crdts({ "ADD-LOST": 3, "LOST-UPDATE": 1, MINE: 2 });
   for (const mode of ["fuzz", "exhaustive"] as const) {
     expect(findingsOf({ mode, crdts: found }).slice(0, 3)).toMatchObject([
@@ -17,7 +17,7 @@ test("a finding says in plain words what broke in which data type, however it wa
   }
 });
 
-test("a pass says so when a slow data type left time for little", () => {
+test("a passing converge verdict says so if a slow CRDT allowed only a few schedules", () => {
   const [crdt] = convergeResult().crdts;
   const reason = (changed: Partial<typeof crdt>) =>
     judgeOutcome(
@@ -41,7 +41,7 @@ const outcomeOf = (changed) => {
 };
 const statesOf = ({ properties }) => Object.fromEntries(properties.map(({ name, state }) => [name, state]));
 
-test("the status follows from the properties", () => {
+test("a converge run's status is derived from its properties' states", () => {
   const offers = ["convergence", "right values", "clock"];
   const passed = outcomeOf({ offers, untested: ["survivesLoss: false"] });
   expect(passed).toMatchObject({ status: "passed", leftOut: ["what document rules out with survivesLoss: false"] });
@@ -64,30 +64,30 @@ test("the status follows from the properties", () => {
   expect([unknown.status, statesOf(unknown)["right values"]]).toEqual(["unknown", "not tested"]);
 });
 
-test("nothing held if every schedule failed", () => {
+test("convergence is reported as not tested if every schedule crashed", () => {
   expect(statesOf(outcomeOf({ failed: { CRASH: 100 } }))).toMatchObject({
     convergence: "not tested",
     "no crash": "violated",
   });
 });
 
-test("a write that is lost after its acknowledgement violates confirmed writes", () => {
+test("losing an acknowledged write violates the 'confirmed writes' property rather than convergence", () => {
   const failures = [{ oracle: "DIVERGED", steps: [{ acknowledges: 0 }] }];
   const outcome = outcomeOf({ offers: ["convergence", "confirmed writes"], failed: { DIVERGED: 1 }, failures });
   expect(statesOf(outcome)).toEqual({ convergence: "held", "confirmed writes": "violated" });
 });
 
-test("every oracle belongs to a property", () => {
+test("every CRDT check maps to a reported property", () => {
   for (const { name } of ORACLES) expect(propertyOfOracle(name)).not.toBe(name);
 });
 
-test("of the zoo, what was not found out is a finding", () => {
+test("with --zoo, each deliberately broken CRDT that goes undetected is a finding", () => {
   const { crdts: zoo } = zooResult();
   const alive = zoo.filter(({ mutant }) => mutant?.killed !== true).map(({ name }) => name);
   expect(findingsOf({ mode: "zoo", crdts: zoo }).map(({ arm }) => arm)).toEqual(alive);
 });
 
-test("every oracle has a title of its own that fits into a line", () => {
+test("every CRDT check has a unique title of at most 60 characters", () => {
   const titles = ORACLES.map(({ title }) => title);
   expect(new Set(titles).size).toBe(ORACLES.length);
   for (const title of titles) expect(title).toMatch(/^[a-z].{5,59}$/);

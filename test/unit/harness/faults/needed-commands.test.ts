@@ -8,7 +8,7 @@ test.each([
   ["redis-oom", "CONFIG"],
   ["redis-maxclients", "CONFIG"],
   ["redis-sleep", "DEBUG"],
-])("%s needs %s", (name, command) => {
+])("the fault %s declares that it needs the Redis command %s", (name, command) => {
   const needs = commandsOfFaults([{ name }, { name }, { name: "latency" }]);
   expect(needs.map(({ by, words }) => [by, words[0]])).toEqual([[`the fault ${name}`, command]]);
 });

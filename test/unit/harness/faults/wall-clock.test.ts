@@ -10,14 +10,14 @@ beforeEach(() => {
 });
 afterEach(() => clock.uninstall());
 
-/** Runs `read` between two readings of the true clock and gives how far it is off, at least and at most. */
+/** Returns lower and upper bounds on how far `read` is from the real clock, in ms. */
 function distanceOf(read: () => number): [number, number] {
   const before = trueNow();
   const value = read();
   return [value - trueNow(), value - before];
 }
 
-test("without a change it tells true time", () => {
+test("the adjustable wall clock shows the real time until it is changed", () => {
   const [low, high] = distanceOf(() => Date.now());
   expect(low).toBeLessThanOrEqual(0);
   expect(high).toBeGreaterThanOrEqual(0);
@@ -28,14 +28,14 @@ test.each([
   ["new Date()", () => Date.parse(new Date().toISOString())],
   ["the string of Date()", () => Date.parse(Date()) + 999],
   ["the clock itself", () => clock.now()],
-])("an offset reaches %s", (_, read) => {
+])("a wall clock offset applies to %s", (_, read) => {
   clock.change({ offsetMs: 60_000 });
   const [low, high] = distanceOf(read);
   expect(low).toBeLessThanOrEqual(60_999);
   expect(high).toBeGreaterThanOrEqual(60_000);
 });
 
-test("performance.timeOrigin moves with it, performance.now() does not", () => {
+test("a wall clock offset shifts performance.timeOrigin, but not performance.now()", () => {
   const origin = performance.timeOrigin;
   const monotonic = performance.now();
   clock.change({ offsetMs: -5_000 });
@@ -43,7 +43,7 @@ test("performance.timeOrigin moves with it, performance.now() does not", () => {
   expect(performance.now()).toBeGreaterThanOrEqual(monotonic);
 });
 
-test("given times are as ever, and dates are dates", () => {
+test("a wall clock offset does not affect explicit dates, instanceof Date or Date subclasses", () => {
   clock.change({ offsetMs: 3_600_000 });
   expect(new Date(0).toISOString()).toBe("1970-01-01T00:00:00.000Z");
   expect(new Date(2026, 0, 2).getDate()).toBe(2);
@@ -53,7 +53,7 @@ test("given times are as ever, and dates are dates", () => {
   expect(new Stamp()).toBeInstanceOf(Stamp);
 });
 
-test("steps add up, an offset replaces them", () => {
+test("wall clock steps accumulate, and setting an offset replaces them", () => {
   clock.change({ stepMs: 1_000 });
   clock.change({ stepMs: 500 });
   expect(distanceOf(clock.now)[1]).toBeGreaterThanOrEqual(1_500);
@@ -61,7 +61,7 @@ test("steps add up, an offset replaces them", () => {
   expect(distanceOf(clock.now)[0]).toBeLessThanOrEqual(0);
 });
 
-test("a speed makes the distance grow, and a change of speed keeps what has come together", async () => {
+test("a fast wall clock drifts ahead, and keeps that drift when its speed returns to normal", async () => {
   clock.change({ speed: 100 });
   await new Promise((resolve) => setTimeout(resolve, 20));
   clock.change({ speed: 1 });
@@ -71,7 +71,7 @@ test("a speed makes the distance grow, and a change of speed keeps what has come
   expect(distanceOf(clock.now)[0]).toBeLessThanOrEqual(kept + 1);
 });
 
-test("it can shift Date alone", () => {
+test("with shiftsTimeOrigin off, a wall clock offset affects only Date", () => {
   clock.uninstall();
   const origin = performance.timeOrigin;
   clock = installWallClock({ shiftsTimeOrigin: false });

@@ -24,7 +24,7 @@ const machineWith = (programs, env = {}) => ({
   versionsFolder,
 });
 
-test("the named folder counts before PATH", async () => {
+test("findPostgres prefers HARNESS_POSTGRES_BIN over PATH, and rejects a folder without a server", async () => {
   const programs = { ...programsIn("/fake/bin", "15.4"), ...programsIn("/named/bin", "18.1") };
   expect(await findPostgres(machineWith(programs))).toMatchObject({ how: "path", version: "15.4" });
   for (const HARNESS_POSTGRES_BIN of ["/named/bin", "/named/bin/postgres"])
@@ -35,7 +35,7 @@ test("the named folder counts before PATH", async () => {
   });
 });
 
-test("past an old one on PATH, and a folder with only a client, it takes Debian's newest server", async () => {
+test("findPostgres skips an old server on PATH and client-only folders, and picks Debian's newest server", async () => {
   for (const major of ["9.6", "14", "16", "17"]) mkdirSync(join(versionsFolder, major), { recursive: true });
   const programs = {
     ...programsIn("/fake/bin", "13.2"),
@@ -45,13 +45,13 @@ test("past an old one on PATH, and a folder with only a client, it takes Debian'
   expect(await findPostgres(machineWith(programs))).toMatchObject({ how: "Debian's folder", version: "16.1" });
 });
 
-test("without apt it says what it tried and how to install, and doctor only minds", async () => {
+test("without a usable PostgreSQL or apt, findPostgres explains how to install it and doctor only warns", async () => {
   const machine = machineWith(programsIn("/fake/bin", "13.2"));
   await expect(findPostgres(machine)).rejects.toThrow(/is version 13\.2; 14 or later[\s\S]*brew install postgresql/);
   expect(await examinePostgres(machine)).toMatchObject({ state: "mind", text: expect.stringContaining("brew") });
 });
 
-test("on Debian it fetches a private copy once, and doctor fetches none", async () => {
+test("on Debian, findPostgres downloads a private PostgreSQL once, and doctor downloads nothing", async () => {
   const bin = "usr/lib/postgresql/15/bin";
   const { system, calls } = fakeSystem({
     "/usr/bin/apt-cache": () => "postgresql:\n  Installed: (none)\n  Candidate: 15+248\n",

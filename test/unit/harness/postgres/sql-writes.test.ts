@@ -8,6 +8,6 @@ test.each([
   ["BEGIN; CALL settle()", ["CALL"]],
   ["WITH due AS (SELECT * FROM jobs FOR UPDATE SKIP LOCKED) SELECT * FROM due FOR NO KEY UPDATE NOWAIT", []],
   [`SELECT call, last_update , "update " FROM log WHERE text = 'delete from x' -- insert into`, []],
-])("%s writes with %j", (sql, verbs) => {
+])("the SQL statement %s contains the write verbs %j", (sql, verbs) => {
   expect(listWriteVerbs(sql)).toEqual(verbs);
 });

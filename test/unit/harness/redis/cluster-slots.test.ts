@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { crossSlotWarnings } from "../../../../harness/lock/cluster-warnings.ts";
 import { crossSlot, keySlot } from "../../../../harness/redis/cluster-slots.ts";
 
-test("slots are those of CLUSTER KEYSLOT", () => {
+test("keySlot matches Redis's CLUSTER KEYSLOT, including hash tags", () => {
   expect(["123456789", "foo", "{foo}:x", "a{foo}{bar}"].map(keySlot)).toEqual([0x31c3, 12_182, 12_182, 12_182]);
   expect(keySlot("{}{foo}")).not.toBe(12_182);
   expect(keySlot("a{{foo}}")).toBe(keySlot("{foo"));
@@ -18,11 +18,11 @@ test.each([
   [["SUBSCRIBE a b"], undefined],
   [["JSON.SET a b c"], undefined],
   [["EVAL"], undefined],
-])("a cluster and %j", (requests, refused) => {
+])("crossSlot predicts whether Redis Cluster rejects %j with CROSSSLOT", (requests, refused) => {
   expect(crossSlot(requests.map((request) => request.split(" ")))).toEqual(refused);
 });
 
-test("a lock is warned of its own commands, and not of those that its scripts call", () => {
+test("CROSSSLOT warnings cover a lock's direct commands, but not those inside its Lua scripts", () => {
   const sentBy = (client) => [{ detail: { kind: "command", client, command: "DEL", args: ["a", "b"] } }];
   expect(crossSlotWarnings("mine", sentBy("lua"))).toEqual([]);
   expect(crossSlotWarnings("mine", sentBy("127.0.0.1:5000"))).toEqual([

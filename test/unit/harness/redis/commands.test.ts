@@ -17,7 +17,7 @@ test.each([
   ["SENTINEL masters", []],
   ["FLUSHALL ASYNC", []],
   ["MULTI", []],
-])("the keys of %s", (text, keys) => {
+])("findKeys extracts the keys of the Redis command %s", (text, keys) => {
   const [command, ...args] = text.split(" ");
   expect(findKeys(command, args)).toEqual(keys);
   const bytes = args.map((arg) => Buffer.from(arg));
@@ -50,12 +50,12 @@ test.each([
   ["EXPIREAT k 12", 2_000],
   ["PEXPIREAT k 9000", -1_000],
   ["HSET k PX 500", undefined],
-])("at 10 s, %s asks for a TTL of %s ms", (text, ttlMs) => {
+])("with the clock at 10 s, readTtlMs reads %s as a TTL of %s ms", (text, ttlMs) => {
   const [command, ...args] = text.split(" ");
   expect(readTtlMs(command, args, 10_000)).toBe(ttlMs);
 });
 
-test("a time of day is told from a TTL by the option, not by a value that looks like it", () => {
+test("readExpiry recognizes PXAT as an option of SET, but not as its value", () => {
   expect(readExpiry("SET", ["k", "v", "pxat", "5"])).toEqual({ ms: 5, isAbsolute: true });
   expect(readExpiry("SET", ["k", "pxat", "PX", "5"])).toEqual({ ms: 5, isAbsolute: false });
 });
@@ -67,6 +67,6 @@ test.each([
   ["FUNCTION LIST", false],
   ["SET key", true],
   ["GET key", false],
-])("whether %s is a write", (text, expected) => {
+])("isWrite classifies the Redis command %s", (text, expected) => {
   expect(isWrite(...text.split(" "))).toBe(expected);
 });

@@ -39,7 +39,7 @@ describe("findContainer", () => {
   const engine = (version: string) => (args: readonly string[]) =>
     args[0] === "version" ? "28.0.1" : redisServer(version)();
 
-  it("gives scripts that run the image's programs", async () => {
+  it("creates wrapper scripts for the Redis image's programs", async () => {
     const { system } = fakeSystem({ "/usr/bin/podman": engine("7.2.5") });
     const lines: string[] = [];
     const found = await findContainer(system, cache, (line) => lines.push(line));
@@ -50,7 +50,7 @@ describe("findContainer", () => {
     expect(lines[0]).toMatch(/^Using podman/);
   });
 
-  it("passes over an engine that does not answer", async () => {
+  it("skips a container engine that does not respond", async () => {
     const { system } = fakeSystem({
       "/usr/bin/docker": () => ({ exitCode: 1, stderr: "Cannot connect to the Docker daemon" }),
       "/usr/bin/podman": engine("7.2.5"),
@@ -63,7 +63,7 @@ describe("findContainer", () => {
     });
   });
 
-  it("says why there is none", async () => {
+  it("explains why no Redis container is available", async () => {
     expect(await findContainer(fakeSystem({}).system, cache)).toBe("no container engine (docker, podman) on PATH");
     const silent = fakeSystem({ "/usr/bin/docker": () => ({ exitCode: 1 }) }).system;
     expect(await findContainer(silent, cache)).toBe("docker does not answer");

@@ -28,7 +28,7 @@ function cacheWith(library?: string): string {
   return cache;
 }
 
-test("libfaketime must let a program sleep, and stands before libc in LD_PRELOAD", async () => {
+test("libfaketime is used only if a program can sleep under it, and precedes libc in LD_PRELOAD", async () => {
   const library = "faketime/x64/root/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
   const cache = cacheWith(library);
   const supervisor = { ownFolder: (folder) => onTestFinished(() => rmSync(folder, { recursive: true })) };
@@ -50,19 +50,22 @@ test.each([
     /not in a container/,
   ],
   ["another C library", {}, redis, /does not use glibc/],
-])("%s: refused with how to get it, or what to use instead", async (_, system, installation, why) => {
-  const asked = faketimeEnvironment(installation, {
-    system: fakeSystem({ "/usr/bin/ldd": () => "musl" }, system).system,
-    cache: cacheWith(),
-  });
-  const error = await asked.then(
-    () => expect.fail("it was found"),
-    (reason: Error) => reason,
-  );
-  expect(error).toBeInstanceOf(UnavailableError);
-  expect(error.message).toMatch(why);
-  expect(error.message).toMatch(/apt-get install libfaketime.*redis-clock/);
-});
+])(
+  "libfaketime is unavailable with %s, and the error suggests installing it or using redis-clock",
+  async (_, system, installation, why) => {
+    const asked = faketimeEnvironment(installation, {
+      system: fakeSystem({ "/usr/bin/ldd": () => "musl" }, system).system,
+      cache: cacheWith(),
+    });
+    const error = await asked.then(
+      () => expect.fail("it was found"),
+      (reason: Error) => reason,
+    );
+    expect(error).toBeInstanceOf(UnavailableError);
+    expect(error.message).toMatch(why);
+    expect(error.message).toMatch(/apt-get install libfaketime.*redis-clock/);
+  },
+);
 
 test("only a libfaketime older than 0.9.11 is patched", () => {
   const patch = (text) => String(patchOldFaketime(Buffer.from(text)));

@@ -25,13 +25,13 @@ describe("--runtime docker", () => {
     "/usr/bin/docker": (args: readonly string[]) => (args[0] === "version" ? "28.0.1" : redisServer("7.2.4")()),
   };
 
-  it("takes a container though there is a server on PATH", async () => {
+  it("uses a container even if a Redis server is on PATH", async () => {
     const { system } = fakeSystem(programs);
     expect(await findRedis({ runtime: "docker", system, cache })).toMatchObject({ how: "container", version: "7.2.4" });
     expect((await findRedis({ runtime: "process", system, cache })).how).toBe("path");
   });
 
-  it("says what is missing, and takes nothing else", async () => {
+  it("fails without a container engine, instead of falling back to a local Redis", async () => {
     const { system } = fakeSystem({ "/usr/bin/redis-server": redisServer("7.0.15") });
     const error = await failure(findRedis({ runtime: "docker", system, cache }));
     expect(error).toBeInstanceOf(UnavailableError);
@@ -39,8 +39,8 @@ describe("--runtime docker", () => {
   });
 });
 
-describe("a Redis that was named", () => {
-  it("is taken by its path or by its folder, with the tools beside it", async () => {
+describe("a Redis binary chosen by the user", () => {
+  it("can be given as a file or a folder, and its neighbouring tools are preferred", async () => {
     const { system } = fakeSystem({
       "/opt/r/redis-server": redisServer("7.2.1"),
       "/opt/r/redis-cli": () => "",
@@ -57,7 +57,7 @@ describe("a Redis that was named", () => {
     }
   });
 
-  it("may come from HARNESS_REDIS_BIN, whoever resolved the variable", async () => {
+  it("can be given in HARNESS_REDIS_BIN, which is then reported as its source", async () => {
     const programs = { "/opt/r/redis-server": redisServer("7.2.1") };
     const { system } = fakeSystem(programs, { env: { PATH: "/usr/bin", HARNESS_REDIS_BIN: "/opt/r" } });
     expect((await findRedis({ system, cache })).how).toBe("environment");
@@ -65,7 +65,7 @@ describe("a Redis that was named", () => {
     expect((await findRedis({ redisBin: "/opt/r/redis-server", system, cache })).how).toBe("flag");
   });
 
-  it("is refused when it is too old, is something else, or is not there, though PATH has a good one", async () => {
+  it("is rejected if it is too old, not Redis or missing, without falling back to PATH", async () => {
     const { system } = fakeSystem({
       "/opt/old/redis-server": redisServer("6.0.16"),
       "/opt/odd/redis-server": () => ({ exitCode: 3, stderr: "no idea\n" }),
@@ -88,8 +88,8 @@ describe("a Redis that was named", () => {
   });
 });
 
-describe("a Redis that was not named", () => {
-  it("is that on PATH, redis before valkey", async () => {
+describe("automatic Redis discovery", () => {
+  it("searches PATH, preferring Redis over Valkey", async () => {
     const valkey = () => "Valkey server v=8.1.1 sha=0";
     const both = { "/usr/local/bin/valkey-server": valkey, "/usr/bin/redis-server": redisServer("7.0.15") };
     expect(await findRedis({ system: fakeSystem(both).system, cache })).toMatchObject({
@@ -104,7 +104,7 @@ describe("a Redis that was not named", () => {
     });
   });
 
-  it("passes over one on PATH that is too old", async () => {
+  it("skips a server on PATH that is too old", async () => {
     const { system } = fakeSystem({
       "/usr/bin/redis-server": redisServer("6.0.16"),
       "/usr/bin/valkey-server": () => "Valkey server v=8.1.1 sha=0",
@@ -112,14 +112,14 @@ describe("a Redis that was not named", () => {
     expect((await findRedis({ system, cache })).server).toBe("/usr/bin/valkey-server");
   });
 
-  it("is a container when there is nothing else", async () => {
+  it("falls back to a container", async () => {
     const { system } = fakeSystem({
       "/usr/bin/docker": (args) => (args[0] === "version" ? "28.0.1" : redisServer("7.2.5")()),
     });
     expect(await findRedis({ system, cache })).toMatchObject({ how: "container", version: "7.2.5" });
   });
 
-  it("is told how to be got when there is none: what was tried, and a line for every system", async () => {
+  it("lists what it tried and how to install Redis if it finds none", async () => {
     const { system } = fakeSystem({
       "/usr/bin/redis-server": redisServer("6.0.16"),
       "/usr/bin/docker": () => ({ exitCode: 1 }),
@@ -143,7 +143,7 @@ describe("a Redis that was not named", () => {
     }
   });
 
-  it("says why no private copy could be made, in apt's own words", async () => {
+  it("quotes apt's error if downloading Redis fails", async () => {
     const { system } = fakeSystem({
       "/usr/bin/apt-get": () => ({ exitCode: 100, stderr: "E: Could not resolve deb.debian.org\n" }),
       "/usr/bin/apt-cache": () => "",

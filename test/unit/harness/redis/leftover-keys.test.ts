@@ -10,7 +10,7 @@ const client = {
   scan: async (cursor: string | number) => [cursor === "0" ? "7" : "0", batches[cursor === "0" ? 0 : 1]],
 } as unknown as Parameters<typeof findLeftoverRuns>[0];
 
-it("counts the keys of each run, the oldest first, and leaves out what only begins alike", async () => {
+it("findLeftoverRuns counts each earlier run's Redis keys, oldest run first, and ignores similar prefixes", async () => {
   expect(await findLeftoverRuns(client)).toEqual({
     runs: [
       { run: old, keys: 1 },
@@ -20,18 +20,15 @@ it("counts the keys of each run, the oldest first, and leaves out what only begi
   });
 });
 
-it("says when the time was up before it had seen all", async () => {
+it("findLeftoverRuns marks its result incomplete if the scan times out", async () => {
   expect(await findLeftoverRuns(client, 0)).toEqual({ runs: [{ run: later, keys: 1 }], isWhole: false });
 });
 
-it.each(["*", "lock-20260131T120005Z-", "lock-20260131T120005Z-3f:*", "theirs", ""])(
-  "%j is no name of a run",
-  (text) => {
-    expect(isRunName(text)).toBe(false);
-  },
-);
+it.each(["*", "lock-20260131T120005Z-", "lock-20260131T120005Z-3f:*", "theirs", ""])("isRunName rejects %j", (text) => {
+  expect(isRunName(text)).toBe(false);
+});
 
-it("removes the keys of one run, also if a library has put its own prefix before them", async () => {
+it("deleteOwnKeys deletes one run's keys, even if a lock library added its own prefix", async () => {
   const removed: string[] = [];
   const unlink = async (...keys: string[]) => void removed.push(...keys);
   await deleteOwnKeys({ ...client, unlink } as never, `holdfast:${later}:`);

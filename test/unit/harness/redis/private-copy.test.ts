@@ -22,7 +22,7 @@ beforeEach(() => {
   onTestFinished(() => rmSync(cache, { recursive: true, force: true }));
 });
 
-/** A Debian whose server runs wherever it lies, while `works` says so. */
+/** A fake Debian system on which a Redis server at any path runs if `works` returns true. */
 function debian(works: (server: string) => boolean = () => true) {
   const { system, calls } = fakeSystem({
     "/usr/bin/apt-cache": () =>
@@ -52,8 +52,8 @@ function debian(works: (server: string) => boolean = () => true) {
 
 const copies = () => readdirSync(join(cache, "redis"));
 
-describe("a private copy", () => {
-  it("is made once and found later, one per system release and architecture", async () => {
+describe("the cached private Redis installation", () => {
+  it("is created once per OS release and architecture, and then reused", async () => {
     const { system } = debian();
     expect(await findPrivateCopy(REDIS_PACKAGES, { system, cache })).toBeUndefined();
     const made = await makePrivateCopy(REDIS_PACKAGES, { system, cache });
@@ -78,7 +78,7 @@ describe("a private copy", () => {
     expect(copies()).toEqual([]);
   });
 
-  it("is not found when it no longer works, and is replaced", async () => {
+  it("is ignored and replaced if it no longer runs", async () => {
     await makePrivateCopy(REDIS_PACKAGES, { system: debian().system, cache });
     const copy = join(cache, "redis/debian-12-x64");
     writeFileSync(join(copy, "old"), "");
@@ -89,14 +89,14 @@ describe("a private copy", () => {
     expect(copies()).toEqual(["debian-12-x64"]);
   });
 
-  it("may be made by several harnesses at once: all get a whole one", async () => {
+  it("can be created by several runs concurrently", async () => {
     const { system } = debian();
     const made = await Promise.all([1, 2, 3].map(() => makePrivateCopy(REDIS_PACKAGES, { system, cache })));
     expect(new Set(made.map(({ server }) => server)).size).toBe(1);
     expect(copies()).toEqual(["debian-12-x64"]);
   });
 
-  it("clears away what a killed harness left half made, and only that", async () => {
+  it("removes partial installations of dead processes, but not of live ones", async () => {
     const { system } = debian();
     const abandoned = join(cache, "redis", "debian-12-x64.making-999999999-aa");
     const busy = join(cache, "redis", `debian-12-x64.making-${process.ppid}-bb`);
@@ -105,7 +105,7 @@ describe("a private copy", () => {
     expect(copies().sort()).toEqual(["debian-12-x64", basename(busy)]);
   });
 
-  it("is in the supervisor's charge while it is made", async () => {
+  it("registers its temporary folder for cleanup while it is being created", async () => {
     const { system } = debian();
     const charges = new Set<string>();
     const seen: string[] = [];
@@ -130,7 +130,7 @@ beforeEach(() => {
 
 const done = { exitCode: 0, stdout: "", stderr: "" };
 
-/** A repository of packages; `needs` are the libraries that ldd misses until their package is there. */
+/** A fake apt repository. `needs` maps each library that ldd reports missing to the package that provides it. */
 function repository(options: {
   packages: Record<string, string>;
   dependencies?: string[];
@@ -182,8 +182,8 @@ function repository(options: {
 
 const REDIS = { "redis-server": "5:7.0.15-1", "redis-tools": "5:7.0.15-1" };
 
-describe("fetchPrograms", () => {
-  it("fetches the programs, then the libraries that ldd misses, until none is missing", async () => {
+describe("downloading Redis with apt", () => {
+  it("fetches the programs, then each shared library that ldd reports missing", async () => {
     const { apt, system, steps } = repository({
       packages: REDIS,
       dependencies: ["adduser", "libjemalloc2", "liblua5.1-0"],
@@ -197,7 +197,7 @@ describe("fetchPrograms", () => {
     expect(steps).toEqual(["download redis-server redis-tools", "download libjemalloc2 liblua5.1-0"]);
   });
 
-  it("fetches lists of its own where the system has none, and says so", async () => {
+  it("downloads private package lists if the system has none, and says so", async () => {
     const { apt, system, steps } = repository({ packages: REDIS, listsFrom: "an update" });
     const lines: string[] = [];
     await fetchPrograms(REDIS_PACKAGES, system, apt, folder, (line) => lines.push(line));
@@ -205,20 +205,20 @@ describe("fetchPrograms", () => {
     expect(lines).toEqual(["This machine has no apt package lists yet: downloading them into a private folder"]);
   });
 
-  it("fetches lists of its own when the system's name files that are gone", async () => {
+  it("refreshes the package lists and retries if a download fails", async () => {
     const { apt, system, steps } = repository({ packages: REDIS, failingDownloads: 1 });
     await fetchPrograms(REDIS_PACKAGES, system, apt, folder);
     expect(steps).toEqual(["download redis-server redis-tools", "update", "download redis-server redis-tools"]);
   });
 
-  it("repeats apt's own words when a download fails for good", async () => {
+  it("quotes apt's error if the retry also fails", async () => {
     const { apt, system } = repository({ packages: REDIS, failingDownloads: 2 });
     await expect(fetchPrograms(REDIS_PACKAGES, system, apt, folder)).rejects.toThrow(
       "apt-get download redis-server redis-tools ended with exit code 100: E: Failed to fetch it  404  Not Found",
     );
   });
 
-  it("takes valkey where redis is too old or absent", async () => {
+  it("uses Valkey if the Redis package is too old", async () => {
     const packages = {
       "redis-server": "5:6.0.16-1",
       "redis-tools": "5:6.0.16-1",
@@ -229,7 +229,7 @@ describe("fetchPrograms", () => {
     expect((await fetchPrograms(REDIS_PACKAGES, system, apt, folder)).server).toBe("root/usr/bin/valkey-server");
   });
 
-  it("says which version there is when all are too old", async () => {
+  it("reports the available and required versions if every package is too old", async () => {
     const { apt, system, steps } = repository({
       packages: { "redis-server": "5:6.0.16-1", "redis-tools": "5:6.0.16-1" },
     });
@@ -239,7 +239,7 @@ describe("fetchPrograms", () => {
     expect(steps).toEqual([]);
   });
 
-  it("tries every library that the programs depend on when the name gives nothing away", async () => {
+  it("tries all library dependencies if no package name resembles a missing library", async () => {
     const { apt, system } = repository({
       packages: REDIS,
       dependencies: ["adduser", "libodd-name9"],
@@ -248,7 +248,7 @@ describe("fetchPrograms", () => {
     expect((await fetchPrograms(REDIS_PACKAGES, system, apt, folder)).packages).toContain("libodd-name9");
   });
 
-  it("takes only the package whose name begins like the library, where there is one", async () => {
+  it("fetches only the package whose name resembles a missing library, if there is one", async () => {
     const { apt, system, steps } = repository({
       packages: REDIS,
       dependencies: ["libc6", "libicu72", "libllvm14"],
@@ -258,7 +258,7 @@ describe("fetchPrograms", () => {
     expect(steps.at(-1)).toBe("download libicu72");
   });
 
-  it("gives up when a library is nowhere to be had", async () => {
+  it("fails if no package provides a missing library", async () => {
     const { apt, system } = repository({ packages: REDIS, needs: { "libgone.so.1": "libgone1" } });
     await expect(fetchPrograms(REDIS_PACKAGES, system, apt, folder)).rejects.toThrow(
       "no package was found for libgone.so.1",
@@ -266,7 +266,7 @@ describe("fetchPrograms", () => {
   });
 });
 
-it("reads what ldd misses, once each", () => {
+it("missingLibraries lists each library that ldd reports as not found once", () => {
   const output = `	linux-vdso.so.1 (0x00007fb8207af000)
 	liblzf.so.1 => not found
 	libjemalloc.so.2 => not found
@@ -285,11 +285,11 @@ it.each([
   ["libssl.so.3", "libssl3"],
   ["libssl.so.3", "libssl3t64"],
   ["libstdc++.so.6", "libstdc++6"],
-])("knows that %s comes with %s", (library, name) => {
+])("packagesOfLibrary maps %s to the Debian package %s", (library, name) => {
   expect(packagesOfLibrary(library)).toContain(name);
 });
 
-it("finds the folders that hold libraries, links included", () => {
+it("libraryFolders finds folders that contain shared libraries or symlinks to them", () => {
   const root = mkdtempSync(join(tmpdir(), "libraries-"));
   onTestFinished(() => rmSync(root, { recursive: true }));
   for (const folder of ["usr/lib/a", "usr/lib/b", "usr/share"]) mkdirSync(join(root, folder), { recursive: true });
@@ -299,7 +299,7 @@ it("finds the folders that hold libraries, links included", () => {
   expect(libraryFolders(root)).toEqual([join(root, "usr/lib/a"), join(root, "usr/lib/b")]);
 });
 
-// As apt 2.6 prints them.
+// Sample output of apt-cache 2.6.
 const POLICY = `redis-server:
   Installed: (none)
   Candidate: 5:7.0.15-1~deb12u7
@@ -321,8 +321,8 @@ redis-server
   PreDepends: dpkg
 `;
 
-describe("apt", () => {
-  it("reads the versions on offer and the dependencies", async () => {
+describe("the apt wrapper", () => {
+  it("parses candidate versions and dependencies", async () => {
     const { system } = fakeSystem({
       "/usr/bin/apt-cache": (args) => (args.includes("policy") ? POLICY : DEPENDS),
     });
@@ -339,7 +339,7 @@ describe("apt", () => {
     ]);
   });
 
-  it("uses lists of its own once it has fetched them, and only then", async () => {
+  it("uses private package lists only after it has downloaded them", async () => {
     const folder = mkdtempSync(join(tmpdir(), "apt-"));
     onTestFinished(() => rmSync(folder, { recursive: true }));
     const { system, calls } = fakeSystem({ "/usr/bin/apt-get": () => "", "/usr/bin/apt-cache": () => "" });
@@ -358,7 +358,7 @@ describe("apt", () => {
     }
   });
 
-  it("switches apt's own user off only for root, who could not write here otherwise", async () => {
+  it("disables apt's sandbox user only when running as root", async () => {
     for (const [uid, expected] of [
       [0, true],
       [1000, false],
@@ -369,7 +369,7 @@ describe("apt", () => {
     }
   });
 
-  it("is there only with all four tools, on Linux", () => {
+  it("requires Linux with apt-get, apt-cache, dpkg and ldd", () => {
     const tools = Object.fromEntries(
       ["apt-get", "apt-cache", "dpkg", "ldd"].map((name) => [`/usr/bin/${name}`, () => ""]),
     );

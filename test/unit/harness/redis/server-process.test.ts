@@ -13,7 +13,7 @@ const base: ServerConfigOptions = {
 
 const lines = (options: Partial<ServerConfigOptions>) => serverConfig({ ...base, ...options }).split("\n");
 
-describe("serverConfig", () => {
+describe("the generated redis.conf", () => {
   it("listens on loopback only and keeps nothing on disk", () => {
     const config = lines({});
     expect(config).toEqual(expect.arrayContaining(["port 20001", "bind 127.0.0.1", 'save ""', "appendonly no"]));
@@ -22,7 +22,7 @@ describe("serverConfig", () => {
     expect(config.some((line) => line.startsWith("bind-source-addr"))).toBe(false);
   });
 
-  it("leaves out what 6.2 does not know, and gives the source address in its way", () => {
+  it("omits newer directives for Redis 6.2, and sets its source address through bind", () => {
     const config = lines({ version: "6.2.14", sourceAddress: "127.0.2.1" });
     expect(config.join("\n")).not.toMatch(/enable-debug-command|bind-source-addr/);
     expect(config).toContain("bind 127.0.2.1 127.0.0.1");
@@ -35,7 +35,7 @@ describe("serverConfig", () => {
     expect(lines({ persistence: "aof" })).toEqual(expect.arrayContaining(["appendonly yes", "appendfsync everysec"]));
   });
 
-  it("gives a sentinel nothing that only servers know", () => {
+  it("omits persistence and debug directives for a sentinel", () => {
     const config = lines({ sentinel: true, config: { sentinel: ["monitor p 127.0.0.1 1 2", "resolve-hostnames no"] } });
     expect(config.join("\n")).not.toMatch(/save|appendonly|enable-debug/);
     expect(config).toEqual(
@@ -43,17 +43,17 @@ describe("serverConfig", () => {
     );
   });
 
-  it("listens to the outside of a container whose port is published on loopback", () => {
+  it("binds to 0.0.0.0 inside a container with a published port", () => {
     expect(lines({ published: true })).toContain("bind 0.0.0.0");
   });
 
-  it("lets further directives win, once", () => {
+  it("lets a custom directive replace the default", () => {
     expect(lines({ config: { appendonly: "yes" } }).filter((line) => line.startsWith("appendonly"))).toEqual([
       "appendonly yes",
     ]);
   });
 });
 
-it("quotes a value so that redis.conf takes it as one", () => {
+it("quoted() escapes a value as a single redis.conf argument", () => {
   expect(quoted('a "b" \\c')).toBe('"a \\"b\\" \\\\c"');
 });

@@ -17,7 +17,7 @@ const part = (index, { share, ...over } = {}) => ({
 const merge = (first, second) => mergeSearches([part(0, first), part(1, second)]);
 const judge = (first, second) => verdictOf(merge(first, second).properties);
 
-test("the counts add up, and the first pass is complete if each shard has finished its part", () => {
+test("merging simulation shards sums their schedule counts and combines their fault coverage", () => {
   expect(merge({}, { schedulesByFaults: [1, 5, 4] })).toMatchObject({
     properties: [{ name: "paid once", state: "held", tested: { schedules: 20 } }],
     leftOut: [],
@@ -27,26 +27,26 @@ test("the counts add up, and the first pass is complete if each shard has finish
   });
 });
 
-test("a kind of command at which one shard has not finished is not covered", () => {
+test("a kind of command counts as covered only if every merged shard finished testing it", () => {
   const merged = merge({ share: { kindsLeft: [0], commandsLeft: [0, 3] } }, { share: { kindsLeft: [0, 2] } });
   expect(merged.covered).toMatchObject({ kindsCovered: 1, commandsCovered: 3 });
   expect(merged.leftOut).toEqual(["with 20 schedules, 2 of 3 kinds of commands were not tested with every fault"]);
 });
 
-test("a doubt of one shard stays, although the property held in the other", () => {
+test("a property that one shard could not test stays untested after merging, even if it passed in another", () => {
   const doubt = { name: "paid once", state: "not tested", message: "It is not simulated." };
   expect(merge({}, { properties: [doubt] }).properties).toEqual([
     { ...doubt, message: "Shard 2/2: It is not simulated." },
   ]);
 });
 
-test("a situation must be reached in one shard", () => {
+test("a sim.sometimes condition must be reached in at least one merged shard", () => {
   const missed = { share: { unreached: ["a retry"] } };
   expect(judge(missed, { properties: [held("paid once"), held("a retry")] })).toBe("passed");
   expect(judge(missed, missed)).toBe("unknown");
 });
 
-test("shards that have split different first passes show nothing together, except a violation", () => {
+test("merging simulation shards with different schedule plans is UNKNOWN, unless one found a violation", () => {
   const other = { share: { fingerprint: "b" } };
   expect(judge({}, other)).toBe("unknown");
   expect(merge({}, other).covered.kindsCovered).toBe(0);

@@ -6,7 +6,7 @@ speedUpNodeRedis();
 const { createClient, defineScript } = createRequire(import.meta.url)("@redis/client");
 const classOf = (options?: object): unknown => createClient(options).constructor;
 
-test("clients of node-redis share a class if they have the same commands, and keep their own options", () => {
+test("speedUpNodeRedis reuses one class for clients with the same commands, while each keeps its own options", () => {
   const withScript = (SCRIPT: string) => ({ scripts: { own: defineScript({ SCRIPT, NUMBER_OF_KEYS: 0 }) } });
   const different = [undefined, { RESP: 3 }, { modules: { own: {} } }, withScript("return 1"), withScript("return 2")];
   const classes = different.map(classOf);

@@ -9,7 +9,7 @@ import { prepareThread } from "../../../../harness/simulation/node/replace-globa
 import { setSimulation } from "../../../../harness/simulation/time/current-simulation.ts";
 import { VirtualTime } from "../../../../harness/simulation/time/virtual-time.ts";
 
-// Every test file runs in a process of its own, so that this harms no other.
+// Patching Node's built-ins is safe here, because each test file has its own process.
 await prepareThread();
 
 async function simulated<Value>(act: () => Promise<Value>): Promise<Value | undefined> {
@@ -23,7 +23,7 @@ async function simulated<Value>(act: () => Promise<Value>): Promise<Value | unde
   return result;
 }
 
-test("refresh starts a timer again that has fired, but not one that was cleared", async () => {
+test("refresh() restarts a simulated timer that has fired, but not one that was cleared", async () => {
   const fired = await simulated(async () => {
     const names: string[] = [];
     const [ended, cleared] = ["ended", "cleared"].map((name) => setTimeout(() => names.push(name), 10));
@@ -37,7 +37,7 @@ test("refresh starts a timer again that has fired, but not one that was cleared"
   expect(fired).toEqual(["ended", "ended"]);
 });
 
-test.each(["sends", "receives"])("a socket that %s data times out only after the last of them", async (role) => {
+test.each(["sends", "receives"])("a simulated socket's idle timeout restarts whenever it %s data", async (role) => {
   const timedOutAtMs = await simulated(async () => {
     const server = net.createServer().listen(1);
     const client = net.connect(1).setTimeout(300).resume();
@@ -53,7 +53,7 @@ test.each(["sends", "receives"])("a socket that %s data times out only after the
   expect(timedOutAtMs).toBeCloseTo(1_306, 0);
 });
 
-test("the callback of a timer has the timer as `this`, also if it has arguments", async () => {
+test("a simulated timer's callback gets the timer as `this`, even with arguments", async () => {
   const isTimer = await simulated(async () => {
     let self: unknown;
     const timer = setTimeout(
@@ -69,7 +69,7 @@ test("the callback of a timer has the timer as `this`, also if it has arguments"
   expect(isTimer).toBe(true);
 });
 
-test("a timer or an immediate that is disposed does not fire", async () => {
+test("a disposed simulated timer or immediate does not fire", async () => {
   const fired = await simulated(async () => {
     const names: string[] = [];
     for (const start of [setTimeout, setImmediate]) start(() => names.push(start.name))[Symbol.dispose]();
@@ -79,7 +79,7 @@ test("a timer or an immediate that is disposed does not fire", async () => {
   expect(fired).toEqual([]);
 });
 
-test("a timer or an immediate runs with the AsyncLocalStorage of the code that started it", async () => {
+test("simulated timers and immediates keep their caller's AsyncLocalStorage context", async () => {
   const storage = new AsyncLocalStorage<string>();
   const storeIn = (start: (call: () => void) => unknown) =>
     new Promise((resolve) => start(() => resolve(storage.getStore())));
@@ -91,7 +91,7 @@ test("a timer or an immediate runs with the AsyncLocalStorage of the code that s
   expect(stores).toEqual(["a", "b", undefined]);
 });
 
-test("time passes in a loop of immediates", async () => {
+test("virtual time advances during a setImmediate loop", async () => {
   const hasFired = await simulated(async () => {
     const signal = AbortSignal.timeout(5);
     for (let turns = 0; turns < 10_000 && !signal.aborted; turns += 1) await nextTurn();
@@ -100,7 +100,7 @@ test("time passes in a loop of immediates", async () => {
   expect(hasFired).toBe(true);
 });
 
-test("a sleep that is aborted has Node's error", async () => {
+test("an aborted simulated sleep rejects with Node's AbortError", async () => {
   const error = await simulated(() => sleep(5, undefined, { signal: AbortSignal.abort("why") }).catch((one) => one));
   expect(error).toMatchObject({ name: "AbortError", code: "ABORT_ERR", cause: "why" });
 });
@@ -110,7 +110,7 @@ test.each<[string, () => unknown, string]>([
   ["a fraction as the time of a signal", () => AbortSignal.timeout(1_000 / 3), "ERR_OUT_OF_RANGE"],
   ["a fraction as the limit of a random number", () => crypto.randomInt(2.5), "ERR_INVALID_ARG_TYPE"],
   ["an empty range of random numbers", () => crypto.randomInt(5, 5), "ERR_OUT_OF_RANGE"],
-])("%s is an error, as in Node", (_, call, code) => {
+])("the simulator rejects %s with the same error code as Node", (_, call, code) => {
   expect(call).toThrow(expect.objectContaining({ code }));
 });
 
@@ -124,19 +124,22 @@ async function connected(): Promise<[client: net.Socket, accepted: net.Socket]> 
 test.each([
   ["end", false],
   ["resetAndDestroy", true],
-] as const)("after %s of the other side, `close` says whether there was an error", async (ending, hadError) => {
-  const closes = await simulated(async () => {
-    const [client, accepted] = await connected();
-    const seen: boolean[] = [];
-    client.on("error", () => {}).on("close", (value) => seen.push(value));
-    accepted[ending]();
-    await sleep(5);
-    return seen;
-  });
-  expect(closes).toEqual([hadError]);
-});
+] as const)(
+  "a simulated socket's close event has the right hadError after its peer calls %s",
+  async (ending, hadError) => {
+    const closes = await simulated(async () => {
+      const [client, accepted] = await connected();
+      const seen: boolean[] = [];
+      client.on("error", () => {}).on("close", (value) => seen.push(value));
+      accepted[ending]();
+      await sleep(5);
+      return seen;
+    });
+    expect(closes).toEqual([hadError]);
+  },
+);
 
-test("a socket keeps no process alive after unref", async () => {
+test("a simulated socket does not keep its process alive after unref()", async () => {
   const counts = await simulated(async () => {
     const [client] = await connected();
     const steps = ["unref", "unref", "ref", "unref", "destroy", "ref"] as const;
@@ -146,7 +149,7 @@ test("a socket keeps no process alive after unref", async () => {
   expect(counts).toEqual([1, 1, 2, 1, 1, 1]);
 });
 
-test("a socket takes its timeout from the options, and a timeout of 0 removes its listener", async () => {
+test("a simulated socket honours the timeout option, and setTimeout(0) removes its listener", async () => {
   const called = await simulated(async () => {
     net.createServer().listen(1);
     const names: string[] = [];

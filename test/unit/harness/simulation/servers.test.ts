@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { floodDelay } from "../../../../harness/simulation/servers/servers.ts";
 
-/** How many of 100 commands are delayed, if each one comes so long after the reply to the one before. */
+/** Counts how many of 100 commands are throttled if each is sent `pauseMs` after the previous reply. */
 function delayed(pauseMs: number, keyOf: (nth: number) => string): number {
   const delayOf = floodDelay();
   let atMs = 0;
@@ -12,6 +12,6 @@ function delayed(pauseMs: number, keyOf: (nth: number) => string): number {
   }).filter((delayMs) => delayMs > 0).length;
 }
 
-test("only a command that is repeated without a pause is delayed", () => {
+test("simulated Redis throttles only an identical command repeated in a tight loop", () => {
   expect([delayed(0, () => "k"), delayed(30, () => "k"), delayed(0, String)]).toEqual([90, 0, 0]);
 });

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Watchdog } from "../../../../harness/simulation/process/simulation-process.ts";
 
-/** The first error in five minutes, for a process that uses so much processor time in each second. */
+/** Returns the watchdog's first error within five minutes, for a process that uses `usedMsPerSecond` of CPU time. */
 function watched(usedMsPerSecond: number, { sendsMessages = false } = {}): string | undefined {
   const watchdog = new Watchdog();
   for (let second = 1; second <= 300; second++) {
@@ -12,12 +12,12 @@ function watched(usedMsPerSecond: number, { sendsMessages = false } = {}): strin
   return undefined;
 }
 
-test("a process that computes without a message is stuck, and so is one that waits in a synchronous call", () => {
+test("the watchdog reports a silent simulation process as stuck, whether it is spinning or blocked", () => {
   expect(watched(1_000)).toContain("a loop that never awaits");
   expect(watched(0)).toContain("a synchronous call that waits");
 });
 
-test("a process that sends messages is not stuck, nor is one that seldom gets a processor", () => {
+test("the watchdog does not report a process that sends messages or is starved of CPU", () => {
   expect(watched(1_000, { sendsMessages: true })).toBeUndefined();
   expect(watched(1)).toBeUndefined();
 });

@@ -6,8 +6,8 @@ afterEach(() => useImmediates(false));
 describe.each([
   ["the queues are emptied after each event", false],
   ["each event is an immediate of its own", true],
-])("where %s", (_, immediates) => {
-  test("everything that an event causes happens before the next event", async () => {
+])("virtual time, when %s", (_, immediates) => {
+  test("runs an event's promises and ticks before the next event", async () => {
     useImmediates(immediates);
     const time = new VirtualTime();
     const seen: string[] = [];
@@ -21,7 +21,7 @@ describe.each([
     expect(seen.indexOf("next event")).toBe(2);
   });
 
-  test("what a process does after it waited is still its own", async () => {
+  test("attributes code after an await to the process that started it", async () => {
     useImmediates(immediates);
     const time = new VirtualTime();
     const owners: string[] = [];
@@ -47,7 +47,7 @@ test("a simulation without events waits for a module that is still loading", asy
   expect(isOver).toBe(true);
 });
 
-test("a stopped process catches up when it goes on, and one that ended does nothing more", async () => {
+test("a paused virtual process runs its overdue events on resume, and an ended one runs none", async () => {
   const time = new VirtualTime();
   const [stopped, ended] = [new VirtualProcess("stopped", time), new VirtualProcess("ended", time)];
   const seen: [string, number][] = [];
@@ -59,7 +59,7 @@ test("a stopped process catches up when it goes on, and one that ended does noth
   expect(seen).toEqual([["stopped", 50]]);
 });
 
-test("after a stop, overdue timers run before the data that arrived earlier", async () => {
+test("a resumed virtual process runs overdue timers before data that arrived earlier", async () => {
   const time = new VirtualTime();
   const stopped = new VirtualProcess("stopped", time);
   const seen: string[] = [];
@@ -71,7 +71,7 @@ test("after a stop, overdue timers run before the data that arrived earlier", as
   expect(seen).toEqual(["timer", "data"]);
 });
 
-test("a process has a wall clock of its own, which can step and run fast", async () => {
+test("each virtual process has its own wall clock, which can be offset and accelerated", async () => {
   const time = new VirtualTime();
   const [true_, wrong] = [new VirtualProcess("true", time), new VirtualProcess("wrong", time)];
   wrong.changeClock({ offsetMs: 60_000, speed: 2 });

@@ -3,7 +3,7 @@ import { describe, expect, it } from "vitest";
 import { crdtRegistry } from "../../../../workloads/crdts/registry.ts";
 
 describe("the registry of CRDTs", () => {
-  it("names each once, and modules that exist", () => {
+  it("has unique names, and every entry's module exists", () => {
     expect(new Set(crdtRegistry.map(({ name }) => name)).size).toBe(crdtRegistry.length);
     for (const { module } of crdtRegistry) {
       expect(existsSync(new URL(`../../../../workloads/${module}.ts`, import.meta.url)), module).toBe(true);

@@ -5,8 +5,8 @@ import { exchange, loadAdapter, sites, someOperations } from "./fixture.ts";
 
 const broken = crdtRegistry.filter(({ family }) => family === "broken");
 
-describe("the zoo", () => {
-  it("is listed whole: everything that its modules export, and nothing else", async () => {
+describe("the deliberately broken CRDTs", () => {
+  it("are registered exactly as their modules export them", async () => {
     const folder = new URL("../../../../workloads/crdts/broken/", import.meta.url);
     const files = readdirSync(folder).filter((name) => name !== "broken-crdts.ts");
     const exported = await Promise.all(
@@ -16,7 +16,7 @@ describe("the zoo", () => {
     expect(broken.length).toBeGreaterThanOrEqual(57);
   });
 
-  it.each(broken.map(({ name }) => name))("%s says of itself what the registry says of it, and runs", async (name) => {
+  it.each(broken.map(({ name }) => name))("%s matches its registry entry and runs without throwing", async (name) => {
     const entry = broken.find((each) => each.name === name);
     const adapter = await loadAdapter(name);
     expect(adapter.name).toBe(name);

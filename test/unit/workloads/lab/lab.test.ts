@@ -12,8 +12,8 @@ function shown(step: PlayedStep | undefined, region: LabRegion): Record<string, 
 
 const both = (step: PlayedStep) => [shown(step, "fra"), shown(step, "cai")];
 
-describe("the lab", () => {
-  it("1: naive rows lose two orders and a tag, in both regions", () => {
+describe("the CRDT teaching lab", () => {
+  it("scene 1 shows last-writer-wins rows losing two orders and a tag", () => {
     expect(both(last(scene("1")))).toEqual([
       { price: "120", stock: "9", tags: "[new]", updatedAt: "220000 by fra" },
       { price: "120", stock: "9", tags: "[new]", updatedAt: "220000 by fra" },
@@ -26,7 +26,7 @@ describe("the lab", () => {
     });
   });
 
-  it("2: documents keep everything", () => {
+  it("scene 2 shows a document CRDT keeping every edit", () => {
     const played = scene("2");
     expect(both(last(played))).toEqual([
       { price: "120", stock: "7", tags: "[new, sale]", clock: "(220000,1,fra)" },
@@ -35,13 +35,13 @@ describe("the lab", () => {
     expect(played.setting.join(" ")).toContain("300,000");
   });
 
-  it("3: the add wins", () => {
+  it("scene 3 shows an add winning over a concurrent remove", () => {
     const played = scene("3");
     expect(shown(played.steps[2], "cai").tags).toBe("[sale]");
     for (const region of both(last(played))) expect(region.tags).toBe("[new, sale]");
   });
 
-  it("4: the clock steps back, the stamps do not", () => {
+  it("scene 4 shows timestamps still increasing when the wall clock steps back", () => {
     const { steps } = scene("4");
     const stampOf = (step: number, region: LabRegion) =>
       steps[step]?.[region].lines.find(({ label }) => label === "price")?.inside;
@@ -52,7 +52,7 @@ describe("the lab", () => {
     expect(both(last(scene("4"))).map(({ price }) => price)).toEqual(["140", "140"]);
   });
 
-  it("5: oversell, escrow, uniqueness, home, drift", () => {
+  it("scenes 5a to 5e show overselling, escrow, uniqueness, home regions and clock drift", () => {
     expect(both(last(scene("5a"))).map(({ stock }) => stock)).toEqual(["-1", "-1"]);
     const escrow = scene("5b");
     expect(both(last(escrow)).map(({ stock }) => stock)).toEqual(["0", "0"]);
@@ -70,7 +70,7 @@ describe("the lab", () => {
     expect(shown(last(drift), "cai")).toEqual({ clock: "(220000,3,cai)", guard: "300000 ms", refused: "2" });
   });
 
-  it("6: what each policy loses, refuses and waits for", () => {
+  it("scene 6 shows each conflict policy's lost writes, rejected writes and cost", () => {
     const { outcomes } = playPolicies();
     const row = (price: number, stock: number, ...tags: string[]) => ({ price, stock, tags });
     expect(outcomes.map(({ policy, rows, lost, refused }) => [policy, rows.cai, lost, refused.length])).toEqual([
@@ -85,13 +85,13 @@ describe("the lab", () => {
     expect(outcomes.find(({ policy }) => policy === "consensus")?.cost).toContain("a majority");
   });
 
-  it("is found by number, and by the number of a group", () => {
+  it("finds all scenes of a group by its number, and none for an unknown number", () => {
     expect(findScenes("5").map(({ id }) => id)).toEqual(["5a", "5b", "5c", "5d", "5e"]);
     expect(findScenes("7")).toEqual([]);
     expect(findScenes("")).toEqual([]);
   });
 
-  it("marks what a step changed, and nothing at the start", () => {
+  it("marks the fields that each step changed, and none in the first step", () => {
     for (const { play } of labScenes) {
       const played = play();
       if (!("steps" in played)) continue;

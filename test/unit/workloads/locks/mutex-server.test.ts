@@ -21,7 +21,7 @@ async function make(): Promise<Lock> {
   return lock;
 }
 
-test("grants a key to one at a time, whoever asks, with tokens that count up", async () => {
+test("the mutex server grants a key to one holder at a time, with increasing fencing tokens", async () => {
   const [one, other] = [await make(), await make()];
   const first = granted(await one.acquire("a", 10, unaborted));
   expect(await other.acquire("a", 10, unaborted)).toEqual({ outcome: "refused" });
@@ -32,7 +32,7 @@ test("grants a key to one at a time, whoever asks, with tokens that count up", a
   expect(second.fencingToken).toBeGreaterThan(first.fencingToken!);
 });
 
-test("the end of a holder's connection frees what it held", async () => {
+test("the mutex server releases a holder's locks when its connection closes", async () => {
   const [one, other] = [await make(), await make()];
   granted(await one.acquire("a", 60_000, unaborted));
   await one.close();
@@ -41,7 +41,7 @@ test("the end of a holder's connection frees what it held", async () => {
   }
 });
 
-test("a holder whose connection is lost is told, and what it asks then is indeterminate", async () => {
+test("a mutex server client gets onLost when disconnected, and its later calls have unknown outcomes", async () => {
   const lock = await make();
   const { token } = granted(await lock.acquire("a", 60_000, unaborted));
   const lost = new Promise((resolve) => lock.onLost?.(resolve));

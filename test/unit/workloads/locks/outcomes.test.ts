@@ -7,7 +7,7 @@ test.each([
   new Error("OOM command not allowed when used memory > 'maxmemory'."),
   new Error("Failed to acquire lock: MISCONF Redis is configured to save RDB snapshots"),
   new Error("Script execution failed", { cause: new Error("LOADING Redis is loading the dataset in memory") }),
-])("a server that answered with an error refused: %s", (error) => {
+])("a Redis error reply means that the lock call definitely failed: %s", (error) => {
   expect(isServerRefusal(error)).toBe(true);
   expect(acquireError(error)).toEqual({ outcome: "failed", error });
   expect(updateError(error)).toEqual({ outcome: "failed", error });
@@ -20,7 +20,7 @@ test.each([
   new Error("Failed to acquire lock: connect ECONNREFUSED 127.0.0.1:6379"),
   new Error("Redis connection to 127.0.0.1:6379 failed"),
   "a string",
-])("without the server's word nobody knows: %s", (error) => {
+])("an error without a Redis reply leaves the lock call's outcome unknown: %s", (error) => {
   expect(isServerRefusal(error)).toBe(false);
   expect(acquireError(error)).toEqual({ outcome: "indeterminate", error });
   expect(updateError(error)).toEqual({ outcome: "unknown", error });

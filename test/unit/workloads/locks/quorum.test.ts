@@ -14,7 +14,7 @@ test.each([
   [3, 2],
   [4, 3],
   [5, 3],
-])("of %i nodes %i are a majority", (nodes, majority) => {
+])("a quorum of %i nodes needs %i votes", (nodes, majority) => {
   expect(majorityOf(nodes)).toBe(majority);
 });
 
@@ -29,24 +29,24 @@ test.each<[Vote["vote"][], "yes" | "no" | "open"]>([
   [["yes"], "yes"],
   [["silent"], "open"],
   [["no"], "no"],
-])("%j come to %s", (words, outcome) => {
+])("the node votes %j give the quorum outcome '%s'", (words, outcome) => {
   expect(outcomeOf(votes(...words))).toBe(outcome);
 });
 
-test("does not wait for nodes that cannot change the majority, and names each node", async () => {
+test("gatherVotes returns as soon as a majority agrees, and marks the other nodes pending", async () => {
   const [a, b, c] = votes("yes", "yes", "yes") as [Vote, Vote, Vote];
   const gathered = await gatherVotes([Promise.resolve(a), never, Promise.resolve(b), Promise.resolve(c), never]);
   expect(gathered.map(({ vote }) => vote)).toEqual(["yes", "pending", "yes", "yes", "pending"]);
   expect(gathered[1]).toMatchObject({ node: 2 });
 });
 
-test("does not wait once no majority can come about", async () => {
+test("gatherVotes returns as soon as a majority is impossible", async () => {
   const [a, b, c] = votes("no", "error", "no") as [Vote, Vote, Vote];
   const gathered = await gatherVotes([never, Promise.resolve(a), Promise.resolve(b), Promise.resolve(c), never]);
   expect(outcomeOf(gathered)).toBe("no");
 });
 
-test("waits for the last node when it decides", async () => {
+test("gatherVotes waits for the last node if its vote is decisive", async () => {
   let answer = (_: Vote) => {};
   const last = new Promise<Vote>((resolve) => {
     answer = resolve;

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { createRenewals, type RenewedHold } from "../../../../workloads/locks/set-nx-renewing.ts";
 
-// Timers and the monotonic clock go together here: each step of the fake timers moves `now` by as much.
+// The fake monotonic clock, which advances in step with the fake timers.
 let now = 0;
 let answers: (boolean | Error | "never")[] = [];
 let asked: RenewedHold[] = [];
@@ -43,14 +43,14 @@ async function pass(durationMs: number) {
   }
 }
 
-test("renews again and again, long past the first lease", async () => {
+test("automatic renewal keeps a lock well beyond its first TTL", async () => {
   begin();
   await pass(1_000);
   expect(asked.length).toBeGreaterThanOrEqual(9);
   expect(lost).toEqual([]);
 });
 
-test("asks no more once the hold ended", async () => {
+test("automatic lock renewal stops and clears its timers on release", async () => {
   const renewals = begin();
   await pass(150);
   renewals.end("t");
@@ -60,7 +60,7 @@ test("asks no more once the hold ended", async () => {
   expect(vi.getTimerCount()).toBe(0);
 });
 
-test("tells when the key has another owner, and renews no more", async () => {
+test("automatic renewal reports a lost lock and stops if the key has another owner", async () => {
   answers = [true, false];
   begin();
   await pass(1_000);
@@ -68,21 +68,21 @@ test("tells when the key has another owner, and renews no more", async () => {
   expect(asked).toHaveLength(2);
 });
 
-test("tries again after an error while the lease lasts", async () => {
+test("automatic lock renewal retries after an error while the lease is still valid", async () => {
   answers = [new Error("LOADING"), true];
   begin();
   await pass(1_000);
   expect(lost).toEqual([]);
 });
 
-test("tells when the lease ended with errors alone, and names the last", async () => {
+test("automatic renewal reports a lost lock with the last error if every attempt fails until expiry", async () => {
   answers = Array.from({ length: 9 }, () => new Error("LOADING"));
   begin();
   await pass(1_000);
   expect(lost).toEqual(["the lease ended before a renewal was confirmed: LOADING"]);
 });
 
-test("tells at the end of the lease when the server is mute, not later", async () => {
+test("automatic renewal reports a lost lock exactly at expiry if Redis does not answer", async () => {
   answers = ["never"];
   begin();
   await pass(290);
@@ -91,7 +91,7 @@ test("tells at the end of the lease when the server is mute, not later", async (
   expect(lost).toEqual(["the lease ended before a renewal was confirmed"]);
 });
 
-test("counts the lease from the call of the acquire and of each renewal, not from their answers", async () => {
+test("an unanswered lock renewal does not extend the lease, which is timed from the acquire call", async () => {
   answers = ["never"];
   begin({ everyMs: 250 });
   await pass(250);
@@ -100,7 +100,7 @@ test("counts the lease from the call of the acquire and of each renewal, not fro
   expect(lost).toHaveLength(1);
 });
 
-test("after a blocked event loop tells at once, without asking first", async () => {
+test("automatic renewal reports a lost lock without contacting Redis if the event loop was blocked past expiry", async () => {
   begin();
   now = 750;
   await vi.advanceTimersByTimeAsync(100);

@@ -17,7 +17,7 @@ afterAll(async () => {
   await redis.stop();
 });
 
-test("what was done is refused with that reason, for the horizon", async () => {
+test("the done-marker lock refuses a completed job's key with the reason 'done' for horizonMs", async () => {
   const { token } = granted(await lock.acquire("done", 10_000, unaborted));
   expect(await lock.release("done", token, { done: true })).toEqual({ outcome: "released" });
   expect(await lock.acquire("done", 10_000, unaborted)).toEqual({ outcome: "refused", reason: "done" });
@@ -27,7 +27,7 @@ test("what was done is refused with that reason, for the horizon", async () => {
   expect(horizonMs).toBeLessThanOrEqual(60_000);
 });
 
-test("what was not done may be tried again", async () => {
+test("the done-marker lock can be reacquired if its job was not completed", async () => {
   const first = granted(await lock.acquire("failed", 10_000, unaborted));
   await lock.release("failed", first.token);
   const second = granted(await lock.acquire("failed", 10_000, unaborted));
@@ -35,12 +35,12 @@ test("what was not done may be tried again", async () => {
   granted(await lock.acquire("failed", 10_000, unaborted));
 });
 
-test("while it is held the refusal gives no reason", async () => {
+test("the done-marker lock refuses a held key without the reason 'done'", async () => {
   granted(await lock.acquire("held", 10_000, unaborted));
   expect(await lock.acquire("held", 10_000, unaborted)).toEqual({ outcome: "refused" });
 });
 
-test("work that outlived its lease is marked, and the next holder keeps its lock", async () => {
+test("the done-marker lock marks a job done even after its lease expired, without deleting the next holder's key", async () => {
   const { token } = granted(await lock.acquire("slow", 30, unaborted));
   await until(
     () => redis.client.exists("test:lock:{slow}"),
@@ -52,7 +52,7 @@ test("work that outlived its lease is marked, and the next holder keeps its lock
   expect(await lock.acquire("slow", 10_000, unaborted)).toEqual({ outcome: "refused", reason: "done" });
 });
 
-test("the mark goes when the horizon is over", async () => {
+test("the done-marker lock can be reacquired once its marker expires", async () => {
   const short = await setNx["set-nx-done-marker"].createLock(lockContext([redis.port], { options: { horizonMs: 30 } }));
   const { token } = granted(await short.acquire("forgotten", 10_000, unaborted));
   await short.release("forgotten", token, { done: true });

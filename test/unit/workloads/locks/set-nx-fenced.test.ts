@@ -17,7 +17,7 @@ afterAll(async () => {
   await redis.stop();
 });
 
-test("each acquisition of a key, by whomever, has a higher token than the one before", async () => {
+test("the fenced lock issues increasing fencing tokens across clients", async () => {
   const [a, b] = locks as [Lock, Lock];
   const tokens: (number | undefined)[] = [];
   for (const lock of [a, b, b, a]) {
@@ -28,7 +28,7 @@ test("each acquisition of a key, by whomever, has a higher token than the one be
   expect(tokens).toEqual([1, 2, 3, 4]);
 });
 
-test("a refusal mints none", async () => {
+test("a refused acquire consumes no fencing token", async () => {
   const [a, b] = locks as [Lock, Lock];
   const first = granted(await a.acquire("refused", 10_000, unaborted));
   for (let tries = 0; tries < 5; tries += 1) {
@@ -38,7 +38,7 @@ test("a refusal mints none", async () => {
   expect(granted(await b.acquire("refused", 10_000, unaborted)).fencingToken).toBe(2);
 });
 
-test("of many at once one is granted, and only it is counted", async () => {
+test("of 30 concurrent acquires of the fenced lock, one succeeds and only one token is issued", async () => {
   const outcomes = await Promise.all(
     Array.from({ length: 30 }, (_, index) => (locks[index % 3] as Lock).acquire("herd", 10_000, unaborted)),
   );
@@ -46,7 +46,7 @@ test("of many at once one is granted, and only it is counted", async () => {
   expect(await redis.client.get("test:fence:{herd}")).toBe("1");
 });
 
-test("the counter outlives the lease and has no TTL", async () => {
+test("the fencing token counter has no TTL and survives the lock's expiry", async () => {
   const [a] = locks as [Lock];
   granted(await a.acquire("expires", 30, unaborted));
   await until(
@@ -57,7 +57,7 @@ test("the counter outlives the lease and has no TTL", async () => {
   expect(granted(await a.acquire("expires", 30, unaborted)).fencingToken).toBe(2);
 });
 
-test("an acquire that is sent twice, as clients do after a lost reply, is one acquisition with one token", async () => {
+test("resending the fenced lock's acquire command returns the same fencing token", async () => {
   const commands: string[][] = [];
   const monitor = await redis.client.monitor();
   monitor.on("monitor", (_: string, args: string[]) => commands.push(args));
@@ -72,7 +72,7 @@ test("an acquire that is sent twice, as clients do after a lost reply, is one ac
   expect(await redis.client.get("test:fence:{again}")).toBe("1");
 });
 
-test("the lock and its counter lie in one hash slot", async () => {
+test("the fenced lock's key and token counter share a Redis Cluster slot", async () => {
   const cluster = await startTestRedis(["--cluster-enabled", "yes"]);
   const [a] = locks as [Lock];
   const slots = await Promise.all(a.redisKeys("order 17").map(({ key }) => cluster.client.cluster("KEYSLOT", key)));

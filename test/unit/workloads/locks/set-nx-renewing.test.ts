@@ -19,7 +19,7 @@ afterAll(async () => {
   await redis.stop();
 });
 
-test("the key lives on beyond its TTL while it is held, and is gone after the release", async () => {
+test("the renewing lock keeps its key beyond the TTL while held, and deletes it on release", async () => {
   const { token } = granted(await lock.acquire("k", 400, unaborted));
   const renewals = await until(
     async () => /cmdstat_pexpire:calls=(\d+)/.exec(await redis.client.info("commandstats"))?.[1] ?? 0,
@@ -34,7 +34,7 @@ test("the key lives on beyond its TTL while it is held, and is gone after the re
   expect(lost).toEqual([]);
 });
 
-test("the holder hears that another has its key, and renews it no more", async () => {
+test("the renewing lock calls onLost if another client takes its key, and leaves that key alone", async () => {
   const { token } = granted(await lock.acquire("taken", 5_000, unaborted));
   await redis.client.set("test:lock:taken", "somebody else", "PX", 60_000);
   const [loss] = await until(
@@ -46,7 +46,7 @@ test("the holder hears that another has its key, and renews it no more", async (
   expect(await lock.release("taken", token)).toEqual({ outcome: "not-owner" });
 });
 
-test("the holder hears that its lease ended while the server was mute", async () => {
+test("the renewing lock calls onLost if its lease expires while Redis is unresponsive", async () => {
   const { token } = granted(await lock.acquire("mute", 400, unaborted));
   redis.pause();
   const [loss] = await until(
@@ -57,7 +57,7 @@ test("the holder hears that its lease ended while the server was mute", async ()
   expect(loss?.reason).toBe("the lease ended before a renewal was confirmed");
 });
 
-test("a grant that comes when its lease is over is none, and leaves no key behind", async () => {
+test("the renewing lock does not grant an acquire whose reply arrives after the TTL, and leaves no key", async () => {
   let nowMs = 0;
   const late = await setNxRenewing.createLock(
     lockContext([redis.port], {

@@ -41,28 +41,28 @@ const missed = (...events: HistoryEvent[]) =>
     .filter(({ reached }) => !reached({ arm: "a", round: 1, events: [...events, end] }, plan))
     .map(({ name }) => name);
 
-describe("minority-primary is reached", () => {
-  test("where a lock was asked for at the promoted primary, whatever that answered", () => {
+describe("the minority-primary failover scenario counts as tested", () => {
+  test("if the promoted primary received a lock request, whatever it replied", () => {
     expect(missed(...grant(700, 1), promotion, command(5_500, 3))).toEqual([]);
   });
 
-  test("where the worker that is cut off from the old primary was granted a lock afterwards", () => {
+  test("if the worker cut off from the old primary acquired a lock after the promotion", () => {
     expect(missed(...grant(700, 1), promotion, ...grant(6_000, 2))).toEqual([]);
   });
 
-  test("where the lock keeps its locks elsewhere", () => {
+  test("if the lock does not use Redis", () => {
     expect(missed(ready({ usesRedis: false }), ...grant(700, 1), promotion)).toEqual([]);
   });
 });
 
-describe("minority-primary says nothing", () => {
+describe("the minority-primary failover scenario counts as not tested", () => {
   const name = "a lock was requested from the primary that the sentinels promoted";
 
-  test("of a lock that knows its first server only", () => {
+  test("if the lock only ever contacts the original primary", () => {
     expect(missed(ready({ nodes: 1 }), ...grant(700, 1), promotion, command(5_500, 1))).toEqual([name]);
   });
 
-  test("where the promoted one had only the commands of replication before, or those of a fault", () => {
+  test("if the promoted primary received only replicated or fault-injection commands", () => {
     expect(missed(...grant(700, 1), command(900, 3), promotion, command(5_500, 3, { client: "fault" }))).toEqual([
       name,
     ]);

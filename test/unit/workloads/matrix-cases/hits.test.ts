@@ -10,13 +10,13 @@ function isReached(scenario, condition, events) {
 const hit = (worker, atMs) => ({ source: `client:${worker}`, atNs: atMs * 1e6 });
 const holder = execution({ worker: 1, job: "held", acquire: [0, 10], release: [20_000, 20_010] });
 
-describe("a fault that selects commands counts only if the proxy recorded a hit", () => {
+describe("a lock scenario counts as tested only if its fault hit the intended call", () => {
   test.each([
     ["a command of the rival", [hit(2, 410)], true],
     ["no command", [], false],
     ["a command of another worker", [hit(1, 410)], false],
     ["a command that the rival sent after its acquire", [hit(2, 500)], false],
-  ])("lost-reply hits %s", (_, hits, expected) => {
+  ])("the lost-reply scenario, when the fault hits %s", (_, hits, expected) => {
     const events = [...holder, ...attempt(2, [400, 420]), ...during("reset-after-apply", "", 150, 1_650, { hits })];
     expect(isReached("lost-reply", "hit an acquire", events)).toBe(expected);
   });
@@ -26,7 +26,7 @@ describe("a fault that selects commands counts only if the proxy recorded a hit"
     ["no command", [], false],
     ["only the release", [hit(1, 1_805)], false],
     ["unknown commands, in the history of an earlier release", undefined, true],
-  ])("lost-renewals hits %s", (_, hits, expected) => {
+  ])("the lost-renewals scenario, when the fault hits %s", (_, hits, expected) => {
     const held = execution({ worker: 1, acquire: [0, 10], release: [1_800, 1_810] });
     const events = [...held, ...during("error-reply", "client:1", 30, 1_930, { hits })];
     expect(isReached("lost-renewals", "hit a renewal", events)).toBe(expected);
@@ -36,7 +36,7 @@ describe("a fault that selects commands counts only if the proxy recorded a hit"
     ["a script that was hit", "EVALSHA sha 1 k1", 300, [hit(1, 300)], true],
     ["a script that was sent after the fault", "EVALSHA sha 1 k1", 1_200, [], false],
     ["no script", "WATCH k1", 300, [], true],
-  ])("failed-release, with %s", (_, command, atMs, hits, expected) => {
+  ])("the failed-release scenario, when the release uses %s", (_, command, atMs, hits, expected) => {
     const events = [
       ...execution({ worker: 1, acquire: [0, 10], release: [210, 1_300] }),
       sent(1, atMs, command),
@@ -51,15 +51,18 @@ test.each([
   ["waits 5 s for its end", [400, 5_410], true],
   ["waits 50 ms for its end", [5_350, 5_410], false],
   ["began before it, and may have got its reply", [140, 160], false],
-])("an outage and an acquire that %s", (_, times, expected) => {
-  const events = [...holder, ...attempt(2, times), ...during("refuse", "node:1", 150, 5_400)];
-  expect(isReached("connection-refused", "hit an acquire", events)).toBe(expected);
-});
+])(
+  "the connection-refused scenario counts only acquires that the outage affected: one that %s",
+  (_, times, expected) => {
+    const events = [...holder, ...attempt(2, times), ...during("refuse", "node:1", 150, 5_400)];
+    expect(isReached("connection-refused", "hit an acquire", events)).toBe(expected);
+  },
+);
 
 test.each([
   ["waits for a renewal whose reply is held back", 11_200, true],
   ["returns although the renewal still waits", 720, false],
-])("reply-timeout and a release that %s", (_, endMs, expected) => {
+])("the reply-timeout scenario counts only releases that the fault delayed: one that %s", (_, endMs, expected) => {
   const held = execution({ worker: 1, acquire: [0, 10], release: [710, endMs] });
   const events = [...held, ...during("pause-between", "", 150, 11_150, { hits: [hit(1, 200)] })];
   expect(isReached("reply-timeout", "hit a release", events)).toBe(expected);

@@ -9,7 +9,7 @@ import { cellOf, lockOf, workloads } from "../../harness/lock/matrix/matrix-unde
 const withCapabilities = (over: Partial<typeof minimalLockCapabilities>) =>
   lockOf("a", { capabilities: { ...minimalLockCapabilities, ...over } });
 
-test("worker 2 stands still before the first job where what its lock asks passes no proxy", () => {
+test("for a lock that does not use Redis, the kill-holder scenario pauses worker 2 instead of adding network latency", () => {
   const { rounds } = planMatrixCell(cellOf(withCapabilities({ usesRedis: false }), killHolder), workloads);
   const { faults, arrivals } = rounds[0]!;
   const stop = faults.find(({ name }) => name === "worker-stop");
@@ -22,12 +22,12 @@ test("worker 2 stands still before the first job where what its lock asks passes
   expect(onRedis.rounds[0]?.faults.map(({ name }) => name)).toEqual(["latency", "worker-kill"]);
 });
 
-test("nobody holds beside a late holder whose lock never ends by itself", () => {
+test("the scenario of a release after expiry does not apply to locks that never expire", () => {
   expect(overrunRelease.notApplicable?.(withCapabilities({ lease: "never" }))).toMatch(/never expire/);
   expect(overrunRelease.notApplicable?.(withCapabilities({}))).toBeUndefined();
 });
 
-test("a lock on several nodes has fewer holds, of which nine in ten must have come about", () => {
+test("the release/renewal race scenario plans fewer acquisitions for multi-node locks, and requires 90% of them", () => {
   const planFor = (nodes: number) =>
     planMatrixCell(cellOf(withCapabilities({ nodes, renewal: "auto" }), releaseRacesRenewal), workloads);
   const [one, five] = [planFor(1), planFor(5)];

@@ -26,7 +26,7 @@ const context = (consumer: string): QueueContext => ({
   concurrency: 2,
 });
 
-test("a job that runs beyond the visibility timeout is another's by then: the first look says so", async () => {
+test("the Redis Streams queue redelivers a job after its visibility timeout, and look() then returns false for the first delivery", async () => {
   const producer = streams.createProducer(context("0"));
   closing.push(producer);
   await producer.setup();
@@ -50,7 +50,7 @@ test("a job that runs beyond the visibility timeout is another's by then: the fi
   expect(await first?.look()).toBe(false);
 });
 
-test("what the producer warms up with is gone when it is set up, and was never in the queue", async () => {
+test("the Redis Streams producer's warm-up leaves no extra keys or jobs", async () => {
   const producer = streams.createProducer(context("0"));
   closing.push(producer);
   await producer.setup();
@@ -58,7 +58,7 @@ test("what the producer warms up with is gone when it is set up, and was never i
   expect(await producer.depth()).toEqual({ waiting: 0, pending: 0 });
 });
 
-test("a worker that a claim has made full leaves a new job to another worker", async () => {
+test("a Redis Streams worker that reaches its concurrency limit by reclaiming a job leaves new jobs to other workers", async () => {
   const producer = streams.createProducer(context("0"));
   closing.push(producer);
   await producer.setup();

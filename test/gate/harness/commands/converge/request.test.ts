@@ -5,7 +5,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { convergeOptionTable, makeConvergeRequest } from "../../../../../harness/commands/converge/request.ts";
 import { type OptionSource, optionSourceFromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
 
-/** A run with these flags, beside a configuration file. */
+/** Builds a converge request from command-line flags and configuration file options. */
 function request(flags: OptionSource["texts"], inFile: OptionSource["texts"] = {}) {
   const file: OptionSource = { kind: "file", nameOf: (key) => `harness.config.ts: converge.${key}`, texts: inFile };
   const options = resolveOptions(convergeOptionTable, [optionSourceFromFlags({ seed: ["1"], ...flags }), file]);

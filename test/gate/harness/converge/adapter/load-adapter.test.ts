@@ -15,19 +15,19 @@ const load = (name: string, text: string) => {
 };
 
 describe("checkAdapter", () => {
-  test("lets a good one through, as it is", () => {
+  test("returns a valid CRDT adapter unchanged", () => {
     const adapter = documentAdapter();
     expect(checkAdapter(adapter, "x")).toBe(adapter);
   });
 
-  test("lists everything that is wrong", () => {
+  test("lists every problem of an invalid CRDT adapter", () => {
     const wrong = { ...documentAdapter(), style: "fast", encodings: [], load: undefined };
     expect(() => checkAdapter(wrong, "mine.ts")).toThrow(
       /mine\.ts does not export a valid CRDT adapter:\n {2}- style: .*\n {2}- encodings: needs at least one encoding\n {2}- load: must be a function/,
     );
   });
 
-  test("refuses fields that have the same name, and an adapter with nothing to do", () => {
+  test("rejects duplicate field names, an adapter without fields, and undefined", () => {
     const [field] = documentAdapter().fields;
     expect(() => checkAdapter({ ...documentAdapter(), fields: [field, field] }, "x")).toThrow(
       "two fields have the same name",
@@ -36,7 +36,7 @@ describe("checkAdapter", () => {
     expect(() => checkAdapter(undefined, "x")).toThrow("(it gave undefined)");
   });
 
-  test("refuses declarations that would not count, and values that cannot be told apart", () => {
+  test("rejects unknown keys, and a fresh() that returns duplicate values", () => {
     const wrong =
       (field: object, more: object = {}) =>
       () =>
@@ -55,7 +55,7 @@ describe("loadAdapter", () => {
   const body = `{ name: "mine", style: "immutable", fields: [{ name: "n", type: "counter" }],
     encodings: [{ name: "state", kind: "full" }], create: () => ({}), load: () => ({}) }`;
 
-  test("takes ESM, CommonJS and TypeScript, by name or within the default export, sync or not", async () => {
+  test("loads a sync or async createAdapter from ESM, CommonJS and TypeScript, as a named or default export", async () => {
     expect((await load("a.mjs", `export const createAdapter = async () => (${body})`)).name).toBe("mine");
     expect((await load("b.cjs", `exports.createAdapter = () => (${body})`)).name).toBe("mine");
     expect((await load("c.ts", `export default { createAdapter(options: object) { return ${body} } }`)).name).toBe(
@@ -81,7 +81,7 @@ describe("loadAdapter", () => {
     await expect(told).rejects.toMatchObject({ exitCode: 69, message: "mine: npm install it" });
   });
 
-  test("says what the module exports instead, and what it threw", async () => {
+  test("lists a module's exports if createAdapter is missing, and quotes its error if it throws", async () => {
     await expect(load("f.mjs", "export const other = 1")).rejects.toMatchObject({
       exitCode: 64,
       message: expect.stringMatching(/must export a function `createAdapter`.*exports other.*defineReplicas/),
@@ -94,7 +94,7 @@ describe("loadAdapter", () => {
     });
   });
 
-  test("refuses options that it does not take, where it says what it takes", async () => {
+  test("rejects unknown options if the adapter declares which it accepts", async () => {
     const withOptions = (name: string, text: string, options: Record<string, unknown>) => {
       const path = join(folder, name);
       writeFileSync(path, text);
@@ -117,7 +117,7 @@ describe("loadAdapter", () => {
   });
 });
 
-test("a createAdapter whose promise never resolves is named after its time", async () => {
+test("a createAdapter() that never resolves times out with an error that names it", async () => {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
   try {
     const text = "export const createAdapter = () => { globalThis.adapterIsAsked(); return new Promise(() => {}); };\n";
@@ -143,7 +143,7 @@ const version = (name: string, encodings: readonly string[]): CrdtAdapter => ({
   },
 });
 
-test("each region has a version, and all use what every version has", () => {
+test("mixVersions alternates adapter versions across replicas, and uses only their common encodings", () => {
   const mixed = mixVersions([version("old", ["state"]), version("new", ["state", "state-v2"])]);
   expect(mixed.encodings.map(({ name }) => name)).toEqual(["state"]);
   for (const index of [0, 1, 2]) {
@@ -152,11 +152,11 @@ test("each region has a version, and all use what every version has", () => {
   expect(made).toEqual(["old", "new", "old"]);
 });
 
-test("versions that cannot talk to each other are refused", () => {
+test("mixVersions rejects adapter versions without a common encoding", () => {
   expect(() => mixVersions([version("old", ["a"]), version("new", ["b"])])).toThrow("no encodings in common");
 });
 
-test("a newer version that is named first does not decide for an older one", () => {
+test("mixVersions uses only the capabilities that all adapter versions share, even if the newer one is listed first", () => {
   const having = (keys: string[], persistsPending: boolean): CrdtAdapter => ({
     ...documentAdapter(),
     persistsPending,
@@ -168,7 +168,7 @@ test("a newer version that is named first does not decide for an older one", () 
   });
 });
 
-test("style and encodings have defaults", () => {
+test("a CRDT adapter defaults to the mutable style and a full-state encoding", () => {
   const adapter = { name: "mine", fields: [{ name: "n", type: "counter" }], create() {}, load() {} };
   const { name, style, encodings } = checkAdapter(adapter, "mine.mjs");
   expect({ name, style, encodings }).toEqual({

@@ -7,7 +7,7 @@ import { loadAdapter } from "../../../../unit/workloads/crdts/fixture.ts";
 
 const GIVES_REPLICA = ["create", "load", "fork"];
 
-/** The same adapter, whose functions do their work only after `pause`. */
+/** Wraps an adapter so that its functions await `pause` before they run. */
 function delayed(object, pause, isDelayed = (_name) => true) {
   return new Proxy(
     {},
@@ -29,7 +29,7 @@ function delayed(object, pause, isDelayed = (_name) => true) {
 const microtask = () => Promise.resolve();
 const plan = { seed: 3, regions: undefined, ops: 30, mode: "zoo" };
 
-/** What 8 schedules find, and the first failure shrunk. */
+/** Runs 8 schedules, and returns their coverage, their failures and the first shrunk counterexample. */
 async function outcomeOf(adapter) {
   const chunks = new ChunkRunner(await prepareAdapter(adapter), plan);
   const { coverage, found } = await chunks.run({ first: 2_000, stride: 1, count: 8 });
@@ -45,7 +45,7 @@ test.each([
   "outline",
   "home-region",
   "broken/hlc-never-receives",
-])("%s has the same schedules, failures and counterexample if all its functions are asynchronous", async (name) => {
+])("the CRDT %s gives the same search results when all its adapter functions are asynchronous", async (name) => {
   const adapter = await loadAdapter(name);
   const expected = await outcomeOf(adapter);
   expect(expected.coverage.schedules).toBe(8);
@@ -53,14 +53,14 @@ test.each([
 });
 
 test.each(["apply", "export", "receive", "value", "create", "stamp", "messageStamp"])(
-  "%s alone may wait for the event loop",
+  "a CRDT adapter gives the same search results when only %s() is asynchronous",
   async (only) => {
     const adapter = await loadAdapter("lww-register");
     expect(await outcomeOf(delayed(adapter, setImmediate, (name) => name === only))).toEqual(await outcomeOf(adapter));
   },
 );
 
-test("the exhaustive search runs the same schedules", async () => {
+test("an exhaustive search gives the same report for an asynchronous CRDT adapter as for a synchronous one", async () => {
   const adapter = await loadAdapter("pn-counter");
   const part = { regions: 2, depth: 2, symmetry: true, alphabet: "standard", allOracles: false, part: 0, parts: 1 };
   const reports = [];
@@ -80,7 +80,7 @@ const withReplica = (adapter, change) => ({
   },
 });
 
-test("an adapter may be a frozen object of a class with private fields", async () => {
+test("a CRDT adapter may be a frozen class instance with private fields", async () => {
   const counter = await loadAdapter("pn-counter");
   class Adapter {
     #inner = counter;
@@ -98,7 +98,7 @@ test("an adapter may be a frozen object of a class with private fields", async (
   expect((await outcomeOf(Object.freeze(new Adapter()))).found.counts).toEqual({});
 });
 
-test("a rejection is a failure that names its function", async () => {
+test("a rejected promise from a CRDT adapter is reported as a crash that names the function", async () => {
   const rejecting = withReplica(await loadAdapter("pn-counter"), () => ({
     receive: () => Promise.reject(new Error("disk full")),
   }));
@@ -108,7 +108,7 @@ test("a rejection is a failure that names its function", async () => {
   });
 });
 
-test("a reader that returns a promise only sometimes is refused with the way out", async () => {
+test("a CRDT adapter whose value() is only sometimes asynchronous is rejected with an explanation", async () => {
   const sometimes = withReplica(await loadAdapter("pn-counter"), (replica) => {
     const value = replica.value.bind(replica);
     const empty = replica.state();

@@ -7,8 +7,8 @@ import { loadAdapter } from "../../../../unit/workloads/crdts/fixture.ts";
 
 const throughJson = (correct) => ({ export: () => JSON.parse(JSON.stringify(correct.export())) });
 
-describe("values", () => {
-  test("that JSON does not have are warnings, and the search goes on without them", async () => {
+describe("probing which values a CRDT register supports", () => {
+  test("warns of values that JSON loses, such as NaN, and skips them in the search", async () => {
     const { failed, warnings } = await search(register({ replica: throughJson }));
     expect(failed).toEqual({});
     expect(warnings).toEqual([
@@ -16,13 +16,13 @@ describe("values", () => {
     ]);
   });
 
-  test("that the field declares are promised", async () => {
+  test("fails if the register loses a value that its field declares", async () => {
     const { failed, warnings } = await search(register({ replica: throughJson, field: { values: DEFAULT_VALUES } }));
     expect(failed).toHaveProperty("LOST-UPDATE");
     expect(warnings).toEqual([]);
   });
 
-  test("that a replica throws at are warnings", async () => {
+  test("warns of values that make the replica throw", async () => {
     const replica = (correct) => ({
       apply(operation) {
         if (typeof operation.value === "object") throw new TypeError("only primitives");
@@ -34,7 +34,7 @@ describe("values", () => {
     expect(warnings[0]).toContain("null (threw TypeError: only primitives), [] (threw");
   });
 
-  test("that a replica mistakes for the present one are warnings", async () => {
+  test("warns if the replica confuses a new value with the current one, such as -0 with 0", async () => {
     const replica = (correct) => ({
       apply: (operation) =>
         operation.value === 0 && correct.value().title === 0 ? undefined : correct.apply(operation),
@@ -44,7 +44,7 @@ describe("values", () => {
     expect(warnings[0]).toMatch(/^title does not support -0 \(shows 0 when it replaces a similar value\)\./);
   });
 
-  test("of JSON that only a message loses are failures: the replicas diverge", async () => {
+  test("fails if a valid JSON value is stored locally but lost in a sync message", async () => {
     const replica = (correct) => ({
       export: () => (correct.value().title === "" ? { ...correct.export(), cell: undefined } : correct.export()),
     });
@@ -54,41 +54,41 @@ describe("values", () => {
   });
 });
 
-describe("a deletion that does nothing", () => {
+describe("a CRDT register that ignores deletions", () => {
   const replica = (correct) => ({
     apply: (operation) => (operation.kind === "set" ? correct.apply(operation) : undefined),
   });
 
-  test("is a warning", async () => {
+  test("gets a warning by default", async () => {
     expect(await search(register({ replica }))).toMatchObject({
       failure: undefined,
       warnings: [expect.stringContaining('does not support "delete" (it has no effect)')],
     });
   });
 
-  test("is a failure if the field declares it", async () => {
+  test("fails if its field is declared deletable", async () => {
     expect((await search(register({ replica, field: { deletable: true } }))).failure).toBeDefined();
   });
 
-  test("is not blamed if a second write does nothing either", async () => {
+  test("gets no warning about deletion if it also ignores a second write", async () => {
     expect((await search(await loadAdapter("broken/hlc-without-counter"), 1)).warnings).toEqual([]);
   });
 });
 
-describe("a register without a value", () => {
+describe("a CRDT register that has no value", () => {
   const showing = (title) => (correct) => ({ value: () => ({ title, ...correct.value() }) });
 
-  test("may show its default", async () => {
+  test("may show its declared default", async () => {
     expect((await search(register({ replica: showing("grey"), field: { default: "grey" } }))).failed).toEqual({});
   });
 
-  test("but a default must not win against a write", async () => {
+  test("fails if it still shows its default after receiving a write", async () => {
     const replica = (correct) => ({ receive: ({ time }) => correct.receive({ time }), ...showing("grey")(correct) });
     const { failure } = await search(register({ replica, field: { default: "grey" } }));
     expect(failure).toMatchObject({ oracle: "LOST-UPDATE", actual: '"grey"' });
   });
 
-  test("may show undefined, also in a replay", async () => {
+  test("may show undefined, in both a search and a replay", async () => {
     expect(await search(register({ replica: showing(undefined) }))).toMatchObject({
       failure: undefined,
       traits: { undefinedFields: ["title"] },

@@ -3,12 +3,12 @@ import { replayRecording } from "../../../../../harness/converge/search/countere
 import { register } from "../../../../fixtures/converge/register.mjs";
 import { search } from "../../../../unit/harness/converge/search.ts";
 
-test("a correct drift guard that throws passes, with stamp() and without", async () => {
+test("a CRDT that throws on excessive clock drift passes, with or without stamp()", async () => {
   expect((await search(register())).failed).toEqual({});
   expect((await search(register({ replica: () => ({ stamp: undefined }) }))).failed).toEqual({});
 });
 
-test("a guard that refuses with a code passes without `hlc`", async () => {
+test("a CRDT that returns CLOCK_DRIFT on excessive drift passes without declaring hlc", async () => {
   const refusing = (call) => (argument) => {
     try {
       return call(argument);
@@ -20,7 +20,7 @@ test("a guard that refuses with a code passes without `hlc`", async () => {
   expect((await search(register({ replica, declared: { hlc: undefined } }))).failed).toEqual({});
 });
 
-test("an exception is no refusal while the clocks agree", async () => {
+test("an exception in receive() is a crash, not a drift rejection, while the replicas' clocks agree", async () => {
   const replica = () => ({
     receive() {
       throw new Error("no");
@@ -29,7 +29,7 @@ test("an exception is no refusal while the clocks agree", async () => {
   expect((await search(register({ replica }), 5)).failure).toMatchObject({ oracle: "CRASH" });
 });
 
-test("clocks start in 2026, and those of an older counterexample in 1970", async () => {
+test("replica clocks start in 2026, but in 1970 for older counterexamples without a start time", async () => {
   const packed = register({
     replica: (correct) => ({
       stamp() {

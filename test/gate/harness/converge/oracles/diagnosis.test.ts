@@ -19,22 +19,22 @@ test.each([
   ["prototype-keys", /only applied its own operations/],
   ["drift-refused-too-late", /before it refused/],
   ["operation-applied-twice", /that message was delivered again/],
-])("the steps of broken/%s prove its cause", async (name, cause) => {
+])("the counterexample of the CRDT broken/%s is diagnosed with the right cause", async (name, cause) => {
   expect(await causeOf(await loadAdapter(`broken/${name}`))).toMatch(cause);
 });
 
 test.each(["forgets-n", "hlc-never-receives", "removes-only-own-tags"])(
-  "the steps of broken/%s fit several causes, so none is named",
+  "the counterexample of the CRDT broken/%s gets no diagnosis, because several causes fit",
   async (name) => {
     expect(await causeOf(await loadAdapter(`broken/${name}`))).toBeUndefined();
   },
 );
 
-test("a tie", async () => {
+test("a CRDT that keeps its local value on equal timestamps is diagnosed with a timestamp tie", async () => {
   expect(await causeOf(await loadAdapter("broken/tie-keeps-local"), 100)).toMatch(/^Both writes have the timestamp/);
 });
 
-test("a load that runs the saved stamp through the drift guard", async () => {
+test("a load() that rejects its saved timestamp as drift is diagnosed as throwing only after a clock jump", async () => {
   const load = (saved, { clock }) => {
     if (saved.time.l - clock.now() > 60_000) throw new RangeError("clock drift");
     return saved;
@@ -42,11 +42,11 @@ test("a load that runs the saved stamp through the drift guard", async () => {
   expect(await causeOf(register({ load }), 200)).toBe("load() throws only after a wall clock has jumped.");
 });
 
-test("a guard that throws, and is not declared", async () => {
+test("an undeclared clock drift check is diagnosed as throwing only after a clock jump", async () => {
   expect(await causeOf(register({ declared: { hlc: undefined } }))).toMatch(/only after a wall clock has jumped/);
 });
 
-test("a guard that drops a message without saying so", async () => {
+test("a CRDT that silently drops messages with clock drift is advised to return CLOCK_DRIFT", async () => {
   const replica = (correct, { clock }) => ({
     receive: (message) => (message.time.l - clock.now() > 60_000 ? undefined : correct.receive(message)),
   });
@@ -61,22 +61,22 @@ test("a guard that drops a message without saying so", async () => {
   expect(diagnose(failure).fix).toContain('return "CLOCK_DRIFT"');
 });
 
-test("a default that is not declared", async () => {
+test("a register's undeclared default is diagnosed as a value that no replica wrote", async () => {
   const replica = (correct) => ({ value: () => ({ title: "grey", ...correct.value() }) });
   expect(await causeOf(register({ replica }))).toBe('The field shows "grey", but no replica wrote that value.');
 });
 
-test("a default that load() writes is no default to declare", async () => {
+test("a default value that load() writes is diagnosed as a save/load bug", async () => {
   const load = ({ time, cell = { ...time, by: "", value: "grey" } }) => ({ time, cell });
   expect(await causeOf(register({ load }))).toMatch(/saved and loaded behaves differently/);
 });
 
-test("a counter of 32 bits", async () => {
+test("a counter CRDT that overflows 32 bits is diagnosed as off by a multiple of 2^32", async () => {
   const adapter = pureAdapter({ ...pnCounterType, show: (counter) => ({ count: counterValue(counter) | 0 }) });
   expect(await causeOf(adapter)).toMatch(/multiple of 2\^32/);
 });
 
-test("a necessary restart is a cause, unless shrinking was cut short", async () => {
+test("a counterexample that needs a restart is diagnosed as a save/load bug, unless shrinking was cut short", async () => {
   const forgetful = register({
     replica: () => ({ stamp: undefined }),
     load: (saved) => ({ ...saved, time: { l: 0, c: 0 } }),

@@ -31,11 +31,11 @@ function firstFailure(mistake: Mistake, oracle: string, where: "at an event" | "
   throw new Error(`${oracle} was not found`);
 }
 
-describe("a counterexample", () => {
+describe("a shrunk CRDT counterexample", () => {
   const { runner, schedule } = firstFailure("receive-ignores-wall", "HLC-RECEIVE");
   const found = runTask(shrinkAndDescribe(runner, schedule, "HLC-RECEIVE", true));
 
-  test("is told in a few steps, with what was expected and what was seen", () => {
+  test("lists its steps with the expected and the actual result", () => {
     expect(found.steps.map(({ text }) => text)).toEqual(["fra sends m0 (state) to cai", "cai receives m0 from fra"]);
     expect(found).toMatchObject({ eventsAfter: 2, failedAt: 1, region: 1 });
     expect(found).toMatchObject({
@@ -45,7 +45,7 @@ describe("a counterexample", () => {
     expect(found.values).toEqual(Array(2).fill("{counters: {}, fields: {}, sets: {}}"));
   });
 
-  test("has what a space-time diagram takes: messages with both ends, clocks, values", () => {
+  test("includes the message endpoints, clocks and values that a space-time diagram needs", () => {
     for (const step of found.steps) convergeStepSchema.parse(step);
     expect(found.steps[0]).toMatchObject({ kind: "send", region: 0, sent: [{ number: 0, from: 0, to: 1 }] });
     expect(found.steps[1]).toMatchObject({ kind: "deliver", region: 1, received: { number: 0, from: 0, to: 1 } });
@@ -53,23 +53,23 @@ describe("a counterexample", () => {
     expect(found.steps[0]).toMatchObject({ value: "{counters: {}, fields: {}, sets: {}}" });
   });
 
-  test("is the same, byte for byte, in a world that ran nothing before", () => {
+  test("is identical when a fresh runner produces it", () => {
     const fresh = firstFailure("receive-ignores-wall", "HLC-RECEIVE");
     const again = runTask(shrinkAndDescribe(fresh.runner, fresh.schedule, "HLC-RECEIVE", true));
     expect(JSON.stringify(again)).toBe(JSON.stringify(found));
   });
 
-  test("fails again when its own schedule runs", () => {
+  test("reproduces the same failure when replayed", () => {
     const replayed = runTask(describeRecording(runner.withSize(found.recording!.regions), found.recording!));
     expect(replayed).toEqual({ ...found, eventsBefore: 2 });
   });
 
-  test("is none when the schedule fails by another oracle", () => {
+  test("names the check that actually failed, even if shrinking was asked for another", () => {
     expect(runTask(shrinkAndDescribe(runner, schedule, "CAUSALITY", true)).oracle).toBe("HLC-RECEIVE");
   });
 });
 
-test("a step that throws is told as the last one", () => {
+test("a CRDT counterexample ends with the step that threw", () => {
   const { runner, schedule } = firstFailure("throws", "CRASH");
   const found = runTask(shrinkAndDescribe(runner, schedule, "CRASH", true));
   expect(found.steps).toHaveLength(7);
@@ -80,7 +80,7 @@ test("a step that throws is told as the last one", () => {
   });
 });
 
-test("a schedule that never came back is told up to the event that did not", () => {
+test("the counterexample of a hung CRDT adapter ends with the step that hung", () => {
   const { runner, schedule } = firstFailure("no-tombstone", "RESURRECTED");
   const told = runTask(unfinished(runner, schedule, false, 10, "did not return within 5000 ms"));
   expect(told.steps).toHaveLength(11);
@@ -91,10 +91,10 @@ test("a schedule that never came back is told up to the event that did not", () 
   expect(told).toMatchObject({ oracle: "CRASH", failedAt: 10, eventsBefore: 11, eventsAfter: 11 });
 });
 
-test("a schedule that does not come to that event any more is told as one in which nothing is wrong", () => {
+test("a CRDT hang is not reported if the rerun never reaches the step that hung", () => {
   const { runner, schedule } = firstFailure("no-tombstone", "RESURRECTED");
   const delivery = schedule.slice(0, HEADER + STRIDE);
   delivery.set([KIND.deliver, 0, 0, 0], HEADER);
-  // No message has been sent that could arrive.
+  // The delivery cannot happen, because no message has been sent.
   expect(runTask(unfinished(runner, delivery, false, 0, "did not return within 2 ms")).oracle).toBe("");
 });

@@ -23,20 +23,20 @@ const options: ExhaustiveOptions = { regions: 3, depth: 2, symmetry: true, alpha
 const whole = (changed: Partial<ExhaustiveOptions> = {}) =>
   searchPart(documentAdapter(), { ...options, ...changed, part: 0, parts: 1 });
 
-describe("an exhaustive search", () => {
-  test("runs the empty schedule and every single event once", () => {
+describe("an exhaustive CRDT search", () => {
+  test("runs the empty schedule and each one-event schedule at depth 1", () => {
     // set, increment, add, remove, four clock steps, four sends, restart: 13 in each of 3 regions.
     expect(whole({ depth: 1, symmetry: false }).schedules).toBe(1 + 39);
     expect(whole({ depth: 1 }).schedules).toBe(1 + 11);
   });
 
-  test("with the full alphabet, more keys and elements, decrements, deletions, losses and links too", () => {
+  test("adds more keys, decrements, deletions, data loss and partitions with the full event alphabet", () => {
     // 2 x (set, delete, add, remove), increment, decrement, four clock steps, four sends, restart, amnesia, one link.
     expect(whole({ depth: 1, symmetry: false, alphabet: "full" })).toMatchObject({ schedules: 1 + 63, failed: {} });
     expect(whole({ depth: 2, alphabet: "full" })).toMatchObject({ failed: {} });
   });
 
-  test("is the same whatever number of parts it is dealt to", () => {
+  test("covers the same number of schedules when split into five parts", () => {
     const parts = Array.from({ length: 5 }, (_, part) => searchPart(documentAdapter(), { ...options, part, parts: 5 }));
     const sum = (of: (report: (typeof parts)[number]) => number) =>
       parts.reduce((total, report) => total + of(report), 0);
@@ -46,7 +46,7 @@ describe("an exhaustive search", () => {
     expect(sum(({ prunedNames }) => prunedNames)).toBe(all.prunedNames);
   });
 
-  test("in slices is the same as in one go", () => {
+  test("gives the same report when paused and resumed repeatedly", () => {
     const search = new Search(documentAdapter(), { ...options, part: 0, parts: 1 });
     let slices = 1;
     let asked = 0;
@@ -55,7 +55,7 @@ describe("an exhaustive search", () => {
     expect(search.report()).toEqual(whole());
   });
 
-  test("its size is guessed beforehand, and the guess is near", async () => {
+  test("estimates its number of schedules to within 40%", async () => {
     const { schedules } = whole();
     const guess = await estimateSearch(documentAdapter(), options);
     expect(guess.schedules / schedules).toBeGreaterThan(0.7);
@@ -64,9 +64,8 @@ describe("an exhaustive search", () => {
 });
 
 /**
- * A small world of its own, to count by brute force: regions act, send to each other and receive. Events are named by
- * region, what they do, and for messages sender and number; two orders are the same when each can be made from the
- * other by swapping neighbours that touch different regions, unless one sends what the other receives.
+ * An event of a small reference model, used to count schedules by brute force. Two schedules are equivalent if they differ only by
+ * swapping adjacent events of different regions, other than a message's send and its receive.
  */
 interface Event extends Candidate {
   /** Sender and number of the message that is sent or received. */
@@ -116,7 +115,7 @@ function countNormal(depth: number, symmetry: boolean): number {
   return visit([], 0);
 }
 
-/** The classes of all schedules of a length, each told by its least member under reordering (and renaming). */
+/** Counts the equivalence classes of schedules of this length under reordering and, with `symmetry`, renaming of regions. */
 function countClasses(depth: number, symmetry: boolean): number {
   const classes = new Set<string>();
   const visit = (past: readonly Event[]): void => {
@@ -127,7 +126,7 @@ function countClasses(depth: number, symmetry: boolean): number {
   return classes.size;
 }
 
-/** Every region's own events in their order say which class a schedule is in. */
+/** Identifies a schedule's equivalence class by the sequence of events in each region. */
 const keyOf = (past: readonly Event[], rename = (region: number) => region): string =>
   Array.from({ length: REGIONS }, (_, region) =>
     past
@@ -150,12 +149,15 @@ const PERMUTATIONS = [
 const leastName = (past: readonly Event[]): string =>
   PERMUTATIONS.map((to) => keyOf(past, (region) => to[region]!)).sort()[0]!;
 
-describe("pruning, against counting by brute force", () => {
-  test.each([1, 2, 3, 4])("keeps exactly one order of each class of depth %i", (depth) => {
+describe("pruning of equivalent schedules, compared with brute force", () => {
+  test.each([1, 2, 3, 4])("keeps one schedule per class of equivalent event orders at depth %i", (depth) => {
     expect(countNormal(depth, false)).toBe(countClasses(depth, false));
   });
 
-  test.each([1, 2, 3])("keeps exactly one order and naming of each class of depth %i", (depth) => {
-    expect(countNormal(depth, true)).toBe(countClasses(depth, true));
-  });
+  test.each([1, 2, 3])(
+    "keeps one schedule per class of equivalent event orders and region renamings at depth %i",
+    (depth) => {
+      expect(countNormal(depth, true)).toBe(countClasses(depth, true));
+    },
+  );
 });

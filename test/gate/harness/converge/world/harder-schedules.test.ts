@@ -19,7 +19,7 @@ const counter = (load, more = {}) => ({
   ...more,
 });
 
-/** A counter that is a log of changes. `nameOf` tells changes apart, and `merge` takes those of a message. */
+/** A counter CRDT stored as a log of changes. `nameOf` gives each change its id, and `merge` applies a received log. */
 function logCounter({
   nameOf = ({ id, count }) => `${id}:${count}`,
   merge = (state, theirs) => void Object.assign(state, { log: union(state.log, theirs) }),
@@ -38,7 +38,7 @@ function logCounter({
   });
 }
 
-/** A client pushes `batch(outbox)`, and `keep` says what stays in its outbox after an answer. */
+/** A client-server counter. Clients upload `batch(outbox)`, and `keep` returns what stays in the outbox after a response. */
 function engine(batch, keep = (outbox, log) => union(log, outbox).slice(log.length)) {
   const load = ({ log, outbox = [], count = 0 }, { id, index }) => ({
     apply({ amount }) {
@@ -55,19 +55,19 @@ function engine(batch, keep = (outbox, log) => union(log, outbox).slice(log.leng
   return counter(load, { server: true });
 }
 
-test.each([1, 2, 10])("a client that pushes %i changes at a time passes", async (size) => {
+test.each([1, 2, 10])("a sync client that uploads %i changes per batch passes the convergence search", async (size) => {
   const { failed, traits } = await search(engine((outbox) => outbox.slice(0, size)));
   expect({ failed, sendsInParts: traits.sendsInParts }).toEqual({ failed: {}, sendsInParts: true });
 });
 
-test("a client that pushes two changes and then forgets the others fails", async () => {
+test("a sync client that clears its whole outbox after uploading one batch fails with LOST-UPDATE", async () => {
   const keep = (outbox, log) => (log.some(({ id }) => id === outbox[0]?.id) ? [] : outbox);
   const { failed, traits } = await search(engine((outbox) => outbox.slice(0, 2), keep));
   expect(traits.sendsInParts).toBeUndefined();
   expect(failed).toHaveProperty("LOST-UPDATE");
 });
 
-test("with copies, a replica that keeps the author of its save fails, and one that takes its new id passes", async () => {
+test("a replica cloned from another's saved state fails if it keeps the original's id, and passes if it uses its own", async () => {
   const keepsAuthor = logCounter({ nameOf: ({ author, count }) => `${author}:${count}` });
   expect((await search(keepsAuthor)).failed).toEqual({});
   expect((await search(logCounter({}), 60, undefined, { copies: true })).failed).toEqual({});
@@ -76,7 +76,7 @@ test("with copies, a replica that keeps the author of its save fails, and one th
   expect(replayRecording(keepsAuthor, failure.recording).oracle).toBe(failure.oracle);
 });
 
-test("with overlap, a receive that waits between reading and writing fails, and one that waits before passes", async () => {
+test("overlapping calls expose a receive() that awaits between its read and its write, but pass one that awaits first", async () => {
   const waiting = (isRacy) =>
     logCounter({
       async merge(state, theirs) {
@@ -98,8 +98,8 @@ test("with overlap, a receive that waits between reading and writing fails, and 
   expect((await replayRecording(waiting(false), failure.recording)).oracle).toBe("");
 });
 
-test("two equal concurrent operations are common in generator 3, and rare in generator 2", () => {
-  // Different changes of one replica have different names, unless their amount is one of the few that repeat.
+test("schedule generator 3 often produces identical concurrent operations, and generator 2 rarely does", () => {
+  // Changes whose amount is a multiple of 3 use it as their id, so identical concurrent changes collide.
   const byAmount = logCounter({
     nameOf: ({ id, count, amount }) => (amount % 3 === 0 && amount !== 0 ? `${amount}` : `${id}:${count}`),
   });

@@ -6,7 +6,7 @@ import { search } from "../../../../unit/harness/converge/search.ts";
 const union = (ours, theirs) => [...new Set([...ours, ...theirs])];
 const show = (log) => ({ stock: log.reduce((sum, { amount }) => sum + amount, 0) });
 
-/** Clients keep a change until an answer has it. The server writes its memory to disk when `isDue` says so, at a push. */
+/** Clients resend a change until a response contains it. On each upload, the server flushes to disk if `isDue` returns true. */
 function engine({ answers = "disk", shows = "memory", isDue = () => true, isPrompt = false, ...declared }) {
   const server = ({ clock }, disk) => {
     const state = { disk, memory: disk };
@@ -57,18 +57,18 @@ test.each([
   ["at the next push, and shows only its disk", { shows: "disk" }],
   ["at every fifth push", { isDue: ({ pushes }) => pushes % 5 === 0 }],
   ["a second after its last write", { isDue: ({ waitedMs }) => Math.abs(waitedMs) >= 1_000 }],
-])("a server that writes %s passes if it acknowledges only its disk", async (_, options) => {
+])("a sync server that flushes %s passes if it acknowledges only flushed writes", async (_, options) => {
   const { failed, traits } = await search(engine(options), 60);
   expect({ failed, writesLate: traits.writesLate }).toEqual({ failed: {}, writesLate: true });
 });
 
-test("a server that writes at once is held to that", async () => {
+test("a sync server that is observed or declared to flush immediately is not allowed delayed writes", async () => {
   const { failed, traits } = await search(engine({ isPrompt: true }), 30);
   expect({ failed, writesLate: traits.writesLate }).toEqual({ failed: {}, writesLate: undefined });
   expect((await search(engine({ writesLate: false }), 30)).failure).toBeDefined();
 });
 
-test("a server that acknowledges its memory fails, with the acknowledgement among the steps", async () => {
+test("a sync server that acknowledges unflushed writes fails, and the counterexample shows the acknowledgement", async () => {
   const early = engine({ answers: "memory" });
   const { failure } = await search(early, 30);
   expect(failure.steps.slice(0, 6).map(({ text }) => text)).toEqual([

@@ -8,7 +8,7 @@ import { counterValue, pnCounterType } from "../../../../../workloads/crdts/type
 import { pureAdapter } from "../../../../../workloads/crdts/types/pure-adapter.ts";
 import { documentAdapter, type Mistake } from "../../../../fixtures/converge/document.ts";
 
-/** Runs schedules until all of these oracles have spoken, or the budget is spent. */
+/** Runs schedules until every check in `until` has failed once, or the schedule budget is spent. */
 function search(adapter: CrdtAdapter, schedules: number, until: readonly string[] = ["never"]) {
   const runner = new Runner(adapter, { regions: 3, maxEvents: 60 });
   const kinds = possibleKinds(runner.world, true);
@@ -21,14 +21,14 @@ function search(adapter: CrdtAdapter, schedules: number, until: readonly string[
   return { found, runner };
 }
 
-describe("a correct document", () => {
+describe("150 random schedules on a correct document CRDT", () => {
   const { found, runner } = search(documentAdapter(), 150);
 
-  test("raises no alarm", () => {
+  test("report no failure", () => {
     expect(Object.fromEntries(found)).toEqual({});
   });
 
-  test("meets every kind of event it can", () => {
+  test("include every applicable kind of event", () => {
     const { coverage } = runner.world;
     const idle = Object.entries(coverage.histogram()).filter(([kind, count]) => count === 0 && kind !== "collect");
     expect(idle).toEqual([]);
@@ -36,7 +36,7 @@ describe("a correct document", () => {
     expect(coverage.deepSchedules).toBe(75);
   });
 
-  test("meets what a campaign should have met", () => {
+  test("reach every coverage goal that applies to this CRDT", () => {
     const counts = runner.world.coverage.sometimesCounts();
     const never = Object.keys(counts).filter((what) => counts[what] === 0);
     expect(never).toEqual([
@@ -51,7 +51,7 @@ describe("a correct document", () => {
   });
 });
 
-describe("a mistake is found by the oracle that belongs to it", () => {
+describe("a planted CRDT bug is detected by the expected checks", () => {
   const expected: Readonly<Record<Exclude<Mistake, "hangs">, readonly string[]>> = {
     "tie-keeps-local": ["NOT-COMMUTATIVE", "DIVERGED"],
     "wall-clock": ["HLC-REGRESSED"],
@@ -72,7 +72,7 @@ describe("a mistake is found by the oracle that belongs to it", () => {
   });
 });
 
-test("the same schedule gives the same failure, and one run leaves nothing behind for the next", () => {
+test("a reused CRDT schedule runner gives the same failures as a fresh one", () => {
   const adapter = documentAdapter("clock-not-saved");
   const options = { seed: 3, minEvents: 60, maxEvents: 60, pools: POOLS, regions: [3] };
   const fresh = (index: number) => {
@@ -86,7 +86,7 @@ test("the same schedule gives the same failure, and one run leaves nothing behin
   expect(Array.from({ length: 12 }, (_, index) => fresh(index))).toEqual(failures);
 });
 
-test("a replica without a function that every schedule needs is refused, with its name", () => {
+test("a CRDT replica that lacks a required method is rejected with the method's name", () => {
   const correct = documentAdapter() as CrdtAdapter;
   const create: CrdtAdapter["create"] = (context) =>
     Object.assign(correct.create(context), { save: undefined as never });
@@ -94,7 +94,7 @@ test("a replica without a function that every schedule needs is refused, with it
   expect(() => new Runner(adapter, { regions: 3, maxEvents: 10 })).toThrow("has no function save");
 });
 
-test("a value that is a Map, and no object with a property for each field, is named as such", () => {
+test("a replica whose value() returns a Map instead of a plain object gets an error that says so", () => {
   const correct = documentAdapter() as CrdtAdapter;
   const create: CrdtAdapter["create"] = (context) => {
     const replica = correct.create(context);
@@ -105,7 +105,7 @@ test("a value that is a Map, and no object with a property for each field, is na
   expect(found.get("CRASH")?.actual).toMatch(/^value\(\) returned Map/);
 });
 
-test("a register that shows 0 for -0, in every replica alike, has lost a write", () => {
+test("a register that turns -0 into 0 on every replica fails with LOST-UPDATE", () => {
   const adapter: CrdtAdapter = documentAdapter();
   const withoutSign = (replica: Replica): Replica => {
     const value = replica.value.bind(replica);
@@ -124,7 +124,7 @@ test("a register that shows 0 for -0, in every replica alike, has lost a write",
   expect(found.get("LOST-UPDATE")?.expected).toContain("-0");
 });
 
-test("a field that value() shows under another name is named", () => {
+test("a misspelt field in a replica's value() is reported with a suggestion", () => {
   const adapter = pureAdapter({ ...pnCounterType, show: (counter) => ({ cuont: counterValue(counter) }) });
   const { found } = search(adapter, 10, ["CRASH"]);
   expect([...found.keys()]).toEqual(["CRASH"]);
@@ -134,12 +134,12 @@ test("a field that value() shows under another name is named", () => {
   });
 });
 
-test("a counter of 32 bits loses increments, and counts none twice", () => {
+test("a counter CRDT that overflows 32 bits is reported only as LOST-UPDATE", () => {
   const adapter = pureAdapter({ ...pnCounterType, show: (counter) => ({ count: counterValue(counter) | 0 }) });
   expect([...search(adapter, 60).found.keys()]).toEqual(["LOST-UPDATE"]);
 });
 
-test("items of a list that changed places are named, and which stood first", () => {
+test("an ORDER failure names the two list items that swapped places and their earlier order", () => {
   const { found } = search(newestFirst, 200, ["ORDER"]);
   const { expected, actual } = found.get("ORDER")!;
   const [, first, second] = /^todo has ("\w") before ("\w"), the order that was shown earlier$/.exec(expected)!;
@@ -147,7 +147,7 @@ test("items of a list that changed places are named, and which stood first", () 
   expect(actual).toContain(second);
 });
 
-/** A list that shows what arrived last first: the order in which messages come decides. */
+/** A buggy list CRDT that prepends received items, so that its order depends on message arrival. */
 const newestFirst: CrdtAdapter<readonly unknown[], readonly unknown[]> = {
   name: "newest-first",
   style: "immutable",
@@ -174,16 +174,16 @@ function listReplica(items: readonly unknown[]): Replica<readonly unknown[], rea
   };
 }
 
-describe("a delta for a peer that knows something its sender has never seen", () => {
+describe("a delta CRDT that exports no delta", () => {
   test.each([["delta"], ["delta", "full"]] as const)(
-    "may be missing, and everything is sent instead: %s %s",
+    "passes if the peer's version is unknown to it, because the full state is sent instead (%s %s)",
     (...kinds) => {
       const { found } = search(loggedCounter(kinds, "unknown versions"), 150);
       expect(Object.fromEntries(found)).toEqual({});
     },
   );
 
-  test("is no excuse for a replica that keeps back what the peer lacks of a version that it does know", () => {
+  test("fails as DIVERGED if it does know the peer's version", () => {
     const { found } = search(loggedCounter(["delta", "full"], "all versions"), 2_000, ["DIVERGED"]);
     expect([...found.keys()]).toContain("DIVERGED");
   });
@@ -234,7 +234,7 @@ function unsigned(value: unknown): unknown {
 
 type Logged = { readonly id: string; readonly number: number; readonly amount: number };
 
-/** A counter that only sends operations, in a network that keeps the order of causes. */
+/** An operation-based counter that requires causal message delivery. */
 const causalCounter: CrdtAdapter<readonly Logged[], readonly Logged[]> = {
   name: "causal-counter",
   style: "immutable",
@@ -263,6 +263,6 @@ function logReplica(id: string, log: readonly Logged[]): Replica<readonly Logged
   };
 }
 
-test("messages that wait for each other in a causal network do not end a schedule as a divergence", () => {
+test("messages held back for causal delivery cause no false divergence", () => {
   expect([...search(causalCounter as never, 200).found.keys()]).toEqual([]);
 });

@@ -12,7 +12,7 @@ interface Task {
   run: () => void;
 }
 
-/** A model with a clock that the test moves, and clients that speak in lines. */
+/** Starts a simulated Redis with a manual clock, and clients that send commands as text. */
 function start(options: Partial<RedisModelOptions> = {}) {
   let nowMs = 1_000;
   const tasks = new Set<Task>();
@@ -40,7 +40,7 @@ function start(options: Partial<RedisModelOptions> = {}) {
         isClosed = true;
       },
     );
-    /** Sends a command, and gives what has come since the last time. */
+    /** Sends a command, and returns all replies received since the previous call. */
     const send = (command = "") => {
       const words = command.match(/"[^"]*"|\S+/g)?.map((word) => word.replaceAll('"', "")) ?? [];
       const bytes = words.map((word) => `$${word.length}\r\n${word}\r\n`).join("");
@@ -65,7 +65,7 @@ function start(options: Partial<RedisModelOptions> = {}) {
   };
 }
 
-test("a lock by SET NX PX is refused until its time is over", () => {
+test("simulated Redis refuses SET NX on a key until its PX expiry has passed", () => {
   const { connect, pass } = start();
   const { send } = connect();
   expect(send("SET lock a PX 100 NX")).toBe("+OK");
@@ -75,12 +75,15 @@ test("a lock by SET NX PX is refused until its time is over", () => {
   expect(send("SET lock b PX 100 NX")).toBe("+OK");
 });
 
-test.runIf(hasRedis)("random commands and scripts get the replies of a real Redis", async ({ skip }) => {
-  skip((await serverKind()) === undefined, "the model is not compared with this version of Redis");
-  await expect(compareModel({ seed: 1, commands: 15_000 })).resolves.toEqual([]);
-});
+test.runIf(hasRedis)(
+  "simulated Redis gives the same replies as real Redis to random commands and scripts",
+  async ({ skip }) => {
+    skip((await serverKind()) === undefined, "the model is not compared with this version of Redis");
+    await expect(compareModel({ seed: 1, commands: 15_000 })).resolves.toEqual([]);
+  },
+);
 
-test("the script by which most locks release and renew has the same effects without the interpreter", () => {
+test("simulated Redis's fast path for common lock scripts behaves like its Lua interpreter", () => {
   const ifOwner = (act: string, otherwise = "else return 0 ") =>
     `if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call(${act}) ${otherwise}end`;
   const scripts = [
@@ -103,7 +106,7 @@ test("the script by which most locks release and renew has the same effects with
       }),
     );
   };
-  // With a comment it is another script, and goes to the interpreter.
+  // A trailing comment defeats the fast path, so that the script runs in the interpreter.
   for (const script of scripts) {
     expect(ownerScript(script)).toBeDefined();
     expect(ownerScript(`${script} --`)).toBeUndefined();
@@ -111,13 +114,13 @@ test("the script by which most locks release and renew has the same effects with
   }
 });
 
-test("the clock that a client asks for is the server's own", () => {
+test("simulated Redis answers TIME from its virtual clock", () => {
   const { connect, pass } = start();
   pass(234);
   expect(connect().send("TIME")).toBe("*2 $1 1 $6 234000");
 });
 
-test("a reader that waits gets the first entry, or nothing when its time is over", () => {
+test("a blocking read on simulated Redis returns the first new entry, or nil at its timeout", () => {
   const { connect, pass } = start();
   const reader = connect();
   const writer = connect();
@@ -132,12 +135,12 @@ test("a reader that waits gets the first entry, or nothing when its time is over
   expect(reader.send()).toBe("*-1");
 });
 
-test("what a newer client asks at first, Redis 7.0 does not know, and the client goes on", () => {
+test("simulated Redis rejects CLIENT MAINT_NOTIFICATIONS as an unknown subcommand, as Redis 7.0 does", () => {
   const { send } = start().connect();
   expect(send("CLIENT MAINT_NOTIFICATIONS ON")).toBe("-ERR unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP.");
 });
 
-test("one of two clients that wait gets the item, and the other waits on", () => {
+test("simulated Redis gives a pushed item to the first of two clients blocked in BRPOP", () => {
   const { connect } = start();
   const [first, second, writer] = [connect(), connect(), connect()];
   first.send("BRPOP list 0");
@@ -149,7 +152,7 @@ test("one of two clients that wait gets the item, and the other waits on", () =>
   expect(second.send()).toBe("*2 $4 list $1 b");
 });
 
-test("a message goes to those who hear its channel, from a script too", () => {
+test("simulated Redis delivers PUBLISH to channel and pattern subscribers, even from a script", () => {
   const { connect } = start();
   const [listener, other, writer] = [connect(), connect(), connect()];
   expect(listener.send("SUBSCRIBE released")).toBe("*3 $9 subscribe $8 released :1");
@@ -161,7 +164,7 @@ test("a message goes to those who hear its channel, from a script too", () => {
   expect(listener.send("GET k")).toContain("only (P|S)SUBSCRIBE");
 });
 
-test("a transaction is refused when a watched key has changed or expired", () => {
+test("simulated Redis aborts EXEC if a watched key has changed or expired", () => {
   const { connect, pass } = start();
   const [holder, other] = [connect(), connect()];
   other.send("SET lock a PX 10");
@@ -178,7 +181,7 @@ test("a transaction is refused when a watched key has changed or expired", () =>
   expect(other.send("GET lock")).toBe("$1 b");
 });
 
-test("a change of a stream's groups is none for a transaction that watches the stream", () => {
+test("simulated Redis does not abort EXEC when only a watched stream's consumer groups change", () => {
   const { send } = start().connect();
   send("XADD jobs 1-1 job one");
   send("XGROUP CREATE jobs workers 0");
@@ -191,7 +194,7 @@ test("a change of a stream's groups is none for a transaction that watches the s
   expect(send("EXEC")).toBe("*1 :1");
 });
 
-test("who reads again what it has not acknowledged gets one more delivery, from now on", () => {
+test("rereading a pending stream entry in simulated Redis raises its delivery count and resets its idle time", () => {
   const { connect, pass } = start();
   const { send } = connect();
   send("XADD jobs 1-1 job one");
@@ -204,7 +207,7 @@ test("who reads again what it has not acknowledged gets one more delivery, from 
   expect(send("XAUTOCLAIM jobs workers you 50 - JUSTID")).toBe("*3 $3 0-0 *0 *0");
 });
 
-test("a command that is refused is not told to those who monitor", () => {
+test("simulated Redis does not report rejected commands to monitors", () => {
   const { model, connect, heard } = start();
   const { send } = connect();
   model.refusal = (name) => (name === "set" ? "OOM command not allowed when used memory > 'maxmemory'." : undefined);
@@ -213,7 +216,7 @@ test("a command that is refused is not told to those who monitor", () => {
   expect(heard).toEqual(["client:1 EVAL", "lua get"]);
 });
 
-test("a script that has written goes on under a lack of memory, as in Redis 7.0", () => {
+test("a script that has already written may keep writing when simulated Redis is out of memory, as in Redis 7.0", () => {
   const { model, connect } = start();
   const { send } = connect();
   send("SET old a");
@@ -225,13 +228,13 @@ test("a script that has written goes on under a lack of memory, as in Redis 7.0"
   expect(send("XGROUP CREATE stream g 0 MKSTREAM")).toBe("-OOM");
 });
 
-test("without free memory, a client can subscribe, as in Redis 7.0", () => {
+test("simulated Redis allows SUBSCRIBE when it is out of memory, as Redis 7.0 does", () => {
   const needsMemory = (name: string) => commandHasFlag(name, "denyoom");
   expect(["subscribe", "psubscribe", "get", "del"].filter(needsMemory)).toEqual([]);
   expect(["set", "eval", "xadd"].filter(needsMemory)).toEqual(["set", "xadd"]);
 });
 
-test("a transaction with a command that is refused is discarded, as Redis 7.0 does", () => {
+test("simulated Redis discards a transaction that contains a rejected command, as Redis 7.0 does", () => {
   const { model, connect } = start();
   const { send } = connect();
   const oom = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -249,7 +252,7 @@ test("a transaction with a command that is refused is discarded, as Redis 7.0 do
   expect(send("GET lock")).toBe("$1 a");
 });
 
-test("a restart closes the connections, and forgets keys when it is told to", () => {
+test("restarting simulated Redis closes its connections, and can lose recent writes or all keys", () => {
   const { model, connect, pass } = start();
   const client = connect();
   client.send("SET old a");
@@ -278,7 +281,7 @@ test.each([
   ["CONFIG SET requirepass a", "CONFIG SET requirepass"],
   [`EVAL "return redis.pcall('pfadd', 'k', 1)" 0`, "PFADD"],
   [`EVAL "return redis.pcall('blpop', 'k', 0)" 0`, "BLPOP in a script"],
-])("%s is a gap of the model: it is thrown, or reported and answered with an error", (command, what) => {
+])("simulated Redis reports %s as unsupported, by throwing or through onGap", (command, what) => {
   const thrower = start().connect();
   thrower.send("SET lock a");
   expect(() => thrower.send(command)).toThrow(expect.objectContaining({ code: "NOT_SIMULATED", what }));
@@ -294,11 +297,11 @@ test.each([
   ["constructor", "-ERR unknown command 'constructor', with args beginning with: "],
   ["SET lock a IFSAME b", "-ERR syntax error"],
   ["SET IFDEQ IFDEQ", "+OK"],
-])("%s is no gap", (command, reply) => {
+])("simulated Redis answers %s as real Redis would, without reporting it as unsupported", (command, reply) => {
   expect(start().connect().send(command)).toBe(reply);
 });
 
-test("the observer learns who sent each command, and which ones changed a key", () => {
+test("simulated Redis reports each command's sender and each key change to its observers", () => {
   const seen: string[] = [];
   const { model, connect } = start({
     onCommand: ({ sender, client, words }) => seen.push(`${sender} ${client} ${words[0]}`),
@@ -320,7 +323,7 @@ test("the observer learns who sent each command, and which ones changed a key", 
   expect(effect("FCALL give 1 k a")).toBe(":1, client:1 lua DELIFEQ, k=undefined until undefined");
 });
 
-test("each server has its own variables of a library, and keeps the library over a restart", () => {
+test("each simulated Redis has its own function library state, and keeps the library across a restart", () => {
   const load = `FUNCTION LOAD "#!lua name=l\nlocal n = 0 redis.register_function('count', function() n = n + 1 return n end)"`;
   const [one, other] = [start(), start()];
   for (const server of [one, other]) server.connect().send(load);
@@ -329,7 +332,7 @@ test("each server has its own variables of a library, and keeps the library over
   expect(one.connect().send("FUNCTION STATS")).toContain("libraries_count :1");
 });
 
-test("a script with flags is refused before it starts, unless they allow it", () => {
+test("simulated Redis enforces the allow-oom and no-writes script flags before a script starts", () => {
   const { send } = start().connect();
   const script = (flags: string) => send(`EVAL "#!lua flags=${flags}\nreturn redis.call('exists', 'k')" 0`);
   send("CONFIG SET maxmemory 1");
@@ -339,7 +342,7 @@ test("a script with flags is refused before it starts, unless they allow it", ()
   expect(["allow-oom", "no-writes"].map((flags) => script(flags).slice(0, 9))).toEqual(["-READONLY", ":0"]);
 });
 
-test("SORT compares numbers, unless it is told to compare text", () => {
+test("simulated Redis sorts numerically in SORT, and rejects non-numeric items", () => {
   const { send } = start().connect();
   send("RPUSH l 10 9 -1.5");
   expect([send("SORT l"), send("SORT l DESC LIMIT 1 1")]).toEqual(["*3 $4 -1.5 $1 9 $2 10", "*1 $1 9"]);
@@ -347,14 +350,14 @@ test("SORT compares numbers, unless it is told to compare text", () => {
   expect(send("SORT l")).toBe("-ERR One or more scores can't be converted into double");
 });
 
-test("a pattern with many stars needs no exponential time", () => {
+test("simulated Redis matches a KEYS pattern with many stars without exponential backtracking", () => {
   const { send } = start().connect();
   send(`SET ${"a".repeat(200)} 1`);
   expect(send(`KEYS ${"a*".repeat(60)}b`)).toBe("*0");
   expect(send(`KEYS ${"a*".repeat(60)}a`)).toMatch(/^\*1 /);
 });
 
-test("SCAN comes in pages, and gives each key that stays exactly once while others come and go", () => {
+test("SCAN on simulated Redis returns each unchanged key exactly once while other keys are added and deleted", () => {
   const { send } = start().connect();
   const staying = Array.from({ length: 300 }, (_, at) => `stays:${at}`);
   for (const key of staying) send(`MSET ${key} 1 ${key.replace("stays", "goes")} 1`);
@@ -371,7 +374,7 @@ test("SCAN comes in pages, and gives each key that stays exactly once while othe
   expect(pages).toBeGreaterThan(10);
 });
 
-test("a key that nobody reads is announced when it expires", () => {
+test("simulated Redis publishes an expired event even if the key is never read", () => {
   const { connect, pass } = start();
   const [listener, writer] = [connect(), connect()];
   writer.send("CONFIG SET notify-keyspace-events Ex");
@@ -383,7 +386,7 @@ test("a key that nobody reads is announced when it expires", () => {
   expect(listener.send()).toBe("*3 $7 message $22 __keyevent@0__:expired $7 session");
 });
 
-test("CLIENT PAUSE WRITE holds back writes until its time is over", () => {
+test("CLIENT PAUSE WRITE on simulated Redis delays writes, but not reads, until its timeout", () => {
   const { connect, pass } = start();
   const [admin, writer] = [connect(), connect()];
   admin.send("CLIENT PAUSE 100 WRITE");
@@ -393,7 +396,7 @@ test("CLIENT PAUSE WRITE holds back writes until its time is over", () => {
   expect(writer.send()).toBe("+OK");
 });
 
-test("commands may arrive byte by byte, and bytes that are not RESP close the connection", () => {
+test("simulated Redis parses commands that arrive byte by byte, and closes the connection on a protocol error", () => {
   const { model } = start();
   let got = "";
   const connection = model.connect(
@@ -406,20 +409,25 @@ test("commands may arrive byte by byte, and bytes that are not RESP close the co
   expect(got).toBe("$3\r\na\r\n\r\n+PONG\r\n+PONG\r\n-ERR Protocol error: invalid bulk length\r\nclosed");
 });
 
-test.runIf(hasRedis)("the model has every command of a real server, or names it as a gap", async ({ skip }) => {
-  skip((await serverKind()) === undefined, "the model is not compared with this version of Redis");
-  const send = (command: string) =>
-    start({ onGap() {} })
-      .connect()
-      .send(command);
-  const names = (await commandsOfServer()).filter((name, _, all) => !all.some((one) => one.startsWith(`${name}|`)));
-  const unknown = names.filter((name) => /^-ERR unknown (sub)?command '/.test(send(`${name.replace("|", " ")} 1 2 3`)));
-  expect(names.length).toBeGreaterThan(200);
-  // Clients send these two when they connect, and go on after the error.
-  expect(unknown.filter((name) => !/^client.(setinfo|capa)$/.test(name))).toEqual([]);
-});
+test.runIf(hasRedis)(
+  "simulated Redis either implements each real Redis command or reports it as unsupported",
+  async ({ skip }) => {
+    skip((await serverKind()) === undefined, "the model is not compared with this version of Redis");
+    const send = (command: string) =>
+      start({ onGap() {} })
+        .connect()
+        .send(command);
+    const names = (await commandsOfServer()).filter((name, _, all) => !all.some((one) => one.startsWith(`${name}|`)));
+    const unknown = names.filter((name) =>
+      /^-ERR unknown (sub)?command '/.test(send(`${name.replace("|", " ")} 1 2 3`)),
+    );
+    expect(names.length).toBeGreaterThan(200);
+    // Clients send these two when they connect, and go on after the error.
+    expect(unknown.filter((name) => !/^client.(setinfo|capa)$/.test(name))).toEqual([]);
+  },
+);
 
-test("a command with random arguments gets a reply, and throws nothing", () => {
+test("simulated Redis never throws on a command with random arguments", () => {
   const draw = createDraw(1);
   const words =
     `s l h t z x g 0 1 2 -1 1.5 1-1 * $ > + - (1 [a "" __proto__ 1e400 9223372036854775807 -9223372036854775807

@@ -26,8 +26,8 @@ const add = (set: SetState, region: string, element: string) =>
 const remove = (set: SetState, region: string, element: string) =>
   applyChange(deltaSet, set, region, removeChange(set.state, element));
 
-describe("deltas", () => {
-  it("refuse to be joined where something before them is missing", () => {
+describe("CRDT deltas", () => {
+  it("are rejected if an earlier delta is missing", () => {
     const one = add(emptyDeltaState(deltaSet), "fra", "x");
     const two = add(one, "fra", "y");
     const second = ownDelta(deltaSet, two, "fra", 2, 2);
@@ -41,7 +41,7 @@ describe("deltas", () => {
     expect(receiveDelta(deltaSet, two, first)).toBe(two);
   });
 
-  it("carry sums, so that a counter's change may be joined twice", () => {
+  it("carry totals, so that merging a counter's delta twice is idempotent", () => {
     let counter = emptyDeltaState(deltaCounter);
     for (const delta of [10, -2])
       counter = applyChange(deltaCounter, counter, "cai", counterChange(counter.state, "cai", delta));
@@ -55,13 +55,13 @@ describe("deltas", () => {
     expect(counterValue(joined)).toBe(8);
   });
 
-  it("hold nothing for a peer that knows everything", () => {
+  it("are not produced for a peer that is up to date", () => {
     const set = add(emptyDeltaState(deltaSet), "fra", "x");
     expect(deltaSince(deltaSet, set, set.version)).toBeUndefined();
     expect(ownDelta(deltaSet, set, "cai", 1, 1)).toBeUndefined();
   });
 
-  it("lead to the state that whole states lead to", () => {
+  it("converge to the same state as full-state merges", () => {
     const regions = ["cai", "fra", "iad"];
     const step = fc.record({
       kind: fc.constantFrom("add", "remove", "delta", "state", "own"),
@@ -89,7 +89,7 @@ describe("deltas", () => {
             expect(received === "GAP").toBe(
               !dominates(receiver.version, delta.upTo) && !dominates(receiver.version, delta.after),
             );
-            // Joined where it fits, it is less than the whole state: told again below, so that both sides agree.
+            // One delta carries less than the full state, so merge the full state as well to keep both runs comparable.
             if (received !== "GAP") byDelta[to] = received;
             byDelta[to] = mergeDeltaStates(deltaSet, byDelta[to] as SetState, sender);
             byState[to] = mergeDeltaStates(deltaSet, byState[to] as SetState, byState[at] as SetState);

@@ -36,8 +36,8 @@ const remove = (set: SetState, region: string, element: string) =>
 const receive = (set: SetState, operations: readonly LoggedOperation<SetOperation>[]) =>
   receiveOperations(set, setEffect, operations);
 
-describe("operations", () => {
-  it("wait for their causes: a remove that arrives before its add", () => {
+describe("the operations of an operation-based CRDT", () => {
+  it("are buffered until their dependencies arrive, as for a remove that precedes its add", () => {
     const added = add(empty, "fra", "x");
     const removed = remove(receive(empty, added.log), "cai", "x");
     const early = receive(empty, ownOperations(removed, "cai", 1, 1));
@@ -57,7 +57,7 @@ describe("operations", () => {
     expect(opCounterValue(elsewhere.state)).toBe(3);
   });
 
-  it("reset what was seen and nothing else", () => {
+  it("reset only the counter increments that the resetting replica had seen", () => {
     const start = issue(emptyCounter, counterEffect, "fra", incrementOperation(5));
     const cairo = receiveOperations(emptyCounter, counterEffect, start.log);
     const reset = issue(cairo, counterEffect, "cai", resetOperation(cairo.state, cairo.version));
@@ -71,7 +71,7 @@ describe("operations", () => {
     expect(() => incrementOperation(0.5)).toThrow(TypeError);
   });
 
-  it("lead to the same state in any order, with repetitions", () => {
+  it("converge to the same state in any delivery order, even with duplicates", () => {
     const step = fc.record({ add: fc.boolean(), at: fc.nat(2), from: fc.nat(2), element: fc.constantFrom("x", "y") });
     fc.assert(
       fc.property(fc.array(step, { maxLength: 15 }), fc.infiniteStream(fc.nat()), (steps, picks) => {
@@ -99,7 +99,10 @@ describe("operations", () => {
   });
 });
 
-it.each([opCounterType, opSetType])("$name passes on what waits for its causes, and says so", (type) => {
-  const runner = new ChunkRunner(pureAdapter(type), { seed: 7, regions: 3, ops: 60, mode: "fuzz" });
-  expect(runner.run({ first: 2_000, stride: 1, count: 60 }).found.counts).toEqual({});
-});
+it.each([opCounterType, opSetType])(
+  "the CRDT $name, which forwards buffered out-of-order operations, passes the convergence search",
+  (type) => {
+    const runner = new ChunkRunner(pureAdapter(type), { seed: 7, regions: 3, ops: 60, mode: "fuzz" });
+    expect(runner.run({ first: 2_000, stride: 1, count: 60 }).found.counts).toEqual({});
+  },
+);

@@ -7,22 +7,22 @@ const node = (script: string) => processAdapter({ command: [process.execPath, "-
 const answers = (results: string) =>
   `require("readline").createInterface({ input: process.stdin }).on("line", (line) => console.log(JSON.stringify(JSON.parse(line).map(([name]) => (${results})))))`;
 
-describe("a process", () => {
-  test("that does not exist, or ends at once, is told by its command", () => {
+describe("a CRDT adapter that runs in a child process", () => {
+  test("reports a command that does not exist or exits immediately", () => {
     expect(() => processAdapter({ command: ["no-such-program-here"] })).toThrow(
       /\(no-such-program-here\) could not be started/,
     );
     expect(() => node("process.exit(3)")).toThrow(/ended$/);
   });
 
-  test("that says nothing of itself, or no JSON, is refused with its words", () => {
+  test("rejects an invalid handshake or a reply that is not JSON", () => {
     expect(() => node(answers("({})"))).toThrow(/sent an invalid description: name/);
     expect(() => node('process.stdin.once("data", () => console.log("hello?"))')).toThrow(
       /answered hello\?, which is not an array of 1 results/,
     );
   });
 
-  test("that answers with an error throws it", () => {
+  test("throws the error that the child process replies with", () => {
     const hello = '{ name: "x", fields: [{ name: "n", type: "counter" }], encodings: [{ name: "s", kind: "full" }] }';
     const adapter = node(answers(`name === "hello" ? ${hello} : { error: "ValueError: no luck" }`));
     expect(adapter.name).toBe("x");
@@ -30,7 +30,7 @@ describe("a process", () => {
   });
 });
 
-test("the id of the replicas' process is forgotten once that process has ended", async () => {
+test("an adapter's child process id is cleared once the process exits", async () => {
   const cells = new Int32Array(new SharedArrayBuffer(8));
   setChildPidCell(cells, 1);
   const pipe = new LinePipe(["sh", "-c", "read line"], undefined);
@@ -50,7 +50,7 @@ test("the id of the replicas' process is forgotten once that process has ended",
   }
 });
 
-test("a process that could not be started gets no signal", () => {
+test("an adapter's child process is not signalled if it failed to start", () => {
   const kill = vi.spyOn(ChildProcess.prototype, "kill").mockReturnValue(true);
   onTestFinished(() => kill.mockRestore());
   expect(() => new LinePipe(["./no-such-program"], undefined).ask("[]")).toThrow("could not be started");

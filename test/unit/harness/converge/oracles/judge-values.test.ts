@@ -7,7 +7,7 @@ import { pureAdapter } from "../../../../../workloads/crdts/types/pure-adapter.t
 
 const ERASED = "(erased)";
 
-/** Each node below the one to which it was put last. Of a circle, the node that was put last stands at the top. */
+/** Returns each tree node's latest parent. A cycle is broken by making its most recently moved node a root. */
 function showFolders({ log }: Outline): Map<string, string> {
   const order = log.filter(({ field }) => field === "folders");
   const parents = new Map(order.map(({ kind, value, below }) => [String(value), kind === "erase" ? ERASED : below]));
@@ -50,7 +50,7 @@ const give = (region: "fra" | "cai", message: number): RecordedStep[] => [
   { event: "deliver", message },
 ];
 
-test("a tree that cuts a circle of concurrent moves open at the top is not accused", () => {
+test("a tree CRDT may break a cycle of concurrent moves by making one node a root", () => {
   const steps = [
     put("fra", "insert", "n0", ""),
     put("fra", "insert", "n1", "n0"),
@@ -65,7 +65,7 @@ test("a tree that cuts a circle of concurrent moves open at the top is not accus
   expect(told.values).toEqual(Array(2).fill(expect.stringContaining('"n1": ""')));
 });
 
-test("a node that was put below an erased one at the same time may move to the top", () => {
+test("a tree CRDT may make a node a root if its parent was concurrently deleted", () => {
   const showOrphans = (outline: Outline) => {
     const shown = showFolders(outline);
     if (!shown.has("n0")) for (const { value, below } of outline.log) if (below === "n0") shown.set(String(value), "");
@@ -86,7 +86,7 @@ test("a node that was put below an erased one at the same time may move to the t
   expect(replay(keepsOrphans, steps)).toMatchObject({ oracle: "", values: Array(2).fill('{folders: Map{"n1": ""}}') });
 });
 
-test("a node that stays when the one above it is erased is named as what must go", () => {
+test("a tree CRDT that keeps a deleted node's child fails as RESURRECTED, and the finding names both nodes", () => {
   const withoutErased = ({ log }: Outline) => {
     const parents = new Map(log.map(({ value, below }) => [String(value), below]));
     for (const { kind, value } of log) if (kind === "erase") parents.delete(String(value));

@@ -5,7 +5,7 @@ import { runTask } from "../../../../../harness/converge/task.ts";
 import { Runner } from "../../../../../harness/converge/world/runner.ts";
 import { documentAdapter } from "../../../../fixtures/converge/document.ts";
 
-/** Copies of the replicas of a world in which region 0 did something that region 1 has not heard of. */
+/** Creates ReplicaCopies after region 0 has applied an operation that region 1 has not received. */
 function copiesOfWorld() {
   const runner = new Runner(documentAdapter(), { regions: 3, maxEvents: 1 });
   const schedule = Int32Array.from([...new Array(HEADER).fill(0), KIND.operation, 0, 0, 0]);
@@ -13,7 +13,7 @@ function copiesOfWorld() {
   return new ReplicaCopies(runner.world, false);
 }
 
-test("what one law asked of a replica, the next is given again", () => {
+test("ReplicaCopies caches a replica's exported messages between merge law checks", () => {
   const copies = copiesOfWorld();
   const encoding = copies.encodings[0] as string;
   expect(runTask(copies.full(copies.original(0)))).toBe(runTask(copies.full(copies.original(0))));
@@ -21,7 +21,7 @@ test("what one law asked of a replica, the next is given again", () => {
   expect(runTask(copies.full(runTask(copies.copy(0))))).not.toBeUndefined();
 });
 
-test("a copy that took one message and was only looked at serves once more, for the same message", () => {
+test("ReplicaCopies.copyAfter reuses a copy once, and only for the same replica and message", () => {
   const copies = copiesOfWorld();
   const message = runTask(copies.full(copies.original(0)));
   const copy = runTask(copies.copyAfter(1, message));
@@ -34,6 +34,6 @@ test("a copy that took one message and was only looked at serves once more, for 
   expect(runTask(copies.copyAfter(1, message))).not.toBe(copy);
 });
 
-test("no copy has taken a message that there is not", () => {
+test("ReplicaCopies.copyAfter returns undefined if there is no message", () => {
   expect(runTask(copiesOfWorld().copyAfter(1, undefined))).toBeUndefined();
 });

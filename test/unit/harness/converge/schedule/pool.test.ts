@@ -8,13 +8,13 @@ const fields: Field[] = [
   { name: "sets", type: "set", conflict: "add-wins", keys: ["tags"], elements: ["x", "y", "é"] },
 ];
 
-test("pool 0 is the simplest: the first key, the first element", () => {
+test("the first key pool for CRDT schedules has only each field's first key and element", () => {
   const { groups, cells } = makePool({ fields }, 0);
   expect(groups.map(({ label }) => label)).toEqual(["fields.a", "total", "sets.tags"]);
   expect(cells.map(({ element }) => element)).toEqual(["", "", "x"]);
 });
 
-test("pools stay small, differ, and together use the whole domain", () => {
+test("the key pools for CRDT schedules are small, and together cover every key and element", () => {
   const pools = Array.from({ length: POOLS }, (_, number) => makePool({ fields }, number));
   for (const { groups, cells } of pools) {
     expect(groups.length).toBeLessThanOrEqual(4);
@@ -29,7 +29,7 @@ test("pools stay small, differ, and together use the whole domain", () => {
   expect(elements).toEqual(new Set(["", "x", "y", "é"]));
 });
 
-test("a key that every object has by birth is no plain key", () => {
+test("a key pool marks inherited property names such as __proto__ as not plain keys", () => {
   const pools = Array.from({ length: POOLS }, (_, number) => makePool({ fields }, number));
   for (const { groups } of pools) for (const { key, plainKey } of groups) expect(plainKey).toBe(key !== "__proto__");
 });

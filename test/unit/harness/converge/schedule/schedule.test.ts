@@ -18,15 +18,15 @@ const options: GeneratorOptions = {
   regions: [3],
 };
 
-/** Of schedules for two regions. */
+/** Decodes the events of a two-region schedule. */
 const eventsOf = (schedule: Int32Array) =>
   Array.from({ length: eventCount(schedule) }, (_, event) => {
     const at = HEADER + event * STRIDE;
     return { kind: schedule[at], region: schedule[at + 1]! % 2 };
   });
 
-describe("schedules", () => {
-  test("are the same for the same seed and index, whatever was made before", () => {
+describe("generated CRDT schedules", () => {
+  test("depend only on the seed and index, not on earlier schedules", () => {
     const one = new Generator(options);
     for (let index = 0; index < 50; index++) one.generate(index);
     const late = Array.from(one.generate(1_000_000));
@@ -40,7 +40,7 @@ describe("schedules", () => {
     expect(new Set(texts).size).toBe(16);
   });
 
-  test("have between the least and the most events, and only kinds that are possible", () => {
+  test("respect minEvents and maxEvents, and use only the allowed event kinds", () => {
     const generator = new Generator({ ...options, kinds: new Set(["operation", "send", "deliver"]) });
     const lengths = new Set<number>();
     const kinds = new Set<number>();
@@ -54,7 +54,7 @@ describe("schedules", () => {
     expect([...kinds].sort()).toEqual([KIND.operation, KIND.send, KIND.deliver].sort());
   });
 
-  test("sometimes have a region that only reads, and comes back from an early backup at the end", () => {
+  test("sometimes include a read-only region that is finally restored from an early backup", () => {
     const generator = new Generator({ ...options, regions: [2] });
     const readers = Array.from({ length: 200 }, (_, index) => {
       const events = eventsOf(generator.generate(index));
@@ -69,7 +69,7 @@ describe("schedules", () => {
     expect(readers.filter(Boolean).length).toBeGreaterThan(20);
   });
 
-  test("hold every kind", () => {
+  test("cover every event kind within 500 schedules", () => {
     const kinds = new Set<number>();
     const generator = new Generator(options);
     for (let index = 0; index < 500; index++) {

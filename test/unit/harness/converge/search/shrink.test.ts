@@ -25,15 +25,15 @@ const noise = Array.from({ length: 60 }, (): RecordedStep => ({ event: "clock", 
 const restart: RecordedStep = { event: "restart", region: "iad", without: "clock" };
 const hasRestart = ({ steps }: Recording) => steps.some(({ event }) => event === "restart");
 
-describe("shrink", () => {
-  test("keeps only the steps that matter, in their simplest form, in the first regions", () => {
+describe("shrinking a CRDT counterexample", () => {
+  test("keeps only the necessary steps, and moves them to the first regions", () => {
     const failing = recording([...noise.slice(0, 30), restart, ...noise.slice(30)]);
     expect(shrunk(failing, hasRestart)).toEqual(
       recording([{ event: "restart", region: "fra" }], { regions: 2, finish: 0, random: 0 }),
     );
   });
 
-  test("leaves out two steps that only go together", () => {
+  test("removes a pair of steps that can only be removed together", () => {
     const failing = recording([
       { event: "cut", region: "fra", to: "cai" },
       { event: "collect", region: "fra" },
@@ -44,7 +44,7 @@ describe("shrink", () => {
     expect(steps).toEqual([{ event: "collect", region: "fra" }]);
   });
 
-  test("leaves out a message together with its delivery, and others keep their meaning", () => {
+  test("removes a message with its delivery, without renumbering other messages", () => {
     const send = (message: number): RecordedStep => ({
       event: "send",
       region: "fra",
@@ -60,7 +60,7 @@ describe("shrink", () => {
     ]);
   });
 
-  test("writes the simplest values to the first keys", () => {
+  test("replaces keys and values with the simplest ones", () => {
     const set = { event: "operation", region: "fra", kind: "set", field: "map" } as const;
     const failing = recording([{ ...set, key: "c", value: { $: "NaN" } }], { cells: [["map", "c", ""]] });
     const result = shrunk(failing, ({ steps }) => steps.length === 1);
@@ -68,7 +68,7 @@ describe("shrink", () => {
     expect(result.cells).toEqual([["map", "a", ""]]);
   });
 
-  test("brings many operations to one region, with amounts of 1", () => {
+  test("moves increments to one region and reduces their amounts to 1", () => {
     const increment = { event: "operation", kind: "increment", field: "count" } as const;
     const failing = recording(
       [-27, 0, 9].map((amount, at) => ({ ...increment, region: ["iad", "fra", "cai"][at]!, amount })),
@@ -77,7 +77,7 @@ describe("shrink", () => {
     expect(result.steps).toEqual(Array.from({ length: 3 }, () => ({ ...increment, region: "fra", amount: 1 })));
   });
 
-  test("gives a recording that still fails, to which nothing smaller is, and the same one every time", () => {
+  test("deterministically gives a minimal schedule that still fails", () => {
     const step = fc.constantFrom<RecordedStep>(
       ...noise.slice(0, 1),
       restart,
@@ -95,7 +95,7 @@ describe("shrink", () => {
     );
   });
 
-  test("ends early with what it has, and says so", () => {
+  test("returns its best result so far and sets wasCutShort when stopped early", () => {
     const failing = recording([...noise, restart]);
     const early = shrink(failing, { fields, stillFails: hasRestart, isOver: (runs) => runs >= 3 });
     expect(early.wasCutShort).toBe(true);

@@ -6,7 +6,7 @@ import type { RecordedStep, Recording } from "../../../../../harness/converge/wo
 
 type Entries = Readonly<Record<string, number>>;
 
-/** A log of increments, of which one function is replaced. Correct without that. */
+/** A correct counter CRDT stored as a log of increments. `changed` overrides its methods to plant a bug. */
 function log(changed: (replica: Replica<Entries, Entries>, id: string) => object = () => ({})): CrdtAdapter {
   const replica = (id: string, saved: Entries): Replica<Entries, Entries> => {
     let entries = saved;
@@ -59,7 +59,7 @@ const run = (adapter: CrdtAdapter, steps: RecordedStep[], more: Partial<Recordin
     ...more,
   });
 
-test("a message that could not be made is told with the replica that would have received it", () => {
+test("a counterexample names the intended receiver even if export() throws", () => {
   const throwing = log(() => ({
     export() {
       throw new Error("no");
@@ -69,7 +69,7 @@ test("a message that could not be made is told with the replica that would have 
   expect(steps.map(({ text }) => text)).toEqual(["fra sends m0 (state) to cai"]);
 });
 
-test("INPUT-MUTATED: apply() changes its operation, and all other steps stay what they are", () => {
+test("the deep checks report INPUT-MUTATED when a CRDT's apply() mutates its operation", () => {
   const changing = log((correct) => ({
     apply(operation: Operation) {
       correct.apply(operation);
@@ -85,7 +85,7 @@ test("INPUT-MUTATED: apply() changes its operation, and all other steps stay wha
   });
 });
 
-test("a property of a replica that should be a function is a mistake of the set-up", () => {
+test("a replica whose state member is not a function is rejected as a setup error", () => {
   expect(() =>
     run(
       log(() => ({ state: {} })),
@@ -94,14 +94,14 @@ test("a property of a replica that should be a function is a mistake of the set-
   ).toThrow(/^a replica's `state` must be a function, but it is \{\}/);
 });
 
-test("REFUSED: a message that is refused to the end is told by its code, at its step", () => {
+test("a message that is still rejected in the final sync fails as REFUSED, with its error code", () => {
   const refusing = log((_, id) => (id === "cai" ? { receive: () => "GAP" } : {}));
   const { oracle, actual, steps, failedAt } = run(refusing, [add("fra", 1)]);
   expect({ oracle, actual }).toEqual({ oracle: "REFUSED", actual: "cai refuses it: GAP" });
   expect(steps[failedAt]).toMatchObject({ kind: "exchange", region: 1 });
 });
 
-test("one increment that counts twice is no lost update, also if two lost ones would show the same", () => {
+test("a wrong counter is classified as one double-counted increment rather than two lost ones", () => {
   const counting = log((correct, id) => ({
     value: () => (id === "cai" ? { stock: 0 } : correct.value()),
   }));
@@ -109,7 +109,7 @@ test("one increment that counts twice is no lost update, also if two lost ones w
   expect(found).toMatchObject({ oracle: "DOUBLE-COUNT", expected: "stock is -1", actual: "0" });
 });
 
-test("a failure in the final exchange has the merges in their order, and the replica that is wrong", () => {
+test("a failure in the final sync lists the merges in order and names the wrong replica", () => {
   const deaf = log((correct, id) => ({
     receive: (theirs) => (id === "iad" && "cai/1" in theirs ? undefined : correct.receive(theirs)),
   }));
@@ -121,7 +121,7 @@ test("a failure in the final exchange has the merges in their order, and the rep
   ]);
 });
 
-test("a merge that throws in the final exchange is the failed step", () => {
+test("a merge that throws in the final sync is reported as the failing step", () => {
   const throwing = log((correct, id) => ({
     receive: (theirs) => correct.receive(id === "cai" ? theirs.no.such : theirs),
   }));

@@ -22,7 +22,7 @@ const told = (oracle: string, eventsAfter: number): Counterexample => ({
   actual: "",
 });
 
-/** A failure that says itself what a thread answers about it. */
+/** A failure that scripts the worker thread's responses for shrinking and describing it. */
 interface ScriptedFailure extends FoundFailure {
   shrink?(untilMs: number | undefined, minRuns: number): Promise<Counterexample>;
   asFound(): Promise<Counterexample>;
@@ -35,7 +35,7 @@ interface Call {
   minRuns?: number;
 }
 
-/** Failures that note how they are told. */
+/** Creates failures that record in `calls` whether they are shrunk or reported as found. */
 function failures(list: readonly (readonly [string, number])[], calls: Call[], onShrink = () => {}): ScriptedFailure[] {
   return list.map(([oracle, index]) => ({
     oracle,
@@ -72,8 +72,8 @@ const some = [
   ["B", 12],
 ] as const;
 
-describe("failures are told", () => {
-  test("without a limit of time: each is shrunk as far as it goes, the first of each oracle first", async () => {
+describe("reporting a CRDT search's failures", () => {
+  test("shrinks all of them without a time limit, starting with the first of each kind", async () => {
     const calls: Call[] = [];
     const result = await reportFailures(await pool(), failures(some, calls));
     expect(calls.map(({ what, index, untilMs }) => [what, index, untilMs])).toEqual(
@@ -83,7 +83,7 @@ describe("failures are told", () => {
     expect(result.every(({ counterexample }) => counterexample.shrinkingCutShort === undefined)).toBe(true);
   });
 
-  test("one that passes or fails otherwise when it runs again is not repeatable", async () => {
+  test("marks a failure NOT-REPEATABLE if its rerun passes or fails differently", async () => {
     const drifting = (oracle: string, shrunk: Counterexample): ScriptedFailure => ({
       oracle,
       index: 1,
@@ -101,7 +101,7 @@ describe("failures are told", () => {
     expect(other?.counterexample.actual).toContain("it failed by B");
   });
 
-  test("one that passes in a new thread: the module keeps state", async () => {
+  test("suspects module state if a failure does not reproduce in a new thread", async () => {
     const recording = { steps: [] } as unknown as NonNullable<Counterexample["recording"]>;
     const failure: ScriptedFailure = {
       oracle: "A",
@@ -129,11 +129,11 @@ describe("failures are told", () => {
     ]);
   });
 
-  describe("one that hung or ended its thread", () => {
+  describe("when a schedule hung or crashed its thread", () => {
     const recording = { steps: [] } as unknown as NonNullable<Counterexample["recording"]>;
     const reason = "did not return within 300 ms";
     const broken = (message = reason) => new BrokenThread(message, { index: 4, event: 2, schedule: [] });
-    /** @param answers what the thread does in each call */
+    /** @param answers The thread's response to each successive call. */
     const report = async (schedules: readonly number[], ...answers: (Counterexample | string | Error)[]) => {
       const started = await pool(async () => {
         const answer = answers.length > 1 ? answers.shift() : answers[0];
@@ -148,30 +148,30 @@ describe("failures are told", () => {
     };
     const crash = { ...told("CRASH", 3), recording };
 
-    test("does so again in a new thread: it is the failure", async () => {
+    test("reports a crash if it does so again in a new thread", async () => {
       expect(await report([4], crash, broken())).toEqual([crash]);
     });
 
-    test("passes in a new thread: no step is accused, not even those of other schedules", async () => {
+    test("reports NOT-REPEATABLE without steps if it passes in a new thread", async () => {
       const failures = await report([4, 5], crash, "", crash);
       expect(failures).toMatchObject([{ oracle: "NOT-REPEATABLE", steps: [] }]);
       expect(failures[0]!.actual).toMatch(/^the adapter did not return within 300 ms, but it passed in a new thread/);
     });
 
-    test("does not come to that step again, or ends its thread before", async () => {
+    test("reports NOT-REPEATABLE if the rerun never reaches the same step", async () => {
       expect(await report([4], told("", 0))).toMatchObject([{ oracle: "NOT-REPEATABLE" }]);
       expect(await report([4], broken("ended its thread with code 3"))).toMatchObject([{ oracle: "NOT-REPEATABLE" }]);
     });
   });
 
-  test("one that ran out of memory is a crash without steps: what ran before it has its share", async () => {
+  test("reports out-of-memory as a crash without steps, because earlier schedules may have contributed", async () => {
     const schedule = new BrokenThread(OUT_OF_MEMORY, { index: 4, event: 2, schedule: [] });
     const [failure] = await reportFailures(await pool(), [crashOf(schedule)]);
     expect(failure!.counterexample).toMatchObject({ oracle: "CRASH", steps: [] });
     expect(failure!.counterexample.actual).toMatch(/^the adapter ran out of memory \(\d+ MB of heap\)\. /);
   });
 
-  test("one whose step is slow when it is told: a new thread gives it more time", async () => {
+  test("retries in a new thread if a step times out during the rerun", async () => {
     let calls = 0;
     const run = async () => {
       if (++calls < 3) throw new BrokenThread("did not return", { index: 1, event: 0, schedule: [] });
@@ -187,14 +187,14 @@ describe("failures are told", () => {
     expect(await reportFailures(await pool(), [slow])).toMatchObject([{ counterexample: { oracle: "A" } }]);
   });
 
-  test("with time left: one after the other, each with all that is left", async () => {
+  test("lets each shrink use all the remaining time", async () => {
     const calls: Call[] = [];
     const untilMs = absoluteNowMs() + 60_000;
     await reportFailures(await pool(), failures(some, calls), { untilMs });
     expect(calls.every((call) => call.what === "shrink" && call.untilMs === untilMs)).toBe(true);
   });
 
-  test("when there is no time left: the first of each oracle is shrunk anyway, by a number of runs", async () => {
+  test("still shrinks the first failure of each kind after the deadline", async () => {
     const calls: Call[] = [];
     await reportFailures(await pool(), failures(some, calls), { untilMs: absoluteNowMs() - 60_000 });
     expect(calls.map(({ what, index }) => [what, index])).toEqual([
@@ -204,7 +204,7 @@ describe("failures are told", () => {
     expect(calls.every(({ minRuns }) => minRuns! >= 100)).toBe(true);
   });
 
-  test("the one with the fewest steps stands first, and one that was told before stands last", async () => {
+  test("lists the shortest counterexample first and duplicates last", async () => {
     const found = (index: number, texts: readonly string[]): ScriptedFailure => ({
       oracle: "A",
       index,
@@ -219,14 +219,14 @@ describe("failures are told", () => {
     expect((await reportFailures(await pool(), list)).map(({ index }) => index)).toEqual([2, 4, 1, 3]);
   });
 
-  test("after a signal: only the first of each oracle is shrunk, within a second", async () => {
+  test("shrinks only the first of each kind, for at most a second, after an interruption", async () => {
     const calls: Call[] = [];
     await reportFailures(await pool(), failures(some, calls), { signal: AbortSignal.abort() });
     expect(calls.filter(({ what }) => what === "shrink").map(({ index }) => index)).toEqual([1, 9]);
     expect(calls[0]!.untilMs! - absoluteNowMs()).toBeLessThanOrEqual(1_000);
   });
 
-  test("a signal meanwhile ends shrinking at once", async () => {
+  test("stops shrinking immediately when interrupted, and reports the rest unshrunk", async () => {
     const calls: Call[] = [];
     const controller = new AbortController();
     const list = failures(some, calls, () => controller.abort());
@@ -236,7 +236,7 @@ describe("failures are told", () => {
   });
 });
 
-test("shrinking may take a quarter of the time of a run beyond it, within bounds", () => {
+test("shrinking gets an extra quarter of the search time, clamped to between 2 and 10 s", () => {
   expect([1_000, 6_000, 20_000, 600_000].map(shrinkTimeMs)).toEqual([2_000, 2_000, 5_000, 10_000]);
 });
 
@@ -247,7 +247,7 @@ const failure = fc.record({
   eventsBefore: fc.nat(60),
 });
 
-test("what is found does not depend on who found it, nor in which order", () => {
+test("combined failure counts do not depend on how failures were split among threads", () => {
   fc.assert(
     fc.property(fc.uniqueArray(failure, { selector: ({ index }) => index }), fc.nat(), (failures, cut) => {
       const whole = countFailures(failures);
@@ -259,7 +259,7 @@ test("what is found does not depend on who found it, nor in which order", () => 
   );
 });
 
-test("of each field the five are kept that took the fewest events", () => {
+test("countFailures keeps the five shortest failures for each CRDT field", () => {
   const found = countFailures(
     Array.from({ length: 30 }, (_, index) => ({
       oracle: "LOST-UPDATE",
@@ -278,7 +278,7 @@ test.each([
   [true, [1, 3]],
   [false, [1]],
 ])(
-  "after the deadline, a failure that no counterexample explains is shrunk if findings are accepted: %s",
+  "a failure with a new cause is shrunk past the deadline only if there are accepted findings (%s)",
   async (hasKnownFindings, expected) => {
     const needing = (index, fault, lacks) => {
       const describeIt = async () => ({ ...told("A", index), needs: [fault] });

@@ -8,26 +8,26 @@ import {
 } from "../../../../../harness/converge/threads/replica-thread.ts";
 import { BrokenThread } from "../../../../../harness/converge/world/heartbeat.ts";
 
-it("grows while nothing moves, and begins anew when something does", () => {
+it("a thread's stall time grows while it makes no progress, and resets when it does", () => {
   const stall = new Stall(100);
   expect([0, 100, 250].map((nowMs) => stall.poll("1", nowMs, nowMs))).toEqual([0, 100, 250]);
   expect([300, 400].map((nowMs) => stall.poll("2", nowMs, nowMs))).toEqual([0, 100]);
 });
 
-it("does not take the sleep of the machine for a stall", () => {
+it("time during which the machine is suspended does not count as a thread stall", () => {
   const stall = new Stall(100);
   stall.poll("1", 0, 0);
   expect(stall.poll("1", 3_600_000, 3_600_000)).toBe(200);
   expect(stall.poll("1", 3_600_100, 3_600_100)).toBe(300);
 });
 
-it("does not take a thread that waits for a processor for a stall, unless it waits very long", () => {
+it("time spent waiting for a CPU counts only fractionally as a thread stall", () => {
   const stall = new Stall(100);
   stall.poll("1", 0, 0);
   expect([100, 200].map((nowMs) => stall.poll("1", nowMs, 25))).toEqual([25, 35]);
 });
 
-/** A thread whose calls end only with itself, as those of a thread do. */
+/** A stub thread whose calls stay pending until it is closed. */
 class FakeThread implements ReplicaThread {
   stops = 0;
   isClosed = false;
@@ -67,8 +67,8 @@ function poolOfFakes({
 const ref = { name: "x", path: "x" };
 const plan = decidePlan({ crdts: [ref], seed: 7 });
 
-describe("a closed pool", () => {
-  test("starts no thread in the place of those whose calls it ended", async () => {
+describe("closing a thread pool", () => {
+  test("rejects pending calls and starts no replacement threads", async () => {
     const { pool, threads } = poolOfFakes();
     await pool.start(3);
     const asked = pool.threads.map((thread) => thread.call("open", ref, plan));
@@ -80,7 +80,7 @@ describe("a closed pool", () => {
     expect(threads.every(({ isClosed }) => isClosed)).toBe(true);
   });
 
-  test("ends a replacement that was just starting", async () => {
+  test("also closes a replacement thread that is still starting", async () => {
     let prepared = 0;
     let goOn = () => {};
     const { pool, threads } = poolOfFakes({
@@ -105,8 +105,8 @@ describe("a closed pool", () => {
   });
 });
 
-describe("a pool whose signal comes", () => {
-  test("while it starts: every thread is ended, and the reason of the signal is thrown", async () => {
+describe("aborting a thread pool", () => {
+  test("during start-up closes every thread and throws the abort reason", async () => {
     const controller = new AbortController();
     const reason = new Error("interrupted");
     const { pool, threads } = poolOfFakes({
@@ -121,7 +121,7 @@ describe("a pool whose signal comes", () => {
     expect(threads.every(({ isClosed }) => isClosed)).toBe(true);
   });
 
-  test("while it works: what runs is to stop, and no thread is ended", async () => {
+  test("after start-up asks each thread to stop, without closing it", async () => {
     const controller = new AbortController();
     const { pool, threads } = poolOfFakes({ signal: controller.signal });
     await pool.start(2);

@@ -8,7 +8,7 @@ import { eventCount } from "../../../../../harness/converge/schedule/schedule.ts
 import { ChunkRunner, Journal, ReplicaWorker } from "../../../../../harness/converge/threads/replica-worker.ts";
 import { loadAdapter } from "../../../workloads/crdts/fixture.ts";
 
-test("every schedule and every step is on disk before it runs", () => {
+test("the converge journal writes each schedule and step to disk before it runs", () => {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-journal-"));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const path = join(folder, "journal.ndjson");
@@ -25,13 +25,13 @@ const full = {
   ),
 };
 
-test.runIf(existsSync("/dev/full"))("a full disk is told with the path", () => {
+test.runIf(existsSync("/dev/full"))("the converge journal reports a full disk with its path", () => {
   const journal = new Journal("/dev/full");
   expect(() => journal.begin(0, Int32Array.of(1))).toThrow(expect.objectContaining(full));
   journal.close();
 });
 
-test("the first attempts to shrink are made however long ago the deadline was", async () => {
+test("shrinking makes its minimum number of attempts even if its deadline has passed", async () => {
   const { ref } = findWorkload("crdt", "row-lww", "/");
   const worker = new ReplicaWorker(new Int32Array(16));
   await worker.open(ref, decidePlan({ crdts: [ref], seed: 7 }));
@@ -40,7 +40,7 @@ test("the first attempts to shrink are made however long ago the deadline was", 
   expect(stepsBy(0)).toHaveLength(stepsBy(undefined)!.length);
 });
 
-test("the limit of time for a long schedule ends with its run: its failure can be shrunk later", async () => {
+test("a long schedule's failure can still be shrunk after that schedule's time limit has passed", async () => {
   const adapter = await loadAdapter("broken/merge-by-sum");
   const chunks = new ChunkRunner(adapter, { seed: 1, regions: 3, ops: 60, mode: "fuzz" });
   let first = 0;

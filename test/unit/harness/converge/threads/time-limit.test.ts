@@ -6,7 +6,10 @@ test.each([
   [10_000, 3_000, []],
   [10_000, 9_000, [expect.stringMatching(/--time is 10 ?s, but the run took 20 ?s.* 9 ?s to shrink/)]],
   [undefined, 90_000, []],
-])("with a --time of %s ms, %i ms after the search warn as expected", (timeMs, afterMs, warnings) => {
-  const plan = decidePlan({ crdts: [], seed: 1, timeMs });
-  expect(warnOfOverrun(plan, { loadMs: 1_000, searchMs: 10_000, afterMs })).toEqual(warnings);
-});
+])(
+  "converge warns only if it far exceeds an explicit --time (%s ms, plus %i ms of shrinking)",
+  (timeMs, afterMs, warnings) => {
+    const plan = decidePlan({ crdts: [], seed: 1, timeMs });
+    expect(warnOfOverrun(plan, { loadMs: 1_000, searchMs: 10_000, afterMs })).toEqual(warnings);
+  },
+);

@@ -11,7 +11,7 @@ async function search(load, declared, plan = {}) {
   return (await runner.run({ first: 0, stride: 1, count: 150 })).found.counts;
 }
 
-test("a merge that itself deletes the losers of a conflict is judged at rest", async () => {
+test("a CRDT whose merge deletes conflict losers passes, because it is checked after syncing settles", async () => {
   function load(saved = [[], []]) {
     const [added, removed] = saved.map((items) => new Set(items));
     const live = () => [...added].filter((item) => !removed.has(item));
@@ -37,7 +37,7 @@ test("a merge that itself deletes the losers of a conflict is judged at rest", a
   ).toEqual({});
 });
 
-test("in FIFO order, no request or answer comes after a later one, and each reaches only its own client", async () => {
+test("a FIFO network never reorders requests or responses, and delivers each response only to its client", async () => {
   let sent = 0;
   function load(_, { id, index }) {
     const last = {};

@@ -8,13 +8,13 @@ import { pureAdapter } from "../../../../../workloads/crdts/types/pure-adapter.t
 const possible = (adapter: ConstructorParameters<typeof World>[0], regions = 3) =>
   possibleSometimes(new World(adapter, { regions, maxEvents: 20 }));
 
-test("a counter has no ties, no removes and no drift to meet", () => {
+test("a counter CRDT's coverage goals exclude timestamp ties, removes and clock drift", () => {
   const met = possible(pureAdapter(opCounterType) as ConstructorParameters<typeof World>[0]);
   expect(met).toContain("gap");
   for (const key of ["tie", "concurrentRemove", "driftRefusal", "collectedSome"]) expect(met).not.toContain(key);
 });
 
-test("a document has, and no gaps, since its messages are whole; two regions have no third to forward", () => {
+test("a document CRDT's coverage goals include ties and drift, exclude delta gaps, and need three regions for forwarding", () => {
   const adapter = document({}) as ConstructorParameters<typeof World>[0];
   expect(possible(adapter)).toEqual(
     expect.arrayContaining(["tie", "concurrentRemove", "driftRefusal", "forwardedAgain"]),

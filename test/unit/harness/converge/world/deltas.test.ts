@@ -7,7 +7,7 @@ import { loadAdapter } from "../../../workloads/crdts/fixture.ts";
 
 const PLAN = { seed: 1, regions: 3, ops: 30, mode: "fuzz" } as const;
 
-describe("a delta may have more than its receiver asked for", () => {
+describe("a correct CRDT passes even if its deltas contain more than the receiver asked for", () => {
   test.each(soundDeltas().map((adapter) => [adapter.name, adapter] as const))("%s", (_, adapter) => {
     const { found, coverage } = new ChunkRunner(adapter, PLAN).run({ first: 2_000, stride: 1, count: 200 });
     expect(found.counts).toEqual({});
@@ -15,7 +15,7 @@ describe("a delta may have more than its receiver asked for", () => {
   });
 });
 
-test("an operation may wait for causes that came to its author with such a delta", async () => {
+test("a replica may buffer an operation whose dependencies reached its author through an oversized delta", async () => {
   const change = (region: "fra" | "cai", kind: "add" | "remove"): RecordedStep => ({
     event: "operation",
     region,

@@ -11,7 +11,10 @@ import type { RecordedStep } from "../../../../../harness/converge/world/recorde
 
 type Log = readonly { id: string; amount: number }[];
 
-/** A counter whose server keeps all changes, and whose clients send all that they know, or all of their own, or, forgetful, the last one. */
+/**
+ * A client-server counter. Clients send every change they know, only their own (`sendsOnlyOwn`), or only the latest
+ * (`isForgetful`).
+ */
 function engine(isForgetful: boolean, sendsOnlyOwn = false): CrdtAdapter<Log, Log> {
   const lacking = (log: Log, other: Log) => other.filter(({ id }) => !log.some((entry) => entry.id === id));
   const replica = ({ id, index }: ReplicaContext<Log>, saved: Log) => {
@@ -51,7 +54,7 @@ const run = (adapter: CrdtAdapter<Log, Log>) => {
   return { chunks, ...chunks.run({ first: 2_000, stride: 1, count: 100 }) };
 };
 
-test("a server and its clients: messages pass between a client and the server alone", () => {
+test("in a client-server topology, clients exchange messages only with the server", () => {
   const { found, chunks } = run(engine(false));
   expect(found.counts).toEqual({});
   const { mail } = chunks.runner.world;
@@ -60,11 +63,11 @@ test("a server and its clients: messages pass between a client and the server al
   expect(ends.every((pair) => pair.includes(0))).toBe(true);
 });
 
-test("clients may send only their own changes, and get those of the others from the server", () => {
+test("sync clients pass if they upload only their own changes and get the others from the server", () => {
   expect(run(engine(false, true)).found.counts).toEqual({});
 });
 
-test("a client that sends its changes once loses them, and the server stays the server in the counterexample", () => {
+test("a sync client that never resends changes fails, and shrinking moves no operation to the server", () => {
   const { found, chunks } = run(engine(true));
   const [first] = found.best;
   const shrunk = chunks.shrinkAndDescribe(first!);
@@ -79,8 +82,8 @@ interface Push {
 }
 
 /**
- * Clients keep what their server confirmed, and send the rest. A server that came back from a backup has a new epoch, and nothing is confirmed
- * any more when a client hears of it. `isForgetful`: the client does not look at the epoch.
+ * Clients upload only unconfirmed changes. A restored server has a new epoch, which makes clients resend everything. With
+ * `isForgetful`, clients ignore the epoch.
  */
 function epochEngine(isForgetful: boolean, network: NetworkNeeds): CrdtAdapter<Push, Push> {
   const lacking = (log: Log, other: Log) => other.filter(({ id }) => !log.some((entry) => entry.id === id));
@@ -118,11 +121,11 @@ function epochEngine(isForgetful: boolean, network: NetworkNeeds): CrdtAdapter<P
   };
 }
 
-test("a client that has not heard of the server's restore yet is not accused", () => {
+test("a correct sync client passes even before it learns that the server was restored from a backup", () => {
   expect(run(epochEngine(false, {}) as never).found.counts).toEqual({});
 });
 
-test("a server loses its last second also behind a network that keeps the order", () => {
+test("a sync client that ignores a server restore fails even on a FIFO network", () => {
   expect(run(epochEngine(false, { order: "fifo" }) as never).found.counts).toEqual({});
   expect(Object.keys(run(epochEngine(true, { order: "fifo" }) as never).found.counts)).not.toEqual([]);
 });
@@ -133,7 +136,7 @@ interface Followed {
   own: Log;
 }
 
-/** Clients show the last answer of their server, with their own changes. They cannot tell an old answer from a new one. */
+/** Clients show the server's last received response plus their own changes. They cannot recognize a stale response. */
 function followingEngine(network: NetworkNeeds): CrdtAdapter<Log, Followed> {
   const lacking = (log: Log, other: Log) => other.filter(({ id }) => !log.some((entry) => entry.id === id));
   const replica = ({ id, index }: ReplicaContext<Followed>, saved: Followed) => {
@@ -164,11 +167,11 @@ function followingEngine(network: NetworkNeeds): CrdtAdapter<Log, Followed> {
   };
 }
 
-test("a client that takes an older answer after a newer one loses the change of another client", () => {
+test("a sync client that accepts stale server responses fails with LOST-UPDATE", () => {
   expect(Object.keys(run(followingEngine({}) as never).found.counts)).toContain("LOST-UPDATE");
 });
 
-test("it is right behind a network that keeps the order", () => {
+test("a sync client that cannot recognize stale responses passes on a FIFO network", () => {
   expect(run(followingEngine({ order: "fifo" }) as never).found.counts).toEqual({});
 });
 
@@ -179,7 +182,7 @@ interface Row {
 
 type Rows = ReadonlyMap<string, Row>;
 
-/** A server sends the rows whose stamps differ from those that the client had. The greater stamp wins. */
+/** A last-writer-wins row store whose server sends only the rows with timestamps that differ from the client's. */
 const rowEngine: CrdtAdapter<Rows, Rows, Rows> = {
   name: "rows",
   style: "immutable",
@@ -213,7 +216,7 @@ function rowReplica({ id }: ReplicaContext<Rows>, saved: Rows): Replica<Rows, Ro
   };
 }
 
-test("a client that lost everything is not expected to show what an answer to its earlier state leaves out", () => {
+test("a client that lost its data is not blamed for rows missing from a delta computed for its earlier state", () => {
   const set = (region: "cai" | "iad", value: number): RecordedStep => ({
     event: "operation",
     region,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { Truth } from "../../../../../harness/converge/world/truth.ts";
 
-/** A truth with two cells, 70 operations long, so that masks take three words. */
+/** Creates a reference model with two cells and room for 70 operations, so that its bitmasks span three 32-bit words. */
 function make(): Truth {
   const truth = new Truth(2, 70, 2, 1);
   truth.begin(70, Int32Array.from([0, 0]));
@@ -21,8 +21,8 @@ const live = (truth: Truth, region: number): number[] =>
     (operation) => (truth.liveWord(region, 0, operation >>> 5) & (1 << (operation & 31))) !== 0,
   );
 
-describe("the ground truth", () => {
-  test("a write that saw another dominates it, one that did not stands beside it", () => {
+describe("the reference model of what each replica has seen", () => {
+  test("lets a write supersede those it has seen, and keeps concurrent writes", () => {
     const truth = make();
     const first = write(truth, 0);
     truth.learn(1, truth.known, 0);
@@ -36,7 +36,7 @@ describe("the ground truth", () => {
     expect(truth.saw(concurrent, second)).toBe(false);
   });
 
-  test("works across words: the 31st, 32nd and 65th operation", () => {
+  test("tracks operations across 32-bit word boundaries", () => {
     const truth = make();
     for (let count = 0; count < 66; count++) write(truth, 0);
     expect(live(truth, 0)).toEqual([65]);
@@ -45,7 +45,7 @@ describe("the ground truth", () => {
     expect(live(truth, 1)).toEqual([65]);
   });
 
-  test("counts a delta once however often it is learnt", () => {
+  test("counts an increment once, however often it is received", () => {
     const truth = make();
     const operation = truth.add(0, 1, 5);
     truth.learnOne(0, operation);
@@ -54,7 +54,7 @@ describe("the ground truth", () => {
     expect(truth.sum(1, 1)).toBe(5);
   });
 
-  test("holds back what lacks its causes until they come", () => {
+  test("buffers an operation until its causal dependencies arrive", () => {
     const truth = make();
     const first = write(truth, 0);
     const second = write(truth, 0);
@@ -65,7 +65,7 @@ describe("the ground truth", () => {
     expect(truth.knows(1, second)).toBe(true);
   });
 
-  test("loses what waited when it is told so", () => {
+  test("drops buffered operations on forgetPending", () => {
     const truth = make();
     write(truth, 0);
     const second = write(truth, 0);
@@ -75,7 +75,7 @@ describe("the ground truth", () => {
     expect(truth.covers(1, truth.received, truth.words)).toBe(true);
   });
 
-  test("knows the closed part of a knowledge with gaps", () => {
+  test("computes the causally closed subset of the received operations", () => {
     const truth = make();
     const first = write(truth, 0);
     const second = write(truth, 0);

@@ -56,7 +56,7 @@ test.each<[string, RecordedStep[]]>([
     "an undo of a write that changed nothing, because the value was the same",
     [set("cai", 7), ...give("cai", 0), set("fra", 7), set("cai", 3), ...give("cai", 1), undo("fra")],
   ],
-])("a correct undo is not accused: %s", async (_, steps) => {
+])("the CRDT undo check passes a correct undo: %s", async (_, steps) => {
   const cells: [string, string, string][] = [
     ["items", "", ""],
     ["notes", "a", ""],
@@ -85,7 +85,7 @@ interface Note {
   steps: readonly { wrote: Cell; before: Cell | undefined }[];
 }
 
-/** A note with a mistake: if it shows the value that this replica wrote last, an undo writes the value from before again. */
+/** A register with a buggy undo, which restores the previous value whenever the current value equals this replica's last write. */
 function beforeImage(id: string, start: Note): Replica<Note, Note> {
   let note = start;
   const write = (value: unknown): Cell => ({ value, at: 1 + (note.cell?.at ?? 0), by: id });
@@ -130,7 +130,7 @@ test.each<[string, RecordedStep[]]>([
     "that replaced what the undo brings back",
     [set("cai", 5), ...give("cai", 0), set("fra", 1), set("cai", 7), ...give("cai", 1), undo("fra")],
   ],
-])("UNDO: an undo takes away a write of another replica %s", (_, steps) => {
+])("the CRDT undo check fails an undo that removes another replica's write %s", (_, steps) => {
   const counterexample = replayRecording(beforeImages as CrdtAdapter, {
     regions: 2,
     deep: false,
@@ -148,22 +148,22 @@ interface Entry {
   id: string;
   by: string;
   kind: string;
-  /** Where it happened. */
+  /** The position in the text at which the edit was made. */
   index: number;
-  /** `insert`: a letter and its place, a number between those of its neighbours. */
+  /** For `insert`: the letter. `place` is a sort key between those of its neighbours. */
   letter: string;
   place: number;
-  /** `erase`: the inserts of the letter that is gone. `undo`: the entry that is taken back. */
+  /** For `erase`: the inserts of the erased letter. For `undo`: the entry that is undone. */
   of: string;
 }
 
 interface Letters {
   log: readonly Entry[];
-  /** What an undo can take back, the newest last. */
+  /** The undo stack, newest last. */
   undoable: readonly Entry[];
 }
 
-/** What a text does wrong when it undoes something. */
+/** The undo bug to plant in the text CRDT. */
 type Mistake = "forgets" | "erases by index" | "inserts by index" | "";
 
 function lettersOf(log: readonly Entry[]): Entry[] {
@@ -238,7 +238,7 @@ const erase = (region: "fra" | "cai", index: number): RecordedStep => ({
   field: "text",
   index,
 });
-/** The first undo is refused: some libraries record changes only from then on. */
+/** Start with an undo that has nothing to revert, because some libraries record changes only after the first one. */
 const undoBesideOthers = [undo("fra"), type("cai", "a"), type("fra", "b"), ...give("cai", 0), undo("fra")];
 
 test.each<[Mistake, RecordedStep[], string, string]>([
@@ -253,18 +253,21 @@ test.each<[Mistake, RecordedStep[], string, string]>([
     'an undo puts "b" back between "a" and "c"',
     '"ybxac"',
   ],
-])("UNDO beside changes of others: a text that %s", (mistake, steps, expected, actual) => {
-  const recording = {
-    regions: 2,
-    deep: false,
-    all: false,
-    cells: [["text", "", ""]] as [string, string, string][],
-    encodings: ["state"],
-    finish: 0,
-    random: 0,
-    steps,
-  };
-  const counterexample = replayRecording(textWith(mistake) as CrdtAdapter, recording);
-  expect(counterexample).toMatchObject({ oracle: "UNDO", failedAt: steps.length - 1, expected, actual });
-  expect(replayRecording(textWith("") as CrdtAdapter, recording)).toMatchObject({ oracle: "" });
-});
+])(
+  "with concurrent remote edits, the undo check fails a text CRDT whose undo %s",
+  (mistake, steps, expected, actual) => {
+    const recording = {
+      regions: 2,
+      deep: false,
+      all: false,
+      cells: [["text", "", ""]] as [string, string, string][],
+      encodings: ["state"],
+      finish: 0,
+      random: 0,
+      steps,
+    };
+    const counterexample = replayRecording(textWith(mistake) as CrdtAdapter, recording);
+    expect(counterexample).toMatchObject({ oracle: "UNDO", failedAt: steps.length - 1, expected, actual });
+    expect(replayRecording(textWith("") as CrdtAdapter, recording)).toMatchObject({ oracle: "" });
+  },
+);

@@ -38,8 +38,8 @@ const messageOf = (text: string, changed?: Partial<PlanContext>): string => {
   throw new Error(`${text} was accepted`);
 };
 
-describe("a plan becomes explicit", () => {
-  test("the example of the documentation", () => {
+describe("expanding a --faults plan", () => {
+  test("turns the documented example into individually scheduled faults", () => {
     const faults = explicit(
       "jitter(base=0.2ms, p99=1.5ms), redis-pause(every=6s, for=2s, target=node:1), " +
         "worker-stop(on=grant, nth=3, target=worker:1, for=1.5s), worker-clock(target=worker:2, offset=+60s)",
@@ -80,12 +80,12 @@ describe("a plan becomes explicit", () => {
     ]);
   });
 
-  test("only whole windows of a repeated fault are planned", () => {
+  test("schedules only those repetitions of a fault that fit completely in the round", () => {
     const starts = explicit("redis-pause(at=1s, every=10s, for=10s)").map(({ trigger }) => trigger);
     expect(starts).toEqual([{ kind: "at", atMs: 1_000 }]);
   });
 
-  test("events, commands and key patterns", () => {
+  test("parses a command trigger with a key pattern, a count and a delay", () => {
     const [fault] = explicit('worker-kill(on=command(set, "lock:{a,b}*"), nth=2, after=5ms, target=worker:3)');
     expect(fault?.trigger).toEqual({
       kind: "on",
@@ -98,13 +98,13 @@ describe("a plan becomes explicit", () => {
     expect(fault).not.toHaveProperty("forMs");
   });
 
-  test("a parameter of the fault goes before the word of the language", () => {
+  test("prefers a fault's own nth parameter over the trigger keyword of the same name", () => {
     const [fault] = explicit("reset-after-apply(command=SET, nth=4)");
     expect(fault?.parameters).toEqual({ command: "SET", key: "*", nth: 4, probability: 1 });
     expect(fault?.trigger).toEqual({ kind: "at", atMs: 0 });
   });
 
-  test("targets: several, all, links, and what is meant when nothing is said", () => {
+  test("resolves multiple targets, 'all', links and default targets", () => {
     expect(explicit("worker-stop(for=1s, target=worker:1+worker:3)")[0]?.targets).toEqual(["worker:1", "worker:3"]);
     expect(explicit("worker-stop(for=1s, target=worker:all)")[0]?.targets).toHaveLength(4);
     expect(explicit("bandwidth(rate=64KB/s, target=client:all-node:2)")[0]?.targets).toEqual([
@@ -123,7 +123,7 @@ describe("a plan becomes explicit", () => {
     expect(explicit("worker-stop(for=1s)")[0]?.targets).toHaveLength(1);
   });
 
-  test("ranges of targets", () => {
+  test("expands target ranges such as worker:2..4", () => {
     expect(explicit("worker-stop(for=1s, target=worker:2..4)")[0]?.targets).toEqual([
       "worker:2",
       "worker:3",
@@ -137,7 +137,7 @@ describe("a plan becomes explicit", () => {
     ]);
   });
 
-  test("a partition between two sets of processes is aimed at the links between them", () => {
+  test("targets a partition at every link between its two sides", () => {
     const [one, other] = explicit("partition(a=client:1..2, b=node:1), partition(a=node:2+node:3, b=client:all)");
     expect(one?.targets).toEqual(["client:1-node:1", "client:2-node:1"]);
     expect(one?.parameters).toEqual({ a: "client:1+client:2", b: "node:1" });
@@ -146,7 +146,7 @@ describe("a plan becomes explicit", () => {
     expect(other?.targets[0]).toBe("client:1-node:2");
   });
 
-  test("worker:any is drawn from the seed, and keeps out of the way of the same fault", () => {
+  test("picks worker:any from the seed, avoiding workers that already have that fault", () => {
     const draws = [1, 2, 3, 4, 5, 6, 7, 8].map((seed) => explicit("worker-kill(at=1s)", { seed })[0]?.targets[0]);
     expect(new Set(draws).size).toBeGreaterThan(1);
     for (let seed = 1; seed < 30; seed += 1) {
@@ -157,13 +157,13 @@ describe("a plan becomes explicit", () => {
     expect(explicit("worker-stop(at=1s, for=3s, target=worker:any+worker:any)")[0]?.targets).toHaveLength(2);
   });
 
-  test("changing one entry leaves the draws of the others as they are", () => {
+  test("keeps the other entries' random choices when one entry changes", () => {
     const [, second] = explicit("worker-kill(at=1s), worker-stop(at=2s, for=1s)");
     const [, alike] = explicit("worker-kill(at=1s, target=worker:1), worker-stop(at=2s, for=1s)");
     expect(alike).toEqual(second);
   });
 
-  test("profiles scale with the round and may stand among faults", () => {
+  test("scales a profile to the round length, and lets it be combined with other faults", () => {
     for (const roundMs of [4_000, 5_000, 9_999, 60_000]) {
       const faults = explicit("article", { roundMs, counts: { nodes: 1, workers: 4 } });
       const pauses = faults.filter(({ name }) => name === "redis-pause");
@@ -179,20 +179,17 @@ describe("a plan becomes explicit", () => {
     expect(readFaultPlan({ name: "--faults", text: "article, worker-kill(at=1s)" }, context).profile).toBeUndefined();
   });
 
-  test.each(["harsh", "gentle", "incident"])(
-    "the profile %s fits its shortest round, for any number of workers from 2",
-    (name) => {
-      for (const roundMs of [2_000, 3_000, 5_000]) {
-        if (name === "harsh" && roundMs < 5_000) continue;
-        if (name === "incident" && roundMs < 3_000) continue;
-        expect(explicit(name, { roundMs, counts: { nodes: 1, workers: 2 } }).length).toBeGreaterThan(0);
-      }
-    },
-  );
+  test.each(["harsh", "gentle", "incident"])("fits the profile %s into its shortest round with two workers", (name) => {
+    for (const roundMs of [2_000, 3_000, 5_000]) {
+      if (name === "harsh" && roundMs < 5_000) continue;
+      if (name === "incident" && roundMs < 3_000) continue;
+      expect(explicit(name, { roundMs, counts: { nodes: 1, workers: 2 } }).length).toBeGreaterThan(0);
+    }
+  });
 });
 
-describe("random plans", () => {
-  test("are drawn from the seed, fit, do not overlap, and print as explicit ones", () => {
+describe("random fault plans", () => {
+  test("are determined by the seed, fit in the round, and print as equivalent explicit plans", () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 1e6 }), fc.integer({ min: 500, max: 30_000 }), (seed, roundMs) => {
         const faults = explicit("random(faults=6)", { seed, roundMs });
@@ -210,7 +207,7 @@ describe("random plans", () => {
     );
   });
 
-  test("hit no server and no process before it is back from the fault before", () => {
+  test("leave at least 500 ms between faults on the same server or worker", () => {
     for (let seed = 0; seed < 100; seed += 1) {
       const faults = explicit("random(faults=8)", { seed, roundMs: 30_000 });
       for (const group of ["redis-", "worker-"]) {
@@ -229,7 +226,7 @@ describe("random plans", () => {
     }
   });
 
-  test("leave out what the topology has not, or what would hurt others", () => {
+  test("exclude faults that the topology does not support or that would harm a shared server", () => {
     const names = (changed: Partial<PlanContext>) =>
       new Set(
         Array.from({ length: 60 }, (_, seed) => explicit("random(faults=3)", { seed, ...changed })).flatMap((faults) =>
@@ -242,13 +239,13 @@ describe("random plans", () => {
     expect(names({}).has("redis-pause")).toBe(true);
   });
 
-  test("may be limited to some faults and to a length", () => {
+  test("can be restricted to certain faults and a maximum duration", () => {
     const faults = explicit("random(faults=20, of=worker-stop+redis-pause, longest=100ms)");
     expect(new Set(faults.map(({ name }) => name))).toEqual(new Set(["worker-stop", "redis-pause"]));
     expect(Math.max(...faults.map(({ forMs = 0 }) => forMs))).toBeLessThanOrEqual(100);
   });
 
-  test("what cannot be drawn or found is refused", () => {
+  test("reject unknown or non-randomizable faults, and more faults than fit", () => {
     expect(messageOf("random(of=reset-after-apply)")).toContain(
       "cannot be chosen at random; specify this fault explicitly",
     );
@@ -260,8 +257,8 @@ describe("random plans", () => {
   });
 });
 
-describe("bad plans are refused, pointing at the piece", () => {
-  test("the place is marked under the line", () => {
+describe("the error for an invalid --faults plan", () => {
+  test("underlines the offending text", () => {
     expect(messageOf("jitter(base=0.2ms), redis-puase(for=2s)")).toBe(
       '--faults: there is no fault "redis-puase". Did you mean "redis-pause"?\n' +
         "  jitter(base=0.2ms), redis-puase(for=2s)\n" +
@@ -269,13 +266,13 @@ describe("bad plans are refused, pointing at the piece", () => {
     );
   });
 
-  test("in a plan of several lines, the line is named", () => {
+  test("gives the line and column in a multi-line plan", () => {
     expect(messageOf("# faults\nredis-pause(at=1s,\n  fro=2s)")).toBe(
       '--faults:3:3: redis-pause has no parameter "fro". Did you mean "for"?\n    fro=2s)\n    ^^^',
     );
   });
 
-  test("a long line is cropped around the piece", () => {
+  test("crops a long line around the offending text", () => {
     const message = messageOf(`${"worker-kill(at=1s), ".repeat(20)}worker-kil(at=2s)`);
     const [, line = "", pointer = ""] = message.split("\n");
     expect(line.length).toBeLessThanOrEqual(102);
@@ -323,13 +320,13 @@ describe("bad plans are refused, pointing at the piece", () => {
     ["worker-stop(for=1s, target=node:1)", 'worker-stop targets worker:1, not "node:1"'],
     ["redis-pause(for=1s, target=client:1-node:1)", "redis-pause targets node:1"],
     ["bandwidth(rate=64KB)", '"64KB" is not a valid data rate'],
-  ])("%s", (text, message) => {
+  ])("explains and underlines the mistake in %s", (text, message) => {
     const shown = messageOf(text);
     expect(shown).toContain(message);
     expect(shown).toMatch(/\n {2}.*\n *\^+$/);
   });
 
-  test("what needs another topology, or would hurt others", () => {
+  test("explains that a fault needs another topology or would affect a shared server", () => {
     expect(messageOf("redis-failover(for=1s)")).toContain(
       "redis-failover does not work with the topology single. It needs replicated or sentinel.",
     );
@@ -345,14 +342,14 @@ describe("bad plans are refused, pointing at the piece", () => {
     expect(explicit("worker-stop(for=1s)", external)).toHaveLength(1);
   });
 
-  test("on a server of somebody else a profile cuts off the run's own workers in place of a pause of the server", () => {
+  test("is avoided on an external server, where the default profile replaces Redis pauses with partitions", () => {
     const names = (context: object) => explicit("article", context).map(({ name }) => name);
     expect(names({ topology: "external", refusesHarmfulFaults: true })).toEqual(
       names({}).map((name) => (name === "redis-pause" ? "partition" : name)),
     );
   });
 
-  test("what does not fit into a round, with the shortest duration that fits", () => {
+  test("suggests the shortest --duration if a fault does not fit in a round", () => {
     expect(messageOf("redis-pause(at=19s, for=2s)")).toContain(
       "redis-pause does not fit into a round of 20s: it needs 21s. The shortest --duration that fits 3 rounds is 63s.",
     );
@@ -362,7 +359,7 @@ describe("bad plans are refused, pointing at the piece", () => {
     expect(messageOf("article", { roundMs: 300 })).toContain("The shortest --duration that fits 3 rounds is 3s.");
   });
 
-  test("overlaps: same fault, same target, intersecting windows", () => {
+  test("reports two faults of one kind that overlap on the same target", () => {
     expect(messageOf("redis-pause(at=1s, for=2s), redis-pause(at=2.5s, for=1s, target=node:2)")).toContain(
       "redis-pause overlaps another redis-pause, which already affects node:2 between 2.5s and 3.5s.",
     );
@@ -371,14 +368,14 @@ describe("bad plans are refused, pointing at the piece", () => {
     expect(
       messageOf("worker-stop(on=grant, for=1s, target=worker:1), worker-stop(on=grant, for=2s, target=worker:1)"),
     ).toContain("on the same trigger");
-    // These do not: other targets, windows that only touch, other faults.
+    // Different targets, adjacent time windows and different faults do not count as overlaps.
     explicit("redis-pause(at=1s, for=2s, target=node:1), redis-pause(at=1s, for=2s, target=node:2)");
     explicit("redis-pause(at=1s, for=2s), redis-pause(at=3s, for=1s)");
     explicit("redis-pause(at=1s, for=2s), worker-stop(at=1s, for=2s)");
   });
 });
 
-describe("what is printed reads back as the same plan", () => {
+describe("fault plan formatting", () => {
   const times = fc.integer({ min: 0, max: 9_000 }).map((ms) => ms / 4);
   const trigger = fc.oneof(
     times.map((atMs) => ({ kind: "at" as const, atMs })),
@@ -437,11 +434,11 @@ describe("what is printed reads back as the same plan", () => {
   );
   const fault = fc.tuple(shape, trigger, fc.integer({ min: 1, max: 8_000 }));
 
-  test("for any fault", () => {
+  test("round-trips any fault through the parser", () => {
     fc.assert(
       fc.property(fault, ([{ name, targets, parameters }, start, forMs]) => {
         const planned = [withSides({ id: "f1", name, targets, parameters, trigger: start, forMs } as PlannedFault)];
-        // A key pattern of spaces alone is none, and the language has no parameters that are empty at both ends.
+        // Skip key patterns with leading or trailing spaces, which the fault language cannot express.
         if (start.kind === "on" && "keyPattern" in start) fc.pre(start.keyPattern.trim() === start.keyPattern);
         expect(explicit(formatFaults(planned, descriptions))).toEqual(planned);
       }),

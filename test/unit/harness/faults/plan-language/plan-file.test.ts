@@ -59,11 +59,11 @@ test.each([
       { name: "worker-kill", on: 'command(SET, "lock:*")', nth: 3 },
     ]),
   ],
-])("%s means the same as the text", (_, text) => {
+])("a fault plan file written as %s is equivalent to the --faults text", (_, text) => {
   expect(inFile(text)).toEqual(meant);
 });
 
-test("an empty list is no fault", () => {
+test("a fault plan file with an empty list has no faults", () => {
   expect(inFile("faults: []")).toEqual([]);
 });
 
@@ -81,7 +81,7 @@ test.each([
   ["plan:\n  - x\n", "expected a list of faults, or a map whose `faults` key has that list"],
   ["faults: [\n", "plan.yaml:2:1: it is neither YAML nor JSON"],
   ["42", "expected a list of faults"],
-])("%j is refused with its place", (text, message) => {
+])("the invalid fault plan file %j is rejected with an explanation", (text, message) => {
   expect(() => inFile(text)).toThrow(message);
   expect(() => inFile(text)).toThrow(UsageError);
 });

@@ -4,7 +4,7 @@ import { ActiveFault } from "../../../../../harness/faults/proxy/network-fault.t
 const aimedAt = (targets: string[]) =>
   new ActiveFault("f1", { prepare: () => () => ({}) }, { targets, parameters: {} });
 
-describe("the targets of a fault", () => {
+describe("matching a proxy fault's targets", () => {
   const link = { source: "client:2", node: "node:3" };
   it.each([
     [[], true],
@@ -18,17 +18,17 @@ describe("the targets of a fault", () => {
     [["client:2-node:1"], false],
     [["node:1", "client:2-node:3"], true],
     [["node:2-node:3"], false],
-  ])("%j select it: %j", (targets, expected) => {
+  ])("the targets %j match the link from client:2 to node:3: %j", (targets, expected) => {
     expect(aimedAt(targets).appliesTo(link)).toBe(expected);
   });
 
-  it("a node alone is not the links from it, and no name selects by a source without a name", () => {
+  it("a node target excludes that node's outgoing links, and unidentified clients cannot be targeted", () => {
     expect(aimedAt(["node:2"]).appliesTo({ source: "node:2", node: "node:1" })).toBe(false);
     expect(aimedAt(["node:2-node:1"]).appliesTo({ source: "node:2", node: "node:1" })).toBe(true);
     expect(aimedAt(["other", "other-cache"]).appliesTo({ source: "other", node: "cache" })).toBe(false);
   });
 
-  it("tells whether a whole node is meant", () => {
+  it("appliesToAllOf is true only if the whole node is targeted", () => {
     expect(aimedAt([]).appliesToAllOf("node:1")).toBe(true);
     expect(aimedAt(["node:1"]).appliesToAllOf("node:1")).toBe(true);
     expect(aimedAt(["client:1-node:1", "client:1"]).appliesToAllOf("node:1")).toBe(false);

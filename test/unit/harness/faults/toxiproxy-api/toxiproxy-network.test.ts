@@ -7,7 +7,7 @@ const run = { nodes: ["node:1", "node:2"], clients: 2 };
 const check = (name: string, parameters: Record<string, number | string>, targets: string[] = []) =>
   refuseIfUnable(withSides({ name, parameters, targets }), run);
 
-describe("refuseIfUnable", () => {
+describe("checking whether Toxiproxy supports a fault", () => {
   it.each([
     ["latency", { base: 2, jitter: 1, distribution: "uniform" }, []],
     ["latency", { base: 2 }, ["node:2"]],
@@ -21,7 +21,7 @@ describe("refuseIfUnable", () => {
     ["refuse", {}, []],
     ["slow-close", { delay: 5 }, []],
     ["limit-data", { bytes: 5 }, []],
-  ])("takes %s %j at %j", (name, parameters, targets) => {
+  ])("accepts %s with the parameters %j and the targets %j", (name, parameters, targets) => {
     expect(() => check(name, parameters as Record<string, number | string>, targets)).not.toThrow();
   });
 
@@ -39,7 +39,7 @@ describe("refuseIfUnable", () => {
     ["reset", { bytes: 5 }, [], /after a delay/],
     ["lose-reply", { command: "SET" }, [], /commands/],
     ["error-reply", { command: "SET" }, [], /commands/],
-  ])("refuses %s %j at %j", (name, parameters, targets, why) => {
+  ])("rejects %s with the parameters %j and the targets %j", (name, parameters, targets, why) => {
     const run = () => check(name, parameters as Record<string, number | string>, targets);
     expect(run).toThrow(UsageError);
     expect(run).toThrow(why);

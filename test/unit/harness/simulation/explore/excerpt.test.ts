@@ -29,7 +29,7 @@ const reads = (atMs, process = "a-1") =>
   [..."abcdefghijklmnopqrst"].flatMap((key) => asked(atMs, `GET ${key}`, "nil", process));
 const violation = entry(9_000, "test", "violation", "it counts once");
 
-test("a transaction that is sent again after a lost reply is kept, and marked", () => {
+test("a timeline excerpt keeps a transaction that is resent after a lost reply, and marks it 'sent again'", () => {
   const later = [2, 3, 4].flatMap((n) => transaction(200 + n, n));
   const lines = shown([...lostTransaction, ...transaction(132, 1), ...reads(140), ...later, violation]);
   expect(lines.slice(2, 7)).toEqual([
@@ -41,7 +41,7 @@ test("a transaction that is sent again after a lost reply is kept, and marked", 
   ]);
 });
 
-test("writes, and what the faulted process does next, go before other reads", () => {
+test("a timeline excerpt prefers writes and the faulted process's next command over other reads", () => {
   const lines = shown([
     entry(1, "a-1", "fault", "gets SIGTERM"),
     ...reads(2, "b-1"),
@@ -53,7 +53,7 @@ test("writes, and what the faulted process does next, go before other reads", ()
   expect(lines).toEqual(expect.arrayContaining(["GET state → old", ...[1, 2, 3].map((n) => `SET job:${n} done → OK`)]));
 });
 
-test("the reply to a command that is sent again at once does not stand with the lost one", () => {
+test("a timeline excerpt attaches a resent command's reply to the retry, not to the lost attempt", () => {
   expect(shown([...lost(1, "INCR n"), ...asked(2, "INCR n", "2")])).toEqual([
     `! INCR n: ${LOST}`,
     "INCR n → 2 (sent again)",
@@ -68,14 +68,14 @@ test.each([
   ...["SET k abc…", "SET k (9 bytes)", 'EVAL "moves a job"', "MSET a 1 b 2 c 3 d", "POST pay.example/charge"].map(
     (text) => [`${text}, which is not recorded whole,`, [...lost(1, text), ...asked(50, text, "200")]],
   ),
-])("%s is not marked as sent again", (_, entries) => {
+])("a timeline excerpt does not mark %s as 'sent again'", (_, entries) => {
   expect(shown(entries).join("\n")).not.toContain("sent again");
 });
 
 test.each([
   ["POST a-1/seat", "409"],
   ["BLPOP jobs 0", "[jobs 1]"],
-])("the reply to %s stands after what caused it", (text, reply) => {
+])("a timeline excerpt shows the reply to the waiting call %s after the command that caused it", (text, reply) => {
   const request = [sent(100, text, "test"), answer(100, text, reply, "test")];
   expect(shown(request)).toEqual([`${text} → ${reply}`]);
   expect(shown([request[0], ...asked(100, "RPUSH jobs 1", "1"), request[1]])).toEqual([
@@ -85,7 +85,7 @@ test.each([
   ]);
 });
 
-test("the reply to any other command stands with it", () => {
+test("a timeline excerpt shows a non-blocking command and its reply on one line", () => {
   const entries = [sent(1, "GET n"), ...asked(1, "SET n 1", "OK", "b-1"), answer(1, "GET n", "nil")];
   expect(shown(entries)).toEqual(["GET n → nil", "SET n 1 → OK"]);
 });
@@ -94,7 +94,7 @@ const on = (key, entries) => entries.map((one) => (one.kind === "command" ? { ..
 const writes = (atMs) =>
   [..."abcdefghijklmnopqrst"].flatMap((key) => on(key, asked(atMs, `SET ${key} 1`, "OK", "b-1")));
 
-test("what the violation has read is followed back to the key from which it was computed", () => {
+test("a timeline excerpt traces the value that failed a check back through the keys that it was computed from", () => {
   const lines = shown([
     entry(1, "a-1", "fault", "was killed"),
     ...writes(2),
@@ -109,18 +109,18 @@ test("what the violation has read is followed back to the key from which it was 
   expect(lines).toEqual(expect.arrayContaining(["INCRBY sum 10 → 40", "GET sum → 40", "SET total 40 → OK"]));
 });
 
-test("idle polls are left out, also if there is room", () => {
+test("a timeline excerpt omits empty polls even if it has room for them", () => {
   const polls = [100, 200, 300].flatMap((atMs) => on("jobs", asked(atMs, "RPOP jobs", "nil")));
   expect(shown([...polls, ...asked(400, "RPOP jobs", "7"), violation])).toEqual(["RPOP jobs → 7", "✗ it counts once"]);
 });
 
-test("of the polls after a fault on their key, only the first is shown", () => {
+test("a timeline excerpt shows only the first poll of a key after a fault on that key", () => {
   const polls = [100, 200, 300, 400].flatMap((atMs) => on("jobs", asked(atMs, "RPOP jobs", "nil")));
   const killed = { ...entry(1, "a-1", "fault", "was killed"), touches: ["jobs"] };
   expect(shown([killed, ...polls, violation])).toEqual(["! was killed", "RPOP jobs → nil", "✗ it counts once"]);
 });
 
-test("nothing from outside the span of the violation is shown", () => {
+test("a timeline excerpt omits events outside the violation's time span", () => {
   const [before, after] = [1, 500].map((atMs) => entry(atMs, "a-1", "life", "is told to end"));
   const entries = mergeRelatedTimelineEntries([before, ...asked(100, "INCR n", "2"), after, violation]);
   const excerpt = excerptOf(entries, { span: { fromMs: 50, untilMs: 499 } });
@@ -128,7 +128,7 @@ test("nothing from outside the span of the violation is shown", () => {
   expect(excerpt.map(({ skipped }) => skipped)).toEqual([1, 1]);
 });
 
-test("a complaint that comes again and again is shown twice, and of a printed stack only the user's frames", () => {
+test("a timeline excerpt shows a repeated error message only twice, and only the user's stack frames", () => {
   const complaints = [1, 2, 3, 4].map((n) => entry(n, "a-1", "output", `/orders/${n} failed: timeout`));
   const frames = ["/app/a.mjs:3:1", "/app/node_modules/pg/client.js:9:1", "node:internal/timers:483:21"].map((place) =>
     entry(5, "a-1", "output", `    at run (${place})`),
@@ -147,7 +147,7 @@ const terminated = (...between) =>
     { ...sent(between.at(-1).atMs, "INCR n"), fault: "got SIGTERM" },
   ]).map(({ text }) => text);
 
-test("a fault stands before what it made its process do", () => {
+test("a timeline lists a fault before the process's reaction to it", () => {
   const reactions = [entry(5, "a-1", "output", "closing"), entry(5, "a-1", "life", "was ended by SIGTERM")];
   expect(terminated(...reactions)).toEqual(["INCR n", "closing", "was ended by SIGTERM"]);
 });
@@ -156,6 +156,6 @@ test.each([
   ["a command of its process", sent(5, "GET n")],
   ["another process", entry(5, "b-1", "output", "read")],
   ["a later moment", entry(6, "a-1", "output", "waited")],
-])("a command with a fault stays behind %s", (_, earlier) => {
+])("a timeline does not move a faulted command ahead of an earlier event (%s)", (_, earlier) => {
   expect(terminated(earlier)).toEqual([earlier.text, "INCR n"]);
 });

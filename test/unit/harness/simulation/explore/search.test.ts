@@ -16,7 +16,10 @@ const timeline = (...texts) => ({
 const has = ({ faults }, name, command) =>
   faults.some((fault) => fault.name === name && (!command || fault.at.command === command));
 
-/** Searches a simulation whose runs take 1 ms each. `behave` gets each order, and the number of its process. */
+/**
+ * Searches a stub simulation whose runs take 1 ms each. `behave` decides each run's outcome from its schedule, options and process
+ * number.
+ */
 async function searched(behave = () => {}, options = {}) {
   const [orders, processes] = [[], []];
   const start = () => {
@@ -49,10 +52,10 @@ async function searched(behave = () => {}, options = {}) {
   };
 }
 
-describe("the first pass, here of six schedules", () => {
+describe("a simulation search that must first try each fault at each kind of command", () => {
   const faults = ["reset", "lose-reply"];
 
-  test("passes if the time ends with its last schedule", async () => {
+  test("passes if its time runs out just as that pass completes", async () => {
     expect(await searched(undefined, { faults, timeMs: 6 })).toMatchObject({
       verdict: "passed",
       schedules: 7,
@@ -62,22 +65,22 @@ describe("the first pass, here of six schedules", () => {
     });
   });
 
-  test("is unknown if the time ends one schedule earlier", async () => {
+  test("is UNKNOWN if its time runs out one schedule earlier", async () => {
     const { verdict, doubts, leftOut } = await searched(undefined, { faults, timeMs: 5 });
     expect([verdict, leftOut]).toEqual(["unknown", []]);
     expect(doubts).toEqual({ [FIRST_PASS]: expect.stringContaining("1 of 3 kinds") });
   });
 
-  test("is unknown if the time ends before a number of schedules does", async () => {
+  test("is UNKNOWN if its time runs out before the requested number of schedules", async () => {
     expect(await searched(undefined, { faults, timeMs: 4, schedules: 6 })).toMatchObject({ verdict: "unknown" });
   });
 
-  test("may be cut short by a number of schedules, and the result says so", async () => {
+  test("passes if --schedules cuts that pass short, and lists what was not tested", async () => {
     const { verdict, leftOut } = await searched(undefined, { faults, schedules: 6 });
     expect([verdict, leftOut]).toEqual(["passed", [expect.stringMatching(/6 schedules, 1 of 3 kinds/)]]);
   });
 
-  test("outlasts a default time, but not five minutes", async () => {
+  test("extends the default time limit to finish that pass, up to five minutes", async () => {
     const options = { faults, timeMs: 1, isTimeGiven: false };
     expect(await searched(() => ({ cpuMs: 59_999 }), options)).toMatchObject({ verdict: "passed", schedules: 7 });
     expect(await searched(() => ({ cpuMs: 60_000 }), options)).toMatchObject({ verdict: "unknown", schedules: 6 });
@@ -91,13 +94,16 @@ test.each([
   { cpuMs: 1_000, isTimeGiven: false, schedules: 50, needs: [] },
   { cpuMs: 10_000, isTimeGiven: false, schedules: 7, needs: ["The minimum of 50 needs --time 643s"] },
   { cpuMs: 1_000, isTimeGiven: true, schedules: 11, needs: ["The minimum of 50 needs --time 69s"] },
-])("a search reaches its minimum, or says what it needs: %o", async ({ cpuMs, isTimeGiven, schedules, needs }) => {
-  const options = { faults: ["reset"], timeMs: 10_000, isTimeGiven, minSchedules: 50 };
-  const warnings = needs.map((text) => expect.stringContaining(text));
-  expect(await searched(() => ({ cpuMs }), options)).toMatchObject({ verdict: "passed", schedules, warnings });
-});
+])(
+  "a simulation search runs its minimum number of schedules, or warns how much --time that needs: %o",
+  async ({ cpuMs, isTimeGiven, schedules, needs }) => {
+    const options = { faults: ["reset"], timeMs: 10_000, isTimeGiven, minSchedules: 50 };
+    const warnings = needs.map((text) => expect.stringContaining(text));
+    expect(await searched(() => ({ cpuMs }), options)).toMatchObject({ verdict: "passed", schedules, warnings });
+  },
+);
 
-test("the options of the simulation count, unless the search overrides them", async () => {
+test("a simulation's own options apply unless the search overrides them", async () => {
   const own = () => ({ options: { schedules: 9, faults: ["reset"] } });
   expect(await searched(own)).toMatchObject({ schedules: 9, covered: { faults: ["reset"] } });
   expect(await searched(own, { schedules: 5, faults: ["lose-reply"] })).toMatchObject({
@@ -106,7 +112,7 @@ test("the options of the simulation count, unless the search overrides them", as
   });
 });
 
-test("a simulation without commands is unknown, unless it asks for no faults", async () => {
+test("a simulation that sends no database commands is UNKNOWN, unless its faults are 'none'", async () => {
   const silent = await searched(() => ({ commands: [] }));
   expect([silent.verdict, Object.keys(silent.doubts)]).toEqual(["unknown", [FIRST_PASS]]);
   for (const sent of [[], commands]) {
@@ -121,18 +127,18 @@ test("a simulation without commands is unknown, unless it asks for no faults", a
   }
 });
 
-test("one schedule is one run, and says that it had no faults", async () => {
+test("a search of one schedule runs once, and reports that faults were not tested", async () => {
   const once = await searched(undefined, { schedules: 1 });
   expect(once).toMatchObject({ verdict: "passed", leftOut: ["faults at commands"], orders: { length: 1 } });
 });
 
-test("what is not simulated makes the verdict unknown, with or without a fault", async () => {
+test("an unsupported feature makes a simulation UNKNOWN, even if it is reached only after a fault", async () => {
   expect(await searched(() => ({ gap: "No UDP." }))).toMatchObject({ verdict: "unknown", schedules: 1 });
   const late = await searched((schedule) => has(schedule, "reset") && { gap: "No UDP." });
   expect([late.verdict, Object.values(late.doubts)]).toEqual(["unknown", ["No UDP."]]);
 });
 
-test("a violation without faults fails at once, and the other properties count as left out", async () => {
+test("a violation without faults ends a simulation search immediately, and the other properties are listed as untested", async () => {
   const told = [];
   const result = await searched(() => broken(), { onFound: (violation) => told.push(violation) });
   expect(result).toMatchObject({ verdict: "failed", schedules: 1, leftOut: [expect.stringMatching(/^the other/)] });
@@ -141,7 +147,7 @@ test("a violation without faults fails at once, and the other properties count a
   expect(told).toEqual([broken().violation]);
 });
 
-test("a pause past the TTL is tried, and is shrunk only while it breaks the same property", async () => {
+test("a search pauses a worker past a key's TTL, and shortens the pause only while the same property fails", async () => {
   const { verdict, confirmed, doubts } = await searched(({ faults }) => {
     const pause = faults.find(({ name }) => name === "worker-stop");
     if (pause?.ms < 1_000 && pause.ms > 30) return broken("another");
@@ -151,22 +157,22 @@ test("a pause past the TTL is tried, and is shrunk only while it breaks the same
   expect(confirmed).toMatchObject({ ...broken(), schedule: { faults: [{ ms: 1_100 }] }, needsExactTiming: false });
 });
 
-describe("the shrinker", () => {
+describe("shrinking a simulation's counterexample", () => {
   const lasts = (schedule, name) => schedule.faults.some((fault) => fault.name === name && fault.ms > 1_000);
   const shrunkTo = async (behave, faults) =>
     (await searched(behave, { faults, timeMs: 600 })).confirmed.schedule.faults.map(({ name }) => name);
 
-  test("takes a simpler kind of fault, but only one of the search", async () => {
+  test("substitutes a simpler kind of fault only if the search allows that kind", async () => {
     const behave = (schedule) => (lasts(schedule, "partition") || lasts(schedule, "delay-reply")) && broken();
     expect(await shrunkTo(behave, ["partition", "delay-reply"])).toEqual(["delay-reply"]);
     expect(await shrunkTo(behave, ["partition"])).toEqual(["partition"]);
   });
 
-  test("takes one delay in place of a lost reply and an outage", async () => {
+  test("replaces a lost reply plus an outage with a single delay", async () => {
     const behave = (schedule) => {
       if (has(schedule, "lose-reply"))
         return has(schedule, "redis-kill", "UNDO") ? broken() : { commands: commandsNamed("UNDO") };
-      // The search has tried the delay at other lengths.
+      // A delay fails only during shrinking, so that the search itself cannot find it first.
       return schedule.faults.some(({ name, ms }) => name === "delay-reply" && isShrinking && ms > 20) && broken();
     };
     let isShrinking = false;
@@ -176,12 +182,12 @@ describe("the shrinker", () => {
   });
 });
 
-test("a violation that the delays of real packets hide is marked", async () => {
+test("a violation that disappears with realistic network delays is marked needsExactTiming", async () => {
   const { confirmed } = await searched((schedule, { follows }) => has(schedule, "reset") && !follows && broken());
   expect(confirmed.needsExactTiming).toBe(true);
 });
 
-describe("a command that only a fault reveals", () => {
+describe("a recovery command that is sent only after a fault", () => {
   const recovers =
     (first, more = {}) =>
     (schedule) => {
@@ -190,7 +196,7 @@ describe("a command that only a fault reveals", () => {
     };
   const options = { timeMs: 600 };
 
-  test("gets a second fault", async () => {
+  test("is targeted by the search with a second fault", async () => {
     const { confirmed } = await searched(recovers("worker-terminate"), options);
     expect(confirmed.schedule.faults.map(({ name }) => name)).toEqual(["worker-terminate", "reset"]);
   });
@@ -198,15 +204,15 @@ describe("a command that only a fault reveals", () => {
   test.each([
     ["Redis has lost a write", recovers("redis-failover")],
     ["the first fault never struck", recovers("worker-terminate", { struck: [] })],
-  ])("gets none if %s", async (_, behave) => {
+  ])("is not targeted with a second fault if %s", async (_, behave) => {
     expect(await searched(behave, options)).toMatchObject({ verdict: "passed", covered: { branches: 3 } });
   });
 });
 
-describe("a failover that loses a write", () => {
+describe("a simulated failover that loses a write", () => {
   const needsLoss = (schedule) => has(schedule, "redis-failover") && broken();
 
-  test("is one limit for each property that it breaks", async () => {
+  test("is reported as 'not guaranteed' once for each property that it breaks", async () => {
     const { verdict, limits } = await searched((schedule) =>
       has(schedule, "redis-failover", "DEL") ? broken("released") : needsLoss(schedule),
     );
@@ -214,11 +220,11 @@ describe("a failover that loses a write", () => {
     expect(limits[0].message).toContain("a sent SET, and Redis answered, and failed over");
   });
 
-  test("is a violation if the user asks for this fault", async () => {
+  test("fails the search if the user explicitly requests that fault", async () => {
     expect(await searched(needsLoss, { faults: ["redis-failover"] })).toMatchObject({ verdict: "failed", limits: [] });
   });
 
-  test("does not excuse a bug that other faults show when they are shorter", async () => {
+  test("does not mask a bug that a shorter pause triggers without the failover", async () => {
     const isShortPause = ({ name, ms }) => name === "worker-stop" && ms === 500;
     const { verdict, limits } = await searched(
       ({ faults }) => {
@@ -246,7 +252,7 @@ describe("a failover that loses a write", () => {
   test.each([
     ["", false],
     [", although it breaks the same property by itself", true],
-  ])("does not excuse a bug beside it%s", async (_, isAlsoLimit) => {
+  ])("does not mask a bug caused by other faults in the same schedule%s", async (_, isAlsoLimit) => {
     const { verdict, confirmed, limits } = await bugBesideFailover(isAlsoLimit);
     expect([verdict, limits.length]).toEqual(["failed", Number(isAlsoLimit)]);
     expect(confirmed.schedule.faults).toHaveLength(2);
@@ -254,14 +260,14 @@ describe("a failover that loses a write", () => {
   });
 });
 
-describe("a busy loop", () => {
+describe("a busy loop in a simulation search", () => {
   const spins = (hasLoopEnded) => (schedule) =>
     schedule.faults.some(({ name, ms }) => name === "partition" && ms > 1_000) && {
       ...broken("no busy loop"),
       hasLoopEnded,
     };
 
-  test("that ends with its fault is one limit, and is not run again", async () => {
+  test("is reported once as 'not guaranteed' if it ends with its fault, and is not triggered again", async () => {
     const { verdict, limits, orders } = await searched(spins(true), { timeMs: 600 });
     expect([verdict, limits]).toEqual([
       "passed",
@@ -275,7 +281,7 @@ describe("a busy loop", () => {
     expect(orders.slice(200).filter(({ schedule }) => spins(true)(schedule))).toEqual([]);
   });
 
-  test("that ends hides no later finding", async () => {
+  test("does not hide later findings if it ends with its fault", async () => {
     const behave = (schedule) => spins(true)(schedule) || (schedule.faults.length > 1 && broken());
     expect((await searched(behave, { timeMs: 600 })).confirmed.violation.property).toBe("paid once");
   });
@@ -283,12 +289,12 @@ describe("a busy loop", () => {
   test.each([
     ["goes on", spins(false), {}],
     ["ends with a fault that the user names", spins(true), { faults: ["partition"] }],
-  ])("that %s is a violation", async (_, behave, options) => {
+  ])("fails the search if it %s", async (_, behave, options) => {
     expect(await searched(behave, options)).toMatchObject({ verdict: "failed", limits: [] });
   });
 });
 
-describe("a violation that a fresh process does not show", () => {
+describe("a simulated violation that does not reproduce in a fresh process", () => {
   const unlessRecorded =
     (recorded) =>
     (schedule, { keeps }, process) =>
@@ -298,19 +304,19 @@ describe("a violation that a fresh process does not show", () => {
     ["keeps state", () => ({})],
     ["No UDP", () => ({ gap: "No UDP." })],
     ["not deterministic", (process) => ({ timeline: timeline(`SET ${process}`) })],
-  ])("is neither failed nor passed: %s", async (reason, recorded) => {
+  ])("is UNKNOWN with the reason '%s'", async (reason, recorded) => {
     const { verdict, doubts, confirmed } = await searched(unlessRecorded(recorded));
     expect([verdict, confirmed]).toEqual(["unknown", undefined]);
     expect(doubts).toEqual({ "paid once": expect.stringContaining(reason) });
   });
 
-  test("does not count if shared packages caused it, and the search begins again without them", async () => {
+  test("is discarded if package sharing caused it, and the search restarts without sharing", async () => {
     const result = await searched((schedule, { isFresh }) => !isFresh && has(schedule, "reset") && broken());
     expect(result).toMatchObject({ verdict: "passed", schedules: 201 });
   });
 });
 
-describe("a search without a violation", () => {
+describe("a simulation search that found no violation", () => {
   const recording =
     (recorded) =>
     (_, { keeps }, process) =>
@@ -328,7 +334,7 @@ describe("a search without a violation", () => {
     [/No UDP/, () => ({ gap: "No UDP." })],
     [/keeps state/, () => ({ shape: 2 })],
     [/keeps state/, () => broken()],
-  ])("is unknown if its run cannot be repeated: %s", async (reason, recorded) => {
+  ])("is UNKNOWN if a rerun behaves differently: %s", async (reason, recorded) => {
     const { doubts } = await searched(recording(recorded));
     expect(doubts).toEqual({ [DETERMINISTIC]: expect.stringMatching(reason) });
   });
@@ -336,13 +342,16 @@ describe("a search without a violation", () => {
   test.each([
     [true, "passed"],
     [false, "unknown"],
-  ])("with a line that only one run prints, and isUnread %s, it is %s", async (isUnread, expected) => {
-    const warned = timeline("DeprecationWarning", "SET");
-    Object.assign(warned.entries[0], { isUnread });
-    expect((await searched(recording(differs(warned, timeline("SET"))))).verdict).toBe(expected);
-  });
+  ])(
+    "tolerates output that differs between runs only if the simulation never reads it (unread: %s, verdict %s)",
+    async (isUnread, expected) => {
+      const warned = timeline("DeprecationWarning", "SET");
+      Object.assign(warned.entries[0], { isUnread });
+      expect((await searched(recording(differs(warned, timeline("SET"))))).verdict).toBe(expected);
+    },
+  );
 
-  test("finds a bug that shared packages have hidden", async () => {
+  test("still finds a bug that was hidden by sharing packages between processes", async () => {
     const { verdict } = await searched(
       (schedule, { isFresh }) => isFresh && { shape: 2, ...(has(schedule, "reset") && broken()) },
     );
@@ -350,7 +359,7 @@ describe("a search without a violation", () => {
   });
 });
 
-test("further cores join a long search only, and change no result", async () => {
+test("a simulation search uses extra cores only if it is long, and gives the same result with them", async () => {
   const used = ({ orders }) => new Set(orders.filter(({ keeps }) => !keeps).map(({ process }) => process)).size;
   expect(used(await searched(undefined, { cores: 3, timeMs: 299 }))).toBe(1);
   const [one, three] = [
@@ -361,13 +370,16 @@ test("further cores join a long search only, and change no result", async () => 
   expect({ ...three, orders: [] }).toEqual({ ...one, orders: [] });
 });
 
-test.each([{ timeMs: 3 }, { schedules: 4 }])("the progress is told against the budget %j", async (budget) => {
-  const told = [];
-  await searched(undefined, { ...budget, onProgress: (progress) => told.push(progress) });
-  expect(told.at(-1)).toEqual({ phase: "searching", schedules: 4, cpuMs: 3, budget });
-});
+test.each([{ timeMs: 3 }, { schedules: 4 }])(
+  "a simulation search reports its progress against the budget %j",
+  async (budget) => {
+    const told = [];
+    await searched(undefined, { ...budget, onProgress: (progress) => told.push(progress) });
+    expect(told.at(-1)).toEqual({ phase: "searching", schedules: 4, cpuMs: 3, budget });
+  },
+);
 
-describe("a search that goes on", () => {
+describe("a simulation search that continues after its first finding", () => {
   /** Each fault breaks the same property in the same way. */
   async function listCauses(causeOf) {
     const behave = ({ faults, passesOver = [] }) => {
@@ -379,7 +391,7 @@ describe("a search that goes on", () => {
     return [confirmed, ...further].map(({ violation }) => violation.causes.join());
   }
 
-  test("lists one finding for each cause, whatever its faults", async () => {
+  test("lists one finding per cause, regardless of which faults triggered it", async () => {
     expect(await listCauses(() => "Redis")).toEqual(["Redis"]);
     expect(await listCauses(({ at }) => (at.command === "DEL" ? "PostgreSQL" : "Redis"))).toEqual([
       "Redis",
@@ -387,7 +399,7 @@ describe("a search that goes on", () => {
     ]);
   });
 
-  test("and at most three for one property and kind", async () => {
+  test("lists at most three findings of one property and kind", async () => {
     expect(await listCauses(({ name, at }) => `${name} ${at.command}`)).toHaveLength(3);
   });
 });

@@ -16,7 +16,7 @@ test.each([
   "select 'set lock_timeout', 1 as current_date /* /* */ current_date */",
   "set statement_timeout = '5 seconds'",
   "no sql_timeout '",
-])("%s stays as it is", (sql) => {
+])("rewriting SQL for virtual time leaves %s unchanged", (sql) => {
   expect(rewrite(sql)).toBe(sql);
 });
 
@@ -27,11 +27,11 @@ test.each([
   ["create table é (at timestamp not null default 'now()')", "create table é (at timestamp not null default 'T')"],
   ["alter table t add day date default 'now'", "alter table t add day date default 'T'"],
   ["select CURRENT_DATE, timestamp 'now'", `select "current_date"(), timestamp 'T'`],
-])("%s becomes %s", (sql, rewritten) => {
+])("rewriting SQL for virtual time turns %s into %s", (sql, rewritten) => {
   expect(rewrite(sql)).toBe(rewritten);
 });
 
-test("ROLLBACK TO undoes a SET, also in an aborted transaction", () => {
+test("ROLLBACK TO restores the tracked lock_timeout, even in an aborted transaction", () => {
   const timeouts = new Timeouts(() => {});
   timeouts.read("begin; set local lock_timeout = 1; savepoint s; set local lock_timeout = 2", false);
   const inner = timeouts.get("lock_timeout");
@@ -48,33 +48,33 @@ test.each([
   [["1-users-up.sql"], ["1-users-down.sql"]],
   [["V1__a.sql", "V1_1__b.sql", "V2__c.sql", "R__view.sql"], ["U2__c.sql"]],
   [["deploy/a.sql"], ["revert/a.sql", "verify/a.sql"]],
-])("%j run in this order, and %j do not", (names, undoing) => {
+])("the migrations %j run in that order, and the down migrations %j are skipped", (names, undoing) => {
   expect(chooseMigrations([...names, ...undoing].reverse())).toEqual({ names, undoing, unused: [] });
 });
 
-test("migrations that are programs are named, and other files of their folder are not", () => {
+test("listPrograms lists JavaScript and TypeScript migrations, and ignores other files", () => {
   const others = ["1_orders.sql", "index.js", "meta/0001_snapshot.json", "2_unique.d.ts", "README.md"];
   expect(listPrograms(["10_more.ts", "2_unique.js", ...others])).toEqual(["2_unique.js", "10_more.ts"]);
 });
 
-test("Flyway begins at its latest baseline, and runs only the callbacks of a migration", () => {
+test("Flyway migrations start at the latest baseline, and include only the callbacks of a successful migrate", () => {
   const names = ["beforeMigrate.sql", "B2__all.sql", "V10__c.sql", "afterMigrate__grants.sql"];
   const unused = ["B1__all.sql", "V1__a.sql", "V2__b.sql", "afterMigrateError.sql", "beforeClean.sql"];
   const chosen = chooseMigrations([...unused, ...names]);
   expect([chosen.names, chosen.unused.sort()]).toEqual([names, unused]);
 });
 
-test("node-pg-migrate's marks may have a text, and come in either order", () => {
+test("node-pg-migrate's Up and Down markers may have trailing text and come in either order", () => {
   const [up, down] = ["-- Up Migration: a\ncreate table a ();\n", "-- Down Migration: a\ndrop table a;\n"];
   expect([cutDownPart(up + down), cutDownPart(down + up)]).toEqual([up, `\n\n${up}`]);
 });
 
-test("only a line that is a mark and nothing else ends a migration", () => {
+test("a comment that only resembles a Down Migration marker does not end the up migration", () => {
   const up = "-- Down migration: drop it\r\ncreate table a ();\r\n";
   expect(cutDownPart(`${up}-- Down Migration\r\ndrop table a;`)).toBe(up);
 });
 
-test("a comment within a comment ends no statement", () => {
+test("a semicolon inside a nested SQL comment does not end the statement", () => {
   const sql = "select /* a /* b */ ; */ 1;";
   expect(findEndOfStatement(`${sql} select 2`, 0)).toBe(sql.length);
 });

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { runScript } from "../../../../../harness/simulation/redis/lua.ts";
 
-/** Runs a script on a server that answers each command with its words. */
+/** Runs a Lua script against a stub Redis that echoes each command. */
 const run = (script: string) => runScript(script, ["k"], ["mine"], { call: (words) => words.join(" ") });
 
 // The values are those of redis-server 7.0.15.
@@ -16,11 +16,11 @@ test.each([
   ["return redis.replicate_commands()", 1],
   ["return redis.REDIS_VERSION_NUM", 458767],
   ["#!lua\nreturn 7", 7],
-])("%j gives what Redis gives", (script, result) => {
+])("the Lua script %j returns the same value in simulated Redis as in real Redis", (script, result) => {
   expect(run(script)).toBe(result);
 });
 
-test("a script that runs again sends each command once, and follows the replies that it gets now", () => {
+test("rerunning a Lua script sends each command once, and branches on the new replies", () => {
   const script = `redis.call("INCR", "runs")
     if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) end
     return redis.call("PTTL", KEYS[1])`;
@@ -36,11 +36,11 @@ test("a script that runs again sends each command once, and follows the replies 
   expect(effects(script.replace("INCR", "DECR"), [1, null, -2])).toBe("DECR GET PTTL: -2");
 });
 
-test("a script that draws random numbers draws new ones in each run", () => {
+test("math.random in a Lua script returns different numbers on each run", () => {
   expect(run("return math.random(1000000)")).not.toBe(run("return math.random(1000000)"));
 });
 
-test("each script gives its own reply, also if there are more scripts than stay compiled", () => {
+test("Lua scripts return the right results even when the compiled script cache overflows", () => {
   for (let number = 0; number < 450; number += 1) {
     expect(run(`return ${number}`)).toBe(number);
     expect(run("return ARGV[1]")).toBe("mine");
@@ -53,7 +53,7 @@ test.each([
   ["return struct.pack('>i8', 2^40)", "integers of more than 32 bits in struct.pack"],
   ["local s = 'x' while true do s = s .. s end", "more than 64 MB of memory for a script"],
   ["while true do pcall(function() while true do end end) end", "a script of more than 50 million instructions"],
-])("%j is a gap of the model, and the next script runs", (script, what) => {
+])("the Lua script %j is reported as not simulated, and later scripts still run", (script, what) => {
   expect(() => run(script)).toThrow(expect.objectContaining({ code: "NOT_SIMULATED", what }));
   expect(run("return 1")).toBe(1);
 });

@@ -31,13 +31,13 @@ test.each([
   ["volatile-random", [], /^a[bc]d$/],
   ["allkeys-random", [], /^...$/],
   ["noeviction", [], /^abcd$/],
-])("%s, after %j, keeps %s", (policy, uses, kept) => {
+])("simulated Redis with the eviction policy %s, after the commands %j, keeps the keys %s", (policy, uses, kept) => {
   const { send, keys } = filled(policy);
   send(...uses, `SET d ${VALUE}`);
   expect(keys()).toMatch(kept);
 });
 
-test("a full server refuses what needs memory, until keys are deleted or expire", () => {
+test("a full simulated Redis rejects writes with OOM until keys are deleted or expire", () => {
   const { send, clock } = filled("noeviction");
   expect([send(`RPUSH d ${VALUE}`), send("SET e 1").slice(0, 4), send("DEL a"), send("SET e 1")]).toEqual([
     ":1",
@@ -50,13 +50,13 @@ test("a full server refuses what needs memory, until keys are deleted or expire"
   expect(send("SET g 1")).toBe("+OK");
 });
 
-test("a volatile policy refuses when no key has a TTL", () => {
+test("simulated Redis with volatile-lru returns OOM once no key with a TTL is left to evict", () => {
   const { send, keys } = filled("volatile-lru");
   expect(send(`SET d ${VALUE.repeat(3)}`, "SET e 1")).toMatch(/^-OOM/);
   expect([keys(), send("INFO stats")]).toEqual(["ad", expect.stringContaining("evicted_keys:2")]);
 });
 
-test("a transaction that has begun is carried out whole", () => {
+test("simulated Redis completes a transaction even if it exceeds maxmemory midway", () => {
   const { send } = filled("noeviction");
   expect(send("MULTI", `SET d ${VALUE}`, `SET e ${VALUE}`, "EXEC")).toBe("*2\r\n+OK\r\n+OK");
 });

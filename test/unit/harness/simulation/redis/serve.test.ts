@@ -16,7 +16,7 @@ async function start() {
   return { served, connect, redis: connect() };
 }
 
-test("a clock that is moved forward expires keys and ends waits", async () => {
+test("advancing simulated Redis's clock expires keys and times out blocking commands", async () => {
   const { served, connect, redis } = await start();
   await redis.set("session", "a", "EX", 3600);
   const popped = connect().blpop("jobs", 7200);
@@ -29,7 +29,7 @@ test("a clock that is moved forward expires keys and ends waits", async () => {
   expect(() => served.advanceClock(-1)).toThrow("not by -1");
 });
 
-test("a restart forgets scripts, and keys and functions only if it is told to", async () => {
+test("restarting simulated Redis drops scripts, and drops keys and functions only with keepData off", async () => {
   const { served, redis } = await start();
   const sha = (await redis.script("LOAD", "return 1")) as string;
   await redis.function("LOAD", "#!lua name=l\nredis.register_function('f', function() return 1 end)");
@@ -41,7 +41,7 @@ test("a restart forgets scripts, and keys and functions only if it is told to", 
   expect(await state()).toEqual([null, [0], "ReplyError: ERR Function not found"]);
 });
 
-test("a stopped server refuses connections, and a port that is taken is a clear error", async () => {
+test("simulated Redis refuses connections once stopped, and reports a port that is in use", async () => {
   const { served } = await start();
   await expect(serveModel({ port: served.port })).rejects.toThrow(`cannot listen on port ${served.port}`);
   await served.stop();
@@ -49,19 +49,19 @@ test("a stopped server refuses connections, and a port that is taken is a clear 
   expect(error.code).toBe("ECONNREFUSED");
 });
 
-test("a paused server runs a command only when it resumes", async () => {
+test("a paused simulated Redis runs a command only after it resumes", async () => {
   const { served, redis } = await start();
   await redis.ping();
   served.pause();
   const written = redis.set("k", "a");
-  // Another server answers meanwhile, so the command has had its turn.
+  // A round trip to another server gives the command time to arrive.
   await (await start()).redis.ping();
   expect(served.model.read(0, "k")).toBeUndefined();
   served.resume();
   expect(await written).toBe("OK");
 });
 
-test("a demoted server refuses writes, says so, and can still be flushed", async () => {
+test("simulated Redis demoted to a replica rejects writes, reports its role, and can still be flushed", async () => {
   const { served, redis } = await start();
   await redis.set("k", "a");
   served.model.follow([served.host, 1]);
@@ -72,13 +72,13 @@ test("a demoted server refuses writes, says so, and can still be flushed", async
   expect(await redis.set("k", "c", "NX")).toBe("OK");
 });
 
-test("what the model lacks is an error for the client, and is listed", async () => {
+test("simulated Redis returns an error for an unsupported command, and lists it in gaps", async () => {
   const { served, redis } = await start();
   await expect(redis.geoadd("places", 1, 2, "here")).rejects.toThrow("the simulated Redis lacks GEOADD");
   expect([served.gaps, await redis.ping()]).toEqual([["GEOADD"], "PONG"]);
 });
 
-test.each([2, 3] as const)("node-redis works with RESP %i", async (RESP) => {
+test.each([2, 3] as const)("node-redis works against simulated Redis with RESP %i", async (RESP) => {
   const { served } = await start();
   const client = await createClient({ url: `redis://${served.host}:${served.port}`, RESP }).connect();
   await client.multi().hSet("h", { a: "ü" }).zAdd("z", { score: 1.5, value: "m" }).exec();
@@ -90,7 +90,7 @@ test.each([2, 3] as const)("node-redis works with RESP %i", async (RESP) => {
   expect(served.gaps).toEqual([]);
 });
 
-test("BullMQ retries a job that has failed, after a delay", async () => {
+test("BullMQ retries a failed job after its backoff on simulated Redis", async () => {
   const { served } = await start();
   const connection = { host: served.host, port: served.port };
   const [queue, events] = [new Queue("mail", { connection }), new QueueEvents("mail", { connection })];

@@ -6,7 +6,7 @@ it.each([
   { keepsKeys: true, oracle: "VANISHED" },
   { keepsKeys: false, oracle: "" },
 ])(
-  "yjs drops a value before it has the write that replaces it; keepsKeys: $keepsKeys",
+  "Yjs dropping a value before its replacement arrives is reported as VANISHED only with keepsKeys ($keepsKeys)",
   async ({ keepsKeys, oracle }) => {
     const set = (region: string, value: number) =>
       ({ event: "operation", region, kind: "set", field: "map", key: "a", value }) as const;

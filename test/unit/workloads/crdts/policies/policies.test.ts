@@ -11,7 +11,7 @@ interface Row {
 
 const rowOf = (site: Site | undefined) => site?.replica.value() as Row;
 
-/** The mug of the lesson: Cairo's clock is 120 s behind, and both regions sell while the link is down. */
+/** Both regions edit and sell the same product during a partition, while Cairo's clock is behind. Then they sync. */
 function sellTheMug(adapter: CrdtAdapter): [Site, Site] {
   const [frankfurt, cairo] = sites(adapter) as [Site, Site, Site];
   frankfurt.wall.ms = 220_000;
@@ -35,42 +35,42 @@ const summary = (site: Site) => {
   return [fields.get("price"), counters.get("stock"), sets.get("tags")];
 };
 
-describe("the policies of databases", () => {
-  it("row-lww loses the whole row of the slower clock", async () => {
+describe("conflict resolution policies for multi-region writes", () => {
+  it("row-lww loses every edit of the region with the slower clock", async () => {
     expect(sellTheMug(await loadAdapter("row-lww")).map(summary)).toEqual([
       [120, 9, ["new"]],
       [120, 9, ["new"]],
     ]);
   });
 
-  it("row-handler agrees on what its handler says, which is not what happened", async () => {
+  it("row-handler converges on its conflict handler's result, which loses a sale", async () => {
     expect(sellTheMug(await loadAdapter("row-handler")).map(summary)).toEqual([
       [120, 8, ["new", "sale"]],
       [120, 8, ["new", "sale"]],
     ]);
   });
 
-  it("row-handler with a handler that is not commutative leaves the regions apart", async () => {
+  it("row-handler diverges if its conflict handler is not commutative", async () => {
     const [frankfurt, cairo] = sellTheMug(await loadAdapter("row-handler", { handler: "remote-first" }));
     expect(summary(frankfurt)).not.toEqual(summary(cairo));
     await expect(loadAdapter("row-handler", { handler: "mine" })).rejects.toThrow("careful or remote-first");
   });
 
-  it("field-lww keeps both fields and loses a sale", async () => {
+  it("field-lww keeps edits to different fields, but loses a concurrent decrement", async () => {
     for (const row of sellTheMug(await loadAdapter("field-lww")).map(summary)) {
       expect(row[0]).toBe(120);
       expect([8, 9]).toContain(row[1]);
     }
   });
 
-  it("crdt-document keeps everything", async () => {
+  it("crdt-document keeps every concurrent edit", async () => {
     expect(sellTheMug(await loadAdapter("crdt-document")).map(summary)).toEqual([
       [120, 7, ["new", "sale"]],
       [120, 7, ["new", "sale"]],
     ]);
   });
 
-  it("home-region refuses elsewhere", async () => {
+  it("home-region rejects writes outside the key's home region", async () => {
     const all = sites(await loadAdapter("home-region"));
     const home = homeOfKey("price", REGIONS);
     const write = operation("set", { field: "fields", key: "price", value: 120 });

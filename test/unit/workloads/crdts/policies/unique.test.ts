@@ -12,8 +12,8 @@ const tag = (region: string) => ({ region, sequence: 1 });
 const address = "ada@example.com";
 const regions = ["cai", "fra"];
 
-describe("the directory of unique addresses", () => {
-  it("ends with two owners when both regions accept", () => {
+describe("a replicated directory of unique email addresses", () => {
+  it("ends up with two owners if both regions accept a claim locally", () => {
     const frankfurt = claimLocally(emptyDirectory(), address, "ada", tag("fra"));
     const cairo = claimLocally(emptyDirectory(), address, "adel", tag("cai"));
     const merged = mergeDirectories(frankfurt, cairo);
@@ -22,7 +22,7 @@ describe("the directory of unique addresses", () => {
     expect(mergeDirectories(merged, cairo)).toBe(merged);
   });
 
-  it("has one owner when the home decides", () => {
+  it("keeps one owner if only the address's home region accepts claims", () => {
     const home = homeOfKey(address, regions);
     const other = regions.find((region) => region !== home) as string;
     const claimed = claimAtHome(emptyDirectory(), address, "ada", tag(home), regions);

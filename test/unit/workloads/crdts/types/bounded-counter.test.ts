@@ -50,7 +50,7 @@ function run(all: readonly Step[], after?: (states: BoundedCounter[]) => void): 
 }
 
 describe("the bounded counter", () => {
-  it("refuses to oversell: each region sells what it holds", () => {
+  it("lets each region decrement only by the rights that it holds", () => {
     const start = transferRights(increase(emptyBoundedCounter(), "fra", 1), "fra", "cai", 1);
     expect(() => decrease(start, "fra", 1)).toThrow(refused);
     const sold = decrease(start, "cai", 1);
@@ -66,7 +66,7 @@ describe("the bounded counter", () => {
     expect(boundedCounterValue(received)).toBe(3);
   });
 
-  it("takes whole amounts from 0 on", () => {
+  it("rejects negative and non-integer amounts", () => {
     for (const amount of [-1, 0.5, Number.NaN]) {
       expect(() => increase(emptyBoundedCounter(), "fra", amount)).toThrow(TypeError);
       expect(() => decrease(emptyBoundedCounter(), "fra", amount)).toThrow(TypeError);
@@ -87,7 +87,7 @@ describe("the bounded counter", () => {
     );
   });
 
-  it("merges lawfully", () => {
+  it("has a commutative, associative and idempotent merge", () => {
     holdsTheLaws(
       steps.map((all) => deepFreeze(run(all)) as unknown as readonly [BoundedCounter, BoundedCounter, BoundedCounter]),
       mergeBoundedCounters,

@@ -2,8 +2,8 @@ import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { decodeState, encodeState } from "../../../../../workloads/crdts/types/codec.ts";
 
-describe("the codec of states", () => {
-  it("keeps what JSON loses", () => {
+describe("the CRDT state codec", () => {
+  it("preserves values that JSON loses, such as NaN, -0 and undefined", () => {
     const state = [Number.NaN, -0, Number.NEGATIVE_INFINITY, undefined, null, "", [], {}, 12n, { a: undefined }];
     const decoded = decodeState(encodeState(state)) as unknown[];
     expect(decoded).toEqual(state);
@@ -11,7 +11,7 @@ describe("the codec of states", () => {
     expect("a" in (decoded[9] as object)).toBe(true);
   });
 
-  it("keeps keys that mean something elsewhere", () => {
+  it("preserves special keys such as __proto__ and its own type tags", () => {
     const text = '{"__proto__":1,"constructor":2,"":3,"$":4,"$number":"5","$$undefined":6}';
     const state = JSON.parse(text);
     const decoded = decodeState(encodeState(state)) as object;
@@ -20,7 +20,7 @@ describe("the codec of states", () => {
     expect(decodeState(encodeState({ $number: "5" }))).toEqual({ $number: "5" });
   });
 
-  it("returns any data as it was", () => {
+  it("round-trips arbitrary data", () => {
     fc.assert(
       fc.property(fc.anything({ withBigInt: true, withSparseArray: false, withNullPrototype: false }), (state) => {
         fc.pre(!containsSymbolsOrFunctions(state));
@@ -29,7 +29,7 @@ describe("the codec of states", () => {
     );
   });
 
-  it("refuses what is no data, and text that it did not write", () => {
+  it("rejects functions, unknown type tags and malformed text", () => {
     expect(() => encodeState(() => 1)).toThrow("not plain data");
     expect(() => decodeState('{"$odd":1}')).toThrow("$odd");
     expect(() => decodeState("{")).toThrow(SyntaxError);

@@ -24,7 +24,7 @@ function exchange(states: CollectedSet[]): CollectedSet[] {
   );
 }
 
-describe("the set that collects its tombstones", () => {
+describe("the set CRDT with tombstone garbage collection", () => {
   it("keeps a tombstone until every region has seen it, then drops it with its add", () => {
     let states = [addToCollectedSet(emptyCollectedSet(), "cai", "x"), emptyCollectedSet(), emptyCollectedSet()];
     states = exchange(states);
@@ -37,7 +37,7 @@ describe("the set that collects its tombstones", () => {
     expect(states.map(({ elements }) => elements.keys)).toEqual([[], [], []]);
   });
 
-  it("ignores an old state after the collection", () => {
+  it("does not resurrect an element when an old state arrives after collection", () => {
     const old = addToCollectedSet(emptyCollectedSet(), "cai", "x");
     let states = exchange([old, emptyCollectedSet(), emptyCollectedSet()]);
     states[1] = removeFromCollectedSet(states[1] as CollectedSet, "fra", "x");
@@ -45,7 +45,7 @@ describe("the set that collects its tombstones", () => {
     expect(states.map((state) => collectedSetValues(mergeCollectedSets("fra", state, old)))).toEqual([[], [], []]);
   });
 
-  it("takes a collected add for dead even if it arrives beside something new", () => {
+  it("does not resurrect an element when its old add arrives together with a new one", () => {
     const old = addToCollectedSet(emptyCollectedSet(), "cai", "x");
     let states = exchange([old, emptyCollectedSet(), emptyCollectedSet()]);
     // An old snapshot, never delivered so far, with the add of x and an add of y that nobody else has.
@@ -55,7 +55,7 @@ describe("the set that collects its tombstones", () => {
     expect(collectedSetValues(mergeCollectedSets("fra", states[1] as CollectedSet, oldWithNews))).toEqual(["y"]);
   });
 
-  it("shows what the known adds and removes say, under any schedule of messages and collections", () => {
+  it("matches a reference model under any order of messages and collections", () => {
     const step = fc.record({
       kind: fc.constantFrom("add", "remove", "send", "deliver", "collect"),
       region: fc.nat(2),
@@ -65,7 +65,7 @@ describe("the set that collects its tombstones", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const states: CollectedSet[] = REGIONS.map(emptyCollectedSet);
-        // The truth: names of known operations, and which adds a remove saw.
+        // The reference model tracks the operations that each region knows, and the adds that each remove saw.
         const known = REGIONS.map(() => new Set<number>());
         const operations: { add?: string; takes?: readonly number[] }[] = [];
         const messages: { state: CollectedSet; known: ReadonlySet<number> }[] = [];

@@ -21,8 +21,8 @@ function mug() {
   return addToSetOf(addToCounterOf(priced, "stock", "fra", 10), "tags", "new", tag("fra", 1));
 }
 
-describe("the document", () => {
-  it("keeps both regions' edits: the mug of the lesson", () => {
+describe("the document CRDT", () => {
+  it("keeps two regions' concurrent edits to a field, a counter and a set", () => {
     const frankfurt = addToCounterOf(setField(mug(), "price", 120, at(220_000, "fra")), "stock", "fra", -1);
     const cairo = addToSetOf(addToCounterOf(mug(), "stock", "cai", -2), "tags", "sale", tag("cai", 1));
     const expected = { price: 120, stock: 7, tags: ["new", "sale"] };
@@ -30,7 +30,7 @@ describe("the document", () => {
     expect({ ...view(mergeDocuments(cairo, frankfurt)) }).toEqual(expected);
   });
 
-  it("passes a key that one side lacks, whatever its name", () => {
+  it("merges a key that only one side has, whatever its name", () => {
     for (const name of KEYS) {
       const document = addToCounterOf(setField(emptyDocument(), name, name, at(1, "fra")), `${name}#`, "fra", 2);
       for (const merged of [mergeDocuments(emptyDocument(), document), mergeDocuments(document, emptyDocument())]) {
@@ -49,11 +49,11 @@ describe("the document", () => {
     expect(Object.keys(view(document))).toEqual(["note", "stock", "tags"]);
   });
 
-  it("merges lawfully", () => {
+  it("has a commutative, associative and idempotent merge", () => {
     holdsTheLaws(steps.map(documentsAfter), mergeDocuments);
   });
 
-  it("shares what did not change", () => {
+  it("reuses unchanged parts instead of copying them", () => {
     const before = deepFreeze(mug());
     const after = addToCounterOf(before, "stock", "fra", 1);
     expect(after.sets).toBe(before.sets);
@@ -62,7 +62,7 @@ describe("the document", () => {
     expect(removeFromSetOf(before, "absent", "new")).toBe(before);
   });
 
-  it("returns the newer side itself when it contains the older one", () => {
+  it("is unchanged by merging an older state that it already contains", () => {
     fc.assert(
       fc.property(steps, (all) => {
         const [a, b] = documentsAfter(all);

@@ -20,7 +20,7 @@ class WallClock {
 const pair = ({ l, c }: Timestamp) => [l, c];
 
 describe("the hybrid logical clock", () => {
-  it("counts where the wall clock stands or steps back", () => {
+  it("increments its counter when the wall clock stalls or steps back", () => {
     const wall = new WallClock();
     const clock = new HybridLogicalClock({ node: "fra", clock: wall });
     const stamps = [1000, 1000, 900, 2000].map((ms) => {
@@ -35,7 +35,7 @@ describe("the hybrid logical clock", () => {
     ]);
   });
 
-  it("joins what it receives", () => {
+  it("advances past each received timestamp", () => {
     const wall = new WallClock();
     const frankfurt = new HybridLogicalClock({ node: "fra", clock: wall });
     wall.ms = 5000;
@@ -54,13 +54,13 @@ describe("the hybrid logical clock", () => {
     ]);
   });
 
-  it("stamps after a message from ahead, under a wider guard", () => {
+  it("accepts a timestamp far in the future if maxDriftMs allows it", () => {
     const cairo = new HybridLogicalClock({ node: "cai", clock: { now: () => 100_000 }, maxDriftMs: 300_000 });
     cairo.receive({ l: 220_000, c: 0, node: "fra" });
     expect(formatTimestamp(cairo.now())).toBe("(220000,2,cai)");
   });
 
-  it("refuses what is too far ahead, untouched", () => {
+  it("rejects a timestamp beyond the drift limit without changing its state", () => {
     const clock = new HybridLogicalClock({ node: "fra", clock: { now: () => 1000 } });
     clock.now();
     const remote = { l: 61_001, c: 0, node: "cai" };
@@ -69,7 +69,7 @@ describe("the hybrid logical clock", () => {
     expect(pair(clock.receive({ l: 61_000, c: 0, node: "cai" }))).toEqual([61_000, 1]);
   });
 
-  it("does not count its own stepping back as drift of a remote that is behind", () => {
+  it("does not treat a remote timestamp in the past as drift", () => {
     expect(driftMs({ l: 0, c: 0, node: "cai" }, 1e12)).toBeLessThan(0);
   });
 
@@ -83,7 +83,7 @@ describe("the hybrid logical clock", () => {
     expect(compareTimestamps(after.now(), issued)).toBeGreaterThan(0);
   });
 
-  it("is always above its own last stamp, the remote's, and not below the wall clock", () => {
+  it("issues timestamps above its previous one and the received one, and never below the wall clock", () => {
     const event = fc.record({
       wallMs: fc.integer({ min: 0, max: 20 }),
       remote: fc.option(fc.record({ l: fc.nat(20), c: fc.nat(5), node: fc.constant("cai") }), { nil: undefined }),
@@ -103,8 +103,8 @@ describe("the hybrid logical clock", () => {
   });
 });
 
-describe("the order of timestamps", () => {
-  it("is by l, then c, then node, all as what they are", () => {
+describe("hybrid logical clock timestamps", () => {
+  it("sort numerically by time, then by counter, then by node id", () => {
     const ascending: Timestamp[] = [
       { l: 9, c: 10, node: "a" },
       { l: 10, c: 2, node: "z" },

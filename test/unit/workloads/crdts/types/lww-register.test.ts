@@ -4,21 +4,21 @@ import { deleteRegister, mergeRegisters, writeRegister } from "../../../../../wo
 const at = (l: number, c = 0, node = "fra") => ({ l, c, node });
 
 describe("the last-writer-wins register", () => {
-  it("keeps the greater timestamp, on either side", () => {
+  it("keeps the write with the later timestamp in either merge order", () => {
     const older = writeRegister("old", at(9));
     const newer = writeRegister("new", at(10));
     expect(mergeRegisters(older, newer)).toBe(newer);
     expect(mergeRegisters(newer, older)).toBe(newer);
   });
 
-  it("decides a tie of the clocks by the region", () => {
+  it("breaks a timestamp tie by region id", () => {
     const ours = writeRegister("cairo", at(10, 0, "cai"));
     const theirs = writeRegister("frankfurt", at(10, 0, "fra"));
     expect(mergeRegisters(ours, theirs)).toBe(theirs);
     expect(mergeRegisters(theirs, ours)).toBe(theirs);
   });
 
-  it("takes the side that exists", () => {
+  it("keeps the existing value when merged with an unset register", () => {
     const register = writeRegister(1, at(1));
     expect(mergeRegisters(undefined, register)).toBe(register);
     expect(mergeRegisters(register, undefined)).toBe(register);

@@ -36,13 +36,13 @@ describe("the observed-remove set", () => {
     expect(setValues(addToSet(removed, "new", tag("cai", 1)))).toEqual(["new"]);
   });
 
-  it("is the same object when nothing is removed", () => {
+  it("returns the same object when removing an absent element", () => {
     const set = removeFromSet(addToSet(emptySet(), "new", tag("fra", 1)), "new");
     expect(removeFromSet(set, "new")).toBe(set);
     expect(removeFromSet(set, "other")).toBe(set);
   });
 
-  it("merges lawfully", () => {
+  it("has a commutative, associative and idempotent merge", () => {
     const sets = steps.map((all) => {
       const named = all.map((step) =>
         step.kind === "add" || step.kind === "remove" ? { ...step, key: "tags" } : step,

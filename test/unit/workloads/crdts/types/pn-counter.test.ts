@@ -12,7 +12,7 @@ import { holdsTheLaws } from "./laws.ts";
 const plain = (slots: SortedMap<number>) => Object.fromEntries(mapEntries(slots));
 
 describe("the positive-negative counter", () => {
-  it("keeps what each region added and took away", () => {
+  it("tracks each region's increments and decrements separately", () => {
     let counter = emptyCounter();
     for (const [region, delta] of [
       ["cai", 10],
@@ -27,13 +27,13 @@ describe("the positive-negative counter", () => {
     expect(counterValue(counter)).toBe(10);
   });
 
-  it("merges by maximum", () => {
+  it("combines both regions' totals when merged", () => {
     const cairo = { p: mapOf([["cai", 10]]), n: mapOf([["cai", 2]]) };
     const frankfurt = { p: mapOf<number>([]), n: mapOf([["fra", 1]]) };
     expect(counterValue(mergeCounters(cairo, frankfurt))).toBe(7);
   });
 
-  it("takes whole numbers only", () => {
+  it("rejects amounts and totals that are not safe integers", () => {
     for (const delta of [0.5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 53, "1" as unknown as number]) {
       expect(() => addToCounter(emptyCounter(), "fra", delta)).toThrow(TypeError);
     }
@@ -42,12 +42,12 @@ describe("the positive-negative counter", () => {
     expect(counterValue(full)).toBe(Number.MAX_SAFE_INTEGER);
   });
 
-  it("is the same object when nothing is added", () => {
+  it("returns the same object when adding zero", () => {
     const counter = addToCounter(emptyCounter(), "fra", 1);
     expect(addToCounter(counter, "fra", 0)).toBe(counter);
   });
 
-  it("merges lawfully", () => {
+  it("has a commutative, associative and idempotent merge", () => {
     const counters = steps.map((all) => {
       const counted = all.map((step) => (step.kind === "count" ? { ...step, key: "stock" } : step));
       const [a, b, c] = documentsAfter(counted);
@@ -60,7 +60,7 @@ describe("the positive-negative counter", () => {
     holdsTheLaws(counters, mergeCounters);
   });
 
-  it("oversells: two regions sell the last piece", () => {
+  it("goes negative if two regions concurrently decrement its last unit", () => {
     const stocked = addToCounter(emptyCounter(), "fra", 1);
     const frankfurt = addToCounter(stocked, "fra", -1);
     const cairo = addToCounter(stocked, "cai", -1);

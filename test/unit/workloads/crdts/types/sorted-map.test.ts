@@ -15,7 +15,7 @@ import { key } from "./arbitrary.ts";
 const entries = fc.array(fc.tuple(key, fc.nat({ max: 9 })));
 
 describe("sorted maps", () => {
-  it("agree with a Map, for every key", () => {
+  it("behave like a Map for lookups, deletions and entries", () => {
     fc.assert(
       fc.property(entries, key, (list, probe) => {
         const expected = new Map(list);
@@ -40,7 +40,7 @@ describe("sorted maps", () => {
     expect(mapWithout(map, "b")).toBe(map);
   });
 
-  it("merge like Maps, and return a side that is the result", () => {
+  it("merge key by key, and reuse an input that already equals the result", () => {
     fc.assert(
       fc.property(entries, entries, (left, right) => {
         const [a, b] = [mapOf(left), mapOf(right)];

@@ -31,14 +31,14 @@ describe("version vectors", () => {
     expect(withTag(one, first)).toBe(one);
   });
 
-  it("are ordered region by region", () => {
+  it("dominate another only if they are at least as high in every region", () => {
     expect(dominates(version({ fra: 2, cai: 1 }), version({ fra: 2 }))).toBe(true);
     expect(dominates(version({ fra: 2 }), version({ fra: 2, cai: 1 }))).toBe(false);
     expect(dominates(version({ fra: 9 }), version({ cai: 1 }))).toBe(false);
     expect(dominates(emptyVersion(), emptyVersion())).toBe(true);
   });
 
-  it("merge to what either knows, and meet in what all know", () => {
+  it("merge to the per-region maximum, and intersect to the minimum", () => {
     expect(mergeVersions(version({ fra: 2, cai: 1 }), version({ fra: 1, iad: 3 }))).toEqual(
       version({ fra: 2, cai: 1, iad: 3 }),
     );
@@ -55,8 +55,8 @@ const tags: fc.Arbitrary<Tags> = fc
 
 const names = (list: Tags) => list.map(formatTag);
 
-describe("tags", () => {
-  it("are united, subtracted and found as sets are", () => {
+describe("sorted lists of CRDT operation tags", () => {
+  it("support set union, difference and membership", () => {
     fc.assert(
       fc.property(tags, tags, (a, b) => {
         const both = new Set([...names(a), ...names(b)]);
@@ -69,13 +69,13 @@ describe("tags", () => {
     );
   });
 
-  it("sort by number, not by text", () => {
+  it("order sequence numbers numerically", () => {
     const ten: Tag = { region: "fra", sequence: 10 };
     expect(compareTags({ region: "fra", sequence: 9 }, ten)).toBeLessThan(0);
     expect(compareTags({ region: "cai", sequence: 11 }, ten)).toBeLessThan(0);
   });
 
-  it("stay the same list where nothing is new", () => {
+  it("are returned unchanged when a union or difference has no effect", () => {
     const list: Tags = [{ region: "fra", sequence: 1 }];
     expect(unionTags(list, [{ region: "fra", sequence: 1 }])).toBe(list);
     expect(withoutTags(list, [{ region: "fra", sequence: 2 }])).toBe(list);

@@ -10,17 +10,23 @@ const { devDependencies } = JSON.parse(readFileSync(join(packageRoot(), "package
   devDependencies: Record<string, string>;
 };
 
-test.each(npmLocks)("$name names the same package in its module", async ({ module, needsPackage }) => {
-  const lockModule = await loadWorkload<LockModule>(module);
-  const [library] = lockModule.packages ?? [];
-  expect(`${library?.name}@${library?.version}`).toBe(needsPackage);
-});
+test.each(npmLocks)(
+  "the lock adapter $name declares the same npm package as its registry entry",
+  async ({ module, needsPackage }) => {
+    const lockModule = await loadWorkload<LockModule>(module);
+    const [library] = lockModule.packages ?? [];
+    expect(`${library?.name}@${library?.version}`).toBe(needsPackage);
+  },
+);
 
-test.each(npmLocks)("$name is tested here at the version that it asks for", ({ needsPackage = "" }) => {
-  const at = needsPackage.lastIndexOf("@");
-  const [name, version] = [needsPackage.slice(0, at), needsPackage.slice(at + 1)];
-  const installed = Object.entries(devDependencies).map(([as, range]) =>
-    range.startsWith("npm:") ? range.slice("npm:".length) : `${as}@${range}`,
-  );
-  expect(installed).toContain(`${name}@${version}`);
-});
+test.each(npmLocks)(
+  "the package version that the lock adapter $name requires is in devDependencies",
+  ({ needsPackage = "" }) => {
+    const at = needsPackage.lastIndexOf("@");
+    const [name, version] = [needsPackage.slice(0, at), needsPackage.slice(at + 1)];
+    const installed = Object.entries(devDependencies).map(([as, range]) =>
+      range.startsWith("npm:") ? range.slice("npm:".length) : `${as}@${range}`,
+    );
+    expect(installed).toContain(`${name}@${version}`);
+  },
+);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { BusyPoll } from "../../../../../../harness/faults/proxy/connection/busy-poll.ts";
 
-/** An event loop whose turns take 10 us each, and whose time passes only in turns and by hand. */
+/** A fake event loop whose iterations take 10 us each. Its clock advances only in `turn` and `sleep`. */
 function eventLoop() {
   let nowMs = 1_000;
   let next: (() => void) | undefined;
@@ -24,7 +24,7 @@ function eventLoop() {
     sleep: (ms: number) => {
       nowMs += ms;
     },
-    /** Turns until it sleeps, and how many there were. */
+    /** Runs iterations until polling stops, and returns their number. */
     turnsUntilAsleep: () => {
       let turns = 0;
       for (; next; turns++) turn();
@@ -33,14 +33,14 @@ function eventLoop() {
   };
 }
 
-test("it stays awake for 60 us after bytes have passed, and not longer", () => {
+test("the proxy busy-polls for 60 us after forwarding bytes, then sleeps", () => {
   const { poll, isAwake, turnsUntilAsleep } = eventLoop();
   expect(isAwake()).toBe(false);
   poll.passed("requests");
   expect(turnsUntilAsleep()).toBe(6);
 });
 
-test("a reply is awaited for as long after a request, and nothing after a reply, awake or not", () => {
+test("BusyPoll.awaitsReply is true for 60 us after a request, and false after a reply", () => {
   const { poll, sleep } = eventLoop();
   expect(poll.awaitsReply).toBe(false);
   poll.passed("requests");
@@ -52,7 +52,7 @@ test("a reply is awaited for as long after a request, and nothing after a reply,
   expect(poll.awaitsReply).toBe(false);
 });
 
-test("bytes that come meanwhile prolong it", () => {
+test("new traffic extends the proxy's busy-polling", () => {
   const { poll, turn, turnsUntilAsleep } = eventLoop();
   poll.passed("requests");
   for (let count = 0; count < 4; count++) turn();
@@ -60,7 +60,7 @@ test("bytes that come meanwhile prolong it", () => {
   expect(turnsUntilAsleep()).toBe(6);
 });
 
-test("where nothing follows a reply soon, it waits for the reply only, and tries again now and then", () => {
+test("with sparse traffic, the proxy busy-polls for every reply but only occasionally for the next request", () => {
   const { poll, turn, sleep, isAwake, turnsUntilAsleep } = eventLoop();
   const waits = { replies: 0, requests: 0 };
   for (let round = 0; round < 200; round++) {
@@ -75,11 +75,11 @@ test("where nothing follows a reply soon, it waits for the reply only, and tries
     turnsUntilAsleep();
   }
   expect(waits.replies).toBe(200);
-  // 8 until it has learned, then one in 16.
+  // It polls the first 8 times, and then once in 16.
   expect(waits.requests).toBe(8 + Math.floor(192 / 16));
 });
 
-test("where a request follows a reply soon again, it waits again", () => {
+test("the proxy resumes busy-polling after replies once traffic is frequent again", () => {
   const { poll, turn, sleep, isAwake, turnsUntilAsleep } = eventLoop();
   for (let round = 0; round < 20; round++) {
     sleep(10);
@@ -93,7 +93,7 @@ test("where a request follows a reply soon again, it waits again", () => {
   expect(isAwake()).toBe(true);
 });
 
-test("a turn in which others had the processor lets it rest for 100 ms", () => {
+test("the proxy suspends busy-polling for 100 ms after being preempted", () => {
   const { poll, turn, sleep, isAwake } = eventLoop();
   poll.passed("requests");
   turn(2);
@@ -106,7 +106,7 @@ test("a turn in which others had the processor lets it rest for 100 ms", () => {
   expect(isAwake()).toBe(true);
 });
 
-test("much in one turn lets it rest for 5 ms", () => {
+test("the proxy suspends busy-polling for 5 ms after a burst of traffic in one event loop iteration", () => {
   const { poll, turn, sleep, isAwake } = eventLoop();
   for (let piece = 0; piece < 3; piece++) poll.passed("requests");
   turn();

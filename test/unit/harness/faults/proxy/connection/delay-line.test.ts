@@ -3,7 +3,7 @@ import { PreciseTimer } from "../../../../../../harness/faults/proxy/connection/
 
 afterEach(() => vi.restoreAllMocks());
 
-/** The longest nap, ms, until a timer that was set two milliseconds ahead has called back; 0 if it took none. */
+/** Runs a 2 ms PreciseTimer and returns its longest Atomics.wait in ms, or 0 if it never waited. */
 async function longestNapMs(awaitsBytes?: () => boolean): Promise<number> {
   const naps = vi.spyOn(Atomics, "wait").mockClear();
   const atMs = performance.now() + 2;
@@ -12,7 +12,7 @@ async function longestNapMs(awaitsBytes?: () => boolean): Promise<number> {
   return Math.max(0, ...naps.mock.calls.map(([, , , ms]) => ms as number));
 }
 
-/** A machine that is busy just then leaves it no time for a nap. */
+/** Retries until the timer sleeps at least once, which it may not do on a busy machine. */
 async function untilItNaps(awaitsBytes?: () => boolean): Promise<number> {
   for (;;) {
     const ms = await longestNapMs(awaitsBytes);
@@ -20,10 +20,10 @@ async function untilItNaps(awaitsBytes?: () => boolean): Promise<number> {
   }
 }
 
-test("it naps on the way to its time, for 50 us at the most", async () => {
+test("PreciseTimer sleeps in steps of at most 50 us", async () => {
   expect(await untilItNaps()).toBeLessThanOrEqual(0.05);
 });
 
-test("while bytes are awaited at any moment its naps are short, since they are read at the end of one", async () => {
+test("PreciseTimer sleeps in steps of at most 15 us while incoming bytes are expected", async () => {
   expect(await untilItNaps(() => true)).toBeLessThanOrEqual(0.015);
 });

@@ -4,9 +4,7 @@ import { commandKind } from "../../../../../../harness/faults/proxy/resp/command
 import { ReplyFramer, RequestFramer } from "../../../../../../harness/faults/proxy/resp/framers.ts";
 import { encodeRequest } from "../../../../../../harness/redis/encode-request.ts";
 
-/**
- * Sends commands (words in a string) and replies (RESP). Tells which command each frame answers; `undefined` for none.
- */
+/** Feeds commands and RESP replies to PendingReplies. `receive` returns the command that each frame answers, or `undefined`. */
 function conversation() {
   const pending = new PendingReplies();
   const sent = new Map<object, string>();
@@ -41,8 +39,8 @@ const array = (...words: string[]) =>
   `*${words.length}\r\n${words.map((word) => (word.startsWith(":") ? `${word}\r\n` : `$${word.length}\r\n${word}\r\n`)).join("")}`;
 const push = (...words: string[]) => array(...words).replace("*", ">");
 
-describe("PendingReplies", () => {
-  it("gives replies to commands in order", () => {
+describe("matching Redis replies to pending commands", () => {
+  it("pairs them in order", () => {
     const { send, receive, pending } = conversation();
     send("SET a 1", "GET a", "PING");
     expect(receive("+OK\r\n$1\r\n1\r\n")).toEqual(["SET a 1", "GET a"]);
@@ -50,13 +48,13 @@ describe("PendingReplies", () => {
     expect(receive("+PONG\r\n")).toEqual(["PING"]);
   });
 
-  it("takes one reply for each command of a transaction", () => {
+  it("expects one reply for each command of a transaction", () => {
     const { send, receive } = conversation();
     send("MULTI", "SET a 1", "EXEC", "PING");
     expect(receive("+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n+PONG\r\n")).toEqual(["MULTI", "SET a 1", "EXEC", "PING"]);
   });
 
-  it("keeps the requests if somebody wants to know them; the reply to EXEC answers the whole transaction", () => {
+  it("attributes the EXEC reply to the whole transaction with keepsRequests", () => {
     const pending = new PendingReplies({ keepsRequests: true });
     const requests = new RequestFramer((frame) => pending.expect(commandKind(frame), frame));
     const answered: unknown[] = [];
@@ -78,7 +76,7 @@ describe("PendingReplies", () => {
     expect(receive("$-1\r\n")).toEqual(["CLIENT GETNAME"]);
   });
 
-  it("counts one confirmation per channel, and no message as a reply (RESP2)", () => {
+  it("expects one SUBSCRIBE confirmation per channel, and skips pub/sub messages (RESP2)", () => {
     const { send, receive } = conversation();
     send("SUBSCRIBE a b", "PING");
     expect(receive(array("subscribe", "a", ":1"))).toEqual([undefined]);
@@ -91,19 +89,19 @@ describe("PendingReplies", () => {
     expect(receive(array("message", "a", "no message but a list"))).toEqual(["LRANGE l 0 -1"]);
   });
 
-  it("takes the single confirmation of an UNSUBSCRIBE from nothing", () => {
+  it("expects one confirmation for an UNSUBSCRIBE without subscriptions", () => {
     const { send, receive } = conversation();
     send("UNSUBSCRIBE", "PING");
     expect(receive("*3\r\n$11\r\nunsubscribe\r\n$-1\r\n:0\r\n+PONG\r\n")).toEqual(["UNSUBSCRIBE", "PING"]);
   });
 
-  it("takes an error as the only answer to a SUBSCRIBE", () => {
+  it("treats an error as the complete reply to a multi-channel SUBSCRIBE", () => {
     const { send, receive } = conversation();
     send("SUBSCRIBE a b", "PING");
     expect(receive("-NOPERM no\r\n+PONG\r\n")).toEqual(["SUBSCRIBE a b", "PING"]);
   });
 
-  it("counts no push as a reply (RESP3), but for confirmations", () => {
+  it("skips RESP3 pushes, except subscription confirmations", () => {
     const { send, receive } = conversation();
     send("HELLO 3", "SUBSCRIBE a", "GET x");
     expect(receive("%1\r\n+proto\r\n:3\r\n")).toEqual(["HELLO 3"]);
@@ -112,7 +110,7 @@ describe("PendingReplies", () => {
     expect(receive(push("message", "a", "m") + array("message", "a", "list"))).toEqual([undefined, "GET x"]);
   });
 
-  it("counts no MONITOR line as a reply", () => {
+  it("skips MONITOR output", () => {
     const { send, receive } = conversation();
     send("MONITOR", "PING");
     const line = '+1700000000.123456 [0 127.0.0.1:1] "GET" "x"\r\n';
@@ -127,7 +125,7 @@ describe("PendingReplies", () => {
     expect(receive(`+RESET\r\n${array("message", "a", "x")}`)).toEqual(["RESET", "LRANGE l 0 -1"]);
   });
 
-  it("lets an error pass that the server sends unasked, and gives up at another reply", () => {
+  it("tolerates an unsolicited error, but stops tracking after any other unsolicited reply", () => {
     const { send, receive, pending } = conversation();
     expect(receive("-ERR max number of clients reached\r\n")).toEqual([undefined]);
     send("PING");
@@ -137,7 +135,7 @@ describe("PendingReplies", () => {
     expect(pending.isLost).toBe(true);
   });
 
-  it("keeps the place of an answer of the proxy's own", () => {
+  it("keeps a reply injected by the proxy in pipeline order", () => {
     const { send, receive, pending } = conversation();
     send("PING");
     pending.insertAnswer(Buffer.from("-ERR own\r\n"));

@@ -10,7 +10,7 @@ const EXTEND_BY_SET = 'if redis.call("get",KEYS[1])==ARGV[1] then redis.call("se
 const ACQUIRE_BY_SCRIPT = 'return redis.call("set",KEYS[1],ARGV[1],"NX","PX",ARGV[2])';
 const RELEASE = "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) end return 0";
 
-/** Tells for each of these commands, which come one after the other, whether it extends a lock. */
+/** Returns, for each command in the sequence, whether it is recognized as a lock renewal. */
 function extensions(...sent: readonly { words: string[]; source?: string; node?: string }[]): boolean[] {
   const isExtension = extensionRecognizer();
   const scripts = new KnownScripts();
@@ -27,7 +27,7 @@ test.each([
   ["a script that sets the key anew", evaluate(EXTEND_BY_SET)],
   ["SET with XX", { words: ["SET", "lock:a", TOKEN, "PX", "1000", "XX"] }],
   ["a bare PEXPIRE", { words: ["PEXPIRE", "lock:a", "1000"] }],
-])("%s extends the lock that the client acquired before", (_, command) => {
+])("the proxy recognizes %s as a renewal of the client's lock", (_, command) => {
   expect(extensions(acquire, command)).toEqual([false, true]);
 });
 
@@ -36,24 +36,24 @@ test.each([
   ["another try to acquire it, with the same token", acquire],
   ["a script that acquires it, with the same token", evaluate(ACQUIRE_BY_SCRIPT)],
   ["somebody else's token", evaluate(EXTEND, "another-token")],
-])("%s does not", (_, command) => {
+])("the proxy does not mistake %s for a lock renewal", (_, command) => {
   expect(extensions(acquire, command)).toEqual([false, false]);
 });
 
-test("the second command of an acquire in two steps is no extension, and neither is that of another client", () => {
+test("neither the PEXPIRE after a SETNX nor another client's script counts as a lock renewal", () => {
   const setnx = { words: ["SETNX", "lock:a", TOKEN] };
   expect(extensions(setnx, { words: ["PEXPIRE", "lock:a", "1000"] })).toEqual([false, false]);
   expect(extensions(acquire, { ...evaluate(EXTEND), source: "client:2" })).toEqual([false, false]);
 });
 
-test("an extension on five nodes counts once", () => {
+test("a lock renewal sent to five Redis nodes counts once", () => {
   const nodes = ["node:1", "node:2", "node:3", "node:4", "node:5"];
   const everywhere = (command: { words: string[] }) => nodes.map((node) => ({ ...command, node }));
   const seen = extensions(...everywhere(acquire), ...everywhere(evaluate(EXTEND)));
   expect(seen.filter(Boolean)).toHaveLength(1);
 });
 
-test("a fault on the first of any commands passes over a reference round trip, but not over a PING of the user", () => {
+test("a fault on the first command skips Holdfast's own timing PING, but not the user's PING", () => {
   const { command } = errorReply.prepare({ nth: 1, probability: 1, error: "OOM" })({ random: () => 0 });
   const isHit = (words: string[]) =>
     command(new Command(Buffer.from(encodeRequest(words)), new KnownScripts())) !== undefined;

@@ -6,11 +6,11 @@ import { globMatcher } from "../../../../../../harness/redis/glob.ts";
 const command = (...words: string[]) => new Command(encodeRequest(words), new KnownScripts());
 
 describe("requestArguments", () => {
-  it("gives the words of an array of bulk strings", () => {
+  it("parses a RESP array of bulk strings", () => {
     expect(requestArguments(encodeRequest(["SET", "a\r\nb", "", "é"])).map(String)).toEqual(["SET", "a\r\nb", "", "é"]);
   });
 
-  it("gives the whole arguments of a frame that was cut", () => {
+  it("returns only the complete arguments of a truncated frame", () => {
     expect(requestArguments(encodeRequest(["SET", "key", "a long value"]).subarray(0, 32)).map(String)).toEqual([
       "SET",
       "key",
@@ -27,8 +27,8 @@ describe("requestArguments", () => {
   });
 });
 
-describe("Command", () => {
-  it("knows its keys", () => {
+describe("a Redis command parsed by the proxy", () => {
+  it("lists its keys", () => {
     expect(command("set", "a", "1").keys).toEqual(["a"]);
     expect(command("DEL", "a", "b").keys).toEqual(["a", "b"]);
     expect(command("EVAL", "return 1", "2", "a", "b", "arg").keys).toEqual(["a", "b"]);
@@ -37,12 +37,12 @@ describe("Command", () => {
     expect(command("JSON.SET", "doc", "$", "1").keys).toEqual(["doc"]);
   });
 
-  it("knows the words among its arguments", () => {
+  it("finds an option such as NX among its arguments, ignoring case", () => {
     expect(command("SET", "a", "1", "nx").hasWord("NX")).toBe(true);
     expect(command("SET", "nx", "1").hasWord("PX")).toBe(false);
   });
 
-  it("knows the text of an EVALSHA whose script passed before", () => {
+  it("resolves an EVALSHA to the text of a previously seen script", () => {
     const scripts = new KnownScripts();
     const text = "return redis.call('pexpire', KEYS[1], ARGV[1])";
     scripts.observe(["SCRIPT", "LOAD", text].map((word) => Buffer.from(word)));

@@ -45,13 +45,13 @@ const replies = [
 ];
 
 describe("ReplyFramer", () => {
-  it.each(replies)("takes %j as one reply", (reply) => {
+  it.each(replies)("frames %j as one RESP reply", (reply) => {
     const { found, framer } = framesOf(ReplyFramer, [Buffer.from(reply, "latin1")]);
     expect(found).toEqual([reply]);
     expect(framer.isMidFrame).toBe(false);
   });
 
-  it("finds the same replies however the bytes are cut", () => {
+  it("finds the same replies however the stream is split into chunks", () => {
     const nested: fc.Arbitrary<string> = fc.letrec<{ reply: string }>((tie) => ({
       reply: fc.oneof(
         { maxDepth: 3 },
@@ -75,7 +75,7 @@ describe("ReplyFramer", () => {
     );
   });
 
-  it("gives up at what is no reply, and at streamed types, which no server sends", () => {
+  it("stops parsing at non-RESP data and at RESP3 streamed types", () => {
     expect(framesOf(ReplyFramer, [Buffer.from("+OK\r\nHTTP/1.1")]).framer.hasGivenUp).toBe(true);
     expect(framesOf(ReplyFramer, [Buffer.from("$?\r\n;4\r\n")]).framer.hasGivenUp).toBe(true);
   });
@@ -92,7 +92,7 @@ describe("RequestFramer", () => {
     expect(framesOf(RequestFramer, [Buffer.from(parts.join(""))]).found).toEqual(parts);
   });
 
-  it("finds the same frames however the bytes are cut", () => {
+  it("finds the same requests however the stream is split into chunks", () => {
     const word = fc.oneof(fc.string(), fc.constantFrom("\r\n", "*3\r\n", "$5\r\n", ""));
     const request = fc.oneof(
       fc.array(word, { minLength: 1, maxLength: 5 }).map((words) => encodeRequest(words).toString("latin1")),
@@ -112,11 +112,11 @@ describe("RequestFramer", () => {
     );
   });
 
-  it("knows that a frame is unfinished", () => {
+  it("reports an incomplete frame", () => {
     expect(framesOf(RequestFramer, [Buffer.from("*2\r\n$3\r\nGE")]).framer.isMidFrame).toBe(true);
   });
 
-  it("keeps no payload unless asked to", () => {
+  it("does not buffer a large payload by default", () => {
     const framer = new RequestFramer(() => {});
     framer.scan(Buffer.from("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$10000000\r\n"));
     for (let index = 0; index < 100; index++) framer.scan(Buffer.alloc(50_000));
@@ -124,7 +124,7 @@ describe("RequestFramer", () => {
     expect(kept).toBeLessThan(150_000);
   });
 
-  it.each(["*x\r\n", "*1\r\nGET\r\n", "*1\r\n$-1\r\n"])("gives up at %j", (text) => {
+  it.each(["*x\r\n", "*1\r\nGET\r\n", "*1\r\n$-1\r\n"])("stops parsing at the malformed request %j", (text) => {
     const { framer, found } = framesOf(RequestFramer, [
       encodeRequest(["PING"]),
       Buffer.from(text),
