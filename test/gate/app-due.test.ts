@@ -6,14 +6,14 @@ import { project } from "./virtual-project.ts";
 const nightly = ["--due", "0 0 * * *", "--effect", "report sent", "--cores", "1"];
 const cron = (way: string) => ["--", "node", "cron.mjs", way];
 
-describe("harness app --virtual --due", { timeout: 300_000 }, () => {
-  test("a kill after the claim loses a run", async () => {
+describe("cron jobs in virtual time (harness app --virtual --due)", { timeout: 300_000 }, () => {
+  test("a run is reported as missed if its worker is killed after taking the lock", async () => {
     const { result } = await project().app(...nightly, "--only-faults", "worker-kill", ...cron("claims"));
     expect(result.counterexample.message).toMatch(/^The run of 2026-01-03 00:00:00 UTC was due, and had no effect/);
     expect(result.counterexample.steps[0]).toMatch(/sent SET .* was killed before the reply/);
   });
 
-  test("a claim for each tick runs at most once, and a tick without servers is a limit", async () => {
+  test("a job with one lock key per run passes at-most-once, and missed runs are reported as 'not guaranteed'", async () => {
     const { exitCode, held, result } = await project().app(
       ...nightly,
       "--guarantee",
@@ -28,7 +28,7 @@ describe("harness app --virtual --due", { timeout: 300_000 }, () => {
     expect(result.statusReason).toContain("not guaranteed");
   });
 
-  test("a lock that is released does not survive clocks that differ, also in a replay", async () => {
+  test("a job that releases its lock runs twice under clock skew, and a replay reproduces it", async () => {
     const { cwd, app, harness } = project();
     const { result } = await app(...nightly, "--only-faults", "worker-clock", ...cron("releases"));
     expect(result.counterexample.message).toContain("was done twice");
@@ -47,7 +47,7 @@ describe("harness app --virtual --due", { timeout: 300_000 }, () => {
     });
   });
 
-  test("another timetable is refused with the times that were seen", async () => {
+  test("a job whose schedule differs from --due is rejected with its observed run times", async () => {
     const { exitCode, stdout, stderr } = await project().app(
       ...nightly,
       "--env",

@@ -6,7 +6,7 @@ import { startHarness } from "../support/run-harness.ts";
 
 const worker = ["node", fixture("worker.mjs")];
 
-test.concurrent("an aimed kill takes a job from its worker, and `harness check` agrees with the run", async ({
+test.concurrent("harness app kills a real worker mid-job and reports the duplicate, and harness check agrees", async ({
   expect,
 }) => {
   const options = [...sent, "--workers", "1", "--start", `${enqueue} 6`, "--only-faults", "worker-kill"];
@@ -35,7 +35,9 @@ test.concurrent("an aimed kill takes a job from its worker, and `harness check` 
   });
 });
 
-test.concurrent("a service that does not load its script again is stuck until it is restarted", async ({ expect }) => {
+test.concurrent("a service that does not reload its Lua script after a Redis restart is reported as never recovering", async ({
+  expect,
+}) => {
   const faults = ["--faults", "redis-restart(at=200ms, emptied=no)", "--recover-within", "2s"];
   const options = [
     "--request",

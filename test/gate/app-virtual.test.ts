@@ -11,7 +11,7 @@ const worker = ["--", "node", "worker.mjs"];
 const orders = ["--request", "POST /orders/{id}"];
 
 describe("harness app --virtual", { timeout: 300_000 }, () => {
-  test("finds a lost job with its line, and the finding fails again in a replay and as a test", async () => {
+  test("finds a lost job with its source line, and reproduces it in a replay and a generated test", async () => {
     const { cwd, harness, app } = project();
     const found = await app(...queue, "--only-faults", "worker-kill", ...worker);
     expect(found.violated).toEqual(["exactly once"]);
@@ -26,7 +26,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(asTest.stdout).toContain("was accepted, and had no effect");
   });
 
-  test("retries that the run does not wait for are named", async () => {
+  test("warns of BullMQ retries that are still delayed when the run ends", async () => {
     const { cwd, app } = project();
     symlinkSync(resolve("node_modules/bullmq"), join(cwd, "node_modules/bullmq"));
     writeFileSync(
@@ -40,7 +40,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(result.warnings).toContainEqual(expect.stringContaining("jobs remained in bull:mail:delayed"));
   });
 
-  test("a package of a workspace reads and writes in its own folder, in virtual time and for real", async () => {
+  test("runs a workspace package in its own folder, as does a real replay", async () => {
     const { cwd, harness, app } = project();
     mkdirSync(join(cwd, "api"));
     for (const [path, text] of Object.entries({
@@ -59,7 +59,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(existsSync(join(cwd, "api/copy.txt"))).toBe(false);
   });
 
-  test("a further address of Redis in .env leads to the same server", async () => {
+  test("redirects a second Redis URL in .env to the same simulated server", async () => {
     const { cwd, app } = project();
     writeFileSync(join(cwd, ".env"), "QUEUE_URL=redis://queue.invalid:7000\n");
     const second = 'import { Redis } from "ioredis";\nawait new Redis(process.env.QUEUE_URL).ping();\n';
@@ -68,7 +68,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(exitCode).toBe(0);
   });
 
-  test("gives a service the addon whose error it logs, and passes its work without commands", async () => {
+  test("loads a native addon that a service needs but catches errors from, and passes without database commands", async () => {
     const { cwd, app } = project();
     cpSync(findAddon(), join(cwd, "addon.node"));
     const serve = 'require("node:http").createServer((_, response) => response.end()).listen(process.env.PORT)';
@@ -78,14 +78,14 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(exitCode, stderr).toBe(0);
   });
 
-  test("tests nothing if requests are refused without a fault", async () => {
+  test("exits with 64 if the service rejects every request without any fault", async () => {
     const refused = await project().app(...orders, "--workers", "3", "--env", "TOKEN=wanted-token", "--", "npm start");
     expect(refused.exitCode).toBe(64);
     expect(refused.stderr).toContain("Without any fault, no work was accepted");
     expect(refused.stderr).toContain('POST /orders/3: status 401, "log in first"');
   });
 
-  test("rows are effects, in virtual time and for real", async () => {
+  test("detects a duplicate job from its --effect-sql rows, as real runs do", async () => {
     const { harness, app } = project();
     const rows = [...orders, "--postgres", "schema.sql", "--env", "ROWS=1", "--effect-sql", "SELECT url FROM orders"];
     const found = await app(...rows, "--only-faults", "reset", "--", "npm start");
@@ -109,7 +109,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     [["--topology", "cluster", ...worker], "--topology cluster"],
     [["--only-faults", "drop-idle", ...worker], "--only-faults drop-idle"],
     [["--effect-command", "cat rows", ...worker], "--effect-command"],
-  ] as const)("refuses %j by name", async ([args, named]) => {
+  ] as const)("rejects the unsupported arguments %j and suggests removing --virtual", async ([args, named]) => {
     const { exitCode, stderr } = await project().app(...queue, ...args);
     expect(exitCode).toBe(64);
     expect(stderr.replace(/\s+/g, " ")).toContain(named);

@@ -9,25 +9,33 @@ const worker = ["node", fixture("worker.mjs")];
 
 test
   .runIf(hasRedis)
-  .concurrent("--env reaches the producer and the check, which finds the effects", async ({ expect }) => {
-    const start = `test "$WHO" = 0 && REDIS_URL=$QUEUE_REDIS ${enqueue} 9`;
-    const check = 'test "$WHO" = 0 && head -1 "$EFFECTS_FILE" && test "$(wc -l < "$EFFECTS_FILE")" -eq 8';
-    const env = ["--env", "QUEUE_REDIS={url}", "--env", "WHO={worker}", "--workers", "1", "--show-output"];
-    const { result, stderr, states } = await runApp(
-      [...sent, ...env, "--start", start, "--check", check, "--never", "invoice 7", "--faults", "none"],
-      worker,
-    );
-    expect(result?.jobs).toMatchObject({ done: 9, twice: 0 });
-    expect(stderr.match(/^worker 1 \| sent invoice \d$/gm)).toHaveLength(9);
-    expect(states).toMatchObject({ "exactly once": "held", check: "violated", never: "violated" });
-    const [line = ""] = result?.properties?.flatMap((one) => ("evidence" in one && one.evidence) || []) ?? [];
-    expect(JSON.parse(line)).toMatchObject({ job: "1", worker: 1, text: "sent invoice 1", timeMs: expect.any(Number) });
-  });
+  .concurrent(
+    "harness app passes --env to the --start and --check commands, and gives --check the recorded job effects",
+    async ({ expect }) => {
+      const start = `test "$WHO" = 0 && REDIS_URL=$QUEUE_REDIS ${enqueue} 9`;
+      const check = 'test "$WHO" = 0 && head -1 "$EFFECTS_FILE" && test "$(wc -l < "$EFFECTS_FILE")" -eq 8';
+      const env = ["--env", "QUEUE_REDIS={url}", "--env", "WHO={worker}", "--workers", "1", "--show-output"];
+      const { result, stderr, states } = await runApp(
+        [...sent, ...env, "--start", start, "--check", check, "--never", "invoice 7", "--faults", "none"],
+        worker,
+      );
+      expect(result?.jobs).toMatchObject({ done: 9, twice: 0 });
+      expect(stderr.match(/^worker 1 \| sent invoice \d$/gm)).toHaveLength(9);
+      expect(states).toMatchObject({ "exactly once": "held", check: "violated", never: "violated" });
+      const [line = ""] = result?.properties?.flatMap((one) => ("evidence" in one && one.evidence) || []) ?? [];
+      expect(JSON.parse(line)).toMatchObject({
+        job: "1",
+        worker: 1,
+        text: "sent invoice 1",
+        timeMs: expect.any(Number),
+      });
+    },
+  );
 
 test
   .runIf(hasRedis)
   .concurrent(
-    "a producer of which nothing arrives is run for one job to deliver twice, one to crash, and one of the trials",
+    "a --start command whose jobs never reach Redis is run only three times before harness app exits with 64",
     async ({ expect }) => {
       const file = join(home, "elsewhere");
       const { exitCode, stderr } = await runApp([...sent, "--workers", "1", "--start", `echo {id} >> ${file}`], worker);
@@ -38,15 +46,18 @@ test
 
 test
   .runIf(hasRedis)
-  .concurrent("a producer that fails without faults ends the run, and its output is kept", async ({ expect }) => {
-    const { exitCode, stderr } = await runApp(
-      [...sent, "--out", "refused", "--workers", "1", "--start", "echo no queue; exit 3"],
-      worker,
-    );
-    expect(exitCode).toBe(64);
-    expect(stderr).toMatch(/ended with code 3.*no queue.*failed-start/s);
-    expect(readFileSync(join(home, "refused", "failed-start", "calm-start.log"), "utf8")).toBe("no queue\n");
-  });
+  .concurrent(
+    "a --start command that fails without faults ends the run with 64, and its output is saved",
+    async ({ expect }) => {
+      const { exitCode, stderr } = await runApp(
+        [...sent, "--out", "refused", "--workers", "1", "--start", "echo no queue; exit 3"],
+        worker,
+      );
+      expect(exitCode).toBe(64);
+      expect(stderr).toMatch(/ended with code 3.*no queue.*failed-start/s);
+      expect(readFileSync(join(home, "refused", "failed-start", "calm-start.log"), "utf8")).toBe("no queue\n");
+    },
+  );
 
 test.for([
   [{ check: "true", http: true }, "--http needs traffic"],
@@ -60,9 +71,9 @@ test.for([
   [{ never: ["a"], assume: ["job-lock="] }, "--assume job-lock=: write job-names"],
   [{ never: ["a"], bullmq: "q", jobOptions: "3" }, "--job-options 3: write an object"],
   [{ schedules: 3 }, "--schedules applies only with --virtual, --scenario or --tests"],
-  // A real run has --bail, too, so it comes to the next mistake.
+  // `bail` is valid in a real run, so validation continues to the missing check.
   [{ bail: true }, "Or specify another check"],
   [{}, "Or specify another check"],
-] as const)("%j is refused", async ([options, message], { expect }) => {
+] as const)("the library API rejects the invalid app options %j", async ([options, message], { expect }) => {
   await expect(runFromCode({ ...options, command: worker, cwd: home })).rejects.toThrow(message);
 });

@@ -12,11 +12,11 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-// Each further thread would only load and warm up the same code again.
+// Use one thread, because extra threads would only add start-up time.
 const env = { HARNESS_THREADS: "1" };
 const harness = (...args: string[]) => execa(process.execPath, [bin, ...args], { cwd: folder, env, reject: false });
 
-test("a correct type passes; plan, result and report are stored", async () => {
+test("harness converge passes a correct CRDT, and stores its plan, result and report", async () => {
   const { stdout, exitCode } = await harness(
     "converge",
     "--schedules",
@@ -36,8 +36,8 @@ test("a correct type passes; plan, result and report are stored", async () => {
   expect(JSON.parse(readFileSync(join(latest, "result.json"), "utf8"))).toEqual(result);
 });
 
-describe("a wrong one fails, with counterexamples", () => {
-  test("that run again by their command and by their file, each by the same oracle", async () => {
+describe("a counterexample from harness converge", () => {
+  test("fails the same check when replayed from its file or its printed command", async () => {
     const first = await harness("converge", "--crdt", "row-lww", "--schedules", "20", "--seed", "7", "--json");
     expect(first.exitCode).toBe(1);
     const result = JSON.parse(first.stdout);
@@ -65,7 +65,7 @@ describe("a wrong one fails, with counterexamples", () => {
     });
   });
 
-  test("a counterexample of a type that was mended passes", async () => {
+  test("passes on replay once the CRDT is fixed", async () => {
     const first = await harness(
       "converge",
       "--crdt",
@@ -86,7 +86,7 @@ describe("a wrong one fails, with counterexamples", () => {
   });
 });
 
-test("the zoo: what is broken on purpose is found out", async () => {
+test("harness converge --zoo detects deliberately broken CRDTs", async () => {
   const { stdout, exitCode } = await harness(
     "converge",
     "--zoo",
@@ -100,7 +100,7 @@ test("the zoo: what is broken on purpose is found out", async () => {
   expect(findings).toEqual([]);
 });
 
-test("a promise that never settles fails at the step deadline", async () => {
+test("a CRDT adapter's promise that never settles is reported as a crash at --step-deadline", async () => {
   const source = `import { register } from ${JSON.stringify(resolve("test/fixtures/converge/register.mjs"))};
     const apply = (correct) => (operation) => (operation.number === 2 ? new Promise(() => {}) : correct.apply(operation));
     export const createAdapter = () => register({ replica: (correct) => ({ apply: apply(correct) }) });`;
@@ -112,7 +112,7 @@ test("a promise that never settles fails at the step deadline", async () => {
   expect(failure).toMatchObject({ oracle: "CRASH", actual: "the adapter did not return within 1000 ms" });
 });
 
-test("a user's own type, with its options", async () => {
+test("harness converge passes inline options and --crdt-args to a user's CRDT adapter", async () => {
   writeFileSync(
     join(folder, "mine.mjs"),
     "export const createAdapter = (options) => { throw new Error('got ' + JSON.stringify(options)); };",
@@ -141,14 +141,14 @@ test.each([
   [["--shard", "3/2"], "is not a valid shard; write 2/5"],
   [["--crdt-args", "[1]"], "is not a JSON object"],
   [["--time", "10"], '"10" has no unit'],
-])("%j is refused", async (args, message) => {
+])("harness converge rejects the arguments %j and writes no files", async (args, message) => {
   const { stderr, exitCode } = await harness("converge", ...args);
   expect(stderr).toContain(message);
   expect(exitCode).toBe(64);
   expect(readdirSync(folder)).toEqual([]);
 });
 
-test("Ctrl-C: what was found so far is stored as interrupted", async () => {
+test("Ctrl-C makes harness converge store an interrupted result and exit with 130", async () => {
   const child = harness("converge", "--time", "60s", "--out", "results");
   for await (const line of child.iterable({ from: "stderr" })) {
     if (line.includes("schedules/s")) child.kill("SIGINT");
@@ -159,7 +159,7 @@ test("Ctrl-C: what was found so far is stored as interrupted", async () => {
   expect(result.status).toBe("interrupted");
 });
 
-test("named regions tell the counterexample, also when it is replayed", async () => {
+test("a counterexample uses the names given in --regions, even when replayed", async () => {
   const options = "--crdt broken/transfer-applied-twice --regions cairo,frankfurt --schedules 300 --seed 1 --json";
   const [found] = JSON.parse((await harness("converge", ...options.split(" "))).stdout).crdts;
   const file = join("harness-results", "latest", found.failures[0].file);

@@ -8,21 +8,21 @@ import { shareCommand } from "../support/shared-command.ts";
 
 const { folder, run: harness } = shareCommand();
 
-describe("report", () => {
+describe("harness report", () => {
   beforeEach(() => {
     mkdirSync(join(folder, "harness-results", "lock-1"), { recursive: true });
     writeFileSync(join(folder, "harness-results", "lock-1", "result.json"), JSON.stringify(lockResult()));
     symlinkSync("lock-1", join(folder, "harness-results", "latest"));
   });
 
-  test("makes the reports of the latest run again", async () => {
+  test("regenerates the latest run's reports", async () => {
     const { stdout, exitCode } = await harness("report");
     expect(exitCode).toBe(0);
     expect(stdout).toContain("set-nx");
     expect(readdirSync(join(folder, "harness-results", "lock-1")).sort()).toEqual(["report.html", "result.json"]);
   });
 
-  test("those that are asked for, of the run that is named, also by its file", async () => {
+  test("writes the requested formats for a run given by its result file", async () => {
     const { exitCode } = await harness(
       "report",
       "harness-results/lock-1/result.json",
@@ -35,7 +35,7 @@ describe("report", () => {
     expect(readdirSync(join(folder, "harness-results", "lock-1"))).toContain("report.md");
   });
 
-  test("a reporter of one's own, in TypeScript, beside a built-in one", async () => {
+  test("runs a custom TypeScript reporter alongside a built-in one", async () => {
     writeFileSync(
       join(folder, "slowest.ts"),
       `type Lock = { kind: string; arms: { name: string; acquire: { maxMs: number | null } }[] };
@@ -56,7 +56,7 @@ describe("report", () => {
     ]);
   });
 
-  test("several runs in one HTML file", async () => {
+  test("combines several runs into one HTML file with --bundle", async () => {
     const { exitCode } = await harness(
       "report",
       "harness-results/lock-1",
@@ -69,7 +69,7 @@ describe("report", () => {
     expect(existsSync(join(folder, "harness-results", "lock-1", "report.html"))).toBe(false);
   });
 
-  test("a result of a newer schema is refused, and says so", async () => {
+  test("rejects a result in a newer format, and names both versions", async () => {
     const newer = { ...lockResult(), schema: "harness.result/2" };
     writeFileSync(join(folder, "harness-results", "lock-1", "result.json"), JSON.stringify(newer));
     const { exitCode, stderr } = await harness("report");
@@ -77,7 +77,7 @@ describe("report", () => {
     expect(stderr).toContain("uses version 2 of the result format. This version of Holdfast reads up to version 1");
   });
 
-  test("--json is the stored result, with the table that one of version 0.1 gets", async () => {
+  test("prints the stored result with --json, adding the properties that version 0.1 did not store", async () => {
     const { properties, limits, ...stored } = JSON.parse((await harness("report", "--json")).stdout);
     expect(stored).toEqual(JSON.parse(JSON.stringify(lockResult())));
     expect([properties[0].state, limits]).toEqual(["held", []]);
@@ -88,15 +88,15 @@ describe("report", () => {
     [["report", "--out", "empty"], "Create one with harness lock"],
     [["report", "--reporter", "termnal"], 'Did you mean "terminal"?'],
     [["check"], "There is no plan at"],
-  ])("%j is refused", async (args, message) => {
+  ])("exits with a usage error for %j", async (args, message) => {
     const { stderr, exitCode } = await harness(...args);
     expect(stderr).toContain(message);
     expect(exitCode).toBe(64);
   });
 });
 
-describe("replay", () => {
-  test("runs a stored plan: it is the same plan, byte for byte", async () => {
+describe("harness replay", () => {
+  test("reads a stored plan back byte for byte", async () => {
     const planned = await harness("lock", "--seed", "7", "--dry-run", "--json");
     writeFileSync(join(folder, "plan.json"), planned.stdout);
     const replayed = await harness("replay", "plan.json", "--dry-run", "--json");
@@ -104,7 +104,7 @@ describe("replay", () => {
     expect(replayed.stdout).toBe(planned.stdout);
   });
 
-  test("a plan of another machine finds what is built in", async () => {
+  test("resolves built-in workloads in a plan written on another machine", async () => {
     const { stdout } = await harness("lock", "--seed", "7", "--dry-run", "--json");
     const elsewhere = stdout.replaceAll(resolve("dist"), "/elsewhere/node_modules/holdfast/dist");
     expect(elsewhere).not.toBe(stdout);
@@ -124,7 +124,7 @@ describe("replay", () => {
     ],
     [JSON.stringify(lockResult()), "it is a result. Name its folder,"],
     [JSON.stringify(matrixResult()), "it is a result. Run it again with: npx harness matrix"],
-  ])("no plan is refused in one sentence: case %#", async (text, message) => {
+  ])("rejects a file that is not a valid plan with a one-line error (case %#)", async (text, message) => {
     writeFileSync(join(folder, "plan.json"), text);
     const { stderr, exitCode } = await harness("replay", "plan.json", "--dry-run");
     expect(stderr).toMatch(message);
@@ -132,7 +132,7 @@ describe("replay", () => {
     expect(exitCode).toBe(64);
   });
 
-  test("a fault with a wrong parameter is refused, and no run begins", async () => {
+  test("rejects a plan with an invalid fault parameter before it runs", async () => {
     const { stdout } = await harness("lock", "--faults", "latency(base=5ms)", "--dry-run", "--json");
     writeFileSync(join(folder, "plan.json"), stdout.replace(/"base": ?5/, '"base": "slow"'));
     const { stderr, exitCode } = await harness("replay", "plan.json", "--out", "refused");
@@ -140,7 +140,7 @@ describe("replay", () => {
     expect([exitCode, existsSync(join(folder, "refused"))]).toEqual([64, false]);
   });
 
-  test("a convergence run is run again by its plan: the same schedules, the same failures", async () => {
+  test("reproduces a convergence run's schedules and failures from its plan", async () => {
     const again = ["--out", "again", "--json"];
     const first = await harness("converge", "--crdt", "row-lww", "--schedules", "40", "--seed", "7", "--json");
     const second = await harness("replay", ...again);
@@ -153,7 +153,7 @@ describe("replay", () => {
     expect((await harness("replay", "--dry-run")).stdout).toBe(plan("again"));
   });
 
-  test("a convergence plan that is damaged is refused with what it lacks", async () => {
+  test("rejects a damaged convergence plan and names the missing field", async () => {
     writeFileSync(join(folder, "plan.json"), '{"schema":"harness.plan/1","kind":"converge"}');
     const { stderr, exitCode } = await harness("replay", "plan.json");
     expect(stderr).toMatch(/is not the plan of a convergence run: it is damaged, crdts is missing \(and 1 more\)/);
@@ -161,7 +161,7 @@ describe("replay", () => {
   });
 
   test.each(["replay", "report", "check", "export"])(
-    "%s of a folder of runs is told the latest one",
+    "harness %s on a folder of several runs suggests the latest one",
     async (command) => {
       mkdirSync(join(folder, "harness-results", "lock-1"), { recursive: true });
       symlinkSync("lock-1", join(folder, "harness-results", "latest"));
@@ -172,7 +172,7 @@ describe("replay", () => {
     },
   );
 
-  test("a lock that is gone is missed before anything starts", async () => {
+  test("rejects a plan whose lock file no longer exists", async () => {
     writeFileSync(
       join(folder, "my-lock.mjs"),
       "const capabilities = { renewal: 'none', fencing: 'none', nodes: 1, client: 'x' };\nexport const createLock = () => ({ capabilities, acquire() {}, release() {}, redisKeys: () => [], close() {} });",

@@ -14,29 +14,32 @@ const { folder, run: inSharedProcess } = shareCommand();
 const harness = (args: readonly string[], env: Record<string, string> = {}) =>
   execa(process.execPath, [bin, ...args], { cwd: folder, env, reject: false, extendEnv: true });
 
-describe("first contact", () => {
-  test.each([[[]], [["--help"]], [["help"]], [["-h"]]])("harness %j shows what to try", async (args) => {
-    const { stdout, stderr, exitCode } = await harness(args);
-    expect(exitCode).toBe(0);
-    expect(stdout).toContain("harness lock --dry-run");
-    expect(stderr).toBe("");
-  });
+describe("CLI basics", () => {
+  test.each([[[]], [["--help"]], [["help"]], [["-h"]]])(
+    "harness %j prints help with example commands",
+    async (args) => {
+      const { stdout, stderr, exitCode } = await harness(args);
+      expect(exitCode).toBe(0);
+      expect(stdout).toContain("harness lock --dry-run");
+      expect(stderr).toBe("");
+    },
+  );
 
-  test("HARNESS_POSTGRES_BIN is recognized", async () => {
+  test("HARNESS_POSTGRES_BIN causes no unknown-variable warning", async () => {
     expect((await harness(["completion", "bash"], { HARNESS_POSTGRES_BIN: "/opt/postgres" })).stderr).toBe("");
   });
 
-  test("the version", async () => {
+  test("--version prints the version number", async () => {
     expect((await harness(["--version"])).stdout).toMatch(/^\d+\.\d+\.\d+/);
   });
 
-  test("help of a command, both ways", async () => {
+  test("'lock --help' and 'help lock' print the same help", async () => {
     const { stdout } = await harness(["lock", "--help"]);
     expect(stdout).toContain("--job-time DISTRIBUTION");
     expect((await harness(["help", "lock"])).stdout).toBe(stdout);
   });
 
-  test("the help of app has twelve options, and --help-all the rest", async () => {
+  test("'app --help' lists twelve options, and --help-all lists the rest", async () => {
     const short = (await harness(["app", "--help"])).stdout;
     expect(short.match(/^ {2}--/gm)).toHaveLength(12);
     expect(short).toContain("harness app --help-all");
@@ -44,7 +47,7 @@ describe("first contact", () => {
   });
 });
 
-describe("what is wrong is said, with 64, and nothing is started", () => {
+describe("the CLI exits with 64 and an explanation for", () => {
   test.each([
     [["lokc"], 'There is no command "lokc". Did you mean "lock"?'],
     [["--seed", "7"], "Put the command first, and --seed after it."],
@@ -71,7 +74,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
     [["lock", "--rate", "max", "--faults", faults], "measures only performance, without faults"],
     [["lock", "--lock", "bullmq", "--keys", "10"], "--lock bullmq locks each job separately"],
     [["list", "lokcs"], 'Did you mean "locks"?'],
-  ])("%j", async (args, message) => {
+  ])("the invalid arguments %j", async (args, message) => {
     const { stdout, stderr, exitCode } = await inSharedProcess(...args);
     expect(stderr).toContain(message);
     expect(stderr).not.toMatch(/\n\s+at /);
@@ -90,7 +93,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
       "--out",
       "/proc/foo",
     ]);
-    // The superuser may write there, and sees only then that it cannot be done.
+    // Root passes the permission check and fails only when creating the folder, so there are two possible messages.
     expect(stderr).toMatch(
       /^(--out|Results cannot be written to) \/proc\/foo: .* (Choose a writable folder|Name another folder)/,
     );
@@ -124,7 +127,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
       "export const createLock = () => { throw 0; }; export const capabilities = { renewal: 'none', fencing: 'none', nodes: 5, client: 'x' };",
       "needs 5 independent Redis nodes",
     ],
-  ])("a lock's file: %s", async (name, text, message) => {
+  ])("the unusable lock file %s", async (name, text, message) => {
     writeFileSync(join(folder, name), text);
     const { stderr, exitCode } = await inSharedProcess("lock", "--faults", faults, "--lock", `./${name}`, "--dry-run");
     expect(stderr).toContain(message);
@@ -132,20 +135,20 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
   });
 });
 
-describe("a module that does not come back from being loaded", () => {
+describe("a user module that hangs or exits while loading", () => {
   test.each([
     ["--lock", "await new Promise(() => {});", /^--lock: .*module\.mjs .*a top-level await that never resolves/],
     ["--lock", "process.exit(3);", /^--lock: .*module\.mjs exits its process while loading \(exit code 3\)/],
     ["--reporter", "process.exit(0);", /^--reporter: .*module\.mjs exits its process while loading/],
     ["--config", "process.exit(0);", /module\.mjs exits its process while loading/],
-  ])("%s of %j is refused by its name, 64", async (flag, code, said) => {
+  ])("is named in a usage error (%s with the source %j)", async (flag, code, said) => {
     writeFileSync(join(folder, "module.mjs"), code);
     const { exitCode, stderr } = await harness(["lock", "--dry-run", flag, "./module.mjs"]);
     expect(stderr).toMatch(said);
     expect(exitCode).toBe(64);
   });
 
-  test("what it had started ends with it", async () => {
+  test("leaves no child process behind", async () => {
     writeFileSync(
       join(folder, "module.mjs"),
       `import { spawn } from "node:child_process";
@@ -160,7 +163,7 @@ describe("a module that does not come back from being loaded", () => {
     while (identifyProcess(started)) await new Promise((resolve) => setTimeout(resolve, 20));
   });
 
-  test("Ctrl-C ends one that loops", async () => {
+  test("can be interrupted with Ctrl-C during an infinite loop", async () => {
     writeFileSync(
       join(folder, "module.mjs"),
       `import { writeFileSync } from "node:fs"; writeFileSync("loops", ""); for (;;) {}`,
@@ -175,7 +178,7 @@ describe("a module that does not come back from being loaded", () => {
 });
 
 describe("what could not be written is noticed", () => {
-  test.runIf(existsSync("/dev/full"))("a full disk behind stdout", async () => {
+  test.runIf(existsSync("/dev/full"))("the CLI exits with 69 if stdout is on a full disk", async () => {
     const { exitCode, stderr } = await execa("sh", ["-c", `"${process.execPath}" "${bin}" list faults > /dev/full`], {
       reject: false,
     });
@@ -191,7 +194,7 @@ describe("what could not be written is noticed", () => {
     ],
     ["throws", "export const onResult = () => { throw new Error('no'); };", "could not be generated: no."],
     ["never settles", "export const onResult = () => new Promise(() => {});", "a promise that never settles"],
-  ])("a report that %s", async (_what, code, said) => {
+  ])("harness report exits with 69 if a custom report %s", async (_what, code, said) => {
     const run = ["converge", "--crdt", "pn-counter", "--schedules", "10", "--quiet"];
     expect((await harness(run)).exitCode).toBe(0);
     mkdirSync(join(folder, "harness-results", "latest", "blocked.txt"));
@@ -201,7 +204,7 @@ describe("what could not be written is noticed", () => {
     expect(exitCode).toBe(69);
   });
 
-  test("a run that passed, and whose report cannot be made", async () => {
+  test("a passing run exits with 69 if its reporter throws", async () => {
     writeFileSync(join(folder, "reporter.mjs"), "export const onResult = () => { throw new Error('no'); };");
     const run = ["converge", "--crdt", "pn-counter", "--schedules", "10", "--quiet"];
     const { exitCode, stderr } = await harness([...run, "--reporter", "./reporter.mjs"]);
@@ -210,10 +213,10 @@ describe("what could not be written is noticed", () => {
   });
 });
 
-describe("a plan without a run", () => {
+describe("harness lock --dry-run", () => {
   const dryRun = ["lock", "--faults", faults, "--dry-run"];
 
-  test("is explicit, and names its seed", async () => {
+  test("prints the seed and each planned fault, and writes no files", async () => {
     const { stdout, exitCode } = await harness([...dryRun, "--seed", "7"]);
     expect(exitCode).toBe(0);
     expect(stdout).toContain("seed      7");
@@ -222,7 +225,7 @@ describe("a plan without a run", () => {
     expect(readdirSync(folder)).toEqual([]);
   });
 
-  test("is the same document, byte for byte, for the same seed", async () => {
+  test("prints an identical plan for the same seed", async () => {
     const [one, other, third] = await Promise.all([
       harness([...dryRun, "--json", "--seed", "7"]),
       harness([...dryRun, "--json", "--seed", "7"]),
@@ -233,7 +236,7 @@ describe("a plan without a run", () => {
     expect(third.stdout).not.toBe(one.stdout);
   });
 
-  test("takes a user's lock, with options, as an arm of its own", async () => {
+  test("plans a user's lock file with its options alongside the built-in locks", async () => {
     writeFileSync(
       join(folder, "my-lock.ts"),
       "export const createLock = (): never => { throw new Error('not here'); };",
@@ -249,7 +252,7 @@ describe("a plan without a run", () => {
     expect(arms[3].lock).toEqual({ name: "my-lock", path: join(folder, "my-lock.ts"), options: { retries: 3 } });
   });
 
-  test("faults come from a YAML file, whose mistakes are pointed at", async () => {
+  test("reads faults from a YAML file, and reports errors by line and column", async () => {
     writeFileSync(join(folder, "plan.yaml"), "faults:\n  - name: redis-pause\n    at: 1s\n    for: 2s\n");
     expect((await harness(["lock", "--faults", "plan.yaml", "--dry-run"])).stdout).toContain(
       "redis-pause(at=1s, for=2s, target=node:1)",
@@ -260,7 +263,7 @@ describe("a plan without a run", () => {
     );
   });
 
-  test("recorded job times are read from their file", async () => {
+  test("reads --job-time recorded(FILE) from that file", async () => {
     writeFileSync(join(folder, "times.txt"), "12\n1.5s\n");
     const { stdout } = await harness([...dryRun, "--json", "--job-time", "recorded(times.txt)"]);
     expect(JSON.parse(stdout).job.time).toEqual({ kind: "recorded", valuesMs: [12, 1500] });
@@ -268,7 +271,7 @@ describe("a plan without a run", () => {
 });
 
 describe("configuration", () => {
-  test("flag, variable, file, preset, default: each value names where it comes from", async () => {
+  test("--print-config shows whether each value comes from a flag, variable, file, preset or default", async () => {
     writeFileSync(
       join(folder, "harness.config.ts"),
       "export default { seed: 3, lock: { workers: 6, ttl: '9s', rounds: 2 } };",
@@ -292,7 +295,7 @@ describe("configuration", () => {
     expect(json.values.workers).toEqual({ value: "8", origin: { kind: "flag", detail: "--workers" } });
   });
 
-  test("paths in a file count from its folder", async () => {
+  test("paths in a configuration file are relative to that file", async () => {
     mkdirSync(join(folder, "locks"));
     mkdirSync(join(folder, "deep"));
     writeFileSync(
@@ -309,21 +312,21 @@ describe("configuration", () => {
     expect(JSON.parse(stdout).arms[2].lock.path).toBe(join(folder, "locks", "mine.mjs"));
   });
 
-  test("a wrong key is refused with the nearest", async () => {
+  test("an unknown key is rejected with the closest valid key", async () => {
     writeFileSync(join(folder, "harness.config.json"), '{ "lock": { "wrokers": 4 } }');
     const { stderr, exitCode } = await harness(["lock", "--dry-run"]);
     expect(stderr).toContain('harness.config.json: there is no option "lock.wrokers". Did you mean "workers"?');
     expect(exitCode).toBe(64);
   });
 
-  test("a password is never printed", async () => {
+  test("--print-config masks a Redis password", async () => {
     const { stdout } = await harness(["lock", "--print-config", "--redis", "redis://user:secret@host:6379/0"]);
     expect(stdout).toContain("redis://user:***@host:6379/0");
     expect(stdout).not.toContain("secret");
   });
 });
 
-test("a reader of stdout that goes away is no error", async () => {
+test("the CLI exits quietly with 0 if its stdout pipe is closed early", async () => {
   const child = spawn(process.execPath, [bin, "lock", "--faults", faults, "--dry-run", "--json", "--duration", "1h"], {
     cwd: folder,
     stdio: ["ignore", "pipe", "pipe"],
@@ -338,7 +341,7 @@ test("a reader of stdout that goes away is no error", async () => {
   expect(code).toBe(0);
 });
 
-describe("looking around", () => {
+describe("informational commands", () => {
   test.each([
     ["locks", "set-nx"],
     ["faults", "redis-pause"],
@@ -351,7 +354,7 @@ describe("looking around", () => {
     ["crdts", "document"],
     ["oracles", "DIVERGED"],
     ["scenes", "1"],
-  ])("list %s", async (what, member) => {
+  ])("harness list %s prints the entries as text and as JSON", async (what, member) => {
     const { stdout, exitCode } = await inSharedProcess("list", what);
     expect(exitCode).toBe(0);
     expect(stdout).toMatch(new RegExp(`^ {0,2}${member}\\b`, "m"));
@@ -360,13 +363,16 @@ describe("looking around", () => {
     expect((await inSharedProcess("list")).stdout).toContain(what);
   });
 
-  test.each(["lock", "converge", "explore", "app", "config"])("schema %s is a JSON Schema", async (what) => {
-    const schema = JSON.parse((await inSharedProcess("schema", what)).stdout);
-    expect(schema.$schema).toContain("json-schema.org");
-    expect(Object.keys(schema.properties).length).toBeGreaterThan(3);
-  });
+  test.each(["lock", "converge", "explore", "app", "config"])(
+    "harness schema %s prints a JSON Schema",
+    async (what) => {
+      const schema = JSON.parse((await inSharedProcess("schema", what)).stdout);
+      expect(schema.$schema).toContain("json-schema.org");
+      expect(Object.keys(schema.properties).length).toBeGreaterThan(3);
+    },
+  );
 
-  test("the lesson is played; one step for each line of stdin", async () => {
+  test("harness lab plays its scenes, and advances one step per input line with --step", async () => {
     expect((await harness(["lab", "1", "2"])).stdout).toContain("Scene 2:");
     const json = JSON.parse((await harness(["lab", "5", "--json"])).stdout);
     expect(json.length).toBeGreaterThan(1);
@@ -376,7 +382,7 @@ describe("looking around", () => {
     expect((await harness(["lab", "9"])).stderr).toContain('There is no scene "9".');
   });
 
-  test("doctor looks at this machine", async () => {
+  test("harness doctor reports on each prerequisite, and exits with 69 if the machine is not ready", async () => {
     const { stdout, exitCode } = await harness(["doctor", "--json"]);
     const { ready, findings } = JSON.parse(stdout);
     expect(exitCode).toBe(ready ? 0 : 69);
@@ -393,8 +399,8 @@ describe("looking around", () => {
   });
 });
 
-describe("setting up", () => {
-  test("init writes files that work at once, and keeps those that are there", async () => {
+describe("setup commands", () => {
+  test("harness init writes working example files, and overwrites existing ones only with --force", async () => {
     symlinkSync(resolve("node_modules"), join(folder, "node_modules"));
     const { stdout, exitCode } = await harness(["init"]);
     expect(exitCode).toBe(0);
@@ -418,7 +424,7 @@ describe("setting up", () => {
     expect((await harness(["init", "--force"])).stdout).toContain("wrote  my-lock.ts");
   });
 
-  test("bash completion completes", async () => {
+  test("the bash completion script completes commands and option values", async () => {
     const script = (await harness(["completion", "bash"])).stdout;
     const wrapper = join(folder, "harness");
     writeFileSync(wrapper, `#!/bin/sh\nexec "${process.execPath}" "${bin}" "$@"\n`, { mode: 0o755 });
@@ -438,7 +444,7 @@ COMP_WORDS=(harness li); COMP_CWORD=1; _harness; echo "\${COMPREPLY[@]}"`,
   });
 });
 
-test("the proxy ends with the npx that started it", async () => {
+test("harness proxy exits when the npx process that started it is terminated", async () => {
   const shell = spawn("sh", ["-c", `"${process.execPath}" "${bin}" proxy --port 0 & echo $!; wait`], {
     env: { ...process.env, npm_lifecycle_event: "npx" },
     stdio: ["ignore", "pipe", "ignore"],
@@ -450,7 +456,7 @@ test("the proxy ends with the npx that started it", async () => {
   while (identifyProcess(proxy)) await new Promise((resolve) => setTimeout(resolve, 50));
 });
 
-test("the proxy also ends if its npx was gone before it had started", async () => {
+test("harness proxy exits if its npx parent died before it started", async () => {
   const afterShell = `while kill -0 $$; do sleep 0.05; done; exec "${process.execPath}" "${bin}" proxy --port 0`;
   const shell = spawn("sh", ["-c", `(${afterShell}) & echo $!`], {
     env: { ...process.env, npm_lifecycle_event: "npx" },

@@ -6,14 +6,14 @@ import { FIRST_PAGES, testPages } from "../documentation/test-pages.ts";
 
 testPages(FIRST_PAGES);
 
-test("a command stands in a `sh` block, where it is run", () => {
+test("every command in the docs is in an sh code block, so that the tests check it", () => {
   const unmarked = pagePaths().flatMap((path) =>
     unmarkedCommands(readFileSync(path, "utf8")).map((command) => `${path}: ${command}`),
   );
   expect(unmarked).toEqual([]);
 });
 
-test("what is skipped has a reason, and is little", () => {
+test("the documentation tests skip fewer than 15% of the documented commands", () => {
   const commands = pagePaths().flatMap((path) => readPage(readFileSync(path, "utf8")).commands);
   const skipped = commands.filter(({ directives }) => directives.skip !== undefined);
   expect(commands.length).toBeGreaterThan(40);

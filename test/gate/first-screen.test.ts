@@ -19,7 +19,7 @@ async function readScreen(...options) {
   return { ...result, rows: read(headlineTable(result)), details: read(metricTable(result)) };
 }
 
-test("the first screen has the jobs that were asked for, duplicates of each pause, and the burst apart", async () => {
+test("a lock summary shows the requested load, attributes duplicates to each pause, and times post-pause bursts separately", async () => {
   const { rows, arms } = await readScreen(ROUNDS_ONLY, "--faults", "article");
   expect(rows).toMatchObject({ "Duplicate jobs": "0 of 100", "Jobs/min": "1,200" });
   expect(Object.keys(rows).join()).not.toContain("Wait for the lock");
@@ -32,13 +32,13 @@ test("the first screen has the jobs that were asked for, duplicates of each paus
   expect(lock.acquireInBursts.count + lock.acquireOutsideFaults.count).toBe(lock.acquire.count);
 });
 
-test("workers that wait for one key did not keep up, and the wait has its row", async () => {
+test("a lock summary shows reduced throughput and the lock wait time when workers contend for one key", async () => {
   const { rows } = await readScreen("--faults", "none", "--no-control", "--keys", "1", "--job-time", "100ms");
   expect(rows["Jobs/min"]).toMatch(/^[1-5]\d\d$/);
   expect(Object.keys(rows).join()).toContain("Wait for the lock");
 });
 
-test("the first screen names the sizes that were asked for, and says whether a call met the pause", async () => {
+test("a lock summary lists the requested fault sizes and the acquire latency during pauses", async () => {
   const sizes = [
     ROUNDS_ONLY,
     "--faults",
@@ -59,7 +59,7 @@ test("the first screen names the sizes that were asked for, and says whether a c
   expect(screen.details["Acquire in or after pauses p50 / max"]).toMatch(/ [12][\d.]* s$/);
 });
 
-test("a backlog for lack of slots names a --concurrency that is enough, and one behind a shared key does not", async () => {
+test("backlog advice suggests a sufficient --concurrency, unless a shared lock key is the bottleneck", async () => {
   const load = ["--faults", "none", "--no-control", "--job-time", "500ms"];
   const [advice] = explainBacklog(await readScreen(...load, "--concurrency", "1"));
   const [, concurrency] = /--concurrency (\d+)/.exec(advice);
@@ -69,13 +69,13 @@ test("a backlog for lack of slots names a --concurrency that is enough, and one 
   ]);
 });
 
-test("four slots with jobs of 1 s sustain 240 jobs/min, although the last jobs end after the load", async () => {
+test("four concurrent 1 s jobs are reported as 240 jobs/min, even though the last ones finish after the load ends", async () => {
   const load = ["--job-time", "1s", "--concurrency", "1", "--duration", "4s"];
   const { rows } = await readScreen("--faults", "none", "--no-control", ...load);
   expect(Number(rows["Jobs/min"])).toBeCloseTo(240, -1);
 });
 
-test("rounds that end before a redelivery get the advice to run for longer", async () => {
+test("a lock run that ends before any job is redelivered suggests a longer --duration", async () => {
   const { statusReason } = await readScreen(
     ROUNDS_ONLY,
     "--faults",

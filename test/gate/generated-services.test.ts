@@ -2,17 +2,20 @@ import { expect, test } from "vitest";
 import { drawRecipes } from "../fixtures/generated-services/recipes.ts";
 import { isMissed, judgeServices } from "../soak/generated-services.ts";
 
-/** Plain pairs have convicted these, in runs without Holdfast. The last needs both requests to pass a version column first. */
+/**
+ * Concurrent request pairs have shown these services to race, without Holdfast. In the last, both requests must first pass a
+ * version check.
+ */
 const RACY = ["shop_b", "shop_f", "shop_h", "shop_j"];
 
-/** Its FOR UPDATE guards nothing outside a transaction, but keeps the rival from the statement that races. */
+/** This service's FOR UPDATE protects nothing outside a transaction, but can block the second request before the racing statement. */
 const BEHIND_A_LOCK = {
   ...{ name: "shop_locked", shape: "trigger", guard: "FOR UPDATE", isMisplaced: false, transaction: "none" },
   ...{ retries: false, value: "integer", route: "id", fixtures: "DELETE" },
 };
 
-// Timing decides which races the independent judge sees in one run, but none that it sees may pass.
-test("generated services fail if they race, and none that plain pairs convict passes", async () => {
+// Which races the independent check observes depends on timing, but Holdfast must fail every service in which it observes one.
+test("Holdfast fails exactly the generated services that race, including all that an independent concurrency test catches", async () => {
   const answers = await judgeServices([...drawRecipes(10, 1), BEHIND_A_LOCK]);
   expect(answers.filter(isMissed)).toEqual([]);
   expect(answers.filter(({ verdict }) => verdict === "FAILED").map(({ recipe }) => recipe.name)).toEqual([

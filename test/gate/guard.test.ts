@@ -79,14 +79,17 @@ test.each([
     sending(PING),
     { allow: ({ port }) => ({ host: "127.0.0.2", port }) },
   ],
-])("the guard blocks %s before its first byte, and reports the address and source line", async (_, code, options) => {
-  const { received, refusal, address } = await runGuarded(code, options);
-  expect(received).toBe("");
-  expect(refusal).toContain(`at ${address}.`);
-  expect(refusal).toContain("opened at main.cjs:2.");
-});
+])(
+  "the database connection guard blocks %s before its first byte, and reports the address and source line",
+  async (_, code, options) => {
+    const { received, refusal, address } = await runGuarded(code, options);
+    expect(received).toBe("");
+    expect(refusal).toContain(`at ${address}.`);
+    expect(refusal).toContain("opened at main.cjs:2.");
+  },
+);
 
-test("the guard blocks a Redis command that is split across writes", async () => {
+test("the database connection guard blocks a Redis command that is split across writes", async () => {
   const code =
     'const socket = net.connect(to).on("error", end); socket.write("*", () => socket.write("1\\r\\n$4\\r\\nPING\\r\\n"));';
   expect(await runGuarded(code)).toMatchObject({ received: "*", refusal: expect.stringContaining("Redis") });
@@ -100,19 +103,22 @@ test.each([
   ["HTTP", "GET / HTTP/1.1\r\n\r\n"],
   ["memcached", "get a\r\n"],
   ["Kafka", "\0\0\0\x0e\0\x03\0\0\0\0\0\x01"],
-])("the guard allows a connection to %s", async (_, text, options) => {
+])("the database connection guard allows a connection to %s", async (_, text, options) => {
   expect(await runGuarded(sending(text), options)).toMatchObject({ received: text, refusal: undefined });
 });
 
 test.each([
   ["options", 'net.connect({ ...to, host: "127.0.0.2" }, connected)'],
   ["a port and a host", 'new net.Socket().connect(to.port, "127.0.0.2", connected)'],
-])("the guard checks the final address after another interceptor redirects %s", async (_, socket) => {
-  const code = `const patch = net.Socket.prototype.connect;
+])(
+  "the database connection guard checks the final address when another interceptor redirects a connect() with %s",
+  async (_, socket) => {
+    const code = `const patch = net.Socket.prototype.connect;
 (${interceptConnect})(net.Socket.prototype, () => ({ to }));
 require("assert").equal(net.Socket.prototype.connect, patch);
 function connected() { this.write(${JSON.stringify(PING)}); }
 ${socket}.on("error", end);`;
-  const { received, refusal, address } = await runGuarded(code);
-  expect([received, refusal]).toEqual(["", expect.stringContaining(`at ${address}.`)]);
-});
+    const { received, refusal, address } = await runGuarded(code);
+    expect([received, refusal]).toEqual(["", expect.stringContaining(`at ${address}.`)]);
+  },
+);

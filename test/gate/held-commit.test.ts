@@ -24,7 +24,7 @@ afterAll(async () => {
 
 const countJars = async () => (await observer.query("select from jars")).rowCount;
 
-/** Sends one statement through a link. */
+/** Sends one SQL statement through the relay. With `isHeld`, the relay pauses it before its commit. */
 async function send(statement, isHeld) {
   const ports = new TcpListenerGroup();
   onTestFinished(() => ports.close());
@@ -68,7 +68,7 @@ test.each([
   ["a procedure that commits", ["call fill()"], 1],
   ["a text with its own commit", ["begin; insert into jars values (1); commit"], 1, "unpausable"],
 ])(
-  "a held commit of %s shows nothing early, and gives the usual reply",
+  "pausing %s before its commit exposes no rows early, and does not change PostgreSQL's reply",
   async (_, statement, atEnd, autocommit = "pausable") => {
     const usual = await send(statement, false);
     expect(usual).toMatchObject({ atEnd, autocommit });

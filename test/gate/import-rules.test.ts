@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 const root = join(dirname(fileURLToPath(import.meta.url)), "../..");
 let house: string;
 
-/** A small house with the same rooms and the same rules: sound files, and beside them one violation of each rule. */
+/** Builds a miniature project with the same folders and import rules, containing valid files and one violation of each rule. */
 beforeAll(async () => {
   house = mkdtempSync(join(root, "dist.rules-"));
   for (const file of [".dependency-cruiser.cjs", "tsconfig.json", "package.json"]) {
@@ -25,7 +25,7 @@ beforeAll(async () => {
 });
 afterAll(() => rmSync(house, { recursive: true, force: true }));
 
-/** The other half of the ring; a cycle is reported once, at its first file. */
+/** The second file of the planted import cycle, which is reported only at its first file. */
 const accomplice = { "harness/lock/ring-b.ts": 'import { a } from "./ring-a.ts";\nexport const b = () => a;\n' };
 
 const sound = {
@@ -125,10 +125,10 @@ async function cruise(): Promise<Violation[]> {
   return summary.violations;
 }
 
-test.each(planted)("%s refuses the violation planted in %s", (rule, file) => {
+test.each(planted)("the import rule %s reports the violation planted in %s", (rule, file) => {
   expect(violations.filter(({ from }) => from === file).map((violation) => violation.rule.name)).toContain(rule);
 });
 
-test.each(Object.keys(sound))("%s is sound, and is left alone", (file) => {
+test.each(Object.keys(sound))("the import rules accept the valid file %s", (file) => {
   expect(violations.filter(({ from }) => from === file)).toEqual([]);
 });

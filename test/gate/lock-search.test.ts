@@ -32,7 +32,7 @@ test("a key that contains the host name fails on two hosts, in the search and in
   const plan = join(realpathSync(latestRun(cwd)), "defect-1.json");
   const again = await startHarness(["replay", plan, "--virtual", "--json"], cwd);
   expect(violated(JSON.parse(again.stdout))).toEqual(["mutual exclusion"]);
-  // Whether the holds overlap depends on the machine. The name of the host does not.
+  // Whether the two holders overlap depends on the machine's timing, so check only that the key contains the host name.
   await startHarness(["replay", plan, "--real"], cwd);
   expect(readFileSync(join(latestRun(cwd), "history.ndjson"), "utf8")).toMatch(/worker-host-\d\/\w+/);
 });

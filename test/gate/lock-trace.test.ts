@@ -38,7 +38,7 @@ interface Traced {
   recorder: TraceRecorder;
   entries: JournalEntry[];
   details(kind: TraceDetail["kind"]): Record<string, unknown>[];
-  /** `command by`: `SET client`, `DEL lua`. */
+  /** Each traced command with its sender, such as `SET client` or `DEL lua`. */
   commands(): string[];
   until(fact: () => boolean): Promise<void>;
 }

@@ -5,7 +5,7 @@ import { holdWindowsOf, windowsOf } from "../../workloads/matrix-cases/reach.ts"
 import { knownScenarios } from "../../workloads/matrix-cases/registry.ts";
 import { folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
-test("an extra failure test waits for another worker to take the lock over, respects --concurrency, and counts only if its failure case occurred in some attempt", async () => {
+test("a lock's fault trials respect --concurrency, and the expired-lock trial is untested unless a takeover happened in some attempt", async () => {
   const { folder } = await runLock([
     "--virtual",
     "--seed",

@@ -7,14 +7,14 @@ import { folderForTest, latestRun, leftovers, startHarness, until } from "../sup
 
 const violated = ({ properties }) => properties.filter(({ state }) => state === "violated").map(({ name }) => name);
 
-test.runIf(hasRedis)("after kill -9, no process of a run is left", async () => {
+test.runIf(hasRedis)("harness lock leaves no process behind after kill -9", async () => {
   const harness = startHarness(["lock", "--workers", "1", "--faults", "none", "--no-control"], folderForTest());
   harness.stderr.on("data", (text) => text.includes("running workers") && harness.kill("SIGKILL"));
   expect((await harness).signal).toBe("SIGKILL");
   await until(() => leftovers(harness.pid).length === 0);
 });
 
-test("in virtual time, a seed gives the same history, and a lease that is shorter than the job fails", async () => {
+test("harness lock --virtual is deterministic for a seed, and fails a TTL that is shorter than the job", async () => {
   const run = async () => {
     const cwd = folderForTest();
     const args = ["--ttl", "500ms", "--job-time", "constant(3s)", "--duration", "1s", "--rounds", "1", "--seed", "5"];

@@ -32,7 +32,7 @@ async function startStub(more = {}) {
   };
 }
 
-describe("Nodemailer", () => {
+describe("the SMTP stub with Nodemailer", () => {
   const auth = { user: "shop", pass: "secret" };
   test.each([
     ["no login", {}],
@@ -40,14 +40,14 @@ describe("Nodemailer", () => {
     ["AUTH LOGIN", { auth, authMethod: "LOGIN" }],
     ["XOAUTH2", { auth: { type: "OAuth2", user: "shop", accessToken: "token" } }],
     ["STARTTLS that was not offered", { auth, requireTLS: true, tls: { ca: certificate.cert } }],
-  ])("hands over a mail with %s", async (_, options) => {
+  ])("receives a mail sent with %s", async (_, options) => {
     const { mails, send } = await startStub();
     await send(options);
     expect(mails).toMatchObject([RECEIVED]);
   });
 
   test.each([{ user: "", pass: "" }, { user: "shop" }, auth])(
-    "sends with the login %j if AUTH is hidden",
+    "receives a mail from a client with the credentials %j when it does not advertise AUTH",
     async (login) => {
       const { mails, send } = await startStub({ hidesAuth: true });
       await send({ auth: login });
@@ -55,20 +55,20 @@ describe("Nodemailer", () => {
     },
   );
 
-  test("hands over a mail whose addresses have no domain", async () => {
+  test("receives a mail whose addresses have no domain", async () => {
     const { mails, send } = await startStub();
     await send({}, { ...MAIL, envelope: { from: { address: "shop" }, to: [{ address: "ann" }] } });
     expect(mails).toMatchObject([{ url: "mailto:ann" }]);
   });
 
-  test("gets a temporary error when the stand-in fails, and its next try arrives", async () => {
+  test("returns 451 for an injected failure, and accepts the retry", async () => {
     const { mails, send } = await startStub({ shouldInjectFailure: vi.fn(() => false).mockReturnValueOnce(true) });
     await expect(send()).rejects.toMatchObject({ responseCode: 451 });
     await send();
     expect(mails).toHaveLength(1);
   });
 
-  test("leaves the stand-in working when it does not trust the certificate", async () => {
+  test("keeps working after a client rejects its certificate", async () => {
     const { mails, send } = await startStub({ offersStartTls: true });
     await expect(send()).rejects.toThrow("self-signed");
     await send({ ignoreTLS: true });
@@ -77,13 +77,13 @@ describe("Nodemailer", () => {
 });
 
 const python = findPython();
-describe.skipIf(!python)("Python's smtplib", () => {
+describe.skipIf(!python)("the SMTP stub with Python's smtplib", () => {
   test.each([
     ["no login", "pass"],
     ["AUTH PLAIN", 'smtp.auth("PLAIN", smtp.auth_plain, initial_response_ok=False)'],
     ["AUTH LOGIN", 'smtp.auth("LOGIN", smtp.auth_login)'],
     ["STARTTLS", 'smtp.starttls(context=ssl.create_default_context(cadata=sys.argv[1])); smtp.login("shop", "secret")'],
-  ])("hands over a mail with %s", async (_, step) => {
+  ])("receives a mail sent with %s", async (_, step) => {
     const { port, mails } = await startStub({ offersStartTls: true });
     const code = `import smtplib, ssl, sys
 from email.message import EmailMessage
@@ -100,7 +100,7 @@ with smtplib.SMTP("${host}", ${port}, local_hostname="localhost") as smtp:
   });
 });
 
-test("the greeting waits for no timer", async () => {
+test("the SMTP stub sends its greeting without waiting for a timer", async () => {
   const { port } = await startStub();
   vi.useFakeTimers({ toFake: ["setTimeout"] });
   onTestFinished(() => vi.useRealTimers());
@@ -109,7 +109,7 @@ test("the greeting waits for no timer", async () => {
   client.destroy();
 });
 
-test("a mail whose connection breaks before its last dot is not taken", async () => {
+test("the SMTP stub discards a mail if the connection breaks during DATA", async () => {
   const { port, mails, sockets, send } = await startStub();
   const client = net.connect(port, host);
   for (const line of [
@@ -128,7 +128,7 @@ test("a mail whose connection breaks before its last dot is not taken", async ()
   expect(mails).toMatchObject([RECEIVED]);
 });
 
-test("the stand-in offers nothing that would change the packets of a stored counterexample", async () => {
+test("the SMTP stub omits PIPELINING and STARTTLS by default, so that stored counterexamples replay unchanged", async () => {
   const client = net.connect((await startStub()).port, host);
   await once(client, "data");
   client.write("EHLO shop\r\n");

@@ -50,9 +50,9 @@ test("a module that waits forever while loading is reported as hanging", async (
   });
 });
 
-test("only a few modules are probed concurrently", async () => {
+test("only a few user modules are trial-loaded concurrently", async () => {
   const folder = folderForTest();
-  // Each counts those that run beside it: a file is there from the begin of a trial to its end.
+  // Each module keeps a marker file while it loads, and counts the markers to see how many are loading concurrently.
   const paths = Array.from({ length: 7 }, (_, index) => {
     const path = join(folder, `module-${index}.mjs`);
     writeFileSync(
@@ -71,10 +71,13 @@ test("only a few modules are probed concurrently", async () => {
   expect(existsSync(join(folder, "many"))).toBe(false);
 });
 
-test.runIf(process.platform === "linux")("processes that a module starts end with the probe", async () => {
-  const file = join(folderForTest(), "children");
-  expect(await probeModule(moduleOf(startChildren(file)))).toEqual({});
-  const children = childrenIn(file);
-  expect(children).toHaveLength(2);
-  await until(() => !children.some((child) => isAlive(child)));
-});
+test.runIf(process.platform === "linux")(
+  "child processes that a user's module starts during its trial load are killed afterwards",
+  async () => {
+    const file = join(folderForTest(), "children");
+    expect(await probeModule(moduleOf(startChildren(file)))).toEqual({});
+    const children = childrenIn(file);
+    expect(children).toHaveLength(2);
+    await until(() => !children.some((child) => isAlive(child)));
+  },
+);

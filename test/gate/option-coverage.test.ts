@@ -20,23 +20,26 @@ describe("harness lock", () => {
   const BENCHMARK_OPTIONS = /"(sweep|control)"|"rate":"max"|"faults":"none"/;
   const MAY_SKIP = /"(skipTests|virtual|redis|toxiproxy|remoteWorkers|topology|lock)"/;
 
-  test.each(listOptionSamples("lock", lockOptionTable))("%j", async (sample) => {
-    const request = await makeLockRequest(optionsOf(lockOptionTable, sample), contextIn("."));
-    const { plan, searchedLocks, benchmarks, tests } = request;
-    const planned = {
-      duplicates: plan.arms.some(({ role }) => role === "control") && plan.rounds[0].faults.length > 0,
-      "plain-handler": plan.hasPlainHandler || sample.ack === "after",
-      trials: plan.trials,
-      search: searchedLocks.length > 0,
-      latency: benchmarks.includes("latency"),
-      throughput: benchmarks.includes("throughput"),
-    };
-    const missing = Object.keys(planned).filter((name) => !planned[name]);
-    expect(tests.filter(({ skipped }) => skipped).map(({ name }) => name)).toEqual(missing);
-    const text = JSON.stringify(sample);
-    if (BENCHMARK_OPTIONS.test(text)) expect(missing).toEqual(expect.arrayContaining(["trials", "search"]));
-    else if (!MAY_SKIP.test(text)) expect(missing).toEqual([]);
-  });
+  test.each(listOptionSamples("lock", lockOptionTable))(
+    "skips no default test silently with the options %j",
+    async (sample) => {
+      const request = await makeLockRequest(optionsOf(lockOptionTable, sample), contextIn("."));
+      const { plan, searchedLocks, benchmarks, tests } = request;
+      const planned = {
+        duplicates: plan.arms.some(({ role }) => role === "control") && plan.rounds[0].faults.length > 0,
+        "plain-handler": plan.hasPlainHandler || sample.ack === "after",
+        trials: plan.trials,
+        search: searchedLocks.length > 0,
+        latency: benchmarks.includes("latency"),
+        throughput: benchmarks.includes("throughput"),
+      };
+      const missing = Object.keys(planned).filter((name) => !planned[name]);
+      expect(tests.filter(({ skipped }) => skipped).map(({ name }) => name)).toEqual(missing);
+      const text = JSON.stringify(sample);
+      if (BENCHMARK_OPTIONS.test(text)) expect(missing).toEqual(expect.arrayContaining(["trials", "search"]));
+      else if (!MAY_SKIP.test(text)) expect(missing).toEqual([]);
+    },
+  );
 
   const lock = ["--lock", resolve("examples/lock/lock.ts"), "--call", "withLock(name, ttlMs, work)"];
   const broken = [...lock, "--virtual", "--seed", "1", "--duration", "10s"];
@@ -69,24 +72,27 @@ describe("harness app", () => {
     return { mode, tests: tests.filter(Boolean), skippedTests, leftOut: request.leftOut };
   }
 
-  test.each(listOptionSamples("app", appOptionTable))("%j", async (sample) => {
-    const { tests, skippedTests, leftOut } = await plan(sample);
-    // These options choose what is under test, and with it another list of tests. Other options are compared within that choice.
-    const subject = Object.entries(sample).filter(
-      ([key, value]) =>
-        value === "" || /^(virtual|scenario|tests|due|request|http|bullmq|postgres|effect(Sql|Http))$/.test(key),
-    );
-    const usual = await plan({
-      ...Object.fromEntries(subject),
-      ...(sample.effectCommand && { effect: "sent (\\S+)" }),
-    });
-    const count = (list, name) => list.filter((one) => one === name).length;
-    for (const name of usual.tests.filter((one) => count(tests, one) < count(usual.tests, one)))
-      expect(skippedTests.join().replace("default faults", name)).toContain(name);
-    expect(leftOut).toEqual(expect.arrayContaining(skippedTests));
-  });
+  test.each(listOptionSamples("app", appOptionTable))(
+    "skips no default test silently with the options %j",
+    async (sample) => {
+      const { tests, skippedTests, leftOut } = await plan(sample);
+      // These options choose what is under test, and with it another list of tests. Other options are compared within that choice.
+      const subject = Object.entries(sample).filter(
+        ([key, value]) =>
+          value === "" || /^(virtual|scenario|tests|due|request|http|bullmq|postgres|effect(Sql|Http))$/.test(key),
+      );
+      const usual = await plan({
+        ...Object.fromEntries(subject),
+        ...(sample.effectCommand && { effect: "sent (\\S+)" }),
+      });
+      const count = (list, name) => list.filter((one) => one === name).length;
+      for (const name of usual.tests.filter((one) => count(tests, one) < count(usual.tests, one)))
+        expect(skippedTests.join().replace("default faults", name)).toContain(name);
+      expect(leftOut).toEqual(expect.arrayContaining(skippedTests));
+    },
+  );
 
-  test("an effect option replaces the worker test, and names the faults that go with it", async () => {
+  test("reports that provider faults are skipped when --effect is given", async () => {
     expect((await plan({ effect: "" })).tests).toContain("provider-error");
     expect((await plan({})).skippedTests).toContainEqual(expect.stringMatching(/^provider faults /));
   });
@@ -110,7 +116,7 @@ describe("harness converge", () => {
 
   // `--crdt` and `--zoo` choose what is under test.
   const samples = listOptionSamples("converge", convergeOptionTable).filter((sample) => !("crdt" in sample));
-  test.each(samples)("%j", async (sample) => {
+  test.each(samples)("skips no default check silently with the options %j", async (sample) => {
     if (sample.agents || sample.emitTest) return expect(await plan(sample)).toEqual(await plan({}));
     usual ??= run({});
     const { properties, leftOut } = await run(sample);
@@ -118,7 +124,7 @@ describe("harness converge", () => {
     expect(named).toEqual(expect.arrayContaining((await usual).properties.map(({ name }) => name)));
   });
 
-  test("a type that loses concurrent updates does not pass that check without concurrent writes", async () => {
+  test("lists the lost-update check as not tested if no writes were concurrent", async () => {
     const { properties, leftOut } = await run({ crdt: "row-lww", ops: "1", schedules: "20" });
     expect(properties.map(({ name }) => name)).not.toContain("right values");
     expect(leftOut).toContain("right values: no two replicas wrote the same data concurrently");

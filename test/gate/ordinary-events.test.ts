@@ -28,7 +28,7 @@ test.each([
   ["RACE=wakeUp", "add-job", /ran only when the next job arrived/, /LPOP jobs.*a job was added before the reply/],
   ["RACE=requeue", "start-worker", /twice/, /LREM running.*another worker started before the command/],
 ])(
-  "the queue with %s fails through %s alone, also in a replay, and its fix passes",
+  "the queue race %s is found and replayed with only the ordinary event %s, and its fix passes",
   async (race, event, harm, step) => {
     const folder = project();
     const { result, stderr } = await searchQueue(folder, race);
@@ -45,7 +45,7 @@ test.each([
   },
 );
 
-test("a queue that needs all of its workers passes, and the result names the skipped test", async () => {
+test("a sharded queue that needs all its workers passes, and the single-worker test is listed as skipped", async () => {
   const { result } = await searchQueue(project(), "RACE=sharded");
   expect(result.status).toBe("passed");
   expect(result.leftOut).toContainEqual(expect.stringContaining("a single worker did not do each job once"));

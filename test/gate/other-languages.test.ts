@@ -31,14 +31,14 @@ function hasPython(): boolean {
   }
 }
 
-describe.runIf(hasPython())("the example in Python", () => {
-  test("passes, on two threads", async () => {
+describe.runIf(hasPython())("the example counter CRDT in Python", () => {
+  test("passes harness converge on two threads", async () => {
     const { stdout, exitCode } = await converge("./counter.mjs", "--schedules", "60", "--threads", "2", "--json");
     expect(exitCode).toBe(0);
     expect(JSON.parse(stdout).crdts[0]).toMatchObject({ schedules: 60, failed: {} });
   });
 
-  test("with its mistake fails by DOUBLE-COUNT in a handful of steps", async () => {
+  test("fails as DOUBLE-COUNT in at most six steps when its bug is enabled", async () => {
     const { stdout, exitCode } = await converge(
       "./counter.mjs(mistake=true)",
       "--schedules",

@@ -52,7 +52,7 @@ const harness = (...args: string[]) => inFolder(join(folder, "user/node_modules/
 let initRun: ReturnType<typeof harness> | undefined;
 const init = () => (initRun ??= harness("init"));
 
-/** What a strict TypeScript says of files in the user's folder, with the declarations of the packages checked as well. */
+/** Returns strict tsc's diagnostics for files in the user's folder, including errors in package declarations. */
 async function compilerSays(...files: string[]): Promise<string> {
   const flags = ["--noEmit", "--strict", "--exactOptionalPropertyTypes", "--module", "nodenext", "--target", "es2023"];
   const types = ["--typeRoots", resolve("node_modules/@types"), "--types", "node"];
@@ -60,18 +60,18 @@ async function compilerSays(...files: string[]): Promise<string> {
   return (await inFolder(process.execPath, tsc, ...flags, ...types, ...files)).stdout;
 }
 
-describe("what is packed", () => {
-  test("installs without a word on engines that another Node would have to be", () => {
+describe("the npm tarball", () => {
+  test("installs without an EBADENGINE warning", () => {
     expect(warnings).not.toContain("EBADENGINE");
   });
 
-  test("has no scripts that an installation would run, or ask about", () => {
+  test("has no install scripts", () => {
     expect(warnings).not.toMatch(/script/i);
     const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as { scripts: Record<string, string> };
     expect(["preinstall", "install", "postinstall", "prepare"].filter((name) => name in scripts)).toEqual([]);
   });
 
-  test("is the built command, the types of the public interface, the examples and the notices; no other sources, no tests, no maps", () => {
+  test("contains the build, public types, docs and examples, but no tests or source maps, within its size limit", () => {
     const paths = packed.files.map(({ path }) => path);
     expect(
       paths.filter(
@@ -85,12 +85,12 @@ describe("what is packed", () => {
     expect(sources).toContain("dist/workloads/simulations/rate-limiter/rate-limiter.sim.ts");
     expect(paths).toContain("dist/types/harness/api/library.d.cts");
     expect(paths.filter((path) => /^dist\/types\/(reports\/html|workloads\/locks)/.test(path))).toEqual([]);
-    // Megabytes: of the tarball, and of what it unpacks to.
+    // The packed and unpacked sizes, in MB.
     expect(packed.size / 1e6).toBeLessThan(3.5);
     expect(packed.unpackedSize / 1e6).toBeLessThan(13);
   });
 
-  test("the licences of what is bundled are told", () => {
+  test("includes the licences of bundled dependencies", () => {
     const notices = readFileSync("dist/THIRD-PARTY-LICENCES.txt", "utf8");
     for (const name of ["yargs", "zod", "ioredis", "d3-scale", "picocolors"]) {
       expect(notices).toMatch(new RegExp(`^- ${name} \\d`, "m"));
@@ -98,7 +98,7 @@ describe("what is packed", () => {
     expect(notices).toContain("Permission is hereby granted");
   });
 
-  test("has types and entries that are right for ES modules and CommonJS", async () => {
+  test("has valid entry points and types for both ES modules and CommonJS", async () => {
     const publint = await execa(findTool(".bin/publint"), ["run", tarball, "--strict"], { reject: false });
     expect(publint.stdout).toContain("All good!");
     // Vitest is for ES modules only, and so is its helper.
@@ -114,15 +114,15 @@ describe("what is packed", () => {
   });
 });
 
-describe("installed", () => {
-  test("no package runs a script at its installation", () => {
+describe("the installed package", () => {
+  test("has no dependency with an install script", () => {
     const lock = JSON.parse(readFileSync(join(folder, "user/node_modules/.package-lock.json"), "utf8"));
     const packages = Object.entries(lock.packages as Record<string, { hasInstallScript?: boolean }>);
     expect(packages.filter(([, { hasInstallScript }]) => hasInstallScript).map(([path]) => path)).toEqual([]);
     expect(packages.length).toBeLessThan(140);
   });
 
-  test("the command starts, and converges", async () => {
+  test("runs harness --version, --help and converge", async () => {
     expect((await inFolder("npx", "--no-install", "harness", "--version")).stdout).toBe(
       JSON.parse(readFileSync("package.json", "utf8")).version,
     );
@@ -150,7 +150,7 @@ import("holdfast").then(async (imported) => {
     expect({ stdout, stderr }).toEqual({ stdout: "true function function UNKNOWN_OPTION", stderr: "" });
   });
 
-  test("a strict compiler accepts the files of init and what is right, and refuses what is wrong, as ES module and as CommonJS", async () => {
+  test("has types that accept the init files and valid calls, and reject invalid calls, in strict ESM and CommonJS", async () => {
     const use = `
   const result = await runLock({ lock: ["set-nx", new URL("file:///my-lock.ts")], ttl: "15s", duration: 4_000, ack: "after" });
   assertHolds(result, "set-nx");
@@ -171,9 +171,9 @@ import("holdfast").then(async (imported) => {
     expect(await compilerSays("typed.mts", "typed.cts", ...ofInit)).toBe("");
   });
 
-  test("init gives a lock and a data type that run, and pass", async () => {
+  test("generates a lock and a CRDT with harness init that both pass", async () => {
     const { stdout } = await init();
-    // It is there because holdfast needs it, and the user's package does not name it.
+    // ioredis is installed only as a dependency of holdfast, so init tells the user to add it.
     expect(stdout).toContain("npm i -D ioredis\n");
     const cost = ["--duration", "1s", "--rounds", "1", "--faults", "none", "--job-time", "5ms", "--quiet"];
     const lock = await harness("lock", "--lock", "./my-lock.ts", ...cost);
@@ -190,7 +190,7 @@ import("holdfast").then(async (imported) => {
     ["loro-crdt", ["converge", "--crdt", "loro", "--schedules", "1"]],
     ["bullmq", ["lock", "--queue", "bullmq"]],
     ["redis-semaphore", ["lock", "--lock", "redis-semaphore"]],
-  ])("without %s, what needs it ends with 69 and the words to install it", async (name, args) => {
+  ])("exits with 69 and an install command when the optional package %s is needed but missing", async (name, args) => {
     const { stderr, exitCode } = await harness(...args);
     expect(stderr).toMatch(new RegExp(`npm install (--save-dev )?${name}`));
     expect(exitCode).toBe(69);
@@ -205,7 +205,7 @@ function nodeBeside(files: Record<string, string | Buffer>) {
   return { cwd, node, harness: (...args: string[]) => node("../node_modules/holdfast/bin/harness.js", ...args) };
 }
 
-describe("installed, it reads", () => {
+describe("the installed CLI reads", () => {
   const json = '{ "lock": { "workers": 9 } }';
   test.each([
     ...["ts", "mts", "mjs"].map((ending) => [`harness.config.${ending}`, `export default ${json};`]),
@@ -239,7 +239,7 @@ describe("installed, it reads", () => {
     expect(JSON.parse(stdout).rounds[0].faults).toMatchObject([{ name: "redis-pause", forMs: 1_234 }]);
   });
 
-  test("shards whose link `latest` has become a copy", async () => {
+  test("shard folders in which the 'latest' symlink was replaced by a copy", async () => {
     const { cwd, harness } = nodeBeside({});
     for (const part of [1, 2]) {
       await harness(
@@ -269,7 +269,7 @@ describe("installed, it reads", () => {
     });
   });
 
-  test("a simulation's counterexample that PowerShell has saved", async () => {
+  test("a counterexample that PowerShell saved as UTF-16", async () => {
     const stored = {
       schema: "harness.simulation-counterexample/1",
       simulation: "./a.sim.mjs",
@@ -289,7 +289,7 @@ export default defineSimulation(async () => assert.equal(1, 2, "one is not two")
   });
 });
 
-test("TypeScript that is compiled to CommonJS with the resolution node10, as by ts-jest, finds the package and runs", async () => {
+test("the package works from TypeScript compiled to CommonJS with node10 resolution, as in ts-jest", async () => {
   const { node } = nodeBeside({
     "use.ts": `import { testRedis, type TestRedis } from "holdfast";
 import { assertHolds } from "holdfast/assert";
@@ -314,7 +314,7 @@ testRedis({ server: "simulated", username: "app", password: "secret", tls: true 
   expect(await node("use.js")).toMatchObject({ stdout: "PONG function", stderr: "" });
 });
 
-test("every path that package.json exports is there", () => {
+test("every path that package.json exports exists in the build", () => {
   const { exports, bin, main, types, typesVersions } = JSON.parse(readFileSync("package.json", "utf8"));
   const paths = JSON.stringify({ exports, bin, main, types, typesVersions }).match(/dist\/[^"]+/g) ?? [];
   expect(paths.filter((path) => !existsSync(resolve(path)))).toEqual([]);

@@ -46,7 +46,10 @@ afterAll(async () => {
   await run.supervisor.close();
 });
 
-/** A connection that sends its bytes in pieces of random sizes. `ask` resolves with the messages up to the pattern of their letters. */
+/**
+ * Opens a PostgreSQL connection that sends in chunks of random sizes. `ask` collects replies until their type letters match a
+ * pattern.
+ */
 async function connect(address, { pieceBytes = () => 2 ** 30, version = STARTUP } = {}) {
   const socket = net.connect(address);
   onTestFinished(() => socket.destroy());
@@ -99,7 +102,7 @@ const badRow = encode("d", Buffer.from("no number\n"));
 const COPY = "copy t from stdin";
 const OID_OF_VERSION = 89;
 
-/** Each gives the steps of a dialogue of about this size. */
+/** Each entry builds a PostgreSQL protocol exchange of roughly the given size. */
 const DIALOGUES = {
   statement: (bytes) => [[/Z/, query(`select md5('${"x".repeat(bytes)}')`)]],
   value: (bytes) => [[/Z/, ...extended(`select repeat('y', ${bytes})`), sync]],
@@ -143,7 +146,7 @@ const DIALOGUES = {
 };
 
 test.each([1, 2, 3, 4])(
-  "with the sizes and splits of seed %i, the relay gives the bytes of a plain server",
+  "the PostgreSQL relay returns the same bytes as a direct connection, for random message sizes and splits (seed %i)",
   async (seed) => {
     const { float } = randomStream(seed, "relay");
     const upTo = (most) => Math.ceil(most ** float());
@@ -160,7 +163,7 @@ test.each([1, 2, 3, 4])(
   },
 );
 
-test("a client that does not read makes the server wait, and then gets all", async () => {
+test("the PostgreSQL relay applies backpressure while a client does not read, and loses no data", async () => {
   const { socket } = await connect(run.relayed);
   const observer = await Backend.open(run.server.folder, "app");
   onTestFinished(() => observer.close());
@@ -176,7 +179,7 @@ test("a client that does not read makes the server wait, and then gets all", asy
   await until(() => socket.bytesRead > 200e6);
 });
 
-test("a notice arrives while its statement runs, and a cancel request ends that", async () => {
+test("the PostgreSQL relay forwards a notice during a running statement, and a cancel request for it", async () => {
   const { ask, login } = await connect(run.relayed);
   await ask(/N/, query("do $$ begin raise notice 'begun'; perform pg_sleep(1000); end $$"));
   const key = login.find((message) => readType(message) === "K").subarray(5);
@@ -187,12 +190,12 @@ test("a notice arrives while its statement runs, and a cancel request ends that"
   expect(String((await ask(/Z/))[0])).toContain("57014");
 });
 
-test("the server itself answers a newer version of the protocol", async () => {
+test("the PostgreSQL relay lets the server negotiate when a client asks for a newer protocol version", async () => {
   const { login } = await connect(run.relayed, { version: STARTUP + 9 });
   expect(readType(login[0])).toBe("v");
 });
 
-test("a request for encryption may come byte by byte", async () => {
+test("the PostgreSQL relay answers a GSS encryption request that arrives byte by byte", async () => {
   const socket = net.connect(run.relayed);
   const answer = once(socket, "data");
   for (const byte of encode("", int32(GSS)))
@@ -208,16 +211,19 @@ async function logIn(options) {
   return client;
 }
 
-test.each(["ci_user", `it's "odd"`])("the unknown login %s becomes a role that can own tables", async (user) => {
-  const database = `owned_${user.length}`;
-  await (await logIn()).query(`create database ${database}`);
-  await logIn({ user, database });
-  const client = await logIn({ user, database });
-  await client.query(`create temp table owned (); alter table owned owner to ${pg.escapeIdentifier(user)}`);
-  expect((await client.query("select current_user")).rows).toEqual([{ current_user: user }]);
-});
+test.each(["ci_user", `it's "odd"`])(
+  "the PostgreSQL gateway creates a role that can own tables for the unknown user %s",
+  async (user) => {
+    const database = `owned_${user.length}`;
+    await (await logIn()).query(`create database ${database}`);
+    await logIn({ user, database });
+    const client = await logIn({ user, database });
+    await client.query(`create temp table owned (); alter table owned owner to ${pg.escapeIdentifier(user)}`);
+    expect((await client.query("select current_user")).rows).toEqual([{ current_user: user }]);
+  },
+);
 
-test("a moved connection keeps its settings and prepared statements, and finishes its transaction first", async () => {
+test("a PostgreSQL connection moved to another database keeps its settings and prepared statements, and first finishes its transaction", async () => {
   const sessions = new MovableSessions();
   let database = "app";
   const logins = { resolve: () => ({ user: "postgres", database }) };
@@ -241,7 +247,7 @@ test("a moved connection keeps its settings and prepared statements, and finishe
   expect(await read()).toBe("app7MB");
 });
 
-test("an unknown user does not pass row-level security, even that which is made after the login", async () => {
+test("the PostgreSQL gateway reports an auto-created user that would bypass row-level security, even if the policy is added after login", async () => {
   const failures = [];
   const gateway = await openGateway(run.server.folder, {
     isParallel: true,

@@ -8,7 +8,7 @@ import { findNamespaceLauncher } from "../../harness/core/own-servers/private-ne
 import { bin, leftoversOf, startHarness, until } from "../support/run-harness.ts";
 import { project, usersServer } from "../support/simulations/project.ts";
 
-/** If the run had no network of its own, this line would end a program before it dials a usual port of this machine. */
+/** A safety check that stops a fixture before it connects to a default port, unless it runs in its own network namespace. */
 const ONLY_INSIDE = `if (fs.readlinkSync("/proc/self/ns/net") === "${process.platform === "linux" && readlinkSync("/proc/self/ns/net")}") throw new Error("not private");`;
 const HEAD = `import fs from "node:fs"; import pg from "pg"; import { Redis } from "ioredis";
 const laptop = { host: "localhost", port: 5432, user: "shop", password: "of the laptop", database: "shop" };`;
@@ -31,8 +31,8 @@ const FILES = {
 const SMALL = ["app", "--network", "private", "--workers", "1", "--jobs", "4", "--seed", "1", "--json"];
 const SHOP = [...SMALL, "--request", "POST /{id}", "--postgres", "node migrate.mjs"];
 
-describe.runIf(await findNamespaceLauncher().catch(() => false))("in a private network", () => {
-  test("a local development configuration reaches the test servers, and is hit by faults", async () => {
+describe.runIf(await findNamespaceLauncher().catch(() => false))("with --network private", () => {
+  test("a service configured for localhost reaches the test servers, and faults affect it", async () => {
     const faults = [
       "--faults",
       "reset-after-apply(command=INSERT, target=postgres, at=0s, for=2s)",
@@ -86,7 +86,7 @@ describe.runIf(await findNamespaceLauncher().catch(() => false))("in a private n
   test.each([
     ["SIGINT", 130],
     ["SIGKILL", undefined],
-  ])("%s leaves no process", async (signal, exitCode) => {
+  ])("no process remains after %s", async (signal, exitCode) => {
     const cwd = project({ "wait.sh": "echo $HOLDFAST_RUN_ID > id.new; mv id.new id; sleep 1000" });
     const run = startHarness([...SMALL, "--request", "GET /", "--", "sh", "wait.sh"], cwd);
     await until(() => existsSync(join(cwd, "id")));
@@ -112,7 +112,7 @@ test("if namespaces are forbidden, no command runs, and the error suggests --net
 });
 
 describe("a search on reused processes without namespaces or /proc", () => {
-  // The service calls its provider by a name that only its own lookup knows, so a call that passes reaches this test and nobody else.
+  // The service resolves its provider's name to this test's listener, so a call that is not blocked reaches nothing else.
   const makeServer = (port) => `import { createServer, get } from "node:http";
 import pg from "pg";
 const pool = new pg.Pool().on("error", () => {});
@@ -149,7 +149,7 @@ createServer((_, response) => {
     expect(await search("--", "python3", "server.py")).toMatchObject({ exitCode: 69, said });
   });
 
-  test("reaches the provider with --network host, after a warning", async () => {
+  test("--network host lets the service reach external providers, after a warning", async () => {
     const { said, calls } = await search("--network", "host", "--schedules", "1", "--", "node", "server.mjs");
     expect([said, calls > 0]).toEqual([expect.stringContaining("real payment and email providers"), true]);
   });

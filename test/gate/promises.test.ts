@@ -1,4 +1,4 @@
-// Runs the example of each row of the README's table "you have", with the row's own command.
+// Runs each example in the README's table of use cases, with the command that the table shows.
 import { cpSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
@@ -21,7 +21,7 @@ const RUNS = {
   "an application that syncs": { options: "--schedules 60 --threads 1", violated: "convergence" },
 };
 
-/** The fix gets the row's command with only the file's name changed. */
+/** The fixed program is run with the same command, with only the file name changed. */
 function readCommands({ command, folder }) {
   const fix = readdirSync(folder).find((name) => name.includes(".fixed."));
   return { broken: command, fixed: command.replace(fix.replace(".fixed", ""), fix) };
@@ -34,25 +34,25 @@ async function run(folder, command, options = "") {
   return await execa("sh", ["-c", line], { cwd, reject: false, all: true });
 }
 
-test("each row has its runs", () => {
+test("every row of the README's use-case table has a test case", () => {
   expect(rows.map(({ subject }) => subject)).toEqual(Object.keys(RUNS));
 });
 
-describe.each(rows)("$subject", (row) => {
+describe.each(rows)("the README's example for $subject", (row) => {
   const { options, violated } = RUNS[row.subject] ?? {};
 
-  test("has the same commands on the example's page", () => {
+  test("shows the same commands in its own README", () => {
     const page = readFileSync(join(row.folder, "README.md"), "utf8");
     for (const command of Object.values(readCommands(row))) expect(page).toContain(`npx harness ${command}\n`);
   });
 
-  test("fails the broken program", async () => {
+  test("fails for the broken program", async () => {
     const { exitCode, all } = await run(row.folder, readCommands(row).broken, options);
     expect(all).toContain(`✗ ${violated}`);
     expect(exitCode, all).toBe(1);
   });
 
-  test("passes its fix", async () => {
+  test("passes for the fixed program", async () => {
     const { exitCode, all } = await run(row.folder, readCommands(row).fixed, options);
     expect(exitCode, all).toBe(0);
   });

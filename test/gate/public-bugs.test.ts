@@ -9,13 +9,13 @@ import { folderForTest, latestRun, ROUNDS_ONLY, startHarness } from "../support/
 interface Bug {
   what: string;
   reports: readonly string[];
-  /** The lock that has the defect. It only has the same design where the report is not about an npm library. */
+  /** The lock with the defect. If the report is not about an npm library, this is a built-in lock of the same design. */
   lock: string;
-  /** A lock without a finding in the same situation. */
+  /** A correct lock that must have no finding in the same situation. */
   sound?: string;
   /** A scenario of `harness matrix`, or options of `harness lock`. */
   situation: string | Record<string, string>;
-  /** Each must fit a finding or a warning (`check: class: message`), or a loss that the lock told its holder (`lost: reason`). */
+  /** Each pattern must match a finding or warning (`check: class: message`), or a lost-lock notification (`lost: reason`). */
   shows: readonly RegExp[];
 }
 
@@ -42,7 +42,7 @@ const BUGS: readonly Bug[] = [
     lock: "redlock-5-using(retries=10)",
     sound: "sesamecare-redlock-using(retries=10)",
     situation: { topology: "redlock", "job-time": "constant(2.5s)", visibility: "10s", faults: "none" },
-    // No check objects to a lock that gives up too early.
+    // Giving up a lock too early violates no check, so only the lost-lock notification shows it.
     shows: [/^lost: Cannot extend an already-expired lock/],
   },
   {
@@ -50,7 +50,7 @@ const BUGS: readonly Bug[] = [
     reports: ["https://github.com/swarthy/redis-semaphore/issues/199"],
     lock: "redis-semaphore",
     sound: "set-nx-renewing",
-    // The pause meets a renewal of each lock.
+    // The Redis pause is timed to overlap a renewal of each lock.
     situation: {
       "job-time": "constant(2s)",
       "command-timeout": "100ms",
@@ -136,7 +136,7 @@ async function simulate(args: readonly string[], locks: readonly string[]) {
   return { json: JSON.parse(stdout) as unknown, folder: latestRun(cwd) };
 }
 
-/** Gives the findings of each lock. */
+/** Runs a matrix scenario, and returns each lock's findings. */
 async function playScenario(scenario: string, locks: readonly string[]): Promise<string[][]> {
   const { json } = await simulate(["matrix", "--scenario", scenario], locks);
   const { cells } = matrixResultSchema.parse(json);
@@ -147,7 +147,7 @@ async function playScenario(scenario: string, locks: readonly string[]): Promise
   });
 }
 
-/** Gives the findings and the losses of each lock. */
+/** Runs four jobs, and returns each lock's findings and lost-lock notifications. */
 async function playJobs(options: Record<string, string>, locks: readonly string[]): Promise<string[][]> {
   const flags = Object.entries(options).flatMap(([name, value]) => [`--${name}`, value]);
   const { json, folder } = await simulate(["lock", ROUNDS_ONLY, ...FOUR_JOBS.split(" "), ...flags], locks);
@@ -164,11 +164,14 @@ async function playJobs(options: Record<string, string>, locks: readonly string[
   ]);
 }
 
-test.each(BUGS)("$what", async ({ lock, sound, situation, shows }) => {
-  const locks = sound ? [lock, sound] : [lock];
-  const [ofLock, ofSound] = await (typeof situation === "string"
-    ? playScenario(situation, locks)
-    : playJobs(situation, locks));
-  for (const pattern of shows) expect(ofLock).toContainEqual(expect.stringMatching(pattern));
-  if (sound) expect(ofSound).toEqual([]);
-});
+test.each(BUGS)(
+  "Holdfast reproduces a publicly reported lock bug: $what",
+  async ({ lock, sound, situation, shows }) => {
+    const locks = sound ? [lock, sound] : [lock];
+    const [ofLock, ofSound] = await (typeof situation === "string"
+      ? playScenario(situation, locks)
+      : playJobs(situation, locks));
+    for (const pattern of shows) expect(ofLock).toContainEqual(expect.stringMatching(pattern));
+    if (sound) expect(ofSound).toEqual([]);
+  },
+);

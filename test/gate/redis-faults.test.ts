@@ -3,7 +3,7 @@ import { describe, expect } from "vitest";
 import { test } from "../needs-redis.ts";
 import { client, connect, fate, hold, inject, place, reader, redis, single } from "../support/faulted-redis.ts";
 
-describe("each fault of a Redis server is seen from outside, and gone after its healing", () => {
+describe("Redis server faults, as a client sees them", () => {
   test.each([
     ["redis-pause", {}, "no answer", "no answer"],
     ["redis-client-pause", { mode: "write" }, "no answer", "token"],
@@ -11,25 +11,28 @@ describe("each fault of a Redis server is seen from outside, and gone after its 
     ["redis-misconf", {}, /^MISCONF/, "token"],
     ["redis-read-only", {}, /^READONLY/, "token"],
     ["redis-busy", {}, /^BUSY/, /^BUSY/],
-  ] as const)("%s %o: a write gets %s, a read %s", async (name, parameters, write, read) => {
-    await hold();
-    const injection = await inject(name, parameters);
-    expect(await fate(client.set("other", "1"))).toMatch(write);
-    // On a connection of its own: behind a write that waits, a read would wait as well.
-    expect(await fate(reader.get("lock:a"))).toMatch(read);
-    await injection.heal();
-    expect(await fate(client.set("after", "1"), 10_000)).toBe("OK");
-    expect(await fate(client.get("lock:a"), 10_000)).toBe("token");
-  });
+  ] as const)(
+    "during %s with %o, a write gets %s and a read gets %s, until it is healed",
+    async (name, parameters, write, read) => {
+      await hold();
+      const injection = await inject(name, parameters);
+      expect(await fate(client.set("other", "1"))).toMatch(write);
+      // Read on a separate connection, because a read would queue behind the blocked write.
+      expect(await fate(reader.get("lock:a"))).toMatch(read);
+      await injection.heal();
+      expect(await fate(client.set("after", "1"), 10_000)).toBe("OK");
+      expect(await fate(client.get("lock:a"), 10_000)).toBe("token");
+    },
+  );
 
-  test("redis-client-pause in all: commands wait, at the longest until the slice ends, and heal early", async () => {
+  test("redis-client-pause with mode=all blocks reads until it is healed", async () => {
     const injection = await inject("redis-client-pause", { mode: "all" });
     expect(await fate(client.get("lock:a"), 100)).toBe("no answer");
     await injection.heal();
     expect(await fate(client.get("lock:a"), 10_000)).toBe("null");
   });
 
-  test("redis-kill: nobody answers; it comes back without the lock", async () => {
+  test("redis-kill stops all replies, and the server comes back without its keys", async () => {
     await hold();
     const injection = await inject("redis-kill");
     expect(await fate(client.get("lock:a"))).toBe("no answer");
@@ -37,14 +40,14 @@ describe("each fault of a Redis server is seen from outside, and gone after its 
     expect(await client.set("lock:a", "second", "PX", 10_000, "NX")).toBe("OK");
   });
 
-  test.each(["redis-kill", "redis-restart"])("%s with its data kept: the lock is still held", async (name) => {
+  test.each(["redis-kill", "redis-restart"])("%s with emptied=no keeps existing keys", async (name) => {
     await hold();
     const injection = await inject(name, { emptied: "no" });
     await injection.heal();
     expect(await client.get("lock:a")).toBe("token");
   });
 
-  test("redis-power-loss: what was written last is gone, though it had been acknowledged; what was before is there", async () => {
+  test("redis-power-loss loses the latest acknowledged writes, but keeps older ones", async () => {
     await hold();
     let acknowledged = 0;
     let isOver = false;
@@ -66,7 +69,7 @@ describe("each fault of a Redis server is seen from outside, and gone after its 
     expect(await client.exists(`late:${acknowledged}`)).toBe(0);
   });
 
-  test("redis-loading: answers -LOADING, and has every key in the end, and no others", async ({ skip }) => {
+  test("redis-loading answers LOADING, and leaves the keys unchanged once healed", async ({ skip }) => {
     skip(redis.version.startsWith("6."), "before Redis 7.0 a server answers nobody while it loads");
     await hold();
     const injection = await inject("redis-loading", {}, 400);
@@ -79,7 +82,7 @@ describe("each fault of a Redis server is seen from outside, and gone after its 
     impatient.disconnect();
   });
 
-  test("redis-restart and redis-flush: the second client gets the lock that the first one holds", async () => {
+  test("redis-restart and redis-flush let a second client acquire a held lock", async () => {
     for (const name of ["redis-restart", "redis-flush"]) {
       await hold();
       await inject(name);
@@ -88,7 +91,7 @@ describe("each fault of a Redis server is seen from outside, and gone after its 
     }
   });
 
-  test("redis-eviction: the lock is gone, a key without a TTL is not", async () => {
+  test("redis-eviction evicts a lock key, but not a key without a TTL", async () => {
     await hold();
     await client.set("document", "kept");
     const injection = await inject("redis-eviction");
@@ -98,7 +101,7 @@ describe("each fault of a Redis server is seen from outside, and gone after its 
     expect(await hold()).toBe("OK");
   });
 
-  test("redis-clock: a step of +10 s ends the lease, one of -30 s prolongs it", async () => {
+  test("redis-clock expires a key when stepped forward, and extends its TTL when stepped back", async () => {
     await hold();
     await inject("redis-clock", { step: -30_000 });
     expect(await client.pttl("lock:a")).toBeGreaterThan(30_000);
@@ -113,7 +116,7 @@ describe("each fault of a Redis server is seen from outside, and gone after its 
     await expect(client.evalsha(sha, 0)).rejects.toThrow(/NOSCRIPT/);
   });
 
-  test("redis-maxclients: a new connection is turned away, an open one stays", async () => {
+  test("redis-maxclients rejects new connections, but keeps existing ones", async () => {
     const injection = await inject("redis-maxclients", { clients: 1 });
     const late = new Redis({
       port: single.nodes[0]!.direct.port,
@@ -130,7 +133,7 @@ describe("each fault of a Redis server is seen from outside, and gone after its 
     next.disconnect();
   });
 
-  test("redis-sleep and redis-slow: commands wait, and all are answered in the end", async () => {
+  test("redis-sleep and redis-slow delay commands, which are all eventually answered", async () => {
     const asleep = await inject("redis-sleep", {}, 400);
     const waiting = client.ping();
     expect(await fate(waiting, 100)).toBe("no answer");

@@ -10,7 +10,7 @@ const hostile = Object.entries(hostileResults).map(([name, make]) => ({ name, ma
 describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutBrowser}`, () => {
   const { open, openText, close, findSeriousFaults } = useReportPages();
 
-  it("several in one file are sound, and opened one by one", async () => {
+  it("a bundle of reports expands each on click, without errors or overflow on a phone", async () => {
     const names = ["lock-passed", "matrix", "compare-broken", "converge-passed"];
     const results = names.map((name) => exampleResults[name]?.() as Result);
     const { page, troubles } = await openText("bundle", renderBundleHtml(results), {
@@ -26,7 +26,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     await close(page);
   });
 
-  it.each(["lock-failed", "matrix"])("reaches the evidence of %s by keyboard and opens it", async (name) => {
+  it.each(["lock-failed", "matrix"])("the evidence in the %s report can be opened by keyboard", async (name) => {
     const { page } = await open(name, exampleResults[name]?.() as Result);
     const evidence = /Evidence, \d+ events|broke/;
     const opened = () => page.evaluate("document.activeElement.parentElement.open");
@@ -45,7 +45,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     throw new Error("the keyboard never reached the evidence");
   });
 
-  it("opens the evidence of a cell from the grid", async () => {
+  it("clicking a matrix cell opens its evidence", async () => {
     const { page } = await open("matrix", exampleResults.matrix?.() as Result);
     const cell = page.locator("a.chip").first();
     const target = (await cell.getAttribute("href")) ?? "";
@@ -54,14 +54,14 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     await close(page);
   });
 
-  it("opens a counterexample from the kill table", async () => {
+  it("clicking a broken CRDT in the --zoo table opens its counterexample", async () => {
     const { page } = await open("converge-zoo", exampleResults["converge-zoo"]?.() as Result);
     await page.locator("main table a").nth(2).click();
     await page.locator("#counterexample-broken-no-tombstone svg").first().waitFor({ state: "visible" });
     await close(page);
   });
 
-  it("goes through a timeline by keys: the event, its line in the list and a note light up together; it zooms", async () => {
+  it("the keyboard steps through and zooms a timeline, highlighting each event with its list entry and note", async () => {
     const { page, troubles } = await open("lock-failed", exampleResults["lock-failed"]?.() as Result);
     const timeline = page.locator(".timeline:visible").first();
     const note = timeline.locator(".event-note");
@@ -84,7 +84,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     await close(page);
   });
 
-  it("zooms a timeline by the wheel and moves it by dragging, and tells of what is under the pointer", async () => {
+  it("a timeline supports wheel zoom, drag to pan and hover details", async () => {
     const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result);
     const timeline = page.locator(".timeline:visible").first();
     const drawing = timeline.locator(":scope > svg");
@@ -109,7 +109,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     await close(page);
   });
 
-  it("goes through the steps of a counterexample by keys", async () => {
+  it("arrow keys step through a counterexample", async () => {
     const { page } = await open("converge-failed", exampleResults["converge-failed"]?.() as Result);
     const steps = page.locator(".steps:visible").first();
     await steps.focus();
@@ -119,7 +119,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     await close(page);
   });
 
-  it("has the three charts of a lock on a laptop's first screen, and the lock's column in sight on a phone", async () => {
+  it("a lock report's three charts fit a laptop screen, and its table fits a phone without scrolling", async () => {
     const result = exampleResults["lock-properties-passed"]?.() as Result;
     const { page } = await open("first-screen", result, { viewport: { width: 1366, height: 768 } });
     const boxes = await Promise.all((await page.locator(".cards > figure").all()).map((one) => one.boundingBox()));
@@ -129,7 +129,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     await close(page);
   });
 
-  it("shows the other theme on request", async () => {
+  it("the theme button switches the colour scheme", async () => {
     const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result);
     const ground = "getComputedStyle(document.body).backgroundColor";
     const before = await page.evaluate(ground);
@@ -138,7 +138,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     await close(page);
   });
 
-  it.each(hostile)("keeps hostile texts of $name text", async ({ name, make }) => {
+  it.each(hostile)("HTML and scripts in the $name result are escaped and shown as text", async ({ name, make }) => {
     for (const width of [375, 1440]) {
       const { page, troubles } = await open(`hostile-${name}`, make(), { viewport: { width, height: 800 } });
       expect(troubles).toEqual([]);

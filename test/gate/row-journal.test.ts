@@ -50,7 +50,7 @@ async function openData(schema) {
 const RESTORED = { tables: [], databases: [] };
 const read = async (sql, database) => JSON.stringify((await query(sql, database)).rows);
 
-test("the journal leads from each state to each other one, exactly", async () => {
+test("the PostgreSQL row journal restores any checkpoint exactly from any other", async () => {
   const data = await openData(SCHEMA);
   const dump = `${['"Odd Name"', "line", "parts"].map((name) => `select (own.*)::text from ${name} own`).join(" union all ")} order by 1`;
   const states = [];
@@ -96,7 +96,7 @@ test.each([
     2,
   ],
   ["empty all schemas", `${EMPTY_ALL_SCHEMAS}; FILL`, 2],
-])("fixtures that %s are followed", async (_, fixture, rows) => {
+])("database checkpoints restore correctly across test fixtures that %s", async (_, fixture, rows) => {
   const data = await openData(`${SHELF}; ${fill(0, rows)}`);
   const checkpoints = [await data.makeCheckpoint()];
   for (const jars of [1, 2]) {
@@ -120,14 +120,14 @@ test.each([
   ["a row that no trigger saw, in a large table", 10_000, [UNSEEN, fill(7, 1)]],
   ["a table that stays dropped", 2, ["drop table shelf"]],
   ["rows that no longer fit", 2, ["delete from shelf; alter table shelf add label text not null"]],
-])("a restore names the table after %s", async (_, rows, steps) => {
+])("restoring a database checkpoint reports the table that it could not restore after %s", async (_, rows, steps) => {
   const data = await openData(`${SHELF}; ${fill(0, rows)}; create table untouched as select 1 n`);
   const checkpoint = await data.makeCheckpoint();
   for (const step of steps) await query(step);
   expect(await data.restore(checkpoint)).toEqual({ tables: ["shelf"], databases: [] });
 });
 
-test("a second database is read exactly and put back, and one that was made again is named", async () => {
+test("checkpoints restore a second database exactly, and report one that was dropped and recreated", async () => {
   const data = await openData("select");
   const makeOther = () => query("create database other", "postgres");
   await makeOther();

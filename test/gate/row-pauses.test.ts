@@ -39,13 +39,16 @@ test.each([
   ["insert", VIRTUAL],
   ["function", VIRTUAL],
   ["upsert", []],
-])("rows in opposite orders deadlock in one %s with %j, and sorted rows do not", async (statement, mode) => {
-  const { play, harness } = makeBins(statement);
-  const { counterexample, said } = await play("bins", ...mode, ...NO_FAULTS, "--bail");
-  expect(counterexample?.message, said).toMatch(BOTH_STATEMENTS);
-  expect(await harness("replay")).toMatchObject({ exitCode: 1, stdout: expect.stringMatching(/after\s+row\s+2/) });
-  expect(await play("bins", ...mode, ...NO_FAULTS, ...FIXED)).toMatchObject({ exitCode: 0, warnings: [] });
-});
+])(
+  "a deadlock is found when one %s locks rows in opposite orders, and sorting them fixes it (options %j)",
+  async (statement, mode) => {
+    const { play, harness } = makeBins(statement);
+    const { counterexample, said } = await play("bins", ...mode, ...NO_FAULTS, "--bail");
+    expect(counterexample?.message, said).toMatch(BOTH_STATEMENTS);
+    expect(await harness("replay")).toMatchObject({ exitCode: 1, stdout: expect.stringMatching(/after\s+row\s+2/) });
+    expect(await play("bins", ...mode, ...NO_FAULTS, ...FIXED)).toMatchObject({ exitCode: 0, warnings: [] });
+  },
+);
 
 test.each([
   ["two routes", "upsert", "/up /down"],

@@ -19,7 +19,7 @@ async function makeExample() {
   };
 }
 
-test("the example has a race, which a replay shows until it is mended", async () => {
+test("the example from harness init scenario has a replayable race, and passes with FOR UPDATE", async () => {
   const { cwd, run, edit } = await makeExample();
   const { stdout, exitCode } = await run();
   expect(exitCode).toBe(1);
@@ -31,7 +31,7 @@ test("the example has a race, which a replay shows until it is mended", async ()
   expect(mended.exitCode).toBe(0);
 });
 
-test("a request without its transaction is left half done", async () => {
+test("the example scenario fails as non-atomic when its transaction is removed", async () => {
   const { run, edit } = await makeExample();
   edit("server.mjs", /await db.query\("(BEGIN|COMMIT)"\);/g, "");
   edit("schema.sql", "'ONCE', 1", "'ONCE', 9");
@@ -40,7 +40,7 @@ test("a request without its transaction is left half done", async () => {
   expect(exitCode).toBe(1);
 });
 
-test("the hooks of a monitoring library stay in their process, and a framework may replace Response", async () => {
+test("a scenario still finds its race when the service uses diagnostics_channel hooks and replaces the global Response", async () => {
   const { run, edit } = await makeExample();
   edit(
     "server.mjs",
@@ -58,7 +58,7 @@ subscribe("http.server.request.start", ({ request }) => {
   expect(stdout, stderr).toContain("both requests read coupons (server.mjs:23)");
 });
 
-test("a mistake in the setup is shown with its line and the refused request", async () => {
+test("an error in a scenario's setup is reported with its source line and the failed request", async () => {
   const { run, edit } = await makeExample();
   edit(
     "coupon.scenario.mjs",
@@ -70,7 +70,7 @@ test("a mistake in the setup is shown with its line and the refused request", as
   expect(exitCode).toBe(64);
 });
 
-test("a statement that commits by itself is paused before its commit, also in a replay", async () => {
+test("a race inside an autocommit SQL statement is found by pausing before its commit, and replays", async () => {
   const { play, harness } = makeLibrary();
   const { counterexample, said } = await play("boundCard", ...VIRTUAL, ...NO_FAULTS, "--bail");
   expect(counterexample?.message ?? said).toContain("left cards.number at 1 instead of 2");
@@ -79,7 +79,7 @@ test("a statement that commits by itself is paused before its commit, also in a 
   expect((await play("card", ...VIRTUAL, ...NO_FAULTS, ...FIXED)).exitCode).toBe(0);
 });
 
-test("one race behind two routes is one finding, and a copy of it is another, though one helper sends all statements", async () => {
+test("two routes that share racy code give one finding, while a copy of that code gives another, despite a common query helper", async () => {
   const { counterexample, further = [], said } = await makeLibrary().play("fines", ...VIRTUAL, ...NO_FAULTS);
   expect(counterexample?.message ?? said).toContain("at 90071992547409931 instead of 90071992547409932");
   expect(

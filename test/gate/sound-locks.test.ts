@@ -11,7 +11,7 @@ const files = [...readdirSync(folder), "with-metrics.ts"];
 
 let project: string | undefined;
 
-/** A lock that counts in a package. Like those for metrics, the package has one list for the whole process, and refuses a name that it has. */
+/** Writes a lock that registers a counter in a metrics-style package, whose process-wide registry rejects duplicate names. */
 function writeLockWithMetrics(): string {
   // Within the project, so that the lock finds its other packages.
   mkdirSync("harness-results", { recursive: true });
@@ -33,7 +33,7 @@ function writeLockWithMetrics(): string {
 }
 
 interface Searched {
-  /** What was found that speaks against the lock. */
+  /** The defects that the search reported for the lock. */
   mistakes: string[];
   schedules: number;
   warnings: string[];
@@ -60,6 +60,6 @@ test.each(files)("the search reports no defect in the correct lock %s", (file) =
   const { mistakes, schedules, warnings } = searched[files.indexOf(file)]!;
   expect(mistakes).toEqual([]);
   expect(schedules).toBeGreaterThan(0);
-  // A search knows what it could not see.
+  // The search warns that this lock cannot notify a job when it is lost.
   if (file === "renews-without-signal.ts") expect(warnings).toEqual([expect.stringContaining("cannot tell a job")]);
 });

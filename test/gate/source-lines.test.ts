@@ -20,7 +20,7 @@ async function listen() {
   return server;
 }
 
-test("a connection that was opened while source lines were captured still works afterwards", async () => {
+test("a database connection opened while Holdfast captures source lines still works after capturing ends", async () => {
   const [control, database] = [await listen(), await listen()];
   const env = { [SETTINGS_VARIABLE]: JSON.stringify({ placesPort: control.address().port }) };
   const preload = resolveDistFile("harness/scenario/real/preload/entry.js");

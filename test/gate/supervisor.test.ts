@@ -47,8 +47,8 @@ function gone(pid: number): boolean {
   return identifyProcess(pid) === undefined;
 }
 
-describe("the supervisor", () => {
-  it("ends every child and removes every folder after a SIGKILL of the orchestrator", async () => {
+describe("the cleanup supervisor", () => {
+  it("kills every child process and removes every folder after the main process gets SIGKILL", async () => {
     const child = orchestrator("own");
     const { pids, folder, undone } = await whatItTells(child);
     expect(Object.values(pids).filter(gone)).toEqual([]);
@@ -61,7 +61,7 @@ describe("the supervisor", () => {
   });
 
   it.runIf(process.platform === "linux")(
-    "ends a child spawned in the tick of the kill, and never registered",
+    "kills a child that was spawned just before the main process died and was never registered",
     async () => {
       const child = orchestrator("own");
       const { pids, folder } = await whatItTells(child);
@@ -128,7 +128,7 @@ describe("the supervisor", () => {
     const supervisor = await startSupervisor({ runId: newRunId() });
     process.kill(supervisor.pid, "SIGKILL");
     expect((await supervisor.lost).message).toMatch(/was killed externally \(SIGKILL\)/);
-    // The orchestrator takes its place.
+    // With the supervisor dead, the main process does the cleanup.
     const child = spawnSupervised(supervisor, "sleep", ["60"], { stdio: "ignore" });
     const folder = makeSupervisedTempFolder(supervisor);
     const report = await supervisor.close();

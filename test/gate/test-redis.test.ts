@@ -29,10 +29,10 @@ const isOpen = (port) => {
     .finally(() => socket.destroy());
 };
 
-describe.each(["real", "simulated"])("a %s server", (server) => {
+describe.each(["real", "simulated"])("testRedis() with a %s server", (server) => {
   beforeEach(({ skip }) => skip(server === "real" && !hasRedis));
 
-  test("says its kind, hangs in a black hole until it is healed, and is gone after close", async () => {
+  test("reports its kind, withholds replies during a black-hole fault, and frees its port on close", async () => {
     const redis = await start({ server });
     expect(redis).toMatchObject({ kind: server, url: `redis://127.0.0.1:${redis.port}` });
     const client = clientOf(redis);
@@ -47,7 +47,7 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
     await expect(redis.fault("reset")).rejects.toThrow("closed");
   });
 
-  test("cuts off one client, and knows who sent what", async () => {
+  test("can partition one client, and logs each command with its sender", async () => {
     const redis = await start({ server });
     const other = await redis.client();
     const [first, second] = [clientOf(redis), clientOf(other)];
@@ -65,7 +65,7 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
     ]);
   });
 
-  test("a fault waits for its command, and is in effect before the reply", async () => {
+  test("fires a command-triggered fault only on a matching command, and before its reply", async () => {
     const redis = await start({ server });
     const client = clientOf(redis);
     const [flush, reset] = [
@@ -80,7 +80,7 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
     expect([await flush.hasFired(), await reset.hasFired()]).toEqual([true, true]);
   });
 
-  test("a restart keeps the keys and forgets the scripts, and a fault with for= ends by itself", async () => {
+  test("keeps keys but drops scripts after redis-kill(emptied=no), and heals a fault with for= automatically", async () => {
     const redis = await start({ server });
     const client = clientOf(redis);
     const sha = await client.script("LOAD", "return 1");
@@ -96,7 +96,7 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
     ["redis-read-only", /^READONLY/],
     ["managed-failover", /^READONLY/],
     ["managed-failover(old=closed)", /^READONLY/],
-  ])("%s refuses a write, and none after it is healed", async (name, error) => {
+  ])("rejects writes during %s, and accepts them once it is healed", async (name, error) => {
     const redis = await start({ server });
     const client = clientOf(redis);
     await client.ping();
@@ -106,7 +106,7 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
     expect(await client.set("a", "1")).toBe("OK");
   });
 
-  test("advanceClock lets keys of every database expire, and reset forgets everything", async () => {
+  test("expires keys in any database on advanceClock, and clears keys, faults and logs on reset", async () => {
     const redis = await start({ server });
     const client = clientOf(redis, { db: 3 });
     await client.pipeline().setex("short", 600, "1").setex("long", 7_200, "1").set("ever", "1").exec();
@@ -121,7 +121,7 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
   });
 });
 
-test("advanceClock goes beyond a week, and never back", async () => {
+test("testRedis's advanceClock can skip a month, and rejects negative durations", async () => {
   const redis = await start({ server: "simulated" });
   const client = clientOf(redis);
   await client
@@ -136,7 +136,7 @@ test("advanceClock goes beyond a week, and never back", async () => {
   );
 });
 
-test("advanceClock names the fault that keeps it from the keys, and works during the others", async () => {
+test("testRedis's advanceClock names an active fault that prevents changing TTLs, and works during other faults", async () => {
   const redis = await start({ server: "simulated" });
   const client = clientOf(redis);
   await client.setex("a", 600, "1");
@@ -152,7 +152,7 @@ test("advanceClock names the fault that keeps it from the keys, and works during
   expect(await client.get("a")).toBe(null);
 });
 
-test("arguments that would be ignored are refused", async () => {
+test("testRedis's fault() and heal() reject arguments that they would otherwise ignore", async () => {
   const redis = await start({ server: "simulated" });
   const other = await redis.client();
   const fault = await redis.fault("redis-oom");
@@ -161,18 +161,18 @@ test("arguments that would be ignored are refused", async () => {
     await expect(at.fault("refuse", { for: "1s" })).rejects.toThrow("takes a single string");
   await expect(other.fault("redis-pause")).rejects.toThrow("affects every client: call redis.fault()");
   await expect(clientOf(redis).set("a", "1")).rejects.toThrow(/^OOM/);
-  // As a hook, it gets the context of the test runner.
+  // When used as an afterEach hook, heal() receives the test runner's context and must accept it.
   await redis.heal({ task: {} });
   expect(await clientOf(redis).set("a", "1")).toBe("OK");
 });
 
-test("the model names a command that it lacks", async () => {
+test("a simulated testRedis rejects an unsupported command, and suggests a real server", async () => {
   const redis = await start({ server: "simulated" });
   await expect(clientOf(redis).call("DEBUG", "SLEEP", 0)).rejects.toThrow("DEBUG");
   expect(await redis.warnings()).toEqual([expect.stringMatching(/lacks DEBUG.*server: "real"/)]);
 });
 
-test("the model holds writes in a client pause, refuses clients, and steps its clock", async () => {
+test("a simulated testRedis supports the redis-client-pause, redis-maxclients and redis-clock faults", async () => {
   const redis = await start({ server: "simulated" });
   const client = clientOf(redis);
   const pause = await redis.fault("redis-client-pause");
@@ -197,7 +197,7 @@ test.each([
   ["partition(target=client:2)", "there is no client:2"],
   ["refuse, redis-oom, redis-oom", "node:1 already has an active redis-oom"],
   ["", "takes a string"],
-])("the fault %j is refused, and nothing is left in effect", async (text, message) => {
+])("testRedis rejects the invalid fault %j and leaves no fault active", async (text, message) => {
   const redis = await start({ server: "simulated" });
   await expect(redis.fault(text)).rejects.toThrow(message);
   expect(await clientOf(redis).set("a", "1")).toBe("OK");
@@ -208,14 +208,14 @@ test.each([
   [{ server: "fake" }, 'one of auto, real, simulated, not "fake"'],
   [{ server: "simulated", topology: "cluster" }, "needs real servers"],
   [{ redisBin: "/no/such/redis" }, "redisBin /no/such/redis is not an executable file"],
-])("the options %j are refused", async (options, message) => {
+])("testRedis rejects the invalid options %j", async (options, message) => {
   await expect(testRedis(options)).rejects.toThrow(message);
 });
 
-describe("the test's process", () => {
+describe("a process that uses testRedis()", () => {
   afterEach(() => vi.useRealTimers());
 
-  test.runIf(hasRedis)("may have fake timers, and may block", async () => {
+  test.runIf(hasRedis)("can use fake timers and block its event loop without stalling the server", async () => {
     vi.useFakeTimers();
     const redis = await start({ server: "real" });
     await redis.fault("latency(base=5ms), refuse(for=10ms)");
@@ -231,7 +231,7 @@ describe("the test's process", () => {
     return { folder, child: execa(process.execPath, ["--input-type=commonjs", "-e", program], options) };
   }
 
-  test.runIf(hasRedis)("leaves nothing behind when its group is killed while Redis is paused", async () => {
+  test.runIf(hasRedis)("leaves no server, port or folder behind when it is killed while Redis is paused", async () => {
     const { folder, child } = inProcess(`
       const client = new (require("ioredis").Redis)(redis.url);
       const [, pid] = /process_id:(\\d+)/.exec(await client.info());
@@ -244,7 +244,7 @@ describe("the test's process", () => {
     await until(() => !existsSync(`/proc/${pid}/cwd`));
   });
 
-  test("gets the model on a machine without Redis, and ends without close", async () => {
+  test("gets a simulated server if Redis is not installed, and exits without calling close()", async () => {
     const nowhere = mkdtempSync(join(tmpdir(), "holdfast-empty-"));
     onTestFinished(() => rmSync(nowhere, { recursive: true }));
     const env = { PATH: nowhere, HOLDFAST_CACHE: nowhere, HARNESS_REDIS_BIN: "" };

@@ -1,4 +1,5 @@
-// Tests that call their application within their own process reach the started service, under each runner.
+// Checks that in-process test clients, such as supertest, are redirected to the service that Holdfast started, under each test
+// runner.
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -10,7 +11,7 @@ import { listInstalledFrameworks, TEST_SETUP_SNIPPETS } from "../../harness/scen
 import { prepareForwarding } from "../../harness/scenario/recorded/own-process.ts";
 import { project } from "../support/simulations/project.ts";
 
-/** Runs a command as `--tests` does, beside a service that says what it has got. */
+/** Runs a test command as `--tests` does, against a service that records the requests it receives. */
 async function runTests(command, cwd) {
   const received = [];
   const service = createServer(async (request, response) => {
@@ -88,17 +89,20 @@ test.each([
   ["node node_modules/jest/bin/jest.js --testTimeout 200000 --transform={} --no-cache", "js", undefined],
   ["node node_modules/vitest/vitest.mjs run --testTimeout 0 --pool forks", "mjs", "vitest"],
   ["node node_modules/vitest/vitest.mjs run --testTimeout 0 --pool threads", "mjs", "vitest"],
-])("under %s, each client reaches the service, and a mock is left alone", async (command, extension, runner) => {
-  const { received, notes } = await runTests(command, makeProject(extension, runner));
-  expect(received).toEqual(
-    ["/express", "/hapi", "/hono", "/inject", "/plain", "/supertest?q=1"].map((path) => `POST ${path} x`),
-  );
-  expect(notes).toEqual({
-    forwarded: ["Fastify's inject", "Hapi's inject", "Hono's app.request", `src/app.${extension}`, "supertest"],
-    mock: [`api.test.${extension}`],
-    refused: [],
-  });
-});
+])(
+  "under %s, in-process HTTP test clients are redirected to the service under test, but mocks are not",
+  async (command, extension, runner) => {
+    const { received, notes } = await runTests(command, makeProject(extension, runner));
+    expect(received).toEqual(
+      ["/express", "/hapi", "/hono", "/inject", "/plain", "/supertest?q=1"].map((path) => `POST ${path} x`),
+    );
+    expect(notes).toEqual({
+      forwarded: ["Fastify's inject", "Hapi's inject", "Hono's app.request", `src/app.${extension}`, "supertest"],
+      mock: [`api.test.${extension}`],
+      refused: [],
+    });
+  },
+);
 
 test.each([
   [
@@ -116,14 +120,17 @@ test.each([
     'server = require("@hapi/hapi").server()',
     'server.inject({ method: "POST", url: "/a", payload: "x" }).then((r) => r.payload)',
   ],
-])("without the preload, the suggested line of test setup forwards the requests of %s", async (name, create, call) => {
-  const script = `process.exitCode = 1; const ${create}; ${TEST_SETUP_SNIPPETS[name]} ${call}.then((text) => process.exit(text === "service" ? 0 : 1));`;
-  const cwd = project({ "test.cjs": script }, [name]);
-  expect(listInstalledFrameworks(cwd)).toContain(name);
-  expect((await runTests("NODE_OPTIONS= node test.cjs", cwd)).received).toEqual(["POST /a x"]);
-});
+])(
+  "the suggested setup snippet redirects %s test requests to the service when Holdfast's preload is disabled",
+  async (name, create, call) => {
+    const script = `process.exitCode = 1; const ${create}; ${TEST_SETUP_SNIPPETS[name]} ${call}.then((text) => process.exit(text === "service" ? 0 : 1));`;
+    const cwd = project({ "test.cjs": script }, [name]);
+    expect(listInstalledFrameworks(cwd)).toContain(name);
+    expect((await runTests("NODE_OPTIONS= node test.cjs", cwd)).received).toEqual(["POST /a x"]);
+  },
+);
 
-test("a server of the project keeps a request from another process, and a closed port is noted", async () => {
+test("--tests does not redirect another process's request to a server in the suite, and records refused ports", async () => {
   const provider = `import { execFile } from "node:child_process";
 import { createServer } from "node:http";
 const server = createServer((_, response) => response.end("local")).listen(0, "127.0.0.1", () => {
@@ -140,8 +147,10 @@ const server = createServer((_, response) => response.end("local")).listen(0, "1
 const PYTHON = "/usr/bin/python3";
 const hasClients = spawnSync(PYTHON, ["-c", "import flask, httpx, starlette"]).status === 0;
 
-test.runIf(hasClients)("the test clients of Starlette, HTTPX and Flask reach the service", async () => {
-  const tests = `import asyncio, flask, httpx
+test.runIf(hasClients)(
+  "--tests redirects the Starlette, HTTPX and Flask test clients to the service under test",
+  async () => {
+    const tests = `import asyncio, flask, httpx
 from starlette.applications import Starlette
 from starlette.testclient import TestClient
 
@@ -154,11 +163,12 @@ with TestClient(Starlette()) as client:
     assert dict(client.cookies) == {"a": "1", "b": "2"}
 assert [(answer.status_code, answer.text) for answer in answers] == [(201, "service")] * 3
 `;
-  const { received } = await runTests(`${PYTHON} tests.py`, project({ "tests.py": tests }));
-  expect(received).toEqual(["POST /flask/%C3%A4?q=1 x", "POST /httpx x", "POST /starlette?q=1 x"]);
-});
+    const { received } = await runTests(`${PYTHON} tests.py`, project({ "tests.py": tests }));
+    expect(received).toEqual(["POST /flask/%C3%A4?q=1 x", "POST /httpx x", "POST /starlette?q=1 x"]);
+  },
+);
 
-test.runIf(hasClients)("a WebSocket of Starlette's TestClient stays in the tests' process", async () => {
+test.runIf(hasClients)("--tests does not redirect a WebSocket of Starlette's TestClient", async () => {
   const tests = `from starlette.testclient import TestClient
 
 async def app(scope, receive, send):
@@ -172,7 +182,7 @@ with TestClient(app).websocket_connect("/feed") as socket:
   expect((await runTests(`${PYTHON} tests.py`, project({ "tests.py": tests }))).received).toEqual([]);
 });
 
-test.runIf(hasClients)("the ASGITransport of a package named httpx2 reaches the service", async () => {
+test.runIf(hasClients)("--tests redirects ASGITransport even if HTTPX is installed as httpx2", async () => {
   const tests = `import asyncio, shutil, importlib, httpx
 shutil.copytree(httpx.__path__[0], "httpx2")
 importlib.invalidate_caches()

@@ -36,7 +36,7 @@ function readSavedCounterexample(content) {
   return readCounterexample(path, folder).known;
 }
 
-test("a simulation's counterexample may have comments, and only another schema is blamed on a newer version", () => {
+test("a counterexample file may contain comments, and only an unknown schema is reported as coming from a newer version", () => {
   const text = JSON.stringify(counterexample);
   expect(readSavedCounterexample(`// a bug\n${text.replace('"schema":', "schema :")}`)).toEqual(known);
   expect(() => readSavedCounterexample(text.slice(0, -1))).toThrow("its end is missing. Restore the file");
@@ -134,7 +134,7 @@ test("a UTF-16 module is rejected with advice to save it as UTF-8", async () => 
   );
 });
 
-test("a module with options may lie in a folder with parentheses", () => {
+test("a module path with inline options may contain parentheses in a folder name", () => {
   expect(parseWorkloadText("./a (2)/lock.ts(retries=3)")).toMatchObject({
     place: "./a (2)/lock.ts",
     options: { retries: 3 },

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { linkProgramsWithoutRedis } from "../fixtures/redis/programs-without-redis.ts";
 import { bin, folderForTest } from "../support/run-harness.ts";
 
-/** The variables of a machine that has no Redis, and no means to get one. */
+/** Returns environment variables under which Redis can be neither found nor installed. */
 function hideRedis(folder) {
   const PATH = join(folder, "programs");
   linkProgramsWithoutRedis(PATH);
@@ -43,12 +43,15 @@ test.each([
   [["--redis", "redis+unix:///no/such/redis.sock"], {}, 69, "No Redis was found"],
   [["--redis-bin", "/no/such/redis"], {}, 64, "is not an executable file"],
   [[], { HARNESS_REDIS_BIN: "/no/such/redis" }, 64, "is not an executable file"],
-])("%j with %j fails instead of falling back to virtual time", async (args, env, code, message) => {
-  const { exitCode, stdout, stderr } = await inBareFolder()(["lock", ...args], env);
-  expect([exitCode, stdout, stderr]).toEqual([code, "", expect.stringContaining(message)]);
-});
+])(
+  "without Redis, harness lock %j with the environment %j fails instead of falling back to virtual time",
+  async (args, env, code, message) => {
+    const { exitCode, stdout, stderr } = await inBareFolder()(["lock", ...args], env);
+    expect([exitCode, stdout, stderr]).toEqual([code, "", expect.stringContaining(message)]);
+  },
+);
 
-test("npm test skips what needs Redis, and names it", async () => {
+test("without Redis, npm test lists the tests that need it as skipped and runs the others", async () => {
   const files = ["test/unit/workloads/queues/streams.test.ts", "test/unit/workloads/locks/quorum.test.ts"];
   const env = { ...hideRedis(folderForTest()), NO_COLOR: "1" };
   const vitest = ["node_modules/vitest/vitest.mjs", "run", "--reporter", "default", "--project", "unit", ...files];

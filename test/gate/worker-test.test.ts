@@ -4,7 +4,7 @@ import { runMailer } from "../support/run-worker-test.ts";
 
 const QUICK = ["--background-within", "500ms"];
 
-test("a worker that ignores the provider's status loses the job, and the finding shows its line", async () => {
+test("a worker that ignores a 503 from its mail provider is reported as losing the job, with its source line", async () => {
   const { exitCode, rows, text } = await runMailer(
     "named unchecked prefix",
     "--job-name",
@@ -20,7 +20,7 @@ test("a worker that ignores the provider's status loses the job, and the finding
   expect(text).toContain("Fix: Throw when the call fails");
 });
 
-test("a mail that is repeated after a lost reply is not guaranteed, and passes", async () => {
+test("a duplicate mail after a lost SMTP reply is reported as 'not guaranteed', and the run passes", async () => {
   const { exitCode, rows, text } = await runMailer(
     "postpones smtps",
     "--only-faults",
@@ -35,17 +35,20 @@ test.each([
   ["plain picky", /failed without any fault: Cannot read.*services: \{ "mail\.example"/],
   ["plain mongo", /uses MongoDB.*--effect-command/],
   ["named http", /named "mail".*--job-name.* completed 1/],
-])("the first job of the worker %s does not succeed, so the verdict is UNKNOWN", async (traits, reason) => {
-  const { result, text } = await runMailer(traits, ...QUICK);
-  expect(result.status, text).toBe("unknown");
-  expect(text).toMatch(reason);
-  expect(text).not.toContain("\\n");
-});
+])(
+  "harness app is UNKNOWN, with the reason, if the first job of the worker '%s' fails without faults",
+  async (traits, reason) => {
+    const { result, text } = await runMailer(traits, ...QUICK);
+    expect(result.status, text).toBe("unknown");
+    expect(text).toMatch(reason);
+    expect(text).not.toContain("\\n");
+  },
+);
 
 test.each([
   [["--network", "host"], "could reach your real providers"],
   [["--only-faults", "provider-error", "--effect", "sent (.)"], "works only in the worker test"],
-])("%j is refused", async (options, reason) => {
+])("harness app rejects the options %j for a worker that calls external providers", async (options, reason) => {
   const { exitCode, text } = await runMailer("plain", ...options);
   expect(text).toContain(reason);
   expect(exitCode).toBe(64);

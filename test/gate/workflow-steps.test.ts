@@ -39,7 +39,7 @@ test.each([
   ["./built.js", "app/server.js", 0, true],
   ["./built.js", "README.md", 0, false],
 ])(
-  "for the lock %s, a change to %s exits with %d, and is compared once: %s",
+  "the CI workflow compares a lock only if a relevant file changed (lock %s, changed %s, exit code %d, compared: %s)",
   async (argument, changed, code, isCompared) => {
     const root = folderForTest();
     const cwd = join(root, "app");
@@ -56,15 +56,18 @@ test.each([
   ["dist\r\n.env", "dist\r\n.env\r\nharness-results/\r\n"],
   ["dist\r\n\r\n", "dist\r\n\r\nharness-results/\r\n"],
   ["/harness-*\n", "/harness-*\n"],
-])("init changes the .gitignore %j to %j", async (before, after) => {
-  const cwd = folderForTest();
-  await execa("git", ["init"], { cwd });
-  writeFileSync(join(cwd, ".gitignore"), before);
-  await startHarness(["init"], cwd);
-  expect(readFileSync(join(cwd, ".gitignore"), "utf8")).toBe(after);
-});
+])(
+  "harness init makes .gitignore cover its results, and keeps the line endings (%j becomes %j)",
+  async (before, after) => {
+    const cwd = folderForTest();
+    await execa("git", ["init"], { cwd });
+    writeFileSync(join(cwd, ".gitignore"), before);
+    await startHarness(["init"], cwd);
+    expect(readFileSync(join(cwd, ".gitignore"), "utf8")).toBe(after);
+  },
+);
 
-test("the base of a PHP lock gets its own packages", async () => {
+test("the CI workflow runs composer install in the base checkout when it compares a PHP lock", async () => {
   const cwd = folderForTest();
   mkdirSync(join(cwd, "base"));
   for (const folder of [".", "base"]) writeFileSync(join(cwd, folder, "composer.json"), "{}");
