@@ -85,7 +85,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(refused.stderr).toContain('POST /orders/3: status 401, "log in first"');
   });
 
-  test("detects a duplicate job from its --effect-sql rows, as real runs do", async () => {
+  test("finds a duplicate among --effect-sql rows, which real runs also count as jobs", async () => {
     const { harness, app } = project();
     const rows = [...orders, "--postgres", "schema.sql", "--env", "ROWS=1", "--effect-sql", "SELECT url FROM orders"];
     const found = await app(...rows, "--only-faults", "reset", "--", "npm start");

@@ -280,7 +280,7 @@ test.concurrent.runIf(canBeAlone())(
 );
 
 test.concurrent.runIf(canBeAlone())(
-  "harness app protects an existing Redis with data on port 6379, and runs only if the program does not use it",
+  "harness app refuses to run beside a non-empty Redis on port 6379 with --network host, but runs by default",
   async ({ expect }) => {
     const { server: binary, env } = await findRedis();
     const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`);

@@ -257,7 +257,7 @@ describe("random fault plans", () => {
   });
 });
 
-describe("the error for an invalid --faults plan", () => {
+describe("validating a --faults plan", () => {
   test("underlines the offending text", () => {
     expect(messageOf("jitter(base=0.2ms), redis-puase(for=2s)")).toBe(
       '--faults: there is no fault "redis-puase". Did you mean "redis-pause"?\n' +
@@ -342,7 +342,7 @@ describe("the error for an invalid --faults plan", () => {
     expect(explicit("worker-stop(for=1s)", external)).toHaveLength(1);
   });
 
-  test("is avoided on an external server, where the default profile replaces Redis pauses with partitions", () => {
+  test("accepts the default profile on an external server by replacing Redis pauses with partitions", () => {
     const names = (context: object) => explicit("article", context).map(({ name }) => name);
     expect(names({ topology: "external", refusesHarmfulFaults: true })).toEqual(
       names({}).map((name) => (name === "redis-pause" ? "partition" : name)),
