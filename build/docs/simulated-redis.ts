@@ -2,7 +2,7 @@ import { list } from "@ioredis/commands";
 import { VERSION } from "../../harness/simulation/redis/commands/server.ts";
 import { COMMANDS } from "../../harness/simulation/redis/commands/table.ts";
 import { LACKING_OPTIONS, MODULES, VALKEY_COMMANDS } from "../../harness/simulation/redis/gaps.ts";
-import { MOST_INSTRUCTIONS } from "../../harness/simulation/redis/lua-engine.ts";
+import { MAX_INSTRUCTIONS } from "../../harness/simulation/redis/lua-engine.ts";
 import { ACTIVE_DIRECTIVES, IDLE_DIRECTIVES } from "../../harness/simulation/redis/settings.ts";
 import { MODEL_FAULTS } from "../../harness/test-redis/simulated-server.ts";
 import { code, definitions } from "./markdown.ts";
@@ -22,7 +22,7 @@ export function simulatedRedisSection(): string {
     definitions(Object.entries(LACKING_OPTIONS).map(([name, options]) => [name.toUpperCase(), names(options)])),
     "Other differences:",
     [
-      `- Scripts are limited to 64 MB and ${MOST_INSTRUCTIONS / 1e6} million instructions, and never cause \`BUSY\`.`,
+      `- Scripts are limited to 64 MB and ${MAX_INSTRUCTIONS / 1e6} million instructions, and never cause \`BUSY\`.`,
       "- Scripts cannot use blocking commands, `os`, `redis.set_repl` without replicas, or `struct` integers over 32 bits.",
       "- Memory use is estimated, and is 1 MB for an empty server. Eviction considers all keys instead of a sample.",
       "- `REPLICAOF` makes the server read-only, but copies no data.",

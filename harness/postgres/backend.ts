@@ -2,7 +2,7 @@ import type { Socket } from "node:net";
 import { UnavailableError } from "../core/errors.ts";
 import { SUPERUSER, socketIn } from "./address.ts";
 import { CpuMeter } from "./cpu-meter.ts";
-import type { IsLast } from "./pending-answers.ts";
+import type { EndOfReplyTest } from "./pending-answers.ts";
 import {
   encode,
   encodeStartup,
@@ -46,7 +46,7 @@ export class Backend {
   inbox: Buffer[] = [];
   isClosed = false;
   private readonly socket: Socket;
-  private isLast: IsLast | undefined;
+  private isLast: EndOfReplyTest | undefined;
   private wake = () => {};
 
   private constructor(folder: string, database: string) {
@@ -100,7 +100,7 @@ export class Backend {
     if (!this.isClosed) real.kill(this.pid, name);
   }
 
-  send(bytes: Buffer, isLast: IsLast | undefined): void {
+  send(bytes: Buffer, isLast: EndOfReplyTest | undefined): void {
     this.isLast = isLast;
     this.socket.write(bytes);
   }
@@ -122,7 +122,7 @@ export class Backend {
     return inbox;
   }
 
-  async ask(bytes: Buffer, isLast: IsLast, withinMs = STATEMENT_TIMEOUT_MS): Promise<Buffer[]> {
+  async ask(bytes: Buffer, isLast: EndOfReplyTest, withinMs = STATEMENT_TIMEOUT_MS): Promise<Buffer[]> {
     this.send(bytes, isLast);
     const reply = await this.reply(withinMs);
     if (!reply) throw new UnavailableError(`PostgreSQL has not answered for ${withinMs / 1_000} s.`);

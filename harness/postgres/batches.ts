@@ -100,7 +100,7 @@ export const HEAD_BYTES = 256;
 type Answered = (reply: Buffer[], end: number) => void;
 
 /** Splits a server's byte stream into one reply for each batch of client messages. */
-export class ReplyCutter {
+export class ReplySplitter {
   private readonly framer: Framer;
   private readonly answers = new PendingAnswers();
   private readonly open: { messages: readonly Buffer[]; answered: Answered }[] = [];

@@ -7,11 +7,11 @@ import { cacheFolder } from "../core/folders.ts";
 import { type CommandOptions, runCommand } from "../core/run-command.ts";
 import { makeSupervisedTempFolder, type Supervisor } from "../core/supervisor/parent.ts";
 import { tryOr } from "../core/try-or.ts";
-import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
+import { ADMIN_DATABASE, MAIN_DATABASE, SUPERUSER } from "./address.ts";
 import type { PostgresInstallation } from "./find.ts";
 
 /** The PostgreSQL binaries, with the environment and user with which to run them. */
-export interface Runnable {
+export interface PostgresRuntime {
   bin: string;
   env: NodeJS.ProcessEnv;
   /** The user that runs the binaries. Undefined for the current user. */
@@ -39,9 +39,12 @@ async function run(file: string, args: readonly string[], options: CommandOption
 }
 
 /** PostgreSQL refuses to run as root. So root runs it as `nobody`, from a copy if that user cannot read the programs. */
-export async function makeRunnable(found: PostgresInstallation, supervisor: Supervisor): Promise<Runnable> {
+export async function preparePostgresRuntime(
+  found: PostgresInstallation,
+  supervisor: Supervisor,
+): Promise<PostgresRuntime> {
   const { size, mtimeMs } = statSync(join(found.bin, "postgres"));
-  const at = (move: (path: string) => string, user: Runnable["user"]): Runnable => ({
+  const at = (move: (path: string) => string, user: PostgresRuntime["user"]): PostgresRuntime => ({
     bin: move(found.bin),
     env: { PATH: process.env.PATH, LC_ALL: "C", LD_LIBRARY_PATH: found.libraries.map(move).join(":") },
     user,
@@ -62,7 +65,7 @@ export async function makeRunnable(found: PostgresInstallation, supervisor: Supe
 }
 
 /** `initdb` refuses a uid without a name, as under `docker run --user`. If nss_wrapper is installed, it supplies one. */
-function withUserName(programs: Runnable): Runnable {
+function withUserName(programs: PostgresRuntime): PostgresRuntime {
   if (process.platform !== "linux" || tryOr(() => userInfo().username, "")) return programs;
   const passwd = join(makeSupervisedTempFolder(programs.supervisor), "passwd");
   writeFileSync(passwd, `holdfast:x:${process.getuid!()}:${process.getgid!()}::/:/bin/false\n`);
@@ -75,7 +78,7 @@ const MEMORY = "/dev/shm";
 const MIN_FREE_BYTES = 2 ** 30;
 
 /** Creates a server's folder, in /dev/shm if that has room, because each database reset creates and removes files. */
-export function makeServerFolder({ user }: Runnable, supervisor: Supervisor): string {
+export function makeServerFolder({ user }: PostgresRuntime, supervisor: Supervisor): string {
   const space = existsSync(MEMORY) ? statfsSync(MEMORY) : undefined;
   const hasRoom = space !== undefined && space.bavail * space.bsize >= MIN_FREE_BYTES;
   const folder = makeSupervisedTempFolder(supervisor, hasRoom ? MEMORY : undefined);
@@ -92,7 +95,7 @@ const ENGLISH = ["--locale-provider=icu", "--icu-locale=en-US"];
 
 /** Creates the `data` directory in a server's folder. `initdb` is slow, so its output is cached for later runs. */
 export async function copyData(
-  programs: Runnable,
+  programs: PostgresRuntime,
   folder: string,
   variant: ServerVariant | undefined,
   source: string | undefined,
@@ -117,7 +120,7 @@ export async function copyData(
   supervisor.disownFolder(fresh);
 }
 
-async function initialise(programs: Runnable, data: string, variant: ServerVariant | undefined): Promise<void> {
+async function initialise(programs: PostgresRuntime, data: string, variant: ServerVariant | undefined): Promise<void> {
   const initdb = (more: readonly string[]) =>
     run(join(programs.bin, "initdb"), ["-D", data, ...INITDB, ...more], programs);
   await initdb(ENGLISH).catch(() => initdb([]));
@@ -130,5 +133,5 @@ async function initialise(programs: Runnable, data: string, variant: ServerVaria
     writeFileSync(join(data, emptyFile), "");
     if (programs.user) chownSync(join(data, emptyFile), programs.user.uid, programs.user.gid);
   }
-  await runSql(OWN_DATABASE, `create database ${MAIN_DATABASE}`);
+  await runSql(ADMIN_DATABASE, `create database ${MAIN_DATABASE}`);
 }

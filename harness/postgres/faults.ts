@@ -108,7 +108,7 @@ export function keepFittingTargets(
 }
 
 /** Limits a Redis-only fault that targets a client to that client's Redis links. Otherwise it would hit its PostgreSQL link too. */
-export function sparePostgres(fault: PlannedFault, redisNodes: readonly string[]): PlannedFault {
+export function restrictToRedisLinks(fault: PlannedFault, redisNodes: readonly string[]): PlannedFault {
   if (!SPEAK_RESP.has(fault.name)) return fault;
   const toLinks = (target: string) => (target.includes("node:") ? target : redisNodes.map((to) => `${target}-${to}`));
   return { ...fault, targets: fault.targets.flatMap(toLinks) };

@@ -4,7 +4,7 @@ import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
 import { requirePosixSignals } from "../core/platform.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
-import { type FindSystem, type FoundHow, onPath, thisMachine } from "../redis/find-system.ts";
+import { type FindSystem, type InstallationSource, onPath, thisMachine } from "../redis/find-system.ts";
 import { findPrivateCopy, hasApt, makePrivateCopy, type Recipe } from "../redis/private-copy.ts";
 
 const OLDEST_MAJOR = 14;
@@ -13,7 +13,7 @@ const DEBIAN = "/usr/lib/postgresql";
 
 /** A usable PostgreSQL installation on this machine. */
 export interface PostgresInstallation {
-  how: FoundHow | "Debian's folder";
+  how: InstallationSource | "Debian's folder";
   /** The server's version, such as `15.14`. */
   version: string;
   /** The folder of `postgres` and `initdb`. */

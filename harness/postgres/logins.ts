@@ -1,10 +1,10 @@
 import { UnavailableError } from "../core/errors.ts";
-import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
+import { ADMIN_DATABASE, MAIN_DATABASE, SUPERUSER } from "./address.ts";
 import { Backend } from "./backend.ts";
 import { quoteName, quoteString } from "./sql-text.ts";
 
 /** The name prefix of the template copies from which databases are recreated. */
-export const KEPT_PREFIX = "holdfast_kept_";
+export const TEMPLATE_COPY_PREFIX = "holdfast_kept_";
 
 /**
  * Marks the roles that Holdfast created for an unknown login. They still count as missing from the setup when row-level security is
@@ -23,22 +23,22 @@ export function createImplicitRole(admin: Backend, name: string): Promise<boolea
 }
 
 /** The databases and the roles of a server. */
-export interface Directory {
+export interface DatabasesAndRoles {
   databases: string[];
   roles: string[];
   /** The settings from ALTER DATABASE and ALTER ROLE, the most specific last. A null database or role means all of them. */
   settings: { database: string | null; role: string | null; values: string[] }[];
 }
 
-/** An SQL expression that returns a `Directory` as JSON. */
+/** An SQL expression that returns a `DatabasesAndRoles` as JSON. */
 export const DIRECTORY = `json_build_object(
-  'databases', array(select datname from pg_database where not datistemplate and datname <> '${OWN_DATABASE}' and datname !~ '^${KEPT_PREFIX}' order by 1),
+  'databases', array(select datname from pg_database where not datistemplate and datname <> '${ADMIN_DATABASE}' and datname !~ '^${TEMPLATE_COPY_PREFIX}' order by 1),
   'roles', array(select rolname from pg_authid where rolname !~ '^pg_'
     and not (rolsuper and shobj_description(oid, 'pg_authid') is not distinct from '${IMPLICIT_ROLE}') order by 1),
   'settings', array(select json_build_object('database', datname, 'role', rolname, 'values', setconfig) from pg_db_role_setting
     left join pg_database d on d.oid = setdatabase left join pg_authid a on a.oid = setrole order by setrole <> 0, setdatabase <> 0, datname, rolname))`;
 
-export async function readDirectory(backend: Backend): Promise<Directory> {
+export async function readDirectory(backend: Backend): Promise<DatabasesAndRoles> {
   return JSON.parse((await backend.query(`select ${DIRECTORY}`))[0]![0]!);
 }
 
@@ -58,12 +58,12 @@ export class Logins {
    * Chooses the database and role for a login.
    * @throws UnavailableError if clients use two different unknown database names
    */
-  resolve(startup: ReadonlyMap<string, string>, { databases, roles }: Directory): Login {
+  resolve(startup: ReadonlyMap<string, string>, { databases, roles }: DatabasesAndRoles): Login {
     const name = startup.get("user") ?? SUPERUSER;
     const user = roles.includes(name) ? name : SUPERUSER;
     const database = startup.get("database") ?? name;
     if (databases.includes(database)) return { database, user };
-    if (database !== OWN_DATABASE && !/^template[01]$/.test(database)) {
+    if (database !== ADMIN_DATABASE && !/^template[01]$/.test(database)) {
       this.alias ??= database;
       if (this.alias !== database) throw new UnavailableError(describeAmbiguity(this.alias, database));
     }
@@ -76,7 +76,7 @@ const describeAmbiguity = (one: string, other: string): string =>
   `Holdfast can map only one unknown name to the DATABASE_URL database. For the other, run CREATE DATABASE in your PostgreSQL setup.`;
 
 /** What ALTER DATABASE and ALTER ROLE have set for a login. Later settings override earlier ones. */
-export function listStoredSettings(login: Login, { settings }: Directory): string[][] {
+export function listStoredSettings(login: Login, { settings }: DatabasesAndRoles): string[][] {
   return settings
     .filter(
       ({ database, role }) => (database ?? login.database) === login.database && (role ?? login.user) === login.user,

@@ -72,11 +72,11 @@ export function chooseMigrations(all: readonly string[]): { names: string[]; und
 }
 
 /** Lists the migrations that are written in a programming language, which tools such as node-pg-migrate allow beside SQL files. */
-export const listPrograms = (all: readonly string[]): string[] =>
+export const listCodeMigrations = (all: readonly string[]): string[] =>
   all.filter((name) => /^V?\d.*(?<!\.d)\.([cm]?[jt]s|go|py|rb|java)$/.test(basename(name))).sort(compareNames);
 
 /** Removes the down migration from a file's text, without changing line numbers. */
-export function cutDownPart(text: string): string {
+export function removeDownMigration(text: string): string {
   const [up, down] = [text.search(UP_MIGRATION), text.search(DOWN_MIGRATION)];
   if (up < 0 || down < 0) return text.slice(0, DOWN_MARK.exec(text)?.index);
   return up < down ? text.slice(0, down) : text.slice(0, up).replace(/[^\n]/g, "") + text.slice(up);

@@ -20,7 +20,7 @@ const ANSWER_ENDS: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Called with each message of a reply. Returns true for the last one. */
-export type IsLast = (message: Buffer) => boolean;
+export type EndOfReplyTest = (message: Buffer) => boolean;
 
 /** Tracks which client messages on one connection the server has not answered yet. */
 export class PendingAnswers {
@@ -41,7 +41,7 @@ export class PendingAnswers {
   }
 
   /** Records a server message. Returns true if no reply is pending after it. */
-  readonly take: IsLast = (message) => {
+  readonly take: EndOfReplyTest = (message) => {
     const type = readType(message);
     const ends = (sent: string) => this.findEnds(sent).includes(type);
     const [first = ""] = this.pending;

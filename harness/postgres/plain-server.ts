@@ -1,9 +1,9 @@
 import type { Socket } from "node:net";
 import { UnavailableError } from "../core/errors.ts";
 import { type ByteConnection, forwardWithBackpressure, whenDrained } from "../core/wire.ts";
-import { OWN_DATABASE, socketIn } from "./address.ts";
+import { ADMIN_DATABASE, socketIn } from "./address.ts";
 import { Backend } from "./backend.ts";
-import { type Batch, Batcher, ReplyCutter } from "./batches.ts";
+import { type Batch, Batcher, ReplySplitter } from "./batches.ts";
 import { isWaiting } from "./locks.ts";
 import {
   createImplicitRole,
@@ -34,7 +34,7 @@ export interface PlainOptions {
 
 interface Connection {
   client: ByteConnection;
-  replies: ReplyCutter;
+  replies: ReplySplitter;
   /** The name of the client's process. */
   name: string;
   logins: LoginResolver;
@@ -66,7 +66,7 @@ export class PlainServer {
   }
 
   static async open(folder: string, options: PlainOptions): Promise<PlainServer> {
-    return new PlainServer(folder, await Backend.open(folder, OWN_DATABASE), options);
+    return new PlainServer(folder, await Backend.open(folder, ADMIN_DATABASE), options);
   }
 
   accept(client: ByteConnection, name = ""): ByteConnection {
@@ -79,7 +79,7 @@ export class PlainServer {
    */
   acceptWith(logins: LoginResolver, client: ByteConnection, name = ""): ByteConnection {
     const batcher = new Batcher();
-    const replies = new ReplyCutter(() => {}, { keepsReplies: false });
+    const replies = new ReplySplitter(() => {}, { keepsReplies: false });
     const connection: Connection = { client, name, logins, replies, open: 0 };
     let queuedBatches = 0;
     this.connections.add(connection);

@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { UnavailableError } from "../core/errors.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
-import { copyData, makeServerFolder, type Runnable, type ServerVariant } from "./data-folder.ts";
+import { copyData, makeServerFolder, type PostgresRuntime, type ServerVariant } from "./data-folder.ts";
 
 /** Debian's PostgreSQL uses the system's time zone files. Without them, as in a bare container, it knows only GMT. */
 const TIME_ZONE = existsSync("/usr/share/zoneinfo/UTC") ? "UTC" : "GMT";
@@ -39,7 +39,7 @@ export interface PostgresServer {
 }
 
 export interface ServerOptions {
-  programs: Runnable;
+  programs: PostgresRuntime;
   supervisor: Supervisor;
   /** Changes to PostgreSQL's default configuration. */
   variant?: ServerVariant;

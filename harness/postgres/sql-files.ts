@@ -5,7 +5,7 @@ import { getOrCompute } from "../core/remembered.ts";
 import { readTextFile } from "../core/text-file.ts";
 import { MAIN_DATABASE } from "./address.ts";
 import type { Backend } from "./backend.ts";
-import { chooseMigrations, cutDownPart, listPrograms } from "./migration-files.ts";
+import { chooseMigrations, listCodeMigrations, removeDownMigration } from "./migration-files.ts";
 import { encode, isReady, readField, readType } from "./protocol.ts";
 import { COMMENT, findEndOfStatement } from "./sql-text.ts";
 
@@ -45,7 +45,7 @@ function listFiles(path: string, leftOut: LeftOut): string[] {
   if (!statSync(path).isDirectory()) return [path];
   const all = readdirSync(path, { recursive: true, encoding: "utf8" });
   const { names, undoing, unused } = chooseMigrations(all);
-  for (const name of listPrograms(all))
+  for (const name of listCodeMigrations(all))
     leftOut.add("migrations that are not SQL (to run them, pass your migration command instead of the folder)", name);
   for (const name of undoing) leftOut.add("files that undo or verify a migration", name);
   for (const name of unused) leftOut.add("files that Flyway would not run on an empty database", name);
@@ -57,7 +57,7 @@ function readSqlFile(file: string, leftOut: LeftOut): { file: string; text: stri
   if (isArchive(file))
     throw refuse(`${file} is a pg_dump archive. Convert it to SQL with \`pg_restore -f schema.sql ${file}\`.`);
   const whole = readTextFile(file);
-  const text = IS_DUMP.test(whole) ? whole : cutDownPart(whole);
+  const text = IS_DUMP.test(whole) ? whole : removeDownMigration(whole);
   if (text !== whole) leftOut.add("the part that undoes a migration, in", basename(file));
   const dumped = IS_DUMP.test(text) ? /^CREATE DATABASE ("[^"]+"|\S+) /m.exec(text)?.[1] : undefined;
   return { file, text, dumped };

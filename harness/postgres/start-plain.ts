@@ -1,5 +1,5 @@
 import type { Supervisor } from "../core/supervisor/parent.ts";
-import { makeRunnable } from "./data-folder.ts";
+import { preparePostgresRuntime } from "./data-folder.ts";
 import { findPostgres } from "./find.ts";
 import { PlainServer } from "./plain-server.ts";
 import { runSetup, type SetupPlace } from "./run-setup.ts";
@@ -26,7 +26,7 @@ export async function startAndSetUp(
   supervisor: Supervisor,
   { signal, cwd, serverEnv }: Pick<SetupPlace, "signal" | "cwd"> & Pick<ServerOptions, "serverEnv"> = {},
 ): Promise<PostgresServer> {
-  const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
+  const programs = await preparePostgresRuntime(await findPostgres({ supervisor }), supervisor);
   const server = await startPostgres({ programs, supervisor, serverEnv });
   // Stopping the server also aborts a setup that is running SQL files.
   signal?.addEventListener("abort", server.end);

@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { getOrCompute } from "../core/remembered.ts";
 import { redactAndTruncate } from "../core/secrets.ts";
 import type { TimelineEntry } from "../results/simulation-schema.ts";
-import { type Batch, ReplyCutter } from "./batches.ts";
+import { type Batch, ReplySplitter } from "./batches.ts";
 import { readBoundValues, readColumnTypes, readField, readTexts, readType, readValues } from "./protocol.ts";
 import { READ_CHARACTERS, STRING, withoutComments } from "./sql-text.ts";
 
@@ -83,12 +83,12 @@ export type Recorder = (kind: TimelineEntry["kind"], text: string, whole?: strin
 /** Puts the statements of one connection into the timeline, with their results. */
 export class StatementLog {
   private readonly record: Recorder;
-  private readonly replies: ReplyCutter;
+  private readonly replies: ReplySplitter;
   private columnTypes: number[] = [];
 
   constructor(record: Recorder) {
     this.record = record;
-    this.replies = new ReplyCutter((message) => {
+    this.replies = new ReplySplitter((message) => {
       if (readType(message) === "A")
         record("reply", redactAndTruncate(`NOTIFY ${readTexts(message, 9).join(" ").trim()}`, 60));
       if (readType(message) === "E") record("reply", showReply([message]));

@@ -2,7 +2,7 @@
 import { isUtf8 } from "node:buffer";
 import { tryOr } from "../core/try-or.ts";
 import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
-import { Batcher, type Execution, ReplyCutter } from "./batches.ts";
+import { Batcher, type Execution, ReplySplitter } from "./batches.ts";
 import { isReady, type Row, readBoundValues, readTexts, readType, readValues, SERVER } from "./protocol.ts";
 import { withReceiver } from "./tunnel.ts";
 
@@ -49,7 +49,11 @@ export function watchStatements(
   }
 
   const batcher = new Batcher(noteExecution);
-  const replies = new ReplyCutter(() => {}, { keepsReplies: false, headBytes: KEPT_ROW_BYTES, onMessage: noteMessage });
+  const replies = new ReplySplitter(() => {}, {
+    keepsReplies: false,
+    headBytes: KEPT_ROW_BYTES,
+    onMessage: noteMessage,
+  });
   const server = accept(
     withReceiver(client, (bytes) => {
       replies.push(bytes);

@@ -6,7 +6,7 @@ import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
 import { requestArguments } from "../faults/proxy/resp/command.ts";
 import { ReplyFramer, RequestFramer } from "../faults/proxy/resp/framers.ts";
 import { encodeRequest } from "../redis/encode-request.ts";
-import { Batcher, HEAD_BYTES, ReplyCutter } from "./batches.ts";
+import { Batcher, HEAD_BYTES, ReplySplitter } from "./batches.ts";
 import { Framer } from "./protocol.ts";
 import { classifyStatement } from "./statement-log.ts";
 
@@ -48,7 +48,7 @@ export function leaveTunnel(
   accept: (client: ByteConnection, process: string) => ByteConnection,
 ): ByteConnection {
   const framer = new Framer("client", HEAD_BYTES);
-  const replies = new ReplyCutter(() => {}, { keepsReplies: false });
+  const replies = new ReplySplitter(() => {}, { keepsReplies: false });
   let chunk = NO_BYTES;
   let sentBytes = 0;
   const sendUpTo = (end: number, type: "*" | ">") => {

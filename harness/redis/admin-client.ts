@@ -23,7 +23,7 @@ export function adminClient(options: Omit<RedisOptions, "replyMapping">): Redis 
 }
 
 /** Whether the server answers a PING within `withinMs`. */
-export async function answers(client: Redis, withinMs: number): Promise<boolean> {
+export async function respondsToPing(client: Redis, withinMs: number): Promise<boolean> {
   const pong = client.ping().then(
     () => true,
     () => false,
@@ -32,15 +32,15 @@ export async function answers(client: Redis, withinMs: number): Promise<boolean>
 }
 
 export async function roleOf(admin: Redis): Promise<"master" | "slave" | string> {
-  return field(await admin.info("replication"), "role") ?? "unknown";
+  return readInfoField(await admin.info("replication"), "role") ?? "unknown";
 }
 
-export function field(info: string, name: string): string | undefined {
+export function readInfoField(info: string, name: string): string | undefined {
   return new RegExp(`^${name}:(.*?)\\r?$`, "m").exec(info)?.[1];
 }
 
 /** Converts a RESP2 list of alternating names and values to an object. A RESP3 map is returned unchanged. */
-export function pairs(reply: readonly string[] | Record<string, string>): Record<string, string> {
+export function pairsToObject(reply: readonly string[] | Record<string, string>): Record<string, string> {
   if (!Array.isArray(reply)) return reply as Record<string, string>;
   const found: Record<string, string> = {};
   for (let index = 0; index + 1 < reply.length; index += 2) found[reply[index] as string] = reply[index + 1] as string;

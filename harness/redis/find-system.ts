@@ -62,7 +62,7 @@ export const SERVER_NAMES = ["redis-server", "valkey-server"] as const;
 export async function inspectServer(
   system: FindSystem,
   server: string,
-  how: FoundHow,
+  how: InstallationSource,
   env: Readonly<Record<string, string>> = {},
 ): Promise<RedisInstallation | string> {
   const { exitCode, stdout, stderr } = await system.run(server, ["--version"], { env: { ...system.env, ...env } });
@@ -120,7 +120,7 @@ export function versionOfPackage(packageVersion: string): string | undefined {
 }
 
 /** Whether `version` is at least `least`. Both have the form `7.0.15`, and missing parts count as 0. */
-export function atLeast(version: string, least: string): boolean {
+export function isVersionAtLeast(version: string, least: string): boolean {
   const [a, b] = [parts(version), parts(least)];
   for (let index = 0; index < 3; index++) {
     const difference = (a[index] ?? 0) - (b[index] ?? 0);
@@ -130,7 +130,7 @@ export function atLeast(version: string, least: string): boolean {
 }
 
 export function isAccepted(version: string): boolean {
-  return atLeast(version, OLDEST_VERSION);
+  return isVersionAtLeast(version, OLDEST_VERSION);
 }
 
 function parts(version: string): number[] {
@@ -138,7 +138,13 @@ function parts(version: string): number[] {
 }
 
 /** Where a server's binary was found, as recorded in the result. */
-export type FoundHow = "flag" | "environment" | "path" | "private copy" | "private copy made now" | "container";
+export type InstallationSource =
+  | "flag"
+  | "environment"
+  | "path"
+  | "private copy"
+  | "private copy made now"
+  | "container";
 
 /** A container engine, and the image whose programs it runs. */
 export interface RedisContainer {
@@ -151,7 +157,7 @@ export interface RedisContainer {
 
 /** A usable Redis or Valkey installation on this machine. */
 export interface RedisInstallation {
-  how: FoundHow;
+  how: InstallationSource;
   /** The server's version, such as `7.0.15`. */
   version: string;
   flavour: "redis" | "valkey";

@@ -2,7 +2,7 @@ import { isIP } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
 import type { RedisNodeAddress } from "../core/redis-url.ts";
-import { field, roleOf } from "./admin-client.ts";
+import { readInfoField, roleOf } from "./admin-client.ts";
 import type { RedisServer } from "./server.ts";
 
 /** A Redis server of the lock under test, or a replica of one. Faults act on it. */
@@ -79,13 +79,16 @@ export async function arrangeReplication(
       await disconnectClients({ admin });
     }),
   );
-  await untilInStep(primary, replicas);
+  await waitForReplicaSync(primary, replicas);
   // Save the configuration, so that a restarted server keeps its role.
   await Promise.all([primary, ...replicas].map(({ admin }) => admin.config("REWRITE")));
 }
 
 /** Waits until every replica has everything that the primary has written so far. */
-export async function untilInStep(primary: RedisNodeHandle, replicas: readonly RedisNodeHandle[]): Promise<void> {
+export async function waitForReplicaSync(
+  primary: RedisNodeHandle,
+  replicas: readonly RedisNodeHandle[],
+): Promise<void> {
   const deadline = performance.now() + SYNC_TIMEOUT_MS;
   for (const { name, admin } of replicas) {
     // Query the primary in every iteration, because its replication id changes when its first replica connects.
@@ -106,16 +109,16 @@ export async function untilInStep(primary: RedisNodeHandle, replicas: readonly R
  */
 function isInStep(replica: string, primary: string): boolean {
   return (
-    field(replica, "master_replid") === field(primary, "master_replid") &&
-    field(replica, "master_link_status") === "up" &&
-    field(replica, "master_sync_in_progress") === "0" &&
-    Number(field(replica, "slave_repl_offset")) >= Number(field(primary, "master_repl_offset"))
+    readInfoField(replica, "master_replid") === readInfoField(primary, "master_replid") &&
+    readInfoField(replica, "master_link_status") === "up" &&
+    readInfoField(replica, "master_sync_in_progress") === "0" &&
+    Number(readInfoField(replica, "slave_repl_offset")) >= Number(readInfoField(primary, "master_repl_offset"))
   );
 }
 
 async function follows(admin: Redis, host: string, port: number): Promise<boolean> {
   const info = await admin.info("replication");
-  return field(info, "master_host") === host && field(info, "master_port") === String(port);
+  return readInfoField(info, "master_host") === host && readInfoField(info, "master_port") === String(port);
 }
 
 /** Closes the connections of clients, as Sentinel does after a change of roles. Clients then look for the primary again. */

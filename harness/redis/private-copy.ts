@@ -4,12 +4,12 @@ import { basename, join } from "node:path";
 import { messageOf } from "../core/errors.ts";
 import type { ProcessResult } from "../core/run-command.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
-import { type FindSystem, type FoundHow, onPath } from "./find-system.ts";
+import { type FindSystem, type InstallationSource, onPath } from "./find-system.ts";
 
 const MANIFEST = "holdfast.json";
 
 /** The Debian packages that make up one version of a server. */
-export interface Offer {
+export interface ServerPackages {
   packages: readonly string[];
   /** The binaries whose shared libraries must be available. The first one is the server. */
   programs: readonly string[];
@@ -20,9 +20,14 @@ export interface Recipe<Found extends object> {
   /** The name of this server's folder in the download cache. */
   name: string;
   /** Chooses the packages to download. Resolves with undefined if apt lists none, or with the reason why no version is suitable. */
-  choose(apt: Apt): Promise<Offer | string | undefined>;
+  choose(apt: Apt): Promise<ServerPackages | string | undefined>;
   /** Checks a downloaded binary. Resolves with the installation, or with the reason why it is unusable. */
-  inspect(system: FindSystem, server: string, how: FoundHow, env: Record<string, string>): Promise<Found | string>;
+  inspect(
+    system: FindSystem,
+    server: string,
+    how: InstallationSource,
+    env: Record<string, string>,
+  ): Promise<Found | string>;
 }
 
 export interface PrivateCopyOptions {
@@ -84,7 +89,7 @@ async function openCopy<Found extends object>(
   recipe: Recipe<Found>,
   system: FindSystem,
   folder: string,
-  how: FoundHow,
+  how: InstallationSource,
 ): Promise<Found | string> {
   let server: string;
   let libraries: string;
@@ -181,7 +186,11 @@ export async function fetchPrograms(
   throw new Error("shared libraries are still missing after downloading the dependencies");
 }
 
-async function findOffer(recipe: Recipe<object>, apt: Apt, onProgress: (line: string) => void): Promise<Offer> {
+async function findOffer(
+  recipe: Recipe<object>,
+  apt: Apt,
+  onProgress: (line: string) => void,
+): Promise<ServerPackages> {
   let found = await recipe.choose(apt);
   if (found === undefined) {
     onProgress("This machine has no apt package lists yet: downloading them into a private folder");
@@ -209,7 +218,7 @@ async function fetchPackages(apt: Apt, names: readonly string[], folder: string,
   }
 }
 
-async function stillMissing(system: FindSystem, root: string, offer: Offer): Promise<string[]> {
+async function stillMissing(system: FindSystem, root: string, offer: ServerPackages): Promise<string[]> {
   const missing = new Set<string>();
   const env = { ...system.env, LC_ALL: "C", LD_LIBRARY_PATH: libraryFolders(root).join(":") };
   for (const program of offer.programs) {

@@ -6,7 +6,7 @@ import { runOrThrow } from "../core/run-command.ts";
 import { type Supervisor, spawnSupervised } from "../core/supervisor/parent.ts";
 import { isProcessRunning } from "../core/supervisor/process-identity.ts";
 import { containerArguments, userOf } from "./container.ts";
-import { atLeast, type RedisContainer, type RedisInstallation } from "./find-system.ts";
+import { isVersionAtLeast, type RedisContainer, type RedisInstallation } from "./find-system.ts";
 
 export interface ServerExit {
   code: number | null;
@@ -176,7 +176,7 @@ function listening({ version, port, sourceAddress, published }: ServerConfigOpti
   if (published) return { ...common, bind: "0.0.0.0" };
   if (sourceAddress === undefined) return { ...common, bind: "127.0.0.1" };
   // Redis before 7.0 has no `bind-source-addr`, and uses its first `bind` address for outgoing connections.
-  if (!atLeast(version, "7.0.0")) return { ...common, bind: `${sourceAddress} 127.0.0.1` };
+  if (!isVersionAtLeast(version, "7.0.0")) return { ...common, bind: `${sourceAddress} 127.0.0.1` };
   return { ...common, bind: "127.0.0.1", "bind-source-addr": sourceAddress };
 }
 
@@ -186,7 +186,7 @@ function serving({ version, persistence, password }: ServerConfigOptions): Direc
     save: quoted(""),
     appendonly: persistence === "aof" ? "yes" : "no",
     appendfsync: "everysec",
-    "enable-debug-command": atLeast(version, "7.0.0") ? "local" : [],
+    "enable-debug-command": isVersionAtLeast(version, "7.0.0") ? "local" : [],
     // By default, a primary waits five seconds for further replicas before it sends its data.
     "repl-diskless-sync-delay": "0",
   };

@@ -10,7 +10,7 @@ import { messageOf, UnavailableError } from "../core/errors.ts";
 import { freePort } from "../core/ports.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import { tryOr } from "../core/try-or.ts";
-import { adminClient, answers } from "./admin-client.ts";
+import { adminClient, respondsToPing } from "./admin-client.ts";
 import type { RedisInstallation } from "./find-system.ts";
 import {
   type Directives,
@@ -110,7 +110,7 @@ function serverHandle(
     get alive() {
       return current.alive;
     },
-    ping: (withinMs = 1_000) => answers(admin, withinMs),
+    ping: (withinMs = 1_000) => respondsToPing(admin, withinMs),
     get isPaused() {
       return paused === current;
     },
@@ -157,7 +157,7 @@ async function tryResume(started: ServerProcess, admin: Redis): Promise<Error | 
   } catch (error) {
     return new Error(`could not be continued: ${messageOf(error)}`, { cause: error });
   }
-  if (await answers(admin, RESUME_TIMEOUT_MS)) return undefined;
+  if (await respondsToPing(admin, RESUME_TIMEOUT_MS)) return undefined;
   return new Error(`did not answer within ${RESUME_TIMEOUT_MS / 1000} s after it was resumed`);
 }
 

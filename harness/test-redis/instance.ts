@@ -1,6 +1,6 @@
 import type { TlsTermination } from "../core/tls/terminate.ts";
 import { type ListenAddress, type NodeOptions, ProxyCore, realTiming } from "../faults/proxy/proxy-core.ts";
-import { canComeFrom, sourceAddress } from "../faults/proxy/sources.ts";
+import { canBindAddresses, sourceAddress } from "../faults/proxy/sources.ts";
 import { crossSlotWarning } from "../redis/cluster-slots.ts";
 import type { NodeNetwork } from "../redis/node-handle.ts";
 import { CommandLog } from "./command-log.ts";
@@ -165,7 +165,7 @@ export class Instance {
         return this.#proxy.addNode({ ...node, unwrap, defaultSource: "client:1" });
       },
     };
-    this.#tellsServersApart = options.topology !== "single" && (await canComeFrom([sourceAddress("node:1")]));
+    this.#tellsServersApart = options.topology !== "single" && (await canBindAddresses([sourceAddress("node:1")]));
     if (this.#tellsServersApart) network.sourceAddress = sourceAddress;
     else if (tls && options.topology !== "single") {
       throw refusal(

@@ -1,5 +1,5 @@
 import type { Redis } from "ioredis";
-import { pairs } from "../redis/admin-client.ts";
+import { pairsToObject } from "../redis/admin-client.ts";
 import type { RedisServer } from "../redis/server.ts";
 
 /** What `CONFIG SET` and `ACL SETUSER` can change on a real server. */
@@ -29,7 +29,7 @@ export async function rememberSettings(server: RedisServer): Promise<() => Promi
 
 async function readSettings(admin: Redis): Promise<Settings> {
   const [config, users] = await Promise.all([admin.call("CONFIG", "GET", "*"), readUsers(admin)]);
-  return { config: pairs(config as string[]), users };
+  return { config: pairsToObject(config as string[]), users };
 }
 
 async function readUsers(admin: Redis): Promise<Settings["users"]> {

@@ -5,7 +5,7 @@ import { COMMAND_FAULTS } from "../../harness/contracts/command-fault.ts";
 import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { MAIN_DATABASE } from "../../harness/postgres/address.ts";
 import { Backend } from "../../harness/postgres/backend.ts";
-import { makeRunnable } from "../../harness/postgres/data-folder.ts";
+import { preparePostgresRuntime } from "../../harness/postgres/data-folder.ts";
 import { findPostgres } from "../../harness/postgres/find.ts";
 import { startPostgres } from "../../harness/postgres/server.ts";
 import { chooseFaultDurationsMs, FaultSearchStrategy, listFaultVariants } from "../../harness/search/strategy.ts";
@@ -61,7 +61,7 @@ async function compare(name: string, peer: string, steps: Step[], atMost: number
 }
 
 async function startServer({ supervisor, ends }: Bench, schema: string) {
-  const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
+  const programs = await preparePostgresRuntime(await findPostgres({ supervisor }), supervisor);
   const { folder, end } = await startPostgres({ programs, supervisor, variant: IN_LOCKSTEP });
   ends.push(end);
   const backend = await Backend.open(folder, MAIN_DATABASE);

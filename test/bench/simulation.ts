@@ -6,7 +6,7 @@ import { availableParallelism, tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { tryOr } from "../../harness/core/try-or.ts";
-import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
+import { SHORT_RUN_V8_FLAGS } from "../../harness/simulation/process/simulation-process.ts";
 import { sum } from "../../harness/statistics/sums.ts";
 import { bundleProgram } from "../bundle.ts";
 import type { Benchmark, Figure } from "./figure.ts";
@@ -32,7 +32,7 @@ async function bareMs(workload: string, ...counts: number[]): Promise<number> {
 
 async function bareArguments(workload: string, counts: number[]): Promise<string[]> {
   const program = await bundleProgram("test/bench/programs/virtual-time.ts");
-  return [...FOR_SHORT_RUNS, program, workload, ...counts.map(String)];
+  return [...SHORT_RUN_V8_FLAGS, program, workload, ...counts.map(String)];
 }
 
 /** The speed of a shared machine changes twofold within a minute. So the peer runs again and again for as long as `measure` does. */

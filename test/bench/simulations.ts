@@ -1,7 +1,7 @@
 import { fork } from "node:child_process";
 import { join, resolve } from "node:path";
 import { childProcessRpcPort, RpcChannel } from "../../harness/core/channel.ts";
-import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
+import { SHORT_RUN_V8_FLAGS } from "../../harness/simulation/process/simulation-process.ts";
 import type { Benchmark, Figure } from "./figure.ts";
 import { againstBareSchedule, harness, WARM } from "./simulation.ts";
 import { sized } from "./size.ts";
@@ -25,7 +25,7 @@ export const smallSimulation = (): Promise<Figure> =>
 async function smallScheduleMs(): Promise<number> {
   const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
     serialization: "advanced",
-    execArgv: FOR_SHORT_RUNS,
+    execArgv: SHORT_RUN_V8_FLAGS,
   });
   const channel = new RpcChannel(childProcessRpcPort(child, "The simulation"), { pulse() {} });
   const simulation = { file: join(PROGRAMS, "small.sim.mjs"), member: "default" };

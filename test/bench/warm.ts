@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { execa } from "execa";
 import { freePort } from "../../harness/core/ports.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { makeRunnable } from "../../harness/postgres/data-folder.ts";
+import { preparePostgresRuntime } from "../../harness/postgres/data-folder.ts";
 import { findPostgres } from "../../harness/postgres/find.ts";
 import { startPostgres } from "../../harness/postgres/server.ts";
 import { createClient } from "../../harness/scenario/play/client.ts";
@@ -128,7 +128,7 @@ async function findGitea(): Promise<string> {
 
 async function withPlainGitea<Result>(gitea: string, work: (url: string) => Promise<Result>): Promise<Result> {
   const supervisor = await startSupervisor({ runId: `bench-gitea-${process.pid}` });
-  const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
+  const programs = await preparePostgresRuntime(await findPostgres({ supervisor }), supervisor);
   const { folder, end } = await startPostgres({ programs, supervisor });
   const url = `http://127.0.0.1:${await freePort()}`;
   const env = { PORT: new URL(url).port, PGHOST: folder, PGPORT: "5432", PGDATABASE: "app", TMPDIR: folder };

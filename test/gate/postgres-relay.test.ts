@@ -11,7 +11,7 @@ import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { startFaultProxy } from "../../harness/faults/proxy/fault-proxy.ts";
 import { socketIn } from "../../harness/postgres/address.ts";
 import { Backend } from "../../harness/postgres/backend.ts";
-import { Batcher, ReplyCutter } from "../../harness/postgres/batches.ts";
+import { Batcher, ReplySplitter } from "../../harness/postgres/batches.ts";
 import { openGateway } from "../../harness/postgres/gateway.ts";
 import { MovableSessions } from "../../harness/postgres/movable-sessions.ts";
 import {
@@ -53,7 +53,7 @@ afterAll(async () => {
 async function connect(address, { pieceBytes = () => 2 ** 30, version = STARTUP } = {}) {
   const socket = net.connect(address);
   onTestFinished(() => socket.destroy());
-  const [framer, batcher, cutter] = [new Framer("server"), new Batcher(), new ReplyCutter(() => {})];
+  const [framer, batcher, cutter] = [new Framer("server"), new Batcher(), new ReplySplitter(() => {})];
   const inbox = [];
   const session = { socket, openBatches: 0, ask };
   socket.on("data", (chunk) => {

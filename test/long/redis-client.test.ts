@@ -7,7 +7,7 @@ import { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { freePort } from "../../harness/core/ports.ts";
 import { makeSupervisedTempFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { adminClient, answers } from "../../harness/redis/admin-client.ts";
+import { adminClient, respondsToPing } from "../../harness/redis/admin-client.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
 
@@ -106,17 +106,17 @@ describe("the Redis admin client", () => {
   it("times out on a paused server, and works again once the server resumes", async () => {
     const client = adminClient({ port: server.port, commandTimeout: 200 });
     onTestFinished(() => client.disconnect());
-    expect(await answers(client, 5_000)).toBe(true);
+    expect(await respondsToPing(client, 5_000)).toBe(true);
     await server.pause();
     await expect(client.ping()).rejects.toThrow("Command timed out");
-    expect(await answers(client, 50)).toBe(false);
+    expect(await respondsToPing(client, 50)).toBe(false);
     await server.resume();
-    expect(await answers(client, 5_000)).toBe(true);
+    expect(await respondsToPing(client, 5_000)).toBe(true);
   });
 
   it("reconnects after a server restart", async () => {
     await server.restart();
-    expect(await answers(server.admin, 5_000)).toBe(true);
+    expect(await respondsToPing(server.admin, 5_000)).toBe(true);
   });
 });
 

@@ -3,7 +3,7 @@ import { parseArgs } from "node:util";
 import { execa } from "execa";
 import { prepareLockForSearch } from "../../harness/commands/explore/explore.ts";
 import { findMatrixLocks } from "../../harness/commands/workloads.ts";
-import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
+import { SHORT_RUN_V8_FLAGS } from "../../harness/simulation/process/simulation-process.ts";
 import { bundleProgram } from "../bundle.ts";
 import type { Recipe } from "../fixtures/locks/recipes.ts";
 
@@ -20,7 +20,7 @@ export async function* judgeGeneratedLocks(count: number, seed: number): AsyncGe
   // The bundle counts as a package, so it is not loaded again for each schedule. It has no state of its own.
   const [lock] = await findMatrixLocks([await bundleProgram("test/fixtures/locks/generated.ts")], process.cwd());
   const args = [program, JSON.stringify(await prepareLockForSearch(lock!)), String(seed), String(count)];
-  const run = execa(process.execPath, [...FOR_SHORT_RUNS, ...args], { buffer: false, stderr: "inherit" });
+  const run = execa(process.execPath, [...SHORT_RUN_V8_FLAGS, ...args], { buffer: false, stderr: "inherit" });
   try {
     for await (const line of createInterface({ input: run.stdout })) yield JSON.parse(line) as Answer;
     await run;

@@ -5,7 +5,7 @@ import { execa } from "execa";
 import { prepareLockForSearch } from "../../harness/commands/explore/explore.ts";
 import { findMatrixLocks } from "../../harness/commands/workloads.ts";
 import type { Schedule } from "../../harness/lock/explore/schedule.ts";
-import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
+import { SHORT_RUN_V8_FLAGS } from "../../harness/simulation/process/simulation-process.ts";
 import { bundleProgram } from "../bundle.ts";
 
 const SCHEDULES_EACH = 25_000;
@@ -72,7 +72,7 @@ async function play(
   node: string,
   hashes: boolean,
 ): Promise<PlayedPart[]> {
-  const run = execa(node, [...FOR_SHORT_RUNS, program, subject, String(seed), String(count), String(hashes)], {
+  const run = execa(node, [...SHORT_RUN_V8_FLAGS, program, subject, String(seed), String(count), String(hashes)], {
     buffer: false,
     stderr: "inherit",
   });

@@ -4,7 +4,7 @@ import { invalidOptionsError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../faults/registry.ts";
-import { keepFittingTargets, namePostgresNode, POSTGRES_RESTART, sparePostgres } from "../../postgres/faults.ts";
+import { keepFittingTargets, namePostgresNode, POSTGRES_RESTART, restrictToRedisLinks } from "../../postgres/faults.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 
 export interface AppFaultContext extends PlanContext {
@@ -42,5 +42,5 @@ export function expandAppFaults(plan: FaultPlan, context: AppFaultContext, seed:
   const nodes = countRedisNodes(topology);
   const ofRedis = { ...context, counts: { ...counts, nodes } };
   const faults = expandFaults(fitting, ofRedis, (entry) => randomStream(seed, "faults", 1, entry));
-  return postgresNode ? faults.map((fault) => sparePostgres(fault, numbered("node", nodes))) : faults;
+  return postgresNode ? faults.map((fault) => restrictToRedisLinks(fault, numbered("node", nodes))) : faults;
 }

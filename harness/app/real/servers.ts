@@ -8,7 +8,7 @@ import { createFailureChannel } from "../../core/waiting.ts";
 import type { Exchange } from "../../faults/proxy/connection/connection.ts";
 import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { sourceEnvironment } from "../../faults/proxy/owners.ts";
-import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
+import { canBindAddresses, sourceAddress } from "../../faults/proxy/sources.ts";
 import { commandsOfFaults } from "../../faults/registry.ts";
 import { namePostgresNode } from "../../postgres/faults.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
@@ -255,7 +255,7 @@ async function openTopology(
   const shared = isSentinelOrCluster(topology) ? { sharedIn: runId, reportsCommands: true } : {};
   const network: NodeNetwork = {
     addNode: (node) => proxy.addNode({ ...node, ...shared }),
-    ...(topology !== "single" && (await canComeFrom([sourceAddress("node:1")])) && { sourceAddress }),
+    ...(topology !== "single" && (await canBindAddresses([sourceAddress("node:1")])) && { sourceAddress }),
   };
 
   if (redis && topology !== "external")

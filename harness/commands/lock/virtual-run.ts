@@ -9,7 +9,7 @@ import { listArmRounds } from "../../lock/run/planned-rounds.ts";
 import type { LongRunPlan } from "../../lock/virtual/long-run.ts";
 import { applyAcceptedFindings } from "../../results/known.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
-import { isGap } from "../../simulation/redis/gaps.ts";
+import { isNotSimulatedError } from "../../simulation/redis/gaps.ts";
 import { SIMULATED } from "../../simulation/servers/server-faults.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { CommandIo } from "../io.ts";
@@ -161,7 +161,7 @@ export async function storeSimulatedHistory(
       },
     );
   } catch (error) {
-    if (isGap(error)) return [error.message];
+    if (isNotSimulatedError(error)) return [error.message];
     if (io.signal.aborted) return [];
     into.discard();
     throw error;

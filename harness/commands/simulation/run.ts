@@ -12,7 +12,7 @@ import type { ConfirmedViolation, FaultSearchResult } from "../../search/explore
 import type { RecordedTimeline } from "../../search/observed.ts";
 import type { SearchProgress } from "../../search/pool.ts";
 import { isBuiltInProperty, SearchResultAggregator } from "../../search/tally.ts";
-import { askRealityBeforeAccusing } from "../../simulation/explore/ask-reality.ts";
+import { confirmStartupFailure } from "../../simulation/explore/confirm-startup-failure.ts";
 import { explainViolation, listEntries } from "../../simulation/explore/explain.ts";
 import { judgeReplay } from "../../simulation/explore/replay.ts";
 import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
@@ -113,7 +113,7 @@ export function recordSimulationRun(
     if (warm) return await warm.searchOnReusedProcesses(context, options, soFar);
     const searched = searchVirtually(simulation, options);
     const tell = (text: string) => io.progress.note(text);
-    const explored = await askRealityBeforeAccusing(searched, { simulation, seed, cwd: io.cwd, tell, ...owner });
+    const explored = await confirmStartupFailure(searched, { simulation, seed, cwd: io.cwd, tell, ...owner });
     if (advice && explored.properties.some(({ name, state }) => isBuiltInProperty(name) && state === "not tested"))
       explored.warnings.push(advice);
     const isCutShort = explored.confirmed && !search.goesOn;

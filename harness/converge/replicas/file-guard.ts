@@ -2,7 +2,7 @@
 import { resolve, sep } from "node:path";
 import { compileCacheFolder } from "../../core/load-module.ts";
 import { confinement } from "../../simulation/node/confinement.ts";
-import { useSynchronousFilePromises, useSynchronousTwins } from "../../simulation/node/escapes.ts";
+import { useSynchronousFilePromises, useSynchronousVariants } from "../../simulation/node/escapes.ts";
 import {
   callInOverlay,
   type FileSpace,
@@ -33,7 +33,7 @@ export function installFileGuard(): void {
   if (isInstalled) return;
   confinement.isHarness = () => !isGuardedCode();
   confinement.giveUp = (error) => runningReplica()?.time.fail(error);
-  useSynchronousTwins(isGuardedCode);
+  useSynchronousVariants(isGuardedCode);
   useSynchronousFilePromises(isGuardedCode);
   simulateFiles(routeFileCall, isInRealFolder);
 }

@@ -1,7 +1,7 @@
 import type { FaultParameter, FaultParameters, FaultWithEffects, PlannedFault, Sides } from "../../contracts/fault.ts";
 import { withDefaults } from "../plan-language/parse.ts";
 import type { Command } from "./resp/command.ts";
-import { isAmong, UNNAMED } from "./sources.ts";
+import { includesSource, UNKNOWN_SOURCE } from "./sources.ts";
 
 /** The shortest delay that counts as long enough to affect a lock's lease. */
 export const longLatencyMs = 50;
@@ -187,9 +187,12 @@ export class ActiveFault {
    */
   appliesTo({ source, node }: Pick<Link, "source" | "node">): boolean {
     if (this.appliesToAllOf(node)) return true;
-    if (source === UNNAMED) return false;
+    if (source === UNKNOWN_SOURCE) return false;
     // A bare node target matches connections to that node, but not those that it opens as a replica.
-    return isAmong(this.targets, `${source}-${node}`) || (!source.startsWith("node:") && isAmong(this.targets, source));
+    return (
+      includesSource(this.targets, `${source}-${node}`) ||
+      (!source.startsWith("node:") && includesSource(this.targets, source))
+    );
   }
 
   /** True if the fault applies to every link to the node, whatever its source. */

@@ -10,7 +10,7 @@ export const sourceEnvironment = (run: string, source: string): Record<string, s
 });
 
 /** The source name for a connection from a process that does not belong to this run. */
-export const STRANGER = "stranger";
+export const FOREIGN_SOURCE = "stranger";
 
 interface Ports {
   from: number;
@@ -43,7 +43,7 @@ export class ConnectionOwners {
     const ofKnownProcess = this.findOwner(ports);
     if (ofKnownProcess !== undefined) return ofKnownProcess;
     this.processes = readProcesses(this.run);
-    return this.findOwner(ports) ?? STRANGER;
+    return this.findOwner(ports) ?? FOREIGN_SOURCE;
   }
 
   private findOwner(ports: string): string | undefined {

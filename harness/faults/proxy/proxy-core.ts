@@ -6,13 +6,13 @@ import { BusyPoll } from "./connection/busy-poll.ts";
 import { Connection, type Exchange, type SharedState, type Upstream } from "./connection/connection.ts";
 import type { DelayErrors } from "./connection/delay-errors.ts";
 import { DelayLine, PreciseTimer } from "./connection/delay-line.ts";
-import { watching } from "./network/command-faults.ts";
+import { commandWatchBehaviour } from "./network/command-faults.ts";
 import { toxiproxyTimeout } from "./network/connection-faults.ts";
 import { networkFaultNamed } from "./network/registry.ts";
 import { ActiveFault, type Link, type NetworkFault } from "./network-fault.ts";
-import { ConnectionOwners, STRANGER } from "./owners.ts";
+import { ConnectionOwners, FOREIGN_SOURCE } from "./owners.ts";
 import { type Command, KnownScripts } from "./resp/command.ts";
-import { sourceAt, UNNAMED } from "./sources.ts";
+import { sourceAt, UNKNOWN_SOURCE } from "./sources.ts";
 
 export interface NodeOptions {
   /** The node's name in fault targets, such as `node:1`. */
@@ -172,12 +172,14 @@ export class ProxyCore {
   async setFault(id: string, fault: NetworkFault): Promise<Applied> {
     const behaviour = fault.name === "timeout" ? toxiproxyTimeout : networkFaultNamed(fault.name);
     if (!behaviour) throw new Error(`The proxy has no fault named ${fault.name}`);
-    return this.putOn(new ActiveFault(id, behaviour, fault));
+    return this.activateFault(new ActiveFault(id, behaviour, fault));
   }
 
   /** Watches for a fault's trigger command, and emits `watchedCommand` once Redis has executed it. `clearFault` ends the watch. */
   async setWatch(id: string, watch: CommandWatch): Promise<Applied> {
-    return this.putOn(new ActiveFault(id, watching(watch), { targets: watch.targets, parameters: {} }));
+    return this.activateFault(
+      new ActiveFault(id, commandWatchBehaviour(watch), { targets: watch.targets, parameters: {} }),
+    );
   }
 
   /** Hands each request to the function that `recorderFor` gives for its connection, before any fault acts on it. */
@@ -186,7 +188,7 @@ export class ProxyCore {
       const record = recorderFor(link);
       return record ? { command: ({ words }: Command) => void record(words.map(String)) } : {};
     };
-    void this.putOn(new ActiveFault(id, { prepare }, { targets: [], parameters: {} }));
+    void this.activateFault(new ActiveFault(id, { prepare }, { targets: [], parameters: {} }));
   }
 
   /** Ends a fault. Bytes that it held back are passed on in order. Connections that lost bytes are reset. */
@@ -199,7 +201,7 @@ export class ProxyCore {
     if (!fault) throw new Error(`No fault ${id} is active on the proxy`);
     this.faults.delete(id);
     this.onFaultsChanged(this.faults.size > 0);
-    this.takeOff(fault);
+    this.deactivateFault(fault);
     if (fault.behaviour.refusesConnections) await this.listenAgain();
     return { atNs: process.hrtime.bigint(), hits: fault.hits };
   }
@@ -222,7 +224,7 @@ export class ProxyCore {
     return stats;
   }
 
-  private async putOn(fault: ActiveFault): Promise<Applied> {
+  private async activateFault(fault: ActiveFault): Promise<Applied> {
     const { id, behaviour } = fault;
     // An instantaneous fault attaches only to the currently open connections, and not to later ones.
     if (behaviour.lasts === false) {
@@ -232,7 +234,7 @@ export class ProxyCore {
     const replaced = this.faults.get(id);
     this.faults.set(id, fault);
     this.onFaultsChanged(true);
-    if (replaced) this.takeOff(replaced);
+    if (replaced) this.deactivateFault(replaced);
     if (behaviour.refusesConnections) {
       for (const node of this.nodes.values()) if (fault.appliesToAllOf(node.name)) node.listener.refuse();
     }
@@ -246,7 +248,7 @@ export class ProxyCore {
     return { atNs: process.hrtime.bigint() };
   }
 
-  private takeOff(fault: ActiveFault): void {
+  private deactivateFault(fault: ActiveFault): void {
     fault.isOver = true;
     for (const connection of [...this.connections]) connection.detach(fault);
   }
@@ -268,13 +270,14 @@ export class ProxyCore {
   private accept(node: ProxiedNode, client: Socket): void {
     const ports = { from: client.remotePort ?? 0, to: client.localPort ?? 0 };
     const ofAddress = sourceAt(client.remoteAddress);
-    const owner = ofAddress === UNNAMED ? node.owners?.findSource(ports) : undefined;
+    const owner = ofAddress === UNKNOWN_SOURCE ? node.owners?.findSource(ports) : undefined;
     // Allow unlabelled processes on a listener without a fixed source, because replicas and sentinels connect there too.
-    const ofProcess = owner === STRANGER && node.source === undefined ? undefined : owner;
-    const source = ofProcess ?? node.source ?? (ofAddress === UNNAMED ? node.defaultSource : undefined) ?? ofAddress;
+    const ofProcess = owner === FOREIGN_SOURCE && node.source === undefined ? undefined : owner;
+    const source =
+      ofProcess ?? node.source ?? (ofAddress === UNKNOWN_SOURCE ? node.defaultSource : undefined) ?? ofAddress;
     const link = { source, node: node.name };
     const faults = [...this.faults.values()].filter((fault) => fault.appliesTo(link));
-    if (source === STRANGER || faults.some(({ behaviour }) => behaviour.refusesConnections)) {
+    if (source === FOREIGN_SOURCE || faults.some(({ behaviour }) => behaviour.refusesConnections)) {
       client.on("error", () => {});
       client.resetAndDestroy();
       return;

@@ -21,11 +21,11 @@ export function sourceAddress(source: string): string {
 }
 
 /** Whether a target list contains a client or link. Plans may write `worker:1` as an alias of `client:1`. */
-export const isAmong = (names: readonly string[], name: string): boolean =>
+export const includesSource = (names: readonly string[], name: string): boolean =>
   names.includes(name) || names.includes(name.replace("client:", "worker:"));
 
 /** The source name for connections whose IP address identifies no client, node or sentinel. */
-export const UNNAMED = "other";
+export const UNKNOWN_SOURCE = "other";
 
 /** Maps a loopback address back to its source name, such as 127.0.1.2 to `client:2`. */
 export function sourceAt(address: string | undefined): string {
@@ -34,7 +34,7 @@ export function sourceAt(address: string | undefined): string {
     .split(".")
     .map(Number);
   const kind = kinds[kindNumber ?? 0];
-  if (first !== 127 || !kind || !host || host > perBlock) return UNNAMED;
+  if (first !== 127 || !kind || !host || host > perBlock) return UNKNOWN_SOURCE;
   return `${kind}:${(block ?? 0) * perBlock + host}`;
 }
 
@@ -46,7 +46,7 @@ const greatestIndex = 256 * perBlock;
  * True if connections can come from each of these loopback addresses. Linux and Windows have all of 127/8. macOS
  * and some containers have only 127.0.0.1, unless someone added others.
  */
-export async function canComeFrom(addresses: readonly string[]): Promise<boolean> {
+export async function canBindAddresses(addresses: readonly string[]): Promise<boolean> {
   for (const address of addresses) if (!(await isPortFree(address))) return false;
   return true;
 }

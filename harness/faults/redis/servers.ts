@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
 import type { PlannedFault, TopologyName } from "../../contracts/fault.ts";
-import { field } from "../../redis/admin-client.ts";
-import { atLeast } from "../../redis/find-system.ts";
+import { readInfoField } from "../../redis/admin-client.ts";
+import { isVersionAtLeast } from "../../redis/find-system.ts";
 import type { RedisServer } from "../../redis/server.ts";
 import { type ProcessFaultDefinition, type SystemUnderTest, targetsIn } from "../fault.ts";
 
@@ -89,8 +89,10 @@ export async function startPersistence({ name, admin }: RedisServer): Promise<vo
   const deadline = performance.now() + PERSISTENCE_LIMIT_MS;
   for (;;) {
     const info = await admin.info("persistence");
-    const isRewriting = ["aof_rewrite_in_progress", "aof_rewrite_scheduled"].some((flag) => field(info, flag) === "1");
-    if (field(info, "aof_enabled") === "1" && !isRewriting) return;
+    const isRewriting = ["aof_rewrite_in_progress", "aof_rewrite_scheduled"].some(
+      (flag) => readInfoField(info, flag) === "1",
+    );
+    if (readInfoField(info, "aof_enabled") === "1" && !isRewriting) return;
     if (performance.now() > deadline) {
       throw new Error(`${name} did not write its keys to disk within ${PERSISTENCE_LIMIT_MS} ms`);
     }
@@ -115,6 +117,6 @@ export async function restartFromDisk(server: RedisServer): Promise<void> {
  * cannot write a command of its primary to disk.
  */
 export function replicasIgnoreDiskErrors(servers: readonly RedisServer[]): Record<string, string> {
-  const isKnown = servers.every(({ version }) => atLeast(version, "7.0.0"));
+  const isKnown = servers.every(({ version }) => isVersionAtLeast(version, "7.0.0"));
   return isKnown ? { "replica-ignore-disk-write-errors": "yes" } : {};
 }

@@ -7,7 +7,7 @@ import {
   startWatchedProcess,
   type WatchedProcess,
 } from "../../simulation/process/simulation-process.ts";
-import { isGap } from "../../simulation/redis/gaps.ts";
+import { isNotSimulatedError } from "../../simulation/redis/gaps.ts";
 import { contentionSchedule } from "./aimed-schedules.ts";
 import type { Defect } from "./defects.ts";
 import { describeLongLease, findToleranceMargins, type ToleranceMargin } from "./margins.ts";
@@ -161,7 +161,7 @@ async function requirePlainUse(
   if (!failsOnRealProcesses) return void (await loading);
   const trying = loading.then(() => call("tryPlainUse"));
   const failure = await trying.catch((error: unknown) => {
-    if (signal.aborted || isGap(error) || isStuck(error)) throw error;
+    if (signal.aborted || isNotSimulatedError(error) || isStuck(error)) throw error;
     return messageOf(error).replace(/\.$/, "");
   });
   if (failure === undefined || (await failsOnRealProcesses())) return void (await trying);

@@ -6,7 +6,7 @@ import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { FaultNetwork } from "../../faults/fault.ts";
 import type { Exchange } from "../../faults/proxy/connection/connection.ts";
 import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
-import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
+import { canBindAddresses, sourceAddress } from "../../faults/proxy/sources.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import { ToxiproxyNetwork } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
 import type { NodeNetwork, Upstream } from "../../redis/node-handle.ts";
@@ -58,7 +58,7 @@ const MAX_OWNERS = 8;
 
 async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<FaultProxyNetwork> {
   const clients = numbered("client", Math.max(plan.workers, MIN_PROXY_CLIENTS));
-  const hasAddresses = await canComeFrom([...clients, "node:1", "node:2", "sentinel:1"].map(sourceAddress));
+  const hasAddresses = await canBindAddresses([...clients, "node:1", "node:2", "sentinel:1"].map(sourceAddress));
   if (!hasAddresses) refuseServerLinks(plan);
   const proxy = await startFaultProxy({ supervisor, seed: plan.seed });
   const died = new Promise<never>((_, reject) => {

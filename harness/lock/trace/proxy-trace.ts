@@ -1,6 +1,6 @@
 import type { TraceDetail } from "../../contracts/history.ts";
 import type { Exchange } from "../../faults/proxy/connection/connection.ts";
-import { type Answer, readAnswer } from "../../faults/proxy/connection/flow.ts";
+import { type ReplySummary, readAnswer } from "../../faults/proxy/connection/flow.ts";
 import { findKeys } from "../../redis/commands.ts";
 import { encodeRequest } from "../../redis/encode-request.ts";
 import { type CommandLine, type Connection, RedisModel } from "../../simulation/redis/model.ts";
@@ -82,7 +82,7 @@ export class ProxyTrace {
   }
 
   /** Runs a command in the Redis model, and returns its reply. Undefined if the command blocks. */
-  private send(source: string, words: readonly string[]): Answer | undefined {
+  private send(source: string, words: readonly string[]): ReplySummary | undefined {
     const onReply = (bytes: Buffer) => {
       this.reply = bytes;
     };
@@ -119,5 +119,5 @@ export class ProxyTrace {
 }
 
 /** Only the kind of reply is compared, because times and counters differ between the Redis model and the real server. */
-const kindOf = ({ value, texts }: Answer): string =>
+const kindOf = ({ value, texts }: ReplySummary): string =>
   typeof value === "number" ? String(Math.sign(value)) : (value ?? (texts.length > 0 ? "text" : "status"));

@@ -3,10 +3,10 @@ import type { Redis } from "ioredis";
 import { numbered } from "../../contracts/fault.ts";
 import { UnavailableError } from "../../core/errors.ts";
 import { freePort } from "../../core/ports.ts";
-import { field } from "../admin-client.ts";
+import { readInfoField } from "../admin-client.ts";
 import { SLOTS } from "../cluster-slots.ts";
-import { atLeast } from "../find-system.ts";
-import { ownedNode, type RedisNodeHandle, untilInStep } from "../node-handle.ts";
+import { isVersionAtLeast } from "../find-system.ts";
+import { ownedNode, type RedisNodeHandle, waitForReplicaSync } from "../node-handle.ts";
 import { startRedisServer } from "../server.ts";
 import {
   firstUnplannedExit,
@@ -49,7 +49,7 @@ export async function startCluster(context: TopologyContext): Promise<RunningTop
     await Promise.all(shards.map(({ primary }, index) => primary.admin.call("CLUSTER", "ADDSLOTS", ...slotsOf(index))));
     await introduce(members);
     await Promise.all(shards.map(({ primary, replica }) => replica.admin.call("CLUSTER", "REPLICATE", primary.id)));
-    await Promise.all(shards.map(({ primary, replica }) => untilInStep(primary, [replica])));
+    await Promise.all(shards.map(({ primary, replica }) => waitForReplicaSync(primary, [replica])));
     await Promise.all(members.map(({ admin }) => untilServing(admin)));
   } catch (error) {
     await stopAll(servers);
@@ -67,11 +67,11 @@ export async function startCluster(context: TopologyContext): Promise<RunningTop
       await Promise.all(servers.map(revive));
       for (const { primary, replica } of shards) {
         if (!(await isOwner(primary, replica))) {
-          await untilInStep(replica, [primary]);
+          await waitForReplicaSync(replica, [primary]);
           await promote(primary, members);
         }
         await primary.server?.flush();
-        await untilInStep(primary, [replica]);
+        await waitForReplicaSync(primary, [replica]);
       }
     },
     unplannedExit: firstUnplannedExit(servers),
@@ -93,7 +93,7 @@ async function startMembers(context: TopologyContext): Promise<Member[]> {
     );
   }
   const names = numbered("node", 2 * SHARDS);
-  const busPorts = atLeast(redis.version, "7.0.0") ? await Promise.all(names.map(() => freePort())) : [];
+  const busPorts = isVersionAtLeast(redis.version, "7.0.0") ? await Promise.all(names.map(() => freePort())) : [];
   const servers = await startTogether(
     names.map((name, index) =>
       startRedisServer({
@@ -160,7 +160,7 @@ async function viewOf({ admin }: Member): Promise<Map<string, boolean>> {
 const untilServing = (admin: Redis): Promise<void> =>
   until(
     "The cluster is down",
-    async () => field(String(await admin.call("CLUSTER", "INFO")), "cluster_state") === "ok",
+    async () => readInfoField(String(await admin.call("CLUSTER", "INFO")), "cluster_state") === "ok",
   );
 
 async function until(failure: string, holds: () => Promise<boolean>): Promise<void> {

@@ -2,7 +2,7 @@ import { Redis } from "ioredis";
 import { ioredisOptions } from "../../contracts/lock-adapter.ts";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { printableAddress, type RedisNodeAddress } from "../../core/redis-url.ts";
-import { adminClient, field } from "../admin-client.ts";
+import { adminClient, readInfoField } from "../admin-client.ts";
 import { isAccepted, OLDEST_VERSION } from "../find-system.ts";
 import { deleteOwnKeys } from "../leftover-keys.ts";
 import { watchServer } from "../monitor.ts";
@@ -134,7 +134,7 @@ async function inspect(address: RedisNodeAddress, timeoutMs: number): Promise<st
     });
     const reason = whyNot(info);
     if (reason) throw new Error(reason);
-    return field(info, "redis_version") ?? UNKNOWN_VERSION;
+    return readInfoField(info, "redis_version") ?? UNKNOWN_VERSION;
   } catch (error) {
     throw unusable(explained(messageOf(cause ?? error), address));
   } finally {
@@ -162,13 +162,14 @@ async function requireCommand(address: RedisNodeAddress, { by, words: [name, ...
 }
 
 function whyNot(info: string): string | undefined {
-  const version = field(info, "redis_version");
+  const version = readInfoField(info, "redis_version");
   if (version !== undefined && !isAccepted(version)) {
     return `it is version ${version}; ${OLDEST_VERSION} or later is needed`;
   }
-  if (field(info, "cluster_enabled") === "1") return "it is part of a Redis Cluster, which --redis does not support";
-  if (field(info, "role") === "slave") return "it is a replica; name its primary";
-  if (field(info, "loading") === "1") return "it is still loading its data; try again later";
+  if (readInfoField(info, "cluster_enabled") === "1")
+    return "it is part of a Redis Cluster, which --redis does not support";
+  if (readInfoField(info, "role") === "slave") return "it is a replica; name its primary";
+  if (readInfoField(info, "loading") === "1") return "it is still loading its data; try again later";
   return undefined;
 }
 

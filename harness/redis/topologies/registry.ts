@@ -1,5 +1,5 @@
 import type { TopologyName } from "../../contracts/fault.ts";
-import { arrangeReplication, untilInStep } from "../node-handle.ts";
+import { arrangeReplication, waitForReplicaSync } from "../node-handle.ts";
 import { startCluster } from "./cluster.ts";
 import { startSentinel } from "./sentinel.ts";
 import {
@@ -38,7 +38,7 @@ const startReplicated: StartTopology = async (context) => {
       await Promise.all(servers.map(revive));
       await arrangeReplication(primary, replicas);
       await server.flush();
-      await untilInStep(primary, replicas);
+      await waitForReplicaSync(primary, replicas);
     },
     unplannedExit: firstUnplannedExit(servers),
     stop: () => stopAll(servers),

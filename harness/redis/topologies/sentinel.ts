@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { numbered } from "../../contracts/fault.ts";
-import { pairs, roleOf } from "../admin-client.ts";
-import { arrangeReplication, type RedisNodeHandle, untilInStep } from "../node-handle.ts";
+import { pairsToObject, roleOf } from "../admin-client.ts";
+import { arrangeReplication, type RedisNodeHandle, waitForReplicaSync } from "../node-handle.ts";
 import { type RedisServer, startRedisServer } from "../server.ts";
 import {
   type Failover,
@@ -80,7 +80,7 @@ function running(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel
         await watchPrimary(sentinels, primary);
       }
       await primary.server?.flush();
-      await untilInStep(primary, replicas);
+      await waitForReplicaSync(primary, replicas);
       await untilAgreed(sentinels, nodes);
     },
     unplannedExit: firstUnplannedExit(all),
@@ -185,7 +185,7 @@ async function untilAgreed(sentinels: readonly Sentinel[], nodes: readonly Redis
 
 async function seesAll({ server: { admin }, primaryName }: Sentinel): Promise<boolean> {
   for (const kind of ["REPLICAS", "SENTINELS"]) {
-    const others = ((await admin.call("SENTINEL", kind, primaryName)) as string[][]).map(pairs);
+    const others = ((await admin.call("SENTINEL", kind, primaryName)) as string[][]).map(pairsToObject);
     if (others.some(({ flags = "" }) => /down|disconnected/.test(flags))) return false;
   }
   return true;
@@ -193,7 +193,7 @@ async function seesAll({ server: { admin }, primaryName }: Sentinel): Promise<bo
 
 async function viewOf({ server: { admin }, primaryName }: Sentinel): Promise<Record<string, string>> {
   try {
-    return pairs((await admin.call("SENTINEL", "MASTER", primaryName)) as string[]);
+    return pairsToObject((await admin.call("SENTINEL", "MASTER", primaryName)) as string[]);
   } catch {
     return {};
   }

@@ -2,8 +2,8 @@
 
 import type { Redis } from "ioredis";
 import pg from "pg";
-import { MAIN_DATABASE, OWN_DATABASE } from "../../postgres/address.ts";
-import { KEPT_PREFIX } from "../../postgres/logins.ts";
+import { ADMIN_DATABASE, MAIN_DATABASE } from "../../postgres/address.ts";
+import { TEMPLATE_COPY_PREFIX } from "../../postgres/logins.ts";
 import { IS_ROW_PAUSE_LOCK, isPausedAtRow } from "../../postgres/row-pause.ts";
 import type { Database } from "../../program/effect-lists.ts";
 import { type KeyCopies, type KeyCopy, listKeyCopies, restoreChangedKeys } from "../../redis/key-copies.ts";
@@ -30,8 +30,8 @@ export interface UnrestoredData {
 }
 
 /** Lists the user's databases. Those kept after the tests dropped them are skipped, except for OID $1, because they would slow down every data reset. */
-const LIST_DATABASES = `select oid, datname from pg_database where datallowconn and not datistemplate and datname <> '${OWN_DATABASE}'
-  and (datname !~ '^${KEPT_PREFIX}' or oid = $1)`;
+const LIST_DATABASES = `select oid, datname from pg_database where datallowconn and not datistemplate and datname <> '${ADMIN_DATABASE}'
+  and (datname !~ '^${TEMPLATE_COPY_PREFIX}' or oid = $1)`;
 
 const CANCEL_STUCK_STATEMENTS = `select pg_cancel_backend(pid) from pg_stat_activity waiter
   where wait_event_type = 'Lock' and state_change < now() - $1::interval and exists (select from pg_stat_activity holder
@@ -55,7 +55,7 @@ export class Databases {
     this.redis = redis;
     this.server = database && {
       address: database.address,
-      connection: openConnection({ ...database.address, database: OWN_DATABASE }),
+      connection: openConnection({ ...database.address, database: ADMIN_DATABASE }),
     };
   }
 
@@ -98,7 +98,7 @@ export class Databases {
   /** Saves a database that the user's tests are about to drop, so that requests can be replayed on it: renames it, and creates an empty one for them to drop. */
   async preserveBeforeDrop(oid: number, name: string): Promise<void> {
     const { address, connection } = this.server!;
-    const [database, keptName] = [this.databases.get(oid), `${KEPT_PREFIX}${oid}`];
+    const [database, keptName] = [this.databases.get(oid), `${TEMPLATE_COPY_PREFIX}${oid}`];
     if (!database) return;
     database.moveTo({ ...address, database: keptName });
     this.preserved.set(oid, database);

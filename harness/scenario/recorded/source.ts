@@ -22,6 +22,7 @@ import { ANY_KEY, analyzeDataAccess, writesUnignoredData } from "../search/acces
 import type { ScenarioOutline } from "../trial.ts";
 import { FailingUserTestFixer } from "./adaptations.ts";
 import { findFieldsWrittenByGets } from "./changes.ts";
+import { TestDatabaseSwitcher } from "./database-switcher.ts";
 import {
   describeAssumptions,
   explainNoUsableRequests,
@@ -39,7 +40,6 @@ import { addPrefix, findPathPrefix } from "./path-prefix.ts";
 import { Recorder, toRequestInit } from "./recorder.ts";
 import { RouteNames } from "./route-names.ts";
 import { scanSourceForUrlPaths, type UrlPathsInSource } from "./source-paths.ts";
-import { TestDatabaseSwitcher } from "./tests-database.ts";
 
 /** Joins two request names into the name of the scenario in which they race. */
 const REQUEST_PAIR_NAME_SEPARATOR = " + ";

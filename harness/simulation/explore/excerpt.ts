@@ -13,23 +13,23 @@ import { TEST } from "../scene/traffic.ts";
 import { chooseRaceEntries } from "./race-excerpt.ts";
 
 /** The maximum number of timeline entries in an excerpt. */
-const MOST_ROWS = 16;
+const MAX_ROWS = 16;
 /** How many of a process's timeline entries after the start or end of a fault count as its reaction to that fault. */
 const REACTION_ROWS = 4;
 /** How many commands before a write are assumed to have supplied the written value. */
 const SOURCE_ROWS = 2;
 /** A command counts as idle polling once it has returned an empty reply this many times. */
-const LEAST_POLLS = 3;
+const MIN_POLLS = 3;
 /** The maximum number of similar faults, and of similar log lines, that an excerpt shows per process. */
-const MOST_ALIKE = { faults: 3, lines: 2 };
-const COMPLAINT = /error|fail|cannot|refused/i;
+const MAX_ALIKE = { faults: 3, lines: 2 };
+const ERROR_LINE_PATTERN = /error|fail|cannot|refused/i;
 
 /**
  * Commands that may write but have no `write` flag in Redis: scripts, HTTP methods and SQL verbs. A timeline shortens SQL to `INSERT
  * orders`, which `isSqlWrite` does not recognize.
  */
 const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|insert|merge|commit|rollback)$/;
-const NOTHING = /^(nil|0|\[[0 ]*\]|\[0 0( \d+)+…?\]|no rows|\w+ 0|PONG)?$/;
+const EMPTY_REPLY = /^(nil|0|\[[0 ]*\]|\[0 0( \d+)+…?\]|no rows|\w+ 0|PONG)?$/;
 
 export function isWrite({ kind, text }: Pick<RecordedTimelineEntry, "kind" | "text">): boolean {
   const [name = "", subcommand] = text.toLowerCase().split(" ", 2);
@@ -37,7 +37,8 @@ export function isWrite({ kind, text }: Pick<RecordedTimelineEntry, "kind" | "te
 }
 
 const isFault = ({ kind, fault }: RecordedTimelineEntry): boolean => kind === "fault" || fault !== undefined;
-export const isOfLibrary = ({ place = "" }: RecordedTimelineEntry): boolean => findPackageOfFile(place) !== undefined;
+export const isLibraryEntry = ({ place = "" }: RecordedTimelineEntry): boolean =>
+  findPackageOfFile(place) !== undefined;
 
 const WEIGHT: Record<RecordedTimelineEntry["kind"], number> = {
   violation: 100,
@@ -78,7 +79,7 @@ function findSubjects(entries: readonly RecordedTimelineEntry[]): Set<string> {
   const ofViolation = new Set(judged.flatMap(({ touches = [] }) => touches));
   const subjects = new Set([...ofViolation, ...entries.filter(isFault).flatMap(({ touches = [] }) => touches)]);
   const recent = new Map<string, RecordedTimelineEntry[]>();
-  for (const entry of ofProcesses.filter((one) => !isOfLibrary(one))) {
+  for (const entry of ofProcesses.filter((one) => !isLibraryEntry(one))) {
     const before = recent.get(entry.process) ?? [];
     // A wrong value may have been computed from another key, so also include the keys that were read just before the write.
     if (isWrite(entry) && entry.touches?.some((key) => ofViolation.has(key)))
@@ -97,15 +98,15 @@ function countBy(entries: readonly RecordedTimelineEntry[], name: (entry: Record
 /** Finds the timeline entries of idle polling: commands with empty replies, a library's blocking reads, and their delayed replies. */
 function findIdlePolls(entries: readonly RecordedTimelineEntry[]): Set<RecordedTimelineEntry> {
   const waitsOfLibraries = new Set(
-    entries.filter((one) => isOfLibrary(one) && BLOCKING_REDIS_COMMAND.test(one.text)).map(({ text }) => text),
+    entries.filter((one) => isLibraryEntry(one) && BLOCKING_REDIS_COMMAND.test(one.text)).map(({ text }) => text),
   );
   const empty = entries.filter(({ kind, text, reply }) =>
-    reply === undefined ? kind === "command" && BLOCKING_REDIS_COMMAND.test(text) : NOTHING.test(reply),
+    reply === undefined ? kind === "command" && BLOCKING_REDIS_COMMAND.test(text) : EMPTY_REPLY.test(reply),
   );
   // Strip timestamps, so that polls that differ only in the current time count as the same command.
   const countAlike = countBy(empty, ({ text }) => text.replace(/\d{10,}/g, ""));
   return new Set([
-    ...empty.filter((entry) => countAlike(entry) >= LEAST_POLLS || isOfLibrary(entry)),
+    ...empty.filter((entry) => countAlike(entry) >= MIN_POLLS || isLibraryEntry(entry)),
     ...entries.filter(({ text }) => waitsOfLibraries.has(text)),
   ]);
 }
@@ -131,7 +132,7 @@ const NEW_LINE = 10;
  * Classifies timeline entries as naming the failed job (`own`) or another job (`other`). A numeric job id is ambiguous, so it matches
  * only within a key, a path or a name, or as the last word.
  */
-function sortByJob(
+function classifyByJob(
   entries: readonly RecordedTimelineEntry[],
   jobs: Violation["jobs"],
 ): Map<RecordedTimelineEntry, "own" | "other"> {
@@ -150,7 +151,7 @@ function sortByJob(
     ];
     // BullMQ replies with the ids of added and stalled jobs, and names a finished job only among its script's keys.
     if (/^EVAL "(Adds|Move stalled)/.test(entry.text)) texts.push((entry.reply ?? "").replace(/\w+/g, ":$&"));
-    if (isOfLibrary(entry)) texts.push(...(entry.touches ?? []));
+    if (isLibraryEntry(entry)) texts.push(...(entry.touches ?? []));
     if (texts.some((text) => own!.test(text))) sorted.set(entry, "own");
     else if (texts.some((text) => other!.test(text))) sorted.set(entry, "other");
   }
@@ -178,7 +179,7 @@ export function excerptOf(
 }
 
 function chooseEntries(entries: readonly RecordedTimelineEntry[], jobs: Violation["jobs"]): Set<RecordedTimelineEntry> {
-  const ofJob = sortByJob(entries, jobs);
+  const ofJob = classifyByJob(entries, jobs);
   const countAlike = countBy(entries, ({ kind, text, reply = "" }) =>
     replaceIdsWithWildcards(`${kind}:${text}:${reply}`.replaceAll(" ", ":")),
   );
@@ -190,11 +191,11 @@ function chooseEntries(entries: readonly RecordedTimelineEntry[], jobs: Violatio
   const setUpRows = entries.findIndex(({ process }) => process !== TEST);
   const firstFault = entries.findIndex(isFault);
   const isComplaint = (entry: RecordedTimelineEntry) =>
-    entry.kind === "output" && COMPLAINT.test(entry.text) && !ofJob.has(entry);
+    entry.kind === "output" && ERROR_LINE_PATTERN.test(entry.text) && !ofJob.has(entry);
   const reactingPolls = entries.filter((entry) => idle.has(entry) && decisive.has(entry));
   const surplus = new Set([
-    ...findSurplus(entries.filter(isFault), MOST_ALIKE.faults),
-    ...findSurplus(entries.filter(isComplaint), MOST_ALIKE.lines),
+    ...findSurplus(entries.filter(isFault), MAX_ALIKE.faults),
+    ...findSurplus(entries.filter(isComplaint), MAX_ALIKE.lines),
     ...findSurplus(reactingPolls, 1),
   ]);
   const usualLines = new Set(
@@ -207,9 +208,9 @@ function chooseEntries(entries: readonly RecordedTimelineEntry[], jobs: Violatio
     if (surplus.has(entry) || isForeignFrame(entry)) return undefined;
     if (isFault(entry) || entry.isSentAgain) return WEIGHT.fault;
     if (ofJob.get(entry) === "other") return undefined;
-    const isBookkeeping = ofJob.size > 0 && !ofJob.has(entry) && isOfLibrary(entry) && /^EVAL "/.test(entry.text);
+    const isBookkeeping = ofJob.size > 0 && !ofJob.has(entry) && isLibraryEntry(entry) && /^EVAL "/.test(entry.text);
     if (isBookkeeping && !struck.has(entry.text)) return undefined;
-    const isOnSubject = entry.touches?.some((key) => subjects.has(key)) && !isOfLibrary(entry);
+    const isOnSubject = entry.touches?.some((key) => subjects.has(key)) && !isLibraryEntry(entry);
     // BullMQ finishes a job and asks for the next one in one script, whose reply then looks like that of an idle poll.
     const isFinish = ofJob.get(entry) === "own" && entry.text.startsWith('EVAL "Move job from active');
     if (idle.has(entry) && !isFinish && !(isOnSubject && decisive.has(entry))) return undefined;
@@ -227,7 +228,7 @@ function chooseEntries(entries: readonly RecordedTimelineEntry[], jobs: Violatio
       (struck.has(entry.text) ? 3 * rarity : 0) +
       (decisive.has(entry) ? 4 : 0) +
       4 / (1 + distance) -
-      (isOfLibrary(entry) ? 2 : 0)
+      (isLibraryEntry(entry) ? 2 : 0)
     );
   };
   const shown = entries
@@ -236,7 +237,7 @@ function chooseEntries(entries: readonly RecordedTimelineEntry[], jobs: Violatio
       return points === undefined ? [] : { index, points };
     })
     .sort((a, b) => b.points - a.points || b.index - a.index)
-    .slice(0, MOST_ROWS)
+    .slice(0, MAX_ROWS)
     .map(({ index }) => entries[index]!);
   return new Set(shown);
 }

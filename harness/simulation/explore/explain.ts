@@ -8,7 +8,7 @@ import { mergeRelatedTimelineEntries } from "../../traffic/join-entries.ts";
 import { annotateCallSite, formatCallSite, quoteSource } from "../../traffic/places/quote-source.ts";
 import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { excerptOf } from "./excerpt.ts";
-import { findOvertakers } from "./meanwhile.ts";
+import { findRacingCommands } from "./racing-commands.ts";
 
 /** Converts a recorded timeline to the entries that reports store and display. */
 export const listEntries = ({ entries }: RecordedTimeline, cwd: string): TimelineEntry[] =>
@@ -28,7 +28,7 @@ export function explainViolation(
   // Scenario findings (those with `subjects`) already show the competing request's commands, so they need no `overtakers`.
   const faults = timeline.faults.map((struck) => ({
     ...struck,
-    overtakers: subjects ? [] : findOvertakers(struck, timeline.entries),
+    overtakers: subjects ? [] : findRacingCommands(struck, timeline.entries),
   }));
   const mentions = [
     ...faults.flatMap(({ fault, overtakers, ...where }) => [

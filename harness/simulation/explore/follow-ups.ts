@@ -16,13 +16,13 @@ import { selectForShard } from "../../search/split.ts";
 import { type FaultSchedule, faultAppliesTo, type SeenCommand } from "../../search/strategy.ts";
 
 /** How often a fault is repeated to exhaust a leaking connection pool. Pools default to 10 connections, and seldom exceed 20. */
-export const MOST_TIMES = 25;
+export const MAX_FAULT_REPEATS = 25;
 /** Many different faults can cause the same leak. At most this many of them are tested with repeated injection. */
-const REPEATS_OF_A_RESIDUE = 2;
+const MAX_REPEATED_FAULTS_PER_LEAK = 2;
 /** Schedules under an alternative load are expensive, so faults target at most this many kinds of command there. */
-const MOST_KINDS = 12;
+const MAX_KINDS = 12;
 /** The faults that abort a command, its connection or its process, rather than delay it. */
-const BREAKING: readonly CommandFaultName[] = [
+const ABORTING_FAULTS: readonly CommandFaultName[] = [
   "worker-kill",
   "reset",
   "redis-kill",
@@ -31,7 +31,7 @@ const BREAKING: readonly CommandFaultName[] = [
 ];
 
 /** A resource that a schedule leaked, and that the fault-free run did not. */
-export interface Residue {
+export interface LeakedResource {
   subject: string;
   /** The first schedule that caused the leak, or a later one with fewer faults. */
   schedule: FaultSchedule;
@@ -43,7 +43,7 @@ export class FollowUps {
   private readonly urgent: FaultSchedule[] = [];
   /** Follow-up schedules that wait until the search strategy has finished its first pass. */
   private readonly later: FaultSchedule[] = [];
-  private readonly found = new Map<string, Residue & { repeats: number }>();
+  private readonly found = new Map<string, LeakedResource & { repeats: number }>();
   private readonly plain: ScheduleRunResult;
   private readonly variants: readonly FaultVariant[];
   private readonly shard: Shard;
@@ -75,11 +75,11 @@ export class FollowUps {
     // A pool client that is never released after a connection error is invisible to the server. So always repeat `postgres-close`, to
     // see whether the pool runs dry.
     const closes = this.aim(plain.commands, ({ name }) => name === "postgres-close", 0);
-    const repeated = closes.map((fault) => ({ seed, faults: [{ ...fault, times: MOST_TIMES }] }));
+    const repeated = closes.map((fault) => ({ seed, faults: [{ ...fault, times: MAX_FAULT_REPEATS }] }));
     this.add(this.later, selectForShard(shard, repeated));
   }
 
-  get residues(): Residue[] {
+  get residues(): LeakedResource[] {
     return [...this.found.values()];
   }
 
@@ -106,7 +106,7 @@ export class FollowUps {
     const usual = new Set(this.plain.commands.map(({ kind }) => kind));
     const unusual = commands.filter(({ kind }) => !usual.has(kind));
     const faults = {
-      "new kinds": () => this.aim(unusual, ({ name }) => BREAKING.includes(name), 0),
+      "new kinds": () => this.aim(unusual, ({ name }) => ABORTING_FAULTS.includes(name), 0),
       statements: () => this.aim(commands, ({ name }) => name === "postgres-cancel", 0.5),
       steps: () => this.holdSteps(commands, events),
     }[aimsAt]();
@@ -133,7 +133,7 @@ export class FollowUps {
       ...groupBy(this.variants.filter(isWanted), ({ name, isBefore }) => `${name} ${isBefore}`).values(),
     ];
     const fitting = commands.filter((command) => variants.some(([variant]) => faultAppliesTo(variant!, command)));
-    const kinds = [...groupBy(fitting, ({ kind }) => kind).values()].slice(0, MOST_KINDS);
+    const kinds = [...groupBy(fitting, ({ kind }) => kind).values()].slice(0, MAX_KINDS);
     return kinds.flatMap((same) => {
       const command = same[Math.floor(share * same.length)]!;
       return variants.flatMap(([variant]) =>
@@ -145,10 +145,10 @@ export class FollowUps {
   private noteResidue(subject: string, schedule: FaultSchedule): void {
     const known = this.found.get(subject) ?? { subject, schedule, repeats: 0 };
     this.found.set(subject, known);
-    if (weigh(schedule) < weigh(known.schedule)) known.schedule = schedule;
-    if (weigh(schedule) !== 1 || known.repeats >= REPEATS_OF_A_RESIDUE) return;
+    if (countInjections(schedule) < countInjections(known.schedule)) known.schedule = schedule;
+    if (countInjections(schedule) !== 1 || known.repeats >= MAX_REPEATED_FAULTS_PER_LEAK) return;
     known.repeats += 1;
-    this.add(this.urgent, [{ ...schedule, faults: [{ ...schedule.faults[0]!, times: MOST_TIMES }] }]);
+    this.add(this.urgent, [{ ...schedule, faults: [{ ...schedule.faults[0]!, times: MAX_FAULT_REPEATS }] }]);
   }
 
   private add(queue: FaultSchedule[], schedules: Iterable<FaultSchedule>): void {
@@ -164,5 +164,5 @@ export class FollowUps {
  * Counts a schedule's fault injections, including repetitions. Delays that only make room for a normal event (`meanwhile`) do not
  * count.
  */
-export const weigh = ({ faults }: FaultSchedule): number =>
+export const countInjections = ({ faults }: FaultSchedule): number =>
   faults.reduce((sum, { times = 1, meanwhile }) => sum + (meanwhile ? 0 : times), 0);

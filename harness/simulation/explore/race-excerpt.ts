@@ -6,7 +6,7 @@ import { BLOCKING_REDIS_COMMAND } from "../../traffic/join-entries.ts";
 import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 
-const MOST_ROWS = 14;
+const MAX_ROWS = 14;
 const ENDS_TRANSACTION = /^(COMMIT|ROLLBACK|EXEC)\b/;
 const TAKES_LOCK = /advisory_|^LOCK | FOR UPDATE/i;
 const ERROR_OF_POSTGRES = /^\d[\dA-Z]{4} /;
@@ -61,5 +61,5 @@ export function chooseRaceEntries(
     .sort((a, b) => a.rank - b.rank || a.turn - b.turn);
   const chosen =
     ranked.length > 0 ? ranked.map(({ entry }) => entry) : entries.filter(({ kind }) => kind === "command");
-  return new Set(chosen.slice(0, MOST_ROWS));
+  return new Set(chosen.slice(0, MAX_ROWS));
 }

@@ -4,11 +4,11 @@ import { registerObservedSecrets } from "../../core/seen-secrets.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { RealRunner } from "../real/entry.ts";
-import type { RealOrder } from "../real/stage.ts";
+import type { RealScheduleRequest } from "../real/stage.ts";
 
 /** Runs a schedule on real processes and a real Redis. */
 export async function runOnRealStage(
-  order: RealOrder,
+  order: RealScheduleRequest,
   { supervisor, signal }: ProcessOwner,
 ): Promise<ScheduleRunResult> {
   signal.throwIfAborted();

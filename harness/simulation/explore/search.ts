@@ -43,7 +43,7 @@ import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import { makeBudget } from "./budget.ts";
-import { FollowUps, weigh } from "./follow-ups.ts";
+import { countInjections, FollowUps } from "./follow-ups.ts";
 import { asShard } from "./shard.ts";
 import { type SimulationProcess, startSimulationProcess } from "./virtual-process.ts";
 
@@ -73,9 +73,9 @@ const LONGEST_SCHEDULE_MS = 120_000;
 /** Extra processes start only after this delay, because a shorter search would end before they are ready. */
 const MORE_CORES_AFTER_MS = 300;
 /** The minimum CPU time limit for one schedule, however short `--time` is. */
-const LEAST_FOR_A_SCHEDULE_MS = 1_000;
+const MIN_SCHEDULE_CPU_MS = 1_000;
 /** The maximum number of warnings about leaked resources. Each needs an extra run to find its source lines. */
-const MOST_RESIDUES = 3;
+const MAX_LEAK_WARNINGS = 3;
 const DETERMINISTIC = "the same schedule gives the same run";
 
 /** Searches for a schedule that violates a property of a simulation, shrinks it, and runs it again in a fresh process. */
@@ -144,14 +144,15 @@ class Search {
       plain = await this.runIn(this.first, faultFree, { keeps: "commands" });
     }
     this.budget = makeBudget(plain);
-    if (plain.scenarios && !plain.violation && plain.gap === undefined) return await this.handOver(faultFree, plain);
+    if (plain.scenarios && !plain.violation && plain.gap === undefined)
+      return await this.delegateToScenarioSearch(faultFree, plain);
     tally.add(plain);
     await this.known.lookBehind({ schedule: faultFree, run: plain }, 1);
     if (plain.violation) await this.reportAll(faultFree, plain, false);
     // Skip the fault search if the fault-free run already has a violation.
     const isSearched = !plain.violation;
     if (isSearched) await this.search(plain);
-    const [confirmed, ...further] = this.findings.sort(compareGravity);
+    const [confirmed, ...further] = this.findings.sort(compareSeverity);
     const hasGoneOn = this.options.goesOn === true && isSearched;
     if (!this.hasFound && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(faultFree, plain);
     tally.noteKnown(this.known.passedOver);
@@ -183,7 +184,7 @@ class Search {
   /** One schedule may not take longer than the whole search. */
   private get mostCpuMs(): number | undefined {
     const { timeMs, isTimeGiven } = this.options;
-    return isTimeGiven ? Math.max(LEAST_FOR_A_SCHEDULE_MS, timeMs) : this.budget && LONGEST_SCHEDULE_MS;
+    return isTimeGiven ? Math.max(MIN_SCHEDULE_CPU_MS, timeMs) : this.budget && LONGEST_SCHEDULE_MS;
   }
 
   private runIn(process: SimulationProcess, schedule: FaultSchedule, order?: Omit<ScheduleRunRequest, "schedule">) {
@@ -237,7 +238,7 @@ class Search {
           ? (followUps.next(strategy.isFirstPassDrawn) ?? strategy.next())
           : undefined,
       consume: async (schedule, ran) => {
-        const run = await this.bringUpToDate(schedule, ran);
+        const run = await this.rerunIfOutdated(schedule, ran);
         tally.add(run);
         cpuMs += run.cpuMs;
         if (cpuMs >= MORE_CORES_AFTER_MS) addCores();
@@ -276,7 +277,7 @@ class Search {
   }
 
   /** Delegates to the scenario search, and then checks that the simulation is deterministic. */
-  private async handOver(faultFree: FaultSchedule, plain: VirtualRun): Promise<FaultSearchResult> {
+  private async delegateToScenarioSearch(faultFree: FaultSchedule, plain: VirtualRun): Promise<FaultSearchResult> {
     const { first, start, budget, isFresh, mostCpuMs, tally, options } = this;
     const { faults = plain.options?.faults, schedules = plain.options?.schedules } = options;
     const { hasUnconfirmed, conclude } = await options.searchScenarios!(
@@ -294,7 +295,7 @@ class Search {
     const warnings: string[] = [];
     const told = new Set<string>();
     for (const { subject, schedule } of this.followUps?.residues ?? []) {
-      if (warnings.length >= MOST_RESIDUES || told.has(subject)) continue;
+      if (warnings.length >= MAX_LEAK_WARNINGS || told.has(subject)) continue;
       if (this.findings.some(({ residue }) => residue?.[subject])) continue;
       const { residue, timeline } = await this.recorded(schedule, this.first, { findsPlaces: true });
       if (!residue?.[subject]) continue;
@@ -313,7 +314,7 @@ class Search {
    * Reruns a schedule if its violation was reported while it was running in parallel. Otherwise the result would depend on the number
    * of cores.
    */
-  private async bringUpToDate(schedule: FaultSchedule, run: VirtualRun): Promise<VirtualRun> {
+  private async rerunIfOutdated(schedule: FaultSchedule, run: VirtualRun): Promise<VirtualRun> {
     const isOutdated = this.options.goesOn && this.known.isOutdated(run);
     return isOutdated ? await this.runIn(this.first, schedule, findOrder(schedule)) : run;
   }
@@ -326,7 +327,7 @@ class Search {
     const confirmed = await this.confirm(found);
     if (confirmed) this.findings.push(confirmed);
     // Do not announce a failure of the first, fault-free run yet. It must first be confirmed on real processes.
-    if (confirmed && this.tally.schedules > 1) this.options.onConfirmed?.(this.findings.toSorted(compareGravity));
+    if (confirmed && this.tally.schedules > 1) this.options.onConfirmed?.(this.findings.toSorted(compareSeverity));
     // Always stop at a busy loop or a run that never ends, because further schedules with that bug would be very slow.
     if (!confirmed || !this.options.goesOn || [NO_BUSY_LOOP, RUNS_TO_END_PROPERTY].includes(found.violation.property)) {
       if (confirmed && this.options.goesOn) this.leftOut.push(`the schedules after number ${this.tally.schedules}`);
@@ -527,10 +528,10 @@ const findOrder = ({ trial, faults }: FaultSchedule): Pick<ScheduleRunRequest, "
  * Orders violations for the report: those that need no fault first, then by severity, then by the fewest faults, as the likeliest to
  * happen.
  */
-const compareGravity = (one: ConfirmedViolation, other: ConfirmedViolation): number =>
-  Math.sign(weigh(one.schedule)) - Math.sign(weigh(other.schedule)) ||
+const compareSeverity = (one: ConfirmedViolation, other: ConfirmedViolation): number =>
+  Math.sign(countInjections(one.schedule)) - Math.sign(countInjections(other.schedule)) ||
   (one.violation.rank ?? 0) - (other.violation.rank ?? 0) ||
-  weigh(one.schedule) - weigh(other.schedule);
+  countInjections(one.schedule) - countInjections(other.schedule);
 
 /** Lists the faults to inject by default. Drops `wanted` faults for servers that the program never uses, unless that would leave none. */
 function listDefaultFaults(

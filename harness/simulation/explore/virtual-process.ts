@@ -26,9 +26,9 @@ export interface SimulationProcess {
  * An event is suspected of never ending once it uses this much CPU time, plus twice the longest run so far. That only triggers a rerun
  * that counts steps, and decides no verdict.
  */
-const SUSPICIOUS_MS = 1_500;
+const STALL_THRESHOLD_MS = 1_500;
 /** The stall threshold for a process's first run, which may load all packages within one event. */
-const SUSPICIOUS_AT_FIRST_MS = 10_000;
+const FIRST_RUN_STALL_THRESHOLD_MS = 10_000;
 /** The watchdog's limit while a stalled event is rerun with step counting. The step limit ends the event much sooner. */
 const EXAMINED_MS = 120_000;
 
@@ -52,7 +52,7 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
         return await child.call("examine", simulation, order);
       } catch (error) {
         const lastWords =
-          error instanceof HarnessError || owner.signal.aborted ? undefined : await readLastWords(child);
+          error instanceof HarnessError || owner.signal.aborted ? undefined : await readExitReport(child);
         if (!lastWords) throw error;
         stalling.add(simulation);
         replace();
@@ -64,11 +64,11 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
     // When replaying a known busy loop, count steps immediately instead of waiting for the watchdog to fire.
     isExamining ||= order.isSuspect === true;
     if (isExamining) return await inTurn.examine(order);
-    if (longestMs === 0) child.allowSilence(SUSPICIOUS_AT_FIRST_MS);
+    if (longestMs === 0) child.allowSilence(FIRST_RUN_STALL_THRESHOLD_MS);
     try {
       const outcome = await child.call("run", simulation, order);
       longestMs = Math.max(longestMs, outcome.cpuMs);
-      if (!isExamining) child.allowSilence(Math.min(SUSPICIOUS_AT_FIRST_MS, SUSPICIOUS_MS + 2 * longestMs));
+      if (!isExamining) child.allowSilence(Math.min(FIRST_RUN_STALL_THRESHOLD_MS, STALL_THRESHOLD_MS + 2 * longestMs));
       return outcome;
     } catch (error) {
       if (!(isSpinning(error) || isOutOfMemory(error)) || isEnded) throw error;
@@ -109,7 +109,7 @@ function learnSecretsOfRun(run: VirtualRun): VirtualRun {
 /** A loop may fill the heap before it is noticed. V8 then aborts. */
 const isOutOfMemory = (error: unknown): boolean => error instanceof Error && error.message.endsWith("ended (SIGABRT)");
 
-async function readLastWords(child: WatchedProcess<typeof virtualRunner>): Promise<VirtualRun | undefined> {
+async function readExitReport(child: WatchedProcess<typeof virtualRunner>): Promise<VirtualRun | undefined> {
   child.end();
   const bytes = await child.lastWords;
   return bytes.length > 0 ? (deserialize(bytes) as VirtualRun) : undefined;

@@ -4,7 +4,7 @@ import { Opaque } from "../time/opaque.ts";
 import type { VirtualProcess, VirtualTime } from "../time/virtual-time.ts";
 
 /** One end of a connection. The other end calls these functions. */
-export interface Side extends ByteConnection {
+export interface VirtualEndpoint extends ByteConnection {
   readonly process: VirtualProcess;
   /** The ephemeral port, on the client side only. Together with the process's address, it identifies the connection. */
   readonly localPort?: number | undefined;
@@ -14,7 +14,7 @@ export interface Side extends ByteConnection {
 export interface Listener {
   readonly process: VirtualProcess;
   /** Accepts a connection, and returns the server's end. */
-  accept(client: Side): Side;
+  accept(client: VirtualEndpoint): VirtualEndpoint;
 }
 
 /** The network of a simulation. Each packet has a random delay. Packets in one direction keep their order. */
@@ -56,7 +56,7 @@ export class VirtualNetwork extends Opaque {
    * Delivers a packet by calling `arrive` in the process `to` after a random delay. Packets in one direction of a connection stay in
    * order.
    */
-  send(way: Way, to: VirtualProcess, arrive: () => void): void {
+  send(way: PacketOrder, to: VirtualProcess, arrive: () => void): void {
     const tookNs = MIN_DELAY_NS + Math.floor(this.random() * VARIED_DELAY_NS);
     way.lastNs = Math.max(way.lastNs, this.time.nowNs + tookNs);
     this.time.at(way.lastNs, arrive, to);
@@ -85,7 +85,7 @@ export class VirtualNetwork extends Opaque {
 }
 
 /** One direction of a connection. It stores the last packet's arrival time, so that later packets cannot overtake it. */
-export interface Way {
+export interface PacketOrder {
   lastNs: number;
 }
 

@@ -3,7 +3,7 @@ import { getOrCompute } from "../../core/remembered.ts";
 import { currentSimulation } from "../time/current-simulation.ts";
 import type { VirtualProcess } from "../time/virtual-time.ts";
 import { Handle } from "./handle.ts";
-import type { Listener, Side, VirtualNetwork } from "./network.ts";
+import type { Listener, VirtualEndpoint, VirtualNetwork } from "./network.ts";
 import { findErrno, SocketHandle, toAddressInfo } from "./sockets.ts";
 
 const EVERY_ADDRESS = /^(0\.0\.0\.0|::)$/;
@@ -55,7 +55,7 @@ export class ServerHandle extends Handle implements Listener {
     return port === this.port && overlaps;
   }
 
-  accept(client: Side): Side {
+  accept(client: VirtualEndpoint): VirtualEndpoint {
     const { time } = this.process;
     const join = () => new SocketHandle().join(client, this.port);
     const handle = time.as(this.process, () => this.context.runInAsyncScope(join));

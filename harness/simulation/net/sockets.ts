@@ -4,7 +4,7 @@ import { getSystemErrorMap } from "node:util";
 import { currentSimulation } from "../time/current-simulation.ts";
 import type { VirtualProcess } from "../time/virtual-time.ts";
 import { Handle } from "./handle.ts";
-import type { Side, VirtualNetwork, Way } from "./network.ts";
+import type { PacketOrder, VirtualEndpoint, VirtualNetwork } from "./network.ts";
 
 // A socket of a simulation is Node's own `net.Socket`. Only its handle, which is native in Node, is ours. See `replace-net.ts`.
 
@@ -61,10 +61,10 @@ export function findHandle(socket: object): SocketHandle | undefined {
 }
 
 /**
- * One end of a simulated connection, which replaces a `net.Socket`'s native handle. The peer calls the `Side` methods, and Node calls
+ * One end of a simulated connection, which replaces a `net.Socket`'s native handle. The peer calls the `VirtualEndpoint` methods, and Node calls
  * the native handle's methods, such as `connect` and `shutdown`.
  */
-export class SocketHandle extends Handle implements Side {
+export class SocketHandle extends Handle implements VirtualEndpoint {
   readonly process: VirtualProcess;
   localPort: number | undefined;
   bytesRead = 0;
@@ -78,7 +78,7 @@ export class SocketHandle extends Handle implements Side {
   /** Whether this socket's timeouts are set by Node itself, rather than by the code under test. */
   isTimeoutOfNode = false;
   private readonly network: VirtualNetwork;
-  private readonly way: Way = { lastNs: 0 };
+  private readonly way: PacketOrder = { lastNs: 0 };
   /** Packets that arrived while the socket was paused. Null marks the end of the stream. */
   private readonly unread: (Buffer | null)[] = [];
   private readonly waitingForRead: (() => void)[] = [];
@@ -87,7 +87,7 @@ export class SocketHandle extends Handle implements Side {
   private localAddress: string;
   private remote: AddressInfo | undefined;
   private request: ConnectRequest | undefined;
-  private peer: Side | undefined;
+  private peer: VirtualEndpoint | undefined;
   /** The written bytes that the peer may not have read yet, for backpressure. `bytesArrived` counts those that have reached the peer. */
   private bytesUnderWay = 0;
   private bytesArrived = 0;
@@ -122,7 +122,7 @@ export class SocketHandle extends Handle implements Side {
   }
 
   /** Makes this the server's end of an accepted connection. */
-  join(peer: Side, localPort: number): this {
+  join(peer: VirtualEndpoint, localPort: number): this {
     this.peer = peer;
     this.localPort = localPort;
     this.remote = toAddressInfo(peer.process.address, peer.localPort ?? ++this.network.lastUnnamedPort);
@@ -254,7 +254,7 @@ export class SocketHandle extends Handle implements Side {
     };
   }
 
-  private send(arrive: (peer: Side) => void): void {
+  private send(arrive: (peer: VirtualEndpoint) => void): void {
     const { peer, process } = this;
     if (!peer) return;
     // A stopped process sends nothing until it is resumed.

@@ -10,7 +10,7 @@ import { findAddress } from "../net/names.ts";
 import { confinement } from "./confinement.ts";
 import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "./native-work.ts";
 import { makeKeyPair, makeSecretKey, makeWebKey } from "./seeded-keys.ts";
-import { digest, padsAtRandom, sign, signsAlike, verify } from "./web-crypto.ts";
+import { digest, isDeterministicSignature, sign, usesRandomPadding, verify } from "./web-crypto.ts";
 
 type Call = (...args: unknown[]) => unknown;
 
@@ -22,7 +22,7 @@ export function closeEscapes(options?: EscapeOptions): void {
   usualAdvice = options?.advice ?? usualAdvice;
   for (const [path, pattern] of Object.entries(REFUSED)) refuse(path, pattern, options?.allowed);
   refuseWaits();
-  useSynchronousTwins();
+  useSynchronousVariants();
   useSynchronousFilePromises();
   useSynchronousZlibStreams();
   useSynchronousWebAssembly();
@@ -142,8 +142,8 @@ function callBack(args: unknown[], work: (given: unknown[]) => unknown[]): void 
   new Promise<unknown[]>((resolve) => resolve(work(args.slice(0, -1)))).then((values) => done(null, ...values), done);
 }
 
-const twinOf = (owner: object, name: string) => Reflect.get(owner, `${name}Sync`) as Call;
-const hasTwin = (owner: object, name: string) => twinOf(owner, name) !== undefined;
+const syncVariantOf = (owner: object, name: string) => Reflect.get(owner, `${name}Sync`) as Call;
+const hasSyncVariant = (owner: object, name: string) => syncVariantOf(owner, name) !== undefined;
 
 /** The `fs` functions that yield a byte count and a buffer, mapped to the property names that `FileHandle` uses for those two results. */
 const TRANSFERS: Readonly<Record<string, readonly [string, string]>> = {
@@ -154,7 +154,7 @@ const TRANSFERS: Readonly<Record<string, readonly [string, string]>> = {
 };
 
 function transfer(name: string, [fd, data, ...rest]: unknown[]): unknown[] {
-  if (name !== "read" || ArrayBuffer.isView(data)) return [twinOf(fs, name)(fd, data, ...rest), data];
+  if (name !== "read" || ArrayBuffer.isView(data)) return [syncVariantOf(fs, name)(fd, data, ...rest), data];
   // `fs.read` accepts its buffer in an options object, or allocates one. `fs.readSync` needs it as an argument.
   const options = { buffer: Buffer.alloc(16_384), ...(data as object) };
   return transfer(name, [fd, options.buffer, options]);
@@ -164,7 +164,7 @@ function transfer(name: string, [fd, data, ...rest]: unknown[]): unknown[] {
  * Replaces asynchronous functions by their synchronous forms, such as `fs.stat` by `fs.statSync`. File streams use them, too.
  * The synchronous form is looked up at each call, because a stage may replace it later.
  */
-export function useSynchronousTwins(appliesToCaller = (): boolean => true): void {
+export function useSynchronousVariants(appliesToCaller = (): boolean => true): void {
   const use = (owner: object, name: string, twin: Call) => {
     const work = (given: unknown[]) => (name in TRANSFERS ? transfer(name, given) : [twin(...given)]);
     replace(owner, name, (args, real) =>
@@ -174,8 +174,8 @@ export function useSynchronousTwins(appliesToCaller = (): boolean => true): void
   for (const [path, owner] of Object.entries({ fs, zlib, crypto })) {
     for (const name of Object.keys(owner)) {
       // The callback of `exists` has no parameter for an error. Node answers it with `fs.access`.
-      if (hasTwin(owner, name) && name !== "exists" && !isRefused(path, name))
-        use(owner, name, (...args) => twinOf(owner, name)(...args));
+      if (hasSyncVariant(owner, name) && name !== "exists" && !isRefused(path, name))
+        use(owner, name, (...args) => syncVariantOf(owner, name)(...args));
     }
   }
   use(fs.realpath, "native", (...args) => (fs.realpathSync.native as Call)(...args));
@@ -184,7 +184,7 @@ export function useSynchronousTwins(appliesToCaller = (): boolean => true): void
 
 export function useSynchronousFilePromises(appliesToCaller = (): boolean => true): void {
   for (const name of Object.keys(fs.promises)) {
-    if (!hasTwin(fs, name) || isRefused("fs.promises", name)) continue;
+    if (!hasSyncVariant(fs, name) || isRefused("fs.promises", name)) continue;
     replace(fs.promises, name, (args, real) => (appliesToCaller() ? onFile(name, args) : real()));
   }
 }
@@ -195,7 +195,7 @@ async function onFile(name: string, [file, ...rest]: unknown[]): Promise<unknown
   const isStream =
     data instanceof Object && !ArrayBuffer.isView(data) && (Symbol.asyncIterator in data || Symbol.iterator in data);
   if (isStream) rest[0] = await buffer(data as AsyncIterable<Buffer>);
-  const value = twinOf(fs, name)(file instanceof Object && "fd" in file ? file.fd : file, ...rest);
+  const value = syncVariantOf(fs, name)(file instanceof Object && "fd" in file ? file.fd : file, ...rest);
   return name === "open" ? fileHandle(value as number) : value;
 }
 
@@ -232,7 +232,7 @@ function useSynchronousWebCrypto(): void {
   replace(subtle, "digest", (args) => (digest as Call)(...args));
   replace(subtle, "verify", (args) => (verify as Call)(...args));
   replace(subtle, "sign", (args, real) =>
-    signsAlike(args[0] as string)
+    isDeterministicSignature(args[0] as string)
       ? (sign as Call)(...args)
       : onlyForHarness(`crypto.subtle.sign with ${Object(args[0]).name ?? args[0]}`, real),
   );
@@ -247,7 +247,7 @@ function awaitWebCrypto(): void {
   const originals = Object.getPrototypeOf(subtle) as Record<string, () => Promise<unknown>>;
   for (const name of ["exportKey", "deriveBits", "deriveKey", "encrypt", "decrypt", "wrapKey", "unwrapKey"]) {
     replace(subtle, name, (args, real) =>
-      padsAtRandom(name, args)
+      usesRandomPadding(name, args)
         ? onlyForHarness(`crypto.subtle.${name} with RSA-OAEP`, real)
         : confinement.awaitRealWork(Reflect.apply(originals[name]!, subtle, args)),
     );

@@ -18,10 +18,11 @@ export async function digest(algorithm: Algorithm, data: Data): Promise<ArrayBuf
 }
 
 /** Whether a signature algorithm is deterministic. The others use OpenSSL's random source, which cannot be seeded. */
-export const signsAlike = (algorithm: Algorithm): boolean => !/^(ECDSA|RSA-PSS|ML-DSA)/.test(readName(algorithm));
+export const isDeterministicSignature = (algorithm: Algorithm): boolean =>
+  !/^(ECDSA|RSA-PSS|ML-DSA)/.test(readName(algorithm));
 
 /** Whether a Web Crypto call encrypts with RSA-OAEP, whose random padding cannot be seeded. */
-export function padsAtRandom(method: string, args: readonly unknown[]): boolean {
+export function usesRandomPadding(method: string, args: readonly unknown[]): boolean {
   const algorithm = { encrypt: args[0], wrapKey: args[3] }[method];
   return /^RSA-OAEP$/i.test(Object(algorithm).name ?? algorithm);
 }

@@ -1,24 +1,24 @@
 import { createHash } from "node:crypto";
 import { UnavailableError } from "../../core/errors.ts";
-import { OWN_DATABASE } from "../../postgres/address.ts";
+import { ADMIN_DATABASE } from "../../postgres/address.ts";
 import { Backend, LoginError } from "../../postgres/backend.ts";
 import { beginJournal, LARGE_TABLE_ROWS } from "../../postgres/journal.ts";
-import { DIRECTORY, type Directory, KEPT_PREFIX, readDirectory } from "../../postgres/logins.ts";
+import { type DatabasesAndRoles, DIRECTORY, readDirectory, TEMPLATE_COPY_PREFIX } from "../../postgres/logins.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";
 import { readField } from "../../postgres/protocol.ts";
 import { quoteName } from "../../postgres/sql-text.ts";
 import { ClockFile } from "./clock.ts";
-import { AS_KEEPER, KEEP } from "./snapshot.ts";
+import { RESET_SESSION_SQL, SNAPSHOT_SQL } from "./snapshot.ts";
 
 /** The number of database resets between cleanups. TRUNCATE leaves dead catalog rows, and empty files until the next checkpoint. */
 const TIDY_EVERY = 50;
 /** Caps the pool of idle connections, which would grow forever if a program logged in with different settings in each schedule. */
-const MOST_IDLE = 100;
+const MAX_IDLE = 100;
 const TOO_MANY_CONNECTIONS = "53300";
 const MAY_NOT_LOG_IN = "28000";
 
 const nameCopy = (database: string): string =>
-  KEPT_PREFIX + createHash("sha1").update(database).digest("hex").slice(0, 12);
+  TEMPLATE_COPY_PREFIX + createHash("sha1").update(database).digest("hex").slice(0, 12);
 
 /**
  * Manages a private PostgreSQL server's databases, and resets them between schedules. Connections are pooled across schedules, because
@@ -29,7 +29,7 @@ export class Cluster {
   /** Holdfast's own connection, which inspects the other backends' locks. */
   readonly observer: Backend;
   /** The databases and the roles as they are now. */
-  directory: Directory;
+  directory: DatabasesAndRoles;
   /** The databases that a reset must make anew, because a statement has changed their statistics or their files. */
   readonly reorganised = new Set<string>();
   /**
@@ -38,7 +38,7 @@ export class Cluster {
    */
   readonly listed = new Set<string>();
   private readonly folder: string;
-  private readonly atStart: Directory;
+  private readonly atStart: DatabasesAndRoles;
   /** The pool of idle connections, with the most recently used last. */
   private readonly idle: Backend[] = [];
   private readonly keepers = new Map<string, Backend>();
@@ -46,7 +46,7 @@ export class Cluster {
   private readonly flushCounters: string[];
   private resets = 0;
 
-  private constructor(folder: string, observer: Backend, directory: Directory) {
+  private constructor(folder: string, observer: Backend, directory: DatabasesAndRoles) {
     this.folder = folder;
     this.clock = new ClockFile(folder);
     this.observer = observer;
@@ -58,7 +58,7 @@ export class Cluster {
 
   static async open(folder: string): Promise<Cluster> {
     await loadSqlParser();
-    const observer = await Backend.open(folder, OWN_DATABASE);
+    const observer = await Backend.open(folder, ADMIN_DATABASE);
     return new Cluster(folder, observer, await readDirectory(observer));
   }
 
@@ -104,7 +104,7 @@ export class Cluster {
 
   async giveBack(backend: Backend, isInTransaction: boolean): Promise<void> {
     await backend.query(...(isInTransaction ? ["rollback"] : []), "discard all", ...this.flushCounters);
-    if (this.idle.push(backend) > MOST_IDLE) await this.idle.shift()!.close();
+    if (this.idle.push(backend) > MAX_IDLE) await this.idle.shift()!.close();
   }
 
   /** Holdfast's own connection to a database. */
@@ -112,7 +112,7 @@ export class Cluster {
     let keeper = this.keepers.get(database);
     if (!keeper) {
       keeper = await Backend.open(this.folder, database);
-      await keeper.query(AS_KEEPER);
+      await keeper.query(RESET_SESSION_SQL);
       this.keepers.set(database, keeper);
     }
     return keeper;
@@ -137,7 +137,7 @@ export class Cluster {
   async keep(hasJournal = false): Promise<void> {
     await this.observer.query(KEEP_SETTINGS);
     for (const database of this.directory.databases) {
-      await (await this.reach(database)).query(...(hasJournal ? [beginJournal(LARGE_TABLE_ROWS)] : []), KEEP);
+      await (await this.reach(database)).query(...(hasJournal ? [beginJournal(LARGE_TABLE_ROWS)] : []), SNAPSHOT_SQL);
       await this.closeIdle();
       await this.observer.query(`create database ${nameCopy(database)} template ${quoteName(database)}`);
     }
@@ -165,7 +165,7 @@ export class Cluster {
     this.directory = atStart;
   }
 
-  private async rebuild(changed: readonly string[], now: Directory): Promise<void> {
+  private async rebuild(changed: readonly string[], now: DatabasesAndRoles): Promise<void> {
     const { atStart, observer } = this;
     const added = (list: "databases" | "roles") => now[list].filter((name) => !atStart[list].includes(name));
     await this.closeIdle();

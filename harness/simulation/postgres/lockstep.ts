@@ -6,13 +6,13 @@ import { findBlockers, findHolders, hasAdvisoryLock, isInCycle, isWaiting } from
 import { Logins, readDirectory } from "../../postgres/logins.ts";
 import * as wire from "../../postgres/protocol.ts";
 import { real } from "../../postgres/real.ts";
-import type { Side, VirtualNetwork } from "../net/network.ts";
+import type { VirtualEndpoint, VirtualNetwork } from "../net/network.ts";
 import type { SessionState, StrayStatements } from "../scene/stage.ts";
 import type { VirtualProcess } from "../time/virtual-time.ts";
 import { formatTime } from "./clock.ts";
 import type { Cluster } from "./cluster.ts";
-import { findTimeWords } from "./day-words.ts";
 import { logIn } from "./handshake.ts";
+import { findTimeWords } from "./relative-dates.ts";
 import { describeSpecialTime, rewriteForVirtualTime } from "./rewrite.ts";
 import { Session } from "./session.ts";
 import { NOTICES } from "./shadows.ts";
@@ -77,7 +77,7 @@ export class Lockstep {
    * Opens a session for a client, and returns the connection's server side. Call each of that side's methods in a separate simulation
    * event.
    */
-  accept(client: Side, name: string): Side {
+  accept(client: VirtualEndpoint, name: string): VirtualEndpoint {
     const session = new Session(client, FIRST_PID + this.sessions.length, name, this.options.onTimeout);
     this.sessions.push(session);
     const take = (batches: Batch[]) => {
@@ -242,7 +242,7 @@ export class Lockstep {
     session.step += 1;
     // Yield to the event loop, to receive any messages that the backend sent before it blocked.
     await new Promise((resolve) => real.setImmediate(resolve));
-    backend.inbox = this.obeyNotices(session, backend.inbox);
+    backend.inbox = this.handleControlNotices(session, backend.inbox);
     await this.noteWait(session);
     const cancelAfter = (name: "lock_timeout" | "statement_timeout", sinceNs: number) =>
       this.startTimer(session, name, sinceNs, () => this.cancel(session, ERRORS[name]));
@@ -370,7 +370,7 @@ export class Lockstep {
    * Handles the control notices (SQLSTATE `HF...`) that Holdfast's SQL functions raise, and returns the remaining messages for the
    * client.
    */
-  private obeyNotices(session: Session, messages: readonly Buffer[]): Buffer[] {
+  private handleControlNotices(session: Session, messages: readonly Buffer[]): Buffer[] {
     const { process } = this.options;
     return messages.filter((message) => {
       const code = wire.readType(message) === "N" ? wire.readField(message, "C") : "";
@@ -400,7 +400,7 @@ export class Lockstep {
 
   private async answer(session: Session, whole: readonly Buffer[]): Promise<void> {
     const { cluster } = this;
-    const reply = this.obeyNotices(session, whole);
+    const reply = this.handleControlNotices(session, whole);
     const tags = session.learn(reply);
     if (tags.some((tag) => REORGANISES.test(tag))) cluster.reorganised.add(session.backend!.database);
     if (listsTables(session.sql, reply)) cluster.listed.add(session.backend!.database);

@@ -3,7 +3,7 @@
 import { HarnessError } from "../../core/errors.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import { makeRunnable, type Runnable } from "../../postgres/data-folder.ts";
+import { type PostgresRuntime, preparePostgresRuntime } from "../../postgres/data-folder.ts";
 import { findPostgres } from "../../postgres/find.ts";
 import { runSetup } from "../../postgres/run-setup.ts";
 import { type PostgresServer, startPostgres } from "../../postgres/server.ts";
@@ -19,7 +19,7 @@ type Child = WatchedProcess<Runner>;
 
 /** The PostgreSQL binaries, and the data directory after a simulation's setup. Each server starts from a copy of that directory. */
 interface Prepared {
-  programs: Runnable;
+  programs: PostgresRuntime;
   data: string;
 }
 
@@ -71,7 +71,7 @@ async function prepare(
   { supervisor, signal }: ProcessOwner,
 ): Promise<Prepared> {
   const onProgress = (line: string) => process.stderr.write(`${line}\n`);
-  const programs = await makeRunnable(await findPostgres({ supervisor, onProgress }), supervisor);
+  const programs = await preparePostgresRuntime(await findPostgres({ supervisor, onProgress }), supervisor);
   const server = await startPostgres({ programs, supervisor, variant: IN_LOCKSTEP });
   const { folder } = server;
   signal.addEventListener("abort", server.end);

@@ -3,7 +3,7 @@ import { type Batch, Batcher } from "../../postgres/batches.ts";
 import { parseSql } from "../../postgres/parser.ts";
 import { PendingAnswers } from "../../postgres/pending-answers.ts";
 import { readType } from "../../postgres/protocol.ts";
-import type { Side, Way } from "../net/network.ts";
+import type { PacketOrder, VirtualEndpoint } from "../net/network.ts";
 import { Timeouts } from "./timeouts.ts";
 
 /**
@@ -19,9 +19,9 @@ export class Session {
   readonly batcher = new Batcher();
   readonly answers = new PendingAnswers();
   readonly queue: Batch[] = [];
-  readonly way: Way = { lastNs: 0 };
+  readonly way: PacketOrder = { lastNs: 0 };
   readonly timeouts: Timeouts;
-  readonly client: Side;
+  readonly client: VirtualEndpoint;
   /** The simulated backend process id that is reported to the client. */
   readonly pid: number;
   /** The name of the client's simulated process. */
@@ -48,7 +48,7 @@ export class Session {
   /** A counter that changes whenever the session makes progress, which invalidates its pending timeout timers. */
   step = 0;
 
-  constructor(client: Side, pid: number, name: string, onTimeout: (ms: number) => void) {
+  constructor(client: VirtualEndpoint, pid: number, name: string, onTimeout: (ms: number) => void) {
     this.client = client;
     this.pid = pid;
     this.name = name;

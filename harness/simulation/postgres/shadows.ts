@@ -187,13 +187,13 @@ const bodies = Object.entries(OF_EXTENSIONS).map(([name, body]) => `('${name}', 
  * A sentinel value of the DDL counter, which makes a reset treat the schema as changed without comparing catalogs. REFRESH
  * MATERIALIZED VIEW CONCURRENTLY leaves no trace in them.
  */
-export const SURELY_CHANGED = 1_000_000_000;
+export const SCHEMA_CHANGED_SENTINEL = 1_000_000_000;
 
 /** Counts the statements that may have changed the schema, also those within functions, and replaces the functions of a new extension. */
 const AFTER_DDL = `
 create function holdfast.after_ddl() returns event_trigger security definer language plpgsql as $do$ declare f record; begin
   perform nextval('holdfast.ddl');
-  if tg_tag = 'REFRESH MATERIALIZED VIEW' then perform setval('holdfast.ddl', ${SURELY_CHANGED}); end if;
+  if tg_tag = 'REFRESH MATERIALIZED VIEW' then perform setval('holdfast.ddl', ${SCHEMA_CHANGED_SENTINEL}); end if;
   if tg_tag <> 'CREATE EXTENSION' then return; end if;
   for f in select p.oid, pronamespace, proname, pronargs, body from pg_proc p join (values ${bodies.join(", ")}) v (name, body) on proname = name
     where probin ~ '(uuid-ossp|pgcrypto)$'
@@ -209,7 +209,7 @@ create event trigger holdfast on ddl_command_end execute function holdfast.after
  * The complete SQL that installs the virtual-time functions. It runs once in each template database, so that every database inherits
  * them.
  */
-export const SHADOWS = [
+export const VIRTUAL_TIME_SQL = [
   "create schema holdfast; create sequence holdfast.ddl; create sequence holdfast.uuids;",
   ...BUILT_IN,
   ...VIEWS,

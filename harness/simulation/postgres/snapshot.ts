@@ -1,5 +1,5 @@
 // SQL that snapshots a database after the simulation's setup, and restores it after each schedule.
-import { SURELY_CHANGED } from "./shadows.ts";
+import { SCHEMA_CHANGED_SENTINEL } from "./shadows.ts";
 
 const CATALOGS =
   `attribute attrdef proc constraint trigger type enum rewrite policy extension description sequence statistic inherits
@@ -27,7 +27,7 @@ create function holdfast.reset(everything boolean = false) returns boolean langu
 declare written regclass[]; flagged oid[]; r record; counts boolean := current_setting('server_version_num')::int >= 150000;
 begin
   if pg_sequence_last_value('holdfast.ddl') is not null and not everything then
-    if pg_sequence_last_value('holdfast.ddl') >= ${SURELY_CHANGED} then return false; end if;
+    if pg_sequence_last_value('holdfast.ddl') >= ${SCHEMA_CHANGED_SENTINEL} then return false; end if;
     if holdfast.describe_schema() <> (select schema from holdfast.kept) then return false; end if;
   end if;
   if pg_relation_size(to_regclass('holdfast.journal')) > 0 then perform holdfast.restore(0, 0); truncate holdfast.journal; end if;
@@ -50,7 +50,7 @@ begin
   return true;
 end $$;`;
 
-export const KEEP = `
+export const SNAPSHOT_SQL = `
 create table holdfast.tables as
   select oid::regclass t, null::text refill, relhastriggers and oid in (select confrelid from pg_constraint) is_referred_to,
     case when oid in (select conrelid from pg_constraint where contype = 'c' and not convalidated) then relchecks end checks from pg_class
@@ -82,5 +82,5 @@ insert into holdfast.kept select holdfast.describe_schema();`;
  * Settings for the connection that resets a database. They disable triggers and foreign keys, and keep its writes out of the
  * statistics.
  */
-export const AS_KEEPER =
+export const RESET_SESSION_SQL =
   "set session_replication_role = replica; set track_counts = off; set client_min_messages = error; set search_path = public";

@@ -3,7 +3,7 @@ import type { ServerVariant } from "../../postgres/data-folder.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";
 import { ClockFile, formatTime } from "./clock.ts";
 import { rewriteForVirtualTime } from "./rewrite.ts";
-import { CLOCK_FILE, SHADOWS } from "./shadows.ts";
+import { CLOCK_FILE, VIRTUAL_TIME_SQL } from "./shadows.ts";
 import { DEFAULT_DEADLOCK_MS, formatTimeout, TIMEOUT_NAMES } from "./timeouts.ts";
 
 /** Server settings for determinism: no autovacuum, no parallel workers, and no timeouts on the real clock. */
@@ -15,7 +15,7 @@ const SETTINGS = [
   ),
 ];
 
-export const IN_LOCKSTEP: ServerVariant = { settings: SETTINGS, templateSql: SHADOWS, emptyFile: CLOCK_FILE };
+export const IN_LOCKSTEP: ServerVariant = { settings: SETTINGS, templateSql: VIRTUAL_TIME_SQL, emptyFile: CLOCK_FILE };
 
 /** Stops the clock of a server for the setup of the simulation in `file`. Returns the function that rewrites the setup's statements. */
 export async function stopClockForSetup(

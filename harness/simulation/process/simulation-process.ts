@@ -6,7 +6,7 @@ import { startNodeChild } from "../../core/node-child.ts";
 import { envWithoutTls } from "../../core/platform.ts";
 import { processorTimeMs } from "../../core/process-state.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import { LAST_WORDS } from "./last-words.ts";
+import { EXIT_REPORT_FD } from "./exit-report.ts";
 import type { ParentListener } from "./serve.ts";
 
 // Simulations run in a process, and not in a thread: nobody can end a thread that waits in a synchronous call.
@@ -21,7 +21,7 @@ const POLL_INTERVAL_MS = 1_000;
  * V8 flags that save CPU time when much code runs only a few times, as in a schedule: rarer garbage collection, less inlining, and no
  * background threads. Pretenuring is off, because no object outlives its schedule.
  */
-export const FOR_SHORT_RUNS = [
+export const SHORT_RUN_V8_FLAGS = [
   "--min-semi-space-size=16",
   // Let the young generation grow, because a large service's modules allocate more than 16 MB per schedule.
   "--max-semi-space-size=128",
@@ -31,7 +31,7 @@ export const FOR_SHORT_RUNS = [
 ];
 
 /** A brief search runs beside real workers. A large young generation would double its memory, and save it no time. */
-const FOR_BRIEF_SEARCH = [...FOR_SHORT_RUNS, "--min-semi-space-size=8", "--max-semi-space-size=8"];
+const BRIEF_SEARCH_V8_FLAGS = [...SHORT_RUN_V8_FLAGS, "--min-semi-space-size=8", "--max-semi-space-size=8"];
 
 export interface ProcessOwner {
   supervisor: Supervisor;
@@ -50,7 +50,7 @@ export interface ProcessOwner {
 export interface WatchedProcess<Offered extends RpcMethods<Offered>> {
   /** @throws HarnessError if the code under test keeps the process busy for ever, or blocks it */
   call: RpcChannel<Offered>["call"];
-  /** Resolves when the child has exited, with the result that it wrote to the `LAST_WORDS` file descriptor, if any. */
+  /** Resolves when the child has exited, with the result that it wrote to the `EXIT_REPORT_FD` file descriptor, if any. */
   lastWords: Promise<Buffer>;
   /** Sets how much CPU time the child may use without a heartbeat before it counts as stuck. */
   allowSilence(ms: number): void;
@@ -70,7 +70,7 @@ export function startWatchedProcess<Offered extends RpcMethods<Offered>>(
     name: "The process that simulates",
     supervisor,
     signal,
-    nodeFlags: isAlone ? [] : isBrief ? FOR_BRIEF_SEARCH : FOR_SHORT_RUNS,
+    nodeFlags: isAlone ? [] : isBrief ? BRIEF_SEARCH_V8_FLAGS : SHORT_RUN_V8_FLAGS,
     env: envWithoutTls(),
     outputs: [stderr, "pipe"],
   });
@@ -98,7 +98,7 @@ export function startWatchedProcess<Offered extends RpcMethods<Offered>>(
       if (++openCalls === 1) watch(true);
       return channel.call(name, ...args).finally(() => watch(--openCalls > 0));
     },
-    lastWords: buffer(child.stdio[LAST_WORDS] as Readable).catch(() => Buffer.alloc(0)),
+    lastWords: buffer(child.stdio[EXIT_REPORT_FD] as Readable).catch(() => Buffer.alloc(0)),
     allowSilence(ms) {
       watchdog.silentMs = ms;
     },

@@ -8,7 +8,7 @@ import type { ConnectionAcceptor } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import { confinement } from "../node/confinement.ts";
 import type { Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
-import { FILES, NOTICES, type Notice, type Order, type Preparation } from "./program/messages.ts";
+import { FILE_CALLS_FD, NOTICES_FD, type Notice, type Order, type Preparation } from "./program/messages.ts";
 import { serveFiles } from "./shared-files.ts";
 
 /** A real child process that is started in advance, and waits to be told which program to run. */
@@ -26,10 +26,10 @@ export class RealProcess implements StagedProcess {
     });
     // execa would discard what the process prints before `launch` reads it.
     for (const output of [this.child.stdout, this.child.stderr]) output!.pause();
-    serveFiles(this.child.stdio[FILES] as Duplex);
+    serveFiles(this.child.stdio[FILE_CALLS_FD] as Duplex);
     this.ready = new Promise((resolve) => {
       this.child.on("exit", () => resolve()).on("error", () => resolve());
-      createInterface({ input: this.child.stdio[NOTICES] as Readable })
+      createInterface({ input: this.child.stdio[NOTICES_FD] as Readable })
         .on("error", () => {})
         .on("line", (line) => {
           resolve();

@@ -4,9 +4,9 @@ import { parentProcessRpcPort, RpcChannel } from "../../core/channel.ts";
 import { registerEnvFileSecrets } from "../../core/env-files.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
 import { asStage } from "./confine.ts";
-import { type RealOrder, runReal } from "./stage.ts";
+import { type RealScheduleRequest, runReal } from "./stage.ts";
 
-async function run(order: RealOrder) {
+async function run(order: RealScheduleRequest) {
   registerEnvFileSecrets(process.cwd());
   const supervisor = await startSupervisor({ runId: `real-${process.pid}-${Date.now().toString(36)}` });
   return await runReal(order, supervisor).finally(() => supervisor.close());

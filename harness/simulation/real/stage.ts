@@ -6,7 +6,7 @@ import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
 import { pipe, wrapSocketAsByteConnection } from "../../core/wire.ts";
 import type { ClockChange, ProcessFaultDefinition } from "../../faults/fault.ts";
 import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
-import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
+import { canBindAddresses, sourceAddress } from "../../faults/proxy/sources.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import { installWallClock } from "../../faults/wall-clock.ts";
 import { namePostgresNode } from "../../postgres/faults.ts";
@@ -18,12 +18,12 @@ import { arrangeReplication } from "../../redis/node-handle.ts";
 import { startNodes } from "../../redis/topologies/topology.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
-import type { Trouble } from "../redis/commands/server.ts";
+import type { RedisErrorState } from "../redis/commands/server.ts";
 import { loadDefinition, type SimulationRef } from "../scene/definition.ts";
 import { type InjectionTarget, injectFaults } from "../scene/injection.ts";
 import { findReplicas, ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
-import { listVariables, perform } from "../scene/sim.ts";
+import { listVariables, runSimulationFunction } from "../scene/sim.ts";
 import type {
   InjectedWorker,
   Launch,
@@ -39,9 +39,9 @@ import { RealProcess } from "./child.ts";
 import { asSimulation, asStage, confineProcess, isStageWork, withOwnWork } from "./confine.ts";
 import { realHost, warmUp } from "./host.ts";
 import { type Greeting, LOOPBACK, redirectSockets } from "./redirect.ts";
-import { type TryOut, watchTryOut } from "./try-out.ts";
+import { type StartupCheck, watchStartupCheck } from "./startup-check.ts";
 
-export interface RealOrder {
+export interface RealScheduleRequest {
   simulation: SimulationRef;
   schedule: FaultSchedule;
   /** The same schedule in virtual time, with its timeline. */
@@ -53,11 +53,11 @@ export interface RealOrder {
    * Set to check whether a fault-free failure also occurs on real processes. The run then uses Node's own loader, and ends as soon as
    * the answer is known.
    */
-  tryOut?: TryOut | undefined;
+  tryOut?: StartupCheck | undefined;
 }
 
 /** The maximum number of child processes that are spawned in advance. Any others are spawned on demand, and so start slightly late. */
-const MOST_STARTED_EARLY = 16;
+const MAX_STARTED_EARLY = 16;
 const CHECK_EVERY_MS = 2;
 
 /**
@@ -65,7 +65,7 @@ const CHECK_EVERY_MS = 2;
  * supervisor.
  */
 export async function runReal(
-  { simulation, schedule, virtual, redis, tryOut, hints }: RealOrder,
+  { simulation, schedule, virtual, redis, tryOut, hints }: RealScheduleRequest,
   supervisor: Supervisor,
 ): Promise<ScheduleRunResult> {
   const gateway = net.createServer({ noDelay: true, allowHalfOpen: true }).listen(0, LOOPBACK);
@@ -74,13 +74,13 @@ export async function runReal(
   const { files = [], neededAddons = [] } = virtual;
   const preparation = { gatewayPort, files, neededAddons, usesNodeLoader: tryOut !== undefined };
   const startProcess = () => new RealProcess(supervisor, preparation);
-  const spares = Array.from({ length: Math.min(virtual.timeline!.starts, MOST_STARTED_EARLY) }, startProcess);
+  const spares = Array.from({ length: Math.min(virtual.timeline!.starts, MAX_STARTED_EARLY) }, startProcess);
   const network = virtual.injects ? await startFaultProxy({ supervisor, seed: schedule.seed }) : undefined;
   const { redis: layout = ONE_SERVER, start } = virtual.options ?? {};
   const folder = makeSupervisedTempFolder(supervisor);
-  const hasAddresses = network !== undefined && (await canComeFrom([sourceAddress("client:1")]));
+  const hasAddresses = network !== undefined && (await canBindAddresses([sourceAddress("client:1")]));
   const tellsNodesApart =
-    hasAddresses && (await canComeFrom(numbered("node", layout.servers.length).map(sourceAddress)));
+    hasAddresses && (await canBindAddresses(numbered("node", layout.servers.length).map(sourceAddress)));
   const ofNodes = tellsNodesApart ? { addNode: network.addNode.bind(network), sourceAddress } : network;
   const nodes = await startNodes({ redis, supervisor, folder, network: ofNodes }, layout.servers.length);
   for (const [index, node] of nodes.entries()) {
@@ -120,7 +120,7 @@ export async function runReal(
     isDirect: (host, port) => host === LOOPBACK && stage.directPorts.has(port),
     listens: (port, actual) => (actual === undefined ? ownPorts.delete(port) : ownPorts.set(port, stage.dial(actual))),
   });
-  gateway.on("connection", (socket) => takeCall(socket, scene));
+  gateway.on("connection", (socket) => routeGatewayConnection(socket, scene));
   confineProcess({ isHarness: isStageWork, giveUp: ({ message }) => scene.giveUp(message) }, neededAddons);
   Object.assign(process.env, listVariables(stage), { TZ: "UTC" });
   process
@@ -138,8 +138,8 @@ export async function runReal(
     scene.timeline!.clear();
   }
   stage.startMs = performance.now();
-  void asSimulation(() => perform(scene, simulation.file, definition));
-  const judge = tryOut && watchTryOut(scene, tryOut);
+  void asSimulation(() => runSimulationFunction(scene, simulation.file, definition));
+  const judge = tryOut && watchStartupCheck(scene, tryOut);
   while (judge ? judge() === undefined : !scene.isOver) {
     await new Promise((resolve) => setTimeout(resolve, CHECK_EVERY_MS));
     asSimulation(() => scene.check());
@@ -151,7 +151,7 @@ export async function runReal(
 }
 
 /** Reads a gateway connection's first line, which names its source and destination, and routes the connection accordingly. */
-function takeCall(socket: net.Socket, { switchboard }: Scene): void {
+function routeGatewayConnection(socket: net.Socket, { switchboard }: Scene): void {
   socket.on("error", () => {});
   socket.once("data", (bytes: Buffer) => {
     const end = bytes.indexOf("\n");
@@ -263,7 +263,7 @@ class RealStage implements SimulationStage {
     await this.target.nodes[server]!.admin.script("FLUSH");
   }
 
-  async trouble(server: number, name: Trouble, forMs: number): Promise<() => unknown> {
+  async trouble(server: number, name: RedisErrorState, forMs: number): Promise<() => unknown> {
     const targets = [this.target.nodes[server]!.name];
     const fault = { id: name, name, targets, parameters: {}, trigger: { kind: "at", atMs: 0 }, forMs } as const;
     const injection = await (faultNamed(name) as ProcessFaultDefinition).inject({ ...this.target, workers: [] }, fault);

@@ -27,7 +27,7 @@ export class NotSimulatedError extends UnavailableError {
 }
 
 /** Recognizes a `NotSimulatedError` by its code, so that it also works for errors received from another process. */
-export const isGap = (error: unknown): error is HarnessError =>
+export const isNotSimulatedError = (error: unknown): error is HarnessError =>
   error instanceof HarnessError && error.code === "NOT_SIMULATED" && error.exitCode === 69;
 
 const words = (text: string) => text.split(" ");

@@ -21,7 +21,7 @@ export interface StoredEntry {
 }
 
 /** A key's access statistics, for LRU and LFU eviction. */
-export interface Use {
+export interface KeyAccessStats {
   uses: number;
   usedAtMs: number;
   /** The sequence number of the last access, which orders accesses within one millisecond. */
@@ -46,7 +46,7 @@ export interface KeyspaceHost {
  * publish.
  */
 export class Keyspace {
-  #entries = new Map<string, StoredEntry & Use>();
+  #entries = new Map<string, StoredEntry & KeyAccessStats>();
   readonly index: number;
   readonly #host: KeyspaceHost;
 
@@ -56,7 +56,7 @@ export class Keyspace {
   }
 
   /** All entries, including expired ones. Reading them here does not update their LRU or LFU statistics. */
-  get stored(): ReadonlyMap<string, StoredEntry & Use> {
+  get stored(): ReadonlyMap<string, StoredEntry & KeyAccessStats> {
     return this.#entries;
   }
 
@@ -161,13 +161,13 @@ export class Keyspace {
     return entry && { value: cloneValue(entry.value), expiresAtMs: entry.expiresAtMs };
   }
 
-  #touch(entry: Use): void {
+  #touch(entry: KeyAccessStats): void {
     entry.usedAtMs = this.#host.nowMs();
     entry.usedInTurn = ++lastTurn;
   }
 
   /** Redis keeps a key to the end of the millisecond in which it expires. */
-  #entry(key: string): (StoredEntry & Use) | undefined {
+  #entry(key: string): (StoredEntry & KeyAccessStats) | undefined {
     const entry = this.#entries.get(key);
     if (!entry || entry.expiresAtMs >= this.#host.nowMs()) return entry;
     this.#entries.delete(key);

@@ -60,7 +60,7 @@ declare const WebAssembly: {
  * The instruction limit of a Lua script, about one second of work. A real server can answer BUSY during a long script, but here the
  * script would block the clients' own thread.
  */
-export const MOST_INSTRUCTIONS = 50_000_000;
+export const MAX_INSTRUCTIONS = 50_000_000;
 const LONG_JUMP = Symbol("an error of Lua on its way to pcall");
 const TAG = { null: 0, integer: 1, bulk: 2, array: 3, status: 4, error: 5, boolean: 7, double: 8, map: 9, set: 10 };
 
@@ -126,7 +126,7 @@ export class LuaEngine {
     this.#exports = new WebAssembly.Instance(compiled, { env, wasi_snapshot_preview1: env }).exports;
     this.#heap = Buffer.from(this.#exports.memory.buffer);
     this.#exports.__wasm_call_ctors();
-    this.#exports.set_limits(MOST_INSTRUCTIONS, 0, 0);
+    this.#exports.set_limits(MAX_INSTRUCTIONS, 0, 0);
     this.#exports.set_compat(0);
     this.#exports.init();
   }

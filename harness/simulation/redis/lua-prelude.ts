@@ -1,4 +1,4 @@
-import { MOST_INSTRUCTIONS } from "./lua-engine.ts";
+import { MAX_INSTRUCTIONS } from "./lua-engine.ts";
 
 /**
  * Lua setup code that adds Redis's scripting API to the interpreter, and caches compiled scripts. JavaScript calls its functions
@@ -25,7 +25,7 @@ local function position()
 end
 
 local function readable(message, place)
-  if match(message, "killed by fuel limit") then gap("a script of more than ${MOST_INSTRUCTIONS / 1e6} million instructions") end
+  if match(message, "killed by fuel limit") then gap("a script of more than ${MAX_INSTRUCTIONS / 1e6} million instructions") end
   if match(message, "global%-read:os$") then gap("the library os in a script") end
   message = gsub(message, "^model:%d+", place)
   return (gsub(message, "__RLUA_E__:global%-read:(.*)", "Script attempted to access nonexistent global variable '%1'"))

@@ -27,7 +27,7 @@ let engine: LuaEngine | undefined;
 /** Where the interpreter keeps each compiled script and library. */
 const slots = new Map<string | Library, number>();
 /** Bounds the script caches. A lock that interpolates its token into its Lua source sends a new script on every call. */
-const MOST_COMPILED = 400;
+const MAX_COMPILED = 400;
 
 /** Returns the shared Lua interpreter, and starts it on first use. */
 export function loadLua(): LuaEngine {
@@ -49,7 +49,7 @@ function invoke(call: string, keys: readonly string[], args: readonly string[], 
 }
 
 function freeSlot(): number {
-  if (slots.size === MOST_COMPILED) slots.clear();
+  if (slots.size === MAX_COMPILED) slots.clear();
   return slots.size;
 }
 
@@ -104,7 +104,7 @@ export function runScript(script: string, keys: readonly string[], argv: readonl
   let position = 0;
   const call = (words: string[]) => (position++ < calls.length ? calls[position - 1]!.reply : send(words));
   const result = resultOf(invoke(`run(${compileScript(script)})`, keys, argv, { call }), () => sha1(script));
-  if (transcripts.size === MOST_COMPILED) transcripts.clear();
+  if (transcripts.size === MAX_COMPILED) transcripts.clear();
   if (name.length < 1000 && calls.length < 20 && !script.includes("random"))
     transcripts.set(name, { script, calls, result });
   return result;
@@ -163,16 +163,16 @@ function replyOf(value: LuaValue): Reply {
 }
 
 /** Memoizes a function of a script's source, in a cache of bounded size. */
-function remembered<Result>(compute: (script: string) => Result): (script: string) => Result {
+function memoizeByScript<Result>(compute: (script: string) => Result): (script: string) => Result {
   const results = new Map<string, Result>();
   return (script) => {
-    if (results.size > MOST_COMPILED) results.clear();
+    if (results.size > MAX_COMPILED) results.clear();
     if (!results.has(script)) results.set(script, compute(script));
     return results.get(script)!;
   };
 }
 
-export const sha1 = remembered((script) => createHash("sha1").update(script, "latin1").digest("hex"));
+export const sha1 = memoizeByScript((script) => createHash("sha1").update(script, "latin1").digest("hex"));
 
 const OWNER_SCRIPT = new RegExp(
   String.raw`^ ?if redis\.call\((["'])(get|GET)\1, ?KEYS\[1\]\) == ARGV\[1\] then ` +
@@ -185,7 +185,7 @@ const OWNER_SCRIPT = new RegExp(
  * server skip the Lua interpreter, which would dominate a job's CPU time.
  * @returns the script's two command names and its reply on a token mismatch, or undefined for any other script
  */
-export const ownerScript = remembered((script) => {
+export const ownerScript = memoizeByScript((script) => {
   const [, , read, , del, pexpire, hasElse] = OWNER_SCRIPT.exec(script.replace(/\s+/g, " ")) ?? [];
   return read === undefined ? undefined : { read, act: (del ?? pexpire)!, otherwise: hasElse ? 0 : null };
 });

@@ -1,4 +1,4 @@
-import { type Keyspace, NEVER, type StoredEntry, type Use, type Value } from "./keyspace.ts";
+import { type KeyAccessStats, type Keyspace, NEVER, type StoredEntry, type Value } from "./keyspace.ts";
 import { SortedSet } from "./sorted-set.ts";
 import { Stream } from "./stream.ts";
 
@@ -8,7 +8,7 @@ const EMPTY_SERVER_BYTES = 1_000_000;
 const KEY_BYTES = 64;
 const ITEM_BYTES = 16;
 
-type Rank = (entry: StoredEntry & Use, nowMs: number) => number;
+type Rank = (entry: StoredEntry & KeyAccessStats, nowMs: number) => number;
 
 /**
  * The ranking of each eviction policy. The lowest rank is evicted first. Real Redis ranks a sample of keys, and the simulation ranks

@@ -5,14 +5,14 @@ import { publish } from "./commands/pubsub.ts";
 import {
   DATABASES,
   type Login,
+  type RedisErrorState,
   type ScriptRun,
   type Server,
   type ServerCommand,
   Statistics,
-  type Trouble,
 } from "./commands/server.ts";
 import { parseRead } from "./commands/streams.ts";
-import { COMMANDS, type CommandTable, findCommand, rowName } from "./commands/table.ts";
+import { COMMANDS, type CommandTable, commandTableKey, findCommand } from "./commands/table.ts";
 import { NotSimulatedError, refuseLackingOption } from "./gaps.ts";
 import { cloneValue, Keyspace, type KeyspaceHost, NEVER, type StoredEntry } from "./keyspace.ts";
 import { Memory } from "./memory.ts";
@@ -99,7 +99,7 @@ export class RedisModel {
   #memory: Memory | undefined;
   /** Whether memory use still exceeded `maxmemory` when the current command began. */
   #isFull = false;
-  readonly #troubles: Trouble[] = [];
+  readonly #troubles: RedisErrorState[] = [];
   #pause: { onlyWrites: boolean; cancel: () => void } | undefined;
   #cancelSweep: (() => void) | undefined;
   #lastClient = 0;
@@ -145,7 +145,7 @@ export class RedisModel {
       follow: (primary) => this.follow(primary),
       commandNames: () => [...COMMANDS.keys()],
       refusalOf: (name) => this.#refusalOf(name, false),
-      refusalOfQueued: (args) => this.#refusalOf(rowName(args, this.serverCommands), false),
+      refusalOfQueued: (args) => this.#refusalOf(commandTableKey(args, this.serverCommands), false),
       close: (client) => this.#drop(client),
       unblock: (client, reply) => this.#endWait(client, reply),
       pause: (ms, onlyWrites) => this.#pauseClients(ms, onlyWrites),
@@ -216,7 +216,7 @@ export class RedisModel {
    * Puts the server into an error state, such as out of memory, in which it rejects the same commands as real Redis. Returns a
    * function that ends the state.
    */
-  beginTrouble(trouble: Trouble): () => void {
+  beginTrouble(trouble: RedisErrorState): () => void {
     this.#troubles.push(trouble);
     for (const client of [...this.#waiting])
       if (trouble === "redis-read-only" && !client.isSpared) this.#drop(client, new ErrorReply(DEMOTED));
@@ -409,7 +409,7 @@ export class RedisModel {
   #isPaused({ inbox, transaction }: Client): boolean {
     if (!this.#pause?.onlyWrites) return this.#pause !== undefined;
     const names = (inbox[0]![0]!.toLowerCase() === "exec" ? (transaction ?? []) : [inbox[0]!]).map((args) =>
-      rowName(args, {}),
+      commandTableKey(args, {}),
     );
     return names.some((name) => commandHasFlag(name, "write") || /^(eval|evalsha|fcall|s?publish)$/.test(name));
   }
@@ -454,7 +454,7 @@ export class RedisModel {
 
   /** Validates a command, and runs or queues it. Returns undefined if the command has already sent its replies. */
   #execute(client: Client, args: readonly string[]): Reply | Wait | undefined {
-    const name = rowName(args, this.serverCommands);
+    const name = commandTableKey(args, this.serverCommands);
     client.lastCommand = name;
     try {
       const command = findCommand(name, args, this.serverCommands);
@@ -480,7 +480,7 @@ export class RedisModel {
 
   #callFromScript(run: ScriptRun, words: string[]): Reply {
     if (words.length === 0) return new ErrorReply("ERR Please specify at least one argument for this redis lib call");
-    const name = rowName(words, this.serverCommands);
+    const name = commandTableKey(words, this.serverCommands);
     try {
       const notAllowed = "ERR This Redis command is not allowed from script";
       if (commandHasFlag(name, "noscript")) return this.#reject(name, notAllowed);
@@ -569,7 +569,7 @@ export class RedisModel {
       : undefined;
   }
 
-  #hasTrouble(trouble: Trouble): boolean {
+  #hasTrouble(trouble: RedisErrorState): boolean {
     return this.#troubles.includes(trouble) && !this.#sender?.isSpared;
   }
 

@@ -4,7 +4,7 @@ export interface ScoredMember {
 }
 
 /** Binary search: returns the index of the first item for which `isBefore` is false. All items for which it is true must come first. */
-export function firstNot<Item>(items: readonly Item[], isBefore: (item: Item) => boolean): number {
+export function partitionPoint<Item>(items: readonly Item[], isBefore: (item: Item) => boolean): number {
   let low = 0;
   let high = items.length;
   while (low < high) {
@@ -60,7 +60,7 @@ export class SortedSet {
   /** Returns a member's zero-based rank, or undefined if it is not in the set. */
   rank(member: string): number | undefined {
     const score = this.#scores.get(member);
-    return score === undefined ? undefined : firstNot(this.#order, (there) => isLower(there, member, score));
+    return score === undefined ? undefined : partitionPoint(this.#order, (there) => isLower(there, member, score));
   }
 
   clone(): SortedSet {

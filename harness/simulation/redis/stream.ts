@@ -1,4 +1,4 @@
-import { firstNot } from "./sorted-set.ts";
+import { partitionPoint } from "./sorted-set.ts";
 
 /** The id of a stream entry as one number: 64 bits of time in ms, then 64 bits of a sequence number. */
 export type StreamId = bigint;
@@ -35,7 +35,7 @@ export interface ConsumerGroup {
 
 /** The index of the first item whose id is not lower than this id. */
 export const placeOf = (items: readonly { id: StreamId }[], id: StreamId): number =>
-  firstNot(items, (item) => item.id < id);
+  partitionPoint(items, (item) => item.id < id);
 
 export function findById<Item extends { id: StreamId }>(items: readonly Item[], id: StreamId): Item | undefined {
   const found = items[placeOf(items, id)];

@@ -32,7 +32,7 @@ export const neededAddons = new Set<string>();
 let leftOut: string | undefined;
 
 /** Returns and clears the last non-optional addon that was blocked from loading. */
-export function takeLeftOutAddon(): string | undefined {
+export function takeBlockedAddon(): string | undefined {
   const file = leftOut;
   leftOut = undefined;
   return file;

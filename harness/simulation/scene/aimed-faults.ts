@@ -4,7 +4,7 @@ import { canFail, makeFailingQuery } from "../../postgres/faults.ts";
 import { encodeError, type SqlError } from "../../postgres/protocol.ts";
 import { SHORT_FAULT_MS } from "../../search/strategy.ts";
 import type { Link } from "../../traffic/link.ts";
-import type { Trouble } from "../redis/commands/server.ts";
+import type { RedisErrorState } from "../redis/commands/server.ts";
 import type { Actor } from "./actor.ts";
 import { findReplicas } from "./redis-layout.ts";
 import type { SimulationStage } from "./stage.ts";
@@ -63,7 +63,7 @@ export class AimedFaults {
       });
     const { stage } = this;
     const server = link.redisServer;
-    const trouble = (kind: Trouble, begun = link.up.hold()) =>
+    const trouble = (kind: RedisErrorState, begun = link.up.hold()) =>
       this.once(stage.trouble(server, kind, ms), begun, lasting);
     const strikes: Record<CommandFault["name"], () => void> = {
       "worker-kill": () => actor.kill(),

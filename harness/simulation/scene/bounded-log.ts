@@ -1,5 +1,5 @@
 /** A log's approximate memory limit, and the estimated overhead per entry. */
-const MOST_BYTES = 128 * 2 ** 20;
+const MAX_BYTES = 128 * 2 ** 20;
 const ENTRY_BYTES = 100;
 
 /** A list that the simulation can read, such as `sim.output`. It stops growing before it fills the heap. */
@@ -16,13 +16,13 @@ export class BoundedLog<Entry> {
 
   add(entry: Entry, bytes: number): void {
     this.bytes += ENTRY_BYTES + bytes;
-    if (this.bytes <= MOST_BYTES) this.entries.push(entry);
+    if (this.bytes <= MAX_BYTES) this.entries.push(entry);
     else if (this.wasRead) this.lacksEntries();
   }
 
   read(): readonly Entry[] {
     this.wasRead = true;
-    if (this.bytes > MOST_BYTES) this.lacksEntries();
+    if (this.bytes > MAX_BYTES) this.lacksEntries();
     return this.entries;
   }
 }

@@ -10,7 +10,7 @@ import {
   keepFittingTargets,
   namePostgresNode,
   resolvePostgresTarget,
-  sparePostgres,
+  restrictToRedisLinks,
 } from "../../postgres/faults.ts";
 import type { Scene } from "./scene.ts";
 import type { InjectedWorker } from "./stage.ts";
@@ -53,7 +53,7 @@ export async function injectFaults(
     throw refused("list individual faults only. To repeat a fault, use a loop");
   const fitting = keepFittingTargets(plan, postgresNode, refused);
   const planned = expandFaults(fitting, context, (index) => randomStream(scene.seed, "inject", index)).map((fault) =>
-    postgresNode ? sparePostgres(fault, redisNodes) : fault,
+    postgresNode ? restrictToRedisLinks(fault, redisNodes) : fault,
   );
   if (planned.some((fault) => fault.trigger.kind === "on" && !awaitsCommand(fault)))
     throw refused("the only event is on=command(NAME)");

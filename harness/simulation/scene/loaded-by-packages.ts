@@ -18,7 +18,7 @@ type NodeModule = Module & { _compile(source: string, file: string, ...rest: unk
  * Makes TypeORM and Knex load the user's files through the current simulated process's loader. Node's loader would share one copy
  * among all processes, with different class identities, and without TypeScript support.
  */
-export function leadPackagesToLoader(findLoader: () => ProcessLoader | undefined): void {
+export function redirectOrmImports(findLoader: () => ProcessLoader | undefined): void {
   const prototype = Module.prototype as NodeModule;
   const { require, _compile } = prototype;
   prototype.require = function (this: NodeModule, name: string) {

@@ -18,7 +18,7 @@ import { classFieldsPlugin } from "./class-fields.ts";
 import { commonJsImportsPlugin } from "./commonjs-imports.ts";
 import { decoratorMetadataPlugin } from "./decorator-metadata.ts";
 import { lateImportsPlugin } from "./late-imports.ts";
-import { leadPackagesToLoader } from "./loaded-by-packages.ts";
+import { redirectOrmImports } from "./loaded-by-packages.ts";
 import { resolveFile, resolveInProcess, TYPESCRIPT } from "./resolve.ts";
 import { findEmit } from "./tsconfig.ts";
 import { IN_PACKAGE } from "./workspace-sources.ts";
@@ -84,8 +84,8 @@ let jiti: Jiti;
 /** Initializes the TypeScript transpiler and the package hooks. Call it before any `Loader` loads a module. */
 export async function prepareLoader(): Promise<void> {
   jiti = await typeScriptLoader();
-  if (!areLed) leadPackagesToLoader(() => mainLoaders.get(findProcess()!));
-  areLed = true;
+  if (!areOrmImportsRedirected) redirectOrmImports(() => mainLoaders.get(findProcess()!));
+  areOrmImportsRedirected = true;
 }
 
 /** @param innerParameters names that keep their values if the code declares them again with `var`, as they do in CommonJS */
@@ -247,7 +247,7 @@ export function preload(files: readonly string[]): void {
 
 /** The loader of the main file of each process. */
 const mainLoaders = new WeakMap<object, Loader>();
-let areLed = false;
+let areOrmImportsRedirected = false;
 let findProcess = (): object | undefined => process;
 
 function registerMain(loader: Loader, host: LoaderHost): void {

@@ -21,9 +21,9 @@ import { TEST } from "./traffic.ts";
 export const listVariables = ({ postgres }: Pick<SimulationStage, "postgres">): Record<string, string> =>
   postgres ? { ...DEFAULT_REDIS_VARIABLES, ...POSTGRES_ENVIRONMENT } : DEFAULT_REDIS_VARIABLES;
 const HTTP_PORT = "3000";
-const MOST_PROCESSES = 1_000;
+const MAX_PROCESSES = 1_000;
 /** A test that awaits anything but a `sim` method for this long is considered hung. */
-const PATIENCE_MS = 600_000;
+const TEST_HANG_TIMEOUT_MS = 600_000;
 const LISTENS_WITHIN_MS = 60_000;
 /** How long a request waits for a group's slower processes to listen once one is ready. The others may be standbys that never listen. */
 const STARTS_TOGETHER_MS = 1_000;
@@ -36,16 +36,20 @@ const mistake = (message: string) => new UsageError(message, { code: "BAD_SIMULA
  * Runs the user's simulation function until it returns, throws or hangs. Call this in the test's own process context.
  * @param file the base for relative paths
  */
-export async function perform(scene: Scene, file: string, definition: SimulationDefinition): Promise<void> {
+export async function runSimulationFunction(
+  scene: Scene,
+  file: string,
+  definition: SimulationDefinition,
+): Promise<void> {
   const { stage, switchboard } = scene;
   const heals: (() => Promise<void>)[] = [];
   let cancelDeadline = () => {};
   let deadlineMs = 0;
   const bePatient = (ms: number) => {
-    if (stage.nowMs() + ms + PATIENCE_MS / 2 <= deadlineMs) return;
-    deadlineMs = stage.nowMs() + ms + PATIENCE_MS;
+    if (stage.nowMs() + ms + TEST_HANG_TIMEOUT_MS / 2 <= deadlineMs) return;
+    deadlineMs = stage.nowMs() + ms + TEST_HANG_TIMEOUT_MS;
     cancelDeadline();
-    cancelDeadline = stage.after(ms + PATIENCE_MS, () => {
+    cancelDeadline = stage.after(ms + TEST_HANG_TIMEOUT_MS, () => {
       const message =
         "The simulation has waited for 10 minutes for something that does not happen. To let time pass, use sim.sleep.";
       scene.violate({ property: RUNS_TO_END_PROPERTY, message, atMs: stage.nowMs() });
@@ -154,8 +158,8 @@ export function spawn(
   { preloads, cwd, ...own }: Pick<ActorOptions, "isSpared" | "graceMs"> & Pick<Launch, "preloads" | "cwd"> = {},
 ): ProcessGroup {
   const { count = 1, env, args = [], restart = true } = options;
-  if (!Number.isInteger(count) || count < 1 || count > MOST_PROCESSES)
-    throw mistake(`sim.spawn: count must be a whole number from 1 to ${MOST_PROCESSES}, not ${inspect(count)}.`);
+  if (!Number.isInteger(count) || count < 1 || count > MAX_PROCESSES)
+    throw mistake(`sim.spawn: count must be a whole number from 1 to ${MAX_PROCESSES}, not ${inspect(count)}.`);
   registerArgumentSecrets([...Object.entries(env ?? {}).flatMap((pair) => ["--env", pair.join("=")]), ...args]);
   const group = (options.name ?? basename(file).replace(/\..*/, "")).toLowerCase().replace(/[^a-z\d]+/g, "-");
   const { actors } = scene.switchboard;

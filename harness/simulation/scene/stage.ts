@@ -1,7 +1,7 @@
 import type { ProcessExit } from "../../contracts/simulation.ts";
 import type { ByteConnection, ConnectionAcceptor } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
-import type { Trouble } from "../redis/commands/server.ts";
+import type { RedisErrorState } from "../redis/commands/server.ts";
 import type { RedisLayout } from "./redis-layout.ts";
 
 export interface Launch {
@@ -104,7 +104,7 @@ export interface SimulationStage {
   demote?(server: number): void;
   flushScripts(server: number): Promise<void>;
   /** Puts a Redis server into an error state, such as out of memory, for about `ms`. Resolves with a function that ends the state. */
-  trouble(server: number, trouble: Trouble, ms: number): Promise<() => unknown>;
+  trouble(server: number, trouble: RedisErrorState, ms: number): Promise<() => unknown>;
   /** Makes a replica fall behind. Returns the function that lets it catch up. */
   lag(server: number): Promise<() => unknown>;
   /** Copies all keys. Returns a function that brings them back. */

@@ -3,7 +3,7 @@ import type { TimedCommand } from "../../search/observed.ts";
 import type { SimulationStage } from "./stage.ts";
 
 /** How long a real replay waits for an earlier command of the recorded virtual run, before it continues without that command. */
-const PATIENCE_MS = 1_000;
+const MAX_ORDER_WAIT_MS = 1_000;
 const POLL_INTERVAL_MS = 2;
 
 const keyOf = ({ process, command, nth }: CommandPlace): string => `${process} ${command} ${nth}`;
@@ -38,7 +38,7 @@ export class Steering {
       go();
       return;
     }
-    const cancel = stage.after(PATIENCE_MS, () => {
+    const cancel = stage.after(MAX_ORDER_WAIT_MS, () => {
       for (const earlier of [...waiting.keys()].sort((a, b) => a - b)) if (earlier <= number) waiting.get(earlier)?.();
     });
     waiting.set(number, () => {
@@ -61,7 +61,7 @@ export class Steering {
       const overdueMs = stage.nowMs() - this.lagMs - dueMs;
       const isBehind =
         (this.order[this.next]?.atMs ?? dueMs) < dueMs - POLL_INTERVAL_MS && !this.waiting.has(this.next);
-      if (overdueMs >= 0 && (!isBehind || overdueMs > PATIENCE_MS)) {
+      if (overdueMs >= 0 && (!isBehind || overdueMs > MAX_ORDER_WAIT_MS)) {
         this.reach(dueMs);
         act();
       } else stage.after(Math.max(POLL_INTERVAL_MS, -overdueMs), poll);

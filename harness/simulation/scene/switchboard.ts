@@ -94,7 +94,7 @@ export class Switchboard {
       return toRedis();
     }
     const named = this.actors.filter(({ name, group }) => name === host || group === host);
-    if (named.length > 0) return to(this.inTurn(host, named, port));
+    if (named.length > 0) return to(this.pickRoundRobin(host, named, port));
     const isLocal = LOOPBACK_HOST.test(host);
     const local = isLocal ? this.listenerAt(port, from) : undefined;
     if (local || (isLocal && isNoRedis))
@@ -102,7 +102,7 @@ export class Switchboard {
     if (port === POSTGRES_PORT && this.postgresPortOutages > 0 && from?.isSpared === false) return undefined;
     this.redisHosts.add(host);
     if (REDIS_PORTS.has(port)) return toRedis();
-    return (client) => this.byFirstBytes(client, from, isLocal ? undefined : `${host}:${port}`, port, toRedis);
+    return (client) => this.routeByProtocol(client, from, isLocal ? undefined : `${host}:${port}`, port, toRedis);
   }
 
   private listenerAt(port: number, from: Actor | undefined): ConnectionAcceptor | undefined {
@@ -111,7 +111,7 @@ export class Switchboard {
   }
 
   /** Picks one of a host's listening processes, round-robin. If that process does not listen on `port`, its first port is used. */
-  private inTurn(host: string, actors: readonly Actor[], port: number): ConnectionAcceptor | undefined {
+  private pickRoundRobin(host: string, actors: readonly Actor[], port: number): ConnectionAcceptor | undefined {
     const listening = actors.filter(({ ports }) => ports.size > 0);
     const turn = getOrCompute(this.turns, host, () => 0);
     this.turns.set(host, turn + 1);
@@ -163,7 +163,7 @@ export class Switchboard {
    * Routes a connection by sniffing its first bytes for the Redis or PostgreSQL protocol, because projects use arbitrary host names
    * and ports.
    */
-  private byFirstBytes(
+  private routeByProtocol(
     client: ByteConnection,
     from: Actor | undefined,
     remote: string | undefined,

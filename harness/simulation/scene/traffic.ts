@@ -24,7 +24,7 @@ import type { Actor } from "./actor.ts";
 /** The process name under which the user's test code appears in timelines. */
 export const TEST = "test";
 /** The maximum number of commands per run that are recorded as possible fault targets. */
-const MOST_COMMANDS = 20_000;
+const MAX_COMMANDS = 20_000;
 const PLACES_OF_A_BRANCH = 2;
 
 interface Sent {
@@ -137,7 +137,7 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
       inner: "",
     };
     this.lastOf.set(actor, sent).set(link, sent);
-    if (this.sent.length < MOST_COMMANDS && !link.isToItself) this.sent.push(sent);
+    if (this.sent.length < MAX_COMMANDS && !link.isToItself) this.sent.push(sent);
     const isDue = ({ at: first, times = 1 }: CommandFault) => nth >= first.nth && nth < first.nth + times;
     const fault = faults.find(
       (one) => isDue(one) && one.at.process === at.process && isCommand(one.at.command, command),
@@ -157,7 +157,7 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
     const nowMs = this.options.nowMs();
     const use = this.uses.get(link) ?? { openedMs: nowMs, activeMs: nowMs, last: undefined, kinds: new Set() };
     use.activeMs = nowMs;
-    if (this.uses.size < MOST_COMMANDS) this.uses.set(link, use);
+    if (this.uses.size < MAX_COMMANDS) this.uses.set(link, use);
     return use;
   }
 

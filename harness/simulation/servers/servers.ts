@@ -2,7 +2,7 @@ import type { Redis } from "ioredis";
 import type { RedisNodeAddress } from "../../core/redis-url.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import type { RedisServer } from "../../redis/server.ts";
-import type { Listener, Side, VirtualNetwork, Way } from "../net/network.ts";
+import type { Listener, PacketOrder, VirtualEndpoint, VirtualNetwork } from "../net/network.ts";
 import { type CommandLine, RedisModel, type RedisModelOptions } from "../redis/model.ts";
 import { ORCHESTRATOR, VirtualProcess, type VirtualTime } from "../time/virtual-time.ts";
 
@@ -76,9 +76,9 @@ export class SimulatedServer implements Listener {
    * Accepts a client connection.
    * @param isSpared exempts the client from injected error states, such as out of memory
    */
-  accept(client: Side, isSpared = false): Side {
+  accept(client: VirtualEndpoint, isSpared = false): VirtualEndpoint {
     const { network, process } = this;
-    const way: Way = { lastNs: 0 };
+    const way: PacketOrder = { lastNs: 0 };
     const send = (bytes: Buffer) => {
       way.lastNs = Math.max(way.lastNs, this.repliesFromNs);
       this.repliesFromNs = 0;

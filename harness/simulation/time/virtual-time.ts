@@ -177,7 +177,7 @@ export class VirtualTime {
     const reject = (error: unknown, promise: Promise<unknown>) => this.current.crash(error, promise);
     process.on("unhandledRejection", reject).on("uncaughtException", crash);
     try {
-      for (let waits = 0; waits <= MOST_WAITS; waits += 1) {
+      for (let waits = 0; waits <= MAX_WAITS; waits += 1) {
         await this.runEvents(isOver);
         if (!isOver || this.failure || isOver()) break;
         await new Promise((resolve) => realSetTimeout(resolve, WAIT_MS));
@@ -273,8 +273,8 @@ export class VirtualTime {
 let drainQueues = (process as { _tickCallback?: () => void })._tickCallback;
 const realSetImmediate = setImmediate;
 const realSetTimeout = setTimeout;
-/** With no events left, the scheduler waits up to `MOST_WAITS` times `WAIT_MS` of real time for background work to schedule one. */
-const MOST_WAITS = 400;
+/** With no events left, the scheduler waits up to `MAX_WAITS` times `WAIT_MS` of real time for background work to schedule one. */
+const MAX_WAITS = 400;
 const WAIT_MS = 5;
 
 /** For tests: chooses whether each event runs in an immediate of its own. */

@@ -8,11 +8,11 @@ import type { Scene } from "../scene/scene.ts";
 import type { VirtualProcess, VirtualTime } from "../time/virtual-time.ts";
 
 /** The number of stack samples taken from a busy loop, enough to cover all of its parts. */
-export const STACKS = 200;
-const MOST_FRAMES = 8;
-const MOST_COMMANDS = 4;
+export const STACK_SAMPLES = 200;
+const MAX_FRAMES = 8;
+const MAX_COMMANDS = 4;
 /** A command is reported as part of a busy loop only if the process sent it at least this many times. */
-const LEAST_REPEATS = 100;
+const MIN_REPEATS = 100;
 
 /**
  * Picks the most useful stack sample, preferring one with user code and then the deepest, and returns its frames without Holdfast's
@@ -27,7 +27,7 @@ export function showStack(stacks: readonly string[]): { frames: string[]; place:
   const { frames = [], place } = shown[0] ?? {};
   const shorten = (frame: string) =>
     frame.trim().replace(/(?<=[( ])(?:file:\/\/)?(\/.*?)(?=:\d+:\d+\)?$)/, (_, file) => relative(".", file));
-  return { frames: frames.slice(-MOST_FRAMES).map(shorten), place };
+  return { frames: frames.slice(-MAX_FRAMES).map(shorten), place };
 }
 
 /**
@@ -38,8 +38,8 @@ export function violateBusyLoop(scene: Scene, process: string, what: string, sta
   const { frames, place } = showStack(stacks);
   const repeated = scene.traffic
     .countCommands(process)
-    .filter(({ count }) => count >= LEAST_REPEATS)
-    .slice(0, MOST_COMMANDS)
+    .filter(({ count }) => count >= MIN_REPEATS)
+    .slice(0, MAX_COMMANDS)
     .map(({ command, count }) => `It sent ${withLuaScriptTitles(command)} ${count.toLocaleString("en")} times.`);
   const message = [`${process} ${what}`, ...repeated, ...frames].join("\n");
   scene.violate({ property: NO_BUSY_LOOP, message, place, atMs: scene.stage.nowMs() }, process);
@@ -51,7 +51,7 @@ export function describeBusiest({ stage, switchboard, traffic }: Scene, events: 
     .flatMap(({ name }) => traffic.countCommands(name).map((sent) => ({ name, ...sent })))
     .sort((a, b) => b.count - a.count);
   const what =
-    most && most.count >= LEAST_REPEATS
+    most && most.count >= MIN_REPEATS
       ? `${most.name} sent ${withLuaScriptTitles(most.command)} ${most.count.toLocaleString("en")} times`
       : `${events.toLocaleString("en")} timers and other events`;
   return `${what} in ${Math.round(stage.nowMs() / 1_000)} s`;
@@ -102,9 +102,9 @@ export class EventCounter {
     bucket.atMs = nowMs;
     if (bucket.level <= budget.events) return;
     const stacks: string[] = [];
-    this.caught = { process, stacks, eventsLeft: STACKS };
+    this.caught = { process, stacks, eventsLeft: STACK_SAMPLES };
     time.onSchedule = () => {
-      if (time.current === process && stacks.length < STACKS) stacks.push(captureDeepStack());
+      if (time.current === process && stacks.length < STACK_SAMPLES) stacks.push(captureDeepStack());
     };
   }
 

@@ -40,7 +40,7 @@ function simulateLoopDelay(): void {
 
 const TICK_NS = 1_000;
 /** The most that repeated `hrtime` readings may run ahead of virtual time. */
-const MOST_AHEAD_NS = 1_000_000;
+const MAX_AHEAD_NS = 1_000_000;
 
 /**
  * Makes each `hrtime` reading slightly later than the last. Code takes no virtual time, but programs use `hrtime` as a unique id, for
@@ -52,7 +52,7 @@ function tickHrtime(): void {
     const { time } = currentSimulation();
     if (!currentProgram()) return time.nowNs;
     const nextNs = (lastNs.get(time) ?? -TICK_NS) + TICK_NS;
-    const ns = Math.min(Math.max(time.nowNs, nextNs), time.nowNs + MOST_AHEAD_NS);
+    const ns = Math.min(Math.max(time.nowNs, nextNs), time.nowNs + MAX_AHEAD_NS);
     lastNs.set(time, ns);
     return ns;
   };

@@ -4,8 +4,8 @@ import { promiseHooks, serialize } from "node:v8";
 import { Worker } from "node:worker_threads";
 import { withRealFileSystem } from "../../core/disk.ts";
 import { captureDeepStack } from "../../traffic/places/caller.ts";
-import { LAST_WORDS } from "../process/last-words.ts";
-import { STACKS, showStack, violateBusyLoop } from "./busy-loop.ts";
+import { EXIT_REPORT_FD } from "../process/exit-report.ts";
+import { STACK_SAMPLES, showStack, violateBusyLoop } from "./busy-loop.ts";
 import { trueExit } from "./process-globals.ts";
 import type { VirtualStage } from "./stage.ts";
 
@@ -13,10 +13,10 @@ import type { VirtualStage } from "./stage.ts";
 // only exiting the process stops such a loop. So this is used only to rerun a schedule that has already stalled.
 
 /** An event counts as endless after this many steps, plus `FACTOR` times the steps of the fault-free run's longest event. */
-const LEAST_STEPS = 1_000_000;
+const MIN_STEPS = 1_000_000;
 const FACTOR = 10;
 /** The base CPU time limit for an event. It catches synchronous loops, which may take no countable steps. */
-const LEAST_CPU_MS = 5_000;
+const MIN_CPU_MS = 5_000;
 const POLL_INTERVAL_MS = 200;
 const POLL_SYMBOL = "holdfast.look";
 
@@ -71,7 +71,7 @@ export function prepareEventWatchdog(): Promise<unknown> {
 }
 
 /**
- * Measures each event of a run. If an event never ends, it writes the run's result to the `LAST_WORDS` file descriptor and exits the
+ * Measures each event of a run. If an event never ends, it writes the run's result to the `EXIT_REPORT_FD` file descriptor and exits the
  * process.
  */
 export class EventWatchdog {
@@ -86,7 +86,7 @@ export class EventWatchdog {
   /** @param usual the size of the fault-free run's longest event, which scales the limits */
   constructor(stage: VirtualStage, usual: EventSize, describeRun: () => unknown) {
     this.stage = stage;
-    this.most = { steps: LEAST_STEPS + FACTOR * usual.steps, cpuMs: LEAST_CPU_MS + FACTOR * usual.cpuMs };
+    this.most = { steps: MIN_STEPS + FACTOR * usual.steps, cpuMs: MIN_CPU_MS + FACTOR * usual.cpuMs };
     this.describeRun = describeRun;
     this.nowNs = stage.time.nowNs;
     Object.defineProperty(stage.time, "nowNs", {
@@ -116,8 +116,8 @@ export class EventWatchdog {
     if (timeline) timeline.isClosed = true;
     // After sampling stacks, advance the clock by 1 ms per step for 1,000 s. A loop that merely polls the clock then ends, as it would
     // in real time.
-    if (steps <= most.steps + STACKS) event.stacks.push(captureDeepStack());
-    else if (steps <= most.steps + LEAST_STEPS) this.nowNs += 1e6;
+    if (steps <= most.steps + STACK_SAMPLES) event.stacks.push(captureDeepStack());
+    else if (steps <= most.steps + MIN_STEPS) this.nowNs += 1e6;
     else
       this.end(
         `blocks the event loop: it ran more than ${most.steps.toLocaleString("en")} microtasks, such as promises and ticks, without yielding.`,
@@ -164,7 +164,7 @@ export class EventWatchdog {
   private sayLastWords(): never {
     const bytes = serialize(this.describeRun());
     for (let written = 0; written < bytes.length; )
-      written += withRealFileSystem(() => writeSync(LAST_WORDS, bytes, written));
+      written += withRealFileSystem(() => writeSync(EXIT_REPORT_FD, bytes, written));
     return trueExit(0);
   }
 }

@@ -20,7 +20,7 @@ const ON_LINKS = words("lstat readlink lchmod lchown lutimes unlink rm rmdir ren
 const ON_TREES = words("rm rename cp");
 const OUTPUTS: Readonly<Record<string, number>> = { "/dev/stdout": 1, "/dev/stderr": 2 };
 /** File descriptors from this value up belong to memfs, which allocates downwards from 2 ** 31. */
-const LEAST_MEMORY_DESCRIPTOR = 2 ** 30;
+const MIN_MEMORY_DESCRIPTOR = 2 ** 30;
 const ADVICE =
   "This call would use the real disk, and a simulation keeps its files in memory. Remove it from the simulation.";
 
@@ -186,7 +186,7 @@ function toDescriptor(name: string, args: unknown[]): number | undefined {
 
 /** Whether a `node:fs` call targets a real file descriptor, such as stdout, rather than an in-memory file. */
 export const isAboutRealDescriptor = (name: string, args: unknown[]): boolean =>
-  (toDescriptor(name, args) ?? LEAST_MEMORY_DESCRIPTOR) < LEAST_MEMORY_DESCRIPTOR;
+  (toDescriptor(name, args) ?? MIN_MEMORY_DESCRIPTOR) < MIN_MEMORY_DESCRIPTOR;
 
 /**
  * Executes a `node:fs` call against the in-memory overlay. Call it within `withRealFileSystem`. It uses `real` only for reads, and
@@ -197,7 +197,7 @@ export function callInOverlay(name: string, args: unknown[], real: (...args: unk
   const reads = isRead(name, args);
   const descriptor = toDescriptor(name, args);
   if (descriptor !== undefined) {
-    if (descriptor >= LEAST_MEMORY_DESCRIPTOR) return inMemory(name, args);
+    if (descriptor >= MIN_MEMORY_DESCRIPTOR) return inMemory(name, args);
     if (reads) return real(...args);
     if (descriptor === 1 || descriptor === 2)
       return name === "write" ? real(...args) : onOutput(name, descriptor, second);

@@ -7,8 +7,8 @@ import { refuseCall, replace } from "../node/escapes.ts";
 
 /** The real working directory, captured before `process.cwd` is patched to return each simulated process's own. */
 export const TRUE_CWD = process.cwd();
-const MOST_COPIED_BYTES = 64 * 2 ** 20;
-const MOST_LINKS = 40;
+const MAX_COPIED_BYTES = 64 * 2 ** 20;
+const MAX_LINKS = 40;
 
 /** Like `lstat`, but returns undefined if the path does not exist or passes through a regular file. */
 function lstatIn(files: typeof fs, path: string): fs.Stats | undefined {
@@ -29,7 +29,7 @@ function makeMemory(): typeof fs {
 }
 
 const canCopy = (stats: fs.Stats): boolean =>
-  stats.isDirectory() || stats.isSymbolicLink() || (stats.isFile() && stats.size <= MOST_COPIED_BYTES);
+  stats.isDirectory() || stats.isSymbolicLink() || (stats.isFile() && stats.size <= MAX_COPIED_BYTES);
 
 /** A copy-on-write, in-memory layer over the real file system. Use it within `withRealFileSystem`. */
 export class Overlay {
@@ -63,7 +63,7 @@ export class Overlay {
     const folder = this.locate(parent, true, links);
     this.copy(folder);
     const entry = join(folder, path.slice(parent.length));
-    if (!follows || links > MOST_LINKS) return entry;
+    if (!follows || links > MAX_LINKS) return entry;
     const stats = this.covers(entry) ? this.stat(entry) : lstatIn(fs, entry);
     if (!stats?.isSymbolicLink()) return entry;
     this.copy(entry);

@@ -10,7 +10,7 @@ import { Cluster } from "../postgres/cluster.ts";
 import { neededAddons } from "../scene/addons.ts";
 import { type CheckedOptions, loadDefinition, optionsOf, type SimulationRef } from "../scene/definition.ts";
 import { filesLoaded } from "../scene/loader.ts";
-import { perform } from "../scene/sim.ts";
+import { runSimulationFunction } from "../scene/sim.ts";
 import { EPOCH_MS } from "../time/virtual-time.ts";
 import type { EventSize } from "./endless-event.ts";
 import { hasKeptHttpAlive } from "./http-client.ts";
@@ -48,7 +48,7 @@ export const virtualRunner = {
     withCpuMs(() => runWith({ cluster }, simulation, order)).then(addServerCpu),
 
   /**
-   * Like `run`, but counts steps to detect an event that never ends. In that case the process writes the result to `LAST_WORDS` and
+   * Like `run`, but counts steps to detect an event that never ends. In that case the process writes the result to `EXIT_REPORT_FD` and
    * exits.
    */
   async examine(simulation: SimulationRef, order: ScheduleRunRequest): Promise<VirtualRun> {
@@ -146,7 +146,7 @@ async function attempt(
     if (order.keeps) options = { ...given, start: setup.start };
     const { postgres } = definition;
     const setUp = () => typeof postgres === "function" && postgres();
-    await perform(scene, simulation.file, setup.isSetup ? { simulate: setUp } : definition);
+    await runSimulationFunction(scene, simulation.file, setup.isSetup ? { simulate: setUp } : definition);
   };
   const describeRun = (): Run => ({
     files: order.keeps && filesLoaded(),

@@ -6,13 +6,13 @@ import { sourceAddress } from "../../faults/proxy/sources.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
 import type { ScheduleRunRequest } from "../../search/observed.ts";
 import { withLuaScriptTitles } from "../../traffic/timeline.ts";
-import { type Listener, type Side, VirtualNetwork } from "../net/network.ts";
+import { type Listener, type VirtualEndpoint, VirtualNetwork } from "../net/network.ts";
 import type { Cluster } from "../postgres/cluster.ts";
 import { Lockstep } from "../postgres/lockstep.ts";
 import { describePulsesWith } from "../process/pulse-text.ts";
-import { NotSimulatedError, type Trouble } from "../redis/commands/server.ts";
+import { NotSimulatedError, type RedisErrorState } from "../redis/commands/server.ts";
 import type { CommandTable } from "../redis/commands/table.ts";
-import { neededAddons, takeLeftOutAddon } from "../scene/addons.ts";
+import { neededAddons, takeBlockedAddon } from "../scene/addons.ts";
 import { type CheckedOptions, LIBRARY } from "../scene/definition.ts";
 import { Loader, type LoaderHost, SLOW_TO_LOAD } from "../scene/loader.ts";
 import { ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
@@ -43,7 +43,7 @@ import { Program } from "./program.ts";
 const { cache } = createRequire(import.meta.url);
 
 /** The factor by which packet delays are stretched to resemble a real run, so that a packet takes up to 1.4 ms. */
-const AS_SLOW_AS_REAL = 20;
+const REAL_LATENCY_FACTOR = 20;
 const EVENTS_PER_POLL = 1_000;
 
 /** A virtual network that routes the programs' connections through the run's `Switchboard`, rather than by port alone. */
@@ -70,7 +70,7 @@ export interface Injector {
    * Connects a process to a server through the fault proxy, or returns undefined if the proxy refuses. PostgreSQL has the last
    * `server` index.
    */
-  accept(client: Side, from: number, server: number): Side | undefined;
+  accept(client: VirtualEndpoint, from: number, server: number): VirtualEndpoint | undefined;
   inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>>;
 }
 
@@ -126,7 +126,7 @@ export class VirtualStage implements SimulationStage {
     time.epochMs = startMs ?? start?.getTime() ?? time.epochMs;
     this.layout = redis;
     const [delays, other] = [new Random().seed(seed, 3), new Random().seed(seed, 4)];
-    this.network = new StageNetwork(time, () => delays.fraction() * (order.follows ? AS_SLOW_AS_REAL : 1));
+    this.network = new StageNetwork(time, () => delays.fraction() * (order.follows ? REAL_LATENCY_FACTOR : 1));
     this.network.stage = this;
     const simulation: Simulation = {
       time,
@@ -227,7 +227,7 @@ export class VirtualStage implements SimulationStage {
   /** Checks whether the program failed because a native addon was blocked from loading. If so, restarts the run with that addon. */
   private lacksAddon(): boolean {
     const { time, scene } = this;
-    const justLeftOut = takeLeftOutAddon();
+    const justLeftOut = takeBlockedAddon();
     this.leftOutAddon = justLeftOut ?? this.leftOutAddon;
     const addon = this.leftOutAddon;
     if (addon === undefined) return false;
@@ -344,12 +344,12 @@ export class VirtualStage implements SimulationStage {
   /** Listens for the fault proxy's upstream connections, and forwards them to PostgreSQL. */
   listenForTunnel(port: number): void {
     const process = this.outside;
-    const accept = (proxy: Side) =>
+    const accept = (proxy: VirtualEndpoint) =>
       leaveTunnel(this.wireOf(proxy), (client, name) => this.dialPostgres(client, name, 0));
     this.network.listen(port, { process, accept: (proxy) => sideOf(accept(proxy), process) });
   }
 
-  private refuse(client: Side): ByteConnection {
+  private refuse(client: VirtualEndpoint): ByteConnection {
     this.after(0, client.lost);
     return { receive: ignore, finished: ignore, lost: ignore };
   }
@@ -358,7 +358,7 @@ export class VirtualStage implements SimulationStage {
    * Wraps a connection endpoint so that each call runs, in order, as an event in the endpoint's own process.
    * @param isPlain set if the endpoint uses no promises, so it can be called directly while its process is running
    */
-  private wireOf(side: Side, isPlain = false): ByteConnection {
+  private wireOf(side: VirtualEndpoint, isPlain = false): ByteConnection {
     const { time } = this;
     let waiting = 0;
     const pass = (act: () => void) => {
@@ -384,7 +384,7 @@ export class VirtualStage implements SimulationStage {
     connection.close();
   }
 
-  async trouble(server: number, trouble: Trouble): Promise<() => void> {
+  async trouble(server: number, trouble: RedisErrorState): Promise<() => void> {
     return this.servers[server]!.model.beginTrouble(trouble);
   }
 
@@ -423,7 +423,7 @@ const WITHOUT_SENTINEL: CommandTable = {
   },
 };
 
-const sideOf = (wire: ByteConnection, process: VirtualProcess): Side => ({
+const sideOf = (wire: ByteConnection, process: VirtualProcess): VirtualEndpoint => ({
   process,
   receive: (bytes) => wire.receive(bytes),
   whenRead: wire.whenRead && ((callback) => wire.whenRead!(callback)),

@@ -1,7 +1,7 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { makeRunnable } from "../../../harness/postgres/data-folder.ts";
+import { preparePostgresRuntime } from "../../../harness/postgres/data-folder.ts";
 import { findPostgres } from "../../../harness/postgres/find.ts";
 import { startPostgres } from "../../../harness/postgres/server.ts";
 import { readFixture, simulationWith, startOwner, startSimulation } from "../../support/simulations/postgres.ts";
@@ -27,7 +27,7 @@ const BEHAVIOURS = [
 describe("15 PostgreSQL races, lock waits and timeouts", () => {
   test("have the expected outcomes on an ordinary server", async () => {
     const { supervisor } = await startOwner();
-    const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
+    const programs = await preparePostgresRuntime(await findPostgres({ supervisor }), supervisor);
     const server = await startPostgres({ programs, supervisor });
     onTestFinished(server.end);
     const env = { PGHOST: server.folder, PGUSER: "postgres", PGDATABASE: "app" };

@@ -7,7 +7,7 @@ import { childProcessRpcPort, RpcChannel } from "../../../harness/core/channel.t
 import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
 import { chooseFaultDurationsMs, FaultSearchStrategy, listFaultVariants } from "../../../harness/search/strategy.ts";
 import { withPostgres } from "../../../harness/simulation/postgres/provide.ts";
-import { FOR_SHORT_RUNS } from "../../../harness/simulation/process/simulation-process.ts";
+import { SHORT_RUN_V8_FLAGS } from "../../../harness/simulation/process/simulation-process.ts";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { happensForReal, harness } from "./explore.ts";
 
@@ -67,7 +67,7 @@ async function hashOfSchedules(name: string, schedules: number): Promise<string>
   const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
     serialization: "advanced",
     // BullMQ sends the stack of a failed job to Redis, with the paths of this checkout.
-    execArgv: [...FOR_SHORT_RUNS, "--stack-trace-limit=0"],
+    execArgv: [...SHORT_RUN_V8_FLAGS, "--stack-trace-limit=0"],
   });
   const channel = new RpcChannel(childProcessRpcPort(child, "The simulation"), { pulse() {} });
   const simulation = { file: resolve(`dist/workloads/simulations/${name}/${name}.sim.ts`), member: "default" };

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { AbstractConnector, Redis, type RedisOptions } from "ioredis";
 import { freePort } from "../../../harness/core/ports.ts";
 import { type FaultProxy, startFaultProxy } from "../../../harness/faults/proxy/fault-proxy.ts";
-import { canComeFrom, sourceAddress } from "../../../harness/faults/proxy/sources.ts";
+import { canBindAddresses, sourceAddress } from "../../../harness/faults/proxy/sources.ts";
 import { findRedis } from "../../../harness/redis/find.ts";
 
 export interface ProxiedRedis {
@@ -27,7 +27,7 @@ export interface ProxiedRedis {
 
 type ClientOptions = Omit<RedisOptions, "replyMapping">;
 
-const hasSourceAddresses = await canComeFrom([sourceAddress("client:1")]);
+const hasSourceAddresses = await canBindAddresses([sourceAddress("client:1")]);
 /** macOS has only 127.0.0.1, so the quick tests must not aim a fault at one source. */
 const addressOf = (source: string) => (hasSourceAddresses ? sourceAddress(source) : "127.0.0.1");
 

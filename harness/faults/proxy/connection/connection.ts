@@ -4,7 +4,7 @@ import type { ActiveFault, Direction, Link, LinkFault } from "../network-fault.t
 import type { KnownScripts } from "../resp/command.ts";
 import type { BusyPoll } from "./busy-poll.ts";
 import type { DelayLine } from "./delay-line.ts";
-import { type Answer, type Flow, ReplyFlow, RequestFlow } from "./flow.ts";
+import { type Flow, ReplyFlow, type ReplySummary, RequestFlow } from "./flow.ts";
 import { PendingReplies, type Words } from "./pending-replies.ts";
 import { resetSocket } from "./reset-socket.ts";
 
@@ -29,7 +29,7 @@ export interface SharedState {
 }
 
 /** What a client asked and what the server answered. */
-export interface Exchange extends Answer {
+export interface Exchange extends ReplySummary {
   source: string;
   node: string;
   /** One request, or all requests of a transaction. */
@@ -85,7 +85,7 @@ export class Connection {
     this.node = node;
     this.index = index;
     this.shared = shared;
-    const memory = new ReadMemory();
+    const memory = new ReusableReadBuffer();
     this.client = client;
     this.upstream = connect({
       allowHalfOpen: true,
@@ -166,7 +166,7 @@ export class Connection {
   }
 
   /** Reports what the client asked and what the server answered. */
-  report(requests: readonly Words[], answer: Answer): void {
+  report(requests: readonly Words[], answer: ReplySummary): void {
     this.shared.onReply({ source: this.source, node: this.node, requests, ...answer });
   }
 
@@ -267,7 +267,7 @@ export class Connection {
  * do, would dominate the cost. The buffer is replaced only while its contents are still needed. Delayed replies are copied, so that a
  * few bytes do not retain all 64 KiB.
  */
-class ReadMemory {
+class ReusableReadBuffer {
   flow: Flow | undefined;
   private buffer = Buffer.allocUnsafeSlow(readBytes);
 

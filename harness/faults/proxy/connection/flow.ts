@@ -22,7 +22,7 @@ interface FlowOwner {
   readonly commandFaults: readonly { fault: ActiveFault; effect: LinkFault }[];
   requestsPassed(): void;
   repliesPassed(): void;
-  report(requests: readonly Words[], answer: Answer): void;
+  report(requests: readonly Words[], answer: ReplySummary): void;
   flowChanged(): void;
   loseFrom(direction: Direction, fault: ActiveFault): void;
   reset(): void;
@@ -508,7 +508,7 @@ export class ReplyFlow extends Flow {
 }
 
 /** A summary of a Redis reply, which the proxy reports to its parent process. */
-export interface Answer {
+export interface ReplySummary {
   /** When the reply came, monotonic, ns. */
   atNs: bigint;
   /** The first `MAX_TEXTS` strings in the reply, including those of nested arrays. Long strings are cut. */
@@ -523,7 +523,7 @@ const LONGEST_TEXT = 1_000;
 const MAX_TEXTS = 200;
 
 /** Reads a reply, RESP2 or RESP3. */
-export function readAnswer(frame: Buffer): Answer {
+export function readAnswer(frame: Buffer): ReplySummary {
   const texts: string[] = [];
   let at = 0;
   while (at < frame.length && texts.length < MAX_TEXTS) {
@@ -541,7 +541,7 @@ export function readAnswer(frame: Buffer): Answer {
   return { atNs: process.hrtime.bigint(), texts, value, error };
 }
 
-function kindOf(frame: Buffer): Answer["value"] {
+function kindOf(frame: Buffer): ReplySummary["value"] {
   const line = frame.toString("latin1", 0, Math.min(frame.length, 24));
   if (/^[-!]/.test(line)) return "error";
   if (/^(_|[$*]-1|[*%~]0)\r/.test(line)) return "null";

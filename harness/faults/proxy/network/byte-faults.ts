@@ -10,7 +10,7 @@ import {
   type Shaper,
   toxicityParameter,
 } from "../network-fault.ts";
-import { isAmong } from "../sources.ts";
+import { includesSource } from "../sources.ts";
 
 /** Delays bytes and keeps their order. Exact to a tenth of a millisecond. */
 export const latency = networkFault({
@@ -180,8 +180,8 @@ function cutOff(parameters: FaultParameters, sides: Sides | undefined): (link: L
   const { way } = parameters;
   const { a, b } = sides;
   const isBlocked = (from: string, to: string) =>
-    (way !== "b-to-a" && isAmong(a, from) && isAmong(b, to)) ||
-    (way !== "a-to-b" && isAmong(b, from) && isAmong(a, to));
+    (way !== "b-to-a" && includesSource(a, from) && includesSource(b, to)) ||
+    (way !== "a-to-b" && includesSource(b, from) && includesSource(a, to));
   return ({ source, node }) => {
     const gate: LinkFault["gate"] = {};
     // Requests go from the source to the node, and replies back.

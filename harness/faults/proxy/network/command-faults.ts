@@ -89,7 +89,8 @@ function lateReplyFault({
   return commandFault({
     ...fault,
     pattern: "dots",
-    effects: (parameters) => ifLong(longestDelayMs(parameters), { link: "interrupted", holdsReplies: true }),
+    effects: (parameters) =>
+      effectsIfLongDelay(longestDelayMs(parameters), { link: "interrupted", holdsReplies: true }),
     prepareAction(parameters, random) {
       const nextDelayMs = delays(parameters, random);
       return () => ({ kind: "delay-reply", ms: nextDelayMs() });
@@ -132,7 +133,7 @@ export const delayRequest = commandFault({
     delay: { type: "duration", summary: "How long the command is delayed. Default: until the fault ends", min: 0 },
   },
   pattern: "dots",
-  effects: (parameters) => ifLong(numberParameter(parameters, "delay", untilOver), { link: "interrupted" }),
+  effects: (parameters) => effectsIfLongDelay(numberParameter(parameters, "delay", untilOver), { link: "interrupted" }),
   prepareAction: (parameters) => () => ({ kind: "delay-request", ms: numberParameter(parameters, "delay", untilOver) }),
 });
 
@@ -205,7 +206,8 @@ export const duplicate = commandFault({
  * Declares a fault's effects only if its delay is long. The checks tolerate failures during declared effects, which a short delay does
  * not justify.
  */
-const ifLong = (delayMs: number, effects: FaultEffects): FaultEffects => (delayMs >= longLatencyMs ? effects : {});
+const effectsIfLongDelay = (delayMs: number, effects: FaultEffects): FaultEffects =>
+  delayMs >= longLatencyMs ? effects : {};
 
 /** Selects the commands that a fault affects. With `nth`, the matching commands of all connections are counted together. */
 function commandSelector(parameters: FaultParameters): (command: Command, random: () => number) => boolean {
@@ -262,7 +264,13 @@ export const scriptCommands = new Map([
  * With `holdsReplies`, the client does not get the reply, nor those to its later selected commands, before the watch ends. The
  * fault is then in force before the client goes on.
  */
-export const watching = ({ command = "", key = "", nth, holdsReplies, extension }: CommandWatch): ProxyBehaviour => ({
+export const commandWatchBehaviour = ({
+  command = "",
+  key = "",
+  nth,
+  holdsReplies,
+  extension,
+}: CommandWatch): ProxyBehaviour => ({
   prepare() {
     const matches = commandMatcher({ command, key });
     const isExtension = extension ? extensionRecognizer() : () => true;

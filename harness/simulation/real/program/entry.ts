@@ -16,9 +16,9 @@ import { confineProcess } from "../confine.ts";
 import { realHost, warmUp } from "../host.ts";
 import { redirectSockets } from "../redirect.ts";
 import { filesOfStage } from "../shared-files.ts";
-import { FILES, NOTICES, type Notice, type Order } from "./messages.ts";
+import { FILE_CALLS_FD, NOTICES_FD, type Notice, type Order } from "./messages.ts";
 
-const tell = (notice: Notice) => void withRealFileSystem(() => writeSync(NOTICES, `${JSON.stringify(notice)}\n`));
+const tell = (notice: Notice) => void withRealFileSystem(() => writeSync(NOTICES_FD, `${JSON.stringify(notice)}\n`));
 let name = "";
 let usesNodeLoader = false;
 
@@ -60,7 +60,7 @@ createInterface({ input: process.stdin }).on("line", async (line) => {
     usesNodeLoader = order.usesNodeLoader;
     const listens = (port: number, actual?: number) => tell({ type: "listens", port, actual });
     const giveUp = ({ message }: Error) => tell({ type: "refused", message });
-    confineProcess({ isHarness: () => name === "", giveUp }, order.neededAddons, filesOfStage(FILES));
+    confineProcess({ isHarness: () => name === "", giveUp }, order.neededAddons, filesOfStage(FILE_CALLS_FD));
     redirectSockets({ gatewayPort: order.gatewayPort, name: () => name, isDirect: () => false, listens });
     await warmUp(order.files);
     tell({ type: "ready" });

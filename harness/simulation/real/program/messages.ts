@@ -20,14 +20,14 @@ export type Order =
   | { type: "launch"; launch: Launch }
   | { type: "clock"; change: ClockChange };
 
-/** A message from a program's process to its parent, sent on the file descriptor `NOTICES`. */
+/** A message from a program's process to its parent, sent on the file descriptor `NOTICES_FD`. */
 export type Notice =
   | { type: "ready" }
   | { type: "listens"; port: number; actual?: number | undefined }
   | { type: "refused"; message: string }
   | { type: "crashed"; name: string; message: string; stack: string | undefined };
 
-export const NOTICES = 3;
+export const NOTICES_FD = 3;
 
 /** The descriptor for the calls of `node:fs`. See `shared-files.ts`. */
-export const FILES = 4;
+export const FILE_CALLS_FD = 4;

@@ -5,7 +5,7 @@ import { NotSimulatedError } from "../gaps.ts";
 import { cloneValue, NEVER } from "../keyspace.ts";
 import { currentName, DIRECTIVES, normalValue } from "../settings.ts";
 import { fail, failSyntax, pairsOf, parseChoice, parseInteger, parseOptions } from "./command.ts";
-import { acting } from "./connection.ts";
+import { okCommand } from "./connection.ts";
 import {
   describeLoading,
   describeMaxmemory,
@@ -19,14 +19,14 @@ import {
 } from "./server.ts";
 
 const flushing = (databases: (call: ServerCall) => Server["databases"]) =>
-  acting(-1, (call) => {
+  okCommand(-1, (call) => {
     if (call.args.length > 2) failSyntax();
     parseChoice(call.args[1] ?? "SYNC", "SYNC", "ASYNC");
     for (const database of databases(call)) database.clear();
   });
 
 /** REPLICAOF makes the simulated server refuse writes, like a replica whose link is down. No data is replicated. */
-const replicaOf = acting(3, ({ args: [, host, port], server }) => {
+const replicaOf = okCommand(3, ({ args: [, host, port], server }) => {
   server.follow(/^no one$/i.test(`${host} ${port}`) ? undefined : [host!, parseInteger(port, "Invalid master port")]);
 });
 
@@ -40,7 +40,7 @@ const findPrimary = (server: Server): Server["primary"] =>
 export const administrationCommands: Record<string, ServerCommand> = {
   flushdb: flushing(({ db }) => [db]),
   flushall: flushing(({ server }) => server.databases),
-  swapdb: acting(3, ({ args, server: { databases } }) =>
+  swapdb: okCommand(3, ({ args, server: { databases } }) =>
     databases[parseDatabase(args[1], "invalid first DB index")]!.swap(
       databases[parseDatabase(args[2], "invalid second DB index")]!,
     ),
@@ -66,8 +66,8 @@ export const administrationCommands: Record<string, ServerCommand> = {
   slaveof: replicaOf,
   wait: { arity: 3, run: () => 0 },
   "config get": { arity: -3, run: getConfiguration },
-  "config set": acting(-4, setConfiguration),
-  "config resetstat": acting(2, ({ server }) => (server.statistics = new Statistics())),
+  "config set": okCommand(-4, setConfiguration),
+  "config resetstat": okCommand(2, ({ server }) => (server.statistics = new Statistics())),
   "command count": {
     arity: 2,
     run: ({ server }) => new Set(server.commandNames().map((name) => name.split(" ")[0])).size,

@@ -5,7 +5,7 @@ import { parseDatabase, type ServerCall, type ServerCommand, VERSION } from "./s
 import { endTransaction } from "./transactions.ts";
 
 /** A command that changes something and replies OK. */
-export const acting = (arity: number, act: (call: ServerCall) => unknown): ServerCommand => ({
+export const okCommand = (arity: number, act: (call: ServerCall) => unknown): ServerCommand => ({
   arity,
   run(call) {
     act(call);
@@ -24,27 +24,27 @@ export const connectionCommands: Record<string, ServerCommand> = {
     },
   },
   reset: { arity: 1, run: reset },
-  select: acting(2, ({ key, client }) => (client.db = parseDatabase(key))),
+  select: okCommand(2, ({ key, client }) => (client.db = parseDatabase(key))),
   hello: { arity: -1, run: greet },
   auth: { arity: -2, run: authenticate },
-  monitor: acting(1, ({ client }) => (client.isMonitor = true)),
+  monitor: okCommand(1, ({ client }) => (client.isMonitor = true)),
   "client id": { arity: 2, run: ({ client }) => client.id },
   "client getname": { arity: 2, run: ({ client }) => client.givenName || null },
-  "client setname": acting(3, ({ args, client }) => setName(client, args[2]!)),
-  "client no-evict": acting(3, ({ args }) => parseChoice(args[2], "ON", "OFF")),
+  "client setname": okCommand(3, ({ args, client }) => setName(client, args[2]!)),
+  "client no-evict": okCommand(3, ({ args }) => parseChoice(args[2], "ON", "OFF")),
   "client info": { arity: 2, run: ({ client }) => new Verbatim(describe(client)) },
   "client list": { arity: -2, run: list },
   "client kill": { arity: -3, run: kill },
   "client unblock": { arity: -3, run: unblock },
-  "client reply": acting(3, ({ args, client }) => {
+  "client reply": okCommand(3, ({ args, client }) => {
     client.silentFor = { ON: 0, SKIP: 2, OFF: Number.POSITIVE_INFINITY }[parseChoice(args[2], "ON", "SKIP", "OFF")];
   }),
-  "client pause": acting(-3, ({ args, server }) => {
+  "client pause": okCommand(-3, ({ args, server }) => {
     const ms = parseInteger(args[2], "timeout is not an integer or out of range");
     if (ms < 0) fail("timeout is negative");
     server.pause(ms, parseChoice(args[3] ?? "ALL", "ALL", "WRITE") === "WRITE");
   }),
-  "client unpause": acting(2, ({ server }) => server.pause(0, false)),
+  "client unpause": okCommand(2, ({ server }) => server.pause(0, false)),
 };
 
 function ping({ args, client }: ServerCall): Reply {

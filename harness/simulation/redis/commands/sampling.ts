@@ -32,7 +32,7 @@ export const SMALL_COLLECTION = 128;
  * Caps the pages of a SCAN, because each page iterates over all names. Large collections then return more than COUNT per page, which
  * Redis allows.
  */
-const MOST_PAGES = 64;
+const MAX_PAGES = 64;
 
 export function parseCursor(text: string): number {
   return /^\d*$/.test(text) && BigInt(text) < 2n ** 64n ? Number(BigInt(text) % 2n ** 32n) : fail("invalid cursor");
@@ -54,7 +54,7 @@ export function scanPage<Name extends string>(
   const options = parseOptions(args, from + 1, { MATCH: 1, COUNT: 1, ...lengths });
   const count = options.COUNT ? parseInteger(options.COUNT[0]) : 10;
   if (count < 1) failSyntax();
-  const end = isWhole ? 2 ** 32 : start + Math.ceil(2 ** 32 * Math.max(count / names.length, 1 / MOST_PAGES));
+  const end = isWhole ? 2 ** 32 : start + Math.ceil(2 ** 32 * Math.max(count / names.length, 1 / MAX_PAGES));
   const matches = globMatcher(options.MATCH?.[0] ?? "*");
   const page = names.filter((name) => {
     const position = hashOf(name);

@@ -5,7 +5,7 @@ import { NotSimulatedError } from "../gaps.ts";
 import { compileScript, type Library, loadLibrary, ownerScript, runFunction, runScript, sha1 } from "../lua.ts";
 import type { LuaHost } from "../lua-engine.ts";
 import { fail, parseInteger } from "./command.ts";
-import { acting } from "./connection.ts";
+import { okCommand } from "./connection.ts";
 import type { ScriptRun, Server, ServerCall, ServerCommand } from "./server.ts";
 
 /** SCRIPT KILL never finds a running script, because the simulated server finishes each script before it reads the next command. */
@@ -21,7 +21,7 @@ export const scriptCommands: Record<string, ServerCommand> = {
     arity: -3,
     run: ({ args, server }) => args.slice(2).map((sha) => Number(server.scripts.has(sha.toLowerCase()))),
   },
-  "script flush": acting(-2, ({ args, server }) => {
+  "script flush": okCommand(-2, ({ args, server }) => {
     if (args.length > 3 || !/^a?sync$/i.test(args[2] ?? "sync")) fail("SCRIPT FLUSH only support SYNC|ASYNC option");
     server.scripts.clear();
   }),
@@ -30,11 +30,11 @@ export const scriptCommands: Record<string, ServerCommand> = {
   fcall_ro: { arity: -3, run: callFunction },
   "function load": { arity: -3, run: loadFunctions },
   "function list": { arity: -2, run: listFunctions },
-  "function delete": acting(3, ({ args, server }) => {
+  "function delete": okCommand(3, ({ args, server }) => {
     if (!server.libraries.has(args[2]!)) fail("Library not found");
     server.setLibraries(new Map([...server.libraries].filter(([name]) => name !== args[2])));
   }),
-  "function flush": acting(-2, ({ args, server }) => {
+  "function flush": okCommand(-2, ({ args, server }) => {
     if (args.length > 3) failSubcommand(args);
     if (!/^a?sync$/i.test(args[2] ?? "sync")) fail("FUNCTION FLUSH only supports SYNC|ASYNC option");
     server.setLibraries(new Map());
@@ -43,7 +43,7 @@ export const scriptCommands: Record<string, ServerCommand> = {
     arity: 2,
     run: ({ server }) => [DUMP_SIGN, ...[...server.libraries.values()].map(({ code }) => btoa(code))].join(" "),
   },
-  "function restore": acting(-3, restoreFunctions),
+  "function restore": okCommand(-3, restoreFunctions),
   "function stats": {
     arity: 2,
     run({ server: { libraries } }) {

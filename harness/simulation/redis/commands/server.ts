@@ -27,7 +27,7 @@ export class Statistics {
 }
 
 /** A state in which a server refuses commands, by the name of its fault. */
-export type Trouble = "redis-oom" | "redis-loading" | "redis-read-only";
+export type RedisErrorState = "redis-oom" | "redis-loading" | "redis-read-only";
 
 /** The only user of a server that asks for a password. */
 export interface Login {
@@ -50,7 +50,7 @@ export interface Server extends Readonly<Call["server"]> {
   /** The address that REPLICAOF has named. Undefined: this is a primary. */
   primary: readonly [host: string, port: number] | undefined;
   /** Whether an injected error state, such as out of memory, applies to the current command's client. */
-  hasTrouble(trouble: Trouble): boolean;
+  hasTrouble(trouble: RedisErrorState): boolean;
   /** The server's time in ms, including the fraction. */
   exactNowMs(): number;
   setLibraries(libraries: Server["libraries"]): void;

@@ -1,6 +1,6 @@
 import { Double, formatDouble, NULL_ARRAY, PairList, type Reply } from "../../../redis/resp.ts";
 import { type Keyspace, NEVER } from "../keyspace.ts";
-import { firstNot, type ScoredMember, SortedSet } from "../sorted-set.ts";
+import { partitionPoint, type ScoredMember, SortedSet } from "../sorted-set.ts";
 import { parseFloatOrFail } from "./arithmetic.ts";
 import {
   type Call,
@@ -164,8 +164,8 @@ function within(call: Call, by: By, isReversed = false): [from: number, to: numb
     parseBound(isReversed ? first : second, by, true),
   ];
   const { members } = setOf(call);
-  const from = firstNot(members, low);
-  return [from, Math.max(from, firstNot(members, high))];
+  const from = partitionPoint(members, low);
+  return [from, Math.max(from, partitionPoint(members, high))];
 }
 
 /** Implements ZRANGE. Legacy commands such as ZRANGEBYSCORE pass their range type and direction as `named`, instead of as options. */

@@ -39,7 +39,7 @@ export const streamGroupCommands: Record<string, Command> = {
   "xgroup destroy": onKey(4, destroyGroup),
   "xgroup createconsumer": onKey(5, (call) => {
     const group = namedGroup(call, streamOfGroups(call));
-    return Number(!group.consumers.has(call.args[4]!) && see(call, group, call.args[4]!));
+    return Number(!group.consumers.has(call.args[4]!) && touchConsumer(call, group, call.args[4]!));
   }),
   "xgroup delconsumer": onKey(5, deleteConsumer),
   "xinfo stream": onKey(-3, describeStream),
@@ -71,7 +71,11 @@ function groupOf(
 }
 
 /** Notes that a consumer is active, and creates it if it is new. */
-function see({ db, key, nowMs }: Pick<Call, "db" | "key" | "nowMs">, group: ConsumerGroup, consumer: string): true {
+function touchConsumer(
+  { db, key, nowMs }: Pick<Call, "db" | "key" | "nowMs">,
+  group: ConsumerGroup,
+  consumer: string,
+): true {
   const isNew = !group.consumers.has(consumer);
   group.consumers.set(consumer, nowMs);
   if (isNew) db.groupsChanged(key, "xgroup-createconsumer");
@@ -148,7 +152,7 @@ function readGroup({ db, args, nowMs }: Call): Reply | Wait {
     const start = starts[place];
     const entries = stream.after(group.lastDelivered, count);
     if (start === undefined && entries.length === 0) return undefined;
-    see({ db, key, nowMs: atMs }, group, consumer);
+    touchConsumer({ db, key, nowMs: atMs }, group, consumer);
     if (start !== undefined) {
       const own = group.pending.filter((entry) => entry.consumer === consumer && entry.id > start);
       return own.slice(0, count).map((pending) => deliverAgain(stream, pending, atMs));
@@ -231,7 +235,7 @@ function claimEntry(
   if (!entry) return removeById(group.pending, id) ? "deleted" : null;
   const pending = findById(group.pending, id);
   if (!pending || call.nowMs - pending.deliveredAtMs < minIdleMs) return null;
-  see(call, group, consumer);
+  touchConsumer(call, group, consumer);
   give(group, {
     id,
     consumer,

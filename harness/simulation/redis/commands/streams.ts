@@ -1,5 +1,5 @@
 import { NULL_ARRAY, OK, PairsReply, type Reply } from "../../../redis/resp.ts";
-import { firstNot } from "../sorted-set.ts";
+import { partitionPoint } from "../sorted-set.ts";
 import {
   formatId,
   LAST_ID,
@@ -102,7 +102,7 @@ function removeSurplus(call: Call, stream: Stream, { surplus, isApproximate, lim
   let count = surplus?.(stream) ?? 0;
   if (isApproximate) {
     const firstKept = entries[Math.min(count, (limit ?? 100 * blockLength(call)) || count)];
-    if (firstKept) count = firstNot(entries, ({ block }) => block < firstKept.block);
+    if (firstKept) count = partitionPoint(entries, ({ block }) => block < firstKept.block);
   }
   return entries.splice(0, count).length;
 }

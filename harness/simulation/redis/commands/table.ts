@@ -43,7 +43,7 @@ const CONTAINERS = new Set(
 );
 
 /** Returns a command's key in the command table: its lowercase name plus any subcommand, such as `xgroup create`. */
-export function rowName(args: readonly string[], overrides: CommandTable): string {
+export function commandTableKey(args: readonly string[], overrides: CommandTable): string {
   const name = args[0]!.toLowerCase();
   return CONTAINERS.has(name) && args.length > 1 && !Object.hasOwn(overrides, name)
     ? `${name} ${args[1]!.toLowerCase()}`

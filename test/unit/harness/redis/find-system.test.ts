@@ -1,5 +1,10 @@
 import { describe, expect, it } from "vitest";
-import { atLeast, isAccepted, parseVersionOutput, versionOfPackage } from "../../../../harness/redis/find-system.ts";
+import {
+  isAccepted,
+  isVersionAtLeast,
+  parseVersionOutput,
+  versionOfPackage,
+} from "../../../../harness/redis/find-system.ts";
 
 describe("parseVersionOutput", () => {
   it.each([
@@ -27,11 +32,11 @@ it.each([
   expect(versionOfPackage(packageVersion)).toBe(version);
 });
 
-it("atLeast compares version numbers numerically", () => {
-  expect(atLeast("6.10.0", "6.2.0")).toBe(true);
-  expect(atLeast("6.2", "6.2.0")).toBe(true);
-  expect(atLeast("6.1.99", "6.2.0")).toBe(false);
-  expect(atLeast("7.0.14", "7.0.15")).toBe(false);
+it("isVersionAtLeast compares version numbers numerically", () => {
+  expect(isVersionAtLeast("6.10.0", "6.2.0")).toBe(true);
+  expect(isVersionAtLeast("6.2", "6.2.0")).toBe(true);
+  expect(isVersionAtLeast("6.1.99", "6.2.0")).toBe(false);
+  expect(isVersionAtLeast("7.0.14", "7.0.15")).toBe(false);
 });
 
 it("Redis 6.2 is the oldest accepted version", () => {

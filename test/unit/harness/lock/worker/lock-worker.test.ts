@@ -2,7 +2,7 @@ import { createConnection, createServer, type Server, Socket } from "node:net";
 import { Redis } from "ioredis";
 import { afterEach, expect, test, vi } from "vitest";
 import type { AcquireOutcome, Lock } from "../../../../../harness/contracts/lock-adapter.ts";
-import { canComeFrom } from "../../../../../harness/faults/proxy/sources.ts";
+import { canBindAddresses } from "../../../../../harness/faults/proxy/sources.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
 import { identifyConnectionsToProxy, smokeTestLock } from "../../../../../harness/lock/worker/lock-worker.ts";
 import { armOf, planOf } from "../checks/hand-written.ts";
@@ -37,7 +37,7 @@ function askFrom(socket: Socket): Promise<string> {
   });
 }
 
-test.runIf(await canComeFrom(["127.0.1.2"]))(
+test.runIf(await canBindAddresses(["127.0.1.2"]))(
   "a worker binds a source address to every connection to the proxy's ports, however it is opened",
   async () => {
     const port = await mirror();

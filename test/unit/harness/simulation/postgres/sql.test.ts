@@ -1,5 +1,9 @@
 import { expect, test } from "vitest";
-import { chooseMigrations, cutDownPart, listPrograms } from "../../../../../harness/postgres/migration-files.ts";
+import {
+  chooseMigrations,
+  listCodeMigrations,
+  removeDownMigration,
+} from "../../../../../harness/postgres/migration-files.ts";
 import { loadSqlParser } from "../../../../../harness/postgres/parser.ts";
 import { findEndOfStatement } from "../../../../../harness/postgres/sql-text.ts";
 import { rewriteForVirtualTime } from "../../../../../harness/simulation/postgres/rewrite.ts";
@@ -54,7 +58,7 @@ test.each([
 
 test("listPrograms lists JavaScript and TypeScript migrations, and ignores other files", () => {
   const others = ["1_orders.sql", "index.js", "meta/0001_snapshot.json", "2_unique.d.ts", "README.md"];
-  expect(listPrograms(["10_more.ts", "2_unique.js", ...others])).toEqual(["2_unique.js", "10_more.ts"]);
+  expect(listCodeMigrations(["10_more.ts", "2_unique.js", ...others])).toEqual(["2_unique.js", "10_more.ts"]);
 });
 
 test("Flyway migrations start at the latest baseline, and include only the callbacks of a successful migrate", () => {
@@ -66,12 +70,12 @@ test("Flyway migrations start at the latest baseline, and include only the callb
 
 test("node-pg-migrate's Up and Down markers may have trailing text and come in either order", () => {
   const [up, down] = ["-- Up Migration: a\ncreate table a ();\n", "-- Down Migration: a\ndrop table a;\n"];
-  expect([cutDownPart(up + down), cutDownPart(down + up)]).toEqual([up, `\n\n${up}`]);
+  expect([removeDownMigration(up + down), removeDownMigration(down + up)]).toEqual([up, `\n\n${up}`]);
 });
 
 test("a comment that only resembles a Down Migration marker does not end the up migration", () => {
   const up = "-- Down migration: drop it\r\ncreate table a ();\r\n";
-  expect(cutDownPart(`${up}-- Down Migration\r\ndrop table a;`)).toBe(up);
+  expect(removeDownMigration(`${up}-- Down Migration\r\ndrop table a;`)).toBe(up);
 });
 
 test("a semicolon inside a nested SQL comment does not end the statement", () => {

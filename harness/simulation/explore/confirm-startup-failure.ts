@@ -7,13 +7,13 @@ import type { FaultSearchResult } from "../../search/explored.ts";
 import type { ScheduleRunResult } from "../../search/observed.ts";
 import { NO_CRASH_PROPERTY, RUNS_TO_END_PROPERTY } from "../../search/properties.ts";
 import type { ProcessOwner } from "../process/simulation-process.ts";
-import type { TryOut } from "../real/try-out.ts";
+import type { StartupCheck } from "../real/startup-check.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import { runOnRealStage } from "./real-process.ts";
 import { startSimulationProcess } from "./virtual-process.ts";
 
-export interface Question extends ProcessOwner {
+export interface RealCheckOptions extends ProcessOwner {
   simulation: SimulationRef;
   seed: number;
   cwd: string;
@@ -22,39 +22,39 @@ export interface Question extends ProcessOwner {
 
 /** Later crashes are not confirmed on real processes, because a real run would have to wait that long. */
 const LATEST_CRASH_MS = 60_000;
-const AT_FAULT =
+const SIMULATOR_BUG_MESSAGE =
   "The simulation is probably at fault, because the program works when it is started as a real process. Please report this, and test the program without virtual time meanwhile.";
 
 /**
  * Returns the search's result, but withholds a failure if the program's fault-free run fails in virtual time and works as a real
  * process.
  */
-export async function askRealityBeforeAccusing(
+export async function confirmStartupFailure(
   search: Promise<FaultSearchResult>,
-  question: Question,
+  question: RealCheckOptions,
 ): Promise<FaultSearchResult> {
   let explored: FaultSearchResult;
   try {
     explored = await search;
   } catch (error) {
     const isRefusal = error instanceof HarnessError && error.code === "NO_EFFECT";
-    if (isRefusal && (await tryForReal(question, () => ({ shows: "work" }))).works)
-      return blameSimulation(RUNS_TO_END_PROPERTY, AT_FAULT, error.message);
+    if (isRefusal && (await checkOnRealProcesses(question, () => ({ shows: "work" }))).works)
+      return blameSimulation(RUNS_TO_END_PROPERTY, SIMULATOR_BUG_MESSAGE, error.message);
     throw error;
   }
   const { violation, foundAfter, timeline } = explored.confirmed ?? {};
   if (violation?.property !== NO_CRASH_PROPERTY || foundAfter !== 1) return explored;
   const { atMs: crashMs, message, place } = violation;
-  const describe = (virtual: VirtualRun): TryOut => ({
+  const describe = (virtual: VirtualRun): StartupCheck => ({
     shows: "no crash",
     crashMs,
     commands: virtual.timeline!.order.length,
   });
-  const { works, gap }: Answer = crashMs > LATEST_CRASH_MS ? {} : await tryForReal(question, describe);
+  const { works, gap }: Answer = crashMs > LATEST_CRASH_MS ? {} : await checkOnRealProcesses(question, describe);
   const crash = place ? `${message} (${relative(question.cwd, place)})` : message;
   if (gap !== undefined) return { timeline, ...blameSimulation(NO_CRASH_PROPERTY, describeRefusal(gap), crash) };
   if (works === undefined) return { ...explored, warnings: [...explored.warnings, NOT_TRIED] };
-  if (works) return { timeline, ...blameSimulation(NO_CRASH_PROPERTY, AT_FAULT, crash) };
+  if (works) return { timeline, ...blameSimulation(NO_CRASH_PROPERTY, SIMULATOR_BUG_MESSAGE, crash) };
   question.tell("The program also fails as a real process. (For this check, its file writes were kept in memory.)");
   return explored;
 }
@@ -77,7 +77,10 @@ const blameSimulation = (name: string, why: string, what: string): FaultSearchRe
 type Answer = Pick<ScheduleRunResult, "works" | "gap">;
 
 /** Runs the schedule without faults under the guards of `replay --real`. */
-async function tryForReal(question: Question, describe: (virtual: VirtualRun) => TryOut): Promise<Answer> {
+async function checkOnRealProcesses(
+  question: RealCheckOptions,
+  describe: (virtual: VirtualRun) => StartupCheck,
+): Promise<Answer> {
   const { simulation, seed, supervisor, signal } = question;
   const schedule = { seed, faults: [] };
   const process = startSimulationProcess(simulation, question);

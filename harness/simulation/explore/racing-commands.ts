@@ -3,21 +3,21 @@ import { groupBy } from "../../core/collections.ts";
 import type { InjectedRequestFault } from "../../traffic/request-log.ts";
 import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
-import { isOfLibrary, isWrite } from "./excerpt.ts";
+import { isLibraryEntry, isWrite } from "./excerpt.ts";
 
 /** The faults that keep one process waiting while the others go on. */
-const HOLD_BACK: readonly CommandFaultName[] = ["worker-stop", "delay-request", "delay-reply", "partition"];
-const MOST_LINES = 2;
+const DELAYING_FAULTS: readonly CommandFaultName[] = ["worker-stop", "delay-request", "delay-reply", "partition"];
+const MAX_LINES = 2;
 
 /**
  * Finds other processes' commands that conflict with a delayed command during its delay, one per source line. The report shows both
  * sides of the race, because the bug may be on the side that had no fault.
  */
-export function findOvertakers(
+export function findRacingCommands(
   { fault, atMs, place, touches }: InjectedRequestFault,
   entries: readonly RecordedTimelineEntry[],
 ): RecordedTimelineEntry[] {
-  if (!HOLD_BACK.includes(fault.name)) return [];
+  if (!DELAYING_FAULTS.includes(fault.name)) return [];
   const { process, command } = fault.at;
   const commands = entries.filter(({ kind }) => kind === "command");
   // COMMIT and EXEC name no keys or tables, so use those of the process's previous command.
@@ -32,9 +32,9 @@ export function findOvertakers(
       one.process !== TEST &&
       one.place !== undefined &&
       one.place !== place &&
-      !isOfLibrary(one) &&
+      !isLibraryEntry(one) &&
       (isStruckWrite || isWrite(one)) &&
       one.touches?.some((subject) => subjects.includes(subject)),
   );
-  return [...groupBy(conflicts, (one) => one.place).values()].slice(0, MOST_LINES).map((same) => same[0]!);
+  return [...groupBy(conflicts, (one) => one.place).values()].slice(0, MAX_LINES).map((same) => same[0]!);
 }

@@ -1,14 +1,14 @@
 import type { Scene } from "../scene/scene.ts";
 
 /** What the program must achieve on real processes for its fault-free failure in virtual time to be blamed on the simulator. */
-export type TryOut =
+export type StartupCheck =
   /** No process may crash. In virtual time, one crashed at `crashMs`, after `commands` commands. */
   | { shows: "no crash"; crashMs: number; commands: number }
   /** The program must complete its initial, fault-free work. */
   | { shows: "work" };
 
 /** The outcome on real processes. `unclear` means that the program did not start in time, perhaps because the machine is busy. */
-export type TryOutAnswer = "works" | "fails" | "unclear";
+export type StartupCheckResult = "works" | "fails" | "unclear";
 
 const START_WITHIN_MS = 60_000;
 /** A crash may come this much later than in virtual time. */
@@ -19,7 +19,7 @@ const WORK_WITHIN_MS = 10_000;
  * Returns a function to poll for whether the program works on real processes. That function returns undefined until the outcome is
  * known.
  */
-export function watchTryOut(scene: Scene, tryOut: TryOut): () => TryOutAnswer | undefined {
+export function watchStartupCheck(scene: Scene, tryOut: StartupCheck): () => StartupCheckResult | undefined {
   const { stage, switchboard, exits, traffic } = scene;
   let startedMs: number | undefined;
   const hasStarted = () =>
