@@ -56,7 +56,7 @@ test.each([
   expect(chooseMigrations([...names, ...undoing].reverse())).toEqual({ names, undoing, unused: [] });
 });
 
-test("listPrograms lists JavaScript and TypeScript migrations, and ignores other files", () => {
+test("listCodeMigrations lists JavaScript and TypeScript migrations, and ignores other files", () => {
   const others = ["1_orders.sql", "index.js", "meta/0001_snapshot.json", "2_unique.d.ts", "README.md"];
   expect(listCodeMigrations(["10_more.ts", "2_unique.js", ...others])).toEqual(["2_unique.js", "10_more.ts"]);
 });
