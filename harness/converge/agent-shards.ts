@@ -9,12 +9,12 @@ import { type CrdtRef, convergePlanSchema } from "./plan.ts";
 import { counterexampleText } from "./replay-file.ts";
 import type { ConvergeOptions } from "./run-converge.ts";
 
-/** The order for an agent: one shard of a campaign. */
+/** The work order sent to a remote agent: one shard of a distributed search. */
 export const shardOrderSchema = z.object({
   schema: z.literal("harness.shard/1"),
-  /** Id of the campaign's result. */
+  /** The result id of the distributed search that this shard belongs to. */
   campaign: z.string(),
-  /** The whole plan, with `shard`. Paths in it are those of the machine that started the campaign. */
+  /** The full run plan, including the shard to run. Its file paths refer to the machine that started the search. */
   plan: convergePlanSchema.required({ shard: true }),
   /** The SHA-256 of each user's module, by its name on the command line. */
   modules: z.record(z.string(), z.string()),
@@ -46,14 +46,17 @@ interface Machine {
   threads: number;
   run(options: ConvergeOptions): Promise<ConvergeRun>;
   /**
-   * Finds the data type of an order on this machine.
-   * @param sha256 the hash of the module, if it is a user's module
+   * Resolves a CRDT that a work order names to a module on this machine.
+   * @param sha256 the expected hash, if it is a user's module
    * @throws HarnessError if the module is missing or has another hash
    */
   find(ref: CrdtRef, sha256: string | undefined): CrdtRef;
 }
 
-/** @throws ZodError if it is no order for a shard of a campaign */
+/**
+ * Parses a work order for one shard of a search, and returns the job that runs it.
+ * @throws ZodError if the order is invalid
+ */
 export function readConvergeOrder(data: unknown, { threads, run, find }: Machine): AgentWork {
   const { campaign, plan, modules } = shardOrderSchema.parse(data);
   const { seed, regions, ops, schedules, timeMs, oracles, shard, stepDeadlineMs } = plan;

@@ -1,10 +1,11 @@
-// What a verdict takes for granted: Holdfast's guesses about a design, and the help that it gave the design.
+// Lists the assumptions that a verdict depends on, such as "this exception was a deliberate rejection", so that the report can state
+// them.
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import type { Assumption } from "../verdict/property.ts";
 import type { Unit } from "./world/coverage.ts";
 
 interface AssumptionRule extends Omit<Assumption, "message"> {
-  /** The assumption is printed only if the run counted this. */
+  /** The coverage counter that triggers this assumption. It is reported only if the counter is above zero. */
   unit: Unit;
   describe(subject: string, times: string): string;
 }

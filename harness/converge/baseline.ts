@@ -1,4 +1,5 @@
-// Shows what a CRDT is for: the same short schedules run on it and on last-writer-wins rows, with one kind of fault at a time.
+// Demonstrates the benefit of a CRDT, by running the same short schedules on it and on last-writer-wins rows, with one kind of fault
+// at a time.
 
 import { Random } from "../core/random-stream.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
@@ -15,10 +16,13 @@ type Baseline = NonNullable<ConvergeResult["baseline"]>;
 const FAULTS = ["none", "late or lost messages", "a partition", "a clock 1 s ahead", "duplicates"] as const;
 const WRITES = 4;
 const SCHEDULES = 200;
-/** A fault of messages meets one of this many. */
+/** A message fault (loss, delay or duplication) hits one message in this many. */
 const ONE_IN = 4;
 
-/** Runs in the caller's thread: both types are built in, and need a fraction of a second. */
+/**
+ * Compares the tested CRDT with last-writer-wins rows under each fault. Needs no worker thread, because both are built in and finish
+ * within a second.
+ */
 export async function compareWithBaseline(
   baseline: CrdtRef,
   { crdts, seed, regions = 3 }: ConvergePlan,
@@ -43,7 +47,7 @@ export async function compareWithBaseline(
   return { ...result, example: await describeLostPrice(rows, seed) };
 }
 
-/** The story of `harness lab`: one region changes a product's price, while another changes its stock. */
+/** The lost-update example of `harness lab`: one region changes a product's price, while another concurrently changes its stock. */
 const LOST_PRICE: Recording = {
   regions: 2,
   deep: false,
@@ -63,7 +67,10 @@ const LOST_PRICE: Recording = {
   ],
 };
 
-/** Runs that story on the baseline, and names the row's two fields. Undefined if the baseline loses nothing. */
+/**
+ * Replays LOST_PRICE on last-writer-wins rows, and labels the fields "price" and "stock" for the report. Returns undefined if no
+ * update is lost.
+ */
 async function describeLostPrice({ world }: Runner, seed: number): Promise<Baseline["example"]> {
   const { recording: _, values: __, ...example } = await replayRecording(world.adapter, LOST_PRICE);
   if (example.oracle === "") return undefined;
@@ -78,7 +85,10 @@ async function describeLostPrice({ world }: Runner, seed: number): Promise<Basel
   return { ...example, seed, index: 0, replay: "", steps, expected: rename(example.expected), valueAtStart: "{}" };
 }
 
-/** Without a fault, each write reaches all regions before the next one, which comes 10 ms later. All faults get the same writes. */
+/**
+ * Builds a schedule of writes 10 ms apart, each replicated to all regions unless `fault` interferes. The writes are identical for
+ * every fault.
+ */
 function makeSchedule(random: Random, regions: number, fault: (typeof FAULTS)[number]): Int32Array {
   const integers = Array<number>(HEADER).fill(0).with(HEAD.regions, regions);
   const add = (kind: number, a: number, b = 0) => integers.push(kind, a, b, 0);

@@ -1,4 +1,4 @@
-// What the run of each CRDT gets and gives. Random schedules, the exhaustive search and the zoo all use these types.
+// The input and output types for testing one CRDT, shared by the random search, the exhaustive search and `--zoo`.
 
 import type { Status } from "../results/common-schema.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../results/converge-schema.ts";
@@ -10,7 +10,7 @@ import type { StartThread } from "./threads/replica-thread.ts";
 import type { AdapterFacts } from "./threads/replica-worker.ts";
 import type { Coverage } from "./world/coverage.ts";
 
-/** What was run and found: the converge part of a result, and the replay files that belong to it. */
+/** The outcome of a `harness converge` run: the verdict, the results per CRDT, and the counterexample files. */
 export interface ConvergeRun
   extends Pick<ConvergeResult, "properties" | "leftOut" | "limits" | "assumptions" | "baseline"> {
   mode: DecidedPlan["mode"];
@@ -21,7 +21,7 @@ export interface ConvergeRun
   crdts: ConvergeCrdt[];
   warnings: string[];
   durationMs: number;
-  /** The replay files, by the name in `file` of a failure. */
+  /** The counterexample files, keyed by the path in each failure's `file` property. */
   files: Record<string, CounterexampleFile>;
 }
 
@@ -31,11 +31,11 @@ export interface CrdtRun {
   files: Record<string, ReplayContent>;
   warnings: string[];
   interrupted: boolean;
-  /** True: the machine was too busy for a verdict. */
+  /** True if the search got too little CPU time to support a verdict. */
   wasStarved?: boolean;
 }
 
-/** The fields of a result that say what was tested. */
+/** Converts a search's coverage counters into the result fields that report what was tested. */
 export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
   const skipsJoiners = coverage.evidence.has("skipped joiners") && !coverage.evidence.has("late joiners");
   const skipsCollection = facts.offers.includes(GARBAGE_COLLECTION) && coverage.deepSchedules === 0;
@@ -51,7 +51,7 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
     writesWaitFor: facts.writesWaitFor,
     untested: [...facts.untested],
     switchedOff: [...facts.switchedOff],
-    // Only deep schedules count tombstones, and a single schedule or an exhaustive search may have none.
+    // Omit the properties that never got checked. For example, only a sample of schedules checks garbage collection.
     offers: facts.offers.filter(
       (name) => (name !== GARBAGE_COLLECTION || !skipsCollection) && (name !== LATE_JOINER || !skipsJoiners),
     ),
@@ -72,7 +72,7 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
 export interface RunContext {
   plan: DecidedPlan;
   startThread: StartThread;
-  /** Aborted: what was found so far is kept. */
+  /** Stops the run early. The failures found so far are still reported. */
   signal: AbortSignal | undefined;
   onProgress: ((progress: ConvergeProgress) => void) | undefined;
   onDone?: ((run: CrdtRun) => void) | undefined;
@@ -82,7 +82,7 @@ export interface RunContext {
 export interface ConvergeProgress {
   phase: "fuzz" | "zoo" | "exhaustive" | "shrink";
   crdt: string;
-  /** Number of this CRDT, from 0, and how many there are. */
+  /** The zero-based index of the CRDT being tested. `of` is the total number of CRDTs. */
   number: number;
   of: number;
   elapsedMs: number;

@@ -13,8 +13,8 @@ import { Runner } from "./world/runner.ts";
 import type { World } from "./world/world.ts";
 
 /**
- * Migrates counterexamples of format 1. They hold the integers of generator 1, which choose among what is there when a
- * step runs. So the migration runs them, and records each choice by its names. The tables here never change.
+ * Migrates counterexample files of format 1. They store each step as integers whose meaning depends on the simulation's state, so the
+ * migration runs the steps and records them by name. The tables here must never change, or old files would decode differently.
  */
 
 /** A schedule is a header, [pool, finish, deep, random], and then one [kind, a, b, c] for each event. */
@@ -26,7 +26,7 @@ const CLOCK_STEPS_MS = [
   1, -1, 0, 1, 2, 5, 10, -2, -10, 1, 1_000, -1_000, 1, 30_000, -30_000, 2, 59_999, 60_000, 60_001, -60_001, 1, 120_000,
   -120_000, 3_600_000, -3_600_000, 86_400_000, -86_400_000, 3,
 ];
-/** The built-in types whose encodings have another order now. */
+/** The order of each built-in CRDT's encodings when format 1 was written. Old files select an encoding by its index in this order. */
 const ENCODINGS = new Map([
   ["yjs", "update-v1 update-v2 diff-v1 diff-v2 diff-of-update own-updates own-merged own-merged-v2"],
   ["automerge", "save changes changes-since save-since sync sync-since own-changes"],
@@ -35,7 +35,7 @@ const ENCODINGS = new Map([
 
 export const integersSchema = z.object({
   regions: z.int().min(2).max(9),
-  /** `unit`: every increment is +1 or -1, and every value is fresh. */
+  /** How operation arguments were generated. With `unit`, every increment is +1 or -1, and every written value is unique. */
   arguments: z.enum(["any", "unit"]),
   deep: z.boolean(),
   all: z.boolean(),
@@ -55,7 +55,7 @@ export const eventsIn = ({ schedule }: Integers): number => schedule.length / WI
 
 const NOTHING: RecordedStep = { event: "deliver", message: -1 };
 
-/** The steps of the counterexample, up to the one that fails. */
+/** Runs a format 1 counterexample up to its failing step, and returns its steps in the current format. */
 export function* recordIntegers(adapter: PreparedAdapter, file: Integers, heartbeat?: Int32Array): Task<Recording> {
   const { regions, deep, all, schedule } = file;
   const [pool = 0, finish = 0, , random = 0] = schedule;
@@ -65,7 +65,7 @@ export function* recordIntegers(adapter: PreparedAdapter, file: Integers, heartb
   const options = { regions, encodings, heartbeat, maxEvents: Math.max(1, events), allOracles: all };
   const runner = new Runner(adapter, { ...options, arguments: file.arguments });
   const operations = new Operations(runner.world, file.arguments === "unit");
-  // Each step is decided just before it runs. Until then it counts as an operation, for which the runner makes room.
+  // Start with placeholder steps, each decoded just before it runs. They are operations, so that the runner allocates enough capacity.
   const steps = Array<RecordedStep>(events).fill({ event: "operation", region: "", kind: "", field: "" });
   const recording = { regions, deep, all, cells, encodings, finish, random, steps };
   let decided = 0;
@@ -100,7 +100,7 @@ function stepOf(
   if (event === "clock") return { event, region, ms: CLOCK_STEPS_MS[b % CLOCK_STEPS_MS.length]! };
   if (event === "amnesia")
     return { event, region, sameId: (b % 2 === 1 && world.adapter.survives?.includes("identity")) || undefined };
-  // The other events read their integers as they did in generator 1.
+  // The remaining event kinds still decode their arguments as in format 1, so the current code handles them.
   if (!EVENTS[KIND[event]]!.choose(world, a, b, c)) return undefined;
   if (event === "send" || event === "forward") world.action.message = world.mail.count;
   return recordStep(world, event);
@@ -143,7 +143,7 @@ function kindsOf(field: Field): readonly string[] {
   }
 }
 
-/** Region a does operation b, and c chooses its arguments. */
+/** Decodes format 1 operations: integer `a` selects the region, `b` the operation, and `c` its arguments. */
 class Operations {
   private readonly world: World;
   private readonly isUnit: boolean;

@@ -4,11 +4,14 @@ import { UsageError } from "../core/errors.ts";
 export const GENERATOR = 9;
 export const OLDEST_GENERATOR = 2;
 
-/** Every difference between generators: each rule, and the first generator that follows it. Stored seeds and counterexamples name their generator. */
+/**
+ * Maps each change in schedule generation to the generator version that introduced it, so that stored seeds and counterexamples replay
+ * with their original behaviour.
+ */
 const FIRST_GENERATOR_BY_RULE = {
-  /** Some schedules repeat an operation. */
+  /** Some schedules apply the same operation on two replicas. */
   repeatsOperations: 3,
-  /** Some schedules use many keys. */
+  /** Some schedules draw from all of a field's keys, instead of only one or two. */
   hasWideSchedules: 4,
   /** On a FIFO network, a late message cannot overtake another. */
   keepsLateMessagesInOrder: 4,
@@ -18,19 +21,22 @@ const FIRST_GENERATOR_BY_RULE = {
   leavesTimersPending: 6,
   /** A replica can stay offline for months, and the repetitions of its timers are skipped. */
   hasAbsences: 7,
-  /** A drift guard is recognized by experiment. Earlier generators go by the error's text, and always redeliver the message. */
+  /**
+   * An exception counts as a deliberate rejection of clock drift if the call succeeds once clocks agree. Earlier versions matched the
+   * error's text, and always redelivered the message.
+   */
   hasDriftExperiment: 7,
-  /** The sequential baseline decides whether a pending timer can explain an action without effect. */
+  /** A pending timer excuses an action's missing effect only if the effect is also delayed in a fault-free run. */
   hasDeferralControl: 7,
   /** A search begins with systematic schedules (see replicas/opening.ts). */
   hasOpening: 8,
-  /** An asynchronous `view()` does not finish the sync under test. */
+  /** Awaiting an async `view()` leaves the messages of a running sync in flight, so that faults can still hit them. */
   readsViewBesideSync: 8,
-  /** An absence can last almost `maxOfflineMs`. */
+  /** A replica can stay offline for almost the application's whole `maxOfflineMs`. */
   reachesMaxOffline: 8,
-  /** A row that loses a field is a lost update. */
+  /** A field that disappears from a row after concurrent edits is reported as a lost update. */
   detectsLostFields: 8,
-  /** A sequential baseline syncs before its first action if the schedule did. */
+  /** If the replicas synced before a schedule's first action, they also do so in its fault-free reference run. */
   repeatsFirstSync: 8,
   /** Shrinking an application's failure has a time limit. */
   limitsShrinking: 8,
@@ -44,7 +50,7 @@ const FIRST_GENERATOR_BY_RULE = {
   rulesOutMissingApis: 9,
   /** An edit during a sync is compared with the same edit just before and just after that sync. */
   checksEditsDuringSync: 9,
-  /** A timer that has nothing to do with syncing neither excuses an action nor ends the wait for a sync. */
+  /** Timers unrelated to syncing, such as a UI tick, neither excuse an action's missing effect nor end the wait for a sync. */
   ignoresIdleTimers: 9,
 } as const;
 
@@ -55,12 +61,12 @@ export function rulesOf(generator = GENERATOR): GeneratorRules {
   return Object.fromEntries(entries);
 }
 
-/** The sequential baselines of all earlier generators follow the rules of generator 7. */
+/** Returns the generator version for fault-free reference runs. Versions before 7 use the rules of version 7. */
 export const baselineGeneratorOf = (generator = GENERATOR): number => Math.max(generator, 7);
-/** The fault-free runs before the search of an earlier generator follow the rules of generator 8. */
+/** Returns the generator version for profiling an application before the search. Versions before 8 use the rules of version 8. */
 export const profileGeneratorOf = (generator = GENERATOR): number => Math.max(generator, 8);
 
-/** @throws UsageError if this version of Holdfast cannot make the schedules of the seed */
+/** @throws UsageError if a seed was recorded with a schedule generator version that this release does not support */
 export function refuseOtherGenerator(generator: number | undefined): void {
   if (generator === undefined || (generator >= OLDEST_GENERATOR && generator <= GENERATOR)) return;
   const release = generator === 1 ? "commit acc76cc of Holdfast" : "the version of Holdfast that printed the seed";

@@ -6,18 +6,21 @@ import type { ConvergePlan } from "./plan.ts";
 import { bestFirst, bestOfEachCause } from "./search/found-failures.ts";
 import { judgeOutcome } from "./verdict.ts";
 
-/** The part of a plan that all shards of a campaign must share. The other fields, such as threads and paths, change no schedule. */
+/**
+ * Returns the plan fields that must match across all shards of a search. Threads and paths are omitted, because they affect no
+ * schedule.
+ */
 export function campaignOf({ shard: _, threads: _threads, journal: _journal, crdts, ...rest }: ConvergePlan) {
   return { ...rest, crdts: crdts.map(({ name, argument, options }) => ({ name, argument, options })) };
 }
 
-/** What one shard of a campaign found. */
+/** The result of one shard of a distributed search. */
 export interface ShardRun {
   shard: Shard;
   run: ConvergeRun;
 }
 
-/** The limits of the whole campaign. They show whether a shard ran to its end. */
+/** The settings of the whole distributed search. Its limits are used to detect shards that stopped early. */
 interface MergedCampaign {
   /** The data types, in the order in which they ran. */
   names: readonly string[];
@@ -29,8 +32,8 @@ interface MergedCampaign {
 }
 
 /**
- * Merges the shards of one campaign. Each shard must be given once. Schedules, events and coverage are summed. The best failures of each cause
- * are kept. The failures do not depend on how the campaign was split.
+ * Merges the results of a search's shards, each of which must appear once. Counts and coverage are summed, and the shortest failures
+ * of each cause are kept, so the failures do not depend on how the search was split.
  */
 export function mergeRuns(
   parts: readonly ShardRun[],
@@ -68,7 +71,7 @@ function isCutShort(
   { schedules, timeMs }: Pick<MergedCampaign, "schedules" | "timeMs">,
 ): boolean {
   if (run.status === "interrupted") return true;
-  // A type that hangs or crashes can end before its limit too. This is no interruption.
+  // A shard also stops early if the CRDT hangs or crashes, which does not count as an interruption.
   if (schedules === undefined || timeMs !== undefined || crdt.failed.CRASH !== undefined) return false;
   return crdt.schedules < share(schedules, shard);
 }

@@ -17,7 +17,7 @@ import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../search/minimum-depth.ts
 import { GENERATOR } from "./generator.ts";
 import { findFlawOfNames } from "./region-names.ts";
 
-/** The bounds of the numbers in a plan. */
+/** The allowed ranges of the numeric options of `harness converge`. */
 export const convergeBounds = {
   regions: { min: 2, max: 9 },
   ops: { min: 1, max: 1_000 },
@@ -25,7 +25,7 @@ export const convergeBounds = {
   depth: { min: 1, max: 64 },
 } as const;
 
-/** The defaults of a plan. */
+/** The default option values of `harness converge`. */
 export const convergeDefaults = {
   ops: 60,
   threads: availableParallelism(),
@@ -40,7 +40,7 @@ const tested = "Under test";
 const campaign = "Campaign";
 const search = "Exhaustive search";
 
-/** A JSON object. */
+/** Parses `--crdt-args`, which must be a JSON object. */
 const crdtArguments: OptionValueParser<Readonly<Record<string, unknown>>> = {
   argument: "JSON",
   parse(written) {
@@ -55,7 +55,7 @@ const crdtArguments: OptionValueParser<Readonly<Record<string, unknown>>> = {
   },
 };
 
-/** A count, or names with commas between them. */
+/** Parses `--regions`: either a count, or comma-separated region names. */
 const regions: OptionValueParser<number | { names: string[] }> = {
   argument: "N|NAMES",
   parse(written) {

@@ -14,46 +14,46 @@ export const regionNamesSchema = z.array(z.string()).superRefine((names, { addIs
 const crdtRefSchema = z.object({
   name: z.string(),
   path: z.string(),
-  /** Its text on the command line or in code, for the command that runs a failure again. Default: the name. */
+  /** The CRDT as the user specified it, used to print the command that reproduces a failure. Default: `name`. */
   argument: z.string().optional(),
   /** Versions of the npm package, one for each region: `yjs@13.5.0`. Default: all regions use the installed version. */
   packages: z.array(z.string()).optional(),
   /** Options of the adapter, from `--crdt-args`. */
   options: z.record(z.string(), z.unknown()).optional(),
-  /** The ids of its replicas, from `--regions`. Absent: the default ids. */
+  /** Custom replica ids from `--regions`. If absent, the default ids are used. */
   regionNames: regionNamesSchema.optional(),
 });
 
 /**
- * The plan of a convergence run. It is stored as plan.json, and sent to agents and threads. The seed decides everything random.
- * `convergeDefaults` decides what is left open.
+ * The configuration of a `harness converge` run. It is stored as plan.json, and sent to agents and worker threads. Omitted fields
+ * default to `convergeDefaults`.
  */
 export const convergePlanSchema = z.object({
   schema: z.literal("harness.plan/1"),
   kind: z.literal("converge"),
   crdts: z.array(crdtRefSchema).min(1),
-  /** How many regions there are. Absent: the number differs between random schedules. */
+  /** The number of regions, each with one replica. If absent, it varies between schedules. */
   regions: within(convergeBounds.regions).optional(),
   /** The average number of events in a schedule. Each has between two thirds and four thirds of it. */
   ops: within(convergeBounds.ops).optional(),
   /** How many schedules each CRDT runs. With `timeMs`, the run ends at the first of the two limits. */
   schedules: z.int().positive().optional(),
-  /** Time for each CRDT. */
+  /** The time limit for searching each CRDT. */
   timeMs: z.number().positive().optional(),
   /** The part of the schedules that this machine runs. Default: all of them. */
   shard: z
     .object({ index: whole, count: z.int().positive() })
     .refine(({ index, count }) => index < count, "index must be less than count")
     .optional(),
-  /** `all`: every oracle runs after every step. Default: `tiers`. */
+  /** With `all`, even the slow checks run after every step. With `tiers` (default), they run only at the end of some schedules. */
   oracles: z.enum(["tiers", "all"]).optional(),
-  /** True: a save is also opened under a new id, while its original lives on. */
+  /** Whether to test cloning a replica: its saved state is loaded under a new id, while the original keeps running. */
   copies: z.boolean().optional(),
-  /** True: the calls of an asynchronous adapter overlap. */
+  /** Whether to test concurrent calls on one replica of an async adapter. */
   overlap: z.boolean().optional(),
-  /** Run only the schedule with this number. The command that runs a failure again uses this. */
+  /** Runs only the schedule with this index, to reproduce a failure. */
   index: whole.optional(),
-  /** If a step takes longer, it fails with CRASH. */
+  /** The timeout for one step. A step that exceeds it counts as hung, and is reported as CRASH. */
   stepDeadlineMs: z.number().positive().optional(),
   seed: whole,
   /** The version of the generator that makes schedules of the seed. Absent: the current one. */
@@ -69,16 +69,16 @@ export const convergePlanSchema = z.object({
       alphabet: z.enum(["standard", "full"]).optional(),
     })
     .optional(),
-  /** True: all CRDTs are broken on purpose. Each one ends at the first failure that one of its expected oracles finds. */
+  /** True for `--zoo`, Holdfast's self-test on deliberately broken CRDTs. Each search stops once an expected check detects the bug. */
   zoo: z.boolean().optional(),
-  /** A file to which every step is written before it runs. So the step is known if it ends the whole process. */
+  /** A log file to which each step is written before it runs, to identify a step that crashes the whole process. */
   journal: z.string().optional(),
 });
 
 export type ConvergePlan = z.infer<typeof convergePlanSchema>;
 export type CrdtRef = ConvergePlan["crdts"][number];
 
-/** @throws ZodError */
+/** Validates a stored or received plan. @throws ZodError if it is invalid */
 export const parseConvergePlan = (value: unknown): ConvergePlan => convergePlanSchema.parse(value);
 
 /** A plan in which only the CRDTs and the seed are required. */
@@ -87,10 +87,10 @@ export interface OpenPlan extends Partial<Omit<ConvergePlan, "crdts">> {
   seed: number;
 }
 
-/** A plan with its defaults filled in. Each thread gets all of it. */
+/** A run plan with its defaults filled in, as sent to each worker thread. */
 export type DecidedPlan = ReturnType<typeof decidePlan>;
 
-/** Fills in the defaults. The values were checked where they were read: by the table of options, or by `convergePlanSchema`. */
+/** Fills in a plan's defaults. It validates nothing, because option parsing or `convergePlanSchema` has already done so. */
 export function decidePlan(plan: OpenPlan) {
   const mode = modeOf(plan);
   const needsTimeLimit = mode === "fuzz" && plan.schedules === undefined && plan.index === undefined;
@@ -101,7 +101,7 @@ export function decidePlan(plan: OpenPlan) {
     ops: plan.ops ?? convergeDefaults.ops,
     schedules: plan.schedules ?? (mode === "zoo" ? convergeDefaults.zooSchedules : undefined),
     timeMs: plan.timeMs ?? (needsTimeLimit ? convergeDefaults.timeMs : undefined),
-    /** The user set no limit. Then a busy machine makes the run longer, and not weaker. */
+    /** True if the user set no limit. The search then runs longer on a busy machine, to make up for lost CPU time. */
     waitsForProcessor: needsTimeLimit && plan.timeMs === undefined,
     threads: plan.threads ?? convergeDefaults.threads,
     shard: plan.shard ?? { index: 0, count: 1 },

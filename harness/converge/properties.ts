@@ -19,11 +19,11 @@ export const GARBAGE_COLLECTION = "garbage collection";
 
 interface ConvergeProperty {
   name: string;
-  /** The oracles whose failures violate it. */
+  /** The checks whose failure violates this property. */
   oracles: readonly Oracle["name"][];
-  /** What must have happened for it to hold. */
+  /** Selects the evidence in REQUIRED_EVIDENCE that a run needs before this property can pass. */
   claim: PropertyKind;
-  /** Whether a type has this property. Absent: every type has it. */
+  /** Whether this property applies to the tested CRDT. If omitted, it always applies. */
   isOffered?(world: World): boolean;
 }
 
@@ -52,7 +52,8 @@ const PROPERTIES: readonly ConvergeProperty[] = [
     isOffered: isAdapter,
     oracles: ["LOST-UPDATE", "ADD-LOST", "RESURRECTED", "DOUBLE-COUNT", "CAUSALITY", "VANISHED", "LIVE-RELOAD"],
   },
-  // Any oracle can see that an acknowledged write is gone. The steps tell.
+  // This property has no check of its own. Any failure violates it if the counterexample shows that the server acknowledged the lost
+  // write.
   {
     name: CONFIRMED_WRITES,
     claim: "replicas: convergence",
@@ -134,26 +135,26 @@ const PROPERTIES: readonly ConvergeProperty[] = [
     oracles: ["INPUT-MUTATED", "REJECT-MUTATED"],
   },
   { name: "no crash", claim: "replicas: no crash", oracles: ["CRASH"] },
-  // Only a schedule that has failed runs twice. So this shows only when it is violated.
+  // Determinism is reported only when violated, because only failed schedules are run twice.
   { name: "determinism", claim: "replicas: no crash", oracles: ["NOT-REPEATABLE"], isOffered: () => false },
 ];
 
-/** The property that an oracle tests. An adapter's own oracle is a property of its own. */
+/** Returns the name of the property that a check tests. An adapter's custom check is reported as a property with its own name. */
 export const propertyOfOracle = (oracle: string): string =>
   PROPERTIES.find(({ oracles }) => oracles.includes(oracle as OracleName))?.name ?? oracle;
 
-/** The names of the properties that a type has. */
+/** Lists the names of the properties that apply to the tested CRDT, including its custom checks. */
 export const offeredProperties = (world: World): string[] => [
   ...PROPERTIES.filter(({ isOffered }) => isOffered?.(world) ?? true).map(({ name }) => name),
   ...(world.adapter.oracles ?? []).map(({ name }) => name),
 ];
 
-/** A shard of version 0.1 does not say what its type offers. */
+/** The fallback for results from Holdfast 0.1, which did not record which properties apply to their CRDT. */
 const COMMON = PROPERTIES.filter(({ isOffered }) => isOffered === undefined || isOffered === isAdapter).map(
   ({ name }) => name,
 );
 
-/** The `class` of an oracle's findings. */
+/** Returns the description that a check's findings store in their `class` field. Custom checks get a generic one. */
 export const classOfOracle = (oracle: string): string =>
   ORACLES.find(({ name }) => name === oracle)?.title ?? "an oracle of its own objects";
 
@@ -167,7 +168,10 @@ const BREAKING_SITUATIONS = [
   ["clock", [SOMETIMES.clockBack]],
 ] as const;
 
-/** Lists the properties that nothing in the run could have broken. `sometimes` has only the situations that are possible with the type. */
+/**
+ * Lists the properties that went untested because no situation that could violate them occurred, such as concurrent writes. Situations
+ * that are impossible for this CRDT are ignored.
+ */
 export const listUnchallengedProperties = ({
   sometimes,
   failed,
@@ -182,8 +186,8 @@ export const listUnchallengedProperties = ({
 const isAcknowledged = ({ steps }: ConvergeFailure) => steps.some(({ acknowledges }) => acknowledges !== undefined);
 
 /**
- * The table of one data type.
- * @param whyNotTested the reason why this run cannot say that a property held
+ * Decides for each property of one CRDT whether it passed, was violated or was not tested.
+ * @param whyNotTested returns a reason if the run is insufficient to pass the property
  */
 export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string) => string | undefined): Property[] {
   const { name: arm, failed, failures, schedules } = crdt;
@@ -194,7 +198,7 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
     const names = own.map((each) => (isAcknowledged(each) ? CONFIRMED_WRITES : propertyOfOracle(oracle)));
     return [...new Set(own.length === 0 ? [propertyOfOracle(oracle)] : names)].map((name) => ({ name, oracle }));
   });
-  // A schedule ends at its first failure, so only the others have tested everything.
+  // Count only passing schedules as evidence, because a failing one stops before its remaining checks.
   const passed = schedules - sum(Object.values(failed), (count) => count);
   return [...new Set([...offers, ...violations.map(({ name }) => name)])].map((name): Property => {
     const oracles = violations.filter((each) => each.name === name).map(({ oracle }) => oracle);
@@ -213,7 +217,7 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
         ? undefined
         : "Every schedule stopped at another failure before this check could run. Fix that failure first.");
     if (message !== undefined) return { name, arm, state: "not tested", message };
-    // The schedules in which a new replica would most likely differ have ended before it joined.
+    // Late joining cannot pass if convergence failed: the schedules most likely to break it stopped before the new replica joined.
     if (name === LATE_JOINER && violations.some((each) => each.name === "convergence"))
       return {
         name,
@@ -226,7 +230,7 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
 }
 
 function findSupport({ evidence, events }: ConvergeCrdt, property: string, schedules: number): PropertyEvidence {
-  // A shard of an earlier release has counted only its events.
+  // Results from earlier releases have no evidence counters, so fall back to their event count.
   if (evidence === undefined) return { claim: "replicas: earlier release", evidence: { schedules, events } };
   const claim = PROPERTIES.find(({ name }) => name === property)?.claim ?? "replicas: right values";
   const needed = Object.entries(evidence).filter(([unit]) => unit in REQUIRED_EVIDENCE[claim]);

@@ -2,11 +2,11 @@
 
 const NAME = /^[a-z][\w-]{0,15}$/i;
 
-/** A replica that has lost everything comes back with a number after the id of its region. */
+/** Whether a replica id belongs to a region. After total data loss, a region's new replica gets a numeric suffix, as in `fra2`. */
 export const isIdOfRegion = (id: string, region: string): boolean =>
   id.startsWith(region) && /^\d*$/.test(id.slice(region.length));
 
-/** Why these cannot be the names of regions, as a sentence. Undefined: they can. */
+/** Validates the user's region names. Returns an error message, or undefined if they are valid. */
 export function findFlawOfNames(names: readonly string[]): string | undefined {
   for (const [index, name] of names.entries()) {
     if (!NAME.test(name))

@@ -18,11 +18,11 @@ const failureShape = {
     /** The path of a user's module, relative to this file. */
     module: z.string().optional(),
     options: z.record(z.string(), z.unknown()).optional(),
-    /** The ids that the replicas get. The steps still name each region by the default id of its place. */
+    /** The user's custom replica ids. The stored steps still refer to regions by their default ids. */
     regionNames: regionNamesSchema.optional(),
   }),
   seed: z.int(),
-  /** The version of the generator that made the schedule of `seed` and `index`. Absent: the number of the format. */
+  /** The generator version that produced the schedule from `seed` and `index`. If absent, it equals the file's format version. */
   generator: z.int().positive().optional(),
   index: z.int(),
   oracle: z.string(),
@@ -37,26 +37,29 @@ const format1Schema = z.object({ schema: z.literal(FORMAT_1), ...failureShape, .
 export type ReplayFile = z.infer<typeof replaySchema>;
 export type ReplayContent = Omit<ReplayFile, "schema">;
 
-/** A counterexample of the first format. A replay migrates it. */
+/** A counterexample file in the legacy format 1, which is migrated when it is replayed. */
 export type Format1File = z.infer<typeof format1Schema>;
 export type AnyContent = ReplayContent | Format1File;
 
 export const generatorOf = (content: AnyContent): number => content.generator ?? ("schedule" in content ? 1 : 2);
 
-/** A counterexample that this process found stays an object until it is written. A text comes from a stored file or from an agent. */
+/** A counterexample, either as an object that this process produced, or as JSON text from a stored file or a remote agent. */
 export type CounterexampleFile = ReplayContent | string;
 
 export const counterexampleText = (file: CounterexampleFile): string =>
   typeof file === "string" ? file : formatReplayFile(file);
 
-/** @param where the path of the file, for messages */
+/**
+ * Returns a counterexample's content, parsing it if it is text.
+ * @param where the file's path, for error messages
+ */
 export const contentOf = (file: CounterexampleFile, where: string): AnyContent =>
   typeof file === "string" ? parseReplayFile(file, where) : file;
 
 /**
- * Reads the text of a replay file.
- * @param where its path, for messages
- * @throws UsageError when it is torn, of another kind, or of another version
+ * Parses a counterexample file.
+ * @param where the file's path, for error messages
+ * @throws UsageError if the file is truncated, is not a counterexample, or has an unsupported version
  */
 export function parseReplayFile(text: string, where: string): ReplayFile | Format1File {
   let json: unknown;
@@ -92,7 +95,7 @@ export function parseReplayFile(text: string, where: string): ReplayFile | Forma
   throw new UsageError(`${where} is damaged:\n${problems.join("\n")}`, { code: "BAD_REPLAY" });
 }
 
-/** The first message that a step needs although no earlier step sent it. */
+/** Validates a counterexample's message references. Returns the first message number that a step uses before any step has sent it. */
 function unsentMessage({ steps, regions }: ReplayFile): number | undefined {
   const sent = new Set<number>();
   for (const step of steps) {
@@ -105,7 +108,10 @@ function unsentMessage({ steps, regions }: ReplayFile): number | undefined {
   return undefined;
 }
 
-/** Finds a list index that is greater than the earlier inserts allow. An undo can bring an item back a second time. */
+/**
+ * Returns an error message if a step's list index exceeds the list's greatest possible length. Undos count as inserts, because they
+ * can restore an item twice.
+ */
 function impossibleIndex({ steps }: ReplayFile): string | undefined {
   let items = 0;
   for (const [at, step] of steps.entries()) {
@@ -129,15 +135,15 @@ export function formatReplayFile(replay: AnyContent): string {
 }
 
 /**
- * The text of a replay file for a user's module. It has the path of the module, relative to the file.
- * @param path the absolute path of the file
+ * Serializes a counterexample with the user's module path relative to the file, so that it replays from any directory.
+ * @param path the counterexample file's absolute path
  */
 export function placeReplayFile(replay: AnyContent, path: string, module: string): string {
   const way = relative(dirname(path), module).replaceAll(sep, "/");
   return formatReplayFile({ ...replay, crdt: { ...replay.crdt, module: way } });
 }
 
-/** The reference and argument of a CRDT as they stand in a replay file. */
+/** Returns the fields that identify a CRDT in a counterexample file. */
 export function crdtOf({ name, argument, options, regionNames }: CrdtRef): ReplayFile["crdt"] {
   return { name, argument: argument ?? name, options, ...(regionNames && { regionNames }) };
 }

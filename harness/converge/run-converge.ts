@@ -1,3 +1,6 @@
+// The entry points of `harness converge`. `runConverge` tests each CRDT of a plan with random schedules, with an exhaustive search, or
+// as a deliberately broken mutant (`--zoo`), and combines the results into a verdict. `runReplay` reruns a stored counterexample.
+
 import { resolveDistFile } from "../core/folders.ts";
 import { installVersions } from "./adapter/load-adapter.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun, RunContext } from "./crdt-run.ts";
@@ -31,12 +34,12 @@ export interface ConvergeOptions extends OpenPlan {
    * `worker`: in a worker thread, so that a signal works even if a step never returns.
    */
   unguarded?: "caller" | "worker";
-  /** Aborted: what was found so far is reported. */
+  /** Stops the run early. The failures found so far are still reported. */
   signal?: AbortSignal;
   onProgress?: (progress: ConvergeProgress) => void;
-  /** Is called when a CRDT is done. */
+  /** Called with each CRDT's result as soon as its search ends. */
   onDone?: (run: CrdtRun) => void;
-  /** Whether the user has accepted findings of the CRDT with this name. */
+  /** Whether the user has marked any of this CRDT's failures as known, with `harness accept`. */
   hasKnownFindings?: (crdt: string) => boolean;
 }
 
@@ -123,12 +126,13 @@ async function runFuzz(
   return run;
 }
 
-/** Turns the report of a campaign into its part of the result. */
+/** Converts the report of a random search into the CRDT's entry in the run result. */
 function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): CrdtRun {
   const { coverage, counts, broken, elapsedMs, speeds } = report;
   const regions = plan.regions ?? MAX_REGIONS;
   const schedules = coverage.schedules + broken;
-  // A built-in data type has no transport about which anything could be assumed.
+  // Count rejected messages, so that the report can state the assumption that the user's transport redelivers them. Built-in CRDTs
+  // have no such transport.
   if (isOwnModule(ref) && report.facts.actions === undefined) {
     const rejected = coverage.sometimes[SITUATION.driftRefusal]! + coverage.sometimes[SITUATION.otherRefusal]!;
     coverage.count("rejected messages of an adapter", rejected);
@@ -163,7 +167,7 @@ const isOwnModule = ({ path }: CrdtRef): boolean => !path.startsWith(resolveDist
 
 function warningsOf(ref: CrdtRef, { broken, interrupted, readsClock }: CampaignReport): string[] {
   const { name } = ref;
-  // Some libraries read the clock for purposes of their own.
+  // Warn only about the user's own modules, because the libraries behind some built-in CRDTs call `Date.now` internally.
   const clock =
     readsClock && isOwnModule(ref)
       ? [
@@ -176,19 +180,20 @@ function warningsOf(ref: CrdtRef, { broken, interrupted, readsClock }: CampaignR
 }
 
 /**
- * Runs each mutant until one of its expected oracles fails, or its limit is reached. The deep oracles always run. Each mutant runs in a single
- * thread, because the report shows how many schedules it took to find it.
+ * Runs `--zoo`: searches each deliberately broken CRDT (mutant), with all slow checks enabled, until an expected check fails or the
+ * limit is reached. Each mutant uses one thread, so that the reported number of schedules to detection is exact.
  */
 async function runZoo(context: RunContext): Promise<CrdtRun[]> {
   const { plan, startThread, onProgress } = context;
-  // If one worker fails, the others end too.
+  // Aborts the other workers if one of them throws.
   const failure = new AbortController();
   const signal = context.signal === undefined ? failure.signal : AbortSignal.any([context.signal, failure.signal]);
   const runs: CrdtRun[] = new Array(plan.crdts.length);
   const waiting = [...plan.crdts.entries()];
   const startedMs = performance.now();
   const work = async () => {
-    // All mutants of this worker share a thread: starting a thread takes longer than finding most mutants.
+    // Reuse one thread for all of this worker's broken CRDTs, because starting a thread takes longer than detecting most of their
+    // bugs.
     const thread = new ReusedThread(startThread);
     try {
       for (let next = waiting.shift(); next !== undefined && !signal.aborted; next = waiting.shift()) {
@@ -241,7 +246,7 @@ async function runMutant(ref: CrdtRef, plan: DecidedPlan, thread: ReusedThread, 
   return run;
 }
 
-/** A thread that several campaigns use in turn. It stays open when a campaign calls `close`. */
+/** A worker thread that consecutive searches share. It stays open when a search closes its pool. */
 class ReusedThread {
   private readonly startThread: StartThread;
   private thread: ReplicaThread | undefined;
@@ -278,15 +283,15 @@ class ReusedThread {
   }
 }
 
-/** Whether this is the error of a run that a signal ended before it had found anything. */
+/** Whether `error` is just the signal's abort reason, thrown because the run was interrupted before it had any results. */
 function isInterruption(error: unknown, signal: AbortSignal | undefined): boolean {
   return signal?.aborted === true && error === signal.reason;
 }
 
 export interface RunReplayOptions {
-  /** 0: in the caller's own thread, where nothing guards against a step that hangs. Default: 1. */
+  /** 1 (default) replays in a worker thread. 0 replays in the caller's thread, where a hung step cannot be interrupted. */
   threads?: 0 | 1;
-  /** Default: 5 s. */
+  /** The timeout after which a step counts as hung. Default: 5 s. */
   stepDeadlineMs?: number;
 }
 

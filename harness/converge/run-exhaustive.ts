@@ -20,7 +20,7 @@ import { Coverage } from "./world/coverage.ts";
 import { absoluteNowMs, BrokenThread } from "./world/heartbeat.ts";
 import { listRegionIds } from "./world/region.ts";
 
-/** A search that would take longer is refused, unless it has a limit of time. */
+/** An exhaustive search whose estimated duration exceeds this (one week) is rejected, unless it has a time limit. */
 const LONGEST_S = 7 * 24 * 3_600;
 
 /** Runs one CRDT through every schedule up to a depth, or until the time limit. */
@@ -48,7 +48,10 @@ export async function runExhaustive(ref: CrdtRef, number: number, context: RunCo
   });
 }
 
-/** Estimates the size of the search. Undefined: a schedule hung or ended its thread. Reporting this is left to the search. */
+/**
+ * Estimates the number of schedules in an exhaustive search. Returns undefined if a sampled schedule hangs or crashes, which the
+ * search itself will report.
+ */
 async function estimated(
   thread: PooledThread,
   search: ExhaustiveOptions,
@@ -83,7 +86,7 @@ interface Findings extends Searched {
   reported: readonly ReportedFailure[];
 }
 
-/** Turns the findings of a search into its part of the result. */
+/** Converts the reports of an exhaustive search into the CRDT's entry in the run result. */
 function crdtRunOf(
   ref: CrdtRef,
   { plan, signal }: RunContext,
@@ -161,19 +164,19 @@ function notesOf(search: ExhaustiveOptions, reports: readonly ExhaustiveReport[]
 
 /** The search space is split into this many parts for the threads. */
 const PARTS = 48;
-/** A thread interrupts its part this often, to report its progress. */
+/** How often a worker thread pauses its exhaustive search to report progress. */
 const SLICE_MS = 250;
 
 interface Searched {
-  /** One for each part that was begun. */
+  /** One report for each partition of the search space that was started. */
   reports: ExhaustiveReport[];
-  /** Parts that were searched to their end. */
+  /** The number of partitions that were searched completely. */
   partsWhole: number;
-  /** One for each schedule that hung or ended its thread. The rest of its part was not searched. */
+  /** One error for each schedule that hung or crashed its thread. The rest of that schedule's partition was not searched. */
   broken: BrokenThread[];
 }
 
-/** Searches all parts on the threads of a pool. Ends early when the time is over or the signal comes. */
+/** Searches all partitions of the search space on a thread pool. Stops early at the deadline or on abort. */
 async function searchAll(
   pool: ThreadPool,
   search: ExhaustiveOptions,
@@ -229,7 +232,7 @@ async function searchAll(
   };
   const noteBroken = (thread: BrokenThread) => {
     const key = thread.schedule.join();
-    // All parts run the shortest schedules. If the same schedule hangs in two parts, it will hang in all.
+    // Give up if the same schedule hangs twice. It is then one of the short prefixes that every partition runs, so all would hang.
     if (broken.some(({ schedule }) => schedule.join() === key)) isHopeless = true;
     else broken.push(thread);
     if (broken.length >= MAX_BROKEN) isHopeless = true;

@@ -1,18 +1,21 @@
 import type { Awaitable } from "../contracts/crdt-adapter.ts";
 
 /**
- * Code that calls an adapter, and waits only if the adapter returns a promise. An `async` function would wait at every call, which takes
- * longer than most steps of a synchronous adapter. A task yields each promise, and gets its value back.
+ * A generator-based coroutine that yields only when an adapter returns a promise. An `async` function would suspend at every `await`,
+ * which costs more than most steps of a synchronous adapter.
  */
 export type Task<Value> = Generator<PromiseLike<unknown>, Value, unknown>;
 
 export const isPromise = <Value>(answer: Awaitable<Value>): answer is PromiseLike<Value> =>
   typeof answer === "object" && answer !== null && typeof (answer as PromiseLike<Value>).then === "function";
 
-/** A task that has ended. `yield*` reads its value synchronously, so one object serves all answers, and no generator is made. */
+/**
+ * A reusable, already finished iterator that passes a plain value to `yield*` without allocating a generator. Sharing it is safe,
+ * because `yield*` reads it synchronously.
+ */
 const ended = { done: true, value: undefined as unknown, next: () => ended, [Symbol.iterator]: () => ended };
 
-/** The `await` of a task: `yield* wait(answer)`. */
+/** The equivalent of `await` inside a `Task` generator: `yield* wait(value)`. It suspends only if the value is a promise. */
 export function wait<Value>(answer: Awaitable<Value>): Task<Value> {
   if (isPromise(answer)) return waitFor(answer);
   ended.value = answer;
@@ -40,7 +43,10 @@ async function continueTask<Value>(task: Task<Value>, first: IteratorYieldResult
   return step.value;
 }
 
-/** Calls `next` with the value of a promise and the other arguments. A closure in the caller would also cost time when nothing waits. */
+/**
+ * Like `promise.then((value) => next(value, ...rest))`. It keeps the closure out of hot callers, where it would also slow down the
+ * synchronous path.
+ */
 export function resume<Value, Rest extends unknown[], Result>(
   promise: PromiseLike<Value>,
   next: (value: Value, ...rest: Rest) => Awaitable<Result>,
@@ -49,7 +55,7 @@ export function resume<Value, Rest extends unknown[], Result>(
   return Promise.resolve(promise).then((value) => next(value, ...rest));
 }
 
-/** Like `resume`, for a rejection. */
+/** Like `promise.catch((error) => handle(error, ...rest))`, without a closure in the caller. */
 export function recover<Value, Rest extends unknown[]>(
   promise: PromiseLike<Value>,
   handle: (error: unknown, ...rest: Rest) => Value,

@@ -39,7 +39,7 @@ function sameItems(a: readonly unknown[], b: readonly unknown[]): boolean {
   return true;
 }
 
-/** Within `for...in`, V8 leaves this call out for the keys of the loop. It does not do that for `Object.hasOwn`. */
+/** Used instead of `Object.hasOwn`, because V8 optimizes `hasOwnProperty` away for the keys of a `for...in` loop. */
 const hasOwn = Object.prototype.hasOwnProperty;
 
 function sameProperties(a: object, b: object): boolean {
@@ -91,14 +91,14 @@ const bytesOf = (view: ArrayBufferView): Uint8Array =>
 const MAX_LENGTH = 2_000;
 
 /**
- * A value as a reader would write it in JavaScript, with NaN, -0 and undefined told apart, keys in order. The same value
- * always gives the same text. Cut after 2,000 characters.
+ * Formats a value deterministically in JavaScript syntax, with ordered keys, and with NaN, -0 and undefined kept distinct. Truncates
+ * after 2,000 characters.
  */
 export function show(value: unknown): string {
   return cut(write(value, []));
 }
 
-/** The same for a value that is shown beside another one. The cut keeps the place where they first differ. */
+/** Formats a value, truncated around its first difference from `other`. */
 export function showBeside(value: unknown, other: unknown): string {
   return cut(elideCommonPrefix(write(value, []), write(other, []), MAX_LENGTH)[0]);
 }
@@ -107,13 +107,16 @@ function cut(text: string): string {
   return text.length <= MAX_LENGTH ? text : `${text.slice(0, MAX_LENGTH)}... (${text.length} characters)`;
 }
 
-/** Two spellings of one letter look alike. So accents that stand alone are written as numbers. */
+/** Quotes a string and escapes its combining marks, because composed and decomposed Unicode would otherwise look identical in a report. */
 const quote = (text: string): string =>
   JSON.stringify(text).replace(/\p{M}/gu, (mark) => `\\u${mark.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
 const MAX_SHOWN_DEPTH = 12;
 
-/** @param above the objects that contain it */
+/**
+ * Formats a value recursively.
+ * @param above the enclosing objects, to detect cycles and limit the depth
+ */
 function write(value: unknown, above: readonly object[]): string {
   if (value === ABSENT) return "(absent)";
   if (Object.is(value, -0)) return "-0";
@@ -208,7 +211,7 @@ function mixObject(hash: number, value: object, depth: number): number {
   return result;
 }
 
-/** Mixes four bytes at a time, because messages of libraries have hundreds of bytes. */
+/** Hashes binary data four bytes at a time for speed, because CRDT libraries' messages have hundreds of bytes. */
 function mixBytes(hash: number, view: ArrayBufferView): number {
   const bytes = new Uint8Array(view.buffer, view.byteOffset, view.byteLength);
   const { length } = bytes;
@@ -221,7 +224,7 @@ function mixBytes(hash: number, view: ArrayBufferView): number {
   return result;
 }
 
-/** The items of a list are these letters first, and then the characters from U+4E00 on. */
+/** The unique characters that tests insert into lists: these letters first, then CJK characters from U+4E00. */
 const LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 const FIRST_OTHER = 0x4e00;
 
@@ -245,7 +248,7 @@ const SINGLE = new Map<string, unknown>([
   ["-Infinity", Number.NEGATIVE_INFINITY],
 ]);
 
-/** A function, a symbol, or an object of a class. */
+/** Thrown for a value that a counterexample file cannot hold: a function, a symbol or a class instance. */
 export class UnstorableValue extends Error {}
 
 /**

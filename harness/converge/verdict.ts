@@ -27,7 +27,8 @@ export function judgeOutcome(
   const interrupted = runs.some((run) => run.interrupted) || runs.length < crdts.length;
   if (mode === "zoo") return judgeZoo(runs, interrupted);
   const all = runs.flatMap((run) => propertiesOf(run.crdt, (name) => whyNotTested(run, name)));
-  // One schedule that runs again after a fix need not have an undo, or each action. But it must change a value.
+  // With `--index`, the single schedule need not exercise every property, so untested ones do not make the verdict UNKNOWN. Only
+  // convergence must be tested.
   const beyond = all.filter(
     (each) => index !== undefined && each.state === "not tested" && each.missing && each.name !== "convergence",
   );
@@ -105,7 +106,7 @@ function limitsOf({ crdt: { name, writesLate, limits = [] } }: CrdtRun): Limit[]
   return messages.map((message) => ({ arm: name, message }));
 }
 
-/** For unfinished searches: how much of the space was searched. */
+/** Returns a sentence for each unfinished exhaustive search, stating how much of the search space it covered. */
 function endedEarly(runs: readonly Pick<CrdtRun, "crdt">[]): string {
   return runs
     .flatMap(({ crdt: { name, exhaustive } }) => {
@@ -119,7 +120,7 @@ function endedEarly(runs: readonly Pick<CrdtRun, "crdt">[]): string {
     .join("");
 }
 
-/** A sentence for each type that ran fewer schedules than the user asked for. */
+/** Returns a sentence for each CRDT that ran fewer schedules than the user requested. */
 function fewerThanAsked(runs: readonly Pick<CrdtRun, "crdt">[]): string {
   return runs
     .flatMap(({ crdt: { name, schedules, schedulesAsked } }) =>
@@ -130,7 +131,7 @@ function fewerThanAsked(runs: readonly Pick<CrdtRun, "crdt">[]): string {
     .join("");
 }
 
-/** A sentence for each type that was too slow for the minimum number of schedules. */
+/** Returns a sentence for each CRDT that was too slow to reach the minimum number of schedules. */
 function tooFew(runs: readonly Pick<CrdtRun, "crdt">[], shards = 1): string {
   const minimum = Math.ceil(MIN_SCHEDULES.replicas / shards);
   return runs
@@ -163,7 +164,7 @@ function judgeZoo(runs: readonly CrdtRun[], interrupted: boolean): { status: Sta
 
 type Findings = ConvergeResult["findings"];
 
-/** One violation for each oracle that failed. For a broken type of the zoo, it is a violation if no oracle found the mistake. */
+/** Lists a run's findings: one per failed check, or with `--zoo`, one per deliberately broken CRDT whose bug went undetected. */
 export function findingsOf({ mode, crdts }: Pick<ConvergeRun, "mode" | "crdts">): Findings {
   return mode === "zoo" ? crdts.flatMap(survivorOf) : crdts.flatMap(brokenOf);
 }

@@ -27,7 +27,7 @@ export async function declaresAdapter(path: string, importers: readonly string[]
     if (exports.some(({ name }) => name === "createAdapter")) return true;
     return (await Promise.all(exports.filter(({ name }) => name === "*").map(declares))).includes(true);
   } catch {
-    // The guarded load reports what is wrong with the file.
+    // The module cannot be read or parsed. `loadAdapter` reports that error when it loads the module.
     return false;
   }
 }
@@ -67,7 +67,7 @@ interface DeclaredExport {
   value: AnyNode;
 }
 
-/** Understands ES modules, CommonJS, and the CommonJS that TypeScript is translated to. */
+/** Lists the exports that a statement declares. Supports ES modules, CommonJS, and the CommonJS that TypeScript compiles to. */
 function listExports(node: AnyNode): DeclaredExport[] {
   switch (node.type) {
     case "ExportNamedDeclaration": {

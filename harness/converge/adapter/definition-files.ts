@@ -1,11 +1,15 @@
-// Finds the files that may declare an `environment`, because a device's top-level code already needs its globals.
+// Finds the `environment` option of a `defineReplicas` file without running it, because its top-level code may already need browser
+// globals.
 import { readFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { tryOr } from "../../core/try-or.ts";
 
 const RELATIVE_IMPORT = /(?<=\b(?:from|require\()\s*["'])\.[^"']+/g;
 
-/** Looks at a file and the files that it imports directly, since a definition may extend another. Only parsing the results can confirm them, which is slow. */
+/**
+ * Lists the files whose text seems to set `environment`, among `path` and its direct imports. This is a cheap filter before the slow
+ * parsing that confirms a match.
+ */
 export function listEnvironmentFiles(path: string): string[] {
   const read = (file: string): string => tryOr(() => readFileSync(file, "utf8"), "");
   const imported = (read(path).match(RELATIVE_IMPORT) ?? []).map((name) => resolve(dirname(path), name));

@@ -1,3 +1,6 @@
+// Loads and validates the module under test. It exports either a CRDT adapter or a `defineReplicas` application, and both become a
+// `LoadedAdapter`. This file also installs and combines specific library versions, such as `yjs@13.5.0`.
+
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -29,15 +32,16 @@ import { same, show, valueNumber } from "../values.ts";
 import { type LoadedAdapter, withChanges } from "../world/replica.ts";
 import { listEnvironmentFiles } from "./definition-files.ts";
 
-/** Packages with WebAssembly need seconds on a busy machine. */
+/** The timeout for `createAdapter`. Packages that load WebAssembly need seconds on a busy machine. */
 const CREATE_LIMIT_MS = 20_000;
 
 /**
- * Loads the module of a CRDT, and creates its adapter.
- * @param ownsThread false: this is the thread of the caller, whose globals change only for an application
- * @param printsLogs whether the `console` of an application's devices prints
- * @throws UsageError when the module cannot be loaded, or gives no adapter
- * @throws UnavailableError when a package that it imports is not installed
+ * Loads a CRDT's module, and creates its adapter.
+ * @param ownsThread true in a worker thread. False in the caller's thread, whose globals are patched only for a `defineReplicas`
+ * application
+ * @param printsLogs whether the simulated devices' `console` output is printed
+ * @throws UsageError if the module cannot be loaded, or exports no adapter
+ * @throws UnavailableError if a package that it imports is not installed
  */
 export async function loadAdapter(ref: CrdtRef, ownsThread = false, printsLogs = false): Promise<LoadedAdapter> {
   const load = async (): Promise<LoadedAdapter> =>
@@ -45,23 +49,29 @@ export async function loadAdapter(ref: CrdtRef, ownsThread = false, printsLogs =
   return withRegionNames(await loadGuarded(ref.path, load, ownsThread), ref);
 }
 
-/** Runs only a module's top-level code, for the process that checks whether it exits or hangs. A device can do neither, so its code is skipped. */
+/**
+ * Runs only a module's top-level code, so that a child process can check whether it exits or hangs. A definition with `environment` is
+ * skipped, because it runs in a sandbox.
+ */
 export function evaluateTopLevel(path: string): Promise<unknown> {
   return loadGuarded(path, async () => (await findEnvironment(path)) ?? (await loadWithAliases(path)), true);
 }
 
 const isBuiltIn = (path: string): boolean => path.startsWith(resolveDistFile("workloads"));
 
-/** The only way in which a module's code first runs. Unless it declares a CRDT adapter, it gets no network, and its files stay in memory. */
+/**
+ * Loads a user's module with the network blocked and file writes kept in memory. Declared CRDT adapters are exempt, because they may
+ * need real I/O.
+ */
 async function loadGuarded<Value>(path: string, load: () => Promise<Value>, ownsThread: boolean): Promise<Value> {
-  // `--zoo` loads several modules in one thread.
+  // Reset the I/O guards of the previous module, because `--zoo` loads several modules in one thread.
   liftGuards();
   if (isBuiltIn(path) || (await (await import("./declared-exports.ts")).declaresAdapter(path))) return await load();
   (await importFileGuard()).installFileGuard();
   return await runAsGuardedCode(() => loadWithoutNetwork(load), ownsThread);
 }
 
-/** Lifts the guards from a module that has turned out to be an adapter, although its exports are computed at run time. */
+/** Allows real I/O for a module that was recognized as a CRDT adapter only after loading, because its exports are computed at run time. */
 async function admitUndeclaredAdapter({ path }: CrdtRef): Promise<void> {
   liftGuards();
   const file = (await importFileGuard()).findFileInMemory();
@@ -82,7 +92,7 @@ export async function loadWithSeparateModules(ref: CrdtRef, separatesPackages: b
 const withRegionNames = (adapter: LoadedAdapter, { regionNames }: CrdtRef): LoadedAdapter =>
   regionNames === undefined ? adapter : withChanges(adapter, { regionNames });
 
-/** Only some definitions need this code, which is slow to load. */
+/** Imports the device sandbox lazily, because it is slow to load and only some definitions need it. */
 const importDeviceLoader = (): Promise<typeof import("../environment/load-devices.ts")> =>
   import("../environment/load-devices.ts");
 
@@ -93,7 +103,7 @@ async function findEnvironment(path: string): Promise<Declaration | undefined> {
   return await (await importDeviceLoader()).findDeclaration(files);
 }
 
-/** Returns undefined unless the definition has an `environment`. */
+/** Loads a definition whose replicas run on sandboxed devices. Returns undefined if it has no `environment` option. */
 async function loadIfDevices(ref: CrdtRef, printsLogs: boolean): Promise<LoadedAdapter | undefined> {
   const declaration = await findEnvironment(ref.path);
   if (declaration === undefined) return undefined;
@@ -117,7 +127,8 @@ async function loadWithAliases(path: string): Promise<Record<string, unknown>> {
 }
 
 async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAdapter> {
-  // Whether a file is an application shows only when it has loaded, and by then its libraries have taken their clocks.
+  // Install the virtual clocks before loading. Libraries capture `Date` and timers on import, before we know whether the module needs
+  // virtual time.
   if (ownsThread && !isBuiltIn(ref.path)) await installVirtualGlobals();
   const { create, takes, isApplication } = await loadCreate(ref);
   if (isApplication) await installVirtualGlobals();
@@ -154,7 +165,7 @@ const installVirtualGlobals = async (): Promise<void> =>
   (await import("../replicas/globals.ts")).installVirtualGlobals();
 
 interface Loaded {
-  /** True: `create` gives the argument of `defineReplicas`. */
+  /** True if `create` returns a `defineReplicas` definition instead of a CRDT adapter. */
   isApplication?: boolean;
   create: CrdtModule["createAdapter"];
   /** The names of the adapter's options. Undefined: the module does not declare them. */
@@ -189,13 +200,13 @@ async function loadCreate(ref: CrdtRef): Promise<Loaded> {
   }
 }
 
-/** A module can have several built-in CRDTs. It then exports them by name in `crdts`. */
+/** Selects a CRDT by name from a module that exports several in `crdts`. Any other module is a single CRDT. */
 function crdtOf(module: Record<string, unknown>, name: string): Record<string, unknown> {
   const { crdts } = module as { crdts?: Readonly<Record<string, CrdtModule>> };
   return { ...(crdts?.[name] ?? module) };
 }
 
-/** Reads the source text of the function, because `length` does not count a parameter with a default. */
+/** Whether a function declares no parameters. Checks its source text, because `length` ignores parameters with defaults. */
 const hasNoParameter = (create: unknown): boolean =>
   /^(async\s+)?(function\b\s*)?[\w$]*\s*\(\s*\)/.test(Function.prototype.toString.call(create));
 
@@ -360,7 +371,7 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
   if (parsed.success && problems.length === 0) {
     const given = adapter as CrdtAdapter;
     const { style, encodings } = parsed.data;
-    // A property of the user must not make it an application.
+    // Clear a user-defined `application` property, because Holdfast uses that name to mark `defineReplicas` applications.
     return given.style && given.encodings && !("application" in given)
       ? given
       : withChanges(given, { style, encodings, application: undefined });
@@ -372,10 +383,13 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
   );
 }
 
-/** This many values of `fresh` are checked. */
+/** How many values of a field's `fresh()` generator are sampled to check that they are unique. */
 const FRESH_VALUES = 60;
 
-/** Whether `fresh` returns a value twice. Such a value would not identify the operation that wrote it. */
+/**
+ * Whether a field's `fresh()` generator returns duplicates. Values must be unique, so that each identifies the operation that wrote
+ * it.
+ */
 function repeats(field: Field): boolean {
   if (!("fresh" in field) || field.fresh === undefined) return false;
   const values = Array.from({ length: FRESH_VALUES }, (_, number) => valueNumber(field, number));
@@ -394,8 +408,8 @@ function misspelt(adapter: object): string[] {
 }
 
 /**
- * Installs the versions that are asked for, before a thread waits for them.
- * @throws UnavailableError when npm cannot install one
+ * Installs the requested npm package versions up front, so that no worker thread has to wait for npm.
+ * @throws UnavailableError if npm cannot install one
  */
 export async function installVersions(refs: readonly CrdtRef[]): Promise<void> {
   for (const spec of new Set(refs.flatMap(({ packages = [] }) => packages))) await installedPackage(spec);
@@ -433,7 +447,7 @@ export function mixVersions(versions: readonly CrdtAdapter[]): CrdtAdapter {
   };
 }
 
-/** The field with only the keys and elements that both versions have. */
+/** Intersects a field's declarations from two library versions, keeping only the keys and set elements that both support. */
 function commonField(one: Field, other: Field): Field {
   const field = one.keys ? { ...one, keys: one.keys.filter((key) => other.keys?.includes(key)) } : one;
   if (field.type !== "set" || other.type !== "set") return field;
@@ -464,7 +478,7 @@ async function install(spec: string, folder: string): Promise<void> {
     renameSync(unfinished, folder);
   } catch (error) {
     rmSync(unfinished, { recursive: true, force: true });
-    // Another thread may have installed it in the meantime.
+    // Ignore the error if another thread has installed the same package concurrently.
     if (existsSync(folder)) return;
     throw new UnavailableError(`npm could not install ${spec}: ${messageOf(error).split("\n").slice(0, 4).join(" ")}`, {
       code: "MISSING_PACKAGE",

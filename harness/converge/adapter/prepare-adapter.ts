@@ -13,9 +13,9 @@ import {
 } from "../world/replica.ts";
 
 /**
- * Settles what the world needs at once: the genesis, and a replica that shows which optional functions there are. A synchronous adapter
- * comes back as it is.
- * @throws UsageError if `create` gives no replica
+ * Resolves an async adapter's initial state (`genesis`) and creates a sample replica, because the simulation needs both synchronously.
+ * A synchronous adapter is returned unchanged.
+ * @throws UsageError if `create` returns no replica
  */
 export async function prepareAdapter(adapter: LoadedAdapter): Promise<PreparedAdapter> {
   // Exceptions from the adapter are left to the search, which reports them with their steps.
@@ -45,7 +45,7 @@ export async function prepareAdapter(adapter: LoadedAdapter): Promise<PreparedAd
 
 const rightsName = (field: string, key: string): string => JSON.stringify([field, key]);
 
-/** Every question that the oracles may ask a replica. */
+/** Lists the read-only calls, such as `value()` and `version()`, that the correctness checks may make on a replica. */
 function readsOf({ fields }: AsyncCrdtAdapter, replica: AsyncReplica): { name: string; read(): unknown }[] {
   const bounded = replica.rights === undefined ? [] : fields.filter(({ type }) => type === "bounded-counter");
   return [
@@ -56,7 +56,7 @@ function readsOf({ fields }: AsyncCrdtAdapter, replica: AsyncReplica): { name: s
   ];
 }
 
-/** The oracles read a replica without waiting. So this one asks its asynchronous readers after each call, and keeps the answers. */
+/** Wraps a replica so that its async getters can be read synchronously: their results are prefetched after each call, and cached. */
 async function readAhead(adapter: AsyncCrdtAdapter, replica: AsyncReplica): Promise<PreparedReplica> {
   const reads = readsOf(adapter, replica);
   const answers = new Map<string, { value: unknown } | { error: unknown }>();

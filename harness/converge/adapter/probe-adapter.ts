@@ -10,30 +10,34 @@ import { type PreparedAdapter, withChanges } from "../world/replica.ts";
 import { Runner } from "../world/runner.ts";
 import type { Failure } from "../world/world.ts";
 
-/** What a few fixed steps before the search have shown. It is plain data, so that one thread can find it for all. */
+/**
+ * The adapter behaviour that `probeAdapter` detected before the search. It is plain data, so that one thread can probe and share the
+ * result.
+ */
 export interface Probed extends Traits {
   unsupported: Unsupported[];
-  /** A call has returned a promise. */
+  /** True if any adapter call returned a promise. */
   isAsync?: boolean;
 }
 
-/** Something that Holdfast would try by default, and that one replica cannot do even without a rival. */
+/** A value or operation that Holdfast tests by default, but that the CRDT cannot handle even without concurrent writes. */
 interface Unsupported {
   field: string;
   kind: "value" | "element" | "delete" | "remove" | "decrement";
-  /** For a value or an element: its place among the defaults. */
+  /** The index of the unsupported value in DEFAULT_VALUES, or of the element in DEFAULT_ELEMENTS. */
   index?: number;
-  /** What the replica did: `shows null`. */
+  /** The replica's wrong behaviour, as text for the warning, such as `shows null`. */
   how: string;
-  /** The replica refused it with a code. Schedules keep it, because a refusal does no harm. */
+  /** True if the replica rejected the operation with an error code. That is harmless, so the search still generates the operation. */
   isRefused?: boolean;
 }
 
 export const NOTHING_PROBED: Probed = { unsupported: [] };
 
 /**
- * Finds out what a type supports without concurrency, so that the search reports only what goes wrong between replicas. Only defaults are
- * probed: what a field declares is a promise. And a step is blamed only if the same steps pass without it.
+ * Detects which default values and operations a CRDT supports without concurrency, so that the search reports only replication bugs.
+ * Anything that a field declares explicitly must work, and is not probed. A step counts as unsupported only if the same sequence
+ * passes without it.
  */
 export async function probeAdapter(adapter: PreparedAdapter, heartbeat?: Int32Array): Promise<Probed> {
   const probe = new Probe(adapter, heartbeat);
@@ -46,7 +50,7 @@ export async function probeAdapter(adapter: PreparedAdapter, heartbeat?: Int32Ar
   return { unsupported, isAsync: await probe.findPromises(), ...traits };
 }
 
-/** The adapter with fields that leave out what it does not support. */
+/** Returns a copy of the adapter whose field declarations exclude the unsupported values and operations. */
 export function narrowAdapter(adapter: PreparedAdapter, { unsupported }: Probed): PreparedAdapter {
   const leftOut = unsupported.filter(({ isRefused }) => !isRefused);
   if (leftOut.length === 0) return adapter;
@@ -58,7 +62,8 @@ export function narrowAdapter(adapter: PreparedAdapter, { unsupported }: Probed)
 
 function narrow(field: Field, { kind, index = 0 }: Unsupported): Field {
   if (isRegister(field)) {
-    // The other values keep their places, so that a seed still writes them at the same steps.
+    // Replace the unsupported value with a placeholder. Removing it would shift the other values, and change what existing seeds
+    // write.
     const values = (field.values ?? DEFAULT_VALUES).with(index, NEW_VALUE);
     return kind === "delete" ? { ...field, deletable: false } : { ...field, values };
   }
@@ -77,7 +82,7 @@ const DECLARATIONS = {
   decrement: "decrements",
 } as const;
 
-/** One warning for each field and declaration. */
+/** Formats the warnings about unsupported values and operations, grouped by field and kind. */
 export function probeWarnings({ unsupported, undefinedFields = [] }: Probed): string[] {
   const groups = new Map<string, Unsupported[]>();
   for (const each of unsupported) {
@@ -104,20 +109,20 @@ function nameOf({ kind, index = 0 }: Unsupported): string {
 
 const isRegister = (field: Field) => field.type === "register" || field.type === "map";
 
-/** Most encodings lose these on purpose. If a message or a save loses any other value, replicas diverge, and that is a failure. */
+/** Whether JSON cannot represent the value. A CRDT may lose such a value in serialization, but losing any other value is a failure. */
 const isBeyondJson = (value: unknown): boolean => value === undefined || Number.isNaN(value) || Object.is(value, -0);
 
-/** The server, or a peer. The writer is a client of a server too. */
+/** The three replicas of a probe run. If the adapter has a server, FIRST is the server and the others are its clients. */
 const [FIRST, WRITER, READER] = REGION_IDS as [string, string, string];
 
-/** A server that writes at every push, at every second one or after some time shows it within this many. */
+/** The number of client pushes used to detect a server that delays persistence, such as one that flushes every second push. */
 const PUSHES = 4;
-/** So many writes wait for one push. The longest schedules of the default length have fewer than the last. */
+/** The numbers of queued writes used to detect paginated sync. The largest exceeds the writes of any default-length schedule. */
 const BACKLOGS = [1, 4, 32, 640];
 
 type OperationStep = Extract<RecordedStep, { event: "operation" }>;
 
-/** Steps that a value may not survive, and their name in a warning. */
+/** Steps that may corrupt a written value, such as a restart. `where` describes them in the warning. */
 interface Way {
   where: string;
   steps: RecordedStep[];
@@ -127,9 +132,9 @@ interface Outcome {
   failure: Failure | undefined;
   /** The code with which the last operation was refused. */
   refusal: string | undefined;
-  /** Whether the last operation changed what the writer shows. */
+  /** Whether the last operation changed the writing replica's value. */
   hadEffect: boolean;
-  /** Whether a call returned a promise. */
+  /** Whether any adapter call returned a promise. */
   waited: boolean;
   wasProlonged: boolean;
 }
@@ -144,7 +149,7 @@ class Probe {
     this.heartbeat = heartbeat;
   }
 
-  /** The registers that show `undefined` before their first write, or after a deletion. */
+  /** Finds the register fields that read as `undefined` before their first write, or after a deletion. */
   async findUndefinedFields(): Promise<string[] | undefined> {
     const registers = this.adapter.fields.filter(isRegister);
     const deletions = registers
@@ -162,7 +167,10 @@ class Probe {
     return this.traits.undefinedFields;
   }
 
-  /** Whether the server hides a write that it has received, holds it back or forgets it in a restart, and the write still arrives in the end. */
+  /**
+   * Detects a server that persists asynchronously: a received write is temporarily invisible, withheld or lost in a restart, but
+   * eventually reaches all replicas.
+   */
   async findLateWrites(): Promise<boolean> {
     const { fields, encodings, survives = [] } = this.adapter;
     const encoding = encodings[0]!.name;
@@ -186,12 +194,12 @@ class Probe {
     return false;
   }
 
-  /** Whether one push or answer has only some of many writes, and all of them still arrive in the end. */
+  /** Detects paginated sync: a single push or response carries only some of the pending writes, but all of them eventually arrive. */
   async findParts(): Promise<boolean> {
     const { fields, encodings } = this.adapter;
     const encoding = encodings[0]!.name;
     const inParts = { ...this.traits, sendsInParts: true as const };
-    // A page counts rows, so the writes go to as many rows as there are.
+    // Spread the writes over all keys, because page sizes are counted in rows.
     const rows = fields.flatMap((field): Field[] => field.keys?.map((key) => ({ ...field, keys: [key] })) ?? [field]);
     for (const count of rows.length === 0 ? [] : BACKLOGS) {
       const writes = Array.from({ length: count }, (_, number) =>
@@ -201,7 +209,7 @@ class Probe {
       const steps = [...writes, ...transfer(WRITER, FIRST, encoding, 0), ...pull];
       const { failure, wasProlonged } = await this.run(steps, this.traits, false);
       if (failure === undefined && !wasProlonged) continue;
-      // One write has no parts.
+      // Pagination cannot explain a failure with a single write, or a failure that persists when pagination is allowed.
       if (count === 1 || (await this.run(steps, inParts, false)).failure !== undefined) return false;
       this.traits = inParts;
       return true;
@@ -209,7 +217,7 @@ class Probe {
     return false;
   }
 
-  /** Whether a write, a message or making a replica waits. */
+  /** Whether the adapter returns a promise when it creates a replica, applies a write or transfers a message. */
   async findPromises(): Promise<boolean> {
     const { fields, encodings } = this.adapter;
     const options = encodings[0]!.kind === "operations" ? { to: undefined, operations: 1 } : {};
@@ -254,7 +262,7 @@ class Probe {
     for (const way of this.waysOut()) {
       if (await this.passes([...write(field, 1), ...way.steps])) ways.push(way);
     }
-    // A type can mistake one value for another, such as -0 for 0, and skip the write.
+    // Also test overwriting 0, because a CRDT may treat a similar value, such as -0, as unchanged and skip the write.
     const others = (await this.passes([...write(field, 1), ...write(field, 0), ...write(field, 1)]))
       ? write(field, 0)
       : [];
@@ -294,7 +302,7 @@ class Probe {
     return found;
   }
 
-  /** Each way on which a value leaves the writer: its save, and its messages. */
+  /** Lists the step sequences that serialize a written value: a save and reload, and a message in each encoding. */
   private *waysOut(): Iterable<Way> {
     const { encodings, codec, server } = this.adapter;
     yield { where: " after a restart", steps: [{ event: "restart", region: WRITER }] };
@@ -357,7 +365,10 @@ const operation = (field: Field, step: Partial<OperationStep>): OperationStep =>
   ...step,
 });
 
-/** The plainest operation of a field. None if its value cannot be recorded. Most probes avoid number 0, which a type may mistake for nothing. */
+/**
+ * Builds the simplest write to a field, using its `number`-th unique value. Returns no step if the value cannot be serialized. Most
+ * callers avoid 0, which a CRDT may treat as empty.
+ */
 function write(field: Field, number: number): OperationStep[] {
   if (field.type === "set") return [operation(field, { kind: "add", element: elementOf(field) })];
   if (field.type.endsWith("counter")) return [operation(field, { kind: "increment", amount: 1 })];

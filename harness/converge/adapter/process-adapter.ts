@@ -18,7 +18,7 @@ import { tryParseJson } from "../../core/try-or.ts";
 export interface ProcessAdapterOptions {
   /** The program and its arguments: `["python3", "replica.py"]`. */
   command: readonly string[];
-  /** Default: the working directory of the harness. */
+  /** The program's working directory. Default: Holdfast's own. */
   cwd?: string;
 }
 
@@ -62,7 +62,7 @@ export function processAdapter({ command, cwd }: ProcessAdapterOptions): CrdtAda
   };
 }
 
-/** Parts of a replica that a process may or may not have. */
+/** The optional replica methods that an external process can declare support for. */
 const abilities = ["state", "version", "collect", "tombstones", "stamp", "rights"] as const;
 
 const declarationSchema = z.looseObject({
@@ -71,16 +71,19 @@ const declarationSchema = z.looseObject({
   hlc: z.object({ maxDriftMs: z.number().nonnegative() }).optional(),
 });
 
-/** The answer to `hello`: the properties of the adapter that are data, and the optional functions of its replicas. */
+/**
+ * The external process's reply to the `hello` handshake: the adapter's static properties, and the optional methods that its replicas
+ * support.
+ */
 interface Declaration {
   adapter: Omit<CrdtAdapter, "create" | "load">;
   can: ReadonlySet<(typeof abilities)[number]>;
 }
 
-/** The default values of fields. JSON keeps them unchanged. A process may declare other values. */
+/** The default edge-case values to write to an external process's registers, limited to those that survive JSON serialization. */
 const JSON_VALUES: readonly unknown[] = [null, "", [], {}];
 
-/** Reads the answer to `hello`. `checkAdapter` checks the fields and the other properties later. */
+/** Parses the external process's reply to the `hello` handshake. `checkAdapter` validates the fields and other properties later. */
 function readDeclaration(answer: unknown, command: string): Declaration {
   const parsed = declarationSchema.safeParse(answer);
   if (!parsed.success) {
@@ -106,10 +109,10 @@ function withJsonValues(field: unknown): unknown {
   return isRegister ? { values: JSON_VALUES, ...field } : field;
 }
 
-/** A message of a type with a clock is an object that holds the sender's stamp. */
+/** Reads the sender's hybrid logical clock timestamp, which the protocol puts in a message's `stamp` property. */
 const messageStamp = (message: unknown) => (message as { stamp?: { l: number; c: number } }).stamp;
 
-/** The runner reads these after every change. So they are requested together with the change. */
+/** The replica getters that are read after every change. They are batched with the change, to save round trips to the process. */
 const PREFETCHED = ["value", "state", "version", "stamp", "tombstones"] as const;
 type Prefetched = (typeof PREFETCHED)[number];
 
@@ -170,7 +173,7 @@ class ProcessReplica implements Replica {
     return this.line.ask([step])[0];
   }
 
-  /** Sends a change and the requests of `PREFETCHED` in one line. */
+  /** Sends a mutating request to the process, batched with the `PREFETCHED` reads, and returns its result. */
   private change(step: Step): unknown {
     return this.changeAll([step])[0];
   }
@@ -198,7 +201,10 @@ class Line {
     this.cwd = cwd;
   }
 
-  /** @throws Error when the process ends, writes what is no answer, or answers with an error */
+  /**
+   * Sends a batch of requests to the process, and returns their results.
+   * @throws Error if the process exits, or its reply is malformed or an error
+   */
   ask(steps: readonly Step[]): readonly unknown[] {
     if (this.pipe?.isOpen !== true) this.pipe = new LinePipe(this.command, this.cwd);
     const answer = this.pipe.ask(JSON.stringify(steps));
@@ -248,7 +254,7 @@ export class LinePipe {
         stdio: [childInput, childOutput, "inherit"],
         cwd,
       });
-      // `readLine` reports a failed start.
+      // Ignore spawn errors here, because `readLine` throws if the process did not start.
       this.child.on("error", () => {});
       this.child.unref();
       for (const file of [childInput, both, childOutput]) closeSync(file);
@@ -330,7 +336,10 @@ interface Note {
 }
 const holder = globalThis as { [NOTE]?: Note };
 
-/** Makes the hook write the id into shared memory. It writes 0 when the process has ended, because the system can reuse the id. */
+/**
+ * Publishes the child process's pid in shared memory, so that the parent thread can kill it. The pid is cleared on exit, because the
+ * OS may reuse it.
+ */
 export function setChildPidCell(memory: Int32Array, index: number): void {
   holder[NOTE] = {
     begun: (pid) => void Atomics.store(memory, index, pid),

@@ -11,7 +11,7 @@ import { packageNameOf } from "../../simulation/scene/workspace-sources.ts";
 
 const jiti = createJiti(import.meta.url, { fsCache: false });
 
-/** Returns false for a module that the package omits in browsers. */
+/** Resolves an import as a browser bundler would. Returns false if the package's `browser` field disables the module. */
 export function resolveForBrowser(name: string, from: string, way: "import" | "require"): string | false {
   const isPackage = !/^[./]/.test(name);
   const importer = readManifest(from);

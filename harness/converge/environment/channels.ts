@@ -1,4 +1,5 @@
-// Messaging within one device. Node's own channels deliver in real time, outside the device, and its `BroadcastChannel` would connect all devices.
+// Simulates `BroadcastChannel` and `MessageChannel` within one device. Node's own versions would bypass virtual time, and broadcast to
+// all devices.
 import { BrowserEventTarget, EventWithFields } from "./events.ts";
 
 /** Returns a `BroadcastChannel` class for one device. */
@@ -65,7 +66,7 @@ export class MessagePort extends BrowserEventTarget {
     this.#isClosed = true;
   }
 
-  /** Node's way to listen, which also starts the port. */
+  /** Adds a listener in Node's EventEmitter style. As in Node, this also starts message delivery. */
   on(type: string, listener: (data: unknown) => void, once = false): this {
     this.addEventListener(type, (event) => listener(Object(event).data), { once });
     this.start();
@@ -76,7 +77,10 @@ export class MessagePort extends BrowserEventTarget {
     return this.on(type, listener, true);
   }
 
-  /** In Node, these decide whether a port keeps its process alive. A device runs until its schedule ends. */
+  /**
+   * No-ops for compatibility with Node's MessagePort. A simulated device never exits for lack of work, so ports need not keep it
+   * alive.
+   */
   ref(): void {}
   unref(): void {}
 

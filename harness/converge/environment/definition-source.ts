@@ -6,7 +6,10 @@ import { type AnyNode, type ObjectExpression, type Property, parse } from "acorn
 export type Role = "client" | "server";
 
 export const SETUP_MEMBERS = ["mocks", "globals", "env", "scripts"] as const;
-/** The global function that a rewritten file calls with its SETUP_MEMBERS. */
+/**
+ * The name of the global function to which a rewritten definition file passes its `mocks`, `globals`, `env` and `scripts`, before its
+ * imports run.
+ */
 export const SETUP_GLOBAL = "$holdfastSetUp";
 
 const MEMBERS_BY_ROLE: Readonly<Record<Role, readonly string[]>> = {
@@ -61,7 +64,7 @@ export class DefinitionSource {
   private readonly statements: readonly AnyNode[];
   private readonly definition: ObjectExpression;
 
-  /** Returns undefined if the code has no definition with a literal `environment`. */
+  /** Finds the `defineReplicas` object in a file's source. Returns undefined unless its `environment` option is a string literal. */
   static find(code: string): DefinitionSource | undefined {
     const statements = parseStatements(code);
     const definition = statements.flatMap((statement) => listNodes(statement)).find(readEnvironment);
@@ -84,7 +87,10 @@ export class DefinitionSource {
       .some((statement) => MAY_NEED_BROWSER.test(this.textOf(statement)));
   }
 
-  /** @param isAsync whether the code may use `await` at its top level */
+  /**
+   * Returns the file's source for a client or the server, with the setup options hoisted and the other side's code removed.
+   * @param isAsync whether the code may use top-level `await`
+   */
   rewrite(role: Role, isAsync: boolean): string {
     const [asyncWord, awaitWord] = isAsync ? ["async", "await"] : ["", ""];
     const edits = new Map<AnyNode, string>();
@@ -93,7 +99,8 @@ export class DefinitionSource {
     for (const member of setup) edits.set(member, `${nameOf(member)}: undefined`);
     for (const statement of this.listSkippedStatements(role)) edits.set(statement, ";");
 
-    // Each declaration that the setup needs stays on its lines, inside a function that the first line calls.
+    // Hoist the declarations that `mocks` and the other setup options use. To preserve line numbers, wrap each in a function in place,
+    // and call it from line 1.
     let head = /^\s*["']use strict["']/.test(this.code) ? '"use strict";' : "";
     for (const statement of this.listUsedStatements(setup).filter(({ type }) => type !== "FunctionDeclaration")) {
       const [name, bindings] = [`$hoisted${statement.start}`, listDeclaredNames(statement).join(", ")];
@@ -104,13 +111,16 @@ export class DefinitionSource {
     return `${head}${SETUP_GLOBAL}(${awaitWord} $setup());${this.apply(edits)}${tail}`;
   }
 
-  /** The members that a role never calls. A conditional one is kept, because it may be undefined. */
+  /**
+   * Lists the definition's server-only options for a client, and vice versa. Conditional options are excluded, because stubbing one
+   * would hide that it is undefined.
+   */
   private listForeignMembers(role: Role): Property[] {
     const members = findMembers(this.definition, MEMBERS_BY_ROLE[role === "client" ? "server" : "client"]);
     return members.filter(({ value }) => !/^(Conditional|Logical)Expression$/.test(value.type));
   }
 
-  /** The imports and declarations that only the other role's members use. */
+  /** Lists the imports and declarations that a client can skip because only the server uses them, or vice versa. */
   private listSkippedStatements(role: Role): AnyNode[] {
     const foreign = this.listForeignMembers(role);
     const candidates = this.listUsedStatements(foreign);

@@ -1,4 +1,4 @@
-// The modules of one device, from its start until it stops.
+// Loads modules for one simulated device, so that each device has its own module-level state.
 import { createRequire, isBuiltin } from "node:module";
 import { defineReplicas } from "../../contracts/replicas.ts";
 import { resolveDistFile } from "../../core/folders.ts";
@@ -16,7 +16,10 @@ import { createWsPackage } from "./ws-package.ts";
 
 const nodeRequire = createRequire(import.meta.url);
 
-/** The `holdfast` package. A definition rarely needs more than `defineReplicas`, and the rest is slow to load. */
+/**
+ * What `import "holdfast"` resolves to on a device. Exports other than `defineReplicas` load lazily, because they are slow and rarely
+ * needed.
+ */
 export const PROVIDED_MODULES = {
   holdfast: new Proxy<Record<PropertyKey, unknown>>(
     { defineReplicas, __esModule: true, [Symbol.toStringTag]: "Module" },
@@ -62,7 +65,7 @@ export class DeviceModules implements LoaderHost {
     return file !== this.script && this.project.isShared(file);
   }
 
-  /** No module outlives its device, so packages see the device's `globalThis` too. */
+  /** Always false: modules are reloaded for each device, so even npm packages can be bound to that device's `globalThis`. */
   isLasting(): boolean {
     return false;
   }
@@ -112,7 +115,10 @@ export class DeviceModules implements LoaderHost {
   }
 }
 
-/** Exports whose functions end the run, because native code could use real files and sockets. Packages often import an addon that they never call. */
+/**
+ * Stubs a native addon, which could otherwise use real files and sockets. Only calling it aborts the run, because packages often
+ * import addons that they never use.
+ */
 function refuseAddon(file: string): object {
   const name = packageNameOfFile(file);
   function refuse(): never {
@@ -123,6 +129,9 @@ function refuseAddon(file: string): object {
   return new Proxy({}, { get: (_, key) => (key === "then" || key === "__esModule" ? undefined : refuse) });
 }
 
-/** An object with a `default` is an ES module. Anything else is `module.exports`, and so also the default export. */
+/**
+ * Converts a user's mock into module exports. An object with a `default` property becomes an ES module, and anything else acts as
+ * `module.exports`.
+ */
 const toModule = (mock: unknown): unknown =>
   "default" in Object(mock) ? { ...Object(mock), __esModule: true, [Symbol.toStringTag]: "Module" } : mock;

@@ -1,4 +1,5 @@
-// One device from its start until it stops: its globals, its modules, its sockets, and its copy of the definition.
+// The sandbox of one simulated client or server. It owns the device's globals, modules and sockets, and its copy of the user's
+// `defineReplicas` definition. A restart creates a new sandbox, which inherits only the disk.
 import dns from "node:dns";
 import { EventEmitter } from "node:events";
 import type http from "node:http";
@@ -42,7 +43,10 @@ export class DeviceSandbox implements Sandbox {
   isOnline = true;
   /** The device's copy of the definition, once `load` has finished. */
   definition!: ReplicasDefinition;
-  /** Checks the hoisted members before they are used. One device does this for all. */
+  /**
+   * Validates the `mocks`, `globals`, `env` and `scripts` options before they are applied. Set on only one device, because all share
+   * these options.
+   */
   checkSetup: ((setup: Setup) => void) | undefined;
   private readonly role: Role;
   private readonly modules: DeviceModules;
@@ -74,7 +78,10 @@ export class DeviceSandbox implements Sandbox {
     return (exports.default ?? exports).definedReplicas;
   }
 
-  /** The definition's file calls this before its imports. */
+  /**
+   * Applies the definition's `mocks`, `globals`, `env` and `scripts` to this device. The rewritten definition file calls it before its
+   * imports.
+   */
   setUp(setup: Setup): void {
     this.checkSetup?.(setup);
     const { mocks = {}, globals = {}, env, scripts = [] } = setup;
@@ -109,7 +116,7 @@ export class DeviceSandbox implements Sandbox {
   }
 }
 
-/** A `process` with its own variables and listeners. */
+/** Creates a device's `process` object, with its own environment variables and event listeners. */
 function createProcess({ project, isBrowser }: DeviceSandbox): object {
   const own = {
     ...new EventEmitter(),
@@ -161,7 +168,10 @@ function findTemplate(isBrowser: boolean): GlobalsTemplate<DeviceSandbox> {
   return template;
 }
 
-/** Keeps each device's servers in memory, and moves the work of Node's thread pool to this thread, where virtual time waits for it. */
+/**
+ * Patches Node so that a device's `listen()` opens no real port, and zlib and WebAssembly work runs synchronously, because virtual
+ * time cannot wait for the thread pool.
+ */
 function confineDevices(): void {
   useSynchronousZlibStreams();
   useSynchronousWebAssembly();

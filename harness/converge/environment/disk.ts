@@ -54,7 +54,8 @@ export class Disk {
       database.transactions = [];
       database.connections = [];
     }
-    // A factory queues its `open` requests, and an unfinished one would block all later ones.
+    // Replace the IDBFactory but keep its databases, because an `open` request left unfinished by the restart would block all later
+    // ones.
     if (this.factory) this.factory = Object.assign(createFactory(), { _databases: this.rawDatabases });
   }
 

@@ -44,7 +44,7 @@ class SimulatedEventSource extends BrowserEventTarget {
     this.dispatchEvent(new Event("error"));
   }
 
-  /** Returns false if the response is no event stream. */
+  /** Fetches the URL and dispatches its events until the stream ends. Returns false if the response is not a valid event stream. */
   async #readStream(): Promise<boolean> {
     const { signal } = this.#controller;
     const headers = { accept: "text/event-stream", ...(this.#lastEventId && { "last-event-id": this.#lastEventId }) };

@@ -1,4 +1,4 @@
-// Events as browsers dispatch them.
+// Browser-compatible `EventTarget` and `Event` classes for simulated devices.
 import { setMaxListeners } from "node:events";
 
 /** Like Node's `EventTarget`, but also calls handlers such as `ononline`, and has no limit on listeners. */

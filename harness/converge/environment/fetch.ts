@@ -1,4 +1,4 @@
-// A device's `fetch`. Every address leads to the definition's server.
+// Implements `fetch` for simulated devices. Every request goes to the user's simulated server, whatever its host.
 import { STATUS_CODES } from "node:http";
 import type { BodyStream } from "../replicas/body-stream.ts";
 import { findHeader, type HttpRequest, type HttpResponse, NetworkError, type Uplink } from "../replicas/sandbox.ts";
@@ -79,11 +79,11 @@ export async function fetchFromServer(client: HttpClient, input: RequestInput, i
 
 const isRead = ({ method }: { method: string }): boolean => method === "GET" || method === "HEAD";
 
-/** Applications recognize a network failure by the messages of Chrome and Node. */
+/** Creates the error for a failed `fetch`. It has Chrome's or Node's exact message, because applications match on that text. */
 const failFetch = ({ isBrowser }: HttpClient, reason: string): TypeError =>
   new TypeError(isBrowser ? "Failed to fetch" : "fetch failed", { cause: new NetworkError(reason) });
 
-/** Adds the headers that the application has left to its browser or to Node. */
+/** Adds the request headers that a browser or Node would set automatically, such as `Host`, `User-Agent` and `Origin`. */
 function withDefaultHeaders(client: HttpClient, request: HttpRequest): HttpRequest {
   if (!client.uplink.rules.sendsBrowserHeaders) return request;
   const { host, origin } = new URL(request.url);
@@ -115,7 +115,7 @@ async function exchange(
   const cached = cache?.find(request, cacheMode);
   if (cached) {
     uplink.noteCacheHit(request, cached);
-    // Without a delay, a polling loop would never let time pass.
+    // Delay a cache hit by one timer. Otherwise a polling loop would spin forever without advancing virtual time.
     await new Promise((resolve) => setTimeout(resolve));
     signal?.throwIfAborted();
     return cached;

@@ -55,7 +55,7 @@ export class FileReader extends BrowserEventTarget {
   #finish(outcome: "load" | "abort", size: number): void {
     this.readyState = STATES.DONE;
     this.dispatchEvent(createProgressEvent(outcome, size, size));
-    // A listener may have started the next read.
+    // Skip `loadend` if an event listener has already started another read.
     if (this.readyState === STATES.DONE) this.dispatchEvent(createProgressEvent("loadend", size, size));
   }
 }

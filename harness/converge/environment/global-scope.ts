@@ -2,13 +2,16 @@
 // So a global that any device defines becomes an accessor on the real `globalThis`, which looks at the running device.
 import { runningReplica } from "../replicas/time.ts";
 
-/** What each separated global is for code outside devices. */
+/** The original values of the globals that devices override. Code that runs outside any device sees these. */
 const threadGlobals: object = Object.create(null);
 const separatedNames = new Set<PropertyKey>();
 
 const findRunningScope = (): GlobalScope | undefined => Object(runningReplica()?.sandbox).scope;
 
-/** Saves a global for code outside devices. A getter is not called yet, because Node's `localStorage` prints a warning. */
+/**
+ * Saves a global's original value before devices override it. Getters are evaluated lazily, because reading Node's `localStorage`
+ * prints a warning.
+ */
 function keepThreadValue(name: PropertyKey): void {
   const { get } = Object.getOwnPropertyDescriptor(globalThis, name) ?? {};
   if (get === undefined) {
@@ -16,7 +19,7 @@ function keepThreadValue(name: PropertyKey): void {
     return;
   }
   defineLazily(threadGlobals, name, () => {
-    // Node's lazy globals redefine themselves on first use, which would remove the accessor that separates them.
+    // Node's lazy globals redefine themselves on first access, so restore our per-device accessor afterwards.
     const accessor = Object.getOwnPropertyDescriptor(globalThis, name)!;
     const value: unknown = get.call(globalThis);
     Object.defineProperty(globalThis, name, accessor);

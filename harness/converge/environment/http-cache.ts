@@ -5,7 +5,7 @@ import { findHeader, type HttpRequest, type HttpResponse } from "../replicas/san
 /** Without an explicit lifetime, a response stays fresh for this share of the time since its `Last-Modified`. */
 const HEURISTIC_SHARE = 0.1;
 const CACHED_STATUSES = [200, 203];
-/** The application validates or slices the response itself if it sends one of these headers. */
+/** Conditional and range requests bypass the cache, because the application handles those responses itself. */
 const BYPASSING_HEADER = /^(if-|range$)/;
 
 interface CacheEntry {
@@ -59,7 +59,8 @@ function readLifetimeMs(response: HttpResponse): number {
   const maxAgeS = /\bmax-age=(\d+)/i.exec(directives)?.[1];
   if (maxAgeS !== undefined) return 1_000 * (Number(maxAgeS) - Number(findHeader(response, "age") ?? 0));
   const [date, expires, lastModified] = ["date", "expires", "last-modified"].map((name) => findHeader(response, name));
-  // The device's clock is read only if needed, because a read makes the search try clock faults.
+  // Prefer the `Date` header to `Date.now()`. Reading the clock would mark the application as time-dependent, and trigger needless
+  // clock faults.
   const msAfterResponse = (time: string): number => Date.parse(time) - (date ? Date.parse(date) : Date.now());
   if (expires !== undefined) return msAfterResponse(expires);
   return lastModified && !/must-revalidate/i.test(directives) ? -HEURISTIC_SHARE * msAfterResponse(lastModified) : 0;

@@ -8,7 +8,10 @@ interface WriteRequest extends EventTarget {
   readonly error: Error;
 }
 
-/** A write fails in a later task, so its error's stack would show only fake-indexeddb. This gives it the stack of the call. */
+/**
+ * Wraps an IndexedDB write so that its error has the caller's stack. The write fails in a later task, whose stack shows only
+ * fake-indexeddb.
+ */
 function keepCallerStack(write: (...args: unknown[]) => WriteRequest): typeof write {
   return function (this: unknown, ...args): WriteRequest {
     const caller = new Error();

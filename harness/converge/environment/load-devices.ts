@@ -1,4 +1,5 @@
-// Loads a definition whose file is evaluated once for each device. The search gets one definition, whose functions call the running device's copy.
+// Loads a `defineReplicas` file separately on each simulated device. The search sees a single facade, which forwards each call to the
+// running device's copy.
 
 import { realpathSync } from "node:fs";
 import { pathToFileURL } from "node:url";
@@ -22,7 +23,7 @@ import { type Declaration, Project } from "./project.ts";
 
 type Member = (...args: unknown[]) => unknown;
 
-/** A file's top-level code may wait for this many timers. */
+/** The maximum number of timers to fire while waiting for a definition file's top-level `await`. */
 const MAX_TIMERS_WHILE_LOADING = 10_000;
 
 /** Returns the first of these files that has a definition with `environment`. */
@@ -51,12 +52,12 @@ export async function loadSharedCopy(file: string): Promise<unknown> {
 }
 
 export interface DeviceOptions {
-  /** Undefined: the definition has no `environment`, and its replicas only get separate copies of its modules. */
+  /** Where the `environment` option is declared. Undefined if there is none, in which case replicas only get separate module instances. */
   declaration: Declaration | undefined;
   printsLogs: boolean;
-  /** Default: true. */
+  /** Whether each replica also gets its own instances of npm packages. Default: true. */
   separatesPackages?: boolean;
-  /** Gets the argument of `defineReplicas`, and throws if it does not take the options of `--crdt`. */
+  /** Receives the argument of `defineReplicas`, and throws if it cannot accept the options in `--crdt-args`. */
   checkOptions?(given: unknown): void;
 }
 
@@ -115,7 +116,8 @@ async function evaluateOffline(
   const sandbox = new DeviceSandbox(project, "client", OFFLINE);
   sandbox.checkSetup = (setup) => checkSetup(setup, project.setupFile);
   process.sandbox = sandbox;
-  // Background work may fail on this device. If it also fails with a network, the search reports that.
+  // Ignore uncaught errors, which are expected because this sample device has no network. The search reports any that also occur
+  // online.
   process.onCrash = () => {};
   let outcome: PromiseSettledResult<ReplicasDefinition> | undefined;
   const start = async (): Promise<void> => {
@@ -144,7 +146,8 @@ function forwardToDevices(
 ): ReplicasDefinition {
   const forwardAll = (members: object, findOwner: () => object) => {
     const forward = (name: string, source: unknown): Member =>
-      // Reports read an action's source to tell its arguments from its preconditions.
+      // Make the wrapper's `toString()` return the original source, which reports inspect to decide which `pick()` results to show as
+      // arguments.
       Object.assign((...args: unknown[]) => Object(findOwner())[name](...args), { toString: () => String(source) });
     const entries = Object.entries(members);
     return Object.fromEntries(

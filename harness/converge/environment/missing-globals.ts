@@ -1,4 +1,5 @@
-// Recognizes exceptions that come from what a device lacks, and not from a bug. They end the run with advice, instead of a verdict.
+// Recognizes exceptions caused by a browser API that the simulation lacks. They are not application bugs, so the run ends with setup
+// advice instead of a verdict.
 import { readFileSync } from "node:fs";
 import type { Runtime } from "node:inspector";
 import { withRealFileSystem } from "../../core/disk.ts";
@@ -12,7 +13,7 @@ import { SETUP_MEMBERS } from "./definition-source.ts";
 import type { Project } from "./project.ts";
 
 const OBSERVER_STUB = "class { observe() {} unobserve() {} disconnect() {} }";
-/** The only APIs for which a stub is advised, because no application data passes through them. */
+/** Stubs that error messages suggest for missing browser APIs. Only APIs that carry no application data are safe to stub. */
 const HARMLESS_STUBS: ReadonlyMap<string, string> = new Map([
   ["alert", "() => {}"],
   ["confirm", "() => true"],
@@ -24,7 +25,10 @@ const HARMLESS_STUBS: ReadonlyMap<string, string> = new Map([
   ["navigator.vibrate", "() => true"],
 ]);
 
-/** Chromium's globals that devices lack. Libraries also probe for names that no browser has, such as `Deno`, and those are no gap. */
+/**
+ * Matches the Chromium globals that simulated devices lack. Names such as `Deno`, which libraries probe for, are excluded because
+ * browsers lack them too.
+ */
 const BROWSER_API = new RegExp(
   `^(${[
     "document navigator location history screen caches cookieStore scheduler customElements origin parent top",
@@ -69,7 +73,10 @@ function findMissingName(message: string, stack: string): string | undefined {
   return name?.replace(/^(window|self|globalThis)\./, "");
 }
 
-/** For an access such as `navigator.storage.persist`, V8's message names only the last property, so this reads the line. */
+/**
+ * Recovers a failed access such as `navigator.storage.persist` from the source line, because V8's error message names only the last
+ * property.
+ */
 function findUndefinedMember(message: string, stack: string): string | undefined {
   const property = /^Cannot (?:read|set) properties of undefined \(\w+ '(\w+)'\)$/.exec(message)?.[1];
   const [frame] = property ? listUserStackFrames(stack) : [];
@@ -88,7 +95,7 @@ function findUndefinedMember(message: string, stack: string): string | undefined
 export async function listMissingApis(work: () => Promise<unknown>): Promise<MissingApi[]> {
   const stacks = new Set<string>();
   const inspector = process.features.inspector ? await import("node:inspector") : undefined;
-  // If the user's debugger is attached, it would stop at each of these exceptions too.
+  // Skip the detection if a debugger is attached, because pausing on all exceptions would stop the user's debugger too.
   const session = inspector && inspector.url() === undefined ? new inspector.Session() : undefined;
   session?.connect();
   session?.on("Debugger.paused", ({ params }) => {

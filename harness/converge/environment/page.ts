@@ -39,11 +39,14 @@ function createDocument(page: Page): object {
   });
 }
 
-/** An application may replace the global `Storage` with a class of its own, so the storages do not read it from there. */
+/** Each page's original `Storage` class. It is kept here because an application may overwrite the `Storage` global. */
 const storageClasses = new WeakMap<Page, new () => object>();
 const findStorageClass = (page: Page): (new () => object) => getOrCompute(storageClasses, page, createStorageClass);
 
-/** Code takes no virtual time, so each look at the deadline costs 1 ms. A loop that works until the deadline would otherwise never end. */
+/**
+ * Simulates `requestIdleCallback`. Each `timeRemaining()` call uses up 1 ms, because virtual time stands still while code runs, and a
+ * loop until the deadline would never end.
+ */
 function requestIdleCallback(work: (deadline: object) => void): NodeJS.Timeout {
   let remainingMs = IDLE_PERIOD_MS;
   return setTimeout(() => work({ didTimeout: false, timeRemaining: () => Math.max(0, remainingMs--) }));

@@ -13,7 +13,10 @@ import { outsideReplicas } from "../replicas/time.ts";
 import { resolveForBrowser } from "./browser-resolve.ts";
 import { type DefinitionSource, listTopLevelNames, type Role } from "./definition-source.ts";
 
-/** All devices share these packages, like those of SLOW_TO_LOAD. They take long to evaluate, and keep their state in the objects that they create. */
+/**
+ * Packages that are loaded once for all devices, in addition to SLOW_TO_LOAD. They are slow to evaluate, and safe to share because
+ * their state lives in instances.
+ */
 const SHARED_PACKAGES =
   /[/\\]node_modules[/\\](yjs|@automerge[/\\]automerge|loro-crdt|sql\.js|better-sqlite3|pg-mem|happy-dom|jsdom|linkedom|hono|body-parser)[/\\](?!.*node_modules)/;
 /** These packages of SLOW_TO_LOAD have module-level state, such as an id counter, a task queue or a registry. Each device needs its own copy. */
@@ -39,9 +42,9 @@ export class Project {
   /** Whether the devices' `console` prints. A search would repeat the same lines thousands of times. */
   printsLogs: boolean;
   readonly env: Readonly<Record<string, unknown>> = { ...process.env };
-  /** True once a device has looked up an element, and got null. */
+  /** True once the application has queried the DOM, which devices lack, and got null. Used to explain later exceptions. */
   hasQueriedDom = false;
-  /** The imported packages that are shared only because `separatesPackages` is false. */
+  /** The npm packages that replicas share, but that each would load separately if `separatesPackages` were true. */
   readonly sharedPackages = new Set<string>();
   private readonly separatesPackages: boolean;
   private readonly browserRoles: readonly Role[];
@@ -85,7 +88,10 @@ export class Project {
     return !this.separatesPackages;
   }
 
-  /** @param mocks undefined until the device has evaluated them. All devices have the same keys and paths, so the result is cached */
+  /**
+   * Resolves an import to a file, a mock or an empty module. The result is cached, because all devices mock the same modules.
+   * @param mocks undefined until the device has evaluated its `mocks` option
+   */
   resolve(name: string, from: string, way: "import" | "require", role: Role, mocks: Mocks | undefined): ImportTarget {
     return getOrCompute(this.targets, `${role} ${way} ${!mocks} ${from} ${name}`, () =>
       outsideReplicas(() => withRealFileSystem(() => this.findTarget(name, from, way, role, mocks ?? {}))),
@@ -109,7 +115,7 @@ export class Project {
     const mock = key === undefined ? undefined : mocks[key];
     if (key !== undefined && typeof mock !== "string") return { mock: key };
     const replacement = typeof mock === "string" ? resolveFile(mock, this.setupFile, way) : undefined;
-    // A replacement may import the module that it replaces.
+    // Do not redirect a mock's own import of the module that it replaces.
     if (replacement !== undefined && replacement !== from) return { file: replacement };
 
     if (ASSET.test(name) || (this.isBrowser && name === "fake-indexeddb/auto")) return "empty";
@@ -139,7 +145,7 @@ export const packageNameOfFile = (file: string): string =>
 
 const LIBRARY_FOLDER = dirname(resolveDistFile("harness"));
 
-/** Each device has its own version of these packages, whether or not they are installed. */
+/** Packages that Holdfast replaces with simulated versions on every device, whether or not they are installed. */
 export const REPLACED_PACKAGES: readonly string[] = ["ws", "node-fetch", "cross-fetch", "server-only"];
 
 /** Applies an entry of `mocks` such as `"@/*": "./src/*"`. */

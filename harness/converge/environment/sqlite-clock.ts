@@ -29,7 +29,7 @@ const TIME_ARGUMENTS: Readonly<Record<string, readonly number[]>> = {
   timediff: [0, 1],
 };
 const FUNCTION_BY_KEYWORD = { current_date: "date", current_time: "time", current_timestamp: "datetime" };
-/** Without BigInt, an integer would come back from JavaScript as a REAL. */
+/** Options for SQLite user-defined functions. Integers are passed as BigInt, because SQLite would treat a returned number as a REAL. */
 const FUNCTION_OPTIONS = { varargs: true, safeIntegers: true, useBigIntArguments: true };
 
 type CallBuiltIn = (name: string, args: unknown[]) => unknown;
@@ -47,7 +47,10 @@ function openBuiltIns(Database: NativeDatabaseClass): CallBuiltIn {
   };
 }
 
-/** Replaces each time value that means "now": the word itself, an omitted value, or the modifier `subsec` in its place. */
+/**
+ * Substitutes the device's simulated time wherever a SQLite date function would use the current time: for 'now', an omitted time
+ * argument, or 'subsec' in its place.
+ */
 function withDeviceTime(name: string, args: unknown[]): unknown[] {
   const replaced = [...args];
   for (const at of TIME_ARGUMENTS[name]!) {
@@ -60,7 +63,8 @@ function withDeviceTime(name: string, args: unknown[]): unknown[] {
 export function useDeviceClock(database: NativeDatabase, Database: NativeDatabaseClass): NativeDatabase {
   const callBuiltIn = getOrCompute(builtInsByLibrary, Database, () => openBuiltIns(Database));
   const names = Object.keys(TIME_ARGUMENTS).map((name) => [name, name] as const);
-  // Only a deterministic function may appear in an index. SQLite still calls it again in each run of a statement.
+  // Register the overrides as deterministic, because SQLite allows only such functions in an index. It still calls them on each
+  // execution of a statement.
   for (const [name, builtIn] of [...names, ...Object.entries(FUNCTION_BY_KEYWORD)])
     database.function?.(name, { ...FUNCTION_OPTIONS, deterministic: true }, (...args) =>
       callBuiltIn(builtIn, withDeviceTime(builtIn, args)),

@@ -27,7 +27,8 @@ export const wrapSqlJs =
   async () => {
     const library = await init();
     function construct(Database: DatabaseClass, [bytes]: unknown[], subclass: DatabaseClass): object {
-      // sql.js names a database's file by `Math.random()`, so seeded numbers would open another device's database.
+      // Create the database with the real `Math.random()`. sql.js derives its file name from it, so seeded numbers could open another
+      // device's database.
       const database = outsideReplicas(() => Reflect.construct(Database, [bytes], subclass));
       runningReplica()?.onEnd.add(() => database.close());
       return database;

@@ -20,12 +20,12 @@ const NO_SOCKET_HANDLER =
   "A client opens a WebSocket, but the server accepts none. Let server() return `{ websocket(socket, request) {} }`, or create a WebSocketServer of the `ws` package.";
 
 export class WebServer {
-  /** What `server()` returned. */
+  /** The value that the user's `server()` function returned, such as an Express app or a fetch handler. */
   private app: unknown;
   private readonly nodeServers: http.Server[] = [];
 
   setApp(app: unknown): void {
-    // The result of `import("./server.js")` has the application as an export.
+    // If the user's `server()` returned a module, as from `import("./server.js")`, use its `app` or default export.
     const { __esModule: isModule, app: named, default: unnamed } = Object(app);
     this.app = isModule ? (named ?? unnamed ?? app) : app;
     if (this.app instanceof http.Server || this.app instanceof https.Server) this.nodeServers.unshift(this.app);
@@ -39,7 +39,7 @@ export class WebServer {
     server.address = () => ({ address: "127.0.0.1", family: "IPv4", port });
     Object.defineProperty(server, "listening", { configurable: true, value: true });
     this.nodeServers.push(server);
-    // This listener of Node starts a real interval, which would keep the server in memory.
+    // Remove Node's connection tracking, which starts a real `setInterval` that would prevent the server's garbage collection.
     for (const listener of server.listeners("listening"))
       if (listener.name === "setupConnectionsTracking") server.off("listening", listener as () => void);
     const onListening = args.at(-1);
@@ -74,7 +74,7 @@ export class WebServer {
   }
 }
 
-/** A response whose headers are known. */
+/** An HTTP response whose status and headers are known, but whose body may still be streaming. */
 interface StartedResponse extends Omit<HttpResponse, "body" | "rest"> {
   content: BodyStream;
 }
@@ -96,7 +96,8 @@ function collectResponse({ content, ...head }: StartedResponse, mayStream: boole
       end(isComplete) {
         if (event) time.cancel(event);
         const body = Buffer.concat(chunks);
-        // On Cloudflare Workers, the header asks the platform to compress a plain body.
+        // Keep a body that fails to decompress. Cloudflare Workers code sets `Content-Encoding` on a plain body, for the platform to
+        // compress.
         resolve(isComplete ? { ...head, body: decode ? tryOr(() => decode(body), body) : body } : HANG_UP);
       },
     });
@@ -113,7 +114,7 @@ const DECODERS: Readonly<Record<string, (body: Buffer) => Buffer>> = {
 /** Calls a handler that takes a `Request` and returns a `Response`. */
 async function callWebHandler(handle: (request: Request) => unknown, request: HttpRequest): Promise<StartedResponse> {
   const disconnect = new AbortController();
-  // Passing the signal to the constructor would be slower than the rest of a request.
+  // Attach the abort signal through a getter, because passing it to the `Request` constructor costs more than the rest of the request.
   const response = await handle(
     Object.defineProperty(toWebRequest(request), "signal", { get: () => disconnect.signal }),
   );
@@ -159,7 +160,7 @@ function callNodeServer(
   return new Promise((resolve) => {
     const onResponse = (response: http.IncomingMessage): void => {
       const content = new BodyStream(() => near.destroy());
-      // Node takes the `Date` header from the real clock.
+      // Overwrite the `Date` header with the simulated time, because Node's HTTP server takes it from the real clock.
       const received = Object.entries({ ...response.headersDistinct, date: [new Date().toUTCString()] });
       const pairs = received.flatMap(([name, values]) => values.map((value): [string, string] => [name, value]));
       response.on("data", (chunk: Buffer) => content.write(chunk)).on("error", () => content.end(false));

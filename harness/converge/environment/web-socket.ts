@@ -1,4 +1,4 @@
-// WebSockets on the simulated network. One class serves browsers and the `ws` package, whose sockets have both interfaces too.
+// WebSockets on the simulated network. One class implements both the browser's API and the EventEmitter API of the `ws` package.
 
 import { randomBytes } from "node:crypto";
 import { EventEmitter } from "node:events";
@@ -36,7 +36,7 @@ export class SocketEnd extends EventEmitter {
   #hasOpened = false;
   readonly #owner: SocketOwner;
   readonly #connection: Connection;
-  /** Settles when the frames that wait for a Blob to be read have been sent. */
+  /** Keeps outgoing frames in order while a Blob is read asynchronously. Resolves once all queued frames are sent. */
   #backlog: Promise<void> | undefined;
 
   constructor(owner: SocketOwner, connection: Connection) {
@@ -65,7 +65,7 @@ export class SocketEnd extends EventEmitter {
     return !event.defaultPrevented;
   }
 
-  /** `ws` also takes options and a callback. */
+  /** Sends a message. `rest` holds the optional options and callback that the `ws` package accepts. */
   send(data: unknown, ...rest: unknown[]): void {
     if (this.readyState === STATES.CONNECTING)
       throw new DOMException("The WebSocket is still in the CONNECTING state", "InvalidStateError");
@@ -185,7 +185,7 @@ export function createWebSocketClass(owner: SocketOwner, flavor: "standard" | "w
       this.url = url.replace(/^http/, "ws");
       this.binaryType = flavor === "ws" ? "nodebuffer" : "blob";
       const headers = new Headers({ ...Object(rest.at(-1)).headers, connection: "Upgrade", upgrade: "websocket" });
-      // Some servers identify a client by this key.
+      // Send a random handshake key, as a real client does, because some servers use it as the client's id.
       headers.set("sec-websocket-key", randomBytes(16).toString("base64"));
       headers.set("sec-websocket-version", "13");
       if (owner.isBrowser) headers.set("origin", resolveUrl(owner, "/").origin);

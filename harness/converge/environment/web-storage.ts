@@ -1,4 +1,4 @@
-// `localStorage` and `sessionStorage`.
+// In-memory implementations of `localStorage` and `sessionStorage` for simulated browsers.
 
 /** Chromium's limit for the keys and values of one storage together. */
 const QUOTA_CHARACTERS = 5 * 2 ** 20;

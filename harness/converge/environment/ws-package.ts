@@ -15,12 +15,12 @@ interface ServerOptions {
   verifyClient?(info: object, decide?: (isAllowed: boolean) => void): boolean;
 }
 
-/** The WebSocket behind each stream that an `upgrade` event has passed to the application. */
+/** Maps the stub TCP stream of each HTTP `upgrade` event to its simulated WebSocket. */
 const upgrading = new WeakMap<object, SocketEnd>();
 
 export const chooseProtocol = (offered: string | null | undefined): string => offered?.split(",")[0] ?? "";
 
-/** Offers a new connection to a Node server. The application rejects it by closing the event's stream. */
+/** Emits `upgrade` on a Node HTTP server for a new WebSocket. If the application closes the stream, the connection is rejected. */
 export function emitUpgrade(server: http.Server, socket: SocketEnd, { url, method, headers }: HttpRequest): void {
   const { host, pathname, search } = new URL(url);
   const stream = Object.assign(new PassThrough(), { remoteAddress: "127.0.0.1" });

@@ -6,7 +6,7 @@ import type { ClockFacts, ClockOracle } from "./oracle.ts";
 
 const NO_STAMP: Stamp = { l: -1, c: 0 };
 
-// This object is reused for every check. Oracles must not keep it.
+// The input of the clock checks. One object is reused to avoid allocations, so a check must not keep a reference to it.
 const facts: { -readonly [Key in keyof ClockFacts]: ClockFacts[Key] } = {
   act: "operation",
   mustAdvance: false,
@@ -61,7 +61,7 @@ export function checkClock(
   return true;
 }
 
-/** A quick check of the common, correct cases. The oracles run only for the other cases. */
+/** A fast path that accepts the common, correct updates of a hybrid logical clock, so that the full checks rarely run. */
 function isPlainlyRight(
   { stampL, stampC, clock }: Region,
   act: ClockFacts["act"],
@@ -78,12 +78,13 @@ function isPlainlyRight(
   return advanced && aboveRemote && l >= clock.ms && remote.l - clock.ms <= maxDriftMs;
 }
 
-/** The code of a refusal by the drift guard. */
+/** The error code with which a replica rejects a timestamp that is too far ahead of its wall clock. */
 export const CLOCK_DRIFT = "CLOCK_DRIFT";
 
 /**
- * Many drift guards throw. An exception counts as their refusal while the received or the own stamp is too far ahead of the wall clock.
- * @throws the error, at any other time
+ * Treats a replica's exception as a CLOCK_DRIFT rejection if the local or received timestamp is more than `maxDriftMs` ahead of the
+ * wall clock. Many libraries reject drift by throwing.
+ * @throws the original error otherwise
  */
 export function refusalOfGuard(error: unknown, world: World, region: Region, remote: Stamp | undefined): string {
   const ownMs = world.capabilities.hasStamps ? region.stampL : world.latestMs;
@@ -106,7 +107,8 @@ const hlcDrift: ClockOracle = {
         actual: "accepted",
       };
     }
-    // A guard may look at the merged stamp, and so also refuse while its own clock is too far ahead.
+    // A rejection is wrong only if both the received and the local timestamp are within the drift limit, because a replica may check
+    // the greater of the two.
     if (Math.max(ahead, before.l - wallMs) <= maxDriftMs && refusal === CLOCK_DRIFT) {
       return {
         expected: `${showStamp(remote)} is accepted: it is ${ahead} ms ahead of the wall clock, and the limit is ${maxDriftMs} ms`,
@@ -151,7 +153,7 @@ const hlcRegressed: ClockOracle = {
   },
 };
 
-/** Compares two stamps for sorting. Their nodes are ignored. */
+/** Orders hybrid logical clock timestamps by time (`l`), then by counter (`c`). Node ids are ignored. */
 const compareStamps = (a: Stamp, b: Stamp): number => (a.l === b.l ? a.c - b.c : a.l - b.l);
 
 const showStamp = ({ l, c }: Stamp): string => `(${l}, ${c})`;

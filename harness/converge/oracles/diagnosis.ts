@@ -4,17 +4,17 @@ import { describeHarm } from "./harm-texts.ts";
 import { NOT_REPEATABLE, TEMPORARY_REVERT } from "./registry.ts";
 
 export interface LikelyCause {
-  /** What was observed, if that is more specific than the oracle's title. */
+  /** A headline for the failure, if one is known that is more specific than the failed check's title. */
   title?: string | undefined;
-  /** What the steps prove, in one sentence. */
+  /** One sentence that states the cause, as far as the counterexample proves it. */
   cause: string;
-  /** Absent if the steps do not show what to change. */
+  /** The suggested fix. Absent if the counterexample does not show what to change. */
   fix?: string | undefined;
 }
 
 /**
- * The cause of a failure, if its steps prove one. A shrunk counterexample needs each of its steps, so a restart or a clock step in it is
- * part of the cause. Most merge mistakes have no diagnosis: several causes give the same steps.
+ * Infers a failure's cause from its counterexample. Every step that survives shrinking is necessary, so a remaining restart or clock
+ * jump is part of the cause. Returns undefined for most merge bugs, because different causes produce the same steps.
  */
 export function diagnose(failure: ConvergeFailure, regionIds: readonly string[] = []): LikelyCause | undefined {
   if (failure.needs) return diagnoseApplication(failure, regionIds);
@@ -26,10 +26,13 @@ export function diagnose(failure: ConvergeFailure, regionIds: readonly string[] 
   return undefined;
 }
 
-/** @param needed the steps that are known to be necessary */
+/**
+ * Recognizes one pattern of failure, and returns its cause.
+ * @param needed the steps that shrinking has proved necessary
+ */
 type Rule = (failure: ConvergeFailure, needed: readonly ConvergeStep[]) => LikelyCause | false | undefined;
 
-/** These oracles see the cause itself. */
+/** Fixed diagnoses by check name, for the checks whose failure has only one possible cause. */
 const SEEN: Readonly<Record<string, LikelyCause>> = {
   [NOT_REPEATABLE]: {
     cause: "The data type is not deterministic: the same steps gave different results.",
@@ -78,7 +81,10 @@ const clockNotSaved: Rule = ({ oracle, steps, failedAt }) =>
     fix: "Save the last timestamp, and make load() resume the clock from it.",
   };
 
-/** One write and a clock step: there is no rival whose stamp could explain the loss. */
+/**
+ * Diagnoses a write that is lost after a clock jump. Requires a single write, so that losing a timestamp conflict cannot be the
+ * explanation.
+ */
 const lostAfterClockStep: Rule = ({ oracle, steps, failedAt }, needed) => {
   const kinds = needed.map(({ kind }) => kind);
   const isAlone = kinds.filter((kind) => kind === "operation").length === 1 && kinds.includes("clock");
@@ -193,8 +199,9 @@ const undeclaredGuard: Rule = ({ actual }, needed) =>
 const CRASH_RULES: readonly Rule[] = [loadAfterClockStep, undeclaredGuard];
 
 /**
- * By the faults in the counterexample of an application. Shrinking shows that a fault is needed, but rarely how the code mishandles it, so most have no fix.
- * An overlap or an overtaking can be a side effect of needed steps, so neither is called needed.
+ * Diagnoses for an application's failure, by the fault in its counterexample. Most have no fix, because shrinking shows that a fault
+ * is required, but not how the code mishandles it. Overlapping calls and reordering can be side effects of other steps, so their texts
+ * avoid "requires".
  */
 const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   overlap: { cause: "In this counterexample, two calls overlap." },
@@ -228,7 +235,7 @@ const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
 export const LOST_UPDATE_FIX =
   "Merge concurrent writes instead of overwriting one of them. For example, use a CRDT counter for amounts, or merge each field separately. Two concurrent removals of the same item also look like a lost update, and need no fix.";
 
-/** Joins what shrinking has shown with what the messages show. */
+/** Diagnoses an application's failure from the faults that its counterexample requires, and from the contents of its messages. */
 function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly string[]): LikelyCause | undefined {
   const { about, lockedOut, undelivered, needs = [] } = failure;
   if (lockedOut) return diagnoseLockout(lockedOut, failure, regionIds);
@@ -238,8 +245,8 @@ function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly strin
   if (!harm || about === TEMPORARY_REVERT) return joinCauses([byNeeds, byMessages]);
   const traced = describeHarm(harm, regionIds);
   if (byMessages && harm.fate === "upload lost") return joinCauses([byNeeds, byMessages]);
-  // Advice that follows from the value's fate replaces the general advice for a failure without faults. That advice, to
-  // declare that the server removes data, would only hide a value that comes back.
+  // If the failure needs no fault, prefer the diagnosis from tracing the affected value. The generic advice, to declare that the
+  // server removes data, would only hide a resurrected value.
   const isReplaced =
     (traced.fix !== undefined || harm.fate === "resurrected") && needs.every((need) => need.endsWith("()"));
   return { ...joinCauses([isReplaced ? undefined : byNeeds, traced, byMessages])!, title: traced.title };
@@ -277,7 +284,7 @@ function diagnoseByMessages({ oracle, about, steps }: ConvergeFailure): LikelyCa
   return undefined;
 }
 
-/** What to look at in a member that Holdfast has called with a change, if the replica did not change. */
+/** Returns debugging advice for a sync option, such as `merge`, that received a change but left the replica unchanged. */
 function adviseOnMember(member: string): string[] {
   if (member === "sync") return [];
   if (member === "merge" || member === "receive")

@@ -18,7 +18,10 @@ const liveReload: LawOracle = {
   },
 };
 
-/** Judges one region, as the step tier does with `--oracles all`. */
+/**
+ * Checks that saving and reloading one region's replica preserves its value and state. With `--oracles all`, this runs after every
+ * step.
+ */
 export function* reloadRegion(copies: ReplicaCopies, region: number): Task<LawViolation | undefined> {
   if (!copies.savesAll(region)) return undefined;
   const id = copies.ids[region]!;
@@ -69,7 +72,7 @@ function* judgePair(copies: ReplicaCopies, from: number, to: number): Task<LawVi
   return undefined;
 }
 
-/** What one region lacks of another, in each encoding, as it is and through the codec. */
+/** Exports the changes that region `to` lacks from region `from`, in each encoding, both directly and after a codec round trip. */
 function* messages(copies: ReplicaCopies, from: number, to: number): Task<(readonly [string, unknown])[]> {
   const made: (readonly [string, unknown])[] = [];
   for (const encoding of copies.encodings) {
@@ -210,8 +213,8 @@ const notAssociative: LawOracle = {
 };
 
 /**
- * Whether two copies that differ agree after they have merged each other. A merge may itself write, as when it deletes the loser of a
- * conflict, and then the copies do not have the same operations yet. A type with `state` is held to the laws at once.
+ * Whether two differing replicas converge after merging each other's state. A merge may itself write, as when it deletes a conflict's
+ * loser, so a temporary difference is allowed. CRDTs that expose `state()` get no such allowance.
  */
 function* healsByExchange(copies: ReplicaCopies, one: PreparedReplica, other: PreparedReplica): Task<boolean> {
   if (one.state !== undefined) return false;
@@ -219,7 +222,7 @@ function* healsByExchange(copies: ReplicaCopies, one: PreparedReplica, other: Pr
   return (yield* take(one, ofOther)) && (yield* take(other, ofOne)) && same(one.value(), other.value());
 }
 
-/** Delivers a message to a replica. False: it is missing or refused, so the law cannot be checked. */
+/** Delivers a message to a replica. Returns false if the message is undefined or rejected, in which case the caller skips its check. */
 function* take(replica: PreparedReplica, message: unknown): Task<boolean> {
   return message !== undefined && (yield* wait(replica.receive(message))) === undefined;
 }

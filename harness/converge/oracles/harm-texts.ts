@@ -1,4 +1,5 @@
-// Says what happened to the value that a failure harmed. test/gate/converge/advice.test.ts proves each fix on a program.
+// Describes how a written value was lost or resurrected, and suggests a fix. test/gate/converge/advice.test.ts verifies each fix on a
+// sample program.
 import type { HarmedValue } from "../../results/converge-schema.ts";
 
 export function describeHarm(

@@ -7,7 +7,10 @@ import type { World } from "../world/world.ts";
 import { mismatch } from "./value-oracles.ts";
 import { asItems, readView } from "./views.ts";
 
-/** Checks a list: each known item that is not erased shows once, and two items never change their order. */
+/**
+ * Checks a list's value: each item that the replica has received and not erased must appear once, and no two items may ever swap
+ * order.
+ */
 export function judgeList(world: World, region: number, cell: Cell, shown: unknown): boolean {
   const items = asItems(shown);
   if (items === undefined) return mismatch(world, region, cell, shown, ["an array or a string"]);
@@ -32,7 +35,10 @@ export function judgeList(world: World, region: number, cell: Cell, shown: unkno
   return false;
 }
 
-/** For each item of a list: the operation that inserted it, or -1. No operation is used twice. This runs at every step, so it has no closures. */
+/**
+ * Maps each list item to the operation that inserted it, or to -1, using each operation at most once. Avoids closures, because it runs
+ * after every step.
+ */
 function insertsOf(items: readonly unknown[], inserts: readonly number[], written: readonly unknown[]): number[] {
   const order: number[] = [];
   for (let at = 0; at < items.length; at++) {
@@ -55,7 +61,7 @@ function hasDoubles(inserts: readonly number[], written: readonly unknown[]): bo
   return false;
 }
 
-/** Most items are numbers or texts, for which this is quicker than `same`. */
+/** Deep equality, with a fast path for the numbers and strings that most list items are. */
 const isSameItem = (one: unknown, other: unknown): boolean =>
   Object.is(one, other) || (typeof one === "object" && same(one, other));
 
@@ -103,7 +109,7 @@ function isErasedMeanwhile(
   );
 }
 
-/** ORDER: after a region has placed an item, it must show the item at that index. */
+/** The ORDER check for a local insert or move: the replica must then show the item at the requested index. */
 export function judgePlace(world: World, region: Region, cell: Cell, { kind, index, value }: Operation): boolean {
   const shown = readView(region.view, cell.group);
   if (typeof shown === "string" && shown[index] === value) return true;
@@ -116,7 +122,10 @@ export function judgePlace(world: World, region: Region, cell: Cell, { kind, ind
   return false;
 }
 
-/** The known operations of a cell that have an effect and were overruled by no other. */
+/**
+ * Lists the writes to a cell (a register, list or set element) that a region has applied, and that no operation it knows has
+ * superseded.
+ */
 export function liveOperations({ truth }: World, region: number, cell: Cell): number[] {
   const operations: number[] = [];
   for (let word = 0; word < truth.words; word++) {
@@ -130,7 +139,7 @@ export function liveOperations({ truth }: World, region: number, cell: Cell): nu
   return operations;
 }
 
-/** Notes where a region has just typed an item. */
+/** Records an inserted list item and its neighbours, for the later check that concurrently typed text does not interleave. */
 export function noteTyped(
   { truth, operationLog }: World,
   region: Region,
@@ -151,12 +160,13 @@ export function noteTyped(
   });
 }
 
-/** Two passages of two items each. */
+/** The fewest list items that can interleave: two concurrent runs of two items each. */
 const FEWEST_ITEMS = 4;
 
 /**
- * INTERLEAVED: after the final exchange, two items that one region typed side by side still stand side by side, unless somebody typed
- * between them. Source: Weidner and Kleppmann, "The Art of the Fugue: Minimizing Interleaving in Collaborative Text Editing", 2023.
+ * The INTERLEAVED check: after the final exchange, two items that one replica typed next to each other must still be adjacent, unless
+ * an insert targeted that gap. Source: Weidner and Kleppmann, "The Art of the Fugue: Minimizing Interleaving in Collaborative Text
+ * Editing", 2023.
  */
 export function judgePassages(world: World): boolean {
   if (world.operationLog.typed.length < FEWEST_ITEMS) return true;

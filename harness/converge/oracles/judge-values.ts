@@ -1,3 +1,7 @@
+// Checks a replica's value after each step. The reference model (`Truth`) says which operations the replica has applied, and each
+// field's type and conflict rule determine the values that they allow. value-oracles.ts then classifies any mismatch, for example as a
+// lost update.
+
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Cell, FieldGroups, Group } from "../schedule/pool.ts";
 import { same, show } from "../values.ts";
@@ -9,13 +13,16 @@ import { judgeList, liveOperations } from "./judge-lists.ts";
 import { mismatch } from "./value-oracles.ts";
 import { asItems, asPairs, NOTHING, pathUp, readGroup, readView, unexpectedKey } from "./views.ts";
 
-/** Compares the value of a replica with the value that follows from its known operations. Returns false on a failure. */
+/**
+ * Checks a replica's value against the value that the reference model expects from the operations it has received. Returns false on a
+ * failure.
+ */
 export function judge(world: World, region: Region): boolean {
   const { truth } = world;
   const { index } = region;
   const view = region.replica.value();
   const learnt = truth.learnt[index]!;
-  // If an immutable view is the same object as at the last check, and the region has learnt nothing, the view is still right.
+  // Skip the check if an immutable value is the same object as last time, and the replica has received no new operation since.
   const trusting = world.capabilities.immutable && !world.checks.deep;
   if (trusting && view === region.view && learnt === region.judgedAt) return true;
   const before = region.view;
@@ -56,8 +63,8 @@ function judgeField(world: World, region: number, field: FieldGroups, view: obje
 }
 
 /**
- * VANISHED: while messages are missing, the right value is not known. But what a replica showed must stay, unless a received operation removed
- * it.
+ * The VANISHED check, for a replica whose exact value is unspecified because messages are missing: data that was visible must stay
+ * visible, unless a received operation removed it.
  */
 function judgeKept(world: World, { index, view }: Region, before: unknown): boolean {
   for (const group of world.pool.groups) {
@@ -114,20 +121,21 @@ function judgeWithOpen(world: World, region: number, group: Group, shown: unknow
 }
 
 /**
- * Whether undos allow several values. An undo can restore what other replicas have replaced or removed, and their undos
- * can do the same. So the value is not checked if several replicas changed the cell. The replicas must still agree in
- * the end.
+ * Whether a field's exact value is unpredictable because it supports undo and several replicas wrote to it. An undo can restore what
+ * another replica replaced, so only convergence is checked then.
  */
 const isOpenAfterUndo = ({ truth }: World, { field, cells }: Group): boolean =>
   field.undo === true && field.type !== "counter" && cells.some(({ index }) => truth.hasSeveralAuthors(index));
 
-/** With more open operations and effects than this, there are too many combinations to try. The value is then accepted. */
+/**
+ * The limit on operations whose delivery or effect is uncertain. Beyond it, a value is accepted unchecked, because there are 2^n
+ * combinations to try.
+ */
 const MAX_OPEN = 8;
 
 /**
- * Whether the value is right if the region knows more than is certain. A message may have more operations than its
- * receiver lacks, so some operations and effects are open (see `Truth`). The value is right if it follows from the
- * known operations and any subset of the open ones.
+ * Whether an unexpected value is explained by operations that the replica may or may not have received, because a message can carry
+ * more than required. Tries every subset of those operations (see `Truth`).
  */
 function followsFromMore(world: World, region: number, group: Group, shown: unknown): boolean {
   const { truth } = world;
@@ -203,7 +211,7 @@ function mayHaveNoValue(world: World, region: number, cell: Cell, showsAll: bool
 
 function judgeMultiValue(world: World, region: number, cell: Cell, shown: unknown): boolean {
   const values = maximalValues(world, region, cell);
-  // Two writes of one value may show once or twice.
+  // If two concurrent writes have the same value, a multi-value register may list it once or twice.
   const distinct = values.filter((value, at) => values.findIndex((other) => same(other, value)) === at);
   return (
     isAllOf(shown, values) ||
@@ -215,7 +223,10 @@ function judgeMultiValue(world: World, region: number, cell: Cell, shown: unknow
 const maximalValues = (world: World, region: number, cell: Cell): unknown[] =>
   liveOperations(world, region, cell).map((operation) => world.operationLog.written[operation]);
 
-/** @param first one of the maximal writes, of which there are several */
+/**
+ * Records in the coverage statistics that a register had concurrent writes, and whether their timestamps tied.
+ * @param first one of the concurrent writes
+ */
 function noteConcurrent({ truth, coverage }: World, region: number, cell: Cell, first: number): void {
   coverage.met(SITUATION.concurrentWrites);
   const { words, stampL, stampC } = truth;
@@ -352,9 +363,9 @@ function judgeTree(world: World, region: number, cell: Cell, shown: unknown): bo
   return missing === undefined || fail("LOST-UPDATE", `${label} has ${show(missing)}, which nobody erased`);
 }
 
-/** What follows from the operations that one region knows. */
+/** The reference model of a tree field: the nodes and parents that are valid given the operations that one replica has applied. */
 class KnownTree {
-  /** By node: the parents that it got from any operation (`placed`), and from operations that are not dominated (`live`). */
+  /** Each node's parents: `placed` from all inserts and moves, and `live` only from those that no later operation superseded. */
   private readonly placed = new Map<string, string[]>();
   private readonly live = new Map<string, string[]>();
   private readonly erased = new Set<string>();

@@ -1,14 +1,18 @@
+// The interfaces of the oracles. An oracle is a named correctness check, such as LOST-UPDATE, and its name is the failure's code in
+// reports.
+
 import type { OracleName, Stamp } from "../../contracts/crdt-adapter.ts";
 import type { Field } from "../../contracts/crdt-fields.ts";
 
 /**
- * - `step`: after every step, for the replica that was touched.
+ * When a check runs.
+ * - `step`: after every step, on the affected replica.
  * - `end`: once per schedule, around the final exchange.
- * - `deep`: as `end`, in a seeded few of the schedules, while shrinking, in the zoo and with `--oracles all`.
+ * - `deep`: like `end`, but slow, so only in a seeded sample of schedules, while shrinking, and with `--zoo` or `--oracles all`.
  */
 type Tier = "step" | "end" | "deep";
 
-/** Only applications have these oracles. */
+/** The checks that apply only to `defineReplicas` applications, and not to CRDT adapters. */
 export type AppOracleName =
   | "LATE-JOINER"
   | "SYNC-CHANGED"
@@ -20,18 +24,18 @@ export type AppOracleName =
 
 export interface Oracle {
   name: OracleName | AppOracleName;
-  /** What broke, in a few words that fit all failures of this oracle. In titles, they follow the name of the data type. */
+  /** A short description that fits every failure of this check. Report headings print it after the CRDT's name. */
   title: string;
   tier: Tier;
   /** What the oracle looks for, in one sentence without a full stop. */
   summary: string;
 }
 
-/** What is wrong, in words and values ready to print. */
+/** A failed check, with the expected and the actual result formatted for the report. */
 export interface Violation {
   expected: string;
   actual: string;
-  /** The field in which two values differ. */
+  /** The name of the CRDT field in which the expected and actual values differ. */
   about?: string | undefined;
 }
 
@@ -41,11 +45,11 @@ export interface LawViolation extends Violation {
 }
 
 export interface EndViolation extends LawViolation {
-  /** The region that shows something else. */
+  /** The index of the other region, whose value differs from that of `region`. */
   comparedWith?: number;
 }
 
-/** Names a difference between what a replica shows and what follows from the operations that it knows. */
+/** Classifies a mismatch between a replica's value and the reference model, for example as a lost update or a double count. */
 export interface ValueOracle extends Oracle {
   explains(mismatch: Mismatch): boolean;
 }
@@ -55,44 +59,44 @@ export interface ClockOracle extends Oracle {
   judge(facts: ClockFacts): Violation | undefined;
 }
 
-/** Judges all replicas at once. */
+/** A check that compares all replicas with each other at the end of a schedule. */
 export interface EndOracle extends Oracle {
   judge(facts: EndFacts): EndViolation | undefined;
 }
 
-/** An operation on the cell in question that the replica knows. */
+/** An operation that the replica has applied to the register, counter, list or set element whose value is wrong. */
 export interface KnownOperation {
   /** What was written, added or inserted; ABSENT for a deletion. */
   value: unknown;
-  /** Delta of a counter. */
+  /** The amount by which the operation changed a counter. */
   amount: number;
   /** True for a remove, a reset or an erase. */
   removal: boolean;
-  /** No known operation dominates this operation. */
+  /** True if the replica has applied no operation that overwrites or removes this one. */
   live: boolean;
 }
 
 export interface Mismatch {
   type: Field["type"];
-  /** What the replica shows in this cell: ABSENT, a value, a sum or a list. For an element of a set: whether it is present. */
+  /** The replica's actual value: a register's value, a counter's sum, a list, or ABSENT. For a set element, whether it is present. */
   shown: unknown;
-  /** The allowed values. A register can have several. */
+  /** The values that would be correct. A register with concurrent writes can have several. */
   expected: readonly unknown[];
   known: readonly KnownOperation[];
-  /** A list or a set shows something twice. */
+  /** True if a list or set contains a duplicate item. */
   repeated: boolean;
 }
 
 export interface ClockFacts {
   act: "operation" | "receive" | "load";
-  /** The operation writes a register and must have a stamp of its own. */
+  /** True if the hybrid logical clock must advance, because a register write needs a unique timestamp. */
   mustAdvance: boolean;
   wallMs: number;
   before: Stamp;
   after: Stamp;
-  /** The stamp that came with the message, if any. */
+  /** The hybrid logical clock timestamp of the received message, if any. */
   remote: Stamp | undefined;
-  /** The code of the refusal. Undefined: the operation or the message was accepted. */
+  /** The error code with which the replica rejected the operation or message. Undefined if it was accepted. */
   refusal: string | undefined;
   maxDriftMs: number;
 }
@@ -105,7 +109,7 @@ export interface EndFacts {
 export interface EndReplica {
   id: string;
   value: unknown;
-  /** The value before the second round of the final exchange. */
+  /** The replica's value before the second round of the final exchange, which should change nothing. */
   valueBefore: unknown;
   state: unknown;
   stateBefore: unknown;

@@ -3,7 +3,7 @@ import { END_ORACLES, LAW_ORACLES } from "./end-oracles.ts";
 import type { Oracle } from "./oracle.ts";
 import { VALUE_ORACLES } from "./value-oracles.ts";
 
-/** The runner checks CRASH and `RUNNER_ORACLES` itself. So these entries have only texts. */
+/** CRASH and `RUNNER_ORACLES` hold only descriptions for reports, because the schedule runner detects these failures itself. */
 const CRASH: Oracle = {
   name: "CRASH",
   title: "it threw, hung or broke the adapter contract",
@@ -11,10 +11,10 @@ const CRASH: Oracle = {
   summary: "The adapter threw, hung, crashed its thread or broke the adapter contract",
 };
 
-/** The oracle of data types whose failures cannot be repeated. */
+/** The failure code for a nondeterministic CRDT: a failed schedule gave a different result when it was rerun. */
 export const NOT_REPEATABLE = "NOT-REPEATABLE";
 
-/** The oracle of messages that are still refused in the final exchange. */
+/** The failure code for a replica that still rejects a message in the final, fault-free sync. */
 export const REFUSED = "REFUSED";
 
 const RUNNER_ORACLES: readonly Oracle[] = [
@@ -153,5 +153,5 @@ export const ORACLES: readonly Oracle[] = [
   ...APP_ORACLES,
 ];
 
-/** The `about` of a SYNC-CHANGED failure in which a later sync restored the writer's view. */
+/** The `Failure.about` label for a write that one sync reverted and a later sync restored. */
 export const TEMPORARY_REVERT = "a temporary revert";

@@ -5,24 +5,27 @@ import type { PreparedReplica } from "../world/replica.ts";
 import type { World } from "../world/world.ts";
 import type { LawViolation, Oracle } from "./oracle.ts";
 
-/** Makes copies of the replicas, on which the laws are checked. The copies have separate contexts, and the originals do not change. */
+/**
+ * Provides disposable copies of the replicas, so that merge laws such as idempotence and commutativity can be checked without changing
+ * the originals.
+ */
 export class ReplicaCopies {
   readonly ids: readonly string[];
   readonly encodings: readonly string[];
   readonly survivesDuplicates: boolean;
   private readonly world: World;
   private readonly contexts: (ReplicaContext | undefined)[] = [];
-  /** Copies that were given back for reuse: unchanged copies, and copies that have received one message. */
+  /** Replica copies available for reuse: `unused` are unchanged, and `unusedAfter` have received exactly one message. */
   private readonly unused: (PreparedReplica | undefined)[] = [];
   private readonly unusedAfter: { region: number; message: unknown; replica: PreparedReplica }[] = [];
-  // Caches for all laws. They stay valid, because the originals do not change while the laws are checked.
+  // Cached saves and exported messages. They stay valid, because the original replicas do not change while the merge laws are checked.
   private readonly saved: ({ of: unknown } | undefined)[] = [];
   private readonly wholes: ({ of: unknown } | undefined)[] = [];
   private readonly messages: { encoding: string; from: number; to: number; message: unknown }[] = [];
 
   private readonly onAllRegions: boolean;
 
-  /** @param onAllRegions false: the schedule chooses a few regions on which the laws are tried */
+  /** @param onAllRegions whether to check the merge laws on every region, instead of a random sample */
   constructor(world: World, onAllRegions: boolean) {
     this.onAllRegions = onAllRegions;
     this.world = world;
@@ -31,14 +34,14 @@ export class ReplicaCopies {
     this.survivesDuplicates = world.capabilities.survivesDuplicates;
   }
 
-  /** Two of the names that are neighbours, chosen by the schedule. With `onAllRegions`, all names. */
+  /** Samples two adjacent encoding names, using the schedule's random bits. With `onAllRegions`, returns all names. */
   private neighbours(names: readonly string[]): readonly string[] {
     if (this.onAllRegions || names.length <= 2) return names;
     const first = (this.world.finishBits >>> 6) % names.length;
     return [names[first]!, names[(first + 1) % names.length]!];
   }
 
-  /** The regions on which a law is checked. `some` chooses them, as for `pairs` and `triples`. */
+  /** Returns the regions on which to check a single-replica law: one at random, or all with `onAllRegions`. */
   regions(): readonly number[] {
     return this.some((first) => first);
   }
@@ -55,14 +58,14 @@ export class ReplicaCopies {
     return this.some((first) => [first, (first + 1) % length, (first + 2) % length] as const);
   }
 
-  /** One group, chosen by the schedule. With `onAllRegions`, one for every region. */
+  /** Builds a tuple of regions from one randomly chosen first region, or from every region with `onAllRegions`. */
   private some<Group>(group: (first: number) => Group): readonly Group[] {
     const { length } = this.ids;
     if (!this.onAllRegions) return [group((this.world.finishBits >>> 3) % length)];
     return Array.from({ length }, (_, first) => group(first));
   }
 
-  /** Whether what this region shows is settled: no operation waits for its causes. */
+  /** Whether a region has applied every operation that it may have received, so that none is waiting for a causal predecessor. */
   isSettled(region: number): boolean {
     const { truth } = this.world;
     const { buffered, partial } = this.world.capabilities;
@@ -84,7 +87,7 @@ export class ReplicaCopies {
     return unused ?? (yield* wait(replica.fork?.(this.context(region)))) ?? (yield* this.reload(region));
   }
 
-  /** A copy that has received this message. Undefined: there is no message, or the copy refused it. */
+  /** Returns a copy of a region's replica that has received `message`. Returns undefined if there is no message, or it was rejected. */
   *copyAfter(region: number, message: unknown): Task<PreparedReplica | undefined> {
     if (message === undefined) return undefined;
     const place = this.unusedAfter.findIndex((spare) => spare.region === region && spare.message === message);
@@ -95,13 +98,13 @@ export class ReplicaCopies {
 
   /** Returns a copy for reuse. The copy must be unchanged, or must have received only this message. */
   giveBack(region: number, replica: PreparedReplica, message?: unknown): void {
-    // With `fork`, new copies are cheap, so none is reused.
+    // Do not pool copies of a replica that implements `fork()`, because forking a new one is cheap.
     if (this.world.regions[region]!.replica.fork !== undefined) return;
     if (message === undefined) this.unused[region] = replica;
     else this.unusedAfter.push({ region, message, replica });
   }
 
-  /** The region's replica, saved and loaded. */
+  /** Copies a region's replica through `save()` and `load()`. */
   *reload(region: number): Task<PreparedReplica> {
     this.saved[region] ??= { of: yield* wait(this.world.regions[region]!.replica.save()) };
     return yield* wait(this.world.adapter.load(this.saved[region].of, this.context(region), undefined));
@@ -116,7 +119,7 @@ export class ReplicaCopies {
     return this.world.regions[region]!.replica;
   }
 
-  /** A message for any peer with everything that the replica knows. Undefined: no encoding can make such a message. */
+  /** Exports a replica's entire state as a message. Returns undefined if no encoding supports that. */
   *full(replica: PreparedReplica): Task<unknown> {
     const region = this.world.regions.findIndex((each) => each.replica === replica);
     if (region < 0) return yield* this.exportFull(replica);
@@ -131,8 +134,8 @@ export class ReplicaCopies {
   }
 
   /**
-   * A message with what the peer lacks, made for its exact version. Undefined: there is nothing to send, or the encoding carries only the
-   * sender's own operations and the peer lacks others too.
+   * Exports the changes that region `to` lacks from region `from`. Returns undefined if there are none, or if the encoding carries
+   * only the sender's own operations and those are not enough.
    */
   *message(encoding: string, from: number, to: number): Task<unknown> {
     const known = this.messages.find((each) => each.encoding === encoding && each.from === from && each.to === to);
@@ -154,7 +157,10 @@ export class ReplicaCopies {
     return range && (yield* wait(replica.export(encoding, { ...request, peer: "", since: undefined, ...range })));
   }
 
-  /** The range of the sender's own operations that the peer lacks. Undefined if it lacks none, or also lacks other operations or causes. */
+  /**
+   * Returns the index range of the sender's own operations that the receiver lacks. Returns undefined if it lacks none, or also lacks
+   * operations of other replicas.
+   */
   private ownLackingAt(from: number, to: number): { from: number; to: number } | undefined {
     const { truth, regions } = this.world;
     const { own, ownCount } = regions[from]!;
@@ -178,7 +184,7 @@ export class ReplicaCopies {
   }
 }
 
-/** Works on copies of the replicas as they stand before the final exchange. */
+/** Checks a merge law, such as commutativity, on copies of the replicas taken before the final exchange. */
 export interface LawOracle extends Oracle {
   judge(copies: ReplicaCopies): Task<LawViolation | undefined>;
 }

@@ -5,8 +5,8 @@ import { refusePromise } from "../world/replica.ts";
 import type { World } from "../world/world.ts";
 
 /**
- * RIGHTS: the rights that all regions hold, plus the rights in flight, must not exceed the value of a bounded counter. This value counts every
- * operation that some region still knows.
+ * The RIGHTS check for bounded counters: the decrement quotas (rights) held by all regions or in transfer must not exceed the
+ * counter's value. That value includes every operation that some region still has.
  */
 export function checkRights(world: World, touched: Region): boolean {
   for (const group of world.pool.groups) {
@@ -25,7 +25,7 @@ function checkRightsOf(world: World, touched: Region, group: Group): boolean {
   for (let number = 0; number < truth.count; number++) {
     if (truth.cell[number] !== cell) continue;
     const { kind, to, amount } = operations[number]!;
-    // If it is open whether a region knows an operation, the check decides in favour of the replicas.
+    // When delivery is uncertain, count increments but not decrements, so that a correct CRDT never fails.
     const isKnown = kind === "increment" ? truth.mayHave : truth.knows;
     if (!regions.some(({ index }) => isKnown.call(truth, index, number))) continue;
     value += truth.amount[number]!;

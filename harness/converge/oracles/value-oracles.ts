@@ -5,9 +5,9 @@ import type { World } from "../world/world.ts";
 import type { KnownOperation, Mismatch, ValueOracle } from "./oracle.ts";
 
 /**
- * Records a wrong value as the failure of the schedule, with the name of the oracle that explains it.
+ * Fails the schedule because of a wrong value, classified by the first matching entry of VALUE_ORACLES.
  * @param expected the allowed values
- * @param repeated whether a list or a set shows something twice
+ * @param repeated whether a list or set contains a duplicate
  */
 export function mismatch(
   world: World,
@@ -72,10 +72,10 @@ function countsTooMuch({ shown, expected, known }: Mismatch): boolean {
   const deltas = known.filter(({ live, removal }) => live && !removal).map(({ amount }) => amount);
   const isGreater = Math.abs(Number(shown)) > Math.abs(Number(expected[0]));
   const [twice, lost] = [fewestWithSum(difference, deltas), fewestWithSum(-difference, deltas)];
-  // One increment that counts twice is more likely than two that are lost.
+  // Prefer the explanation that involves fewer increments: one counted twice is more likely than two lost.
   if (twice !== lost) return twice < lost;
   if (twice < Number.POSITIVE_INFINITY) return isGreater;
-  // A difference of a multiple of 2^32 comes from an overflow of 32 bits. It counts as a lost amount.
+  // A counter that is off by a multiple of 2^32 has overflowed. Report that as a lost update, and not as a double count.
   return difference % 2 ** 32 !== 0 && isGreater;
 }
 
@@ -118,7 +118,7 @@ const causality: ValueOracle = {
     known.some(({ live, value }) => !live && (same(value, shown) || isSurplus(value, shown, expected[0]))),
 };
 
-/** Does a multi-value register show this value, although it should not? */
+/** Whether a multi-value register contains `value` although the reference model does not. */
 function isSurplus(value: unknown, shown: unknown, expected: unknown): boolean {
   if (!Array.isArray(shown) || !Array.isArray(expected)) return false;
   return shown.some((each) => same(each, value)) && !expected.some((each) => same(each, value));
@@ -133,8 +133,8 @@ const lostUpdate: ValueOracle = {
 };
 
 /**
- * The least number of these deltas that add up to `difference`, each taken at most once. Infinity: none do. Counters have few known
- * operations; beyond 20 only the first 20 are tried.
+ * Returns the size of the smallest subset of `deltas` that sums to `difference`, or Infinity if none is found. Only the first 20
+ * deltas are tried, to bound the cost.
  */
 function fewestWithSum(difference: number, deltas: readonly number[]): number {
   const fewest = new Map([[0, 0]]);

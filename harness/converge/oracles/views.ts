@@ -3,7 +3,7 @@ import type { Field } from "../../contracts/crdt-fields.ts";
 import { FEW_KEYS, type Group } from "../schedule/pool.ts";
 import type { World } from "../world/world.ts";
 
-/** The value of a field, or of one of its keys, in a view. ABSENT: it has no value. */
+/** Reads one field, or one key of a keyed field, from the result of a replica's `value()`. Returns ABSENT if it is missing. */
 export function readView(view: unknown, group: Group): unknown {
   if (typeof view !== "object" || view === null) return ABSENT;
   return readGroup(view, (view as Record<string, unknown>)[group.field.name], group);
@@ -24,7 +24,10 @@ export function readGroup(view: object, field: unknown, group: Group): unknown {
   return Object.hasOwn(field, group.key) ? value : ABSENT;
 }
 
-/** A key of a keyed field that belongs to none of these groups, and does not show the field's default. Undefined: there is none. */
+/**
+ * Finds a key that appears in a field although the schedule never used it. Declared keys that still have their initial value are
+ * allowed.
+ */
 export function unexpectedKey(shown: unknown, groups: readonly Group[], world: World): unknown {
   if (typeof shown !== "object" || shown === null) return undefined;
   const { field } = groups[0]!;
@@ -40,7 +43,7 @@ export function unexpectedKey(shown: unknown, groups: readonly Group[], world: W
   return undefined;
 }
 
-/** Whether this is a key of the field, with what it shows before its first operation. */
+/** Whether `key` is one of the field's declared keys, and `shown` is its initial value. */
 function isUnwritten(world: World, field: Field, key: unknown, shown: unknown): boolean {
   if (!field.keys?.includes(key as string)) return false;
   if (field.type === "counter" || field.type === "bounded-counter") return Number(shown) === (field.initial ?? 0);
@@ -48,7 +51,7 @@ function isUnwritten(world: World, field: Field, key: unknown, shown: unknown): 
   return asItems(shown)?.length === 0;
 }
 
-/** The keys of fields with many rows, where a search for each key would take too long. */
+/** Caches the keys of large fields as sets, because a linear search for each key would be too slow. */
 const keySets = new WeakMap<readonly Group[], ReadonlySet<unknown>>();
 
 function hasKey(groups: readonly Group[], key: unknown): boolean {
@@ -60,7 +63,7 @@ function hasKey(groups: readonly Group[], key: unknown): boolean {
   return false;
 }
 
-/** The items of a shown list or set: [] if it is absent, undefined if the value has another type. */
+/** Converts a list or set field's value to an array. Returns [] if the field is absent, and undefined if the value has the wrong type. */
 export function asItems(shown: unknown): readonly unknown[] | undefined {
   if (Array.isArray(shown)) return shown;
   if (shown === ABSENT) return NOTHING;
@@ -70,7 +73,7 @@ export function asItems(shown: unknown): readonly unknown[] | undefined {
 
 export const NOTHING: readonly unknown[] = [];
 
-/** The pairs [node, parent] of a shown tree. Undefined if the value has another type. */
+/** Converts a tree field's value to [node, parent] pairs. Returns undefined if the value has the wrong type. */
 export function asPairs(shown: unknown): readonly (readonly [string, string])[] | undefined {
   if (shown === ABSENT) return [];
   const pairs = shown instanceof Map ? [...shown] : shown;

@@ -5,10 +5,16 @@ const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
 export const DAY_MS = 24 * HOUR_MS;
 
-/** Ordinary schedules wait this long too. A failure that shrinks to this length does not depend on a long absence. */
+/**
+ * The shortest offline period. Ordinary waits are this long too, so a failure that shrinks to it does not depend on being offline for
+ * long.
+ */
 export const SHORTEST_ABSENCE_MS = MINUTE_MS;
 
-/** The longest absence outlasts every retention period below it, so it is drawn most often. Shorter ones end between two periods. */
+/**
+ * The offline durations to draw from. The longest is weighted most, because it exceeds the most data retention periods. The others
+ * fall between typical periods.
+ */
 export const ABSENCE_CHOICES_MS: readonly number[] = [
   3 * HOUR_MS,
   ...[2, 10, 45, 120, 500, 1_830, 1_830, 1_830, 1_830].map((days) => days * DAY_MS),
@@ -26,7 +32,10 @@ export function formatAbsence(ms: number): string {
   return formatCountWithNoun(Math.round(ms / unitMs), name);
 }
 
-/** Shortest first. Repeatedly taking the first length that still fails ends within one day, hour or minute of the shortest such length. */
+/**
+ * Lists shorter offline durations for the shrinker to try, shortest first. Repeating this finds the shortest failing duration to
+ * within a day, hour or minute.
+ */
 export function listShorterAbsences(ms: number): number[] {
   const lengthsMs = [SHORTEST_ABSENCE_MS, ms / 16, ms / 2, ms * 0.85, ms * 0.97, ms - 1].map(roundAbsenceDown);
   return lengthsMs.filter((lengthMs) => lengthMs >= SHORTEST_ABSENCE_MS && lengthMs < ms);

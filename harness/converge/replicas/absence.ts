@@ -6,17 +6,26 @@ import type { ScheduleExecution } from "./execution.ts";
 import { deliverPendingMessages, syncUntilDeadline } from "./full-sync.ts";
 import type { AbsenceStep } from "./steps.ts";
 
-/** An absence ends a little before `maxOfflineMs`, because the sync after the replica's return takes time too: at this share, or this long before, if that is later. */
+/**
+ * An offline period ends before `maxOfflineMs`, to leave time for the replica to sync: at 90% of the limit or an hour before it,
+ * whichever is later.
+ */
 const USABLE_SHARE_OF_LIMIT = 0.9;
 const TIME_TO_CATCH_UP_MS = HOUR_MS;
-/** The budgets for a day of punctual timers. They allow a cron job that checks the time each second on a server, or each minute on a replica. */
+/**
+ * The most timers that a device may fire while a full day is simulated without skipping. Enough for a cron job that polls each second
+ * on a server, or each minute on a replica.
+ */
 const MAX_PUNCTUAL_TIMERS = { server: 200_000, replica: 3_000 };
 /** A message is slower to simulate, so it counts as this many timers of its sender and its receiver. */
 const MESSAGE_WEIGHT = 100;
 /** A long period passes in at most this many jumps. A repeating timer fires once per jump, however short its interval is. */
 const MAX_TIME_JUMPS = 32;
 
-/** Returns false if the application's `maxOfflineMs` leaves no room for an absence. */
+/**
+ * Keeps one replica offline for a long time, while the others keep syncing. Returns false if the application's `maxOfflineMs` is too
+ * short for that.
+ */
 export async function performAbsence(execution: ScheduleExecution, step: AbsenceStep): Promise<boolean> {
   const { devices, world } = execution;
   const { stepLog, time, network } = devices;
@@ -32,7 +41,8 @@ export async function performAbsence(execution: ScheduleExecution, step: Absence
   execution.absenceMs += ms;
   execution.hadPunctualDay = step.hasPunctualDay === true;
   if (ms > SHORTEST_ABSENCE_MS) execution.used.add("absence");
-  // Data may expire on purpose during the absence. Only the sequential baseline, in which the same time passes, can tell that from a loss.
+  // Disable the check for reverted writes, because data may legitimately expire while the replica is offline. The fault-free reference
+  // run waits equally long, and still detects real losses.
   execution.singleWriter.disable();
   stepLog?.beginExchange("the others keep syncing, and their timers fire");
   await time.whileSuspended(device.process, () => passTime(execution, ms));
@@ -83,9 +93,9 @@ async function jumpTo(execution: ScheduleExecution, endNs: number, jumpNs: numbe
 }
 
 /**
- * Fires each timer on time, so that a job which waits for a time of day runs. A replica that exhausts its budget sleeps until `endNs`.
- * If the server does, this returns early.
- * @param spent the used budget of each device
+ * Fires each timer at its exact time, so that jobs scheduled for a time of day run. A replica that exceeds its timer budget is
+ * suspended until `endNs`. If the server exceeds its budget, this returns early.
+ * @param spent the timer budget that each device has used
  */
 async function firePunctually(execution: ScheduleExecution, endNs: number, spent: number[]): Promise<void> {
   const { devices, world } = execution;

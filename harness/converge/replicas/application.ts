@@ -22,7 +22,7 @@ export interface Application {
   path: string;
   definition: ReplicasDefinition;
   actions: readonly string[];
-  /** Undefined if the replicas share their modules and globals. */
+  /** Creates a sandbox for each replica. Undefined if the replicas share their modules and globals. */
   environment: Environment | undefined;
   transfer: StateTransfer | undefined;
   /** Whether the network may drop messages that the application sends with `send`. */
@@ -53,6 +53,6 @@ export interface ObservedAppBehavior {
   persistsData: boolean;
   /** The number of requests, responses and other messages in a typical sync. 0 if Holdfast transfers the state itself. */
   messagesPerSync: number;
-  /** The browser APIs that devices lack, and without which the application synced anyway. */
+  /** Browser APIs that the simulation lacks and the application tried to use, but that did not prevent it from syncing. */
   missingApis: readonly MissingApi[];
 }

@@ -58,7 +58,10 @@ export const listGeneratedStrings = (view: unknown): string[] =>
     (leaf) => (typeof leaf === "string" && leaf.toLowerCase().match(/v\d+(-\d+)?/g)) || [],
   );
 
-/** A value of `pick.fresh()` in a message. It must be a whole word, because random ids and paths such as `/api/v1` contain similar text. */
+/**
+ * Matches the unique values ("v1", "v2", ...) that test actions write. Only whole words match, because random ids and paths such as
+ * `/api/v1` look similar.
+ */
 export const WRITTEN_VALUE = /(?<![\w/+-])v\d+(-\d+)?\b/g;
 
 export const listWrittenValues = (data: unknown): string[] =>

@@ -13,7 +13,10 @@ export interface ApplicationCall {
   /** The kind of call. `member` covers calls such as `view` and `save`, whose result Holdfast awaits before it continues. */
   role: "action" | "receive" | "sync" | "member";
   run(): unknown;
-  /** Makes the same call on `app`, which may have restarted since, without recording it in the history. */
+  /**
+   * Repeats this call on `app`, without recording it, to test whether an exception was caused by clock skew. `app` may have restarted
+   * since.
+   */
   repeat?: ((app: unknown) => unknown) | undefined;
   onResult?(value: unknown): void;
   onError?(error: unknown): void;

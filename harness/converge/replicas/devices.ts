@@ -21,12 +21,12 @@ import type { StepLog } from "./step-log.ts";
 import { ReplicaProcess, ReplicaVirtualTime } from "./time.ts";
 import { WebTraffic } from "./web-traffic.ts";
 
-/** Thrown to abort the current test case. The error has no details, because the failure is already stored in `World.failure`. */
+/** Thrown to abort the current schedule. The error has no details, because the failure is already stored in `World.failure`. */
 export const ABORT_SCHEDULE_ERROR = new Error("The schedule has failed");
 
 /** Timers shorter than this, such as a fake storage delay, fire before the test moves on to its next step. Longer timers stay pending. */
 export const SHORT_TIMER_NS = 20e6;
-/** A `view()` that still waits after this time is taken to wait for a sync, and not for its storage. */
+/** The longest simulated storage delay. An async `view()` that is still pending after it is assumed to be waiting for a sync. */
 const MAX_STORAGE_DELAY_NS = 1e9;
 /** A call counts as hung if it is still pending after this many timers and message deliveries. */
 const MAX_EVENTS_BEFORE_HANG = 10_000;
@@ -53,7 +53,10 @@ export const isProgrammingError = (error: unknown): boolean =>
 /** The `defineReplicas` options that start a replica or server from saved state. */
 export type LoadFunctionName = "load" | "loadServer" | "restoreServer";
 
-/** A call that threw while the clocks differed. drift-guard.ts decides whether that was a crash. */
+/**
+ * An application call that threw while the replicas' clocks were skewed. drift-guard.ts later decides whether it was a deliberate
+ * rejection or a crash.
+ */
 export interface Refusal {
   /** The index of the replica, and its wall clock when the call threw. */
   index: number;
@@ -62,7 +65,10 @@ export interface Refusal {
   error: unknown;
 }
 
-/** How generators up to 6 recognize a drift guard. Their stored seeds and counterexamples still replay by this rule. */
+/**
+ * Guesses from an error's text whether it deliberately rejects clock drift. Kept only to replay seeds and counterexamples of generator
+ * versions up to 6.
+ */
 function mentionsTime(error: unknown): boolean {
   const { name, code, message = error } = Object(error);
   return /drift|skew|clock|future|ahead|time|hlc/i.test(`${name} ${code} ${String(message)}`);
@@ -75,7 +81,10 @@ export class DeviceCluster implements DeviceObserver {
   readonly time = new ReplicaVirtualTime();
   readonly network: Network;
   readonly web: WebTraffic;
-  /** Undefined without `environment`, where messages take no time. */
+  /**
+   * Simulates network latency on the wall clocks. Undefined if the definition has no `environment`, in which case messages take no
+   * time.
+   */
   readonly latency: Latency | undefined;
   readonly all: Device[] = [];
   /** All broadcast messages and their senders. They are replayed to a late-joining replica that has no `sync` to catch up with. */
@@ -84,7 +93,10 @@ export class DeviceCluster implements DeviceObserver {
   isAsync = false;
   /** How many times the application has rejected a message or action because a replica's clock was too far off. */
   driftRefusals = 0;
-  /** The refused calls that the final exchange will not repeat. */
+  /**
+   * The calls that threw under clock skew, and that the final exchange will not retry. drift-guard.ts retries them with correct
+   * clocks.
+   */
   readonly refusals: Refusal[] = [];
   /** The first unexpected exception from the application, and the call that threw it. */
   thrown: { error: unknown; call: ApplicationCall | undefined } | undefined;
@@ -103,7 +115,8 @@ export class DeviceCluster implements DeviceObserver {
     this.application = world.adapter.application!;
     this.stepLog = stepLog;
     this.network = new Network(world);
-    // A baseline shows the intended result, so it has no stale responses. With its stopped clocks, they would never expire.
+    // Disable the HTTP cache in fault-free reference runs. They define the correct result, and their frozen clocks would never expire
+    // a stale response.
     this.web = new WebTraffic(this, role === "baseline" ? { ...world.rules, hasHttpCache: false } : world.rules);
     this.latency = this.application.definition.environment && new Latency(world);
   }
@@ -160,7 +173,7 @@ export class DeviceCluster implements DeviceObserver {
     return device;
   }
 
-  /** Completes the handshakes that a device began while it started, because no user acts that quickly. */
+  /** Completes the WebSocket handshakes that a device began at startup, because a real user would not act before they finish. */
   private async openSockets({ index }: Device): Promise<void> {
     const { network, time } = this;
     for (const type of ["open", "accept"]) {
@@ -241,8 +254,8 @@ export class DeviceCluster implements DeviceObserver {
   }
 
   /**
-   * Like `callAndWait`, but lets the call wait for its own timers and requests first, so that it does not finish the sync under test.
-   * Returns undefined if the call needs that sync to finish, and leaves it pending.
+   * Like `callAndWait`, but gives priority to the call's own timers and requests, so that a sync in progress stays unfinished and
+   * faults can still hit it. Returns undefined, and leaves the call pending, if it is blocked by that sync.
    */
   async callBesideSync(device: Device, name: string, run: () => unknown): Promise<{ result: unknown } | undefined> {
     const { time, world, network } = this;
@@ -337,7 +350,10 @@ export class DeviceCluster implements DeviceObserver {
     else this.noteRefusal(device, error, call);
   }
 
-  /** Whether a device may be reporting a failed request or a missing connection. A browser, unlike Node, also survives such an error outside any call. */
+  /**
+   * Whether an exception may be a client's legitimate reaction to a network fault. Uncaught exceptions qualify only in a browser,
+   * because they would crash Node.
+   */
   private isReactionToFault(device: Device, error: unknown, call: ApplicationCall | undefined): boolean {
     const { environment } = this.application.definition;
     if (!environment || device.index === 0 || (isProgrammingError(error) && !device.hadGatewayError)) return false;
@@ -437,7 +453,10 @@ export class DeviceCluster implements DeviceObserver {
       : mentionsTime(error);
   }
 
-  /** Keeps a refused call for the experiment. A sync or a retried message needs none, because the final exchange repeats it with correct clocks. */
+  /**
+   * Records a call that threw under clock skew, to retry it later with correct clocks. Syncs and redelivered messages are not queued,
+   * because the final exchange retries them anyway.
+   */
   private noteRefusal({ index, process }: Device, error: unknown, call: ApplicationCall | undefined): void {
     const { coverage, rules } = this.world;
     this.driftRefusals++;

@@ -1,11 +1,12 @@
-// A drift guard throws on a timestamp that is too far ahead of the local clock. An experiment tells it from a crash: the call succeeds once the clocks agree.
+// Distinguishes crashes from drift guards, which deliberately throw on a timestamp too far ahead of the local clock. A guarded call
+// succeeds when it is retried with synchronized clocks.
 import type { ApplicationCall } from "./device.ts";
 import { ABORT_SCHEDULE_ERROR, type Refusal } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
 
 /**
- * Repeats the calls that threw while the clocks differed, and reports a crash if one throws again. The application would not repeat them, so no view may be
- * read after this experiment.
+ * Retries the calls that threw under clock skew, and reports a crash if one throws again. No view may be checked afterwards, because
+ * the real application would not have retried them.
  */
 export async function confirmDriftGuards(execution: ScheduleExecution): Promise<void> {
   for (const refusal of execution.devices.refusals.splice(0)) {
@@ -14,7 +15,10 @@ export async function confirmDriftGuards(execution: ScheduleExecution): Promise<
   }
 }
 
-/** For replicas that have diverged: reports a crash if the first refused message is now accepted even with the old clock, which therefore was not the cause. */
+/**
+ * After divergence, redelivers the first rejected message with the receiver's clock set back to the time of the rejection. If it is
+ * accepted, clock skew was not the cause, so the original exception is reported as a crash.
+ */
 export async function ruleOutOtherCause(execution: ScheduleExecution): Promise<void> {
   const { devices, world } = execution;
   const refusal = devices.refusals.find(({ call }) => call.role === "receive");

@@ -11,14 +11,14 @@ import { performStep, runWithReplicas } from "./run-schedule.ts";
 import { beginControlRun } from "./sequential-baseline.ts";
 import { type ActionStep, DELIVER_ALL_MESSAGES } from "./steps.ts";
 
-/** Longer schedules are not checked, because each control run repeats all their steps. */
+/** Schedules with more actions skip the check for edits lost during a sync, because it reruns the whole schedule several times. */
 const MAX_ACTIONS = 6;
 /**
- * A conflict's winner may depend on a random id or on a hash of the time. By chance, it then differs between "before" and "during" in one
- * trial of four. So the difference must show in this many trials, each with other random numbers and clocks.
+ * How many reruns, each with different random numbers and clocks, must all lose an edit before it is reported. If random ids or times
+ * decide a conflict, one rerun in four shows such a loss by chance.
  */
 const TRIALS = { plain: 2, withTimeOrRandom: 10 };
-/** The syncs that end each control run have this step id, which no generated step has. */
+/** The step id of the syncs appended to each rerun. It is too large to collide with a generated step's id. */
 const CONTROL_STEP_ID = 2 ** 19;
 
 type Timing = "before" | "during" | "after" | "never";
@@ -52,14 +52,17 @@ export async function checkEditDuringSync(execution: ScheduleExecution): Promise
   world.failure!.expectedViews = expectedViews;
 }
 
-/** A value in a conflict copy counts too, because the user can still see it. */
+/** Whether a value that the action wrote appears anywhere in the view. A conflict copy counts, because the user can still see it. */
 const showsWrittenValue = (view: unknown, { choices }: ActionRecord): boolean =>
   listGeneratedStrings(view).some((value) => choices.fresh.includes(value));
 
-/** The final view of a control run. Undefined if the run failed or did not converge. */
+/** The data on which the replicas agreed at the end of a rerun. Undefined if the rerun failed or did not converge. */
 type Outcome = { view: unknown } | undefined;
 
-/** If the edit is lost during the sync, but neither before nor after it, returns the outcome of the edit after the sync. */
+/**
+ * Reruns an edit before, during and after a sync. If only the edit during the sync is lost, returns the "after" result as the expected
+ * one.
+ */
 async function findLossOnlyDuringSync(edit: ActionRecord, run: (timing: Timing) => Promise<Outcome>): Promise<Outcome> {
   const isTraceable = showsWrittenValue(edit.after!.view, edit);
   const before = await run("before");
@@ -75,8 +78,9 @@ async function findLossOnlyDuringSync(edit: ActionRecord, run: (timing: Timing) 
 }
 
 /**
- * Returns the schedule with its last edit at each timing. Undefined if no sync was running, or if anything else happened during that sync:
- * another replica's write could then win against the later edit for a good reason.
+ * Builds variants of the schedule in which the last edit comes before, during or after the sync that it interrupted, or is omitted.
+ * Returns undefined if no sync was running, or if other steps overlapped it, because another replica's write could then legitimately
+ * win.
  */
 function planVariants({ trail }: ScheduleExecution, edit: ActionRecord): Record<Timing, RecordedStep[]> | undefined {
   const { region, id } = edit.step;
@@ -90,7 +94,7 @@ function planVariants({ trail }: ScheduleExecution, edit: ActionRecord): Record<
     ((step.event === "sync" || step.event === "arrive") && [step.region, step.to].includes(region));
   if (!start.every(belongsToSync)) return undefined;
   const action: ActionStep = { ...edit.step, picks: edit.choices.made };
-  // The first of these steps finishes the sync, and the second uploads the edit before any other replica syncs.
+  // Each variant runs this step twice: to finish the interrupted sync, and to upload the edit before any other replica syncs.
   const sync: RecordedStep = {
     event: "sync",
     id: CONTROL_STEP_ID,

@@ -1,4 +1,10 @@
-// Executes the steps of one schedule on an application's replicas, and checks their views after each step.
+// Executes one schedule (a test case of actions, syncs and faults) on a `defineReplicas` application. `ScheduleExecution` owns the
+// schedule's replicas (`DeviceCluster`), its record of user actions (`ActionHistory`), and the check for reverted writes
+// (`SingleWriterCheck`).
+//
+// run-schedule.ts drives it: `begin` starts the replicas, and `perform` runs each step. Steps call `settle`, which runs the pending
+// application code in virtual time, then reads and checks the views that may have changed. After the last step, full-sync.ts syncs all
+// replicas and checks that they converge. The first failure is stored in `World.failure`, and aborts the schedule.
 import { formatDurationMs } from "../../core/config/units.ts";
 import { KIND } from "../schedule/schedule.ts";
 import { same, show } from "../values.ts";
@@ -36,7 +42,7 @@ export class ScheduleExecution {
   readonly devices: DeviceCluster;
   readonly singleWriter: SingleWriterCheck;
   readonly history = new ActionHistory();
-  /** The names of the actions and faults that have occurred so far in this test case. */
+  /** The names of the actions and faults that have occurred so far in this schedule. */
   readonly used = new Set<string>();
   /** The regions that have run an action, and whether any action began during another call. */
   readonly writers = new Set<number>();
@@ -46,9 +52,9 @@ export class ScheduleExecution {
   actions = 0;
   /** The steps that have done something, each with the replicas that were in the middle of a sync when it began. */
   readonly trail: { step: RecordedStep; syncing: readonly Device[] }[] = [];
-  /** How long a replica has been offline in this test case. */
+  /** The total time that replicas have spent in long offline periods during this schedule. */
   absenceMs = 0;
-  /** Whether timers fired on time during the last day of that absence. */
+  /** True if the last day of a long offline period was simulated without skipping timers, so that daily jobs ran. */
   hadPunctualDay = false;
   /** The number of times that any replica's view has changed, to detect when syncing makes no more progress. */
   changes = 0;
@@ -56,7 +62,10 @@ export class ScheduleExecution {
   changedAtMs = 0;
   /** True while the final state is checked, after all replicas have synced. A failure at that point is not attributed to any step. */
   isIdle = false;
-  /** When to abandon this schedule, as a time of `performance.now()`. Its control runs share the object. An abandoned schedule does not count. */
+  /**
+   * The `performance.now()` time at which to abandon this schedule, which then does not count as tested. Its reference reruns share
+   * this object.
+   */
   deadline: { atMs: number; wasMissed: boolean } | undefined;
   private readonly role: "judged" | "baseline";
   /** The earliest time to which any replica's wall clock has been set, including by injected clock jumps. */
@@ -125,8 +134,9 @@ export class ScheduleExecution {
   }
 
   /**
-   * Whether an action without effect has nothing left to do, although timers are pending. It must have been seen to work immediately, and have
-   * started no timer. A timer could still upload an invisible change, such as a new timestamp, unless Holdfast starts the syncs.
+   * Whether an action that changed nothing is really a no-op, and not a write deferred to a pending timer. The same action must have
+   * taken effect immediately elsewhere, and this call must have started no timer. Holdfast must also control the syncs, or a timer
+   * could still upload an invisible change.
    */
   private isSettledNoOp({ step, hasStartedTimer }: ActionRecord): boolean {
     const { definition, transfer } = this.devices.application;
@@ -348,7 +358,8 @@ export class ScheduleExecution {
     this.startWithOverlap(device, prepare, step.beside);
     await this.settle();
 
-    // A device without a connection may ignore an action, or queue it without showing it.
+    // After a connection fault, mark unconfirmed actions as having an unknown outcome, because an offline device may drop them or
+    // queue them invisibly.
     if (device.hadConnectionFault) history.noteLoss();
     // An action that left a timer pending, such as a debounced write, may change the view later. A later change then cannot be blamed on a sync.
     const mayBeIncomplete = this.changes === changesBefore || this.timersLeft !== undefined;
@@ -515,7 +526,10 @@ export class ScheduleExecution {
     return this.settle();
   }
 
-  /** @param sender if set, the wait ends as soon as this replica sends a message */
+  /**
+   * Advances virtual time by up to `ms`, firing the timers that are due.
+   * @param sender if set, the wait ends as soon as this replica sends a message
+   */
   private async wait(ms: number, sender?: Device): Promise<boolean> {
     const { time, stepLog, replicas } = this.devices;
     const startNs = time.nowNs;

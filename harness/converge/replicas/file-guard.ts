@@ -1,4 +1,5 @@
-// Keeps an application's file writes in memory. Each device has its own files, and all other guarded code shares one set.
+// Redirects the tested application's file writes to memory. Each simulated device has its own file system, and user code outside
+// devices shares one.
 import { resolve, sep } from "node:path";
 import { compileCacheFolder } from "../../core/load-module.ts";
 import { confinement } from "../../simulation/node/confinement.ts";
@@ -16,15 +17,15 @@ import { runningReplica } from "./time.ts";
 
 let sharedFiles: FileSpace | undefined;
 /**
- * The folders that stay on disk outside devices: the compile cache, and those that the definition has created with `mkdtemp`.
- * They cannot contain the user's data, and a native database needs a real folder.
+ * Folders in which code outside devices may write real files: the compile cache, and folders from `mkdtemp`. They hold no existing
+ * user data, and native databases need a real folder.
  */
 const realFolders = new Set<string>();
 
 const isInRealFolder = (path: string | undefined): boolean =>
   path !== undefined && [...realFolders].some((folder) => `${path}${sep}`.startsWith(`${folder}${sep}`));
 
-/** Call it before loading each application. It discards the files of the previous one. */
+/** Redirects file writes to memory, and discards the previous application's files. Call it before loading each application. */
 export function installFileGuard(): void {
   const isInstalled = sharedFiles !== undefined;
   sharedFiles = { overlay: undefined, changed: new Set() };
@@ -38,7 +39,7 @@ export function installFileGuard(): void {
   simulateFiles(routeFileCall, isInRealFolder);
 }
 
-/** Returns a path that guarded code outside devices has written to. */
+/** Returns the first path whose write was redirected to memory outside a device, such as while the user's module loaded. */
 export const findFileInMemory = (): string | undefined => [...(sharedFiles?.changed ?? [])][0];
 
 function routeFileCall(name: string, args: unknown[], real: (...args: unknown[]) => unknown): unknown {
@@ -58,7 +59,7 @@ function routeFileCall(name: string, args: unknown[], real: (...args: unknown[])
 }
 
 function staysOnDisk(name: string, args: unknown[]): boolean {
-  // A write through a real symbolic link could leave the folder.
+  // Never create real symbolic links, because a write through one could escape the temporary folder.
   if (name === "symlink") return false;
   const paths = listPathArguments(name, args);
   const changed = name === "copyFile" || name === "cp" ? paths.slice(1) : paths;

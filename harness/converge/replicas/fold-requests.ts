@@ -7,11 +7,11 @@ export interface RequestLine {
   step: ConvergeStep;
   hadEffect: boolean;
   request?: ApiRequest | undefined;
-  /** The values of `pick.fresh()` in the step's message. Undefined if it has no message, or a binary one. */
+  /** The unique test values ("v1", "v2", ...) in this step's message. Undefined if there is no message, or it is binary. */
   values?: readonly string[] | undefined;
 }
 
-/** Fewer idle steps in a row are shown one by one. */
+/** The minimum number of consecutive irrelevant request steps that the report collapses into one line. */
 const MIN_FOLDED_STEPS = 3;
 const MAX_NAMES_IN_FOLD = 3;
 
@@ -56,11 +56,11 @@ const isIdleRequest = ({ step, request, hadEffect, values = [] }: RequestLine): 
   !step.isEvidence &&
   values.length === 0;
 
-/** Replaces each run of idle requests by one step. */
+/** Collapses consecutive requests that had no effect into one summary step, to shorten the report. */
 export function foldIdleRequests(lines: readonly RequestLine[]): ConvergeStep[] {
   const runs: RequestLine[][] = [];
   for (const [at, line] of lines.entries()) {
-    // The last step may be the one that fails.
+    // Never collapse the last step, because it may be the failing one.
     if (at > 0 && at < lines.length - 1 && isIdleRequest(line) && isIdleRequest(lines[at - 1]!))
       runs.at(-1)!.push(line);
     else runs.push([line]);

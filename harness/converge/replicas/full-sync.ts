@@ -21,7 +21,10 @@ const TIMER_LIMITS_WHEN_DIVERGED = { withinNs: 86_400e9, timers: 200_000 };
 const MESSAGE_SENDING_TIMER_WEIGHT = 16;
 /** After the pending timers have fired, up to this many timers that they started fire too, because a retry often chains several timers. */
 const MAX_CHAINED_TIMERS = 8;
-/** After this many timers, the wait for a distant timer skips the repetitions of the others. A timer of 1 s would otherwise fire 86,400 times before a nightly one. */
+/**
+ * After this many timers have fired, time jumps straight to the awaited timer. Otherwise a 1 s interval would fire 86,400 times before
+ * a nightly job.
+ */
 const TIMERS_BEFORE_SKIPPING = 200;
 /** Replicas may always sync this many times before they are reported as never becoming idle. More actions and more data raise the limit. */
 const MIN_SYNC_ROUND_LIMIT = 40;
@@ -189,7 +192,7 @@ function failIfViewsDiffer(execution: ScheduleExecution, oracle: string): void {
 const viewsAgree = (replicas: readonly Device[]): boolean =>
   replicas.every(({ view, isBusy }) => !isBusy && same(view, replicas[0]!.view));
 
-/** Polls that differ only in the current time bring no progress. */
+/** Strips timestamps from an HTTP message, so that polls that differ only in the current time count as repeats. */
 const withoutTimestamps = (url: string, { body }: HttpMessage): string =>
   `${url} ${Buffer.from(body).toString("latin1")}`.replaceAll(/\b\d{13}\b|\d{4}-\d\d-\d\dT[\d:.%A]+Z/g, "");
 
@@ -339,7 +342,10 @@ class FullSync {
     await this.deliverAll();
   }
 
-  /** Whether to wait hours for a timer. Nobody calls `sync` meanwhile, which amounts to an absence, so two rounds of syncs must first have changed nothing. */
+  /**
+   * Whether virtual time may advance by hours to reach a distant timer. If Holdfast starts the syncs, that is like taking the replicas
+   * offline, so it first requires two sync rounds without a change.
+   */
   private mayWaitLong(): boolean {
     const { world, devices, changes } = this.execution;
     const { transfer, definition } = devices.application;

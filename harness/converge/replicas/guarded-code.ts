@@ -1,4 +1,5 @@
-// Tracks whose code is running, so that the network guard and the file guard apply to a definition, but not to the program that called Holdfast.
+// Tracks whether the code under test is running, so that its network and file access can be blocked without affecting the program that
+// called Holdfast.
 import { AsyncLocalStorage } from "node:async_hooks";
 import { runningReplica } from "./time.ts";
 
@@ -6,15 +7,15 @@ interface GuardScope {
   isActive: boolean;
 }
 
-/** A thread that Holdfast owns is guarded as a whole, which is faster than tracking async context. */
+/** In Holdfast's own worker threads, I/O is restricted for the whole thread, which is faster than tracking async context. */
 const threadScope: GuardScope = { isActive: false };
-/** In the caller's thread, the guards follow a module's top-level code into the timers and callbacks that it starts. */
+/** In the caller's thread, I/O is restricted by async context: only for the tested module, and the timers and callbacks that it starts. */
 const asyncScope = new AsyncLocalStorage<GuardScope>();
 
 export const isGuardedCode = (): boolean =>
   runningReplica() !== undefined || (asyncScope.getStore() ?? threadScope).isActive;
 
-/** Runs `work` as guarded code. Whatever it starts stays guarded after it returns, until `liftGuards` is called. */
+/** Runs `work` with network and file access restricted. Async work that it starts stays restricted until `liftGuards` is called. */
 export function runAsGuardedCode<Value>(work: () => Value, ownsThread: boolean): Value {
   if (!ownsThread) return asyncScope.run({ isActive: true }, work);
   threadScope.isActive = true;

@@ -5,7 +5,10 @@ import type { Device } from "./device.ts";
 import type { ArgumentPicker } from "./pick.ts";
 import type { ActionStep } from "./steps.ts";
 
-/** Test cases with more actions than this are not compared with a sequential run, which is slow because it syncs all replicas after every action. */
+/**
+ * Schedules with more actions than this are not compared with a sequential run, which is slow because it syncs all replicas after
+ * every action.
+ */
 const MAX_BASELINE_ACTIONS = 16;
 
 export interface ActionRecord {

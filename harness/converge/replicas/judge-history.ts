@@ -5,7 +5,7 @@ import { type ActionRecord, hasChangedLocalView, hasUnknownOutcome } from "./his
 import { checkForLostUpdate, describeActions } from "./lost-update.ts";
 import { SequentialBaseline } from "./sequential-baseline.ts";
 
-/** A test case with any of these faults is not checked for lost updates, because the fault, and not concurrency, could explain the loss. */
+/** A schedule with any of these faults is not checked for lost updates, because the fault, and not concurrency, could explain the loss. */
 const FAULTS_EXCUSING_LOSS = ["clock", "loss", "duplicate", "repeated request", "restart", "server restart", "restore"];
 
 export async function compareWithSequentialRun(execution: ScheduleExecution): Promise<void> {
@@ -25,7 +25,7 @@ export async function compareWithSequentialRun(execution: ScheduleExecution): Pr
     await checkForLostUpdate(execution);
 }
 
-/** Checks a test case without concurrent actions: despite the injected faults, its final state must equal that of a fault-free run. */
+/** Checks a schedule without concurrent actions: despite the injected faults, its final state must equal that of a fault-free run. */
 async function checkSequentialHistory(execution: ScheduleExecution): Promise<void> {
   const { world, devices, history, used } = execution;
   const { records } = history;
@@ -54,7 +54,10 @@ async function checkSequentialHistory(execution: ScheduleExecution): Promise<voi
   world.failure!.expectedViews = baseline.views;
 }
 
-/** Whether a correct application may end without the last action's effect. A pending timer is no excuse if the baseline shows that effect immediately. */
+/**
+ * Whether the last action's effect may legitimately be missing, because a fault hit it or a timer deferred it. Deferral is ruled out
+ * if the action takes effect immediately in fault-free runs.
+ */
 function mayLackLastAction({ history, world }: ScheduleExecution, { runs }: SequentialBaseline): boolean {
   const { isIndeterminate, mayBeDeferred = false } = history.records.at(-1)!;
   const isImmediate = runs.map(({ turns }) => turns.at(-1)!.act).every((act) => act && hasChangedLocalView(act));

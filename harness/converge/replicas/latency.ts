@@ -23,7 +23,10 @@ export class Latency {
     this.activeDevices.add(this.world.mail.to[message]!);
   }
 
-  /** Call it before an action or a sync starts on the device with this index. */
+  /**
+   * Advances the wall clocks by 1 ms if this device has already been active in the current millisecond. Call it before each action or
+   * sync.
+   */
   beforeCall(index: number): void {
     if (this.activeDevices.has(index)) this.tick();
     this.activeDevices.add(index);
@@ -34,7 +37,7 @@ export class Latency {
     this.beginMillisecond();
   }
 
-  /** Call it after the wall clocks have advanced. */
+  /** Resets the record of activity in the current millisecond. Call it whenever the wall clocks advance. */
   beginMillisecond(): void {
     this.firstMessage = this.world.mail.count;
     this.activeDevices.clear();

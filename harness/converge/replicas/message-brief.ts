@@ -1,8 +1,9 @@
-// Shortens a message to the fields that can explain a failure: the values that actions wrote, and what orders or removes them.
+// Abridges a message for a failure report. It keeps the values that actions wrote, and sync metadata such as timestamps, cursors and
+// deletion flags.
 import { show } from "../values.ts";
 import { listWrittenValues } from "./copy.ts";
 
-/** Field names that usually order writes. The name decides only what is shown. */
+/** Matches field names that usually hold a timestamp or version. A wrong match affects only the report's text, and never the verdict. */
 const STAMP_FIELD = /updat|modif|edited|stamp|clock|lamport|version|revision|^(rev|ts?|at|m?time|hlc)$/i;
 const SYNC_FIELD = /cursor|since|after|seq|offset|ack|delet|remov|tomb|error|^(type|kind|ok)$/i;
 /** A message of at most this length is shown whole. */
@@ -32,7 +33,10 @@ export function abridgeMessage(data: unknown): string {
   return kept.length === 0 ? whole : `{${join(shown, fields.length)}}`;
 }
 
-/** The timestamps and versions of the innermost row that has both this value and such fields, as in `updatedAt: 17`. */
+/**
+ * Finds the innermost object in `data` that contains `value` and has timestamp or version fields, and formats those fields, as in
+ * `updatedAt: 17`.
+ */
 export function findStampOf(value: string, data: unknown): string | undefined {
   if (typeof data !== "object" || data === null || !listWrittenValues(data).includes(value)) return undefined;
   const inner = Object.values(data)
@@ -42,7 +46,10 @@ export function findStampOf(value: string, data: unknown): string | undefined {
   return inner ?? (stamps.map(([name, part]) => `${name}: ${show(part)}`).join(", ") || undefined);
 }
 
-/** True if a message has bytes or an encoded text, which may hide a written value. UUIDs and plain words hide none. */
+/**
+ * Whether a message contains binary or encoded data, in which a text search could miss a written value. UUIDs and plain words do not
+ * count as encoded.
+ */
 export function mayHideValues(data: unknown): boolean {
   if (typeof data === "string")
     return /[\w+/=%]{8}/.test(data) && !/^([\da-f-]{36}|[a-z]+([A-Z_][a-z]+)*|\d+)$/.test(data);

@@ -51,7 +51,10 @@ export async function loadWithoutNetwork<Value>(load: () => Promise<Value>): Pro
   });
 }
 
-/** Call it before loading the application, because libraries capture `fetch` at import time. */
+/**
+ * Patches Node's network APIs to block the tested code. Call it before loading the application, because libraries capture `fetch` at
+ * import time.
+ */
 export function installNetworkGuard(): void {
   if (isInstalled) return;
   isInstalled = true;
@@ -68,7 +71,8 @@ export function installNetworkGuard(): void {
   guard(dgram.Socket.prototype, /^(bind|connect|send)$/, () => refuseNetwork("opens a UDP socket"));
   for (const owner of [dns, dns.promises, dns.Resolver.prototype, dns.promises.Resolver.prototype])
     guard(owner, DNS_QUERIES, ([host]) => net.isIP(String(host)) || refuseNetwork(`looks up ${host}`));
-  // Another process or thread would be outside the guard. Top-level code may start one, as compilers do.
+  // Replicas must not start processes or threads, which would bypass the network block. A module may do so while it loads, as
+  // compilers do.
   const refuseInReplica = (what: string) => () => runningReplica() && refuseNetwork(`starts another ${what}`);
   guard(childProcess.ChildProcess.prototype, /^spawn$/, refuseInReplica("process"));
   guard(childProcess, /Sync$/, refuseInReplica("process"));

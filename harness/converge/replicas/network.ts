@@ -25,7 +25,7 @@ export interface ApiRequest {
   http?: HttpRequest;
   /** Set once the server has begun to stream its response. */
   stream?: StreamedResponse;
-  /** The file and line that made the request. Only a run that is described for the report has it. */
+  /** The file and line that made the request. Recorded only when a failure is rerun for the report, because stack traces are slow. */
   place?: string | undefined;
 }
 
@@ -55,7 +55,7 @@ function formatBody(body: unknown): string {
 
 const MAX_BODY_LENGTH = 160;
 
-/** Returns undefined for binary data. */
+/** Decodes a message body as UTF-8. Returns undefined for binary data. */
 function decodeText(data: string | Uint8Array): string | undefined {
   const text = Buffer.from(data).toString();
   return /[^\P{Cc}\s]|\uFFFD/u.test(text) ? undefined : text;
@@ -256,10 +256,10 @@ export class Network {
     return text ? (tryParseJson(text) ?? text) : undefined;
   }
 
-  /** Lists the values of `pick.fresh()` in a message. Returns undefined if its body is binary. */
+  /** Lists the unique test values ("v1", "v2", ...) that a message carries. Returns undefined if its body is binary. */
   listValues(message: number): string[] | undefined {
     const { kind, body, request } = this.open(message);
-    // A response that arrives after a timeout or a restart tells its client nothing.
+    // A response delivers no values if its client has stopped waiting, after a timeout or a restart.
     if (kind === "answer" && !request!.settle) return [];
     if (kind !== "frame" && !request?.http) return listWrittenValues(body);
     const { url, data = "", body: bytes = data } = Object(body);

@@ -21,13 +21,16 @@ type Experiment =
   | { kind: "edit during pull"; message: number; action: string }
   | { kind: "lagging clock" | "absence" | "offline edits" | "tie" | "outage" | "edit after restart"; action: string };
 
-/** The experiments repeat with other actions and data, until either limit is reached. Each runs at least once. */
+/**
+ * Limits for the systematic schedules at the start of a search. Each scenario runs at least once, then repeats with other actions and
+ * data until either limit is reached.
+ */
 const MAX_OPENING_SCHEDULES = 75;
 const MAX_REPETITIONS = 6;
-/** For an application that syncs from its own timers, this many may fire before the sync begins. */
+/** How many timers to fire while waiting for an application to start a sync by itself. */
 const MAX_TIMERS_BEFORE_SYNC = 4;
 const MAX_WAIT_FOR_SYNC_MS = 60_000;
-/** The waits of a device that keeps running while offline. There are several, because each fires a limited number of timers. */
+/** The wait steps of a 15-minute network outage. It is split up, because one wait step fires only a limited number of timers. */
 const OUTAGE_WAITS_MS = [300_000, 300_000, 300_000];
 
 const canGoOffline = ({ definition }: Application): boolean => !!definition.environment && !!definition.server;
@@ -57,7 +60,7 @@ function listExperiments(application: Application, rules: GeneratorRules): Exper
     ...(definition.environment && profile?.readsClock
       ? actions.map((action): Experiment => ({ kind: "tie", action }))
       : []),
-    // Requests and responses alternate.
+    // Inject a 503 once per request. Requests and responses alternate, so the requests are the even-numbered messages.
     ...(canGoOffline(application) ? atEachMessage("gateway error").filter((_, message) => message % 2 === 0) : []),
     ...withFirstAction("outage", canGoOffline(application) && (definition.maxOfflineMs ?? HOUR_MS) >= HOUR_MS),
     ...withFirstAction("edit after restart", !!definition.environment && canRestartReplicas(application)),
@@ -70,14 +73,17 @@ export function countOpeningSchedules(application: Application, rules: Generator
   return Math.max(length, Math.min(MAX_OPENING_SCHEDULES, MAX_REPETITIONS * length));
 }
 
-/** Plans one schedule of the opening. Each step is chosen after the previous one has run, because it may refer to a message in flight. */
+/**
+ * Generates one of the systematic schedules with which a search starts. Steps are generated lazily, because each may refer to a
+ * message that earlier steps sent.
+ */
 export class OpeningPlanner {
   private readonly execution: ScheduleExecution;
   private readonly random: Random;
-  /** The replica whose sync is under test, and another one. */
+  /** `subject` is the replica whose sync is tested, and `other` is the replica that makes competing edits. */
   private readonly subject: Device;
   private readonly other: Device;
-  /** Actions with this seed pick the same item. */
+  /** The random seed that this schedule's actions share, so that they pick the same item and conflict. */
   private readonly seed: number;
   private lastId = 0;
 
@@ -91,7 +97,10 @@ export class OpeningPlanner {
     this.seed = random.below(2 ** 25);
   }
 
-  /** @param number the schedule's position in the opening */
+  /**
+   * Yields the steps of one systematic schedule.
+   * @param number selects the scenario, and its repetition
+   */
   *plan(number: number): Generator<RecordedStep, void> {
     const experiments = listExperiments(this.execution.devices.application, this.execution.world.rules);
     const experiment = experiments[number % experiments.length]!;
@@ -121,7 +130,10 @@ export class OpeningPlanner {
     return Math.min(mail.pastCount - deliveredBefore, DELIVER_ALL_MESSAGES);
   }
 
-  /** Most applications define the action that creates data first. */
+  /**
+   * Creates initial data and syncs it to all replicas. Uses the application's first action, which is usually the one that creates
+   * data.
+   */
   private *createSharedData(): Generator<RecordedStep, void> {
     yield makeFullSyncStep(++this.lastId);
     yield this.act(this.subject, this.execution.devices.application.actions[0]!);
@@ -133,10 +145,10 @@ export class OpeningPlanner {
     const { network, application } = this.execution.devices;
     const { actions } = application;
     const drawAction = (): string => actions[random.below(actions.length)]!;
-    // Many applications queue an edit only if its own request fails. So in the second of three repetitions, edits happen offline.
+    // One repetition in three makes its edits offline, because many applications queue an edit only after its request fails.
     const edit = (name: string): RecordedStep[] =>
       repetition % 3 === 1 && canGoOffline(application) ? this.actOffline([name]) : [this.act(subject, name)];
-    // In the third, the sync also has something to pull.
+    // In one repetition in three, another replica edits first, so that the interrupted sync also has changes to pull.
     if (repetition % 3 === 2) {
       yield { ...this.act(other, drawAction()), seed: random.below(2 ** 25) };
       yield* this.sync(other, DELIVER_ALL_MESSAGES);
@@ -169,18 +181,22 @@ export class OpeningPlanner {
     const rivalAction = actions[(actions.indexOf(action) + Math.floor(repetition / 2)) % actions.length]!;
     yield this.actWithNewValue(rival, rivalAction, Math.floor(repetition / 2));
     yield* this.sync(rival, 0);
-    // Replicas that poll do so at the same moment. The sync under test must begin after the rival's change has reached the server.
+    // Finish any sync that the editor has already started, since polling replicas start simultaneously. The tested sync must begin
+    // after the rival's change reaches the server.
     if (editor.isSyncing) yield* this.sync(editor, DELIVER_ALL_MESSAGES);
     yield* this.sync(rival, DELIVER_ALL_MESSAGES);
     yield* this.sync(editor, message);
     yield this.actWithNewValue(editor, action, Math.floor(repetition / 2));
   }
 
-  /** Like `act`, but avoids the values of the previous two actions. The replica shows one of them, so writing it would change nothing. */
+  /**
+   * Builds an action step whose value differs from that action's last two runs. The replica already shows one of those, so rewriting
+   * it would be a no-op.
+   */
   private actWithNewValue(device: Device, name: string, repetition: number): ActionStep {
     const [previous, earlier] = this.execution.history.records.filter(({ step }) => step.name === name).reverse();
     const picks = pickAnotherValue(previous?.choices, repetition);
-    // `pickAnotherValue` counts down, and then alternates between the first two values.
+    // `pickAnotherValue` ends up alternating between indexes 0 and 1, so use index 2 if it would repeat the earlier action's value.
     const isRepeat = picks.length > 0 && picks.at(-1)!.index === earlier?.choices.made.at(-1)?.index;
     return { ...this.act(device, name), picks: isRepeat ? picks.with(-1, { index: 2 }) : picks };
   }
@@ -204,7 +220,7 @@ export class OpeningPlanner {
     const { subject, other } = this;
     yield this.act(repetition % 2 === 0 ? other : subject, action);
     const region = REGION_IDS[subject.index]!;
-    // A day of punctual timers is slow, so only the first repetitions have one.
+    // Only the first two repetitions simulate a full day without skipping timers (`hasPunctualDay`), because that is slow.
     yield {
       event: "absence",
       id: ++this.lastId,
@@ -227,7 +243,7 @@ export class OpeningPlanner {
     yield* this.sync(this.subject, DELIVER_ALL_MESSAGES);
   }
 
-  /** Keeps a running device offline until a limited number of retries or reconnects is used up. */
+  /** Keeps a running device offline long enough to exhaust an application's retry or reconnect limit. */
   private *outlastRetries(action: string): Generator<RecordedStep, void> {
     const steps = this.actOffline([action]);
     const heal = steps.pop()!;
@@ -239,7 +255,7 @@ export class OpeningPlanner {
     yield heal;
   }
 
-  /** Exposes a counter that starts again after a restart, and so reuses the id of an earlier change. */
+  /** Restarts a replica and then edits, to expose an in-memory counter that resets and reuses an earlier change's id. */
   private *editAfterRestart(action: string): Generator<RecordedStep, void> {
     yield { event: "restart", region: REGION_IDS[this.subject.index]! };
     yield this.act(this.subject, action);
@@ -270,7 +286,7 @@ export class OpeningPlanner {
       const waitMs = Math.ceil(((device.findNextTimer()?.atNs ?? Number.POSITIVE_INFINITY) - time.nowNs) / 1e6);
       if (waitMs <= MAX_WAIT_FOR_SYNC_MS) yield makeWaitStep(++this.lastId, Math.max(1, waitMs));
     }
-    // A faster timer that sends nothing may have used up those waits.
+    // If no sync has started, an unrelated short timer may have ended the waits above. Wait until the device sends a message instead.
     const isSilent = syncsItself && this.execution.devices.findMessageOf(device) === undefined;
     if (isSilent && world.rules.ignoresIdleTimers && device.findNextTimer())
       yield {
@@ -286,8 +302,8 @@ export class OpeningPlanner {
 }
 
 /**
- * Repeats an action's picks, except for the last one, which usually is the written value. Writing the same value again would hide a lost write.
- * A single pick may be either the item or the value, so repetitions try both.
+ * Repeats an action's random arguments, but changes the last one, which is usually the written value. Rewriting the same value would
+ * hide a lost write. A sole argument may instead select the item, so only every other repetition changes it.
  */
 function pickAnotherValue(choices: ArgumentPicker | undefined, repetition: number): RecordedChoice[] {
   if (!choices || choices.fresh.length > 0 || choices.made.length <= repetition % 2) return [];

@@ -1,4 +1,4 @@
-// Plans the first steps of schedules that aim at a bug with time, which purely random steps would rarely reach.
+// Scripts the first steps of schedules that target clock skew or long offline periods, which random steps would rarely test.
 import type { Random } from "../../core/random-stream.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
@@ -7,8 +7,8 @@ import type { DeviceCluster } from "./devices.ts";
 import { type AppStep, DELIVER_ALL_MESSAGES, makeFullSyncStep } from "./steps.ts";
 
 /**
- * Who writes between the absent replica's last sync and its next one. A deleted row that returns everywhere is no divergence, and only a sequential baseline
- * reveals it. Such a baseline exists if one side writes, or if each side writes once.
+ * Which side writes while one replica is offline. Most choices limit concurrency, so that the result can be compared with a sequential
+ * run. Only that comparison detects a deleted row that reappears on all replicas.
  */
 const WRITER_CHOICES = ["online", "online", "absent", "each once", "both", "both"] as const;
 

@@ -76,7 +76,8 @@ export async function profileApplication(
   let persistsData = false;
   const { environment, restarts } = devices.application.definition;
   if (environment && restarts === undefined) {
-    // If the restart throws, the search must try restarts too, and report that.
+    // Assume persistence until the probe finishes. If its restart throws, the search then also tests restarts, and reports the
+    // exception.
     persistsData = true;
     await play(async (execution) => {
       persistsData = await keepsDataInStorage(execution);
@@ -140,7 +141,7 @@ async function countMessagesPerSync(execution: ScheduleExecution): Promise<numbe
   }
 }
 
-/** A debounced save is expected within this time. */
+/** How long to wait for a debounced save to reach the device's storage. */
 const SAVE_WAIT_MS = 10_000;
 
 /** Whether a device writes to its storage, and shows any of its data after a restart. Storage may hold only a cursor, while an in-memory mock holds the data. */
@@ -163,11 +164,11 @@ async function keepsDataInStorage(execution: ScheduleExecution): Promise<boolean
   if (disk.isEmpty) return false;
   await execution.perform({ event: "restart", region });
   await execution.perform(makeWaitStep(++id, SAVE_WAIT_MS));
-  // A device that pulls while it starts shows the synced data without any storage.
+  // If the device fetched from the server at startup, only unsynced changes prove that its data came from local storage.
   return !same(all[1]!.view, all[1]!.answeredRequests > 0 ? syncedView : firstView);
 }
 
-/** Devices that never get through to their server, even without faults, are not set up correctly. Their divergence says nothing about the sync code. */
+/** Throws a usage error if no upload reaches the server even without faults. That indicates a broken test setup, and not a sync bug. */
 function throwIfNothingSyncs({ world, devices: { web, application, caughtError, network } }: ScheduleExecution): void {
   const usesApi = Array.from({ length: world.mail.count }, (_, message) => network.open(message)).some(
     ({ request, connection }) => !request?.http && !connection,

@@ -11,7 +11,7 @@ import { StepGenerator } from "./step-generator.ts";
 import type { StepLog } from "./step-log.ts";
 
 export interface AppRunHooks {
-  /** Called before each step of the test case, with the step's index. */
+  /** Called before each step of the schedule, with the step's index. */
   before?(event: number): void;
   /** If true, the run ends after its last step, without syncing the replicas and checking that they converge. */
   readonly skipsFinish?: boolean;

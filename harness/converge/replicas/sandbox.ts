@@ -1,4 +1,5 @@
-// The boundary between the search and `../environment/`, which gives each replica its own modules, globals and storage.
+// The interfaces between the schedule runner and the device sandboxes in `../environment/`, which give each replica its own modules,
+// globals and storage.
 
 import type { FileSpace } from "../../simulation/virtual/files.ts";
 import type { GeneratorRules } from "../generator.ts";
@@ -20,7 +21,10 @@ export interface HttpResponse extends HttpMessage {
   rest?: BodyStream | undefined;
 }
 
-/** @param name in lower case */
+/**
+ * Returns a header's value, joining repeated headers with commas.
+ * @param name in lower case
+ */
 export function findHeader({ headers }: Pick<HttpMessage, "headers">, name: string): string | undefined {
   const values = headers.filter(([each]) => each === name).map(([, value]) => value);
   return values.length > 0 ? values.join(", ") : undefined;
@@ -35,9 +39,9 @@ export type Frame =
 
 /** A WebSocket or a streamed response between a replica and the server. Its frames arrive in order, and at most once. */
 export interface Connection {
-  /** The index of the replica that opened it. */
+  /** The index of the replica that opened this connection. */
   readonly client: number;
-  /** The request whose response it carries. Undefined for a WebSocket. */
+  /** The HTTP request whose response this connection streams. Undefined for a WebSocket. */
   readonly streamOf?: HttpRequest;
 }
 

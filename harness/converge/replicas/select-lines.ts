@@ -8,10 +8,13 @@ export interface TimelineLine extends RequestLine {
   isInExchange: boolean;
 }
 
-/** The limits for the full sync in which the failure shows. */
+/**
+ * Limits on the messages that a report shows from the failing sync: those that changed data, and those that failed to repair a
+ * replica.
+ */
 const MAX_CHANGES_SHOWN = 20;
 const MAX_FUTILE_MESSAGES_PER_REPLICA = 4;
-/** A refused message or a cached response changes no view, but can be the cause of the failure. */
+/** How many rejected messages, and how many cache hits, a report shows. They change no data, but can cause the failure. */
 const MAX_REFUSALS_SHOWN = 3;
 
 const FAILURES_WITHOUT_DIVERGENCE: ReadonlySet<unknown> = new Set([
@@ -25,13 +28,16 @@ const FAILURES_WITHOUT_JOINER: ReadonlySet<unknown> = new Set([
   "SYNC-CHANGED",
 ]);
 
-/** Also sets `isEvidence` on the messages that a report must not omit. `isIdle` is true if the failure came after the last step. */
+/**
+ * Selects the timeline lines that explain a failure, and sets `isEvidence` on those that a report must not omit.
+ * @param isIdle true if the failure was detected after the last step
+ */
 export function selectLines(
   all: readonly TimelineLine[],
   failure: Failure | undefined,
   isIdle: boolean,
 ): TimelineLine[] {
-  // The replica that joins at the end matters only if it is the one that fails.
+  // Omit the lines of the late-joining replica if the failed check does not involve it.
   const joinsAt = all.findIndex(({ step }) => step.kind === "join");
   const lines = joinsAt >= 0 && isIdle && FAILURES_WITHOUT_JOINER.has(failure?.oracle) ? all.slice(0, joinsAt) : all;
   const failingFrom = lines.at(-1)?.isInExchange
@@ -40,7 +46,7 @@ export function selectLines(
   const failingSync = lines.slice(failingFrom);
   const uploads = findFirstUploads(lines).filter((line) => !line.isInExchange || failingSync.includes(line));
   const changes = failingSync.filter((line) => line.hadEffect || uploads.includes(line));
-  // The messages after the last change should have repaired the wrong view.
+  // Keep some messages from after the last change, as evidence that further syncing did not repair the replica.
   const futile = findFutileMessages(failingSync.slice(failingSync.indexOf(changes.at(-1)!) + 1), failure);
   for (const { step } of [...uploads.slice(-1), ...futile]) step.isEvidence = true;
   const kept = new Set([
@@ -68,10 +74,10 @@ function findFirstUploads(lines: readonly TimelineLine[]): TimelineLine[] {
   });
 }
 
-/** For the wrong replica and the one that it differs from, lists the first distinct messages that it sent or received. */
+/** Lists the first few distinct messages of the two diverged replicas, to show that syncing did not repair them. */
 function findFutileMessages(lines: readonly TimelineLine[], failure: Failure | undefined): TimelineLine[] {
   if (!failure || FAILURES_WITHOUT_DIVERGENCE.has(failure.oracle) || failure.about === TEMPORARY_REVERT) return [];
-  // A response shows only what the server knew when its request arrived, so that must be among the lines too.
+  // Keep a response only if its request is also in `lines`. A response to an earlier request may reflect outdated server state.
   const requests = new Set(lines.filter(({ step }) => step.region === 0).map(({ request }) => request));
   const messages = withoutRepeats(
     lines.filter(({ step, request }) => step.received && (!request || requests.has(request))),

@@ -23,7 +23,10 @@ interface RerunTiming {
   minimisesElapsedTime: boolean;
   /** How far the wall clocks advance after the action with this index. */
   gapMs(turn: number): number;
-  /** The length of the test case's absence. In a gap at least this long, timers fire too, so that a cleanup job expires the same data. */
+  /**
+   * How long a replica was offline in the original schedule. Gaps at least this long also fire timers, so that cleanup jobs expire the
+   * same data.
+   */
   absenceMs: number;
 }
 
@@ -81,7 +84,10 @@ export class SequentialBaseline {
     return true;
   }
 
-  /** Chooses a rerun's timing. Run 1 waits out the test case's clock skew, and run 2 keeps its delays between actions. */
+  /**
+   * Chooses a rerun's delays between actions. Rerun 0 uses short ones, rerun 1 exceeds the original schedule's clock skew, and rerun 2
+   * copies its delays.
+   */
   private vary(number: number): RerunTiming {
     const { records, execution } = this;
     const longMs = LONG_ACTION_GAP_MS + 2 * execution.clockSpanMs;
@@ -102,7 +108,10 @@ export class SequentialBaseline {
   }
 }
 
-/** Prepares a run whose results are only compared with those of `original`. Rerun 0 keeps the original's random numbers. */
+/**
+ * Creates an unchecked rerun that supplies reference results for `original`. Rerun 0 uses the same random numbers, and later reruns
+ * use different ones.
+ */
 export function beginControlRun(original: ScheduleExecution, rerun: number, startOffsetMs: number): ScheduleExecution {
   const { world } = original;
   const baseline = getBaselineWorld(world);
@@ -136,7 +145,7 @@ async function runSequentially(
   const assertIdle = (isIdle: boolean) => {
     if (!isIdle) throw ABORT_SCHEDULE_ERROR;
   };
-  // An application may allow no action before its first sync.
+  // Sync first if the original schedule did, because an application may reject actions until its first sync.
   const { profile, transfer } = devices.application;
   const hadSynced =
     (records[0]?.hadReceived || records[0]?.beganFullySynced) && !transfer && execution.world.rules.repeatsFirstSync;

@@ -11,7 +11,7 @@ import { type ActionRecord, hasChangedLocalView } from "./history.ts";
 /** The shortest TTL that an application is assumed to use. Data that disappears sooner than this after being written is a bug, and not an expiry. */
 const MIN_DATA_TTL_MS = 100;
 
-/** A moment at which the only writer showed `actual` instead of `expected`. */
+/** A reverted write: the only replica that has written showed `actual` instead of its own changes (`expected`). */
 interface Revert {
   device: Device;
   expected: unknown;
@@ -32,7 +32,10 @@ export class SingleWriterCheck {
   private readonly localActions = new Set<string>();
   private last: ActionRecord | undefined;
   private firstWallMs = 0;
-  /** On devices, a revert does not end the schedule until a full sync has failed to repair it. A temporary one would otherwise hide a permanent loss. */
+  /**
+   * A reverted write that a later sync may still restore. With `environment`, reporting waits for a full sync, so that a temporary
+   * revert cannot mask a permanent loss.
+   */
   private openRevert: Revert | undefined;
   private firstTemporaryRevert: Revert | undefined;
   /** The view right after an action that raced with a sync, and the unique values that the action wrote, to check that the sync does not erase them. */
@@ -59,17 +62,20 @@ export class SingleWriterCheck {
     return this.openRevert !== undefined;
   }
 
-  /** Faults may still hit a reverted writer, but these steps would change what it should show. */
+  /**
+   * Whether a full sync must first decide if a reverted write is permanently lost, because the next step would change the expected
+   * data.
+   */
   mustSettleRevertBefore({ event }: RecordedStep): boolean {
     return this.hasOpenRevert && (event === "action" || event === "absence" || event === "restore");
   }
 
-  /** Call it after a full sync. */
+  /** Fails the schedule if a reverted write has not been restored. Call it after a full sync. */
   failIfStillReverted(): void {
     if (this.openRevert) this.fail({ ...this.openRevert, actual: this.openRevert.device.view });
   }
 
-  /** Call it after all other checks, whose failures are more serious. */
+  /** Fails the schedule if a write disappeared and later came back. Call it last, so that more serious failures take precedence. */
   failIfTemporarilyReverted(): void {
     if (!this.firstTemporaryRevert || this.world.failure) return;
     this.fail(this.firstTemporaryRevert, "in between, ");

@@ -1,4 +1,4 @@
-// Decodes a randomly generated test case, which is an array of integers, into steps such as actions, syncs and faults.
+// Decodes a randomly generated schedule, which is an array of integers, into steps such as actions, syncs and faults.
 import { Random } from "../../core/random-stream.ts";
 import {
   EVENT_KINDS,
@@ -45,7 +45,7 @@ export const listEventKinds = (application: Application): ReadonlySet<EventKind>
     ...(application.definition.restoreServer ? (["backup", "restore"] as const) : []),
   ]);
 
-/** Test cases with more steps than this mostly repeat one action, so that the data grows to hundreds of rows. */
+/** Schedules with more steps than this mostly repeat one action, so that the data grows to hundreds of rows. */
 const LONG_TEST_THRESHOLD_STEPS = 200;
 const MESSAGES_PER_SYNC_CHOICES = [0, 0, 0, 1, 2, 3, DELIVER_ALL_MESSAGES, DELIVER_ALL_MESSAGES];
 
@@ -56,27 +56,42 @@ const MESSAGES_PER_SYNC_CHOICES = [0, 0, 0, 1, 2, 3, DELIVER_ALL_MESSAGES, DELIV
  */
 type ConcurrencyPattern = "free" | "sequential" | "pair";
 const CONCURRENCY_PATTERNS: readonly ConcurrencyPattern[] = ["free", "free", "sequential", "pair"];
-/** The kinds of test case to draw from when async calls are raced. Unconstrained (`free`) ones are favoured, as their many actions best hit a one-microtask window. */
+/**
+ * The kinds of schedule to draw from when async calls are raced. Unconstrained (`free`) ones are favoured, as their many actions best
+ * hit a one-microtask window.
+ */
 const ASYNC_CONCURRENCY_PATTERNS: readonly ConcurrencyPattern[] = ["free", "free", "free", "pair"];
-/** A test case draws its number of actions from one of these lists: `sequential` if no actions are concurrent, `pair` if the last two are. */
+/**
+ * A schedule draws its number of actions from one of these lists: `sequential` if no actions are concurrent, `pair` if the last two
+ * are.
+ */
 const ACTION_COUNT_CHOICES = { sequential: [1, 2, 2, 2, 3, 3, 4, 6], pair: [2, 2, 3, 3, 3, 4, 5, 7] };
-/** One test case in N deliberately races two message handlers (see race.ts). N depends on the kind of test case. */
+/** One schedule in N deliberately races two message handlers (see race.ts). N depends on the kind of schedule. */
 const MESSAGE_RACE_ONE_IN = { free: 6, sequential: 3, pair: 2 };
-/** In a test case with a fixed number of actions, at most this many syncs and faults follow the last action. */
+/** In a schedule with a fixed number of actions, at most this many syncs and faults follow the last action. */
 const MAX_STEPS_AFTER_LAST_ACTION = 24;
 
-/** One test case in this many does not fire short timers at the end of each step, so that later steps can run in the middle of an async storage write. */
+/**
+ * One schedule in this many does not fire short timers at the end of each step, so that later steps can run in the middle of an async
+ * storage write.
+ */
 const LEAVE_TIMERS_PENDING_ONE_IN = 3;
-/** In test cases that leave timers pending, each step draws from these lists how many to fire. Syncs fire more, so that one sync can overtake another. */
+/**
+ * In schedules that leave timers pending, each step draws from these lists how many to fire. Syncs fire more, so that one sync can
+ * overtake another.
+ */
 const TIMERS_TO_FIRE_CHOICES = { sync: [0, 0, 0, 1, 1, 1, 2, 4], other: [0, 0, 0, 0, 0, 0, 0, 1] };
 const SHORT_WAIT_CHOICES_MS = [1, 1, 2, 5];
 
-/** The percentage of test cases that begin with planned steps. An application that was not seen to use time gets few, in case it does so only rarely. */
+/**
+ * The percentage of schedules that start with a scripted long offline period or lagging clock. Applications that seemed not to use
+ * time still get a few, in case profiling missed it.
+ */
 const PLANNED_PERCENT = {
   usingTime: { absence: 12, laggingOverwrite: 4 },
   other: { absence: 2, laggingOverwrite: 0 },
 };
-/** How many random steps follow the replica's return. Most test cases have none, so that they stay comparable with a sequential baseline. */
+/** How many random steps follow a long offline period. Usually none, so that the result stays comparable with a sequential run. */
 const STEPS_AFTER_ABSENCE_CHOICES = [0, 0, 0, 8, 24];
 
 /** Generates the steps of one schedule. Each schedule uses a random subset of actions and faults, so that a frequent failure cannot mask the others. */
@@ -91,7 +106,7 @@ export class StepGenerator {
   private readonly leavesTimersPending: boolean;
   private readonly hasOverlaps: boolean;
   private readonly prefersHotItems: boolean;
-  /** The number of steps to run. A third of the test cases stop early, because later actions often overwrite a wrong value. */
+  /** The number of steps to run. A third of the schedules stop early, because later actions often overwrite a wrong value. */
   private events: number;
   private readonly history: ActionHistory;
   private readonly shape: ConcurrencyPattern = "free";
@@ -103,9 +118,9 @@ export class StepGenerator {
   private isEnding = false;
   private last: ActionStep | undefined;
   private readonly race: MessageRaceGenerator | undefined;
-  /** The first steps of the test case, if they are not random (see planned-steps.ts). */
+  /** The first steps of the schedule, if they are not random (see planned-steps.ts). */
   private plannedSteps: readonly RecordedStep[] = [];
-  /** All steps of the test case, if it belongs to the opening. */
+  /** The scripted steps, if this is one of the systematic schedules at the start of a search (see opening.ts). */
   private readonly opening: Iterator<RecordedStep, void> | undefined;
 
   constructor(execution: ScheduleExecution, schedule: Int32Array) {
@@ -136,7 +151,8 @@ export class StepGenerator {
     }
     if (devices.world.rules.hasAbsences && !isLong) this.planFirstSteps();
     if (this.plannedSteps.length > 0) return;
-    // Choose the kind of test case with a separate random generator. Drawing from the main one would change the test cases that users' older seeds produce.
+    // Choose the kind of schedule with a separate random generator. Drawing from the main one would change the schedules that users'
+    // older seeds produce.
     const shapes = this.hasOverlaps ? ASYNC_CONCURRENCY_PATTERNS : CONCURRENCY_PATTERNS;
     const ofShape = new Random().seed(schedule[HEAD.finish]!, schedule[HEAD.random]!);
     if (hasSequentialBaseline && !isLong && !this.hasOneWriter) this.shape = shapes[ofShape.below(shapes.length)]!;
@@ -162,7 +178,7 @@ export class StepGenerator {
     }
   }
 
-  /** Generates the step at index `event` of the test case. Returns undefined if that step is skipped. */
+  /** Generates the step at index `event` of the schedule. Returns undefined if that step is skipped. */
   choose(event: number): RecordedStep | undefined {
     if (this.opening) return this.opening.next().value ?? undefined;
     if (event < this.plannedSteps.length) return this.plannedSteps[event];
@@ -203,7 +219,8 @@ export class StepGenerator {
       const peer = world.hasServer ? 0 : (index + 1 + (b % (replicas.length - 1))) % replicas.length;
       return { event: "sync", id, region, to: REGION_IDS[peer]!, deliveries: this.draw(MESSAGES_PER_SYNC_CHOICES) };
     }
-    // A wait or a clock jump could extend an absence beyond `maxOfflineMs`.
+    // Skip waits and clock jumps after scripted steps, because they could keep a replica offline beyond the application's
+    // `maxOfflineMs`.
     if (kind === "clock" && this.plannedSteps.length > 0) return undefined;
     if (kind === "clock" && (!this.hasClockFaults || random.below(3) === 0))
       return makeWaitStep(id, this.draw(WAIT_DURATIONS_MS));
@@ -215,7 +232,7 @@ export class StepGenerator {
     return { event: kind === "again" ? "repeat" : "drop", id, ...name };
   }
 
-  /** Whether this kind of step may come next in a constrained test case, whose result must stay comparable with a sequential run. */
+  /** Whether this kind of step may come next in a constrained schedule, whose result must stay comparable with a sequential run. */
   private allows(kind: EventKind, event: number): boolean {
     const { records, isSequential } = this.history;
     if (!this.isEnding && (records.length >= this.maxActions || !isSequential)) {
@@ -253,7 +270,8 @@ export class StepGenerator {
     }
     this.stepsClockBack = this.hasClockFaults;
     this.nextWriter = undefined;
-    // End the test case if the replica may still lack an earlier change after syncing, because its next action would be concurrent with that change.
+    // End the schedule if the replica may still lack an earlier change after syncing, because its next action would be concurrent with
+    // that change.
     this.isEnding = hasUnseenActions;
     if (hasUnseenActions) this.events = id;
     return hasUnseenActions ? undefined : this.chooseAction(id, REGION_IDS[writer]!, false);
@@ -281,7 +299,8 @@ export class StepGenerator {
     const both = [records.at(-1)?.step.region ?? writer, writer];
     if (this.shape === "free") race.beginSometimes(both, ["repeat", "receive"]);
     else if (this.shape === "sequential") race.beginSometimes([writer], ["repeat"]);
-    // After two concurrent actions, let their messages race. Do not duplicate any, because lost updates are checked only in test cases without faults.
+    // After two concurrent actions, let their messages race. Do not duplicate any, because lost updates are checked only in schedules
+    // without faults.
     else if (records.length + 1 === this.maxActions) race.begin(both, ["receive"]);
   }
 

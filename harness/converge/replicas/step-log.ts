@@ -27,7 +27,7 @@ interface Endpoint {
 
 type Explanation = Pick<ConvergeFailure, "harm" | "undelivered" | "lockedOut">;
 
-/** The oracles that compare a view with another one. The others, such as a crash, harm no particular value. */
+/** The checks that compare two views. Only their failures have a differing value that can be traced through the messages. */
 const COMPARING_ORACLES = [
   "DIVERGED",
   "LATE-JOINER",
@@ -46,7 +46,7 @@ export class StepLog {
   isFinal = false;
   isExchanging = false;
   valueAtStart: string | undefined;
-  /** What the messages show about the failure. `conclude` sets it. */
+  /** The failure's diagnosis from the logged messages, such as where a value was lost. Set by `conclude`. */
   explanation: Explanation = {};
   private readonly lines: StepLogLine[] = [];
   /** The views that each replica has shown, in order. */
@@ -144,7 +144,7 @@ export class StepLog {
     return { steps, failedAt: isIdle ? steps.length : Math.max(0, steps.length - 1) };
   }
 
-  /** Traces the value that the failure harmed, and marks the steps that show its fate. */
+  /** Traces the lost or resurrected value through the logged messages, and marks the steps that the report must show as evidence. */
   private explain(failure: Failure, hasServer: boolean): Explanation {
     const { oracle, region, comparedWith, expectedViews, expected } = failure;
     if (!COMPARING_ORACLES.includes(oracle)) return {};
@@ -159,7 +159,7 @@ export class StepLog {
     const trace = traceHarmedValue(lines, differences, hasServer);
     if (!trace) return {};
     for (const [line, note] of trace.evidence) {
-      // A response means little without its request.
+      // Mark a request and its response together, so that the report shows both.
       const marked = lines.filter((other) => other === line || (other.request && other.request === line?.request));
       for (const { step } of marked) Object.assign(step, { isEvidence: true, isOnTrace: true });
       if (line && note) line.step.note = note;
@@ -178,7 +178,7 @@ export class StepLog {
     return region && reason && replies.every(({ step }) => step.refused) ? { region, reason } : undefined;
   }
 
-  /** A diagram would draw a message whose arrival is omitted as still in flight. */
+  /** Removes the sends of messages whose delivery the report omits. The sequence diagram would otherwise draw them as never delivered. */
   private hideOmittedMessages(steps: readonly ConvergeStep[]): void {
     const omitted = new Set(this.lines.map(({ step }) => step.received?.number));
     for (const { received } of steps) omitted.delete(received?.number);

@@ -6,7 +6,7 @@ import { listShorterAbsences } from "./absence-length.ts";
 const region = z.enum(REGION_IDS as [string, ...string[]]);
 const wholeNumber = z.int().nonnegative();
 
-/** A step's id. Unlike its index, the id stays the same when a failing test case is minimized by removing steps. */
+/** A step's id. Unlike its index, the id stays the same when a failing schedule is minimized by removing steps. */
 const id = z.int().positive();
 
 /** One random argument that an action received. A replay looks the item up by `name`, and falls back to `index`. */
@@ -77,7 +77,8 @@ export const appStepSchemas = [
     maxTimers,
     endsAtMessage: z.boolean().optional(),
   }),
-  // One replica is offline for a long time, while the others sync. With `hasPunctualDay`, their timers fire on time during its last day.
+  // Takes one replica offline for `ms`, while the others keep syncing. With `hasPunctualDay`, no timers are skipped on the last day,
+  // so that daily jobs run.
   z.strictObject({ event: z.literal("absence"), id, region, ms: wholeNumber, hasPunctualDay: z.boolean().optional() }),
 ] as const;
 

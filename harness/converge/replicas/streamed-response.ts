@@ -21,7 +21,7 @@ export class StreamedResponse implements Connection {
     this.atClient = new BodyStream(() => send(client, ABNORMAL_CLOSE));
   }
 
-  /** Call it after the response's headers have been sent. */
+  /** Starts forwarding the server's body chunks to the client. Call it after the response's headers have been sent. */
   start(): void {
     this.atServer.pipeTo({
       write: (data) => this.send(0, { type: "message", data }),

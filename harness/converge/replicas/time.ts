@@ -1,4 +1,5 @@
-// The simulated clock and event loop of one test case. Each replica is a virtual process, and Holdfast's own code runs between their events.
+// The simulated clock and event loop of one schedule. Each replica is a virtual process, and Holdfast's own code runs between their
+// events.
 import { Random } from "../../core/random-stream.ts";
 import { type Simulation, setSimulation } from "../../simulation/time/current-simulation.ts";
 import { timersById } from "../../simulation/time/timers.ts";
@@ -50,7 +51,10 @@ export class ReplicaVirtualTime extends VirtualTime {
     return event;
   }
 
-  /** Like `setImmediate`, for Holdfast's own code on a device. Unless it fires, the application does not count as one that uses timers. */
+  /**
+   * Like `setImmediate`, for Holdfast's own code on a device. It sets `hadTimers` only when it fires, so a cancelled callback does not
+   * mark the application as using timers.
+   */
   afterMicrotasks(run: () => void): VirtualEvent {
     const event = super.at(this.nowNs, () => {
       this.hadTimers = true;
@@ -120,7 +124,7 @@ export class ReplicaProcess extends VirtualProcess implements Simulation {
   declare readonly time: ReplicaVirtualTime;
   /** True if the replica's code has run since its view was last read. */
   hasRun = false;
-  /** Undefined if the replicas share their modules and globals. */
+  /** The replica's private modules, globals and storage. Undefined if the replicas share them. */
   sandbox: Sandbox | undefined;
   private readonly clock: { ms: number };
   private readonly seed: number;

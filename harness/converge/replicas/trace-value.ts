@@ -1,5 +1,5 @@
-// Follows the value that a failure harmed through the counterexample: when it was written or removed, whether it was sent, which
-// reply lacked it, and what replaced it. It states only what the messages and views show, and nothing about encoded messages.
+// Traces a lost or resurrected value through a counterexample: when it was written or removed, whether it was sent, which reply lacked
+// it, and what replaced it. It reports only what messages and views show, so it draws no conclusion from encoded messages.
 import type { HarmedValue } from "../../results/converge-schema.ts";
 import type { RequestLine } from "./fold-requests.ts";
 import { findStampOf, mayHideValues } from "./message-brief.ts";
@@ -12,7 +12,10 @@ export interface TracedLine extends RequestLine {
   lost?: readonly string[];
 }
 
-/** A value that one view has and another lacks. A missing region stands for the expected view. */
+/**
+ * A value that appears in one replica's view (`shownBy`) but not in another's (`lackedBy`). An undefined index means the expected
+ * view.
+ */
 export interface ValueDifference {
   value: string;
   shownBy: number | undefined;
@@ -21,13 +24,16 @@ export interface ValueDifference {
 
 export interface ValueTrace {
   harm: HarmedValue;
-  /** The lines that tell the story, some with a note. */
+  /** The timeline lines that show what happened to the value, each with an optional annotation. */
   evidence: [line: TracedLine | undefined, note?: string][];
 }
 
 const SERVER = 0;
 
-/** If several values differ, the earliest fate in this list explains the others. A server may drop a losing write on purpose. */
+/**
+ * What can happen to a written value, in order of priority for the report. "not forwarded" is last, because a server may deliberately
+ * drop a conflict's loser.
+ */
 const FATES: readonly HarmedValue["fate"][] = [
   "unsent",
   "upload lost",
@@ -48,7 +54,7 @@ export function traceHarmedValue(
   if (lines.some(({ step, values }) => step.received && !values)) return undefined;
   const traces = differences.flatMap((difference) => {
     const removal = lines.findLast((line) => isAction(line) && line.lost?.includes(difference.value));
-    // An edit replaces the value with another one, which has a trace of its own.
+    // Skip a value that an action overwrote instead of deleting, because the new value is traced separately.
     if (removal) return removal.gained?.length ? [] : (traceRemoval(lines, difference, removal) ?? []);
     return traceTie(lines, difference, differences) ?? traceWrite(lines, difference, hasServer) ?? [];
   });
@@ -70,13 +76,16 @@ const carries =
     values?.includes(value) === true;
 const after = (lines: readonly TracedLine[], line: TracedLine): TracedLine[] => lines.slice(lines.indexOf(line) + 1);
 
-/** The action that wrote a value. A text that was sent before that action is something else, such as a protocol version. */
+/**
+ * Finds the action that wrote a test value such as "v1". Returns undefined if an earlier message has the same text, which may then be
+ * a protocol version.
+ */
 function findWrite(lines: readonly TracedLine[], value: string): TracedLine | undefined {
   const first = lines.find((line) => carries(value)(line) || (isAction(line) && line.step.text.includes(`"${value}"`)));
   return first && isAction(first) ? first : undefined;
 }
 
-/** The reply for which an action's replica was waiting while the action ran. */
+/** Finds the response to a request that the replica had already sent, and was still waiting for, when it ran `action`. */
 function findAwaitedReply(lines: readonly TracedLine[], action: TracedLine): TracedLine | undefined {
   const sent = lines.slice(0, lines.indexOf(action)).flatMap(({ step }) => step.sent ?? []);
   const requests = lines.flatMap(({ step, request }) =>
@@ -85,7 +94,7 @@ function findAwaitedReply(lines: readonly TracedLine[], action: TracedLine): Tra
   return after(lines, action).find((line) => reaches(action.step.region)(line) && requests.includes(line.request!));
 }
 
-/** The messages that the server sent to a reader after an upload, up to the first that answers no upload of the reader's own. */
+/** Lists the server's messages to `reader` after `upload`, up to the first that is not just a response to the reader's own upload. */
 function listRepliesAfter(lines: readonly TracedLine[], upload: TracedLine, reader: number): TracedLine[] {
   const later = after(lines, upload);
   const findRequest = ({ request }: TracedLine) =>
@@ -103,7 +112,7 @@ function listRepliesAfter(lines: readonly TracedLine[], upload: TracedLine, read
   );
 }
 
-/** Another replica's PUT to the same URL, which succeeded and lacks the value. */
+/** Finds a later, successful PUT from another replica that overwrote the uploaded resource without including `value`. */
 const findOverwrite = (lines: readonly TracedLine[], upload: TracedLine, value: string): TracedLine | undefined =>
   after(lines, upload).find((line) => {
     const { http, wasRejected } = line.request ?? {};
@@ -151,7 +160,10 @@ function traceWrite(
   return trace("not forwarded", [upload], [lost], [replies[0]], [replies.at(-1), `lacks ${name}`]);
 }
 
-/** Two replicas each keep one of two writes that have the same timestamp, and at least one of them has received the other write. */
+/**
+ * Detects divergence from a timestamp tie: two replicas keep different writes with equal timestamps, although at least one has
+ * received both.
+ */
 function traceTie(
   lines: readonly TracedLine[],
   { value, lackedBy: reader }: ValueDifference,

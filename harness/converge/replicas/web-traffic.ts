@@ -168,7 +168,10 @@ export class WebTraffic {
     throw new NetworkError("the device is offline");
   }
 
-  /** False for client code that the server evaluates only because the definition's file imports it. Its calls stay pending, so it never acts as a replica. */
+  /**
+   * Whether a device's network call should be sent. False for client code that runs on the server as an import side effect: its calls
+   * stay pending, so that it never acts as a replica.
+   */
   private reachesServer(device: Device, what: string): boolean {
     if (!this.cluster.world.hasServer)
       refuseRun(
@@ -181,7 +184,10 @@ export class WebTraffic {
     return device.index > 0;
   }
 
-  /** Stack traces are slow, so only a run that is described for the report takes them. */
+  /**
+   * Returns the application's calling file and line. Stack traces are slow, so they are taken only when a failure is rerun for the
+   * report.
+   */
   private locateCaller(): string | undefined {
     return this.cluster.stepLog && locateError(new Error());
   }

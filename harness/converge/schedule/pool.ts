@@ -1,30 +1,39 @@
+// A key pool is the subset of a CRDT's keys and set elements that one schedule operates on, together with the operations to draw from.
+// Pools are small, so that concurrent operations often conflict. They are numbered, and do not depend on the run's seed.
+
 import type { CrdtAdapter, OwnOperation } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type Field, type OperationKind, type SetField } from "../../contracts/crdt-fields.ts";
 import { Random } from "../../core/random-stream.ts";
 import { writeKey } from "../values.ts";
 
-/** How many pools an adapter has. Pool 0 is the simplest: the first key and the first element of everything. */
+/**
+ * The number of key subsets (pools) from which schedules draw their operations. Pool 0 has only the first key and element of each
+ * field.
+ */
 export const POOLS = 64;
-/** The pools from this number on have operations on one field only, and most of them add something. */
+/** Key pools from this index on restrict their operations to a single field, so that it grows large. */
 const FIRST_NARROW = 48;
 
-/** The smallest part that is checked by itself: a register, a counter, a list, or one element of a set. */
+/** The smallest unit of CRDT data that is checked independently: a register, a counter, a list, or one element of a set. */
 export interface Cell {
   readonly index: number;
   readonly group: Group;
-  /** The element of a set, else "". */
+  /** The set element that this cell tracks. Empty for other field types. */
   readonly element: string;
 }
 
-/** The cells that are read together: one field, or one key of a keyed field. */
+/**
+ * A field, or one key of a keyed field, whose value is read as a unit. A set has one cell per element, and other types have a single
+ * cell.
+ */
 export interface Group {
   readonly field: Field;
   readonly keyed: boolean;
   readonly key: string;
-  /** True for keys such as `a`. False for keys that every object has, such as `constructor`. */
+  /** False if the key is also a property of `Object.prototype`, such as `constructor`, so that reading it needs an own-property check. */
   readonly plainKey: boolean;
   readonly cells: Cell[];
-  /** The name in messages: `fields.price`. */
+  /** The name shown in failure messages, such as `fields.price`. */
   readonly label: string;
 }
 
@@ -36,7 +45,7 @@ export interface OperationTemplate {
 
 export interface FieldGroups {
   readonly name: string;
-  /** Of type `map`: keys that were not written must not show. */
+  /** True for a field of type `map`, in which keys that were never written must be absent. */
   readonly isMap: boolean;
   readonly groups: readonly Group[];
 }
@@ -45,19 +54,19 @@ export interface FieldGroups {
 export interface Pool {
   readonly groups: readonly Group[];
   readonly cells: readonly Cell[];
-  /** The groups by field, in the order of the adapter's fields. */
+  /** The entries of `groups`, split by field, in the order in which the adapter declares its fields. */
   readonly fields: readonly FieldGroups[];
-  /** By cell: the index of its field. An extra last entry is for the adapter's own operations. */
+  /** Maps each cell's index to its field's index. An extra last entry is for the adapter's custom operations. */
   readonly cellFields: Int32Array;
   /** The operations to choose from. A more frequent operation is in the list several times. */
   readonly templates: readonly OperationTemplate[];
-  /** Whether `undo` is among them. */
+  /** Whether `templates` includes the undo operation. */
   readonly hasUndo: boolean;
 }
 
 type Fields = Pick<CrdtAdapter, "fields" | "operations">;
 
-/** Makes pool `number` of an adapter; the same every time, whatever the seed of the campaign. */
+/** Builds the key subset and operation mix with this number. It does not depend on the run's seed. */
 export function makePool(adapter: Fields, number: number): Pool {
   const random = new Random().seed(0x9e37, number);
   const pool = buildPool(adapter, (field) =>
@@ -72,16 +81,19 @@ export function makePool(adapter: Fields, number: number): Pool {
   };
 }
 
-/** A wide schedule of the usual length has at most this many keys of a field. */
+/** The most keys per field in a schedule of normal length. Only extra-long schedules use more. */
 export const FEW_KEYS = 8;
 
 const countNames = (field: Field): number =>
   Math.max(field.keys?.length ?? 1, field.type === "set" ? elementsOf(field).length : 1);
 
-/** The most keys or elements that a field declares. */
+/** Returns the largest number of keys or set elements that any field declares. */
 export const countDeclaredKeys = ({ fields }: Fields): number => Math.max(0, ...fields.map(countNames));
 
-/** A pool in which one field has up to `width` keys or elements. They are drawn anew for each schedule, so all declared ones get their turn. */
+/**
+ * Builds a key pool in which one random field has up to `width` keys or elements. They are redrawn for each schedule, so that all
+ * declared keys are eventually tested.
+ */
 export function makeWidePool(adapter: Fields, width: number, random: Random): Pool {
   const fills = width > FEW_KEYS;
   const candidates = adapter.fields.filter((field) => !fills || countNames(field) > FEW_KEYS);
@@ -104,22 +116,22 @@ export function makeWidePool(adapter: Fields, width: number, random: Random): Po
   return { ...pool, hasUndo: false, templates: random.below(2) === 0 ? all : ofWide };
 }
 
-/** A quarter of the pools keep to the first two keys and elements of each field, the ordinary ones. */
+/** Whether this key pool uses only each field's first two keys and elements, which avoids edge-case names. One pool in four does. */
 const isOrdinary = (number: number): boolean => number % 4 === 1;
 
 const UNDO: OperationTemplate = { kind: "undo", cell: undefined, own: undefined };
 
-/** Every fourth operation is an undo. */
+/** Reweights the operations so that about a quarter of them are undos. */
 function withMuchUndo(templates: readonly OperationTemplate[]): readonly OperationTemplate[] {
   const others = templates.filter(({ kind }) => kind !== "undo");
   return [...others, ...Array<OperationTemplate>(Math.ceil(others.length / 3)).fill(UNDO)];
 }
 
 const TAKES_AWAY: ReadonlySet<OperationKind> = new Set(["delete", "remove", "reset", "erase", "decrement"]);
-/** In every second narrow pool, operations that add something are this many times more frequent. */
+/** The weight of operations that add data relative to those that remove it, in key pools meant to grow one field. */
 const ADDING_FACTOR = 6;
 
-/** Operations on one field only, for mistakes that need many items. In every second pool, few of them remove something. */
+/** Restricts a pool's operations to one field, to find bugs that need many items. Odd-numbered pools also make removals rare. */
 function narrow({ fields, templates }: Pool, number: number): readonly OperationTemplate[] {
   const field = fields[(number >>> 1) % Math.max(1, fields.length)];
   const own = templates.filter(({ cell }) => cell !== undefined && field?.groups.includes(cell.group));
@@ -131,13 +143,13 @@ function narrow({ fields, templates }: Pool, number: number): readonly Operation
       );
 }
 
-/** A cell by the names of its field and key, and its element. */
+/** Identifies a register, counter, list or set element by name, as stored in counterexample files. */
 type CellName = readonly [field: string, key: string, element: string];
 
 export const cellNames = ({ cells }: Pool): CellName[] =>
   cells.map(({ group, element }) => [group.field.name, group.key, element]);
 
-/** The pool of these cells. A field that has none of them gets its first key and element. */
+/** Rebuilds a key pool from the names in a counterexample. A field that is not mentioned gets its first key and element. */
 export function poolOfCells(adapter: Fields, names: readonly CellName[]): Pool {
   return buildPool(adapter, (field) => {
     const own = names.filter(([name]) => name === field.name);
@@ -202,8 +214,7 @@ function chooseKeys(field: Field, number: number, random: Random): readonly stri
 function chooseElements(field: Field, number: number, random: Random): readonly string[] {
   if (field.type !== "set") return [""];
   const elements = elementsOf(field);
-  // A grow-only set gets all elements. Its only possible mistake is a lost add, and a second add of the same element
-  // would hide it.
+  // Use all elements for a grow-only set. Its only possible bug is a lost add, which adding the same element again would hide.
   if (field.removable === false) return elements;
   return number === 0 ? elements.slice(0, 1) : choose(elements, 1 + random.below(2), number, random);
 }

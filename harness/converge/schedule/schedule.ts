@@ -1,29 +1,33 @@
+// Defines the compact integer encoding of a schedule (one test case of operations, messages and faults), and generates schedules from
+// a seed and an index. Most events are random. Some schedules also get a scripted pattern that chance rarely produces, such as a very
+// late duplicate. Stored seeds depend on the exact order of random draws, so any change needs a rule in ../generator.ts.
+
 import { Random } from "../../core/random-stream.ts";
 import { type GeneratorRules, rulesOf } from "../generator.ts";
 import { FEW_KEYS } from "./pool.ts";
 
 /**
- * A schedule is one Int32Array: a header, then events of four small integers, [kind, a, b, c]. The integers are reduced
- * modulo whatever there is to choose from when the event runs, so that every sub-list of a schedule is a schedule.
+ * A schedule is an Int32Array: HEADER integers, then STRIDE integers per event, [kind, a, b, c]. Each argument is taken modulo the
+ * number of choices available when the event runs, so removing events always leaves a valid schedule.
  */
 export const HEADER = 5;
 export const STRIDE = 4;
 
-/** Positions in the header. */
+/** The index of each header field in a schedule's integer array. */
 export const HEAD = {
-  /** Which keys and elements the schedule uses: number of the pool (see pool.ts). A wide schedule has minus its width here. */
+  /** The number of the key subset that the schedule uses (see pool.ts). A negative value -n means a random subset with up to n keys. */
   pool: 0,
-  /** Encodings and orders of the final exchange. */
+  /** Random bits that select the message encoding and delivery order of the final exchange. */
   finish: 1,
   /** If this number is divisible by `DEEP_EVERY`, the schedule runs the slow checks. See also `readOpeningNumber`. */
   deep: 2,
-  /** Seed of `context.random`. */
+  /** The seed of the random numbers that replicas get from `context.random`. */
   random: 3,
-  /** How many regions it is for. */
+  /** The number of regions (replicas) in the schedule. */
   regions: 4,
 } as const;
 
-/** Kinds of events, in the order of their numbers. */
+/** All event kinds. A schedule stores each event's kind as an index into this list. */
 export const EVENT_KINDS = [
   "operation",
   "clock",
@@ -50,7 +54,10 @@ export const KIND = Object.fromEntries(EVENT_KINDS.map((kind, number) => [kind, 
 
 export const eventCount = (schedule: Int32Array): number => (schedule.length - HEADER) / STRIDE;
 
-/** The position of an application's schedule in the opening, or undefined for a random one. Applications have no slow checks, so that field holds it. */
+/**
+ * Returns which of an application's systematic schedules this is, or undefined for a random one. The number is stored bitwise negated
+ * in the `deep` header field, which applications do not otherwise use.
+ */
 export const readOpeningNumber = (schedule: Int32Array): number | undefined =>
   schedule[HEAD.deep]! < 0 ? ~schedule[HEAD.deep]! : undefined;
 
@@ -73,20 +80,23 @@ const EVENT_WEIGHTS: Readonly<Record<EventKind, number>> = {
   copy: 8,
 };
 
-/** Steps of a wall clock, in ms: mostly small, around the default drift guard of a minute, and far beyond it. */
+/** The wall clock jumps to draw from. Most are small, some are near the default drift limit of one minute, and some are far beyond it. */
 export const CLOCK_STEPS_MS: readonly number[] = [
   1, -1, 0, 1, 2, 5, 10, -2, -10, 1, 1_000, -1_000, 1, 30_000, -30_000, 2, 59_999, 60_000, 60_001, -60_001, 1, 120_000,
   -120_000, 3_600_000, -3_600_000, 86_400_000, -86_400_000, 3,
 ];
 
 const DAY_MS = 86_400_000;
-/** Where the wall clocks of a counterexample start if its file does not say. */
+/** The initial wall clock time for old counterexample files, which have no `startMs`. */
 export const START_IN_1970_MS = 100_000_000;
-/** The step of a device whose year is far off. */
+/** A clock jump of about 56 years, to simulate a device whose year is wrong. */
 export const DECADES_MS = 20_500 * DAY_MS;
-/** Where every wall clock starts: 17 February 2026. A time then needs 41 bits and 13 digits, as real ones do. */
+/** The initial time of every simulated wall clock: 17 February 2026. Timestamps then have a realistic size of 41 bits, or 13 digits. */
 export const START_MS = START_IN_1970_MS + DECADES_MS;
-/** Steps of a device with a wrong date. Only for types without a hybrid logical clock, which has a limit of its own. */
+/**
+ * Clock jumps that simulate a wrong date. They are not used for CRDTs with a hybrid logical clock, which declare their own drift
+ * limit.
+ */
 export const WRONG_DATE_STEPS_MS: readonly number[] = [
   ...[40, -40, 400, -400].map((days) => days * DAY_MS),
   DECADES_MS,
@@ -94,46 +104,49 @@ export const WRONG_DATE_STEPS_MS: readonly number[] = [
 
 export interface GeneratorOptions {
   seed: number;
-  /** See `GENERATOR`. Default: the current one. */
+  /** The version of the schedule generator, for reproducing older seeds. Default: `GENERATOR`. */
   version?: number | undefined;
   minEvents: number;
   maxEvents: number;
-  /** How many pools of keys and elements the adapter's fields have. */
+  /** The number of key subsets that a schedule can choose from (see pool.ts). */
   pools: number;
-  /** The most keys or elements that a field declares. */
+  /** The largest number of keys or set elements that any of the CRDT's fields declares. */
   declaredKeys?: number;
-  /** Kinds that this adapter can do. */
+  /** The event kinds that the CRDT supports. Only these are generated. */
   kinds: ReadonlySet<EventKind>;
-  /** Numbers of regions, of which each schedule draws one. */
+  /** The region counts from which each schedule draws its own. */
   regions: readonly number[];
-  /** The first region is a server. */
+  /** True if region 0 is a server, and the other regions are its clients. */
   hasServer?: boolean;
-  /** How many schedules an application's opening has (see replicas/opening.ts). */
+  /** The number of systematic schedules with which an application's search starts (see replicas/opening.ts). */
   openingSchedules?: number;
-  /** The server writes late. */
+  /** True if the server persists writes asynchronously, so that a restart can lose them. */
   writesLate?: boolean;
   /**
-   * Some schedules are very long, and most of their operations are on one field, because some mistakes need hundreds of items. Among the early
-   * schedules, one in `everyAtFirst` is long, so that short campaigns have some. Later it is one in `every`. Half of the long schedules have
-   * `lateDuplicateEvents` events, and their first message arrives again near the end.
+   * Settings for extra-long schedules, which mostly write to one field to find bugs that need hundreds of items. One schedule in
+   * `everyAtFirst` is long early on, so that short searches include some, and one in `every` later. Half of them have
+   * `lateDuplicateEvents` events, and redeliver their first message near the end.
    */
   long?: { everyAtFirst: number; every: number; events: number; lateDuplicateEvents: number } | undefined;
 }
 
-/** Every other schedule draws its events from one of these tables, in which some kinds are rare, frequent or left out. */
+/**
+ * The number of alternative event distributions, in which some event kinds are rarer, more frequent or disabled. Half of all schedules
+ * use one (swarm testing).
+ */
 const TABLES = 32;
 const FACTORS: readonly number[] = [0, 0, 0.3, 1, 1, 3];
 const EARLY_SCHEDULES = 2_000;
-/** During the opening, one schedule in this many is random, so that even a very short search has some. */
+/** One schedule in this many stays random during a search's initial systematic phase, so that even a very short search has random ones. */
 const RANDOM_IN_OPENING_EVERY = 4;
-/** One of this many schedules is wide. */
+/** One schedule in this many draws from all declared keys and arguments, instead of a small subset. */
 const WIDE_EVERY = 12;
-/** With this many events for each key, a schedule often writes all keys of a field. */
+/** The events per declared key in a schedule that fills a field. This many often suffice to write every key. */
 const EVENTS_PER_KEY = 8;
-/** The kinds of events that every schedule needs. */
+/** The event kinds that are never disabled, because nothing replicates without them. */
 const NEEDED: ReadonlySet<EventKind> = new Set(["operation", "send", "deliver"]);
 
-/** Makes schedules by index. The same options and index always give the same integers. */
+/** Generates schedules deterministically: the same options and index always produce the same schedule. */
 export class Generator {
   private readonly random = new Random();
   private readonly usual: Uint8Array;
@@ -164,11 +177,15 @@ export class Generator {
       schedule[HEAD.deep] = ~openingNumber;
       schedule[HEAD.regions] = this.options.regions[0]!;
     }
-    // This draws last, so that the other schedules are those of generator 3.
+    // `widenSome` must draw its random numbers last, so that the schedules it leaves alone stay identical to those of generator
+    // version 3.
     return this.rules.hasWideSchedules ? this.widenSome(schedule, index) : schedule;
   }
 
-  /** A wide schedule draws from all keys, arguments and positions. A few of them fill one field with hundreds of rows. */
+  /**
+   * Occasionally makes a schedule "wide", so that it draws from all keys, arguments and list positions. A few wide schedules fill one
+   * field with hundreds of rows.
+   */
   private widenSome(schedule: Int32Array, index: number): Int32Array {
     const { random, buffer } = this;
     const { long, declaredKeys = 0, maxEvents } = this.options;
@@ -228,12 +245,12 @@ export class Generator {
       this.rollBackBeforeDelivery(random.below(buffer[HEAD.regions]!), end);
     }
     if (this.options.writesLate && choice % RESTART_AFTER_ANSWER_EVERY === 1) this.restartAfterAnswer(end);
-    // This draws last, so that all else is as in generator 2.
+    // Draw these random numbers last, so that the rest of the schedule stays identical to that of generator version 2.
     if (this.rules.repeatsOperations && random.below(REPEATS_EVERY) === 0) this.repeatOperations(end);
     return end === buffer.length ? buffer : buffer.subarray(0, end);
   }
 
-  /** Some operations are the same as the one before, at another region. Many mistakes need two equal concurrent operations. */
+  /** Makes some operations repeat the previous one on another region, because many bugs need two identical concurrent operations. */
   private repeatOperations(end: number): void {
     const { buffer, random } = this;
     let canRepeat = false;
@@ -245,7 +262,7 @@ export class Generator {
     }
   }
 
-  /** At the end, the server restarts right after it has answered a write. Earlier in a schedule, a later write hides the loss. */
+  /** Ends the schedule with a server restart right after it acknowledges a write. Placed earlier, a later write could mask the loss. */
   private restartAfterAnswer(end: number): void {
     const client = this.random.below(this.buffer[HEAD.regions]! - 1);
     this.endWith(end, [
@@ -258,7 +275,7 @@ export class Generator {
     ]);
   }
 
-  /** Overwrites the last events, if there are enough. Arguments that are left out stay random. */
+  /** Replaces the schedule's last events with `events`, if it is long enough. Omitted arguments keep their random values. */
   private endWith(end: number, events: readonly (readonly number[])[]): void {
     const start = end - events.length * STRIDE;
     if (start < HEADER) return;
@@ -269,8 +286,8 @@ export class Generator {
   }
 
   /**
-   * One region only reads. At the end it comes back from an early backup. A region that writes can seldom do that, because the others know its
-   * later operations. A server comes back in the middle, so that its clients go on with it.
+   * Makes one region read-only, and restores it from an early backup. A writing region can rarely be restored, because peers already
+   * have its newer operations. A peer is restored at the end, and a server midway, so that its clients keep using it.
    */
   private letOneOnlyRead(choice: number, end: number): void {
     const { buffer } = this;
@@ -292,8 +309,8 @@ export class Generator {
   }
 
   /**
-   * The first message arrives again when hundreds of operations have followed it. Some types remember only the last few hundred removals, or ids of
-   * messages. The region that gets it does all operations itself, unless it is a server.
+   * Redelivers the first message after hundreds of operations, to catch CRDTs that keep only recent tombstones or message ids. Unless
+   * the receiver is a server, it performs those operations itself.
    */
   private repeatFirstMessage(end: number): void {
     const { buffer } = this;
@@ -301,7 +318,7 @@ export class Generator {
     const sender = hasServer ? 1 : 0;
     for (let at = HEADER; at < end && !hasServer; at += STRIDE) if (buffer[at] === KIND.operation) buffer[at + 1] = 1;
     buffer.set([KIND.operation, 0, 0, 0, KIND.send, sender, 0, 0, KIND.deliver, 0, 0, 0], HEADER);
-    // The message arrives several times, because other operations can hide what it brings back.
+    // Redeliver the message several times, because later operations can hide data that one redelivery resurrects.
     const lastQuarter = end - STRIDE * Math.floor((end - HEADER) / STRIDE / 4);
     for (let at = lastQuarter; at < end; at += LATE_DUPLICATE_EVERY * STRIDE) buffer.set([KIND.again, 0], at);
   }
@@ -314,7 +331,7 @@ export class Generator {
     const { buffer } = this;
     const regions = buffer[HEAD.regions]!;
     const writer = (reader + 1) % regions;
-    // The peers of a region are counted from the one after it.
+    // A send event numbers its receivers from the region after the sender, so 0 is the next region and `regions - 2` the previous one.
     const toReader = [KIND.send, writer, regions - 2];
     const toWriter = [KIND.send, reader, 0];
     const events = [
@@ -336,22 +353,22 @@ export class Generator {
   }
 }
 
-/** As the argument of `deliver`: the message that was sent last. */
+/** A special argument of a `deliver` event that selects the most recently sent message. */
 export const NEWEST_MESSAGE = -1;
-/** As the template of `operation`: what the last operation did. */
+/** A special argument of an `operation` event that repeats the previous operation on another region. */
 export const SAME_OPERATION = -1;
-/** In one of this many schedules, operations are repeated. */
+/** One schedule in this many repeats some operations on a second region. */
 const REPEATS_EVERY = 3;
 const RESTART_AFTER_ANSWER_EVERY = 4;
-/** In one of this many schedules, one region only reads. */
+/** One schedule in this many has a read-only region, which can therefore be restored from a backup. */
 const READER_EVERY = 4;
-/** In one of this many schedules, a message reaches a region that has forgotten what the message builds on. */
+/** One schedule in this many delivers a delta to a region that has lost the delta's base in a restore from backup. */
 const ROLLBACK_EVERY = 8;
 
-/** The old message arrives again after this many events. */
+/** The number of events between redeliveries of a long schedule's first message. */
 const LATE_DUPLICATE_EVERY = 16;
 
-/** A table with changed weights. It does not depend on the seed of the campaign. */
+/** Builds an event distribution with randomly scaled weights. It depends only on `number`, and not on the run's seed. */
 function unusualTable(kinds: ReadonlySet<EventKind>, number: number): Uint8Array {
   const random = new Random().seed(0x5a4d, number);
   return weightTable(kinds, (kind) => {
@@ -360,7 +377,10 @@ function unusualTable(kinds: ReadonlySet<EventKind>, number: number): Uint8Array
   });
 }
 
-/** 256 entries, so that eight random bits choose a kind. */
+/**
+ * Builds a 256-entry lookup table in which each event kind appears in proportion to its weight, so that one random byte selects a
+ * kind.
+ */
 function weightTable(kinds: ReadonlySet<EventKind>, factorOf: (kind: EventKind) => number): Uint8Array {
   const possible = EVENT_KINDS.filter((kind) => kinds.has(kind));
   const weights = new Map(possible.map((kind) => [kind, EVENT_WEIGHTS[kind] * factorOf(kind)]));

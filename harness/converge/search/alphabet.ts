@@ -1,51 +1,53 @@
+// Defines the alphabet of the exhaustive search: the finite set of events with which a schedule can be extended.
+
 import { POOLS, type Pool } from "../schedule/pool.ts";
 import { CLOCK_STEPS_MS, type EventKind, KIND } from "../schedule/schedule.ts";
 import { THROUGH_CODEC } from "../world/events.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
 
-/** The messages and links after the last event of a schedule, before the final exchange. They decide which events can follow. */
+/** The network's state after a schedule's last event. The exhaustive search uses it to list the events that can come next. */
 export interface Snapshot {
   readonly inFlight: readonly number[];
   readonly past: readonly number[];
   readonly from: readonly number[];
   readonly to: readonly number[];
   readonly arrivals: readonly number[];
-  /** The number of messages. */
+  /** The total number of messages sent so far. */
   readonly count: number;
-  /** Links that are cut, each by its ends, in the order in which `heal` counts them. */
+  /** The partitioned links as pairs of region indexes, in the order in which a `heal` event indexes them. */
   readonly cuts: readonly (readonly [number, number])[];
 }
 
 /** A possible next event of a schedule, with the regions and the message that it touches. */
 export interface Candidate {
   readonly event: readonly [number, number, number, number];
-  /** A number for what happens: the kind of event and its variant, without regions and messages. */
+  /** Encodes the event's kind and variant, but not its regions or message, so that events can be compared after renaming regions. */
   readonly action: number;
-  /** The region where it happens. */
+  /** The index of the region in which the event happens. */
   readonly region: number;
-  /** Another region that it names, -1 if none. */
+  /** The index of a second region that the event involves, such as a message's receiver, or -1. */
   readonly mentions: number;
-  /** The message that it works on, -1 if none. */
+  /** The number of the message that the event delivers, forwards or drops, or -1. */
   readonly message: number;
-  /** It changes something that other regions see at once. So its order with other events matters. */
+  /** True if the event affects other regions immediately, as a partition does, so that it cannot be reordered with their events. */
   readonly isGlobal: boolean;
 }
 
 /**
- * - `standard`: one key of each field, one element, increments by 1, steps of a clock below and beyond the drift guard both
- *   ways, the first encoding as it is and through the codec, restarts, collections; deliveries, repetitions, forwarding.
- * - `full`: a second key and a second element, decrements, deletions, every encoding, losses of messages and of everything,
- *   links that break and heal besides.
+ * Which events the exhaustive search combines.
+ * - `standard`: one key and element per field, increments by 1, clock jumps in both directions within and beyond the drift limit, the
+ * first encoding with and without the codec, restarts, garbage collection, deliveries, duplicates and forwarding.
+ * - `full`: also a second key and element, decrements, deletions, every encoding, message loss, total data loss and partitions.
  */
 export type AlphabetSize = "standard" | "full";
 
 const CLOCK_STEPS: readonly number[] = [1_000, -1_000, 120_000, -120_000].map((step) => CLOCK_STEPS_MS.indexOf(step));
 
-/** The number of the pool for an alphabet. `standard` uses the simplest pool. `full` uses the first pool with the most cells. */
+/** Selects the key subset for an exhaustive search: the smallest for `standard`, and the first of the largest for `full`. */
 export function poolOf(poolNumber: (number: number) => Pool, size: AlphabetSize): number {
   if (size === "standard") return 0;
   let best = 0;
-  // Only pools with ordinary keys and elements: see `isOrdinary` in pool.ts.
+  // Consider only every fourth pool, because those avoid edge-case keys and elements (see `isOrdinary` in pool.ts).
   for (let number = 1; number < POOLS / 2; number += 4) {
     if (poolNumber(number).cells.length > poolNumber(best).cells.length) best = number;
   }
@@ -56,11 +58,11 @@ export interface Alphabet {
   size: AlphabetSize;
   regions: number;
   can: ReadonlySet<EventKind>;
-  /** True: operations use state that other regions see without a message. */
+  /** True if the CRDT's operations access state shared between regions, so that their order across regions matters. */
   coordinates: boolean;
 }
 
-/** The events that need no message and no broken link. They are possible at every node of the search tree. */
+/** Lists the events that are possible in every state, because they depend on no existing message or partition. */
 export function ownEvents(
   adapter: PreparedAdapter,
   pool: Pool,
@@ -96,13 +98,13 @@ export function ownEvents(
   return candidates;
 }
 
-/** The argument b of a send that chooses this peer and the codec. */
+/** Encodes a send event's second argument, so that it selects both this peer and a round trip through the codec. */
 function throughCodec(peer: number, peers: number): number {
   const first = THROUGH_CODEC << 5;
   return first + ((peer - (first % peers) + peers) % peers);
 }
 
-/** Every kind of operation of the pool once, with the simplest argument; increments also by -1; transfers to every peer. */
+/** Yields each distinct operation once, with its simplest argument. Increments may also use -1, and transfers target every peer. */
 function* operations(pool: Pool, region: number, regions: number, full: boolean) {
   const seen = new Set<string>();
   for (const [template, { kind, cell, own }] of pool.templates.entries()) {

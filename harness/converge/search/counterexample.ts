@@ -1,3 +1,6 @@
+// Turns a failing schedule into a counterexample: reruns it to record its steps, shrinks the recording, checks that it fails
+// reproducibly, and describes each remaining step for the report. Also replays stored counterexamples.
+
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { LAW_ORACLES } from "../oracles/end-oracles.ts";
@@ -28,17 +31,17 @@ import { describeEvent, describeStep, shownBy, withAcknowledgements } from "./st
 
 /** A failing schedule for the report: shrunk, with a text for each step. */
 export type Counterexample = Omit<ConvergeFailure, "seed" | "index" | "replay" | "file"> & {
-  /** The schedule itself, for the replay file. Absent if its steps cannot be stored. */
+  /** The steps in replayable form, for the counterexample file. Absent if a step has a value that cannot be serialized. */
   recording?: Recording | undefined;
 };
 
-/** A shrunk counterexample runs this many more times: a type with its own random numbers may fail in one run, and pass in the next. */
+/** How often a shrunk counterexample is rerun to confirm it, because a CRDT with unseeded randomness may fail only sometimes. */
 const REPEATS = 5;
 
 /**
- * Shrinks a schedule that fails by this oracle, and describes the remaining steps.
- * @param deep whether the deep oracles run. It must be the same as when the failure was found, because they can fail before other oracles
- * @returns a result with another `oracle` if the schedule or the shrunk schedule does not always fail by this one
+ * Shrinks a schedule that fails the check `oracle`, and describes the remaining steps.
+ * @param deep whether the slow checks run. It must match the original run, because they can fail before other checks
+ * @returns a result with a different `oracle` if the failure is not reproducible
  */
 export function* shrinkAndDescribe(
   runner: Runner,
@@ -52,7 +55,8 @@ export function* shrinkAndDescribe(
   const { application } = runner.world.adapter;
   if (found.oracle !== oracle || recording === undefined) return found;
   const events = eventCount(schedule);
-  // If the failure shows at an event, it must still do so. A shorter schedule could fail in the final exchange, but would explain less.
+  // A failure that was detected at a specific step must remain so while shrinking. A shorter schedule might fail in the final exchange
+  // instead, but would explain less.
   const atEvent = application ? runner.world.event < events : found.eventsBefore < events || found.failedAt < events;
   const isLaw = LAW_ORACLES.some(({ name }) => name === oracle);
   const hooks = { skipsFinish: atEvent, skipsExchange: isLaw };
@@ -64,7 +68,7 @@ export function* shrinkAndDescribe(
   };
   function* stillFails(candidate: Recording): Task<boolean> {
     const failure = yield* wait(sizedRunner(candidate).replay(candidate, hooks));
-    // With another field or another exception, it may be another mistake.
+    // Also require the same field or exception (`about`), so that shrinking does not drift to a different bug.
     return failure?.oracle === oracle && failure.about === about;
   }
   const { recording: shrunk, wasCutShort } = yield* wait(
@@ -72,7 +76,8 @@ export function* shrinkAndDescribe(
       fields: runner.world.adapter.fields,
       hasServer: runner.world.hasServer,
       actions: application?.actions,
-      // Devices are slow, and their final exchange varies only in which one syncs first.
+      // For simulated devices, try only one final exchange order per region. They are slow, and the orders differ only in which device
+      // syncs first.
       finishOrders: application?.definition.environment && recording.regions,
       stillFails: (candidate) => runTask(stillFails(candidate)),
       isOver,
@@ -167,7 +172,7 @@ function recordingOf({ world, allOracles }: Runner, { ending }: Described): Omit
   };
 }
 
-/** The name of the adapter's function that threw, such as `apply() `. The message continues with `threw ...`. */
+/** Reruns a failing schedule to find which adapter method threw. Returns a prefix for the error message, such as `apply() `, or "". */
 function* throwerOf(runner: Runner, run: Run): Task<string> {
   const { adapter, thrower } = trackThrowingMethod(runner.world.adapter);
   yield* wait(run(runner.withAdapter(adapter), {}));
@@ -176,10 +181,10 @@ function* throwerOf(runner: Runner, run: Run): Task<string> {
 }
 
 /**
- * Describes a schedule up to an event that never returned, since it hung or ended its thread. It cannot be shrunk,
- * since every try would hang as well. If the schedule does not reach this event any more, it is described with another oracle than "CRASH".
- * @param event index of that event; the number of events, for the final exchange
- * @param reason what happened instead, such as `did not return within 5000 ms`
+ * Describes a schedule up to the event that hung or crashed its thread. It is not shrunk, because each attempt could hang too. If the
+ * rerun does not reach that event, the result's `oracle` is not "CRASH".
+ * @param event that event's index, or the number of events for the final exchange
+ * @param reason what happened, such as `did not return within 5000 ms`
  */
 export function* unfinished(
   runner: Runner,
@@ -226,7 +231,7 @@ export function* unfinished(
   const { steps, failure, values, ...traced } = yield* trace(runner, run, described);
   let { recorded } = traced;
   const at = HEADER + event * STRIDE;
-  // This finds out what the event would do, without doing it.
+  // Decode the hanging event with `choose`, but do not perform it, so that it can be described safely.
   const isReached =
     failure === undefined &&
     (event >= events || EVENTS[schedule[at]!]!.choose(world, schedule[at + 1]!, schedule[at + 2]!, schedule[at + 3]!));
@@ -245,7 +250,7 @@ export function* unfinished(
     if (eventKind === "forward") world.action.region = world.mail.to[world.action.original]!;
     if (eventKind === "send" || eventKind === "forward") world.action.message = world.mail.count;
     world.action.refusal = undefined;
-    // Other kinds of events can be described only after they have run.
+    // Only deliveries and operations can be described without running them, so other events get a generic text.
     text =
       isReceived || eventKind === "operation"
         ? describeEvent(world, isReceived ? "deliver" : eventKind, true)
@@ -277,7 +282,7 @@ export const replayRecording = (
   options: ReplayOptions = {},
 ): Awaitable<Counterexample> => runTask(replay(adapter, recording, options));
 
-/** The steps of an application are judged by the rules of the generator that made them. */
+/** Options for a replay. `generator` is the version that recorded the steps, because an application's checks differ between versions. */
 type ReplayOptions = Pick<WorldOptions, "heartbeat" | "generator">;
 
 function* replay(adapter: PreparedAdapter, recording: Recording, options: ReplayOptions): Task<Counterexample> {
@@ -287,7 +292,7 @@ function* replay(adapter: PreparedAdapter, recording: Recording, options: Replay
   return { ...replayed, steps: withAcknowledgements(replayed.steps, adapter.server === true) };
 }
 
-/** The oracle by which a recorded schedule fails now, or "". */
+/** Replays a recorded schedule, and returns the name of the check that fails, or "" if it passes. */
 export const failingOracle = async (
   adapter: PreparedAdapter,
   recording: Recording,
@@ -311,7 +316,7 @@ function runnerOf(
   });
 }
 
-/** The type may now declare that it does not survive what a step does. @throws StaleStep */
+/** @throws StaleStep if a recorded step injects a fault that the CRDT has since declared unsupported, such as message loss */
 function refuseUndeclared({ survivesOldBackups, network }: PreparedAdapter, { steps }: Recording): void {
   for (const [at, { event }] of steps.entries()) {
     if (event === "restore" && survivesOldBackups === false)
@@ -321,12 +326,12 @@ function refuseUndeclared({ survivesOldBackups, network }: PreparedAdapter, { st
   }
 }
 
-/** A correct type has to refuse some operations of these kinds. */
+/** Operation kinds that a correct CRDT sometimes has to reject, such as a decrement below a counter's bound. */
 const MAY_BE_REFUSED: ReadonlySet<string> = new Set(["decrement", "transfer", "claim", "move", "undo", "own"]);
 
 /**
- * A type that now refuses all operations of a kind passes, but does not do what the counterexample needs. Single operations may be refused
- * because they would change nothing.
+ * Prevents a replay from passing only because the CRDT now rejects every operation of some kind. Rejecting individual operations is
+ * fine, since they may be no-ops.
  * @throws StaleStep
  */
 function throwIfOperationsAreRefused({ steps }: Recording, replayed: Counterexample): void {
@@ -350,7 +355,7 @@ interface Trace {
   failure: Failure | undefined;
   /** The index of the step that failed. For a failure at the end: the number of steps. */
   failedAt: number;
-  /** What every region shows at the moment of the failure, or at the end. */
+  /** Each replica's formatted value at the failure, or at the end of the schedule. */
   values: string[];
   valueAtStart: string | undefined;
 }
@@ -377,7 +382,7 @@ function* trace(runner: Runner, run: Run, { events, kindOf }: Described): Task<T
       finish: final,
     }),
   );
-  // A step that threw was not written down by the watcher.
+  // Record the failing step here if it threw, because the `after` hook never ran for it.
   if (failure !== undefined && failure.event < events && steps.length === failure.event) note(failure.event, true);
   const ending = final.stepsFor(failure);
   const failedAt = failure !== undefined && failure.event < events ? failure.event : steps.length + ending.failedAt;
@@ -400,7 +405,7 @@ function* traceApplication(runner: Runner, run: Run): Task<Trace> {
   };
 }
 
-/** Appends the step in `world.action`. Undefined: this step or an earlier step cannot be stored. */
+/** Appends the current event to the recording. Returns undefined if it or an earlier step has a value that cannot be serialized. */
 function withStep(recorded: RecordedStep[] | undefined, world: World, kind: EventKind): RecordedStep[] | undefined {
   try {
     recorded?.push(recordStep(world, kind));
@@ -411,9 +416,9 @@ function withStep(recorded: RecordedStep[] | undefined, world: World, kind: Even
   }
 }
 
-/** Functions that return a replica. */
+/** The adapter methods that return a replica, which must be wrapped too to see its exceptions. */
 const GIVES_REPLICA: ReadonlySet<string> = new Set(["create", "load", "fork"]);
-/** Properties of an adapter that contain functions. */
+/** The adapter's nested objects, whose methods must be wrapped too to see their exceptions. */
 const PARTS: ReadonlySet<string> = new Set(["codec", "hlc"]);
 
 /** Wraps an adapter. `thrower` then gives the name of the function that threw first, such as `apply` or `codec.decode`. */

@@ -1,3 +1,8 @@
+// Runs every schedule up to a given length (`--exhaustive`), as a depth-first search in which each node appends one event. Two
+// reductions skip equivalent schedules: partial-order reduction runs only one order of independent events, and symmetry reduction runs
+// only one of the schedules that differ by a renaming of regions. The tree is split into partitions, which threads search
+// independently.
+
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
@@ -29,12 +34,12 @@ export interface ExhaustiveOptions {
   /** True: if schedules differ only in the names of regions, only one of them runs. */
   symmetry: boolean;
   alphabet: AlphabetSize;
-  /** Every oracle runs after every step. */
+  /** Whether even the slow checks run after every step (`--oracles all`). */
   allOracles: boolean;
   traits?: Traits | undefined;
 }
 
-/** One part of a search that is split into `parts` parts. */
+/** The options for searching one partition of the search space: number `part` of `parts`. */
 export interface ExhaustivePart extends ExhaustiveOptions {
   part: number;
   parts: number;
@@ -43,18 +48,18 @@ export interface ExhaustivePart extends ExhaustiveOptions {
 export interface ExhaustiveReport {
   /** The number of possible first events. Later, each message adds more events: delivery, repetition, forwarding. */
   rootEvents: number;
-  /** Schedules that ran: those in normal form. */
+  /** The number of schedules that ran, excluding those skipped as equivalent to another. */
   schedules: number;
   /** How many branches were skipped because an equivalent branch runs, with another order of events or other names of regions. */
   prunedOrders: number;
   prunedNames: number;
   coverage: CoverageNumbers;
   failed: Readonly<Record<string, number>>;
-  /** The first few of each cause. */
+  /** The first few failures of each distinct cause. */
   failures: readonly FoundFailure[];
 }
 
-/** The branches at this depth are distributed among the parts. */
+/** The depth at which the search tree's subtrees are divided among the partitions. Every partition runs the shallower nodes. */
 const SHARED_DEPTH = 2;
 
 /** A node of the search tree: a schedule that ran, and its branches that have not run yet. */
@@ -67,10 +72,10 @@ interface Node {
 export class Search {
   private readonly part: ExhaustivePart;
   private readonly runner: Runner;
-  /** Empty until `prepare` has run. */
+  /** The events that are possible in every state, such as local operations. Filled in by `prepare`. */
   private own: readonly Candidate[] = [];
   private readonly alphabet: Alphabet;
-  /** Shared with the parent of this thread. It also holds the running schedule. */
+  /** Shared memory from which the parent thread reads the progress and the current schedule, to report a hang. */
   private readonly heartbeat: Int32Array;
   private readonly buffer: Int32Array;
   private readonly views: readonly Int32Array[];
@@ -111,10 +116,13 @@ export class Search {
     };
   }
   private events = 0;
-  /** The path from the root to the present node. Undefined before the search begins. */
+  /** The depth-first search's stack, from the root to the current node. Undefined before the search begins. */
   private way: Node[] | undefined;
 
-  /** Finds the events that need no message, and whether one of them makes a replica read the state of another. */
+  /**
+   * Lists the events that are always possible. Runs each once first, to detect whether operations access state shared between
+   * replicas.
+   */
   private *prepare(): Task<void> {
     if (this.own.length > 0) return;
     const { runner, buffer, alphabet } = this;
@@ -158,19 +166,22 @@ export class Search {
     return true;
   }
 
-  /** Runs the schedule of these events, and puts its node on the path if the schedule can be extended. */
+  /** Runs the schedule `past`, and pushes its node on the search stack if the schedule can be extended. */
   private *enter(way: Node[], past: readonly Past[], named: number): Task<void> {
     const { snapshot, isWhole } = yield* this.run(past);
     if (snapshot === undefined || !isWhole || past.length === this.part.depth) return;
     way.push({ past, messagesBefore: snapshot.count, branches: this.next(snapshot, past, named) });
   }
 
-  /** Whether the next branch at `SHARED_DEPTH` belongs to this part. The parts get these branches in turn. */
+  /** Whether the next subtree belongs to this thread's partition. Subtrees are assigned round-robin. */
   private isMine(): boolean {
     return this.ordinal++ % this.part.parts === this.part.part;
   }
 
-  /** The events that may come next. Each comes with the number of regions that have appeared by then. */
+  /**
+   * Yields the events that can extend the schedule, skipping equivalent ones. Each comes with the number of distinct regions used so
+   * far.
+   */
   private *next(
     snapshot: Snapshot,
     past: readonly Past[],
@@ -202,7 +213,7 @@ export class Search {
     const failure = yield* wait(runner.run(this.views[past.length]!, this.part.allOracles, this.hooks));
     const { snapshot } = this;
     if (coverage.skipped > skipped) return { snapshot, isWhole: false };
-    // All parts run the shortest schedules, but only the first part counts them.
+    // Every partition runs the schedules near the tree's root, so count them only in partition 0.
     if (past.length >= SHARED_DEPTH || this.part.part === 0) this.count(failure, past.length);
     return { snapshot, isWhole: failure === undefined };
   }
@@ -218,7 +229,7 @@ export class Search {
     this.failures.push({ oracle, about, index, eventsBefore: events, schedule: Array.from(this.views[events]!) });
   }
 
-  /** Number of the schedule that runs, among those of all parts. */
+  /** An index for the current schedule that is unique across all partitions of the search. */
   private get index(): number {
     return this.schedules * this.part.parts + this.part.part;
   }
@@ -262,7 +273,7 @@ export class Search {
 }
 
 export interface Estimate {
-  /** About how many schedules a search would run. */
+  /** The estimated number of schedules in the exhaustive search. */
   schedules: number;
   schedulesPerSecond: number;
 }
@@ -320,17 +331,17 @@ function cutsOf(world: World): (readonly [number, number])[] {
   return cuts;
 }
 
-/** An event of the schedule so far. */
+/** An event on the current path through the search tree. */
 interface Past {
   readonly candidate: Candidate;
-  /** How many messages there were before it. */
+  /** The number of messages sent before this event. */
   readonly messagesBefore: number;
 }
 
 /**
- * Whether the schedule is still in normal form when `next` is added. Events of different regions are independent, unless one made the
- * message that the other uses. Many schedules differ only in the order of independent events. The normal form is the one that always takes
- * the earliest region. Source: Anisimov and Knuth, "Inhomogeneous sorting", 1979.
+ * Partial-order reduction: whether the schedule stays in normal form when `next` is appended. Events in different regions are
+ * independent, unless one sends the message that the other uses. Of all orders of independent events, the normal form is the one that
+ * runs the lowest region first. Source: Anisimov and Knuth, "Inhomogeneous sorting", 1979.
  */
 export function isNormal(past: readonly Past[], next: Candidate): boolean {
   if (next.isGlobal) return true;
@@ -346,8 +357,8 @@ export function isNormal(past: readonly Past[], next: Candidate): boolean {
 }
 
 /**
- * Regions must first appear in the order of their numbers. `named` regions have appeared so far. Returns their count after this event. Returns
- * -1 if the event breaks the order: the schedule is then a renaming of another schedule.
+ * Symmetry reduction: regions must first appear in index order. Given that `named` regions have appeared, returns their count after
+ * this event, or -1 if the schedule is just a renaming of another.
  */
 export function nameRegions(named: number, { region, mentions }: Candidate): number {
   if (region > named) return -1;
@@ -356,16 +367,16 @@ export function nameRegions(named: number, { region, mentions }: Candidate): num
   return mentions > after ? -1 : Math.max(after, mentions + 1);
 }
 
-/** With more named regions than this, `isLeast` tries no renamings. Some equivalent schedules then run more than once. */
+/** Symmetry reduction tries all permutations of at most this many regions. With more, some equivalent schedules run repeatedly. */
 const MAX_NAMED = 4;
-/** The limit comes from the 32-bit masks of events. */
+/** The longest schedule that symmetry reduction handles, because it stores sets of events in 32-bit masks. */
 const MAX_EVENTS = 31;
 
 /**
- * Whether a schedule in normal form is the least of its equivalence class. Schedules are equivalent if they differ only in the names of
- * regions and the order of independent events. Each prefix of a least schedule is least too. So the search need not extend other schedules.
- * @param past the whole schedule
- * @param named how many regions have a name in it
+ * Whether a schedule is the lexicographically least of those that differ only in region names and in the order of independent events.
+ * Every prefix of a least schedule is least too, so the search can prune all others.
+ * @param past the whole schedule, in normal form
+ * @param named the number of distinct regions in it
  */
 export function isLeast(past: readonly Past[], named: number): boolean {
   if (named < 2 || named > MAX_NAMED || past.length > MAX_EVENTS) return true;
@@ -379,7 +390,7 @@ interface Letter {
   readonly candidate: Candidate;
   /** The index of the event that sent this event's message. -1: it uses no message. */
   readonly maker: number;
-  /** Number among the events of its region. */
+  /** The event's position among the events of its own region. */
   readonly number: number;
 }
 
@@ -387,7 +398,7 @@ function lettersOf(past: readonly Past[]): Letter[] {
   const numbers: number[] = [];
   return past.map(({ candidate }) => {
     const number = numbers[candidate.region] ?? 0;
-    // The event of a link belongs to two regions, so it is not counted for one of them.
+    // Cutting or healing a link involves two regions, so it advances neither region's event count.
     if (!isLink(candidate)) numbers[candidate.region] = number + 1;
     return { candidate, number, maker: candidate.message < 0 ? -1 : makerOf(past, candidate.message) };
   });
@@ -399,7 +410,10 @@ function makerOf(past: readonly Past[], message: number): number {
   return maker;
 }
 
-/** Whether the normal form of the renamed schedule comes before the schedule itself. */
+/**
+ * Whether renaming the regions by the permutation `names`, and reordering independent events, gives a lexicographically smaller
+ * schedule.
+ */
 function isBelow(letters: readonly Letter[], names: readonly number[]): boolean {
   let done = 0;
   for (let place = 0; place < letters.length; place++) {
@@ -411,7 +425,10 @@ function isBelow(letters: readonly Letter[], names: readonly number[]): boolean 
   return false;
 }
 
-/** The index of the ready event whose region has the lowest new name. An event is ready when its causes are done. */
+/**
+ * Picks the next event of a topological sort: among the events whose dependencies are in the bit mask `done`, the one with the lowest
+ * renamed region.
+ */
 function earliest(letters: readonly Letter[], names: readonly number[], done: number): number {
   let found = -1;
   for (let at = 0; at < letters.length; at++) {
@@ -431,7 +448,10 @@ function isReady(letters: readonly Letter[], at: number, done: number): boolean 
   return true;
 }
 
-/** Compares the letter at `renamed`, with the new names, and the letter at `plain`, with the old names. */
+/**
+ * Compares two events for sorting: the one at index `renamed` with its regions permuted by `names`, and the one at index `plain`
+ * unchanged.
+ */
 function compare(letters: readonly Letter[], names: readonly number[], renamed: number, plain: number): number {
   const [a, b] = [letters[renamed]!, letters[plain]!];
   const [first, second] = regionsOf(a.candidate, names);
@@ -444,7 +464,10 @@ function compare(letters: readonly Letter[], names: readonly number[], renamed: 
   return names[maker.candidate.region]! - ownMaker.candidate.region || maker.number - ownMaker.number;
 }
 
-/** The region of the event, and the other region that it names. For a link: its two ends, sorted. */
+/**
+ * Returns the two regions that an event involves, optionally permuted by `names`. A link's ends are sorted, because links are
+ * undirected.
+ */
 function regionsOf(candidate: Candidate, names?: readonly number[]): readonly [number, number] {
   const { region, mentions } = candidate;
   const first = names?.[region] ?? region;

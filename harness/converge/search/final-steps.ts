@@ -9,23 +9,26 @@ import { showMessage, shownBy, stateOf } from "./step-texts.ts";
 
 interface Noted {
   step: ConvergeStep;
-  /** The step changed what its region shows. */
+  /** True if the step changed its replica's value. */
   hadEffect?: boolean;
   hasFailed?: boolean;
 }
 
-/** Writes down the final exchange of a counterexample, merge by merge. */
+/** Records each send and merge of the final exchange as a readable step of the counterexample. */
 export class FinalSteps implements FinalExchangeHooks {
   private readonly world: World;
   private readonly noted: Noted[] = [];
-  /** The messages before this number are written down, or were sent by the schedule. */
+  /** The number of the first message whose sending has not been recorded as a step yet. */
   private described = 0;
 
   constructor(world: World) {
     this.world = world;
   }
 
-  /** @param hadFaults links were cut, or clocks stepped */
+  /**
+   * Starts recording the final exchange.
+   * @param hadFaults true if the schedule had partitions or clock jumps, whose repair is then shown as a step
+   */
   begin(hadFaults: boolean): void {
     this.described = this.world.mail.count;
     if (!hadFaults) return;
@@ -76,7 +79,10 @@ export class FinalSteps implements FinalExchangeHooks {
     }
   }
 
-  /** The steps that bear on the failure, in their order. `failedAt` is their number if no single step failed. */
+  /**
+   * Returns the recorded steps that are relevant to the failure. `failedAt` is the failing step's index, or the number of steps if no
+   * single step failed.
+   */
   stepsFor(failure: Failure | undefined): { steps: ConvergeStep[]; failedAt: number } {
     const merges = this.mergesFor(failure);
     const sendOf = ({ step }: Noted) => merges.find((each) => each.step.received?.number === step.sent?.[0]?.number);
@@ -85,7 +91,7 @@ export class FinalSteps implements FinalExchangeHooks {
       if (kind === "settle") return merges.length > 0;
       if (kind === "collect") return noted.step.region === failure?.region;
       if (sent === undefined) return merges.includes(noted);
-      // A message with the whole state goes to all peers.
+      // A full-state message goes to all peers, so show it as addressed to the peer whose merge the report keeps.
       sent[0]!.to = sendOf(noted)?.step.region ?? sent[0]!.to;
       return sendOf(noted) !== undefined;
     });
@@ -95,7 +101,10 @@ export class FinalSteps implements FinalExchangeHooks {
     return { steps: kept.map(({ step }) => step), failedAt: failedAt < 0 ? kept.length : failedAt };
   }
 
-  /** The merges that changed something, and the first from each peer at a replica that the failure is about. */
+  /**
+   * Selects the merges to report: those that changed a value or failed, and the first from each peer into a replica involved in the
+   * failure.
+   */
   private mergesFor(failure: Failure | undefined): Noted[] {
     const links = new Set<string>();
     return this.noted.filter(({ step: { region, received, refused }, hadEffect, hasFailed }) => {

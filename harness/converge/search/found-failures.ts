@@ -7,19 +7,19 @@ export const FAILURES_PER_CAUSE = 5;
 export interface FoundFailure {
   oracle: string;
   about?: string | undefined;
-  /** See `ConvergeFailure.lacks`. */
+  /** The application's actions and faults that did not occur in this schedule, and so cannot have caused the failure. */
   lacks?: readonly string[] | undefined;
-  /** Number of the schedule. */
+  /** The failing schedule's index within the search. */
   index: number;
-  /** Events up to the failure. */
+  /** The number of events up to the failure, before shrinking. */
   eventsBefore: number;
-  /** The schedule of an exhaustive search. Absent: the seed can make the schedule again. */
+  /** The encoded schedule. Stored only by the exhaustive search, because a random schedule can be regenerated from its seed and index. */
   schedule?: readonly number[];
-  /** True: the last event hung or ended its thread, and `about` says how. Such a schedule cannot be shrunk. */
+  /** True if the last event hung or crashed its thread, with the reason in `about`. Such a schedule cannot be shrunk. */
   isBroken?: boolean;
 }
 
-/** The failure of a schedule that hung or ended its thread. */
+/** Converts a hung or crashed worker thread into a CRASH failure of the schedule that it was running. */
 export const crashOf = ({ index, event, message }: BrokenThread): FoundFailure => ({
   oracle: "CRASH",
   about: message,
@@ -28,10 +28,10 @@ export const crashOf = ({ index, event, message }: BrokenThread): FoundFailure =
   isBroken: true,
 });
 
-/** After this many hangs or crashes, the campaign of a type stops. */
+/** A CRDT's search stops after this many hangs or thread crashes. */
 export const MAX_BROKEN = 10;
 
-/** How many schedules failed by each oracle, and the shortest few of each cause. */
+/** The number of failed schedules per check (`counts`), and the shortest few failures of each cause (`best`). */
 export interface FailureCounts {
   counts: Readonly<Record<string, number>>;
   best: readonly FoundFailure[];
@@ -43,7 +43,7 @@ export function countFailures(failures: readonly FoundFailure[]): FailureCounts 
   return addFailures([{ counts, best: failures }]);
 }
 
-/** The sum does not depend on the order of the parts. */
+/** Merges the failure counts of several batches of schedules. The result does not depend on their order. */
 export function addFailures(parts: readonly FailureCounts[]): FailureCounts {
   return {
     counts: Object.fromEntries(Object.entries(addCountsByName(parts.map(({ counts }) => counts))).sort()),
@@ -55,9 +55,9 @@ export function addFailures(parts: readonly FailureCounts[]): FailureCounts {
 const byLength = (a: FoundFailure, b: FoundFailure): number => a.eventsBefore - b.eventsBefore || a.index - b.index;
 
 /**
- * The shortest failures of each cause. `rank` is the position within the cause, from 0. If a campaign runs in parts, this function chooses
- * again among the shortest failures of all parts. For each action and fault of an application, it also keeps the shortest failure
- * without it, which may have another cause.
+ * Keeps the shortest failures of each cause, where `rank` 0 is the shortest. It can be applied again to merged partial results. For
+ * each of an application's actions and faults, it also keeps the shortest failure that occurred without it, which may be a different
+ * bug.
  */
 export function bestOfEachCause<Failure extends FoundFailure>(
   failures: readonly Failure[],

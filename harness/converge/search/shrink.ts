@@ -1,3 +1,6 @@
+// Minimizes a failing schedule. Each pass proposes simpler variants, such as fewer steps, smaller arguments or fewer regions, and
+// keeps those that still fail in the same way. The passes repeat until none makes progress, or the budget is used up.
+
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
 import { listSequentialVariants, simplifyAppStep } from "../replicas/steps.ts";
@@ -8,23 +11,23 @@ import type { RecordedStep, Recording } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 
 /**
- * The limit for the steps of all attempts together: 15 s for a library that takes 30 µs for a step. It counts steps and not time, so that the
- * same seed gives the same counterexample. Most counterexamples are minimal after 5,000 steps.
+ * The shrinker's budget, in steps executed across all attempts: 15 s at 30 µs per step. Counting steps instead of time keeps the
+ * result deterministic. Most counterexamples are minimal after 5,000 steps.
  */
 const MAX_STEPS = 500_000;
-/** Making the replicas and the final exchange count as this many steps. */
+/** The fixed cost of one shrinking attempt, in steps, for creating the replicas and running the final exchange. */
 const STEPS_AROUND = 100;
 
-/** Pairs of steps are tried only in recordings of at most this many steps. */
+/** Shrinking passes that try every pair of steps are quadratic, so they run only on schedules up to this length. */
 const MAX_STEPS_FOR_PAIRS = 16;
 
 interface ShrinkOptions {
   fields: readonly Field[];
-  /** The first region is a server, and stays the first. */
+  /** True if region 0 is a server, which the shrinker must not renumber. */
   hasServer?: boolean;
-  /** The names of the actions, if it is an application. */
+  /** The action names of a `defineReplicas` application. Undefined for a CRDT adapter. */
   actions?: readonly string[] | undefined;
-  /** How many orders of the final exchange are worth trying, if that is fewer than for a CRDT. */
+  /** Lowers the number of final exchange orders that the shrinker tries, for slow applications. */
   finishOrders?: number | undefined;
   /** Whether a recording still fails in the same way. Must always give the same answer. */
   stillFails(recording: Recording): Awaitable<boolean>;
@@ -61,9 +64,9 @@ function* runPasses(recording: Recording, options: ShrinkOptions): Task<Shrunk> 
   return { recording: current, wasCutShort: attempts.wasCutShort };
 }
 
-/** Runs candidates within the limits, and caches the answers. */
+/** Tests whether shrinking candidates still fail, within the step and time budget, and caches the results. */
 class Attempts {
-  /** How many steps may still run. */
+  /** The remaining shrinking budget, in executed steps. */
   left = MAX_STEPS;
   private runs = 0;
   wasCutShort = false;
@@ -104,7 +107,7 @@ class Attempts {
   }
 }
 
-/** Leaves out steps whose message is never sent. */
+/** Returns the recording with new steps, dropping any step that refers to a message that is no longer sent. */
 function withSteps(recording: Recording, steps: readonly RecordedStep[]): Recording {
   const sent = new Set<number>();
   const kept = steps.filter((step) => {
@@ -145,7 +148,7 @@ function* removePairs(recording: Recording, attempts: Attempts): Task<Recording>
   return yield* attempts.first(recording, pairs());
 }
 
-/** A failure may need both calls of a step, but not their overlap. */
+/** Tries to replace two concurrent calls with sequential ones, because the failure may not depend on their race. */
 function* removeOverlaps(recording: Recording, attempts: Attempts): Task<Recording> {
   const { steps } = recording;
   const regions = REGION_IDS.slice(0, recording.regions);
@@ -159,7 +162,7 @@ function* removeOverlaps(recording: Recording, attempts: Attempts): Task<Recordi
   return yield* attempts.first(recording, candidates());
 }
 
-/** Replaces a later message by an earlier one. Then the later one need not be sent. */
+/** Tries to deliver an earlier message in place of a later one, so that the later send can be removed. */
 function* useEarlierMessages(recording: Recording, attempts: Attempts): Task<Recording> {
   const { steps } = recording;
   if (steps.length > MAX_STEPS_FOR_PAIRS) return recording;
@@ -185,7 +188,7 @@ function* useEarlierMessages(recording: Recording, attempts: Attempts): Task<Rec
 
 /** Tries to renumber all values in the order of their writes, to set all amounts to 1, and to move all operations to one region. */
 function* simplifyAllAtOnce(recording: Recording, attempts: Attempts): Task<Recording> {
-  // By field and old value: later steps name an item or a node by its value.
+  // Maps each field and old value to its new value, because later steps refer to list items and tree nodes by value.
   const renamed = new Map<string, string>();
   let written = 0;
   const simple = recording.steps.map((step) => {
@@ -211,7 +214,7 @@ function* simplifyAllAtOnce(recording: Recording, attempts: Attempts): Task<Reco
   return yield* gatherOperations(simplest, attempts);
 }
 
-/** Tries to call the fresh values of an application v1, v2, and so on. */
+/** Tries to renumber the unique strings that an application's actions wrote to v1, v2 and so on, for readability. */
 function* renumberFresh(recording: Recording, attempts: Attempts): Task<Recording> {
   const fresh = recording.steps.flatMap((step) =>
     step.event === "action" ? step.picks.flatMap((choice) => choice.fresh ?? []) : [],
@@ -335,10 +338,13 @@ function* simplifyNames(recording: Recording, attempts: Attempts): Task<Recordin
   return current;
 }
 
-/** Only the first names of a field are simpler than the others. */
+/** The shrinker renames a key or set element only to one of this many names at the start of its field's declaration. */
 const SIMPLE_NAMES = 16;
 
-/** @param place where the name stands in a `CellName` */
+/**
+ * Tries to rename each of a field's keys or set elements to an earlier, unused name in `domain`.
+ * @param place 1 for keys, 2 for elements: the index in a [field, key, element] tuple
+ */
 function* renameAll(
   recording: Recording,
   attempts: Attempts,
@@ -371,10 +377,10 @@ function* renameAll(
   return current;
 }
 
-/** These steps name the first region, whichever it is. */
+/** Whether a step applies to all replicas (a wait or a full sync). Its `region` is only a placeholder, which renaming ignores. */
 const isForAll = ({ event }: RecordedStep): boolean => event === "wait" || event === "rest";
 
-/** With other regions, the final exchange has another order. So this many orders are tried. */
+/** How many final exchange orders the shrinker tries. Renaming or removing regions changes that order, which can hide the failure. */
 const FINISHES = 16;
 
 /** Tries to rename the regions in the order of their first use, and to drop unused regions. */

@@ -4,7 +4,8 @@ import type { EventKind } from "../schedule/schedule.ts";
 import { show, writeKey } from "../values.ts";
 import type { World } from "../world/world.ts";
 
-// The steps of a counterexample in words. They are read from `world.action`, which the next event overwrites.
+// Formats a counterexample's steps as sentences. Each step must be formatted right after it runs, because the next event overwrites
+// `world.action`.
 
 export const shownBy = (replica: { value(): unknown }): string => {
   try {
@@ -14,7 +15,7 @@ export const shownBy = (replica: { value(): unknown }): string => {
   }
 };
 
-/** What a message holds. Bytes tell a reader nothing. */
+/** Formats a message's payload for the report. Binary data is unreadable, so only its size is shown. */
 export const showMessage = (payload: unknown): string =>
   ArrayBuffer.isView(payload) ? `${payload.byteLength} bytes` : show(payload);
 
@@ -39,7 +40,7 @@ export function describeStep(world: World, kind: EventKind, didSomething: boolea
   return { ...step, ...stateOf(world, action.region) };
 }
 
-/** The clocks of a region, and what it shows. */
+/** Returns a region's wall clock, hybrid logical clock and formatted value, for display next to a step. */
 export function stateOf(world: World, region: number): Pick<ConvergeStep, "clock" | "value"> {
   const { clock, replica } = world.regions[region]!;
   const stamp = world.adapter.hlc === undefined ? undefined : replica.stamp?.();
@@ -47,8 +48,8 @@ export function stateOf(world: World, region: number): Pick<ConvergeStep, "clock
 }
 
 /**
- * Names the acknowledgements in a shrunk counterexample: a server answers the author of a write that it has received, and then loses
- * something in a restart. The counterexample needs this answer, so the client relied on it.
+ * Marks the server responses that acted as acknowledgements: they answered a client's write, before the server lost data in a restart.
+ * If such a response survived shrinking, the client relied on it.
  */
 export function withAcknowledgements(steps: readonly ConvergeStep[], hasServer: boolean): ConvergeStep[] {
   const sentAt = (number: number) => steps.findIndex(({ sent }) => sent?.some((each) => each.number === number));
@@ -134,7 +135,7 @@ function describeSend({ regions, mail, action, capabilities }: World): string {
   const { id } = regions[region]!;
   const { name, kind } = encodings[action.encoding]!;
   const encoding = `${name}${throughCodec ? ", through the codec" : ""}`;
-  // If export() threw, there is no message.
+  // The message may not exist, if the replica's `export()` threw.
   if (kind !== "operations") return `${id} sends m${message} (${encoding}) to ${regions[peer]!.id}`;
   if (message >= mail.count) return `${id} sends its operations (${encoding}) to all`;
   if (sent === 1) return `${id} sends m${message} (${encoding}) to ${regions[mail.to[message]!]!.id}`;

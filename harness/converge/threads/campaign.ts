@@ -1,3 +1,6 @@
+// A campaign is the random search of one CRDT. The main thread hands out chunks (batches of schedule indexes) to worker threads, and
+// sums their coverage and failures. When the time or schedule limit is reached, the same threads shrink the shortest failures.
+
 import { schedulerTimesMs } from "../../core/process-state.ts";
 import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import { addCountsByName, sum } from "../../statistics/sums.ts";
@@ -16,7 +19,7 @@ import { warnOfOverrun } from "./time-limit.ts";
 interface CampaignOptions {
   startThread: StartThread;
   signal?: AbortSignal | undefined;
-  /** Stop at the first failure by one of these oracles. */
+  /** Stops the search as soon as one of these checks fails. */
   stopAt?: readonly string[];
   hasKnownFindings?: boolean | undefined;
   onProgress?: (progress: CampaignProgress) => void;
@@ -35,38 +38,44 @@ interface CampaignProgress {
 export interface CampaignReport {
   facts: AdapterFacts;
   coverage: Coverage;
-  /** How many schedules failed by each oracle, with those that broke their thread. */
+  /** The number of failed schedules per check, including those that hung or crashed their thread. */
   counts: Record<string, number>;
-  /** How many schedules hung or ended their thread. */
+  /** The number of schedules that hung or crashed their worker thread. */
   broken: number;
   elapsedMs: number;
   /** The schedules per second, measured about once a second. */
   speeds: readonly number[];
-  /** True: the type asked for the time of the machine. */
+  /** True if the CRDT called the real `Date.now`, which simulated clock skew does not affect. */
   readsClock: boolean;
   interrupted: boolean;
-  /** True: nothing was found, and the machine was too busy to give the campaign its processor time. */
+  /** True if the search found no failure, but got too little CPU time to support a pass. */
   wasStarved: boolean;
-  /** The failures to report, shrunk and described, in the order of `bestFirst`. */
+  /** The shrunk counterexamples to report, shortest first. */
   failures: readonly ReportedFailure[];
-  /** The outcome of a control in which replicas share no modules, if it differs from the search's. */
+  /**
+   * The result of rerunning some schedules with separate module instances per replica. Set only if it differs from the search's
+   * result.
+   */
   withSeparateModules?: "passed" | "failed" | undefined;
   warnings?: readonly string[];
 }
 
-/** The time that a chunk should take. It is long compared with the wait for the next chunk: 1 to 2 ms if all cores are busy. */
+/**
+ * The target duration of a worker's batch of schedules. It dwarfs the 1 to 2 ms that a worker waits for its next batch when all cores
+ * are busy.
+ */
 const CHUNK_MS = 250;
 const FIRST_CHUNK = 16;
 const MAX_CHUNK = 20_000;
 const SLICE_MS = 1_000;
-/** On a busy or slow machine, a campaign goes on in steps of this length, and ends after `LONGEST_MS` in any case. */
+/** On a busy or slow machine, the search is extended in increments of this length, up to a total of `LONGEST_MS`. */
 const EXTENSION_MS = 3_000;
 const LONGEST_MS = 300_000;
 
 /**
- * Spreads a campaign's schedules over threads until a limit is reached. The findings do not depend on which thread runs
+ * Runs one CRDT's random search on a thread pool, until the time or schedule limit. The findings do not depend on which thread runs
  * which schedule.
- * @throws HarnessError when the adapter cannot be used
+ * @throws HarnessError if the adapter cannot be used
  */
 export class Campaign {
   private readonly ref: CrdtRef;
@@ -76,7 +85,7 @@ export class Campaign {
   private found = countFailures([]);
   private readonly brokenSchedules: FoundFailure[] = [];
   private readonly waiting: Chunk[] = [];
-  /** How many schedules of the shard were handed out. */
+  /** The number of schedules assigned to worker threads so far. */
   private handedOut = 0;
   private stopped = false;
   private readsClock = false;
@@ -88,7 +97,7 @@ export class Campaign {
   private readonly speeds: number[] = [];
   private slice = { schedules: 0, startedMs: 0 };
 
-  /** @param plan its `schedules` counts only the schedules of this shard */
+  /** @param plan the run plan, with `schedules` already reduced to this shard's share */
   constructor(ref: CrdtRef, plan: DecidedPlan, options: CampaignOptions) {
     this.ref = ref;
     this.plan = plan;
@@ -104,7 +113,7 @@ export class Campaign {
     const { signal } = this.options;
     this.startedMs = performance.now();
     this.slice.startedMs = this.startedMs;
-    // An application's schedule can take seconds, and progress is reported only between chunks.
+    // Start an application with a batch of one schedule, because each can take seconds, and progress is reported only between batches.
     if (facts.actions) this.firstChunk = 1;
     if (timeMs !== undefined) this.untilMs = performance.timeOrigin + this.startedMs + timeMs;
     const wasStarved = await this.workLongEnough(pool.threads);
@@ -136,7 +145,10 @@ export class Campaign {
     return { ...report, withSeparateModules: outcome, warnings: [...(warning ? [warning] : []), ...overrun] };
   }
 
-  /** Works until a limit is reached. Returns true if the machine was too busy for a verdict. */
+  /**
+   * Runs schedules until the limit, extending the default time on a busy or slow machine. Returns true if the search still got too
+   * little CPU time for a verdict.
+   */
   private async workLongEnough(threads: readonly PooledThread[]): Promise<boolean> {
     const { waitsForProcessor, timeMs = 0, shard } = this.plan;
     const before = schedulerTimesMs();
@@ -145,7 +157,8 @@ export class Campaign {
       if (!waitsForProcessor || this.failed > 0 || this.options.signal?.aborted) return false;
       const now = schedulerTimesMs();
       const elapsedMs = performance.now() - this.startedMs;
-      // A replica in another language uses little processor time of this process, also on a quiet machine.
+      // Detect a busy machine by time spent waiting for a CPU. Low CPU usage is no proof, because replicas may run in an external
+      // process.
       const isBusy = now.waitedMs - before.waitedMs > elapsedMs / 2;
       const lacksProcessorTime = isBusy && now.ranMs - before.ranMs < timeMs;
       const lacksSchedules =
@@ -160,7 +173,7 @@ export class Campaign {
     return sum(Object.values(this.found.counts), (count) => count) + this.brokenSchedules.length;
   }
 
-  /** One thread takes chunks until there are none. */
+  /** Feeds batches of schedules to one worker thread until none are left. */
   private async work(thread: PooledThread): Promise<void> {
     for (let chunk = this.nextChunk(); chunk !== undefined; chunk = this.nextChunk()) {
       try {
@@ -229,15 +242,15 @@ export class Campaign {
     });
   }
 
-  /** The results of the chunk were lost with the thread. So the chunk runs again, without the schedule that broke the thread. */
+  /** Records a hung or crashed schedule, and requeues the rest of its batch, whose results were lost with the thread. */
   private noteBroken({ first, stride, count }: Chunk, broken: BrokenThread): void {
     const { index, message } = broken;
     this.brokenSchedules.push(crashOf(broken));
-    // A type that ran out of memory would do so again, and filling the memory takes seconds each time.
+    // Stop at the first out-of-memory crash, because it would recur, and filling the heap takes seconds each time.
     if (this.brokenSchedules.length >= MAX_BROKEN || message === OUT_OF_MEMORY) this.stopped = true;
     const ran = (index - first) / stride;
     if (!Number.isInteger(ran) || ran < 0 || ran >= count) {
-      // The thread ended before it had begun with the chunk.
+      // The thread died before it started this batch, so requeue all of it.
       this.waiting.push({ first, stride, count });
       return;
     }

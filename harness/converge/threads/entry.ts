@@ -8,7 +8,7 @@ import { HEARTBEAT } from "../world/heartbeat.ts";
 import { ReplicaWorker } from "./replica-worker.ts";
 
 const heartbeat: Int32Array = workerData;
-// Libraries have many frames of their own above the line of the user.
+// Keep more stack frames, so that the user's own line still appears below a library's frames.
 Error.stackTraceLimit = 30;
 let clockReads = 0;
 const trueNow = Date.now;

@@ -21,11 +21,14 @@ interface ReportOptions {
   /** The deadline for shrinking, as a time of `absoluteNowMs`. Without it, only applications have a time limit. */
   untilMs?: number | undefined;
   /**
-   * If the signal came earlier, the first failures of the causes get one second together. If it comes during shrinking, shrinking ends at
-   * once. The remaining failures are reported unshrunk.
+   * Aborts shrinking, after which the remaining failures are reported unshrunk. If it is already aborted at the start, the shortest
+   * failures of all causes share one second of shrinking.
    */
   signal?: AbortSignal | undefined;
-  /** True if the user has accepted findings. The first failure may then not decide the verdict, so no time limit may drop another cause. */
+  /**
+   * True if the user has marked some failures as known. No cause may then be dropped to save time, because it could be the only new
+   * one.
+   */
   hasKnownFindings?: boolean | undefined;
   /** Called every second, and with each counterexample once it is shrunk. */
   onProgress?: (found?: Counterexample) => void;
@@ -34,7 +37,10 @@ interface ReportOptions {
 const AFTER_SIGNAL_MS = 1_000;
 /** After the deadline, failures are still described for this long, without shrinking. The first failure of each cause is always described. */
 const DESCRIBING_MS = 500;
-/** The first failure of each cause gets this many attempts, even after the deadline. They shrink a hundred events to a few. */
+/**
+ * The shortest failure of each cause gets this many shrinking attempts, even after the deadline. That is enough to reduce a hundred
+ * events to a few.
+ */
 const MIN_RUNS = 400;
 
 /**
@@ -59,7 +65,7 @@ export async function reportFailures(
       const rank = hasKnownFindings && hasOtherCause(failure, reported) ? 0 : next.rank;
       const lateMs = endMs === undefined ? Number.NEGATIVE_INFINITY : absoluteNowMs() - endMs;
       if (rank > 0 && lateMs >= DESCRIBING_MS) continue;
-      // For an application, even describing a further failure can take seconds.
+      // Skip an application's additional failures of the same cause once time is up, because even describing one can take seconds.
       if (rank > 0 && failure.lacks && (signal?.aborted || (await thread.call("hasSpentShrinkBudget")))) continue;
       const isSure = rank === 0 && !signal?.aborted;
       const mayShrink = isSure || (lateMs < 0 && !(wasAborted && rank > 0));
@@ -88,7 +94,10 @@ export async function reportFailures(
   return order.map(({ index, counterexample }) => ({ index, counterexample }));
 }
 
-/** Whether each counterexample so far needs an action or a fault that this failure's schedule does not have. */
+/**
+ * Whether this failure is probably a different bug: every similar counterexample so far requires an action or fault that its schedule
+ * lacks.
+ */
 function hasOtherCause(failure: FoundFailure, reported: readonly FailureWithCause[]): boolean {
   const { lacks } = failure;
   if (!lacks) return false;
@@ -106,7 +115,8 @@ async function shrunk(
   signal: AbortSignal | undefined,
 ): Promise<Counterexample> {
   if (failure.isBroken) return await asFound(pool, thread, failure);
-  // An application's attempts can be so slow that a signal ends its thread. Its steps must be known by then.
+  // Describe an application's failure before shrinking it. An abort may kill the thread during a slow attempt, which would leave
+  // nothing to report.
   const unshrunk = failure.lacks && minRuns > 0 ? await asFound(pool, thread, failure) : undefined;
   if (unshrunk && signal?.aborted) return unshrunk;
   try {
@@ -114,12 +124,12 @@ async function shrunk(
     return small.oracle === failure.oracle ? small : hadOtherResult(failure, small);
   } catch (error) {
     if (!(error instanceof BrokenThread)) throw error;
-    // A smaller schedule hangs or crashes. So the report has the one that was found.
+    // A shrinking attempt hung or crashed the thread, so report the original, unshrunk schedule.
     return unshrunk ?? (await asFound(pool, thread, failure));
   }
 }
 
-/** Describes a failure without shrinking. If the thread breaks, a new thread tries again with a longer step deadline. */
+/** Describes a failure without shrinking it. If the thread hangs or crashes, retries on a new thread with a longer step timeout. */
 async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundFailure): Promise<Counterexample> {
   if (failure.isBroken && failure.about === OUT_OF_MEMORY) return tooMuchMemory(failure.eventsBefore - 1);
   try {
@@ -134,7 +144,10 @@ async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundFai
   }
 }
 
-/** All schedules of a thread filled its memory together, so the steps of the last one explain nothing. */
+/**
+ * Reports an out-of-memory crash without steps. A leak builds up over all of a thread's schedules, so the last one's steps would
+ * mislead.
+ */
 const tooMuchMemory = (event: number): Counterexample =>
   withoutSteps(
     "CRASH",
@@ -144,8 +157,8 @@ const tooMuchMemory = (event: number): Counterexample =>
   );
 
 /**
- * Runs a counterexample once more in a thread where no schedule has run before, and where a step has more time. A module with state of its
- * own can fail only because of what earlier schedules did, and a slow step looks as if it hung.
+ * Confirms a counterexample on a new thread with a longer step timeout. This rules out module state left by earlier schedules, and
+ * slow steps mistaken for hangs.
  */
 async function onNewThread(
   pool: ThreadPool,
@@ -172,12 +185,12 @@ const PASSED_ON_NEW_THREAD =
 const PASSED_WITH_TIME =
   "it passed in a new thread with more time. So the module keeps state or timers between schedules, or a step is slow (see --step-deadline)";
 
-/** A failure that does not occur again in the same schedule. */
+/** Builds the NOT-REPEATABLE result for a failed schedule that passed, or failed a different check, when it was rerun. */
 const hadOtherResult = (failure: FoundFailure, { oracle }: Counterexample): Counterexample =>
   unrepeatableFailure(failure, oracle === "" ? "it passed" : `it failed by ${oracle}`);
 
 /**
- * Describes a failure whose schedule broke the thread when it ran again.
+ * Describes a failure whose rerun hung, crashed or was interrupted.
  * @throws the error, unless it is a `BrokenThread`
  */
 function brokeAgain(failure: FoundFailure, error: unknown): Counterexample {
@@ -192,7 +205,10 @@ function brokeAgain(failure: FoundFailure, error: unknown): Counterexample {
   );
 }
 
-/** @param actual what the schedule did when it ran again */
+/**
+ * Builds the result for a failure that could not be reproduced.
+ * @param actual what happened on the rerun instead
+ */
 function unrepeatableFailure({ oracle, about, eventsBefore, isBroken }: FoundFailure, actual: string): Counterexample {
   const first = isBroken ? `the adapter ${about}, but ` : "";
   return withoutSteps(
@@ -203,7 +219,7 @@ function unrepeatableFailure({ oracle, about, eventsBefore, isBroken }: FoundFai
   );
 }
 
-/** For a schedule that does not run to its failure a second time. */
+/** Builds a counterexample with no steps, for a failure that could not be rerun to record them. */
 function withoutSteps(oracle: string, event: number, expected: string, actual: string): Counterexample {
   const events = { eventsBefore: event + 1, eventsAfter: event + 1 };
   return { oracle, expected, actual, ...events, steps: [], failedAt: 0, region: 0 };
@@ -214,16 +230,16 @@ const MIN_MS = 2_000;
 const MAX_MS = 10_000;
 
 /**
- * The extra time for shrinking after a run with a time limit: a quarter of the limit, between 2 s and 10 s. Other runs shrink a CRDT without a
- * time limit, so that the same seed gives the same bytes.
+ * Returns the shrinking time after a time-limited search: a quarter of the limit, between 2 s and 10 s. Other searches shrink a CRDT
+ * without a deadline, so that their output is deterministic.
  */
 export function shrinkTimeMs(timeMs: number): number {
   return Math.min(MAX_MS, Math.max(MIN_MS, timeMs * SHARE));
 }
 
 /**
- * Makes the failures of a result, and the content of their replay files.
- * @param counts how many schedules failed by each oracle
+ * Converts counterexamples into the result's failure entries and their replay files.
+ * @param counts the number of failed schedules per check
  */
 export function describeFailures(
   ref: CrdtRef,
@@ -240,7 +256,7 @@ export function describeFailures(
     const ran = { ...rest, seed, index };
     const file = `counterexamples/${fileName(ref.name)}-${fileName(rest.oracle)}-${index}.json`;
     const replay = plan.mode === "exhaustive" ? formatReplayCommand(file) : formatRerunOfPlan(ref, plan, index);
-    // This schedule could not run again, so the report has only its number.
+    // Without recorded steps there is no replay file, so the failure can be rerun only by its seed and index.
     if (recording === undefined) return { ...ran, replay } satisfies ConvergeFailure;
     files[file] = {
       crdt: crdtOf(ref),
@@ -257,7 +273,10 @@ export function describeFailures(
   return { failed: { ...counts }, failures, files };
 }
 
-/** The failures of a type that is not deterministic. They get no files: a replay or a test could pass although the fault is there. */
+/**
+ * Builds the failure entries for a nondeterministic CRDT. They get no replay files, because a replay could pass although the bug
+ * remains.
+ */
 function describeUnrepeatable(
   ref: CrdtRef,
   plan: DecidedPlan,
@@ -280,7 +299,7 @@ function describeUnrepeatable(
   return { failed: { [NOT_REPEATABLE]: 1, ...failed }, failures, files: {} };
 }
 
-/** A note for the report: some counterexamples could be shorter. */
+/** Returns a warning if shrinking stopped early, so that some counterexamples may not be minimal. */
 export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeFailure[]): string[] {
   const count = failures.filter(({ shrinkingCutShort }) => shrinkingCutShort).length;
   if (count === 0) return [];
@@ -291,8 +310,8 @@ export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeF
 }
 
 /**
- * A command line that finds the same failure again, for a run of a stored plan. A run that has options builds the command from those.
- * @param index the schedule that it runs. Undefined: all
+ * Builds the command that reproduces a failure, for runs started from a stored plan instead of command-line options.
+ * @param index the schedule to rerun, or undefined for all
  */
 export function formatRerunOfPlan(ref: CrdtRef, plan: DecidedPlan, index: number | undefined): string {
   const { seed, regions, ops, oracles, stepDeadlineMs, copies, overlap, zoo, generator = GENERATOR } = plan;

@@ -1,4 +1,5 @@
-// A control for definitions without `environment`, whose replicas share module-level variables. Sharing a clock or an id counter can hide a bug, or cause one.
+// Checks whether a verdict depends on replicas sharing module-level variables, as they do without the `environment` option. A shared
+// clock or id counter can hide a bug or cause one, so some schedules are rerun with separate module instances.
 
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import type { FoundFailure } from "../search/found-failures.ts";
@@ -6,22 +7,25 @@ import { absoluteNowMs } from "../world/heartbeat.ts";
 import type { PooledThread } from "./replica-thread.ts";
 
 const MAX_CONTROL_SCHEDULES = 100;
-/** These run however long they take, so that a busy machine does not change the result for a frequent difference. */
+/**
+ * The minimum number of schedules to rerun with separate modules, regardless of time, so that machine load cannot hide a frequent
+ * difference.
+ */
 const MIN_CONTROL_SCHEDULES = 16;
-/** The others stop after this share of the search's time. */
+/** The time budget for reruns beyond MIN_CONTROL_SCHEDULES, as a fraction of the search's duration. */
 const SHARE_OF_SEARCH_TIME = 0.03;
 
 interface Search {
   schedules: number;
   elapsedMs: number;
-  /** Some schedules that failed. */
+  /** A sample of the search's failures, to rerun with separate module instances. */
   failed: readonly FoundFailure[];
 }
 
 export interface ModuleControl {
-  /** The outcome of the schedules with separate modules, if it differs from the search's. */
+  /** The result of the reruns with separate module instances. Set only if it differs from the search's result. */
   outcome?: "passed" | "failed";
-  /** Set if state in a package caused the search's failures, or if the control could not rule that out. */
+  /** A warning that the failures were, or may have been, caused by replicas sharing an npm package's state. */
   warning?: string;
 }
 
@@ -62,7 +66,7 @@ export async function runModuleControl(
     if (!remaining) return { outcome: "passed", warning: `the shared state is in the replicas' ${shared}.` };
     return failed.some(({ oracle, index }) => oracle === remaining.oracle && index === remaining.index) ? {} : doubt();
   } catch {
-    // A file that was not written for devices may not load on them, for example because it starts a thread.
+    // The rerun is inconclusive: the user's file may be unable to load in a sandbox, for example because it starts a thread.
     return failed.length > 0 ? doubt() : {};
   }
 }

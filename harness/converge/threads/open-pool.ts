@@ -4,7 +4,10 @@ import { BrokenThread } from "../world/heartbeat.ts";
 import { type StartThread, ThreadPool } from "./replica-thread.ts";
 import type { AdapterFacts } from "./replica-worker.ts";
 
-/** Runs `work` with threads that have opened the adapter, and know what the probes found. @throws HarnessError when the adapter cannot be used */
+/**
+ * Starts a thread pool, loads the adapter in each thread, probes which operations it supports, and then runs `work`.
+ * @throws HarnessError if the adapter cannot be used
+ */
 export async function withOpenPool<Result>(
   ref: CrdtRef,
   plan: DecidedPlan,
@@ -22,7 +25,7 @@ export async function withOpenPool<Result>(
     try {
       probed = await pool.threads[0]!.call("probe");
     } catch (error) {
-      // The search finds the step that hangs again, and reports it with its schedule.
+      // Ignore a hang or crash during probing. The search will hit it again, and report it with a schedule.
       if (!(error instanceof BrokenThread)) throw error;
     }
     const [facts] = await Promise.all(pool.threads.map((thread) => thread.call("narrow", probed)));

@@ -1,15 +1,18 @@
 import type { Writable } from "node:stream";
 
-/** Passes on a text that replicas have printed. */
+/** Forwards a worker thread's stdout or stderr text to `target`. */
 export type PassOutput = (text: string, target: Pick<Writable, "write">) => void;
 
-/** These hold the message and the stack of one panic in WebAssembly. */
+/** Limits on forwarded replica output, large enough for the message and stack trace of one WebAssembly panic. */
 const MOST_LINES = 30;
 const MOST_CHARACTERS = 6_000;
 
 const LEFT_OUT = "Further output of the replicas is hidden. Use --index or harness replay to see all of it.\n";
 
-/** A search runs the same code thousands of times, so what that prints would bury the report. Only its start is passed on. */
+/**
+ * Returns a function that forwards only the first lines of replica output. A search runs the same code thousands of times, so its logs
+ * would bury the report.
+ */
 export function limitOutput(): PassOutput {
   let lines = 0;
   let characters = 0;

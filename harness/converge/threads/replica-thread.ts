@@ -1,3 +1,7 @@
+// The main thread's side of the worker threads that run replicas. Tested code may loop forever or crash, so a watchdog polls each
+// thread's progress in shared memory, and terminates a thread that stalls. The pending call then rejects with `BrokenThread`, which
+// names the schedule and event, and `ThreadPool` starts a replacement.
+
 import { readFileSync } from "node:fs";
 import { setImmediate } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
@@ -9,7 +13,7 @@ import { BrokenThread, HEAP_LIMIT_MB, HEARTBEAT, OUT_OF_MEMORY, ranLast } from "
 import type { PassOutput } from "./output.ts";
 import { ReplicaWorker } from "./replica-worker.ts";
 
-/** Calls a function of `ReplicaWorker`, one at a time. */
+/** Calls a `ReplicaWorker` method in its thread by RPC. Only one call may be pending at a time. */
 type CallWorker = RpcChannel<ReplicaWorker>["call"];
 
 /** A thread in which replicas run: a worker thread, or the caller's own. */
@@ -24,24 +28,27 @@ export interface ReplicaThread {
   close(): Promise<void>;
 }
 
-/** @param hasLongerDeadline a step has more time than usual, to find out whether it hangs or is only slow */
+/**
+ * Starts a thread for running replicas.
+ * @param hasLongerDeadline extends the step timeout, to tell a slow step from a hung one
+ */
 export type StartThread = (hasLongerDeadline?: boolean) => Promise<ReplicaThread>;
 
-/** The time that a step has in a patient thread. On a busy machine, the first step of a new thread can take half a second. */
+/** The extended step timeout for confirming a hang. On a busy machine, a new thread's first step alone can take half a second. */
 export const longerDeadlineMs = (stepDeadlineMs: number): number => Math.max(2 * stepDeadlineMs, 2_000);
 
 /** The deadline for loading a module, which may take longer than a step. `createAdapter` has the same limit. */
 const LOAD_DEADLINE_MS = 20_000;
 /**
- * After `stop`, a thread is terminated once it has used this much processor time, or has made no progress for this long. On a busy machine, waiting
- * is quicker than loading the application in a new thread to describe its failures.
+ * After `stop`, a thread is terminated once it has used this much CPU time, or stalled this long. On a busy machine, waiting is faster
+ * than reloading the application in a new thread to describe its failures.
  */
 const STOP_GRACE_MS = 1_500;
 
 /**
- * Starts a worker thread and guards it: it is ended when a step hangs. The error then says what ran last.
- * @param stepDeadlineMs a step that takes longer hangs; undefined: a step may take as long as it likes
- * @param passOutput absent: all that the thread prints is shown
+ * Starts a worker thread with a watchdog that terminates it if a step hangs. The resulting error identifies that step.
+ * @param stepDeadlineMs the timeout per step, or undefined for none
+ * @param passOutput filters the thread's output. By default, all of it is shown
  */
 export async function startWorkerThread(
   stepDeadlineMs: number | undefined,
@@ -74,7 +81,7 @@ export async function startWorkerThread(
     void worker.terminate();
   };
   let calls = 0;
-  /** Number of the call that runs; 0: none. */
+  /** The sequence number of the pending RPC call, or 0 if the thread is idle. */
   let running = 0;
   return {
     call(name, ...args) {
@@ -115,7 +122,7 @@ export async function startWorkerThread(
   };
 }
 
-/** No schedule runs during `open` and `narrow`. So if the thread breaks, the adapter cannot be used at all. */
+/** Converts a hang or crash while loading the adapter into a usage error, because no schedule was running that could be blamed. */
 function refuseAdapter(error: unknown): never {
   if (!(error instanceof BrokenThread) || error.wasStopped) throw error;
   throw new UsageError(
@@ -162,7 +169,8 @@ function startWatchdog(
   const stall = new Stall(periodMs);
   const poll = () => {
     const progress = `${heartbeat[HEARTBEAT.progress]}/${heartbeat[HEARTBEAT.event]}`;
-    // A thread that waits for a promise, or for a replica in another language, uses no processor time.
+    // Measure wall time instead of CPU time while the thread waits for a promise or an external process, because such a hang uses no
+    // CPU.
     const isWaiting = heartbeat[HEARTBEAT.childPid]! > 0 || heartbeat[HEARTBEAT.waits] === 1;
     const processorMs = isWaiting ? performance.now() : threadTimeMs(heartbeat);
     if (stall.poll(progress, performance.now(), processorMs) >= deadlineMs)
@@ -176,7 +184,7 @@ function startWatchdog(
 /** The processor time of a thread. Outside Linux it is not available, and the time of the whole process is used. */
 function threadTimeMs(heartbeat: Int32Array): number {
   try {
-    // The first number is the time in ns.
+    // The first field of `schedstat` is the thread's CPU time in nanoseconds.
     return (
       Number.parseInt(readFileSync(`/proc/self/task/${heartbeat[HEARTBEAT.threadId]}/schedstat`, "utf8"), 10) / 1e6
     );
@@ -187,9 +195,9 @@ function threadTimeMs(heartbeat: Int32Array): number {
 }
 
 /**
- * How long there was no progress, in ms. It is checked once in each period. On a busy machine a thread may wait for a processor, so this is the
- * processor time that it used, or a tenth of the real time if that is more. If a check comes much later than planned, the machine
- * slept or the process was stopped. Then it counts as two periods only.
+ * Measures how long a thread has made no progress, from periodic polls. It counts CPU time, or a tenth of wall time if that is more,
+ * so that a busy machine does not look like a hang. One poll adds at most two periods, in case the machine slept or the process was
+ * suspended.
  */
 export class Stall {
   private readonly periodMs: number;
@@ -203,8 +211,9 @@ export class Stall {
   }
 
   /**
-   * @param progress a text that changes with each step
-   * @param processorMs the processor time of the thread so far
+   * Returns how long the thread has been stalled, in ms.
+   * @param progress a marker that changes with each step
+   * @param processorMs the thread's total CPU time so far
    */
   poll(progress: string, nowMs: number, processorMs: number): number {
     const elapsedMs = nowMs - this.polledAtMs;
@@ -218,7 +227,10 @@ export class Stall {
   }
 }
 
-/** A guard's refusal ends the thread if the application does not await the refused call. It is a usage error, not a crash. */
+/**
+ * Recognizes a thread that died of an unhandled usage error, such as a blocked network call that the application did not await. That
+ * must not be reported as a crash.
+ */
 function toRefusal({ code, message }: NodeJS.ErrnoException): UsageError | undefined {
   return code === "BAD_ADAPTER" ? new UsageError(message, { code }) : undefined;
 }
@@ -228,19 +240,19 @@ function endReason(error: NodeJS.ErrnoException): string {
   return `ended its thread: ${error.message}`;
 }
 
-/** Kills the replicas' process. A thread that is blocked in reading from this process cannot be terminated before. */
+/** Kills the external replica process, if any. A thread that is blocked reading from that process cannot be terminated until then. */
 function endChild(heartbeat: Int32Array): void {
-  // The id is used only once: after the kill, the system can give it to another process.
+  // Clear the pid while reading it, because the OS may reuse it after the kill.
   const pid = Atomics.exchange(heartbeat, HEARTBEAT.childPid, 0);
   if (pid <= 0) return;
   trySignal(pid, "SIGKILL");
 }
 
-/** A thread of a pool. If a call breaks the thread, a new thread gets the next call. */
+/** A slot in the thread pool. If its thread hangs or crashes, the next call runs on a replacement. */
 export interface PooledThread {
   /**
-   * @throws BrokenThread when the call broke the thread
-   * @throws ClosedPool
+   * @throws BrokenThread if the thread hung or crashed during the call
+   * @throws ClosedPool if the pool has been closed
    */
   call: CallWorker;
 }
@@ -253,7 +265,7 @@ export class ClosedPool extends Error {
   }
 }
 
-/** Threads that all have the same adapter open. */
+/** A pool of worker threads that have all loaded the same CRDT adapter. */
 export class ThreadPool {
   /** Empty until the pool has started. */
   readonly threads: PooledThread[] = [];
@@ -277,8 +289,9 @@ export class ThreadPool {
   }
 
   /**
-   * @throws HarnessError when the adapter cannot be used
-   * @throws the signal's reason when it came first
+   * Starts `count` threads, and loads the adapter in each.
+   * @throws HarnessError if the adapter cannot be used
+   * @throws the signal's reason if it aborts during startup
    */
   async start(count: number): Promise<void> {
     this.signal?.throwIfAborted();
@@ -292,7 +305,10 @@ export class ThreadPool {
     }
   }
 
-  /** Makes a call on a new patient thread, in which nothing has run before. @throws BrokenThread and ClosedPool */
+  /**
+   * Runs one call on a new, temporary thread with a longer step timeout.
+   * @throws BrokenThread or ClosedPool
+   */
   readonly callOnNewThread: CallWorker = (name, ...args) =>
     this.startAgain(true).then((thread) => thread.call(name, ...args).finally(() => this.end(thread)));
 
@@ -310,8 +326,8 @@ export class ThreadPool {
   };
 
   /**
-   * Starts a further thread. The adapter was loaded before, so an error now counts as a failure of the type. Earlier
-   * findings are kept.
+   * Starts a replacement or extra thread. The adapter has loaded before, so a load error is now reported as a crash of the CRDT, and
+   * earlier findings are kept.
    */
   private async startAgain(hasLongerDeadline = false): Promise<ReplicaThread> {
     try {

@@ -1,3 +1,7 @@
+// The code that runs inside each worker thread. `ReplicaWorker` is the RPC interface through which the main thread loads an adapter,
+// runs schedules and shrinks failures. `ChunkRunner` generates and runs a batch of schedules, and `Journal` logs each step for
+// `--journal`.
+
 import { closeSync, openSync } from "node:fs";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { withRealFileSystem } from "../../core/disk.ts";
@@ -49,31 +53,31 @@ import { graceMsOf } from "./time-limit.ts";
 
 /** What the main thread needs to know about an adapter that only another thread has loaded. */
 export interface AdapterFacts {
-  /** The situations that can occur with this adapter. */
+  /** The coverage situations, such as concurrent writes or a late duplicate, that can occur with this adapter. */
   sometimes: readonly SometimesKey[];
   broken: { wrongThought: string; caughtBy: readonly string[] } | undefined;
-  /** The regions that a write waits for. Undefined: writes do not wait. */
+  /** Describes the regions that must be reachable for a write to complete. Undefined if writes need no coordination. */
   writesWaitFor: string | undefined;
-  /** The declarations because of which something is not tested, such as `survivesOldBackups: false`. */
+  /** The adapter's declarations that disable a fault, such as `survivesOldBackups: false`. */
   untested: readonly string[];
-  /** The options that would test more of it, and are off. */
+  /** The opt-in tests (`--copies`, `--overlap`) that apply to this adapter, but are not enabled. */
   switchedOff: readonly ("copies" | "overlap")[];
-  /** The names of its properties. */
+  /** The names of the correctness properties that apply to this CRDT, such as "convergence". */
   offers: readonly string[];
   writesLate: boolean;
-  /** What the probes found, and what else looks wrong. */
+  /** Warnings about the adapter for the report, such as values that it does not support. */
   warnings: readonly string[];
-  /** The kinds of operations of which a warning says that they are refused. */
+  /** The operation kinds whose rejection `warnings` already mentions, so that it is not reported twice. */
   knownRefusals: readonly string[];
-  /** Only for an application: the names of its actions, the ids of its replicas, and what it gives no way to test. */
+  /** For a `defineReplicas` application: its action names, its replica ids, and the features that its definition leaves untestable. */
   actions?: readonly string[];
   regionIds?: readonly string[];
   leftOut?: readonly string[];
 }
 
 /**
- * The functions that a thread offers to its parent. It has one adapter open at a time. Each `untilMs` is a time of `absoluteNowMs`. Undefined
- * means no limit.
+ * The methods that the main thread calls on a worker thread, which has one adapter loaded at a time. Each `untilMs` is a deadline on
+ * the `absoluteNowMs` clock, or undefined for none.
  */
 export class ReplicaWorker {
   private readonly heartbeat: Int32Array;
@@ -89,7 +93,7 @@ export class ReplicaWorker {
   private shrinkBudgetEndsMs: number | undefined;
   private shrinkGraceEndsMs: number | undefined;
 
-  /** @param clockReads how often the code of this thread has asked for the time of the machine so far */
+  /** @param clockReads returns how often this thread has called the real `Date.now` */
   constructor(heartbeat: Int32Array, clockReads: () => number = () => 0, ownsThread = false) {
     this.ownsThread = ownsThread;
     this.heartbeat = heartbeat;
@@ -116,20 +120,23 @@ export class ReplicaWorker {
     return this.narrow(probed);
   }
 
-  /** From now on, each replica has its own copy of the application's modules, and optionally of its packages. Returns false if that does not apply. */
+  /**
+   * Reloads the application so that each replica has its own instances of its modules, and optionally of its packages. Returns false
+   * if that is unnecessary or impossible.
+   */
   async separateModules(ref: CrdtRef, separatesPackages: boolean): Promise<boolean> {
     const { profile, definition } = this.adapter!.application ?? {};
-    // Devices replace globals, which the caller's thread has not asked for.
+    // Separate modules require patching globals, which is not allowed in the caller's thread.
     if (!profile || definition!.environment || !this.ownsThread) return false;
     const loaded = await loadWithSeparateModules(ref, separatesPackages);
-    // With the same profile, each number gives the same schedule.
+    // Reuse the application's profile, so that each schedule index generates the same steps as in the search.
     loaded.application!.profile = profile;
     this.close();
     this.adapter = loaded as PreparedAdapter;
     return true;
   }
 
-  /** After `separateModules`: the packages that the replicas still share, although devices would not. */
+  /** Lists the npm packages that replicas still share after `separateModules`, but would not share with the `environment` option. */
   listSharedPackages(): string[] {
     return [...(this.adapter!.application?.environment?.sharedPackages ?? [])];
   }
@@ -138,7 +145,7 @@ export class ReplicaWorker {
     return this.adapter!.application ? Promise.resolve(NOTHING_PROBED) : probeAdapter(this.adapter!, this.heartbeat);
   }
 
-  /** From now on, schedules leave out what the type does not support. */
+  /** Excludes the values and operations that probing found unsupported from later schedules, and returns a summary of the adapter. */
   narrow(probed: Probed): AdapterFacts {
     this.probed = probed;
     this.chunks = undefined;
@@ -164,12 +171,12 @@ export class ReplicaWorker {
   async runChunk(chunk: Chunk): Promise<ChunkReport> {
     const before = this.clockReads();
     const report = await this.opened.run({ ...chunk, graceMs: this.graceMs }, this.beat, this.journal);
-    // Shrinking would print the same logs hundreds of times.
+    // Silence the application's `console` from here on, because shrinking would repeat its logs hundreds of times.
     this.adapter!.application?.environment?.hideLogs();
     return { ...report, readsClock: this.clockReads() > before };
   }
 
-  /** If the schedule does not fail by its oracle any more, the result has another `oracle`. */
+  /** Shrinks and describes a failure. If it is not reproducible, the result's `oracle` differs from the failure's. */
   shrink(failure: FoundFailure, untilMs: number | undefined, minRuns: number): Awaitable<Counterexample> {
     const { index, generator } = this.plan!;
     if (this.adapter!.application && index === undefined && rulesOf(generator).limitsShrinking)
@@ -199,8 +206,8 @@ export class ReplicaWorker {
   }
 
   /**
-   * Searches a part of an exhaustive search until `untilMs`. The report covers all slices of this part so far.
-   * @param goesOn true: continue after the last slice. False: begin a new part
+   * Runs one partition of an exhaustive search until `untilMs`. The report is cumulative for that partition.
+   * @param goesOn true to resume the previous call's partition, false to start a new one
    */
   async searchSlice(
     part: ExhaustivePart,
@@ -224,7 +231,10 @@ export class ReplicaWorker {
     return replayRecording(this.adapter!, recording, { heartbeat: this.heartbeat, generator: this.plan!.generator });
   }
 
-  /** Confirms a counterexample. @throws UsageError if it may fail only because devices lack a browser API */
+  /**
+   * Replays a counterexample, and returns the name of the failing check, or "".
+   * @throws UsageError if the failure may be caused by a browser API that the simulation lacks
+   */
   async failingOracle(recording: Recording): Promise<string> {
     const { generator } = this.plan!;
     let oracle = "";
@@ -262,7 +272,7 @@ export class ReplicaWorker {
     return (runs) => {
       if (!this.isOver(untilMs) && !this.hasSpentShrinkBudget()) return false;
       if (runs >= minRuns || this.heartbeat[HEARTBEAT.stop] === 1) return true;
-      // With `--time`, all of an application's failures share one grace period.
+      // With `--time`, one grace period covers the shrinking of all of an application's failures, to bound the overrun.
       if (this.graceMs !== undefined && this.isOver(untilMs)) {
         this.shrinkGraceEndsMs ??= nowWithoutCpuWaitMs() + this.graceMs;
         if (nowWithoutCpuWaitMs() >= this.shrinkGraceEndsMs) return true;
@@ -302,21 +312,27 @@ function untestedBy({ survivesOldBackups, network = {} }: PreparedAdapter): stri
   ];
 }
 
-/** An application may run only a few schedules per second, so its shrinking has a limit even with `--schedules`. `--index` has none. */
+/**
+ * The time limit for shrinking an application's failures, which may run only a few schedules per second. It applies even with
+ * `--schedules`, but not with `--index`.
+ */
 const APPLICATION_SHRINK_BUDGET_MS = 15_000;
-/** The extra time for the first `minRuns` attempts. An attempt of a slow type, with thousands of steps, can take 0.1 s. */
+/**
+ * How long the guaranteed minimum of shrinking attempts may run past the deadline. One attempt on a slow CRDT with thousands of steps
+ * can take 0.1 s.
+ */
 const MIN_RUNS_WITHIN_MS = 10_000;
 
-/** A part of a campaign: the schedules number `first`, `first + stride`, ..., `count` of them. */
+/** A batch of `count` schedules for one worker, with the indexes `first`, `first + stride`, and so on. */
 export interface Chunk {
   first: number;
   stride: number;
   count: number;
-  /** Stop at this time, in ms of `absoluteNowMs`. */
+  /** The deadline after which no further schedule starts, on the `absoluteNowMs` clock. */
   untilMs?: number | undefined;
   /** Abandon a schedule that is still running this long after `untilMs`. */
   graceMs?: number | undefined;
-  /** Stop at the first failure by one of these oracles. */
+  /** Stops the batch as soon as one of these checks fails. */
   stopAt?: readonly string[] | undefined;
 }
 
@@ -326,34 +342,40 @@ export interface ChunkReport {
   elapsedMs: number;
   coverage: CoverageNumbers;
   found: FailureCounts;
-  /** True: the type asked for the time of the machine, and not for that of its region. */
+  /** True if the CRDT called the real `Date.now` instead of its region's simulated clock. */
   readsClock?: boolean;
 }
 
 /** Called before each schedule. */
 type OnSchedule = (index: number, schedule: Int32Array) => void;
 
-/** Reading the clock takes time. So it is read only after schedules that took longer than this, in ms, or after many schedules. */
+/**
+ * If schedules take longer than this on average, the deadline is checked after each one. Faster ones check it less often, because
+ * reading the clock is costly.
+ */
 const SLOW_MS = 0.5;
 
-/** What decides the schedules of a campaign, and how they are judged. */
+/** The plan options that determine which schedules are generated, and which checks run. */
 type SchedulePlan = Pick<DecidedPlan, "seed" | "regions" | "ops" | "oracles" | "mode" | "copies" | "generator">;
 
-/** Runs parts of a campaign in this thread. */
+/** Generates and runs batches of random schedules in the current thread. */
 export class ChunkRunner {
-  /** The runner for the most frequent number of regions. */
+  /** The runner for normal-length schedules with the requested or default number of regions. */
   readonly runner: Runner;
-  /** By number of regions, for schedules of the usual length and for long ones. */
+  /**
+   * Caches a runner for each other combination of region count and length (normal or extra-long), because runners preallocate their
+   * arrays.
+   */
   private readonly runners = new Map<string, Runner>();
   private readonly maxEvents: number;
   private readonly generator: Generator;
   private readonly deepEvery: number;
   private readonly heartbeat: Int32Array | undefined;
-  /** Time in this thread so far, and how much of it long schedules took. */
+  /** The total time spent running schedules in this thread, and the part of it spent on extra-long schedules. */
   private elapsedMs = 0;
   private longMs = 0;
 
-  /** @param heartbeat see Runner */
+  /** @param heartbeat shared memory in which progress is published for the parent thread's watchdog */
   constructor(
     adapter: PreparedAdapter,
     { seed, regions, ops, oracles, mode, copies, generator }: SchedulePlan,
@@ -393,7 +415,7 @@ export class ChunkRunner {
       writesLate: this.runner.world.capabilities.writesLate,
       long: long.events > maxEvents ? long : undefined,
     });
-    // In the zoo the deep oracles are asked every time.
+    // With `--zoo` (deliberately broken CRDTs), run the slow checks in every schedule instead of a sample.
     this.deepEvery = mode === "zoo" ? 1 : DEEP_EVERY[adapter.style];
   }
 
@@ -441,7 +463,8 @@ export class ChunkRunner {
           break;
         }
       }
-      // Asking for the time at every schedule would cost more than some schedules do.
+      // Check the deadline only every eighth schedule unless they are slow, because reading the clock costs more than the fastest
+      // schedules.
       if (untilMs !== undefined && (isSlow || ran % 8 === 7)) {
         const nowMs = performance.now();
         isSlow = nowMs - startedMs > (ran + 1) * SLOW_MS;
@@ -461,8 +484,8 @@ export class ChunkRunner {
   }
 
   /**
-   * In a run with a limit of time, long schedules take a third of the time at most. Otherwise a type whose time grows
-   * with the square of its operations would have no time left for short schedules.
+   * Returns the time available for the next extra-long schedule. They get a third of a time-limited search, so that a CRDT with
+   * quadratic cost still has time for short ones.
    */
   private longTimeLeftMs(elapsedMs: number): number {
     return Math.max(MIN_LONG_MS, (this.elapsedMs + elapsedMs) / 3 - this.longMs);
@@ -487,7 +510,7 @@ export class ChunkRunner {
     return schedule[HEAD.deep]! % this.deepEvery === 0;
   }
 
-  /** The schedule of a failure, and how it ran. */
+  /** Returns what is needed to rerun a failure: its schedule, a matching runner, and whether the slow checks ran. */
   runOf({ index, schedule: searched }: Pick<FoundFailure, "index" | "schedule">) {
     if (searched === undefined) {
       const schedule = this.schedule(index);
@@ -514,20 +537,23 @@ export class ChunkRunner {
 
 export const DEEP_EVERY = { immutable: 16, mutable: 24 } as const;
 
-/** The numbers of regions if the user asked for none. Some mistakes show only with two regions, others only with five. */
+/** The region counts used without `--regions`. They vary, because some bugs appear only with two regions, and others only with five. */
 const DEFAULT_REGIONS = 3;
 const VARIED_REGIONS: readonly number[] = [3, 3, 3, 3, 2, 2, 4, 5];
 export const MAX_REGIONS = Math.max(...VARIED_REGIONS);
 
-/** How rare long schedules are, and how many times longer they are. */
+/** The frequency of extra-long schedules (one in N, early and later in the search) and their length multiplier, by adapter style. */
 const LONG = {
   immutable: { everyAtFirst: 128, every: 4_096, times: 20 },
   mutable: { everyAtFirst: 256, every: 1_024, times: 4 },
 } as const;
-/** A schedule with a late duplicate is this many times longer. With fewer events, a type that forgets the first of 200 removals is not found. */
+/**
+ * The length multiplier for schedules that redeliver a very old message. Shorter ones miss a CRDT that keeps only its last 200
+ * tombstones.
+ */
 const LATE_DUPLICATE_LENGTH_FACTOR = 8;
 const LONGEST = 1_600;
-/** Each long schedule gets at least this much time. */
+/** The minimum time that an extra-long schedule may run before it is abandoned. */
 const MIN_LONG_MS = 1_000;
 
 /** `--ops N` gives schedules of two to four thirds of N events: longer ones show rare faults, shorter ones are quicker. */
@@ -547,7 +573,7 @@ export class Journal implements RunHooks {
   private readonly file: number;
   private schedule: Int32Array = new Int32Array(HEADER);
 
-  /** @param path is appended to */
+  /** @param path the journal file, which is opened for appending */
   constructor(path: string) {
     this.path = path;
     this.file = withStorageErrors(path, () => withRealFileSystem(() => openSync(path, "a")), ELSEWHERE);
@@ -574,8 +600,8 @@ export class Journal implements RunHooks {
 }
 
 /**
- * The situations that can occur with this adapter. For example, a type without sets has no remove that meets an add. Refused operations are
- * expected only of types with bounded counters or unique keys.
+ * Lists the coverage situations that can occur with this adapter. For example, a concurrent add and remove needs a set, and a rejected
+ * operation needs a bounded counter or unique keys.
  */
 export function possibleSometimes(world: World): SometimesKey[] {
   const { adapter, regions } = world;

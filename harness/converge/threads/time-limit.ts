@@ -4,10 +4,10 @@ import type { DecidedPlan } from "../plan.ts";
 
 const GRACE_SHARE = 1 / 4;
 const MIN_GRACE_MS = 1_000;
-/** A run says where its time went if it took this many times as long as `--time`, and at least this much longer. */
+/** A warning with a breakdown of the time is printed if a run exceeds `--time` by both this factor and this duration. */
 const ANNOUNCED_OVERRUN = { factor: 1.5, ms: 2_000 };
 
-/** The extra time for the schedules that are still running at the limit, and again for finishing the shrinking. Undefined without `--time`. */
+/** Returns how long running schedules may continue past `--time`. Shrinking gets the same grace period. Undefined without `--time`. */
 export const graceMsOf = ({ timeMs, waitsForProcessor }: DecidedPlan): number | undefined =>
   timeMs === undefined || waitsForProcessor ? undefined : Math.max(MIN_GRACE_MS, GRACE_SHARE * timeMs);
 

@@ -2,15 +2,15 @@ import type { AsyncReplica, Encoding } from "../../contracts/crdt-adapter.ts";
 import { UsageError } from "../../core/errors.ts";
 import type { PreparedAdapter } from "./replica.ts";
 
-/** What a type was seen to do before the search, although it does not declare it. Counterexamples keep this, to be judged the same way again. */
+/** Undeclared CRDT behaviour that was detected before the search. Counterexamples store it, so that a replay applies the same checks. */
 export interface Traits {
-  /** See `CrdtAdapter.writesLate`. */
+  /** The server persists writes asynchronously, so a restart may lose unacknowledged ones. */
   writesLate?: true | undefined;
-  /** A message between a client and its server may have only a part of what the other lacks. */
+  /** Sync is paginated: one message between a client and the server may carry only some of the missing changes. */
   sendsInParts?: true | undefined;
-  /** Its calls return promises, and `--overlap` lets them overlap. */
+  /** The adapter is async, and `--overlap` allows concurrent calls on one replica. */
   overlaps?: true | undefined;
-  /** The registers that show `undefined` while they have no value. */
+  /** The names of the register fields that read as `undefined` while they are unset. */
   undefinedFields?: string[] | undefined;
 }
 
@@ -32,19 +32,19 @@ export class Capabilities {
   readonly survivesDuplicates: boolean;
   readonly causal: boolean;
   readonly fifo: boolean;
-  /** A region may forget messages that it has received. A FIFO or lossless network would not deliver them again. */
+  /** True if faults may make a replica forget received messages. False for FIFO or lossless networks, which would never redeliver them. */
   readonly forgivesGaps: boolean;
   /** A region may be restored from an old backup. */
   readonly restores: boolean;
 
   /** The server persists asynchronously, so it may lose a write that it has not acknowledged. */
   readonly writesLate: boolean;
-  /** `Traits` explains these two. */
+  /** Whether sync is paginated, and whether calls on one replica may run concurrently (see `Traits`). */
   readonly sendsInParts: boolean;
   readonly overlaps: boolean;
 
   readonly usesVersions: boolean;
-  /** The adapter declares `hlc`, and its replicas have `stamp`. */
+  /** True if the CRDT has a hybrid logical clock, and its replicas expose it through `stamp()`. */
   readonly hasStamps: boolean;
   readonly collects: boolean;
   readonly countsTombstones: boolean;
@@ -78,7 +78,7 @@ export class Capabilities {
     this.causal = network.order === "causal";
     this.fifo = network.order === "fifo";
     this.forgivesGaps = this.survivesLoss && !this.fifo;
-    // After a restore, only messages with state bring back the lost operations.
+    // Test restores only if the CRDT sends full states or deltas, because operation broadcasts cannot recover what a restore lost.
     this.restores = adapter.survivesOldBackups !== false && this.sendsState && (hasServer || this.forgivesGaps);
 
     this.usesVersions = sample.version !== undefined;

@@ -7,7 +7,7 @@ import {
 } from "../../results/converge-schema.ts";
 import { EVENT_KINDS } from "../schedule/schedule.ts";
 
-/** Situations that should occur at least once in a campaign, by their names in results. */
+/** Coverage goals: situations that a search should produce at least once, each with its label in the result. */
 export const SOMETIMES = {
   vanished: "something vanished while messages were missing",
   duplicateLate: "a duplicate was delivered after later messages",
@@ -37,7 +37,7 @@ export const SITUATION = Object.fromEntries(SOMETIMES_KEYS.map((key, index) => [
   Record<SometimesKey, number>
 >;
 
-/** What the subject did. Properties hold only from these counts. */
+/** The names of the counters that record what a run exercised. A property passes only if its counters show that it was tested. */
 export type Unit =
   | "operations"
   | "changed values"
@@ -68,7 +68,7 @@ export type Unit =
 export class Coverage {
   schedules = 0;
   deepSchedules = 0;
-  /** How many events of each kind did something, and how many had nothing to do. */
+  /** The number of executed events of each kind. `skipped` counts no-op events, such as a delivery with no message in flight. */
   readonly events = new Float64Array(EVENT_KINDS.length);
   skipped = 0;
   readonly sometimes = new Float64Array(SOMETIMES_KEYS.length);
@@ -78,11 +78,11 @@ export class Coverage {
   readonly refused = new Float64Array(OPERATION_KINDS.length);
 
   readonly evidence = new Map<Unit, number>();
-  /** The actions of an application that have run to their end. */
+  /** The names of the application's actions that have completed at least once. */
   readonly actions = new Set<string>();
-  /** The most that one schedule had. */
+  /** The largest numbers of operations and of rows in any single schedule. */
   reached = { operations: 0, rows: 0 };
-  /** What an application was seen to lose without a violation. */
+  /** Examples of data loss that the application's design tolerates. They are reported as "not guaranteed", and do not fail the run. */
   limits: ToleratedDataLoss[] = [];
   agreement: ConvergenceTimes | undefined;
 
@@ -90,7 +90,7 @@ export class Coverage {
     this.limits = keepShortestLossExamples([...this.limits, limit]);
   }
 
-  /** Replicas that differed when the network healed have agreed after so many rounds of syncs, and so much virtual time. */
+  /** Records how many sync rounds and how much virtual time diverged replicas needed to converge after the network healed. */
   noteAgreement(rounds: number, ms: number): void {
     this.agreement = mergeConvergenceTimes([this.agreement, { schedulesByRounds: { [rounds]: 1 }, longestMs: ms }]);
   }
@@ -138,7 +138,7 @@ export class Coverage {
     this.sometimes.fill(0);
   }
 
-  /** Events that did something. */
+  /** The total number of executed events, excluding no-ops. */
   get total(): number {
     return this.events.reduce((sum, count) => sum + count, 0);
   }
@@ -148,13 +148,16 @@ export class Coverage {
     return { ...counts, "nothing to do": this.skipped };
   }
 
-  /** @param possible the situations that can occur. Other situations are listed only if they did occur */
+  /**
+   * Returns how often each coverage situation occurred, by label.
+   * @param possible the situations to list even if their count is zero
+   */
   sometimesCounts(possible: readonly SometimesKey[] = SOMETIMES_KEYS): Record<string, number> {
     const shown = SOMETIMES_KEYS.filter((key) => possible.includes(key) || this.sometimes[SITUATION[key]]! > 0);
     return Object.fromEntries(shown.map((key) => [SOMETIMES[key], this.sometimes[SITUATION[key]]!]));
   }
 
-  /** The kinds of operations that were refused every time. Nothing is known of them. */
+  /** Lists the operation kinds that the CRDT rejected every time, and that are therefore untested. */
   alwaysRefused(): OperationKind[] {
     return OPERATION_KINDS.filter(
       (_, index) => this.refused[index]! >= ENOUGH_REFUSALS && (this.accepted & (1 << index)) === 0,
@@ -179,7 +182,7 @@ export class Coverage {
   }
 }
 
-/** With fewer refusals than this, all operations of a kind may have been refused by chance. */
+/** The minimum number of rejections before an operation kind is reported as always rejected. Fewer could be chance. */
 const ENOUGH_REFUSALS = 20;
 
 export interface CoverageNumbers {

@@ -1,3 +1,8 @@
+// Implements the events of a CRDT schedule: messages, partitions, clock jumps, restarts, restores and garbage collection. Local
+// operations are in operation.ts. Each event has two phases: `choose` decodes the schedule's random integers a, b and c into
+// `world.action`, and `perform` applies that action to the replicas and to the reference model. A replay fills in `world.action` from
+// a recorded step instead.
+
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { checkClock } from "../oracles/clock-oracles.ts";
 import { judge } from "../oracles/judge-values.ts";
@@ -23,15 +28,18 @@ import type { Knowledge } from "./truth.ts";
 import type { World } from "./world.ts";
 
 /**
- * One kind of event. `choose` turns the integers a, b and c of a schedule into a choice among what is there now, and writes it into
- * `world.action`. `perform` does it. Both return false if there is nothing to do.
+ * One kind of schedule event. `choose` decodes the event's random integers a, b and c into concrete arguments in `world.action`, and
+ * `perform` executes it. Both return false if the event is impossible in the current state.
  */
 interface EventType {
   choose(world: World, a: number, b: number, c: number): boolean;
   perform(world: World): Awaitable<boolean>;
 }
 
-/** The frequent events do without a task, which would cost them a tenth of their time. */
+/**
+ * Wraps a generator-based event handler as a plain function. Only rare events use generators, which would slow the frequent ones by a
+ * tenth.
+ */
 const asTask = (event: (world: World) => Task<boolean>) => (world: World) => runTask(event(world));
 
 const mayOverlap = (event: "operation" | "deliver", { choose, perform }: EventType): EventType => ({
@@ -65,7 +73,7 @@ const BY_KIND: Readonly<Record<EventKind, EventType>> = {
   copy: { choose: chooseCopy, perform: asTask(openCopy) },
 };
 
-/** By number of the kind. */
+/** The event implementations, indexed by the kind number that schedules store. */
 export const EVENTS: readonly EventType[] = EVENT_KINDS.map((kind) => BY_KIND[kind]);
 
 function chooseRegion({ action, regions }: World, a: number): boolean {
@@ -73,12 +81,12 @@ function chooseRegion({ action, regions }: World, a: number): boolean {
   return true;
 }
 
-/** A message goes through the codec if the three highest bits of its argument b have this value. */
+/** A send event round-trips its message through the adapter's codec if the top three bits of its second argument byte equal this value. */
 export const THROUGH_CODEC = 7;
 
 /**
- * Region a sends a message in encoding c to peer b. In an encoding of kind `operations`, it sends its new operations to all. In deep
- * schedules, one message in eight goes through the codec.
+ * Decodes a send event: `a` selects the sender, `b` the receiver and `c` the encoding. An operation-based encoding broadcasts to all
+ * peers. In schedules with the slow checks, one message in eight is round-tripped through the codec.
  */
 function chooseMessage(world: World, a: number, b: number, c: number): boolean {
   const { regions, adapter, action } = world;
@@ -98,7 +106,7 @@ function chooseMessage(world: World, a: number, b: number, c: number): boolean {
   return true;
 }
 
-/** The b-th peer of a region. The only peer of a client is its server. */
+/** Selects one of a region's peers by the random integer `b`. A client's only peer is the server. */
 function peerOf({ regions, hasServer }: World, region: number, b: number): number {
   return hasServer && region > 0 ? 0 : (region + 1 + (b % (regions.length - 1))) % regions.length;
 }
@@ -125,7 +133,7 @@ function* sendOperations(world: World, region: Region): Task<boolean> {
   return action.sent > 0;
 }
 
-/** The a-th message in flight that can arrive. */
+/** Selects a deliverable in-flight message, starting the scan at the random position `a`. Returns false if there is none. */
 function chooseInFlight(world: World, a: number): boolean {
   const { mail, action } = world;
   const { inFlightCount } = mail;
@@ -137,7 +145,7 @@ function chooseInFlight(world: World, a: number): boolean {
   return false;
 }
 
-/** A refused message stays in flight. */
+/** Delivers the selected message. If the replica rejects it, it stays in flight for a later retry. */
 function deliver(world: World): Awaitable<boolean> {
   const { mail, coverage, action } = world;
   const { message } = action;
@@ -151,7 +159,10 @@ function deliver(world: World): Awaitable<boolean> {
   return isPromise(answer) ? resume(answer, delivered, world, region, place) : delivered(answer, world, region, place);
 }
 
-/** @param place of the message in `inFlight`. -1: it is a past message */
+/**
+ * Completes a delivery, removing an accepted message from the network.
+ * @param place the message's index in `inFlight`, or -1 for a duplicate or late delivery
+ */
 function delivered(_: unknown, world: World, region: Region, place: number): true {
   if (world.failure !== undefined || world.action.refusal !== undefined) return true;
   if (place >= 0) world.mail.takeOut(place);
@@ -168,7 +179,7 @@ export function overtakes({ mail }: World, place: number): boolean {
   return false;
 }
 
-/** The a-th past message, delivered or lost. */
+/** Selects an already delivered or lost message for redelivery, by the random integer `a`. */
 function choosePast(world: World, a: number): boolean {
   const { mail, action } = world;
   if (mail.pastCount === 0) return false;
@@ -176,7 +187,10 @@ function choosePast(world: World, a: number): boolean {
   return !world.capabilities.fifo || !world.rules.keepsLateMessagesInOrder || keepsOrder(world, action.message);
 }
 
-/** In FIFO order, a lost message keeps its place. Between peers a duplicate can come at any time, but requests and answers stay in order. */
+/**
+ * Whether redelivering a message respects a FIFO network's order. Duplicates between peers may arrive at any time, but delayed
+ * messages and client-server traffic must stay in order.
+ */
 function keepsOrder(world: World, message: number): boolean {
   const { mail, hasServer } = world;
   if (mail.arrivals[message]! > 0 && !hasServer) return true;
@@ -187,11 +201,11 @@ function keepsOrder(world: World, message: number): boolean {
   return true;
 }
 
-/** A past message arrives once more, or late. */
+/** Delivers a duplicate of an earlier message, or a lost message late. */
 function deliverAgain(world: World): Awaitable<boolean> {
   const { mail, truth, action } = world;
   const { message } = action;
-  // In a shrunk schedule, this may be the first arrival of the message.
+  // Shrinking may have removed the message's first delivery, in which case this is a normal delivery.
   if (placeInFlight(world, message) >= 0) return deliver(world);
   const to = mail.to[message]!;
   if (message < world.regions[to]!.firstMessage || !world.reaches(mail.via[message]!, to)) return false;
@@ -236,7 +250,7 @@ function* forward(world: World): Task<boolean> {
   return true;
 }
 
-/** The a-th message in flight. */
+/** Selects the in-flight message to drop, by the random integer `a`. */
 function chooseLost(world: World, a: number): boolean {
   const { mail, action } = world;
   if (mail.inFlightCount === 0) return false;
@@ -244,7 +258,7 @@ function chooseLost(world: World, a: number): boolean {
   return true;
 }
 
-/** The message is lost. The event `again` may still deliver it late. */
+/** Drops the selected message. A later redelivery event (`again`) may still deliver it late. */
 function lose(world: World): boolean {
   const { mail, action } = world;
   const place = placeInFlight(world, action.message);
@@ -254,7 +268,7 @@ function lose(world: World): boolean {
   return true;
 }
 
-/** The link between region a and its b-th peer. */
+/** Selects the network link to cut: the random integer `a` picks a region, and `b` one of its peers. */
 function chooseLink(world: World, a: number, b: number): boolean {
   const { regions, action } = world;
   action.region = a % regions.length;
@@ -262,7 +276,7 @@ function chooseLink(world: World, a: number, b: number): boolean {
   return true;
 }
 
-/** The a-th of the links that are cut. */
+/** Selects the partitioned link to heal, by the random integer `a`. */
 function chooseCutLink(world: World, a: number): boolean {
   if (world.links.cutCount === 0) return false;
   const { action } = world;
@@ -298,20 +312,20 @@ function setLink(world: World, state: 0 | 1): boolean {
   return true;
 }
 
-/** If argument b is at least this, the clock steps to a wrong date. That is one step in 32. */
+/** A clock event whose random byte is at least this jumps to a wrong date, weeks or years away. That is one clock event in 32. */
 const WRONG_DATE = 248;
 
-/** Steps the wall clock of region a by entry b of the list of steps. */
+/** Decodes a clock jump: the random integer `a` selects the region, and `b` the size of the jump. */
 function chooseClockStep({ regions, action, adapter }: World, a: number, b: number): boolean {
   const steps = b >= WRONG_DATE && adapter.hlc === undefined ? WRONG_DATE_STEPS_MS : CLOCK_STEPS_MS;
   action.region = a % regions.length;
   action.stepMs = steps[b % steps.length]!;
-  // No type has to work with the dates of later centuries.
+  // Do not jump decades ahead twice, because CRDTs need not handle dates in later centuries.
   if (action.stepMs === DECADES_MS && regions[action.region]!.clock.ms > START_MS + DECADES_MS / 2) action.stepMs = 1;
   return true;
 }
 
-/** A wall clock never shows less than 0. */
+/** Applies the selected jump to a region's wall clock, which never goes below 0. */
 function stepClock(world: World): boolean {
   const { regions, action, coverage } = world;
   const region = regions[action.region]!;
@@ -321,7 +335,10 @@ function stepClock(world: World): boolean {
   return true;
 }
 
-/** Region a restarts. b chooses what it loses: nothing, or an entry of `survives`. */
+/**
+ * Decodes a restart: `a` selects the region, and `b` which state it loses, if any, among the losses that the adapter declares in
+ * `survives`.
+ */
 function chooseRestart({ regions, action, adapter }: World, a: number, b: number): boolean {
   const losses = (adapter.survives ?? []).filter((loss) => loss !== "identity");
   const choice = b % (losses.length + 1);
@@ -330,7 +347,7 @@ function chooseRestart({ regions, action, adapter }: World, a: number, b: number
   return true;
 }
 
-/** A region crashes and comes back from what it saved at that moment. */
+/** Restarts a region's replica by saving its current state and loading it again. */
 function* restart(world: World): Task<boolean> {
   const { truth, adapter, coverage, action } = world;
   const region = world.regions[action.region]!;
@@ -356,7 +373,7 @@ function* restart(world: World): Task<boolean> {
   return true;
 }
 
-/** A region saves itself, and goes on. */
+/** Saves a backup of a region's replica and of its reference model state, for a later `restore` event. */
 function* backUp(world: World): Task<boolean> {
   const { truth, adapter, action } = world;
   const region = world.regions[action.region]!;
@@ -373,7 +390,7 @@ function* backUp(world: World): Task<boolean> {
   return true;
 }
 
-/** The first region from number a on that can come back from its backup. */
+/** Selects a region that can be restored from its backup, starting the scan at the random index `a`. */
 function chooseRestore(world: World, a: number): boolean {
   const { regions, action } = world;
   for (let step = 0; step < regions.length; step++) {
@@ -386,8 +403,8 @@ function chooseRestore(world: World, a: number): boolean {
 }
 
 /**
- * False in two cases. Other regions may know operations that the backup lacks: the region would use their numbers again, which no type
- * survives. Or garbage was collected since the backup.
+ * Whether a correct CRDT could survive restoring this region's backup. It could not if garbage was collected since, or if peers may
+ * have the region's newer operations, whose ids it would reuse.
  */
 function canRestore(world: World, region: Region): boolean {
   const { backup, sent, ownCount } = region;
@@ -397,7 +414,10 @@ function canRestore(world: World, region: Region): boolean {
   return ownCount <= backup.ownCount || (sent <= backup.sent && !world.coordination.isUsed);
 }
 
-/** Whether the server can go back to this backup. The author of each forgotten operation must still have it, to send it again. */
+/**
+ * Whether restoring the server's backup is recoverable: each operation that it would lose must still exist on the client that wrote
+ * it.
+ */
 function canServerForget(world: World, { known }: Knowledge): boolean {
   const { truth, regions } = world;
   for (let operation = 0; operation < truth.count; operation++) {
@@ -412,7 +432,10 @@ function canServerForget(world: World, { known }: Knowledge): boolean {
 const hasReachedServer = ({ truth, capabilities: { writesLate, sendsInParts } }: World, operation: number): boolean =>
   writesLate || sendsInParts ? truth.mayHave(0, operation) : truth.knows(0, operation);
 
-/** A region comes back from its backup and has forgotten what it received since. Afterwards, the other regions ask it what it has. */
+/**
+ * Restores a region from its backup, losing everything that it received since. Peers discard their record of its version, so they must
+ * learn it again.
+ */
 function* restore(world: World): Task<boolean> {
   const { truth, adapter, coverage, action, regions } = world;
   const region = regions[action.region]!;
@@ -434,8 +457,8 @@ function* restore(world: World): Task<boolean> {
 }
 
 /**
- * Chooses the receiver of the a-th message in flight, because this message builds on what the region knew. If no message is in flight, it
- * chooses region a. The region keeps its id if b is odd and the type declares that it survives this.
+ * Selects a region to lose all its data. Prefers the receiver of an in-flight message, which may depend on the lost data. The region
+ * keeps its replica id if `b` is odd and the CRDT declares that it survives this.
  */
 function chooseAmnesia({ regions, action, adapter, mail }: World, a: number, b: number): boolean {
   const { inFlight, inFlightCount, to } = mail;
@@ -444,7 +467,10 @@ function chooseAmnesia({ regions, action, adapter, mail }: World, a: number, b: 
   return true;
 }
 
-/** A server never loses everything. A client may, if it has sent nothing or the server has all its operations. */
+/**
+ * Whether a region's data may be wiped. A server's never is, and a client's only if it has sent nothing, or the server has all its
+ * operations.
+ */
 function canLoseEverything(world: World, { index, own, ownCount, sent }: Region): boolean {
   if (!world.hasServer) return true;
   return (
@@ -452,7 +478,7 @@ function canLoseEverything(world: World, { index, own, ownCount, sent }: Region)
   );
 }
 
-/** A region loses everything and comes back empty. */
+/** Simulates total data loss, by replacing a region's replica with an empty one. */
 function* loseEverything(world: World): Task<boolean> {
   const { regions, action } = world;
   const region = regions[action.region]!;
@@ -469,7 +495,7 @@ function* loseEverything(world: World): Task<boolean> {
   return true;
 }
 
-/** Region a saves itself, and its b-th peer gets the copy. A server is not copied. */
+/** Selects the source (`a`) and the target (`b`) for cloning a replica's saved state. The server is never either. */
 function chooseCopy({ regions, action, hasServer }: World, a: number, b: number): boolean {
   const first = hasServer ? 1 : 0;
   const count = regions.length - first;
@@ -479,13 +505,16 @@ function chooseCopy({ regions, action, hasServer }: World, a: number, b: number)
   return true;
 }
 
-/** Another region loses everything, and opens the save of this one under a new id, as on a second device. The original lives on. */
+/**
+ * Replaces the target region's replica with the source's saved state under a new id, as when a file is copied to a second device. The
+ * source keeps running.
+ */
 function* openCopy(world: World): Task<boolean> {
   const { regions, action, truth, adapter } = world;
   const [original, region] = [regions[action.region]!, regions[action.peer]!];
   if (!canLoseEverything(world, region)) return false;
   const saved = yield* wait(original.replica.save());
-  // Others may learn its operations from the copy.
+  // Count the clone as a sent message, because peers can now learn the original's operations from it.
   original.sent++;
   noteForgotten(world, region);
   truth.restore(region.index, truth.knowledgeOf(original.index, adapter.persistsPending !== false));
@@ -503,13 +532,13 @@ function takeNewId(world: World, region: Region): void {
   region.session++;
   forgetLinks(world, region.index);
   if (!world.hasServer) return;
-  // An answer goes only to the client that asked.
+  // Drop the server's responses to the client's old id, because a new client would never receive them.
   region.firstMessage = mail.count;
   for (let place = mail.inFlightCount - 1; place >= 0; place--)
     if (mail.to[mail.inFlight[place]!] === region.index) mail.takeOut(place);
 }
 
-/** The region no longer knows what the others have, and they no longer know what it has. */
+/** Clears the recorded peer versions between a region and all others, in both directions, so that their next deltas start from scratch. */
 function forgetLinks(world: World, region: number): void {
   const count = world.regions.length;
   for (let other = 0; other < count; other++) {
@@ -518,7 +547,10 @@ function forgetLinks(world: World, region: number): void {
   }
 }
 
-/** @param pair index of [region, peer]: what the region knows of the peer */
+/**
+ * Clears a region's record of one peer's version.
+ * @param pair `region * regions.length + peer`
+ */
 export function forgetPeerVersion(world: World, pair: number): void {
   const { words } = world.truth;
   world.peerVersions.version[pair] = undefined;
@@ -535,7 +567,7 @@ function noteForgotten({ truth, regions, coverage }: World, region: Region): voi
   }
 }
 
-/** A region collects garbage, with what it knows of the others. */
+/** Runs garbage collection on one replica, and checks that its value is still correct. */
 function* collectGarbage(world: World): Task<boolean> {
   const region = world.regions[world.action.region]!;
   world.collections++;
@@ -550,7 +582,7 @@ function* collectGarbage(world: World): Task<boolean> {
 const tombstones = ({ adapter }: World, { replica }: Region): number =>
   refusePromise(replica.tombstones?.(), "tombstones", adapter) ?? 0;
 
-/** Tells a region the versions of all regions that it knows, and lets it collect garbage. */
+/** Calls a replica's `collect()` with the latest version that it has received from each region. */
 export function collect(world: World, region: Region): Awaitable<unknown> {
   const { regions } = world;
   const versions = regions.map((_, peer) =>
@@ -565,18 +597,18 @@ export function collect(world: World, region: Region): Awaitable<unknown> {
   });
 }
 
-/** The kinds of events that make sense for what the adapter declared and can do. */
+/** Returns the event kinds to generate for this adapter, given its methods and its declared network guarantees. */
 export function possibleKinds(world: World, withCopies = false): ReadonlySet<EventKind> {
   const { regions, hasServer } = world;
   const { survivesLoss, survivesDuplicates, sendsState, collects, causal, fifo, restores } = world.capabilities;
   const impossible: Readonly<Partial<Record<EventKind, boolean>>> = {
-    // The type needs a network that resends lost messages.
+    // Do not drop messages if the CRDT requires reliable delivery.
     lose: !survivesLoss,
     again: !survivesDuplicates,
-    // A type that only broadcasts operations cannot bring an empty replica up to date.
+    // Do not wipe a replica if the CRDT only broadcasts operations, because an empty replica could never catch up.
     amnesia: !sendsState,
     collect: !collects,
-    // A forwarded message could overtake other messages of its sender.
+    // Forwarding needs a third peer, and would break causal or FIFO order by overtaking the sender's other messages.
     forward: causal || fifo || hasServer || regions.length < 3,
     backup: !restores,
     restore: !restores,

@@ -1,9 +1,12 @@
-// What the schedule of an adapter has put to the test.
+// Counts what each schedule actually exercised on a CRDT, so that an untested property cannot pass.
 import { fingerprint } from "../values.ts";
 import type { Region } from "./region.ts";
 import type { World } from "./world.ts";
 
-/** Without fields, only the value itself shows whether an operation has done something. */
+/**
+ * For an adapter that declares no fields, detects whether any operation had an effect, by comparing the value's hash with the initial
+ * one.
+ */
 export function detectValueChange(world: World, { replica }: Region): void {
   if (world.hasChanged || world.adapter.fields.length > 0) return;
   const value = fingerprint(replica.value());
@@ -11,7 +14,10 @@ export function detectValueChange(world: World, { replica }: Region): void {
   world.hasChanged = value !== world.blankValue;
 }
 
-/** Counts a schedule that has ended. The oracles have seen the effect of each operation of a field, so each write is a changed value. */
+/**
+ * Adds a passing schedule's operations to the coverage counters. Every write counts as a changed value, because the checks have
+ * verified its effect.
+ */
 export function countEvidence(world: World): void {
   const { coverage, truth, pool } = world;
   const { operations } = world.operationLog;
@@ -36,7 +42,7 @@ export function countEvidence(world: World): void {
   if (pool.cells.length - pool.fields.length >= coverage.reached.rows) coverage.reach("rows", countUsedCells(world));
 }
 
-/** The most keys or elements of one field that had an operation. */
+/** Returns the largest number of distinct keys or set elements that the schedule touched in any one field. */
 function countUsedCells({ truth, pool }: World): number {
   const counts = pool.fields.map(() => 0);
   for (const cell of new Set(truth.cell.subarray(0, truth.count)))

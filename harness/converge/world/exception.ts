@@ -17,9 +17,9 @@ export function locateError(error: unknown): string | undefined {
 }
 
 /**
- * Ends the schedule with an exception of the code under test.
- * @param thrower the start of the sentence, such as `merge() `
- * @param checkOracle the oracle, if the thrower is a check of an application
+ * Fails the schedule because the code under test threw.
+ * @param thrower the failure message's prefix, such as `merge() `
+ * @param checkOracle the failure code to use instead of CRASH, if the user's own `check` function threw
  */
 export function failByException(
   world: World,
@@ -34,7 +34,7 @@ export function failByException(
   }
   const threw = `threw ${error instanceof Error ? error.name : typeof error}: ${messageOf(error)}`;
   const [top] = listUserFrames(error);
-  // Keys and numbers in a message differ from schedule to schedule. The line that threw does not.
+  // Group exceptions by the line that threw, because their messages contain keys and numbers that vary between schedules.
   const about = top ? `${relative(process.cwd(), top.file)}:${top.line}` : threw.replaceAll(/\d+/g, "#").slice(0, 100);
   const place = locateError(error);
   world.failure = {

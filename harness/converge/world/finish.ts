@@ -1,3 +1,7 @@
+// The final exchange: the fault-free sync that ends each CRDT schedule. All faults are healed, and the replicas exchange messages
+// until each should have every operation. They must then agree with each other and with the reference model. Some schedules also check
+// the merge laws, that a second round changes nothing, and that garbage collection removes tombstones.
+
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { END_ORACLES, LAW_ORACLES } from "../oracles/end-oracles.ts";
 import { judgePassages } from "../oracles/judge-lists.ts";
@@ -16,16 +20,15 @@ import { refusePromise } from "./replica.ts";
 import { MAX_LATE_ROUNDS, mostRoundsInParts, SERVER_ROUNDS, type World } from "./world.ts";
 
 /**
- * Besides the deep schedules, those with finish bits below this number have a second round: one random schedule in 16,
- * and all of the exhaustive search. The second round takes a fifth of the time of a schedule, and seldom finds anything
- * new.
+ * A schedule whose random `finishBits` are below this repeats its final exchange, to check that nothing changes. That is one random
+ * schedule in 16, and every exhaustive one. Schedules with the slow checks always do. It is sampled because it takes a fifth of the
+ * time, and rarely finds anything.
  */
 const SECOND_ROUND_BELOW = 2 ** 12;
 
 /**
- * The end of a schedule. First all links heal, and the clocks are set right. Then every replica saves its state, and each takes the states
- * of the others, in a different order. In some schedules this happens twice, and a garbage collection follows. The tiers of the oracles say
- * what is checked when.
+ * Ends a schedule: heals partitions, synchronizes the clocks, has each replica merge the others' states in a different order, and
+ * checks the result. Some schedules then sync again and collect garbage.
  */
 export function* finish(world: World, stepTierOnly: boolean, skipsExchange: boolean): Task<void> {
   for (const region of world.regions) region.view ??= refusePromise(region.replica.value(), "value", world.adapter);
@@ -62,7 +65,10 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
 
 const judgeResult = (world: World): boolean => judgeAll(world) && judgeEnd(world, "after the exchange");
 
-/** A merge can itself write, and a server can answer in pages. So what is wrong after the usual rounds counts only if it stays wrong. */
+/**
+ * After a failed check, keeps syncing until nothing changes, and checks again. Correct CRDTs can need extra rounds, if a merge itself
+ * writes or a server paginates.
+ */
 function* checkFinalState(world: World): Task<boolean> {
   if (!world.capabilities.sendsState) return false;
   world.finalExchange.wasProlonged = true;
@@ -72,7 +78,7 @@ function* checkFinalState(world: World): Task<boolean> {
   return world.failure === undefined && judgeResult(world);
 }
 
-/** The second round has changed something. This is a failure only if the changes never end, or end in a wrong value. */
+/** Handles a repeated sync that still changed a replica. That is a failure only if the changes never stop, or end in a wrong value. */
 function* judgeChangesWhenIdle(world: World): Task<boolean> {
   if (!(yield* checkFinalState(world))) return false;
   remember(world);
@@ -84,17 +90,23 @@ function heal(world: World): void {
   world.links.healAll();
 }
 
-/** Sets every wall clock to the greatest stamp, or to the latest time that a stamp can have. Otherwise a correct drift guard would refuse messages. */
+/**
+ * Sets every wall clock to the greatest timestamp that any replica may hold, so that a correct CRDT does not reject the final messages
+ * for clock drift.
+ */
 function setClocksRight({ regions, adapter, latestMs }: World): void {
   let greatestMs = -1;
   if (adapter.hlc !== undefined) for (const { stampL } of regions) greatestMs = Math.max(greatestMs, stampL);
   for (const { clock } of regions) clock.ms = greatestMs < 0 ? latestMs : greatestMs;
 }
 
-/** A server that writes late may wait for the next push, or for its clock. So each of its rounds comes this much later. */
+/**
+ * How far the clocks advance between final exchange rounds with a server that persists asynchronously, because it may flush only after
+ * a delay.
+ */
 const LATE_ROUND_MS = 60_000;
 
-/** The rounds that a server which writes late needs at least: one more to write, and one more to say so. */
+/** The minimum sync rounds for a server that persists asynchronously: one extra round to flush, and one to acknowledge. */
 const MIN_LATE_ROUNDS = SERVER_ROUNDS + 2;
 
 function needsLateRound({ regions, capabilities }: World, round: number): boolean {
@@ -114,8 +126,8 @@ function merge(world: World, region: Region, message: number): Awaitable<void> {
 }
 
 /**
- * An operation can wait for its causes until the final exchange. If its own region has lost everything, the others need one more round to
- * get it.
+ * Runs the extra sync rounds needed with a server or with causal buffering. A buffered operation may be applied only during the final
+ * exchange, and needs another round to spread if its author has lost its data.
  */
 function* exchangeUntilAllKnow(world: World): Task<void> {
   for (let round = 1; world.hasServer && round < SERVER_ROUNDS && world.failure === undefined; round++) {
@@ -135,8 +147,8 @@ function* exchangeUntilAllKnow(world: World): Task<void> {
 }
 
 /**
- * Exchanges until a round repeats an earlier one. A part from a server may change no value, such as writes that lose, so there progress
- * also shows in the messages. Peers send all that they have, and their messages may differ forever by a timestamp.
+ * Syncs until a round's outcome repeats an earlier one. With a server, the outcome includes the messages, because a page of
+ * overwritten writes changes no value. Peer messages are ignored, because their timestamps may differ forever.
  */
 function* exchangeUntilIdle(world: World): Task<void> {
   const { mail, truth, regions, hasServer } = world;
@@ -154,13 +166,14 @@ function* exchangeUntilIdle(world: World): Task<void> {
 }
 
 function judgeAll(world: World): boolean {
-  // `needsLateRound` has replaced the views without judging them.
+  // Invalidate the cached check results, because `needsLateRound` updated each `region.view` without checking it.
   if (world.capabilities.writesLate) for (const region of world.regions) region.judgeAnew();
   const { regions, truth } = world;
   const { immutable, hasGaps } = world.capabilities;
   const { deep } = world.checks;
   const first = regions[0]!;
-  // A replica that knows and shows the same as the first one is right too. Sharing its view spares the comparison at the end.
+  // Fast path: a replica with the same operations and value as the first needs no check of its own. Sharing the value object also
+  // speeds up the convergence check.
   const isAlike = immutable && !hasGaps && !deep && truth.isKnownAlike();
   for (let index = 0; index < regions.length; index++) {
     const region = regions[index]!;
@@ -170,7 +183,7 @@ function judgeAll(world: World): boolean {
   return true;
 }
 
-/** Checks first whether the second round changed something, and then what the replicas show. */
+/** Rereads each replica's value, and checks that the second round of the final exchange changed nothing. */
 function judgeChanges(world: World): boolean {
   for (const region of world.regions) region.view = region.replica.value();
   return judgeEnd(world, "after the second round");
@@ -210,7 +223,7 @@ function judgeEnd(world: World, moment: EndFacts["moment"]): boolean {
   return true;
 }
 
-/** A quick check of the usual case: all is right. Then the facts for the oracles are not needed. */
+/** A fast path for the end-of-schedule checks: true if the replicas clearly pass, so that the checks' input need not be built. */
 function isAllTheSame(world: World, moment: EndFacts["moment"]): boolean {
   if (moment === "before the exchange") return !world.capabilities.usesVersions || !isSomeInSync(world.regions);
   if (moment === "after the exchange") return isAllEqual(world.regions);
@@ -258,7 +271,8 @@ function endReplica({ regions, adapter, finalExchange, capabilities }: World, in
     id,
     value: view,
     valueBefore: valuesBefore[index],
-    // States go on changing while a server writes what it has, and its version may cover only its disk.
+    // If the server persists asynchronously, ignore state changes and the server's version. States keep changing while it flushes, and
+    // its version may cover only flushed data.
     state: writesLate ? statesBefore[index] : replica.state?.(),
     stateBefore: statesBefore[index],
     version: writesLate && index === 0 ? undefined : replica.version?.(),
@@ -269,7 +283,8 @@ function endReplica({ regions, adapter, finalExchange, capabilities }: World, in
 function* judgeLaws(world: World): Task<boolean> {
   const copies = new ReplicaCopies(world, world.checks.allOracles);
   for (const law of LAW_ORACLES) {
-    // The other laws merge any two replicas, but clients exchange messages only with their server.
+    // With a server, check only save and reload. The other laws merge arbitrary pairs of replicas, but clients never merge with each
+    // other.
     if (world.hasServer && law.name !== "LIVE-RELOAD") continue;
     world.heartbeat[HEARTBEAT.progress]!++;
     const finding = yield* law.judge(copies);
@@ -302,8 +317,8 @@ function* collectAll(world: World): Task<void> {
 }
 
 /**
- * One round of the final exchange. First, every region makes its messages from its present state. Then each region takes its messages, in
- * an order of its own. It tries refused messages again after the others.
+ * Runs one round of the final exchange. All regions export their messages first, and then each receives them in a different order.
+ * Rejected messages are retried last.
  */
 function* exchange(world: World, round: 1 | 2): Task<void> {
   const { mail, regions } = world;
@@ -312,7 +327,7 @@ function* exchange(world: World, round: 1 | 2): Task<void> {
     mail.inFlightCount = 0;
     const encoding =
       world.capabilities.stateEncodings[round === 1 ? world.finishBits % world.capabilities.stateEncodings.length : 0]!;
-    // Here each fingerprint is checked only once: at the end of the first round.
+    // Hash the messages as they are sent, but check them for mutation only once, at the end of the first round.
     world.checks.checksFingerprints = world.checks.deep && round === 1;
     world.peerVersions.areSent = needsVersions(world, round);
     const first = mail.count;
@@ -346,7 +361,7 @@ function* makeFinalMessages(world: World, encoding: number): Task<void> {
   const { encodings } = world.capabilities;
   const count = regions.length;
   const isFull = encodings[encoding]!.kind === "full";
-  // A server answers each client by itself.
+  // Peers can share one full-state message, but a server exports a separate response for each client.
   const forAll = isFull && !world.hasServer;
   for (const region of regions) {
     world.action.region = region.index;
@@ -369,8 +384,8 @@ function* makeFinalMessages(world: World, encoding: number): Task<void> {
 }
 
 /**
- * Whether a region may be unable to make a delta for a peer. It may, if the peer has operations that the region never saw. Otherwise it
- * must send something. If it does not, the replicas stay different, and DIVERGED reports it.
+ * Whether a sender may legitimately export no delta, because the receiver's version includes operations that the sender has never
+ * seen. In any other case, sending nothing is reported as divergence.
  */
 function lacksDelta({ truth, regions, peerVersions }: World, from: number, to: number): boolean {
   const { known: peerKnown } = peerVersions;
@@ -378,7 +393,7 @@ function lacksDelta({ truth, regions, peerVersions }: World, from: number, to: n
   return !truth.covers(from, peerKnown, pair * truth.words) && !truth.covers(to, truth.known, from * truth.words);
 }
 
-/** Sends everything that a region knows: in a full encoding, or, where there is none, as the delta for an unknown peer. */
+/** Sends a region's entire state, in a full-state encoding if there is one, and otherwise as a delta from an empty version. */
 function postWhole(world: World, from: Region, to: number): Awaitable<number> {
   const { regions } = world;
   const { encodings, stateEncodings } = world.capabilities;
@@ -433,7 +448,7 @@ function* takeRefused(world: World, region: Region): Task<number> {
   return refused;
 }
 
-/** After a refused delta, the sender sends everything that it knows, as any protocol does. */
+/** Falls back to sending the full state for each delta that this region rejected, as a real sync protocol would. */
 function* takeWholes(world: World, region: Region): Task<void> {
   const { regions } = world;
   const { messages: finalMessages } = world.finalExchange;
@@ -486,7 +501,7 @@ function* deliverWhatCanArrive(world: World): Task<void> {
   for (let progress = true; progress; ) {
     progress = false;
     for (let turn = mail.inFlightCount - 1; turn >= 0; turn--) {
-      // From the front or from the back, as the schedule says.
+      // A random bit of the schedule decides whether messages are delivered oldest first or newest first.
       const place = world.finishBits % 2 === 0 ? mail.inFlightCount - 1 - turn : turn;
       if (place < 0 || place >= mail.inFlightCount) continue;
       const message = mail.inFlight[place]!;
@@ -501,8 +516,8 @@ function* deliverWhatCanArrive(world: World): Task<void> {
 }
 
 /**
- * In a causal network, messages with several operations can wait for each other: each has a cause of the other. A sender of such a network sends every
- * operation by itself.
+ * Rebroadcasts every operation as a separate message. Under causal delivery, two batches can deadlock if each contains a dependency of
+ * the other.
  */
 function* sendOneByOne(world: World): Task<void> {
   const { mail, regions } = world;
@@ -520,7 +535,7 @@ function* requireDelivered(world: World): Task<void> {
   const region = regions[mail.to[message]!]!;
   const expected = `${region.id} takes message ${message} of ${regions[mail.from[message]!]!.id}`;
   const isRefused = canArrive(world, message);
-  // Deliver the message again, to get the code of the refusal.
+  // Deliver the rejected message once more, to get the error code for the report.
   if (isRefused) yield* wait(merge(world, region, message));
   const actual = isRefused
     ? `${region.id} refuses it: ${world.action.refusal}`

@@ -1,25 +1,31 @@
 import { convergeBounds } from "../options.ts";
 import { HEADER, STRIDE } from "../schedule/schedule.ts";
 
-/** What the parent can read about a thread that is too busy to answer: 32-bit words in shared memory. */
+/** The layout of the shared Int32Array through which the parent thread monitors a worker, even while the worker is blocked. */
 export const HEARTBEAT = {
-  /** `progress` grows with each schedule and each message that arrives. `event` is the running event. If both stay the same, a step hangs. */
+  /**
+   * `progress` counts schedules and delivered messages, and `event` is the current event's index. If neither changes, the watchdog
+   * assumes a hang.
+   */
   progress: 0,
   event: 1,
   /** Index of the schedule that runs, low and high 32 bits. */
   indexLow: 2,
   indexHigh: 3,
-  /** Process id of a replica in another language, 0 if there is none. */
+  /** The pid of the external process that hosts the replicas, or 0 if there is none. */
   childPid: 4,
-  /** 1: the running call must return early with its results so far. */
+  /** Set to 1 by the parent thread to make the worker return early with its results so far. */
   stop: 5,
-  /** The number of events in the running schedule. Only an exhaustive search writes it, because no seed can make its schedules again. */
+  /**
+   * The number of events in the current schedule. Only the exhaustive search writes it, because its schedules cannot be regenerated
+   * from a seed.
+   */
   events: 6,
-  /** The number of the thread in the system, 0 where it is not known. */
+  /** The worker's OS thread id, for reading its CPU time. 0 if unknown. */
   threadId: 7,
-  /** 1: the schedule has waited for a promise, so a step can hang without using the processor. */
+  /** Set to 1 once the schedule has awaited a promise, to tell the watchdog that a hang may use no CPU time. */
   waits: 8,
-  /** The schedule itself begins here. */
+  /** The offset at which the exhaustive search stores the current schedule's integers. */
   schedule: 9,
   length: 9 + HEADER + convergeBounds.depth.max * STRIDE,
 } as const;
@@ -27,15 +33,15 @@ export const HEARTBEAT = {
 /** A monotonic clock in ms since 1970. All threads read the same time, so one thread can set a deadline for another. */
 export const absoluteNowMs = (): number => performance.timeOrigin + performance.now();
 
-/** What a thread did when it was last seen. */
+/** The schedule and event that a worker thread was running when it hung or crashed. */
 type RanLast = Pick<BrokenThread, "index" | "event" | "schedule">;
 
-/** A thread hung or ended during a call. Another thread must be started. */
+/** Thrown when a worker thread hangs or crashes during a call. The thread cannot be used again. */
 export class BrokenThread extends Error {
   /** Index of the schedule that ran, and the event in it. */
   readonly index: number;
   readonly event: number;
-  /** The schedule itself, in an exhaustive search. */
+  /** The encoded schedule that was running. Meaningful only in an exhaustive search, where no seed can regenerate it. */
   readonly schedule: readonly number[];
   /** True: the thread was terminated because it did not react to `stop`. This is not a failure of the schedule. */
   readonly wasStopped: boolean;

@@ -1,32 +1,32 @@
 /**
- * All messages of a schedule, in flight or past, in the order of sending. Each property of a message is an array by message number. All
- * schedules reuse these arrays.
+ * Stores all messages of a schedule, whether in flight, delivered or lost. To avoid allocations, each message property is an array
+ * indexed by message number, and all schedules reuse the arrays.
  */
 export class Mailbox {
   count = 0;
   readonly payload: unknown[] = [];
-  /** The sender's version at the export, for types that have one. */
+  /** The sender's `version()` when it exported each message, if the CRDT has versions. */
   readonly version: unknown[] = [];
   from: Int32Array;
-  /** `Region.session` of the sender. */
+  /** The sender's `Region.session` for each message, to recognize messages sent before it lost data. */
   fromSession: Int32Array;
   to: Int32Array;
-  /** The region that sent it last: the original sender, or one that forwarded it. */
+  /** Each message's last hop: its original sender, or the region that forwarded it. */
   via: Int32Array;
   encoding: Int32Array;
-  /** The number of the message among those of its sender. A forwarded copy keeps the number of its original. */
+  /** Each message's per-sender sequence number. A forwarded copy keeps the original's. */
   sequence: Int32Array;
-  /** How often it has arrived. */
+  /** How many times each message has been delivered. */
   arrivals: Int32Array;
   /** How many messages had reached the receiver before this one arrived for the first time. */
   firstArrivalAfter: Int32Array;
   /** The message that this one is a forwarded copy of, else -1. */
   copyOf: Int32Array;
-  /** Fingerprint at the export, in schedules that take them. */
+  /** A hash of each payload when it was sent, to detect later mutation. Set only in schedules that run the slow checks. */
   fingerprint: Float64Array;
   /**
-   * Sets of operations, as bit masks. `carried`: surely in the message. `needs`: what the message builds on. `knowledge`: all that the sender
-   * may have known. These may be in the message too, because a delta can have more than its receiver lacks.
+   * Bit sets of operations for each message. `carried`: those that it certainly contains. `needs`: those that it depends on.
+   * `knowledge`: all that its sender may have had, which a delta is allowed to include too.
    */
   carried: Int32Array;
   needs: Int32Array;
@@ -63,7 +63,7 @@ export class Mailbox {
     this.pastCount = 0;
   }
 
-  /** A new message in flight; the caller fills in its masks. Returns its number. */
+  /** Adds an in-flight message, and returns its number. The caller must fill in its `carried`, `needs` and `knowledge` bit sets. */
   post(from: number, fromSession: number, to: number, encoding: number, sequence: number, payload: unknown): number {
     if (this.count === this.from.length) this.grow();
     const message = this.count++;
@@ -114,7 +114,7 @@ export class Mailbox {
     return message;
   }
 
-  /** A refused message is in flight again, at its old place. */
+  /** Undoes the delivery of a rejected message, by putting it back in flight in its original order. */
   putBack(message: number): void {
     const place = this.past.lastIndexOf(message, this.pastCount - 1);
     this.past.copyWithin(place, place + 1, this.pastCount--);

@@ -1,3 +1,6 @@
+// Sends and delivers a CRDT's messages. Payloads are opaque, so each send records which operations the message must contain and which
+// it may contain. Each delivery adds them to the receiver's reference model (`Truth`), against which the replica's value is checked.
+
 import type { Awaitable, Stamp } from "../../contracts/crdt-adapter.ts";
 import { CLOCK_DRIFT, checkClock, refusalOfGuard } from "../oracles/clock-oracles.ts";
 import { judge } from "../oracles/judge-values.ts";
@@ -57,8 +60,8 @@ function postState(payload: unknown, world: World, from: Region, to: number, enc
 }
 
 /**
- * What a client surely sends to its server: its own operations, except those that the server had according to its messages. Undefined: everything
- * that it knows.
+ * Returns the operations that a client's push must contain, as a bit set: its own, minus those that the server has confirmed.
+ * Undefined means all operations that the sender has.
  */
 function sentByClient({ hasServer, truth, finalExchange }: World, region: Region): Int32Array | undefined {
   const { isServerComplete } = finalExchange;
@@ -66,7 +69,7 @@ function sentByClient({ hasServer, truth, finalExchange }: World, region: Region
   return ownOperations(truth, region).map((mask, word) => mask & ~truth.returnedWord(region.index, word));
 }
 
-/** The operations that a region did under its present id, as a mask. */
+/** Returns a bit set of the operations that a region has performed under its current replica id. */
 function ownOperations({ words }: Truth, { own, ownCount }: Region): Int32Array {
   const mask = new Int32Array(words);
   for (let at = 0; at < ownCount; at++) mask[own[at]! >>> 5]! |= 1 << (own[at]! & 31);
@@ -157,12 +160,12 @@ function isFirstInLine({ mail }: World, message: number): boolean {
 }
 
 /**
- * Delivers a message to a region: for the first time, again, forwarded, or in the final exchange. Afterwards, `world.action.refusal` says
- * why it was refused, if it was. A region learns nothing from a refused message.
+ * Delivers a message to a region's replica. If the replica rejects it, `world.action.refusal` holds the error code, and the reference
+ * model stays unchanged.
  */
 export function receiveMessage(world: World, region: Region, message: number): Awaitable<void> {
   world.heartbeat[HEARTBEAT.progress]!++;
-  // A new replica has no view yet.
+  // Read a new replica's value before the delivery, so that there is something to compare with afterwards.
   region.view ??= refusePromise(region.replica.value(), "value", world.adapter);
   const remote = world.adapter.hlc?.messageStamp(world.mail.payload[message]);
   return isPromise(remote)
@@ -172,7 +175,7 @@ export function receiveMessage(world: World, region: Region, message: number): A
 
 function handOver(remote: Stamp | undefined, world: World, region: Region, message: number): Awaitable<void> {
   const { replica } = region;
-  // `checkUntouched` checks for a promise. Here the check would cost time for every message.
+  // `state()` must not return a promise, but only `checkUntouched` verifies that, to keep this hot path fast.
   const stateBefore = replica.state?.();
   let refusal: Awaitable<string | undefined>;
   try {
@@ -193,7 +196,7 @@ function handOver(remote: Stamp | undefined, world: World, region: Region, messa
     : received(refusal, world, region, message, remote, stateBefore);
 }
 
-/** Takes note of what `receive` answered. */
+/** Handles the result of a replica's `receive()`: validates it, updates the reference model, and runs the checks. */
 export function received(
   refusal: string | undefined,
   world: World,
@@ -241,7 +244,8 @@ function learn(world: World, region: Region, message: number): void {
   const { buffered, hasGaps } = world.capabilities;
   const offset = message * truth.words;
   if (world.hasServer && region.index > 0) {
-    // A type that needs FIFO order need not recognize an old message. In such a network, only a duplicate can arrive this late.
+    // A client may follow the server back to an older state after a server restore. It may also do so on a stale duplicate if the CRDT
+    // assumes FIFO delivery, and so need not detect old messages.
     const mayForget = regions[0]!.session > 0 || world.capabilities.fifo;
     const sure = ownOperations(truth, region);
     if (!isVague(world, region, message)) addMask(sure, mail.carried, offset);
@@ -256,14 +260,14 @@ function learn(world: World, region: Region, message: number): void {
   }
 }
 
-/** Adds the operations of the mask at `masks[offset]`. */
+/** ORs the bit set that starts at `masks[offset]` into `sum`. */
 function addMask(sum: Int32Array, masks: Int32Array, offset: number): void {
   for (let word = 0; word < sum.length; word++) sum[word]! |= masks[offset + word]!;
 }
 
 /**
- * Whether the region lacks what a delta builds on. It is then open which operations the region learns: a delta leaves out operations that had
- * no effect, such as a second removal or a write that lost.
+ * Whether the receiver lacks operations that a delta is based on. It is then uncertain which operations it gains, because a delta
+ * omits those without effect, such as a repeated removal or an overwritten write.
  */
 const lacksBase = (
   { truth, mail, capabilities: { partial, encodings } }: World,
@@ -274,11 +278,14 @@ const lacksBase = (
   encodings[mail.encoding[message]!]!.kind === "delta" &&
   !truth.covers(region.index, mail.needs, message * truth.words);
 
-/** Whether it is open which operations the region learns. Of messages in parts, only those of the whole final exchange surely have all. */
+/**
+ * Whether it is uncertain which operations a message gives its receiver: it may be one page of a paginated sync, or a delta whose base
+ * is missing.
+ */
 const isVague = (world: World, region: Region, message: number): boolean =>
   (world.capabilities.sendsInParts && world.checks.judgesEachMessage) || lacksBase(world, region, message);
 
-/** Notes which version of the sender the region knows now. */
+/** Records the sender's version at the receiver, as the base for later deltas. Outdated messages are ignored. */
 function rememberPeer(world: World, region: Region, message: number): void {
   if (!world.capabilities.usesVersions || !world.peerVersions.areSent) return;
   const { mail, truth } = world;
@@ -317,7 +324,7 @@ function checkUntouched(world: World, region: Region, stateBefore: unknown): voi
     fail(world, region, `the state ${showBeside(stateBefore, state)}`, showBeside(state, stateBefore));
     return;
   }
-  // In the final exchange, values are not checked after each message.
+  // Skip the comparison during the final exchange, where `region.view` is not updated after each message.
   if (!world.checks.judgesEachMessage) return;
   const view = replica.value();
   if (view !== region.view && !same(view, region.view))

@@ -1,3 +1,7 @@
+// Generates and applies local CRDT operations, such as sets, increments and inserts. Each accepted operation is recorded in the
+// reference model (`Truth`), and the replica's value is then checked. Most written values are unique, and most increments are powers
+// of three, so that a wrong result identifies the operation that was lost or duplicated.
+
 import { ABSENT, type Awaitable } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_VALUES, OPERATION_KINDS, type Operation, type OperationKind } from "../../contracts/crdt-fields.ts";
 import { checkClock, refusalOfGuard } from "../oracles/clock-oracles.ts";
@@ -15,7 +19,10 @@ import type { Region } from "./region.ts";
 import { applyUndo, judgeReturn, noteUndoable } from "./undo.ts";
 import type { World } from "./world.ts";
 
-/** Chooses a local operation: a is the region, b the template, and c chooses the arguments. */
+/**
+ * Decodes a local operation from three random integers: `a` selects the region, `b` the operation's kind and key, and `c` its
+ * arguments.
+ */
 export function chooseOperation(world: World, a: number, b: number, c: number): boolean {
   const { action, regions, pool } = world;
   const region = world.hasServer ? regions[1 + (a % (regions.length - 1))]! : regions[a % regions.length]!;
@@ -27,7 +34,7 @@ export function chooseOperation(world: World, a: number, b: number, c: number): 
   return action.operation !== undefined;
 }
 
-/** Another region does what the last operation did. */
+/** Repeats the previous operation on a different region, to produce identical concurrent operations. */
 function chooseSameOperation(world: World, wanted: Region, choice: number): boolean {
   const { action, regions } = world;
   const { operation: last, template } = action;
@@ -40,11 +47,14 @@ function chooseSameOperation(world: World, wanted: Region, choice: number): bool
   return action.operation !== undefined;
 }
 
-/** The oracles know items, claims and the writes before an undo by their values, and large amounts must not overflow their sum. */
+/**
+ * Whether an operation may be repeated with identical arguments. Inserts, claims and undoable writes may not, because the checks
+ * identify them by their unique values. Large increments could overflow the sum.
+ */
 const canRepeat = ({ pool }: World, { kind, amount }: Operation): boolean =>
   kind === "increment" ? Math.abs(amount) < 3 ** MAX_POWER : kind === "own" || (kind === "set" && !pool.hasUndo);
 
-/** Whether the operation in `world.action` makes sense now. In a shorter schedule, its item or its node may be missing. */
+/** Whether a replayed operation is still valid. Shrinking may have removed the step that created its list item or tree node. */
 export function isPossible({ action, regions }: World): boolean {
   const { kind, index, value, parent } = action.operation!;
   const cell = action.template!.cell;
@@ -80,8 +90,9 @@ export function performOperation(world: World): Awaitable<boolean> {
 }
 
 /**
- * @param replaced see `replacedBy`
- * @param before what the region showed before, if it can undo
+ * Handles the result of a replica's `apply()`: records the operation in the reference model, and runs the checks.
+ * @param replaced the inserts and moves that this operation supersedes
+ * @param before the replica's previous value, if it supports undo
  */
 function applied(
   refusal: string | undefined,
@@ -122,7 +133,7 @@ function applied(
   return true;
 }
 
-/** The ground truth records an undo as the operation with the same effect. */
+/** Performs an undo, and records it in the reference model as the equivalent ordinary operation, such as an erase for an undone insert. */
 function* performUndo(world: World, region: Region, operation: Operation): Task<true> {
   const { truth } = world;
   const undo = yield* applyUndo(world, region, operation);
@@ -138,7 +149,7 @@ function* performUndo(world: World, region: Region, operation: Operation): Task<
   return true;
 }
 
-/** A replica gets a copy, because the truth and the reports need the original. Naming the properties is faster than a spread. */
+/** Copies an operation before passing it to a replica, which might mutate it. Listing the properties is faster than a spread. */
 const copyOf = ({ kind, field, key, value, element, amount, index, parent, to, number }: Operation): Operation => ({
   kind,
   field,
@@ -162,7 +173,10 @@ function applyTo(world: World, region: Region, operation: Operation): Awaitable<
   }
 }
 
-/** An operation of a type with `learned` can change other replicas. */
+/**
+ * Refreshes every replica's cached async reads if the operation accessed other replicas directly (`context.learned`), because it may
+ * have changed them.
+ */
 async function readOthersAgain(refusal: string | undefined, { regions, coordination }: World) {
   const { learnedPairs } = coordination;
   if (learnedPairs.length > 0) for (const { replica } of regions) await replica.readAgain?.();
@@ -174,7 +188,7 @@ function changedProperty(original: Operation, given: Operation): keyof Operation
   return undefined;
 }
 
-/** INPUT-MUTATED: the replica changed the operation. */
+/** Applies an operation, and fails with INPUT-MUTATED if the replica's `apply()` modified its argument. */
 function* applyAndCompare(world: World, region: Region, operation: Operation): Task<string | undefined> {
   const given = copyOf(operation);
   const before = fingerprint(operation.value);
@@ -187,7 +201,7 @@ function* applyAndCompare(world: World, region: Region, operation: Operation): T
   return refusal;
 }
 
-/** Adds an accepted operation to the ground truth. Returns its number there. */
+/** Adds an accepted operation to the reference model, and returns its index there. */
 function recordOperation(world: World, region: Region, cell: Cell | undefined, operation: Operation): number {
   const { truth } = world;
   const { written, operations } = world.operationLog;
@@ -243,7 +257,7 @@ function canonical({ adapter }: World, value: unknown): unknown {
 
 const NONE: readonly number[] = [];
 
-/** The operations that placed an item or a node. They lose their effect when it is erased or moved. */
+/** For an erase or move, returns the earlier inserts and moves of the same list item or tree node, which it supersedes. */
 function replacedBy(
   world: World,
   region: Region,
@@ -254,11 +268,11 @@ function replacedBy(
   if (cell === undefined || (kind !== "erase" && kind !== "move")) return NONE;
   const isPlaced = (each: number) => same(world.operationLog.written[each], item);
   const placed = liveOperations(world, region.index, cell).filter(isPlaced);
-  // The region shows the item. So it has an insert of the item, even if this was open so far.
+  // The item is visible on this replica, so its insert must be among the operations whose delivery was uncertain.
   if (placed.length === 0) return world.truth.openOperations(region.index, [cell]).filter(isPlaced);
   const { field } = cell.group;
   if (field.type !== "list" || field.moves || placed.length < 2) return placed;
-  // Undos restored the item twice. Only one of the two copies is erased.
+  // Concurrent undos have restored the item twice, and an erase removes only one copy. Prefer this region's own.
   return [placed.find((each) => world.truth.region[each] === region.index) ?? placed[0]!];
 }
 
@@ -286,7 +300,10 @@ function refused(world: World, region: Region, refusal: string): true {
   return true;
 }
 
-/** Before its operation, the region read the state of other regions without a message. */
+/**
+ * Updates the reference model for a replica that read other replicas' state directly during its operation: it now has their
+ * operations.
+ */
 function learnBefore({ truth, coordination }: World, region: Region): void {
   const { learnedPairs } = coordination;
   for (let at = 0; at < learnedPairs.length; at += 2) {
@@ -294,7 +311,7 @@ function learnBefore({ truth, coordination }: World, region: Region): void {
   }
 }
 
-/** Other regions read the state of this region without a message, so they know the operation. */
+/** Updates the reference model for the other replicas that an operation synced directly, without a message, and checks their values. */
 function learnAfter(world: World, region: Region): boolean {
   const { truth, regions } = world;
   const { learnedPairs } = world.coordination;
@@ -318,11 +335,14 @@ function noteRestartBetween({ truth, coverage }: World, region: Region, { kind }
   }
 }
 
-/** Deltas of counters are powers of three, so that a sum shows which deltas it contains, and how often. */
+/** Counter increments are powers of three below 3^MAX_POWER, so that a wrong sum reveals which increment was lost or counted twice. */
 const MAX_POWER = 16;
-/** One delta in 16 is 0, and one in 16 is large. These large deltas overflow integers of a fixed width. */
+/** Large counter increments that overflow 32-bit integers. One increment in 16 is large. */
 const LARGE: readonly number[] = [2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 32 + 1, 2 ** 40];
-/** An upper bound for the sum of all small deltas of a schedule. */
+/**
+ * An upper bound on the sum of a schedule's small counter increments. It is reserved so that large ones cannot push the total past
+ * 2^53.
+ */
 const SMALL_DELTAS_TOTAL = 2 ** 33;
 
 /**
@@ -362,7 +382,8 @@ function makeOperation(
     case "decrement":
       return operation(world, kind, field.name, key, undefined, element, chooseAmount(world, cell, choice), 0, "");
     case "transfer": {
-      // A region sometimes transfers rights to itself. This must change nothing.
+      // Pick the recipient of a bounded counter's quota. It is sometimes the sender itself, to test that a self-transfer changes
+      // nothing.
       const to = (region.index + 1 + ((choice >>> 2) % world.regions.length)) % world.regions.length;
       return operation(
         world,
@@ -416,11 +437,11 @@ function chooseIndex(world: World, region: Region, cell: Cell, choice: number): 
 const shownParents = (region: Region, cell: Cell): ReadonlyMap<string, string> =>
   new Map(asPairs(readView(region.view ?? region.replica.value(), cell.group)));
 
-/** Whether a node can get this parent: the parent is there, and not below the node. */
+/** Whether a tree node may be placed under `parent`: it must be the root (""), or an existing node outside the node's own subtree. */
 const canHaveParent = (node: string, parent: string, parents: ReadonlyMap<string, string>): boolean =>
   parent === "" || (parent !== node && parents.has(parent) && !pathUp(parent, parents).includes(node));
 
-/** An operation on the node number `choice`. */
+/** Builds a tree insert, move or erase. The random integer `choice` selects the node and its new parent. */
 function operationOnTree(
   world: World,
   region: Region,
@@ -439,7 +460,7 @@ function operationOnTree(
   return operation(world, kind, field.name, key, node, "", 0, 0, "", parent);
 }
 
-/** All operations are made here, so that they have the same properties. */
+/** The single constructor for generated operations, so that they all have the same object shape. */
 function operation(
   world: World,
   kind: OperationKind,
@@ -455,20 +476,24 @@ function operation(
   return { kind, field, key, value, element, amount, index, parent, to, number: world.operationLog.attempts++ };
 }
 
-/** Stands among the `values` of a field in place of one that the type does not support. */
+/**
+ * A placeholder in a field's `values` list that means "generate a unique value". It replaces a default value that the CRDT does not
+ * support.
+ */
 export const NEW_VALUE = Symbol("a new value");
 
 function chooseValue(world: World, region: Region, cell: Cell, choice: number): unknown {
   const { field } = cell.group;
   const special = (field.type === "register" || field.type === "map" ? field.values : undefined) ?? DEFAULT_VALUES;
   if (world.options.arguments === "unit" || choice % 4 !== 3) return freshValue(world, cell);
-  // With undo, most values are fresh, so that a restored value identifies its write. The other writes repeat the present value.
+  // With undo, rewrite the current value instead of an edge-case value. All other writes are unique, so that a restored value
+  // identifies its write.
   if (world.pool.hasUndo) return valueInForce(world, region, cell) ?? freshValue(world, cell);
   const value = special.length === 0 ? NEW_VALUE : special[world.choose(choice >>> 2, special.length)];
   return value === NEW_VALUE ? freshValue(world, cell) : value;
 }
 
-/** The value of the last live write that the region knows in this cell. */
+/** Returns the value of the latest write to this register that the region has applied and not overwritten. */
 const valueInForce = (world: World, region: Region, cell: Cell): unknown =>
   liveOperations(world, region.index, cell)
     .map((write) => world.operationLog.operations[write]!.value)
@@ -479,7 +504,10 @@ function freshValue(world: World, cell: Cell): unknown {
   return valueNumber(field, world.operationLog.freshValues++);
 }
 
-/** What is taken from a bounded counter. Small amounts would never use up a large stock. */
+/**
+ * Chooses the amount of a bounded counter's decrement or transfer. Some schedules scale it to the initial value, which small amounts
+ * would never exhaust.
+ */
 function chooseAmount(world: World, { group: { field } }: Cell, choice: number): number {
   const stock = world.wide && field.type === "bounded-counter" ? (field.initial ?? 0) : 0;
   return 1 + world.choose(choice, Math.max(3, Math.ceil(stock / 2)));
@@ -494,7 +522,7 @@ function chooseDelta(world: World, cell: Cell, choice: number): number {
   return choice % 2 === 1 && canDecrease && size > 0 ? -size : size;
 }
 
-/** All deltas of a schedule together stay below 2^53, because no type promises more. */
+/** Chooses the magnitude of a counter increment. A schedule's total stays below 2^53, because CRDTs need not be exact beyond that. */
 function chooseSize(world: World, choice: number): number {
   const place = choice % 16;
   if (place === 14) return 0;

@@ -12,10 +12,16 @@ import type { Overlap, World } from "./world.ts";
 const MICROTASKS = 3;
 const TURNS: readonly number[] = [0, 0, 0, 1, 2, 3, 4, 5];
 
-/** These mean the same before and after a message. An index into a list does not. */
+/**
+ * The operation kinds that may race with a message delivery. List operations are excluded, because the message could shift their
+ * index.
+ */
 const KINDS: ReadonlySet<OperationKind> = new Set(["set", "delete", "add", "remove", "increment", "reset"]);
 
-/** In half of the cases, lets a message overlap the operation or delivery in `world.action`. @param bits eight random ones */
+/**
+ * Half of the time, selects a message to deliver concurrently with the current operation or delivery.
+ * @param bits a random byte
+ */
 export function chooseOverlap(world: World, event: "operation" | "deliver", bits: number): void {
   const { action, mail } = world;
   const message =
@@ -24,7 +30,10 @@ export function chooseOverlap(world: World, event: "operation" | "deliver", bits
     message === undefined ? undefined : { message, isFirst: (bits & 8) === 0, turns: TURNS[bits >>> 4]! };
 }
 
-/** Of two messages of one sender, the order may matter. It would not be known here. */
+/**
+ * Returns a predicate for the messages that may race with the current event on the same replica. Two messages from one sender may not,
+ * because their order could matter and would be unknown.
+ */
 export const canOverlap =
   (world: World, event: "operation" | "deliver") =>
   (message: number): boolean => {
@@ -36,8 +45,8 @@ export const canOverlap =
   };
 
 /**
- * Does an event, and lets its call of the replica overlap the `receive` of `world.action.overlap`. The replica may take the two in either
- * order. So for the event the message is only possible, and afterwards it has arrived.
+ * Runs an event concurrently with a message delivery on the same replica. Either may take effect first, so the reference model treats
+ * the message as possibly received during the event, and as received afterwards.
  */
 export function* performOverlapped(
   world: World,
@@ -87,7 +96,7 @@ export function* performOverlapped(
   }
 }
 
-/** Waits for both calls, also if one fails, so that none runs on into the next event. */
+/** Starts two calls `turns` apart, and waits for both even if one fails, so that neither runs into the next event. */
 function runBoth<Own, Other>(own: () => Promise<Own>, other: () => Promise<Other>, { isFirst, turns }: Overlap) {
   const later = async <Answer>(call: () => Promise<Answer>): Promise<Answer> => {
     if (turns > MICROTASKS) for (let turn = MICROTASKS; turn < turns; turn++) await setImmediate();

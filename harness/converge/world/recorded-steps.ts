@@ -1,3 +1,6 @@
+// Records a CRDT schedule as named steps, and replays them. A generated event's integers change their meaning when earlier events are
+// removed, so shrinking and counterexample files use this form instead.
+
 import { z } from "zod";
 import type { Loss } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_VALUES, type Operation, type OperationKind } from "../../contracts/crdt-fields.ts";
@@ -16,7 +19,7 @@ import type { Overlap, World } from "./world.ts";
 
 const region = z.enum(REGION_IDS as [string, ...string[]]);
 const message = z.int().nonnegative();
-/** The message that arrives while the call of this step is under way. See `Overlap`. */
+/** A message that is delivered concurrently with this step's call on the same replica (see `Overlap`). */
 const during = z.strictObject({ message, isFirst: z.boolean(), turns: z.int().min(0).max(100) }).optional();
 const step = <Event extends EventKind, Shape extends z.core.$ZodLooseShape>(event: Event, shape: Shape) =>
   z.strictObject({ event: z.literal(event), ...shape });
@@ -51,7 +54,7 @@ const recordedStepSchema = z.discriminatedUnion("event", [
     index: z.int().nonnegative("must be 0 or more").optional(),
     parent: z.string().optional(),
     to: region.optional(),
-    /** The replica refused it. */
+    /** True if the replica rejected this operation when it was recorded. */
     refused: z.literal(true).optional(),
     during,
   }).superRefine((operation, { addIssue }) => {
@@ -89,20 +92,23 @@ export type RecordedStep = z.infer<typeof recordedStepSchema>;
 /** The recorded schedule in a counterexample file. It uses names instead of the integers of a generated schedule. */
 export const recordingSchema = z.object({
   regions: z.int().min(2).max(REGION_IDS.length),
-  /** Whether the deep oracles run. */
+  /** Whether the slow checks run, such as the merge laws and the detection of mutated messages. */
   deep: z.boolean(),
-  /** True: every oracle runs after every step. */
+  /** Whether all checks run after every step (`--oracles all`). */
   all: z.boolean(),
-  /** The keys and elements that it uses: field, key, element. */
+  /** The keys and set elements that the schedule uses, as [field, key, element]. */
   cells: z.array(z.tuple([z.string(), z.string(), z.string()])),
-  /** The encodings that the adapter had. */
+  /** The names of the adapter's message encodings at the time of recording. */
   encodings: z.array(z.string()).min(1),
-  /** Encodings and orders of the final exchange, and the seed of `context.random`. */
+  /**
+   * `finish` holds random bits that select the final exchange's encoding and delivery order. `random` seeds the replicas'
+   * `context.random`.
+   */
   finish: z.int().nonnegative(),
   random: z.int().nonnegative(),
-  /** Where the wall clocks start. Absent: in January 1970. */
+  /** The wall clocks' initial time. Older files omit it, and start in January 1970. */
   startMs: z.int().nonnegative().optional(),
-  /** See `Traits`. */
+  /** The adapter behaviour that was detected before the search, stored so that a replay applies the same checks (see `Traits`). */
   writesLate: z.literal(true).optional(),
   sendsInParts: z.literal(true).optional(),
   overlaps: z.literal(true).optional(),
@@ -112,7 +118,7 @@ export const recordingSchema = z.object({
 
 export type Recording = z.infer<typeof recordingSchema>;
 
-/** Records the step in `world.action`. This works before and after the event has run. */
+/** Converts the current event (`world.action`) into a replayable step. It may be called before or after the event runs. */
 export function recordStep({ action, adapter, capabilities }: World, event: EventKind): RecordedStep {
   const { encodings } = capabilities;
   const at = REGION_IDS[action.region]!;
@@ -155,7 +161,7 @@ export function recordStep({ action, adapter, capabilities }: World, event: Even
   }
 }
 
-/** The properties of an operation that belong to its kind. */
+/** Serializes an operation, keeping only the properties that its kind uses. */
 function recordOperation(
   { kind, field, key, element, value, amount, index, parent, to }: Operation,
   ids: readonly string[],
@@ -185,7 +191,7 @@ export class StaleStep extends UsageError {
   }
 }
 
-/** Runs recorded steps, one after the other, in a world that has just begun. */
+/** Replays recorded steps one at a time on a freshly reset simulation. */
 export class RecordedSteps {
   private readonly world: World;
   /** Maps the recorded number of a message to its number in this run. A message that is not sent any more has no entry. */
@@ -199,7 +205,7 @@ export class RecordedSteps {
   }
 
   /**
-   * Returns whether the step did something.
+   * Replays the next step. Returns false if it was a no-op.
    * @throws StaleStep if the adapter lacks something that the step uses
    */
   *performNext(): Task<boolean> {
@@ -218,7 +224,10 @@ export class RecordedSteps {
     return did;
   }
 
-  /** Writes a step into `world.action`. False: its message was not sent, or its item is not there. */
+  /**
+   * Loads a recorded step's arguments into `world.action`. Returns false if the message or list item that it refers to does not exist
+   * in this run.
+   */
   private recall(step: RecordedStep): boolean {
     const { action, adapter } = this.world;
     if ("region" in step) action.region = this.regionNamed(step.region);
@@ -259,7 +268,10 @@ export class RecordedSteps {
     }
   }
 
-  /** In a shorter schedule, the message may be missing. The step then runs alone. */
+  /**
+   * Resolves the message that a recorded step races with. Returns undefined if shrinking has removed it, in which case the step runs
+   * alone.
+   */
   private recallOverlap(step: RecordedStep): Overlap | undefined {
     if (!("during" in step) || !step.during || !this.world.capabilities.overlaps) return undefined;
     const message = this.messages.get(step.during.message) ?? -1;
@@ -318,7 +330,10 @@ function isTemplateOf(
   return field.name === step.field && key === (step.key ?? "") && cell.element === (step.element ?? "");
 }
 
-/** A schedule writes the same object again and again, and a type may compare values by `===`. So a replay uses this object, too. */
+/**
+ * Maps a deserialized value back to the declared object that it equals. Generated schedules reuse that object, and a CRDT may compare
+ * by `===`, so a replay must keep its identity.
+ */
 function originalOf(value: unknown, { cell, own }: OperationTemplate): unknown {
   if (typeof value !== "object" || value === null) return value;
   const field = cell?.group.field;

@@ -6,10 +6,10 @@ import { START_MS } from "../schedule/schedule.ts";
 import type { PreparedReplica } from "./replica.ts";
 import type { Knowledge } from "./truth.ts";
 
-/** The names of the regions. They are not in alphabetical order, so that the order of ids is not the order of the regions. */
+/** The default region ids. They are deliberately unsorted, so that tie-breaking by id does not coincide with the regions' index order. */
 export const REGION_IDS: readonly string[] = ["fra", "cai", "iad", "gru", "syd", "nrt", "bom", "cpt", "arn"];
 
-/** The ids of all places. Those after the user's names have default ids, as for a replica that joins late. */
+/** Returns an id for every region index: the user's names first, then unused default ids, for example for a late-joining replica. */
 export function listRegionIds({
   regionNames: names,
 }: {
@@ -29,12 +29,15 @@ class WallClock {
   }
 }
 
-/** What a replica can use besides messages: links, the state of other regions, and a service that all share. */
+/**
+ * The simulation features that a replica's context exposes: link reachability, direct reads of other regions, and a shared key-value
+ * service.
+ */
 export interface ScheduleEnvironment {
   reaches(region: number, other: number): boolean;
   learned(region: number, other: number): void;
   readonly sharedService: Map<string, unknown>;
-  /** Seed of `random` in this schedule. */
+  /** This schedule's seed for the replicas' `context.random`. */
   readonly randomSeed: number;
 }
 
@@ -49,7 +52,7 @@ class Context implements ReplicaContext {
   private readonly environment: ScheduleEnvironment;
   private randomNumbers: Random | undefined;
 
-  /** Which random numbers it gets. Negative for a copy of a replica. */
+  /** Selects this replica's random number sequence. Negative for the temporary copies on which merge laws are checked. */
   private readonly stream: number;
 
   constructor(region: Region, id: string, number: number, stream: number, environment: ScheduleEnvironment) {
@@ -64,7 +67,7 @@ class Context implements ReplicaContext {
     this.environment = environment;
   }
 
-  /** A new schedule. */
+  /** Resets the random number generator for a new schedule. */
   begin(): void {
     this.randomNumbers = undefined;
   }
@@ -88,25 +91,25 @@ class Context implements ReplicaContext {
   }
 
   learned(region: number): void {
-    // What a copy reads, its original does not know.
+    // Ignore reads by temporary copies (negative `stream`), because the original replica learns nothing from them.
     if (this.stream > 0) this.environment.learned(this.index, region);
   }
 }
 
-/** A save from which a region may come back later, and what the runner knew of the region then. */
+/** A replica's saved state, with the reference model and counters that must be rolled back when it is restored. */
 interface Backup {
   readonly saved: unknown;
   readonly knowledge: Knowledge;
   readonly ownCount: number;
   readonly sent: number;
-  /** `World.collections` at the time of the backup. */
+  /** The number of garbage collections before the backup. Any later collection makes the backup unsafe to restore. */
   readonly collections: number;
   readonly stampL: number;
   readonly stampC: number;
   readonly undoable: readonly Change[];
 }
 
-/** One region: its replica, its clock, and what the runner remembers of it. */
+/** One simulated site: its CRDT replica, its wall clock, and the bookkeeping that the checks need. It outlives restarts of its replica. */
 export class Region {
   readonly index: number;
   readonly regions: readonly string[];
@@ -114,37 +117,45 @@ export class Region {
   readonly clock = new WallClock();
   replica!: PreparedReplica;
   context!: ReplicaContext;
-  /** Its present id. It gets a new one when it has lost everything. */
+  /** The current replica's id. It can change after total data loss, as from `fra` to `fra2`. */
   id = "";
-  /** How many ids it has had before this one. */
+  /** How many times this region's replica has been replaced by one with a new id. */
   earlierIds = 0;
-  /** How often the region has forgotten something. A message from an earlier session does not show what the region knows now. */
+  /**
+   * Incremented when the region is restored from a backup or gets a new id, so that peers ignore the version in messages that it sent
+   * earlier.
+   */
   session = 0;
-  /** The messages before this number were sent to an earlier id. */
+  /** Messages with a lower number were addressed to this region's previous replica, and must not be redelivered. */
   firstMessage = 0;
-  /** Its last backup. */
   backup: Backup | undefined;
-  /** The value that it showed last. */
+  /** The cached result of the replica's latest `value()` call. */
   view: unknown;
-  /** The last known stamp of its hybrid logical clock. */
+  /** The replica's last observed hybrid logical clock timestamp: its time (-1 if unknown) and its counter. */
   stampL = -1;
   stampC = 0;
-  /** How many messages it has sent and received. */
+  /** The numbers of messages that this region has sent and received. */
   sent = 0;
   received = 0;
-  /** The operations that it accepted under its present id, and how many of them it has broadcast. */
+  /**
+   * The first `ownCount` entries are the operations performed under the current replica id. `broadcast` counts those already sent to
+   * peers.
+   */
   readonly own: Int32Array;
   ownCount = 0;
   broadcast = 0;
-  /** The number of operations in all regions at its last restart. -1: it never restarted. */
+  /** The schedule's total operation count when this region last restarted, or -1 if it never has. */
   restartedAt = -1;
-  /** `Truth.learnt` at the last check of its value. -1: the next check must not be skipped. */
+  /**
+   * The reference model's change counter (`Truth.learnt`) when this replica was last checked, to skip redundant checks. -1 forces the
+   * next check.
+   */
   judgedAt = -1;
-  /** The changes by its own operations that an undo can take back. The newest is the last. */
+  /** The expected undo stack: the changes made by this replica's own operations, newest last. */
   undoable: Change[] = [];
-  /** Whether it has tried an undo. It may refuse the first one, because some libraries record changes only from then on. */
+  /** Whether this replica has attempted an undo. It may reject the first one, because some libraries start tracking changes only then. */
   hasUndone = false;
-  /** For each field: its value at the last check, and `Truth.learntOf` at that time. */
+  /** Each field's value and reference model change counter at its last check, so that unchanged fields can be skipped. */
   readonly shownFields: unknown[];
   readonly judgedFields: Int32Array;
 
@@ -170,7 +181,7 @@ export class Region {
     this.forget();
   }
 
-  /** Resets everything before the region gets a new id. */
+  /** Resets the bookkeeping for this region's replica, after it has lost all its data. */
   forget(): void {
     this.view = undefined;
     this.stampL = -1;
@@ -183,25 +194,28 @@ export class Region {
     this.judgeAnew();
   }
 
-  /** After a restart, some replicas still have their undo history, and others have lost it. */
+  /** Marks the undo stack as possibly lost after a restart, because only some CRDTs persist their undo history. */
   mayForgetUndo(): void {
     for (const [at, change] of this.undoable.entries()) this.undoable[at] = { ...change, isRemembered: false };
     this.hasUndone = false;
   }
 
-  /** The next check looks at all fields again. */
+  /** Invalidates the cached check results, so that the next check examines every field. */
   judgeAnew(): void {
     this.judgedAt = -1;
     for (let field = 0; field < this.judgedFields.length; field++) this.judgedFields[field] = -1;
   }
 
-  /** @param number small positive integer, unique within the schedule */
+  /**
+   * Assigns the id of this region's next replica, and returns its context.
+   * @param number a small positive replica number, unique within the schedule
+   */
   renew(number: number, environment: ScheduleEnvironment): ReplicaContext {
     const base = this.regions[this.index]!;
     this.id = this.earlierIds === 0 ? base : `${base}${this.earlierIds + 1}`;
     if (this.earlierIds > 0 || number !== this.index + 1)
       return this.setContext(new Context(this, this.id, number, number, environment));
-    // Most replicas never lose everything. Their context is made once and used in all schedules.
+    // Most regions keep their first replica id, so that context is allocated once and reused across schedules.
     this.firstContext ??= new Context(this, this.id, number, number, environment);
     this.firstContext.begin();
     return this.setContext(this.firstContext);
@@ -218,7 +232,7 @@ export class Region {
   }
 }
 
-/** The context of a replica outside any schedule. */
+/** Creates a standalone context, for a sample replica that is only inspected and takes part in no schedule. */
 export function sampleContext(genesis: unknown, ids = REGION_IDS): ReplicaContext {
   const region = new Region(0, ids.slice(0, 3), genesis, 0, 0);
   region.begin(START_MS);
@@ -231,10 +245,10 @@ export interface Change {
   /** The value, item or element that was removed (`gone`) or added (`came`). ABSENT: none. */
   readonly gone: unknown;
   readonly came: unknown;
-  /** By how much a counter rose. */
+  /** The amount by which the operation changed a counter. */
   readonly amount: number;
-  /** The items of the list before `gone` was removed. */
+  /** The list's items before the removal, to check that an undo restores the removed item to its position. */
   readonly among: readonly unknown[];
-  /** False: it is not known whether the replica still remembers it. */
+  /** True if the change must still be in the replica's undo history. False if it may have been dropped, as after a restart. */
   readonly isRemembered: boolean;
 }

@@ -11,36 +11,39 @@ import { UsageError } from "../../core/errors.ts";
 import type { Application } from "../replicas/application.ts";
 import { show } from "../values.ts";
 
-/** The functions without arguments that only read a replica. */
+/** The names of a replica's read-only methods that take no arguments. */
 export const READERS = ["value", "state", "version", "stamp", "tombstones"] as const;
 
 type Reader = (typeof READERS)[number] | "rights";
 
-/** A replica as the world runs it: its readers answer synchronously, and all other functions may return promises. */
+/** A replica in the form that the simulation needs: its read-only methods are synchronous, and all others may return promises. */
 export interface PreparedReplica extends Omit<AsyncReplica, Reader | "fork">, Pick<Replica, Reader> {
   fork?(context: ReplicaContext): Awaitable<PreparedReplica>;
-  /** Only for replicas with asynchronous readers: asks them again. */
+  /** Refreshes the cached results of async read-only methods. Absent if they are all synchronous. */
   readAgain?(): Promise<void>;
 }
 
 /** An adapter with its defaults filled in. */
 export type LoadedAdapter = AsyncCrdtAdapter &
   Pick<CrdtAdapter, "style" | "encodings"> & {
-    /** Only for a file of `defineReplicas`. */
+    /** Set if this adapter wraps a `defineReplicas` application instead of a CRDT. */
     application?: Application;
     /** The names that the user gave to the regions. */
     regionNames?: readonly string[];
   };
 
-/** An adapter as the world runs it. Every synchronous adapter is one, and `prepareAdapter` makes one of the others. */
+/** An adapter whose replicas can be read synchronously. `prepareAdapter` converts async adapters to this form. */
 export interface PreparedAdapter extends Omit<LoadedAdapter, "create" | "load"> {
   create(context: ReplicaContext): Awaitable<PreparedReplica>;
   load(saved: unknown, context: ReplicaContext, lost: Loss | undefined): Awaitable<PreparedReplica>;
-  /** If `create` is asynchronous: a replica that shows which optional functions there are. */
+  /** A replica created in advance, to detect which optional methods it implements. Needed if `create` is async. */
   sample?: AsyncReplica;
 }
 
-/** A copy of an adapter with other properties. The adapter may be an object of a class, so its functions keep their `this`. */
+/**
+ * Returns a copy of an adapter with some properties overridden. Methods stay bound to the original, because it may be a class
+ * instance.
+ */
 export function withChanges<Adapter extends object, Changes>(
   adapter: Adapter,
   changes: Changes,
@@ -52,14 +55,14 @@ export function withChanges<Adapter extends object, Changes>(
       copy[name] = typeof value === "function" ? value.bind(adapter) : value;
     }
   }
-  // A proxy may have properties that it does not list.
+  // Inherit from the adapter, because it may be a Proxy with properties that cannot be enumerated.
   return Object.create(adapter, Object.getOwnPropertyDescriptors({ ...copy, ...changes }));
 }
 
 const NEEDED = ["apply", "export", "receive", "value", "save"] as const;
 const OPTIONAL = ["state", "fork", "version", "collect", "tombstones", "stamp", "rights", "forward"] as const;
 
-/** @throws UsageError if this is no replica */
+/** Validates the object that an adapter's `create()` returned. @throws UsageError if a replica method is missing or not a function */
 export function checkReplica(replica: unknown): AsyncReplica {
   const refuse = (message: string) => new UsageError(message, { code: "BAD_ADAPTER" });
   if (typeof replica !== "object" || replica === null) {
@@ -75,7 +78,7 @@ export function checkReplica(replica: unknown): AsyncReplica {
   );
 }
 
-/** A reader answered synchronously for a new replica, and with a promise later. */
+/** Thrown if a read-only method such as `value()` was synchronous on a new replica, but later returns a promise. */
 export class AsyncAdapterError extends UsageError {
   constructor(what: string, adapter: string) {
     super(
@@ -85,10 +88,13 @@ export class AsyncAdapterError extends UsageError {
   }
 }
 
-/** Returns the answer of a reader. @throws AsyncAdapterError if it is a promise */
+/**
+ * Asserts that a replica's read-only method returned synchronously, and returns its result. @throws AsyncAdapterError if it is a
+ * promise
+ */
 export function refusePromise<Answer>(answer: Answer, what: Reader, { name }: { name: string }): Answer {
   if (answer instanceof Promise) {
-    // The run ends here: a later rejection must not end the process.
+    // Suppress the abandoned promise's rejection, which would otherwise crash the process.
     answer.catch(() => {});
     throw new AsyncAdapterError(what, name);
   }

@@ -1,3 +1,6 @@
+// The main loop for one schedule: reset the `World`, create the replicas, perform each event (events.ts), and run the final exchange
+// (finish.ts), stopping at the first failure. Schedules of `defineReplicas` applications are delegated to ../replicas/run-schedule.ts.
+
 import { setImmediate } from "node:timers/promises";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { Random } from "../../core/random-stream.ts";
@@ -23,32 +26,32 @@ import type { FinalExchangeHooks } from "./schedule-state.ts";
 import { type Failure, type ScheduleSetup, World, type WorldOptions } from "./world.ts";
 
 export interface RunHooks extends AppRunHooks {
-  /** After an event ran. */
+  /** Called after each event. `didSomething` is false if the event was a no-op. */
   after?(event: number, didSomething: boolean): void;
   readonly finish?: FinalExchangeHooks;
 
-  /** Ends the schedule after the laws, before the final exchange. */
+  /** Stops after checking the merge laws, without the final exchange. Used when shrinking a violation of such a law. */
   readonly skipsExchange?: boolean;
 }
 
 interface RunnerOptions extends WorldOptions {
-  /** True: every oracle runs after every step. */
+  /** Whether even the slow checks run after every step (`--oracles all`). */
   allOracles?: boolean;
-  /** Check only the steps. Benchmarks use this. */
+  /** Skips most end-of-schedule checks, so that benchmarks can measure the per-step checks. */
   stepTierOnly?: boolean;
 }
 
-/** Runs schedules against one adapter, one after the other, in the same world. */
+/** Runs schedules against one adapter sequentially, reusing one simulation state (`World`). */
 export class Runner {
   readonly world: World;
   readonly allOracles: boolean;
-  /** For an application: how its last schedule ended. */
+  /** The final state of the last schedule, if it ran a `defineReplicas` application. Used to describe its failure. */
   scene: ScheduleExecution | undefined;
   private readonly options: RunnerOptions;
   private readonly stepTierOnly: boolean;
   /** The setup of the running schedule. All schedules reuse this object. */
   private setup: ScheduleSetup;
-  /** The cells of the last recording, and the pool that was made of them. */
+  /** Caches the key pool of the last replayed recording, because shrinking replays the same keys many times. */
   private replayed: { cells: Recording["cells"]; pool: Pool } | undefined;
 
   constructor(adapter: PreparedAdapter, options: RunnerOptions) {
@@ -70,9 +73,9 @@ export class Runner {
   }
 
   /**
-   * Runs a schedule from the start to its end or its first failure.
-   * @param deep whether the deep oracles are asked too
-   * @param endMs a schedule that still runs at this time, in ms of `performance.now`, ends there and is not judged
+   * Runs a schedule to its end or its first failure.
+   * @param deep whether the slow checks run too
+   * @param endMs the `performance.now()` time at which to abandon the schedule, without its final checks
    */
   run(schedule: Int32Array, deep: boolean, hooks?: RunHooks, endMs?: number): Awaitable<Failure | undefined> {
     const { world, setup } = this;
@@ -146,13 +149,13 @@ export class Runner {
     try {
       return await failure;
     } finally {
-      // A rejection that nobody handles is reported now, while the heartbeat still names this schedule.
+      // Yield to the event loop, so that an unhandled rejection surfaces now and is attributed to this schedule.
       await setImmediate();
       heartbeat[HEARTBEAT.waits] = 0;
     }
   }
 
-  /** Does an event of a generated schedule. False: there was nothing to do. */
+  /** Decodes and executes one event of a generated schedule. Returns false if it was a no-op. */
   private perform(schedule: Int32Array, event: number): Awaitable<boolean> {
     const at = HEADER + event * STRIDE;
     const { choose, perform } = EVENTS[schedule[at]!]!;
@@ -199,7 +202,7 @@ export class Runner {
         yield* finish(world, this.stepTierOnly, hooks?.skipsExchange ?? false);
       }
     } catch (thrown) {
-      // The journal could not be written, or nothing can be judged. This is no failure of the schedule.
+      // Rethrow storage and usage errors, because they are not bugs in the tested CRDT.
       if (thrown instanceof StorageError || thrown instanceof AsyncAdapterError || thrown instanceof StaleStep)
         throw thrown;
       failByException(world, world.action.region, thrown);
@@ -210,7 +213,7 @@ export class Runner {
     return world.failure;
   }
 
-  /** Checks for `--oracles all`, and the adapter's own oracles. */
+  /** Runs the optional per-step checks: save and reload with `--oracles all`, and the adapter's custom checks. */
   private *judgeMore(): Task<void> {
     const { world } = this;
     const { region } = world.action;

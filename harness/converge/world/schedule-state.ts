@@ -1,5 +1,5 @@
-// The smaller parts of a `World`, each named after what it tracks. They are allocated once, and `begin` resets them for the next schedule.
-// An array "by pair" has the entry for regions a and b at `a * regions + b`.
+// The smaller components of the simulation state (`World`). They are allocated once, and `begin` resets them for each schedule. Arrays
+// indexed by a pair of regions a and b use the index `a * regions + b`.
 import type { Operation } from "../../contracts/crdt-fields.ts";
 import type { Cell } from "../schedule/pool.ts";
 import type { Task } from "../task.ts";
@@ -7,7 +7,7 @@ import type { Region } from "./region.ts";
 
 /** The network partitions, which events.ts creates and heals. */
 export class Links {
-  /** By pair: 1 if the link is cut. */
+  /** 1 at index `a * regions + b` if the link between regions a and b is partitioned. */
   readonly cut: Uint8Array;
   cutCount = 0;
 
@@ -47,7 +47,7 @@ export class PeerVersions {
 
 /** The schedule's local operations. operation.ts records them, and the oracles read them. */
 export class OperationLog {
-  /** By the operation's number in `Truth`: the value that it wrote, or ABSENT, and the operation as the adapter received it. */
+  /** Indexed by operation number: the value that each operation wrote (ABSENT for a deletion), and the operation itself. */
   readonly written: unknown[] = [];
   readonly operations: Operation[] = [];
   readonly typed: Typed[] = [];
@@ -73,19 +73,19 @@ export class OperationLog {
 /** An item that was typed into a list, and the items between which it was typed. */
 export interface Typed {
   readonly cell: Cell;
-  /** Number of the insert in the truth. */
+  /** The insert operation's index in the reference model. */
   readonly insert: number;
   readonly item: unknown;
   readonly left: unknown;
   readonly right: unknown;
   readonly author: string;
-  /** False: invisible erased items may be next to this item. */
+  /** False if tombstones may lie next to the item, so that `left` and `right` may not be its real neighbours inside the CRDT. */
   readonly isSure: boolean;
 }
 
-/** Which checks the oracles make at the moment. */
+/** Flags that control which correctness checks are currently active. */
 export class CheckMode {
-  /** This schedule also runs the slow checks: message fingerprints and the merge laws. */
+  /** True if this schedule also runs the slow checks: mutated messages, and merge laws such as commutativity. */
   deep = false;
   /** `--oracles all`: every oracle runs after every step, and the laws are checked on all regions. */
   allOracles = false;
@@ -93,7 +93,10 @@ export class CheckMode {
   judgesEachMessage = true;
   /** Whether an arriving message is compared with its fingerprint, to detect that it was mutated. */
   checksFingerprints = false;
-  /** True while a value is compared with one of several possible truths, so a difference is not a failure. */
+  /**
+   * True while a value is compared with one of several hypothetical sets of received operations. A mismatch is then not recorded as a
+   * failure.
+   */
   supposes = false;
   /** True just after two calls on one replica have overlapped, when either may have changed its clock or its state. */
   isOverlapping = false;
@@ -107,10 +110,10 @@ export class CheckMode {
 
 /** Tracks replicas that read another replica's state, or a shared service, without a message. */
 export class Coordination {
-  /** Whether that has happened in this schedule, and whether in any schedule. */
+  /** Whether a replica has accessed shared state in the current schedule (`isUsed`), or in any schedule so far (`wasEverUsed`). */
   isUsed = false;
   wasEverUsed = false;
-  /** The reads since the last step, as a flat list of [reader, owner] pairs. */
+  /** The direct reads of one region's state by another during the current step, as flattened [reader, owner] index pairs. */
   readonly learnedPairs: number[] = [];
   private service: Map<string, unknown> | undefined;
 
@@ -144,7 +147,7 @@ export class FinalExchange {
   isServerComplete = false;
   /** True if the exchange needed more than its usual number of rounds. */
   wasProlonged = false;
-  /** Each region's value and state before the second round. */
+  /** Each replica's value and state before the second sync round, to check that this round changes nothing. */
   readonly valuesBefore: unknown[];
   readonly statesBefore: unknown[];
   /** By pair of sender and receiver: the number of the pending message, or -1, and why it was last rejected. */
@@ -163,9 +166,9 @@ export class FinalExchange {
   }
 }
 
-/** Sees the single steps of the final exchange. */
+/** Hooks for recording each merge and garbage collection of the final exchange in a counterexample. */
 export interface FinalExchangeHooks {
-  /** Runs in place of `receiveMessage`. */
+  /** Called instead of `receiveMessage`, so the hook must deliver the message itself. */
   merge(region: Region, message: number): Task<void>;
   collected(region: Region): void;
 }

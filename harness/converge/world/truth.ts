@@ -1,18 +1,18 @@
 /**
- * The ground truth: which operations each replica knows, directly or through other replicas. Each operation is one bit in a mask. The masks
- * are updated step by step, and all schedules use the same arrays.
+ * The reference model: tracks which operations each replica has received, directly or through others, so that the checks can compute
+ * its expected value. A set of operations is a bit set of `words` 32-bit words. All schedules reuse the same arrays.
  *
  * For one region, an operation can be:
- * - received: it has surely arrived, but may still wait for its causes.
- * - known: it has surely been applied. The value of the region must follow from the known operations.
- * - possible: it may have arrived. The sender of a message may have had it, and a message can carry more than it must.
- * - open: received or possible, but not known. A value is right with or without it.
- * - dominated: a known operation has removed its effect, as a later write does.
+ * - received: certainly delivered, but perhaps buffered until its causal predecessors arrive.
+ * - known: certainly applied. The region's value must reflect it.
+ * - possible: perhaps delivered, because a message may carry more of its sender's operations than required.
+ * - open: received or possible, but not known. The value is correct with or without it.
+ * - dominated: superseded by a known operation, such as a later write.
  * - live: known, and not dominated.
  *
- * An operation saw what its region knew when it was made. These are its causes. A region is closed if it knows the causes of all known
- * operations. It is certain if it also knows all possible operations. An operation is unsure if its region was not certain, so it may have
- * seen more.
+ * An operation's causes (causal predecessors) are the operations that its region knew when performing it. A region is closed if it
+ * knows the causes of all its known operations, and certain if it also knows all its possible ones. An operation is unsure if its
+ * region was not certain, so that it may have further causes.
  */
 export class Truth {
   words = 1;
@@ -20,56 +20,66 @@ export class Truth {
   readonly regions: number;
   private readonly maxWords: number;
 
-  /** By operation. */
+  /** The index of the region that performed each operation. */
   readonly region: Int32Array;
-  /** `ReplicaContext.number` of the replica that did it. A region that has lost everything comes back as another replica. */
+  /** The number of the replica that performed each operation. Unlike the region's index, it changes after total data loss. */
   readonly author: Int32Array;
   readonly cell: Int32Array;
-  /** Deltas of counters. */
+  /** The amount by which each operation changes its counter. */
   readonly amount: Float64Array;
-  /** The clock's stamp at the operation, -1 where there is none. */
+  /** Each operation's hybrid logical clock timestamp: its time (-1 if it has none) and its counter. */
   readonly stampL: Float64Array;
   readonly stampC: Float64Array;
-  /** For each operation: the operations that its region knew before, and those whose effect it removes. */
+  /** Bit sets per operation: its causal predecessors (`deps`), and the operations that it overwrites or removes (`dominates`). */
   readonly deps: Int32Array;
   readonly dominates: Int32Array;
 
-  /** Masks by cell: writes, adds, inserts, increments; and removes, resets, erasures. */
+  /**
+   * Bit sets of the operations on each register, counter, list or set element. `effects` has writes, adds, inserts and increments, and
+   * `removals` has removes, resets and erases.
+   */
   readonly effects: Int32Array;
   readonly removals: Int32Array;
 
   /**
-   * For each region: the operations that it shows, those whose effect is removed, and those that it received (some may wait for causes).
+   * Bit sets of operations per region: applied (`known`), overwritten or removed (`dominated`), and delivered but perhaps still
+   * buffered (`received`).
    */
   readonly known: Int32Array;
   readonly dominated: Int32Array;
   readonly received: Int32Array;
-  /** For each client: the operations that its server had when it sent the messages that have arrived. */
+  /** A bit set per client of the operations that the server has confirmed, by having them when it sent a response that arrived. */
   private readonly returned: Int32Array;
-  /** For each region: operations that may have come with a message, or may not. */
+  /** A bit set per region of the operations that it may have received, because messages can carry more than required. */
   readonly possible: Int32Array;
-  /** The unsure operations: their region lacked causes, or may have known further operations. */
+  /**
+   * A bit set of the operations whose causal predecessors are not exactly known, because their region had gaps or uncertain
+   * deliveries.
+   */
   readonly unsure: Int32Array;
-  /** For each operation in `unsure`: what it may have seen besides `deps`. */
+  /** For each operation in `unsure`, a bit set of its possible causal predecessors beyond the certain ones in `deps`. */
   private readonly maySee: Int32Array;
-  /** By region, and by region and field: grows whenever something is learnt. */
+  /**
+   * Change counters per region, and per region and field. They grow whenever the applied operations change, so that unchanged data
+   * need not be rechecked.
+   */
   readonly learnt: Int32Array;
   readonly learntOf: Int32Array;
-  /** For each region: the value of `learnt` when the region was last found to be closed. */
+  /** Caches `isClosed`: each region's change counter when it last had all causal predecessors of its operations. */
   private readonly closedAt: Int32Array;
   readonly fields: number;
   private cellFields: Int32Array = new Int32Array(0);
-  /** By region and cell: sum of the known deltas. */
+  /** The sum of the increments that each region has applied to each counter. */
   readonly sums: Float64Array;
-  /** The number of cells in the largest pool, plus one for the adapter's own operations. */
+  /** How many registers, counters, lists and set elements the model can track, including one slot for the adapter's custom operations. */
   readonly cells: number;
 
-  /** All arrays that must be 0 at the start of a schedule, in one block of memory. */
+  /** The backing memory of the bit sets and counters that start at zero, so that one `fill` resets them for a new schedule. */
   private readonly blank: Int32Array;
 
   /**
-   * @param cells the number of cells in the largest pool, plus one for the adapter's own operations
-   * @param fields the number of fields, plus one for these operations
+   * @param cells the most registers, counters, lists and set elements in a schedule, plus one slot for custom operations
+   * @param fields the number of fields, plus one slot for custom operations
    */
   constructor(regions: number, maxOperations: number, cells: number, fields: number) {
     const words = Math.max(1, Math.ceil(maxOperations / 32));
@@ -87,7 +97,7 @@ export class Truth {
     this.deps = new Int32Array(operations * words);
     this.dominates = new Int32Array(operations * words);
     this.maySee = new Int32Array(operations * words);
-    // One row more than there are regions, for `suppose`.
+    // Allocate one extra row as scratch space for the hypothetical region that `suppose` builds.
     const rows = regions + 1;
     this.sums = new Float64Array(rows * cells);
     const sizes = [cells * words, cells * words, ...new Array(5).fill(rows * words), words, rows, rows * fields, rows];
@@ -111,8 +121,9 @@ export class Truth {
   }
 
   /**
-   * @param operations the schedule has at most this many
-   * @param cellFields the field of each cell of the pool
+   * Resets the model for a new schedule.
+   * @param operations an upper bound on the schedule's operations
+   * @param cellFields maps each cell's index to its field's index
    */
   begin(operations: number, cellFields: Int32Array): void {
     const words = Math.max(1, (operations + 31) >>> 5);
@@ -125,7 +136,10 @@ export class Truth {
     this.sums.fill(0);
   }
 
-  /** Notes an operation that `region` accepted, without yet making it known to anybody. Returns its number. */
+  /**
+   * Registers a new operation of `region` with its causal predecessors, and returns its index. The caller must still mark it as
+   * applied.
+   */
   add(region: number, cell: number, amount: number): number {
     const { words } = this;
     const operation = this.count++;
@@ -141,17 +155,20 @@ export class Truth {
     return operation;
   }
 
-  /** Adds the operation to the `effects` of its cell. */
+  /** Marks an operation as one that adds data: a write, add, insert or increment. */
   noteEffect(operation: number, cell: number): void {
     this.effects[cell * this.words + (operation >>> 5)]! |= 1 << (operation & 31);
   }
 
-  /** Adds the operation to the `removals` of its cell. */
+  /** Marks an operation as one that removes data: a remove, reset or erase. */
   noteRemoval(operation: number, cell: number): void {
     this.removals[cell * this.words + (operation >>> 5)]! |= 1 << (operation & 31);
   }
 
-  /** Notes that the operation dominates all operations in `masks[cell]` that it saw. */
+  /**
+   * Records that an operation supersedes those of its causal predecessors that are in the cell's bit set in `masks`, as a write does
+   * earlier writes.
+   */
   noteDominatesSeen(operation: number, masks: Int32Array, cell: number): void {
     const { words } = this;
     for (let word = 0; word < words; word++) {
@@ -170,11 +187,11 @@ export class Truth {
     const bit = 1 << (operation & 31);
     this.received[region * this.words + word]! |= bit;
     this.learnWord(region, word, bit);
-    // An own operation depends only on what the region knows.
+    // A local operation depends only on operations that the region already has, so the cached `isClosed` result stays valid.
     if (wasClosed && this.region[operation] === region) this.closedAt[region] = this.learnt[region]!;
   }
 
-  /** Adds the operations of the mask at `masks[offset]` to those that the region knows. */
+  /** Marks the operations in the bit set at `masks[offset]` as received and applied by the region. */
   learn(region: number, masks: Int32Array, offset: number): void {
     const { words } = this;
     for (let word = 0; word < words; word++) {
@@ -185,7 +202,7 @@ export class Truth {
     }
   }
 
-  /** Like `learn`, but operations wait until their causes are there. */
+  /** Marks the operations in a bit set as received, but applies each only once its causal predecessors are applied. */
   learnBuffered(region: number, masks: Int32Array, offset: number): void {
     const { words } = this;
     for (let word = 0; word < words; word++) this.received[region * words + word]! |= masks[offset + word]!;
@@ -203,7 +220,7 @@ export class Truth {
           waiting ^= bit;
           const operation = word * 32 + 31 - Math.clz32(bit);
           if (!this.covers(region, this.deps, operation * words)) continue;
-          // An unsure operation may have more causes, and may still wait for them.
+          // If the operation's causal predecessors are uncertain, it may stay buffered until all possible ones have arrived.
           if (this.isUnsureOperation(operation) && !this.covers(region, this.maySee, operation * words)) continue;
           this.learnWord(region, word, bit);
           again = true;
@@ -230,7 +247,7 @@ export class Truth {
     }
   }
 
-  /** Whether the region knows all of the mask at `masks[offset]`. */
+  /** Whether the region has applied every operation in the bit set at `masks[offset]`. */
   covers(region: number, masks: Int32Array, offset: number): boolean {
     const { words, known } = this;
     for (let word = 0; word < words; word++) {
@@ -239,7 +256,7 @@ export class Truth {
     return true;
   }
 
-  /** Whether the region knows the causes of everything that it knows. */
+  /** Whether the region's operations are causally closed: it has every causal predecessor of each operation that it has applied. */
   isClosed(region: number): boolean {
     if (this.closedAt[region] === this.learnt[region]) return true;
     if (!this.hasAllCauses(region)) return false;
@@ -275,17 +292,17 @@ export class Truth {
     return (this.dominated[region * this.words + (operation >>> 5)]! & (1 << (operation & 31))) !== 0;
   }
 
-  /** Whether operation `later` saw operation `earlier`. */
+  /** Whether operation `earlier` is a causal predecessor of operation `later`. */
   saw(later: number, earlier: number): boolean {
     return (this.deps[later * this.words + (earlier >>> 5)]! & (1 << (earlier & 31))) !== 0;
   }
 
-  /** Sum of all known deltas of a counter. */
+  /** Returns the sum of the increments that a region has applied to a counter. */
   sum(region: number, cell: number): number {
     return this.sums[region * this.cells + cell]!;
   }
 
-  /** Sum of the known deltas of a counter that can be reset: those that no known reset saw. */
+  /** Returns the sum of a region's increments to a resettable counter, excluding those that an applied reset has cancelled. */
   sumAfterResets(region: number, cell: number): number {
     const { words } = this;
     let sum = 0;
@@ -300,21 +317,24 @@ export class Truth {
     return sum;
   }
 
-  /** One word of the mask: the known operations of a cell whose effect is not removed. */
+  /** Returns one 32-bit word of a bit set: the writes to `cell` that the region has applied, and that are not overwritten or removed. */
   liveWord(region: number, cell: number, word: number): number {
     const { words } = this;
     const at = region * words + word;
     return this.effects[cell * words + word]! & this.known[at]! & ~this.dominated[at]!;
   }
 
-  /** One word of the mask: the known removals of a cell that no later operation replaced. */
+  /**
+   * Returns one 32-bit word of a bit set: the removals on `cell` that the region has applied, and that no later operation has
+   * superseded.
+   */
   liveRemovalWord(region: number, cell: number, word: number): number {
     const { words } = this;
     const at = region * words + word;
     return this.removals[cell * words + word]! & this.known[at]! & ~this.dominated[at]!;
   }
 
-  /** The region has lost everything. */
+  /** Clears all operations of a region, after it has lost its data. */
   forget(region: number): void {
     const { words } = this;
     this.learnt[region]!++;
@@ -329,12 +349,12 @@ export class Truth {
   }
 
   /**
-   * A snapshot of what a region knows, for `restore`.
-   * @param pending include operations that wait for their causes
+   * Takes a snapshot of a region's operations, for `restore`.
+   * @param pending whether to include buffered operations that await their causal predecessors
    */
   knowledgeOf(region: number, pending: boolean): Knowledge {
     const { words, known, received, possible } = this;
-    // Plain arrays: making a typed one takes as long as a whole event.
+    // Copy into plain arrays, because allocating a typed array takes as long as simulating a whole event.
     const of = (masks: Int32Array) => {
       const mask: number[] = [];
       for (let word = 0; word < words; word++) mask.push(masks[region * words + word]!);
@@ -362,7 +382,7 @@ export class Truth {
     return true;
   }
 
-  /** Drops the operations that wait for their causes. Returns whether there were any. */
+  /** Drops a region's buffered operations, which were received but not yet applied. Returns whether there were any. */
   forgetPending(region: number): boolean {
     const { words } = this;
     let lost = false;
@@ -375,7 +395,8 @@ export class Truth {
   }
 
   /**
-   * The region surely keeps only the operations whose causes it has. It may also keep the others. Returns whether there are any others.
+   * Downgrades the region's operations that lack a causal predecessor from applied to possibly received, since a restart may drop
+   * them. Returns whether there were any.
    */
   keepOnlyClosed(region: number): boolean {
     if (this.isClosed(region)) return false;
@@ -383,7 +404,7 @@ export class Truth {
     return true;
   }
 
-  /** The region surely knows these operations. It may also know the others that it knew. */
+  /** Keeps only the operations in `kept` as certainly applied, and downgrades the region's others to possibly received. */
   private keepOnly(region: number, kept: Int32Array): void {
     const { words } = this;
     const before = kept.map((_, word) => this.mayKnowWord(region, word));
@@ -393,11 +414,11 @@ export class Truth {
   }
 
   /**
-   * A client takes a message of its server.
-   * @param sure its own operations, and those that the message surely has
-   * @param knowledge at `offset`: what the server had when it sent the message
-   * @param mayForget the server may have lost some operations, and the client may follow it. The client then surely knows only what is
-   * `sure`. False: it keeps what it knew, also if an older message comes after a newer one
+   * Updates a client's operations when it receives a server response.
+   * @param sure the client's own operations, and those that the response certainly contains
+   * @param knowledge at `offset`, the operations that the server had when it responded
+   * @param mayForget true if the client may adopt an older server state, so that only `sure` remains certain. Otherwise it keeps all
+   * its operations, even if responses are reordered
    */
   learnFromServer(client: number, sure: Int32Array, knowledge: Int32Array, offset: number, mayForget: boolean): void {
     const { words, returned } = this;
@@ -412,12 +433,12 @@ export class Truth {
     return false;
   }
 
-  /** One word of the mask: the operations that the server has, as far as this client knows from messages. */
+  /** Returns one 32-bit word of a bit set: the operations that the server's responses have confirmed to this client. */
   returnedWord(client: number, word: number): number {
     return this.returned[client * this.words + word]!;
   }
 
-  /** The known operations whose causes are all known too. */
+  /** Returns the largest causally closed subset of the operations that a region has applied, as a bit set. */
   closedPart(region: number): Int32Array {
     const { words } = this;
     const kept = this.known.slice(region * words, (region + 1) * words);
@@ -442,18 +463,18 @@ export class Truth {
     return true;
   }
 
-  /** One word of the mask: all operations that the region knows, or may know. */
+  /** Returns one 32-bit word of a bit set: the operations that the region has applied, or may have received. */
   mayKnowWord(region: number, word: number): number {
     const at = region * this.words + word;
     return this.known[at]! | this.possible[at]!;
   }
 
-  /** Whether the region knows all its possible operations, and their causes. */
+  /** Whether the region's expected value is fully determined: no delivery is uncertain, and no causal predecessor is missing. */
   isCertain(region: number): boolean {
     return this.covers(region, this.possible, region * this.words) && this.isClosed(region);
   }
 
-  /** Whether an operation may have come to the region, shown or not. */
+  /** Whether the region may have received an operation, regardless of whether it has applied it. */
   mayHave(region: number, operation: number): boolean {
     const at = region * this.words + (operation >>> 5);
     return ((this.known[at]! | this.received[at]! | this.possible[at]!) & (1 << (operation & 31))) !== 0;
@@ -467,7 +488,7 @@ export class Truth {
     return false;
   }
 
-  /** Whether the operation dominates an operation that satisfies `isTrue`. */
+  /** Whether `operation` overwrites or removes any earlier operation that satisfies `isTrue`. */
   hasDominated(operation: number, isTrue: (other: number) => boolean): boolean {
     for (let other = 0; other < operation; other++) {
       const word = this.dominates[operation * this.words + (other >>> 5)]!;
@@ -476,7 +497,7 @@ export class Truth {
     return false;
   }
 
-  /** Whether any later operation dominates this operation, even if no region knows the later operation any more. */
+  /** Whether any later operation overwrote or removed this one, even if all regions have since lost the later operation. */
   isEverDominated(operation: number): boolean {
     const bit = 1 << (operation & 31);
     for (let later = operation + 1; later < this.count; later++) {
@@ -485,7 +506,7 @@ export class Truth {
     return false;
   }
 
-  /** Whether several replicas made operations on this cell. It does not matter which regions know them. */
+  /** Whether more than one replica has operated on this register, counter, list or set element, regardless of what has been synced. */
   hasSeveralAuthors(cell: number): boolean {
     let first = -1;
     for (let operation = 0; operation < this.count; operation++) {
@@ -500,7 +521,10 @@ export class Truth {
     return (this.removals[cell * this.words + (operation >>> 5)]! & (1 << (operation & 31))) !== 0;
   }
 
-  /** Marks the operation as unsure. It may have seen the possible operations of its region, and the causes of the known operations. */
+  /**
+   * Marks an operation's causal predecessors as uncertain. They may include anything that its region possibly received, and the
+   * predecessors of what it has applied.
+   */
   noteUnsure(region: number, operation: number): void {
     const { words } = this;
     this.unsure[operation >>> 5]! |= 1 << (operation & 31);
@@ -519,12 +543,15 @@ export class Truth {
     return (this.unsure[operation >>> 5]! & (1 << (operation & 31))) !== 0;
   }
 
-  /** The operations on these cells that are open for the region. */
+  /** Lists the operations on `cells` that the region may have received, but has not certainly applied. */
   openOperations(region: number, cells: readonly { readonly index: number }[]): number[] {
     return this.operationsOn(cells, (operation) => !this.knows(region, operation) && this.mayHave(region, operation));
   }
 
-  /** The operations on these cells whose effect is in doubt: the region may have an unsure operation that saw them. */
+  /**
+   * Lists the operations on `cells` that may or may not be superseded, because it is uncertain whether a later operation had seen
+   * them.
+   */
   openEffects(region: number, cells: readonly { readonly index: number }[]): number[] {
     const { words, maySee } = this;
     const seen = new Int32Array(words);
@@ -550,8 +577,8 @@ export class Truth {
   }
 
   /**
-   * Makes a hypothetical copy of a region that also knows `known`, and in which `withoutEffect` are dominated. Returns its region number,
-   * which is valid until the next call.
+   * Builds a hypothetical copy of a region that has also applied the operations `known`, and in which `withoutEffect` are superseded.
+   * Returns its region index, which is valid until the next call.
    */
   suppose(region: number, known: readonly number[], withoutEffect: readonly number[]): number {
     const { words, cells, regions: supposed } = this;
@@ -566,7 +593,7 @@ export class Truth {
     return supposed;
   }
 
-  /** Whether the region knows an unsure operation on this cell. */
+  /** Whether the region has applied an operation on `cell` whose causal predecessors are uncertain. */
   isUnsure(region: number, cell: number): boolean {
     const { words } = this;
     for (let word = 0; word < words; word++) {
@@ -577,7 +604,7 @@ export class Truth {
   }
 }
 
-/** What one region knows: masks of operations, see `Truth`. */
+/** A snapshot of one region's operations as bit sets: applied (`known`), delivered (`received`), and perhaps delivered (`possible`). */
 export interface Knowledge {
   readonly known: readonly number[];
   readonly received: readonly number[];
@@ -587,7 +614,7 @@ export interface Knowledge {
 /** Remembers the order of list items. Two items must never change their order. */
 export class ListOrder {
   private words = 1;
-  /** By operation: the operations that were seen to stand before it. */
+  /** For each inserted list item, a bit set of the items that any replica has shown before it. */
   private readonly before: Int32Array;
 
   constructor(maxOperations: number) {

@@ -1,3 +1,7 @@
+// Checks a CRDT's undo. Each region keeps a stack of the visible changes that its own operations made. An undo must revert the newest
+// change that can still be undone, and must not remove other replicas' writes. Where concurrent edits or a restart allow several
+// outcomes, all are accepted.
+
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Operation } from "../../contracts/crdt-fields.ts";
 import { liveOperations } from "../oracles/judge-lists.ts";
@@ -18,7 +22,8 @@ export function noteUndoable(region: Region, { group, element }: Cell, { kind }:
     region.undoable.push(change);
     return;
   }
-  // The operation changed nothing visible. But its undo can change something, if other regions remove what showed before.
+  // Record the operation although it changed nothing visible. Undoing it can still have an effect, once other replicas have removed
+  // the data that masked it.
   const { type } = group.field;
   const came = type === "register" || type === "map" ? after : kind === "add" ? element : ABSENT;
   region.undoable.push({ group, gone: ABSENT, came, amount: 0, among: [], isRemembered: false });
@@ -52,7 +57,7 @@ function changesOf(group: Group, before: unknown, after: unknown): Change[] {
 
 const asNumber = (shown: unknown): number => (shown === ABSENT ? 0 : Number(shown));
 
-/** The items that are left when those of `others` are taken out, each once. */
+/** Returns the multiset difference `items` minus `others`, using deep equality. */
 function without(items: readonly unknown[], others: readonly unknown[]): unknown[] {
   const rest = [...items];
   for (const other of others) {
@@ -63,8 +68,8 @@ function without(items: readonly unknown[], others: readonly unknown[]): unknown
 }
 
 /**
- * Undoes the last operation of a region. UNDO: the undo must revert the region's newest operation that can still be
- * undone. Returns the operation with the same effect, such as an erase for an insert. Undefined: the undo was refused, or wrong.
+ * Applies an undo, and checks that it reverts the replica's newest undoable operation. Returns the equivalent ordinary operation, such
+ * as an erase for an undone insert, or undefined if the undo was rejected or wrong.
  */
 export function* applyUndo(
   world: World,
@@ -99,7 +104,10 @@ export function* applyUndo(
   return { made, cell: change?.group.cells.find(({ element }) => element === made.element), undone };
 }
 
-/** Removes an undone operation from `region.undoable`. If the undo was wrong, returns what was expected. */
+/**
+ * Pops the change that an undo reverted from the expected undo stack. If the undo was wrong, returns a description of the expected
+ * behaviour.
+ */
 function takeBack(world: World, region: Region, changes: readonly Change[]): string | undefined {
   const { undoable } = region;
   const newest = undoable.findLast((own) => mustBeTakenBack(world, region, own));
@@ -108,7 +116,8 @@ function takeBack(world: World, region: Region, changes: readonly Change[]): str
   const [change] = changes;
   if (change === undefined) {
     if (newest !== undefined && newest === undoable.at(-1)) return expected;
-    // The replica may have gone on to older operations, and may have forgotten them.
+    // The undo changed nothing. The replica may have skipped and discarded older undo entries too, so none of them is certain any
+    // more.
     undoable.pop();
     for (const [at, own] of undoable.entries()) undoable[at] = { ...own, isRemembered: false };
     return undefined;
@@ -127,8 +136,8 @@ function expectedOf({ id, undoable }: Region, newest: Change | undefined): strin
 }
 
 /**
- * UNDO: an undone erase puts an item of a list back between its neighbours. This is certain if nobody else has touched the three, and the
- * neighbours still show.
+ * Checks that undoing an erase restores the list item between its former neighbours. Skipped if a neighbour is gone, or another
+ * replica has touched any of the three items.
  */
 export function judgeReturn(world: World, region: Region, erase: Change): void {
   const { group, gone, among } = erase;
@@ -167,7 +176,7 @@ function takesFromOthers(world: World, region: Region, { group, gone, came }: Ch
   return others.length > 0 && !truth.mayKnow(region.index, cells[0]!.index, isRight);
 }
 
-/** The live writes of other replicas. Writes that their author may have undone are left out. */
+/** Lists other replicas' writes to `cell` that are still in effect in this region, excluding any that their author may have undone. */
 function writesOfOthers(world: World, region: Region, cell: Cell): number[] {
   const { truth } = world;
   const { operations } = world.operationLog;
@@ -191,7 +200,7 @@ function isInverse(world: World, region: Region, own: Change, change: Change): b
   if (!same(own.came, change.gone) || own.amount !== -change.amount) return false;
   if (same(own.gone, change.came)) return true;
   const { type } = own.group.field;
-  // After the undo, a register may show the write of another replica.
+  // Undoing a register write need not restore the previous value if another replica has also written, because that write may now win.
   return (type === "register" || type === "map") && !isAlone(world, region, own.group);
 }
 
@@ -223,13 +232,13 @@ function isUntouched({ truth, operationLog }: World, region: Region, { cells }: 
   return true;
 }
 
-/** Whether the region surely has no operation of another replica on these cells. */
+/** Whether the region cannot have received any other replica's operation on this field or key. */
 function isAlone({ truth }: World, region: Region, { cells }: Group): boolean {
   const isForeign = (operation: number) => truth.author[operation] !== region.context.number;
   return !cells.some(({ index }) => truth.mayKnow(region.index, index, isForeign));
 }
 
-/** The operation that makes the same change. */
+/** Converts the change that an undo made into the ordinary operation with the same effect, for the reference model. */
 function asOperation({ group, gone, came, amount }: Change, undo: Operation): Operation {
   const { type, name } = group.field;
   const place = { ...undo, field: name, key: group.key };

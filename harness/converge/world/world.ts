@@ -18,50 +18,48 @@ import { ListOrder, Truth } from "./truth.ts";
 
 export interface WorldOptions {
   regions: number;
-  /** The longest schedule that will run. */
+  /** The number of events in the longest schedule, used to preallocate arrays. */
   maxEvents: number;
-  /** `unit`: every increment is +1, or -1, every value is fresh. For the exhaustive search. */
+  /** With `unit`, every increment is +1 or -1 and every written value is unique, which keeps the exhaustive search small. */
   arguments?: "any" | "unit";
-  /** Names of the encodings that are used, in this order. Default: all of the adapter. */
+  /** The names of the message encodings to use, in order. Default: all of the adapter's encodings. */
   encodings?: readonly string[];
-  /** Counts the events and situations. Default: a new `Coverage`. */
+  /** The counters to which coverage statistics are added. Default: a new `Coverage`. */
   coverage?: Coverage;
-  /**
-   * Memory in which another thread sees progress. The first word grows with each schedule and each message that arrives, and the second is the
-   * event that runs.
-   */
+  /** Shared memory in which progress is published, so that the parent thread can detect a hang (see HEARTBEAT). */
   heartbeat?: Int32Array | undefined;
   traits?: Traits | undefined;
-  /** See `GENERATOR`. Default: the current one. */
+  /** The schedule generator version whose rules apply, for replaying older seeds. Default: `GENERATOR`. */
   generator?: number | undefined;
 }
 
 /** The rounds of the final exchange with a server: clients learn what the server lacks, send it again, and get the complete state. */
 export const SERVER_ROUNDS = 3;
-/** A server that writes late gets up to this many rounds to write and pass on everything. */
+/** The maximum number of final exchange rounds in which a server that persists asynchronously must flush and distribute all writes. */
 export const MAX_LATE_ROUNDS = 20;
-/** Each operation may need a round of its own to the server, and another one back. */
+/** The limit on sync rounds with pagination. At worst, each operation takes one round to reach the server, and one to come back. */
 export const mostRoundsInParts = (operations: number): number => 2 * operations + SERVER_ROUNDS;
 
-/** Everything in a schedule except its events. */
+/** A schedule's initial configuration: its keys, random seeds and start time. */
 export interface ScheduleSetup {
   pool: Pool;
   /** Random bits that choose the encodings and the order of the final exchange. */
   finishBits: number;
-  /** Seed of `context.random`. */
+  /** The seed of the random numbers that replicas get from `context.random`. */
   randomSeed: number;
-  /** Only for a wide schedule: see `World.choose`. */
+  /** Set for schedules that draw from all keys and arguments. It supplies those choices instead of each event's 8-bit integers. */
   wide?: Random | undefined;
-  /** Where the wall clocks start. */
+  /** The initial time of every region's wall clock. */
   startMs: number;
 }
 
 /**
- * The state of a running schedule. All schedules reuse one world: `begin` resets it, events.ts changes it, and finish.ts judges it.
- * The world itself holds only the schedule's setup and outcome. All other state belongs to one of its parts.
+ * The complete state of the simulation during one schedule: the replicas (`regions`), the network (`mail`, `links`), the reference
+ * model (`truth`), and the first failure. To avoid allocations, all schedules reuse one instance: `begin` resets it, events.ts
+ * advances it, and finish.ts runs the final checks.
  */
 export class World implements ScheduleEnvironment {
-  // The same for all schedules.
+  // Configuration and statistics that persist across schedules.
   readonly adapter: PreparedAdapter;
   readonly options: WorldOptions;
   readonly rules: GeneratorRules;
@@ -72,7 +70,7 @@ export class World implements ScheduleEnvironment {
   readonly heartbeat: Int32Array;
   private readonly pools: (Pool | undefined)[] = [];
 
-  // The simulated system.
+  // The simulated system: the replicas, and the network between them.
   readonly regions: readonly Region[];
   readonly mail: Mailbox;
   readonly links: Links;
@@ -80,13 +78,13 @@ export class World implements ScheduleEnvironment {
   readonly coordination = new Coordination();
   readonly finalExchange: FinalExchange;
 
-  // What the oracles know.
+  // The reference model and operation history, from which the checks compute expected values.
   truth: Truth;
   readonly lists: ListOrder | undefined;
   readonly operationLog = new OperationLog();
   readonly checks = new CheckMode();
 
-  // The schedule's `ScheduleSetup`.
+  // The current schedule's configuration, which `begin` copies from its `ScheduleSetup`.
   pool!: Pool;
   wide: Random | undefined;
   randomSeed = 0;
@@ -110,7 +108,7 @@ export class World implements ScheduleEnvironment {
   private replicaNumber = 0;
   /** True once an operation has changed its replica's value. */
   hasChanged = false;
-  /** The fingerprint of a value before the first operation, for an adapter without fields. */
+  /** The hash of a replica's initial value. For an adapter that declares no fields, it reveals whether any operation had an effect. */
   blankValue: number | undefined;
   failure: Failure | undefined;
 
@@ -128,7 +126,7 @@ export class World implements ScheduleEnvironment {
     const ids = listRegionIds(adapter).slice(0, regions);
     const genesis = adapter.genesis?.();
     this.regions = ids.map((_, index) => new Region(index, ids, genesis, maxWords * 32, adapter.fields.length));
-    // Operations that only this adapter has are counted in one more cell.
+    // Reserve one extra cell and field in the reference model for the adapter's custom operations.
     this.truth = new Truth(regions, maxEvents, cells + 1, adapter.fields.length + 1);
     this.mail = new Mailbox(maxEvents + 4 * regions * regions, maxWords);
     this.lists = adapter.fields.some(({ type }) => type === "list") ? new ListOrder(maxEvents) : undefined;
@@ -153,8 +151,8 @@ export class World implements ScheduleEnvironment {
   }
 
   /**
-   * Resets everything. The regions have no replicas yet.
-   * @param operations the schedule has at most this many
+   * Resets the simulation for a new schedule. The caller creates the replicas afterwards.
+   * @param operations an upper bound on the schedule's operations
    */
   begin({ pool, finishBits, randomSeed, startMs, wide }: ScheduleSetup, operations: number, deep: boolean): void {
     this.pool = pool;
@@ -183,7 +181,10 @@ export class World implements ScheduleEnvironment {
     for (const region of this.regions) region.begin(startMs);
   }
 
-  /** One of `count` choices. The few bits of an event reach only the first ones, so a wide schedule draws from all. */
+  /**
+   * Picks an index below `count` from an event's random bits. Those few bits cannot reach high indexes, so some schedules use the
+   * `wide` generator instead.
+   */
   choose(bits: number, count: number): number {
     return this.wide === undefined ? bits % count : this.wide.below(count);
   }
@@ -194,12 +195,15 @@ export class World implements ScheduleEnvironment {
     return isPromise(replica) ? resume(replica, created, this, region) : created(replica, this, region);
   }
 
-  /** The context for the next replica of a region. */
+  /** Assigns the next replica number, and returns the context with which to create or load the region's new replica. */
   renew(region: Region): ReplicaContext {
     return region.renew(++this.replicaNumber, this);
   }
 
-  /** @param about see `Failure` */
+  /**
+   * Records the schedule's failure, unless it already has one.
+   * @param about the wrong field or the exception, used to group failures by cause
+   */
   fail(oracle: string, region: number, expected: string, actual: string, about?: string): void {
     if (this.checks.supposes || this.failure !== undefined) return;
     this.failure = { oracle, event: this.event, region, expected, actual, about, thrown: false };
@@ -210,13 +214,13 @@ export class World implements ScheduleEnvironment {
     this.failure.actual = `the undeclared field ${undeclared}. Did you mean ${about}?`;
   }
 
-  /** Whether a register may show this while it has no value. */
+  /** Whether `shown` is a valid value for a register that is unset. */
   isDefault(field: Field, shown: unknown): boolean {
     if ("default" in field) return same(field.default, shown);
     return shown === undefined && (this.options.traits?.undefinedFields?.includes(field.name) ?? false);
   }
 
-  /** Whether two regions exchange messages at all. */
+  /** Whether the topology connects two regions, ignoring partitions. Clients connect only to their server. */
   isLinked(region: number, other: number): boolean {
     return !this.hasServer || region === 0 || other === 0;
   }
@@ -234,7 +238,7 @@ export class World implements ScheduleEnvironment {
     return this.coordination.useService();
   }
 
-  /** The facts for the oracles that come with the adapter. */
+  /** Builds the input for the adapter's custom checks, such as each replica's value and applied operations. */
   ownFacts(touched: number | undefined): OracleFacts {
     const { truth } = this;
     const { operations } = this.operationLog;
@@ -265,7 +269,7 @@ function created(replica: PreparedReplica, { adapter }: World, region: Region): 
   region.stampC = stamp.c;
 }
 
-/** If `value()` lacks a declared field: the undeclared property that is probably meant for it. */
+/** If a replica's `value()` lacks a declared field, returns the undeclared property that is probably a misspelling of it. */
 function undeclaredField(view: unknown, field: string, { fields }: PreparedAdapter): string | undefined {
   const shown = Object.keys(view ?? {});
   const strange = shown.filter((name) => !fields.some((declared) => declared.name === name));
@@ -273,70 +277,73 @@ function undeclaredField(view: unknown, field: string, { fields }: PreparedAdapt
   return strange.length === shown.length ? strange[0] : strange.find((name) => nearestName(name, [field]));
 }
 
-/** What an oracle found in a schedule. The first one ends the schedule. */
+/** A failed check. The first failure ends its schedule. */
 export interface Failure {
-  /** One of ORACLE_NAMES, or an adapter's own. */
+  /** The name of the failed check: one of ORACLE_NAMES, or an adapter's custom check. */
   oracle: string;
   /** The index of the event that failed. For a failure at the end: the number of events. */
   event: number;
-  /** Index of the region where it was seen. */
+  /** The index of the region in which the failure was detected. */
   region: number;
-  /** The region that shows something else, if neither contradicts the ground truth. */
+  /** For a divergence in which neither value is wrong by itself, the index of the region that disagrees with `region`. */
   comparedWith?: number | undefined;
   expected: string;
   actual: string;
-  /** The field that is wrong, or the exception. Two failures of one oracle that differ in it may have two causes. */
+  /**
+   * The wrong field's name, or the exception's location or text. Failures of one check are grouped by it, because they may be
+   * different bugs.
+   */
   about: string | undefined;
-  /** A replica threw. */
+  /** True if the code under test threw an exception. */
   thrown: boolean;
   /** The file and line of the exception. */
   place?: string | undefined;
-  /** For an application: the actions and faults that the schedule has not had. */
+  /** The application's actions and faults that did not occur in this schedule, and so cannot have caused the failure. */
   lacks?: string[];
-  /** For an application: how many steps ran. A planned schedule uses only a few of its events. */
+  /** The number of steps that an application actually ran. A scripted schedule runs far fewer steps than it has generated events. */
   performedSteps?: number;
-  /** For an application: samples of the expected view, if the failure is that `region` shows another. */
+  /** If an application's replica showed the wrong data, samples of the data that it should have shown. */
   expectedViews?: readonly unknown[];
 }
 
 /** The arguments and the outcome of the running event. All events reuse this object. Each kind reads only its own properties. */
 class Action {
-  /** Index of the region where it happens. */
+  /** The index of the region in which the event happens. */
   region = 0;
   /** The receiver of a message, or the other end of a link. */
   peer = 0;
-  /** Number of the message that is sent, taken or lost. */
+  /** The number of the message that the event sends, delivers or drops. */
   message = -1;
-  /** The message that is passed on. */
+  /** For a `forward` event, the number of the message being forwarded. */
   original = -1;
-  /** Index into `Capabilities.encodings`. */
+  /** The encoding of the message to send, as an index into `Capabilities.encodings`. */
   encoding = 0;
   throughCodec = false;
-  /** How many more of its own operations a region broadcasts. */
+  /** For a broadcast, how many of the region's unsent operations to include. */
   operations = 0;
   stepMs = 0;
   template: OperationTemplate | undefined;
   operation: Operation | undefined;
-  /** The region of `operation`. It stays until the next one is chosen. */
+  /** The region that performed the latest operation. Unlike `region`, other event kinds do not overwrite it. */
   author = 0;
   overlap: Overlap | undefined;
-  /** What the region loses in a restart. */
+  /** For a restart, the part of its state that the replica loses, if any. */
   lost: Loss | undefined;
-  /** After a loss of everything the region keeps its id. */
+  /** For total data loss, whether the new, empty replica reuses the old id. */
   sameId = false;
 
-  /** Why the operation or the message was refused; undefined: it was not. */
+  /** The error code with which the replica rejected the operation or message. Undefined if it was accepted. */
   refusal: string | undefined;
-  /** How many messages were sent. */
+  /** The number of messages that a send event produced. A broadcast produces one per peer. */
   sent = 0;
 }
 
-/** See overlap.ts. */
+/** A message delivery that runs concurrently with another call on the same replica (`--overlap`). */
 export interface Overlap {
-  /** The message that arrives meanwhile. */
+  /** The number of the message that is delivered concurrently. */
   message: number;
-  /** True: its `receive` begins first. */
+  /** True if the message's `receive()` starts before the other call. */
   isFirst: boolean;
-  /** How much later the second call begins. The first few are microtasks, the others turns of the event loop. */
+  /** The delay before the second call starts. Values up to 3 count microtasks, and each one above that is a turn of the event loop. */
   turns: number;
 }
