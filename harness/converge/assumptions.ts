@@ -2,11 +2,11 @@
 // them.
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import type { Assumption } from "../verdict/property.ts";
-import type { Unit } from "./world/coverage.ts";
+import type { EvidenceCounter } from "./world/coverage.ts";
 
 interface AssumptionRule extends Omit<Assumption, "message"> {
   /** The coverage counter that triggers this assumption. It is reported only if the counter is above zero. */
-  unit: Unit;
+  unit: EvidenceCounter;
   describe(subject: string, times: string): string;
 }
 

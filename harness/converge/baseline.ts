@@ -17,7 +17,7 @@ const FAULTS = ["none", "late or lost messages", "a partition", "a clock 1 s ahe
 const WRITES = 4;
 const SCHEDULES = 200;
 /** A message fault (loss, delay or duplication) hits one message in this many. */
-const ONE_IN = 4;
+const MESSAGE_FAULT_ONE_IN = 4;
 
 /**
  * Compares the tested CRDT with last-writer-wins rows under each fault. Needs no worker thread, because both are built in and finish
@@ -100,7 +100,7 @@ function makeSchedule(random: Random, regions: number, fault: (typeof FAULTS)[nu
     for (let region = 0; region < regions; region++) add(KIND.clock, region, CLOCK_STEPS_MS.indexOf(10));
     add(KIND.operation, writer, random.below(256));
     for (let peer = 0; peer < regions - 1; peer++) {
-      const met = random.below(ONE_IN) === 0 ? fault : "none";
+      const met = random.below(MESSAGE_FAULT_ONE_IN) === 0 ? fault : "none";
       add(KIND.send, writer, peer);
       if (met !== "late or lost messages") add(KIND.deliver, NEWEST_MESSAGE);
       if (met === "duplicates") add(KIND.again, write);

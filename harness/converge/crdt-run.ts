@@ -2,7 +2,7 @@
 
 import type { Status } from "../results/common-schema.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../results/converge-schema.ts";
-import type { DecidedPlan } from "./plan.ts";
+import type { PlanWithDefaults } from "./plan.ts";
 import { GARBAGE_COLLECTION, LATE_JOINER } from "./properties.ts";
 import type { CounterexampleFile, ReplayContent } from "./replay-file.ts";
 import type { Counterexample } from "./search/counterexample.ts";
@@ -13,7 +13,7 @@ import type { Coverage } from "./world/coverage.ts";
 /** The outcome of a `harness converge` run: the verdict, the results per CRDT, and the counterexample files. */
 export interface ConvergeRun
   extends Pick<ConvergeResult, "properties" | "leftOut" | "limits" | "assumptions" | "baseline"> {
-  mode: DecidedPlan["mode"];
+  mode: PlanWithDefaults["mode"];
   seed: number;
   threads: number;
   status: Status;
@@ -70,7 +70,7 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
 }
 
 export interface RunContext {
-  plan: DecidedPlan;
+  plan: PlanWithDefaults;
   startThread: StartThread;
   /** Stops the run early. The failures found so far are still reported. */
   signal: AbortSignal | undefined;

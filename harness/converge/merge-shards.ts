@@ -73,7 +73,7 @@ function isCutShort(
   if (run.status === "interrupted") return true;
   // A shard also stops early if the CRDT hangs or crashes, which does not count as an interruption.
   if (schedules === undefined || timeMs !== undefined || crdt.failed.CRASH !== undefined) return false;
-  return crdt.schedules < share(schedules, shard);
+  return crdt.schedules < countShardSchedules(schedules, shard);
 }
 
 function mergeCrdts(pieces: readonly ConvergeCrdt[]): ConvergeCrdt {
@@ -109,5 +109,5 @@ function mergeModuleControls(pieces: readonly ConvergeCrdt[]): ConvergeCrdt["wit
 }
 
 /** How many of the schedules 0 to `schedules` - 1 are this shard's: those whose index is `index` modulo `count`. */
-export const share = (schedules: number, { index, count }: Shard): number =>
+export const countShardSchedules = (schedules: number, { index, count }: Shard): number =>
   Math.max(0, Math.ceil((schedules - index) / count));

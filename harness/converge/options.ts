@@ -15,7 +15,7 @@ import {
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
 import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../search/minimum-depth.ts";
 import { GENERATOR } from "./generator.ts";
-import { findFlawOfNames } from "./region-names.ts";
+import { findRegionNameError } from "./region-names.ts";
 
 /** The allowed ranges of the numeric options of `harness converge`. */
 export const convergeBounds = {
@@ -64,7 +64,7 @@ const regions: OptionValueParser<number | { names: string[] }> = {
     const { min, max } = convergeBounds.regions;
     if (names.length < min || names.length > max)
       throw new UnitError(`give a number, or ${min} to ${max} names such as cairo,frankfurt.`);
-    const flaw = findFlawOfNames(names);
+    const flaw = findRegionNameError(names);
     if (flaw !== undefined) throw new UnitError(flaw);
     return { names };
   },

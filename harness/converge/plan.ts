@@ -1,12 +1,12 @@
 import { z } from "zod";
 import { convergeBounds, convergeDefaults } from "./options.ts";
-import { findFlawOfNames } from "./region-names.ts";
+import { findRegionNameError } from "./region-names.ts";
 
 const whole = z.int().nonnegative();
 const within = ({ min, max }: { min: number; max: number }) => z.int().min(min).max(max);
 
 export const regionNamesSchema = z.array(z.string()).superRefine((names, { addIssue }) => {
-  const message = findFlawOfNames(names);
+  const message = findRegionNameError(names);
   if (message !== undefined) addIssue({ code: "custom", message });
 });
 
@@ -82,16 +82,16 @@ export type CrdtRef = ConvergePlan["crdts"][number];
 export const parseConvergePlan = (value: unknown): ConvergePlan => convergePlanSchema.parse(value);
 
 /** A plan in which only the CRDTs and the seed are required. */
-export interface OpenPlan extends Partial<Omit<ConvergePlan, "crdts">> {
+export interface PartialConvergePlan extends Partial<Omit<ConvergePlan, "crdts">> {
   crdts: readonly CrdtRef[];
   seed: number;
 }
 
 /** A run plan with its defaults filled in, as sent to each worker thread. */
-export type DecidedPlan = ReturnType<typeof decidePlan>;
+export type PlanWithDefaults = ReturnType<typeof applyPlanDefaults>;
 
 /** Fills in a plan's defaults. It validates nothing, because option parsing or `convergePlanSchema` has already done so. */
-export function decidePlan(plan: OpenPlan) {
+export function applyPlanDefaults(plan: PartialConvergePlan) {
   const mode = modeOf(plan);
   const needsTimeLimit = mode === "fuzz" && plan.schedules === undefined && plan.index === undefined;
   return {
@@ -109,7 +109,7 @@ export function decidePlan(plan: OpenPlan) {
   };
 }
 
-function modeOf({ zoo, exhaustive }: OpenPlan): "fuzz" | "zoo" | "exhaustive" {
+function modeOf({ zoo, exhaustive }: PartialConvergePlan): "fuzz" | "zoo" | "exhaustive" {
   if (zoo) return "zoo";
   return exhaustive === undefined ? "fuzz" : "exhaustive";
 }

@@ -7,7 +7,7 @@ import { type MISSING_SITUATIONS, type PropertyKind, REQUIRED_EVIDENCE } from ".
 import type { Property } from "../verdict/property.ts";
 import type { Oracle } from "./oracles/oracle.ts";
 import { ORACLES } from "./oracles/registry.ts";
-import { SOMETIMES } from "./world/coverage.ts";
+import { SITUATION_LABELS } from "./world/coverage.ts";
 import type { World } from "./world/world.ts";
 
 export const RIGHT_VALUES = "right values";
@@ -150,9 +150,9 @@ export const offeredProperties = (world: World): string[] => [
 ];
 
 /** The fallback for results from Holdfast 0.1, which did not record which properties apply to their CRDT. */
-const COMMON = PROPERTIES.filter(({ isOffered }) => isOffered === undefined || isOffered === isAdapter).map(
-  ({ name }) => name,
-);
+const DEFAULT_PROPERTY_NAMES = PROPERTIES.filter(
+  ({ isOffered }) => isOffered === undefined || isOffered === isAdapter,
+).map(({ name }) => name);
 
 /** Returns the description that a check's findings store in their `class` field. Custom checks get a generic one. */
 export const classOfOracle = (oracle: string): string =>
@@ -164,8 +164,8 @@ export const showsWritesLate = ({ evidence = {}, offers = [] }: ConvergeCrdt): b
 
 /** For each property, the situations of which at least one must occur for it to pass. */
 const BREAKING_SITUATIONS = [
-  [RIGHT_VALUES, [SOMETIMES.concurrentWrites, SOMETIMES.concurrentRemove]],
-  ["clock", [SOMETIMES.clockBack]],
+  [RIGHT_VALUES, [SITUATION_LABELS.concurrentWrites, SITUATION_LABELS.concurrentRemove]],
+  ["clock", [SITUATION_LABELS.clockBack]],
 ] as const;
 
 /**
@@ -175,7 +175,7 @@ const BREAKING_SITUATIONS = [
 export const listUnchallengedProperties = ({
   sometimes,
   failed,
-  offers = COMMON,
+  offers = DEFAULT_PROPERTY_NAMES,
 }: ConvergeCrdt): (keyof typeof MISSING_SITUATIONS)[] =>
   BREAKING_SITUATIONS.flatMap(([name, situations]) => {
     const counts = situations.flatMap((situation) => sometimes[situation] ?? []);
@@ -192,7 +192,7 @@ const isAcknowledged = ({ steps }: ConvergeFailure) => steps.some(({ acknowledge
 export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string) => string | undefined): Property[] {
   const { name: arm, failed, failures, schedules } = crdt;
   const untestable: string[] = [...listUnchallengedProperties(crdt), ...(showsWritesLate(crdt) ? [OWN_WRITES] : [])];
-  const offers = (crdt.offers ?? COMMON).filter((name) => !untestable.includes(name));
+  const offers = (crdt.offers ?? DEFAULT_PROPERTY_NAMES).filter((name) => !untestable.includes(name));
   const violations = Object.keys(failed).flatMap((oracle) => {
     const own = failures.filter((failure) => failure.oracle === oracle);
     const names = own.map((each) => (isAcknowledged(each) ? CONFIRMED_WRITES : propertyOfOracle(oracle)));

@@ -7,7 +7,7 @@ export const isIdOfRegion = (id: string, region: string): boolean =>
   id.startsWith(region) && /^\d*$/.test(id.slice(region.length));
 
 /** Validates the user's region names. Returns an error message, or undefined if they are valid. */
-export function findFlawOfNames(names: readonly string[]): string | undefined {
+export function findRegionNameError(names: readonly string[]): string | undefined {
   for (const [index, name] of names.entries()) {
     if (!NAME.test(name))
       return `"${name}" is not a valid region name: use a letter, then up to 15 letters, digits, - or _.`;

@@ -6,9 +6,9 @@ import { installVersions } from "./adapter/load-adapter.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun, RunContext } from "./crdt-run.ts";
 import { coverageOf } from "./crdt-run.ts";
 import { eventsIn } from "./format-1.ts";
-import { share } from "./merge-shards.ts";
+import { countShardSchedules } from "./merge-shards.ts";
 import { convergeDefaults } from "./options.ts";
-import { type CrdtRef, type DecidedPlan, decidePlan, type OpenPlan } from "./plan.ts";
+import { applyPlanDefaults, type CrdtRef, type PartialConvergePlan, type PlanWithDefaults } from "./plan.ts";
 import { type AnyContent, generatorOf } from "./replay-file.ts";
 import { runExhaustive } from "./run-exhaustive.ts";
 import type { Counterexample } from "./search/counterexample.ts";
@@ -28,7 +28,7 @@ import { SITUATION } from "./world/coverage.ts";
 import { BrokenThread } from "./world/heartbeat.ts";
 import { listRegionIds } from "./world/region.ts";
 
-export interface ConvergeOptions extends OpenPlan {
+export interface ConvergeOptions extends PartialConvergePlan {
   /**
    * Where the replicas run with `threads: 0`. `caller` (default): in the caller's thread, which handles no signal until a step returns.
    * `worker`: in a worker thread, so that a signal works even if a step never returns.
@@ -50,7 +50,7 @@ export interface ConvergeOptions extends OpenPlan {
  */
 export async function runConverge(options: ConvergeOptions): Promise<ConvergeRun> {
   const { signal, onProgress, onDone, hasKnownFindings, unguarded = "caller", ...asked } = options;
-  const plan = decidePlan(asked);
+  const plan = applyPlanDefaults(asked);
   await installVersions(plan.crdts);
   const startedMs = performance.now();
   const context: RunContext = {
@@ -74,7 +74,10 @@ export async function runConverge(options: ConvergeOptions): Promise<ConvergeRun
   };
 }
 
-function startThreadFor({ threads, stepDeadlineMs, index }: DecidedPlan, unguarded: "caller" | "worker"): StartThread {
+function startThreadFor(
+  { threads, stepDeadlineMs, index }: PlanWithDefaults,
+  unguarded: "caller" | "worker",
+): StartThread {
   if (threads === 0 && unguarded === "caller") return startInCallersThread;
   const passOutput = index === undefined ? limitOutput() : undefined;
   return (hasLongerDeadline) => {
@@ -111,8 +114,8 @@ async function runFuzz(
   { plan, startThread, signal, onProgress, hasKnownFindings }: RunContext,
 ): Promise<CrdtRun> {
   const { index, shard, timeMs, crdts } = plan;
-  const schedules = plan.schedules === undefined ? undefined : share(plan.schedules, shard);
-  const own: DecidedPlan =
+  const schedules = plan.schedules === undefined ? undefined : countShardSchedules(plan.schedules, shard);
+  const own: PlanWithDefaults =
     index === undefined ? { ...plan, schedules } : { ...plan, shard: { index, count: 1 }, schedules: 1, threads: 1 };
   const report = await new Campaign(ref, own, {
     startThread,
@@ -127,7 +130,7 @@ async function runFuzz(
 }
 
 /** Converts the report of a random search into the CRDT's entry in the run result. */
-function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): CrdtRun {
+function crdtRunOf(ref: CrdtRef, plan: PlanWithDefaults, report: CampaignReport): CrdtRun {
   const { coverage, counts, broken, elapsedMs, speeds } = report;
   const regions = plan.regions ?? MAX_REGIONS;
   const schedules = coverage.schedules + broken;
@@ -226,7 +229,12 @@ async function runZoo(context: RunContext): Promise<CrdtRun[]> {
   return runs.filter(Boolean);
 }
 
-async function runMutant(ref: CrdtRef, plan: DecidedPlan, thread: ReusedThread, signal: AbortSignal): Promise<CrdtRun> {
+async function runMutant(
+  ref: CrdtRef,
+  plan: PlanWithDefaults,
+  thread: ReusedThread,
+  signal: AbortSignal,
+): Promise<CrdtRun> {
   const facts = await thread.facts(ref, plan);
   const { start: startThread } = thread;
   const report = await new Campaign(
@@ -255,7 +263,7 @@ class ReusedThread {
     this.startThread = startThread;
   }
 
-  async facts(ref: CrdtRef, plan: DecidedPlan): Promise<{ wrongThought: string; caughtBy: string[] }> {
+  async facts(ref: CrdtRef, plan: PlanWithDefaults): Promise<{ wrongThought: string; caughtBy: string[] }> {
     const thread = await this.start();
     const { broken } = await thread.call("open", ref, plan);
     return { wrongThought: broken?.wrongThought ?? "", caughtBy: [...(broken?.caughtBy ?? [])] };
@@ -311,7 +319,10 @@ export async function runReplay(
   try {
     const oracles = all ? "all" : "tiers";
     const generator = generatorOf(counterexample);
-    await thread.call("open", ref, { ...decidePlan({ crdts: [ref], seed, regions, oracles, index }), generator });
+    await thread.call("open", ref, {
+      ...applyPlanDefaults({ crdts: [ref], seed, regions, oracles, index }),
+      generator,
+    });
     const recording = "steps" in counterexample ? counterexample : await thread.call("recordIntegers", counterexample);
     return await thread.call("replayRecording", recording);
   } catch (error) {

@@ -5,7 +5,7 @@ import type { CrdtRun, RunContext } from "./crdt-run.ts";
 import { coverageOf } from "./crdt-run.ts";
 import type { CrdtRef } from "./plan.ts";
 import type { Estimate, ExhaustiveOptions, ExhaustiveReport } from "./search/exhaustive-search.ts";
-import { crashOf, MAX_BROKEN } from "./search/found-failures.ts";
+import { crashOf, MAX_THREAD_CRASHES } from "./search/found-failures.ts";
 import {
   cutShortWarnings,
   describeFailures,
@@ -21,7 +21,7 @@ import { absoluteNowMs, BrokenThread } from "./world/heartbeat.ts";
 import { listRegionIds } from "./world/region.ts";
 
 /** An exhaustive search whose estimated duration exceeds this (one week) is rejected, unless it has a time limit. */
-const LONGEST_S = 7 * 24 * 3_600;
+const MAX_ESTIMATED_SECONDS = 7 * 24 * 3_600;
 
 /** Runs one CRDT through every schedule up to a depth, or until the time limit. */
 export async function runExhaustive(ref: CrdtRef, number: number, context: RunContext): Promise<CrdtRun> {
@@ -33,7 +33,7 @@ export async function runExhaustive(ref: CrdtRef, number: number, context: RunCo
   const search: ExhaustiveOptions = { depth, symmetry, alphabet, regions, allOracles: plan.oracles === "all" };
   return await withOpenPool(ref, plan, context, async (pool, facts) => {
     const untilMs = timeMs === undefined ? undefined : absoluteNowMs() + timeMs;
-    const estimate = await estimated(pool.threads[0]!, search, timeMs);
+    const estimate = await tryEstimateSearch(pool.threads[0]!, search, timeMs);
     if (timeMs === undefined && estimate !== undefined && !signal?.aborted) refuseEndless(estimate, search, threads);
     const startedMs = performance.now();
     const searched = await searchAll(pool, search, { ref, number, context, untilMs, estimate });
@@ -52,7 +52,7 @@ export async function runExhaustive(ref: CrdtRef, number: number, context: RunCo
  * Estimates the number of schedules in an exhaustive search. Returns undefined if a sampled schedule hangs or crashes, which the
  * search itself will report.
  */
-async function estimated(
+async function tryEstimateSearch(
   thread: PooledThread,
   search: ExhaustiveOptions,
   timeMs: number | undefined,
@@ -67,7 +67,7 @@ async function estimated(
 
 function refuseEndless({ schedules, schedulesPerSecond }: Estimate, search: ExhaustiveOptions, threads: number): void {
   const seconds = schedules / schedulesPerSecond / threads;
-  if (seconds <= LONGEST_S) return;
+  if (seconds <= MAX_ESTIMATED_SECONDS) return;
   const years = seconds / (365.25 * 24 * 3_600);
   const time = years >= 1 ? `${readable(years)} years` : `${Math.round(seconds / 86_400)} days`;
   throw new UsageError(
@@ -79,7 +79,7 @@ function refuseEndless({ schedules, schedulesPerSecond }: Estimate, search: Exha
 
 const readable = (count: number): string => (count < 1e6 ? String(Math.round(count)) : count.toExponential(1));
 
-interface Findings extends Searched {
+interface Findings extends PartitionResults {
   facts: AdapterFacts;
   estimate: Estimate | undefined;
   elapsedMs: number;
@@ -99,7 +99,7 @@ function crdtRunOf(
   const { failed, failures, files } = describeFailures(ref, plan, reported, counts);
   const schedules = sum(reports, (report) => report.schedules) + broken.length;
   const pruned = sum(reports, ({ prunedNames, prunedOrders }) => prunedNames + prunedOrders);
-  const exhausted = partsWhole === PARTS;
+  const exhausted = partsWhole === PARTITION_COUNT;
   const crdt: ConvergeCrdt = {
     name: ref.name,
     regions: search.regions,
@@ -137,7 +137,7 @@ function hungWarnings({ name }: CrdtRef, { length }: Findings["broken"]): string
 }
 
 const howFar = (partsWhole: number): string =>
-  `${partsWhole} of ${PARTS} parts of the search space were searched completely, the others only partly`;
+  `${partsWhole} of ${PARTITION_COUNT} parts of the search space were searched completely, the others only partly`;
 
 const ALPHABETS: Readonly<Record<ExhaustiveOptions["alphabet"], string>> = {
   standard:
@@ -163,11 +163,11 @@ function notesOf(search: ExhaustiveOptions, reports: readonly ExhaustiveReport[]
 }
 
 /** The search space is split into this many parts for the threads. */
-const PARTS = 48;
+const PARTITION_COUNT = 48;
 /** How often a worker thread pauses its exhaustive search to report progress. */
 const SLICE_MS = 250;
 
-interface Searched {
+interface PartitionResults {
   /** One report for each partition of the search space that was started. */
   reports: ExhaustiveReport[];
   /** The number of partitions that were searched completely. */
@@ -193,8 +193,8 @@ async function searchAll(
     untilMs: number | undefined;
     estimate: Estimate | undefined;
   },
-): Promise<Searched> {
-  const waiting = Array.from({ length: PARTS }, (_, part) => part);
+): Promise<PartitionResults> {
+  const waiting = Array.from({ length: PARTITION_COUNT }, (_, part) => part);
   const reports = new Map<number, ExhaustiveReport>();
   const broken: BrokenThread[] = [];
   let partsWhole = 0;
@@ -222,7 +222,7 @@ async function searchAll(
   const searchPart = async (thread: PooledThread, part: number) => {
     for (let goesOn = false, isDone = false; !isDone && !isOver(); goesOn = true) {
       const sliceUntilMs = Math.min(absoluteNowMs() + SLICE_MS, untilMs ?? Number.POSITIVE_INFINITY);
-      const asked = { ...search, part, parts: PARTS };
+      const asked = { ...search, part, parts: PARTITION_COUNT };
       const { isDone: isWhole, ...report } = await thread.call("searchSlice", asked, goesOn, sliceUntilMs);
       reports.set(part, report);
       if (isWhole) partsWhole++;
@@ -235,7 +235,7 @@ async function searchAll(
     // Give up if the same schedule hangs twice. It is then one of the short prefixes that every partition runs, so all would hang.
     if (broken.some(({ schedule }) => schedule.join() === key)) isHopeless = true;
     else broken.push(thread);
-    if (broken.length >= MAX_BROKEN) isHopeless = true;
+    if (broken.length >= MAX_THREAD_CRASHES) isHopeless = true;
   };
   const work = async (thread: PooledThread) => {
     while (waiting.length > 0 && !isHopeless && !isOver()) {

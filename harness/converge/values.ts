@@ -226,21 +226,21 @@ function mixBytes(hash: number, view: ArrayBufferView): number {
 
 /** The unique characters that tests insert into lists: these letters first, then CJK characters from U+4E00. */
 const LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
-const FIRST_OTHER = 0x4e00;
+const FIRST_CJK_CODE = 0x4e00;
 
 /** The n-th new value that a schedule writes to a field. Items of a list are single characters, since a list may be shown as a string. */
-export function valueNumber(field: Field, number: number): unknown {
+export function nthUniqueValue(field: Field, number: number): unknown {
   if (field.type === "tree") return `n${number}`;
   if ("fresh" in field && field.fresh !== undefined) return field.fresh(number);
-  return field.type === "list" ? (LETTERS[number] ?? String.fromCharCode(FIRST_OTHER + number)) : number;
+  return field.type === "list" ? (LETTERS[number] ?? String.fromCharCode(FIRST_CJK_CODE + number)) : number;
 }
 
 type Json = z.core.util.JSONType;
 
 /** The key that marks a value which JSON cannot represent: `{ "$": "NaN" }`, `{ "$": "Date", "of": 0 }`. */
-const MARK = "$";
+const TYPE_TAG = "$";
 
-const SINGLE = new Map<string, unknown>([
+const SPECIAL_VALUES = new Map<string, unknown>([
   ["undefined", undefined],
   ["NaN", Number.NaN],
   ["-0", -0],
@@ -256,22 +256,22 @@ export class UnstorableValue extends Error {}
  * @throws UnstorableValue
  */
 export function storeValue(value: unknown): Json {
-  for (const [name, single] of SINGLE) if (Object.is(value, single)) return { [MARK]: name };
+  for (const [name, single] of SPECIAL_VALUES) if (Object.is(value, single)) return { [TYPE_TAG]: name };
   if (value === null || typeof value === "boolean" || typeof value === "number" || typeof value === "string") {
     return value;
   }
-  if (typeof value === "bigint") return { [MARK]: "bigint", of: String(value) };
-  if (value instanceof Date) return { [MARK]: "Date", of: value.getTime() };
-  if (value instanceof Uint8Array) return { [MARK]: "bytes", of: [...value] };
-  if (value instanceof Set) return { [MARK]: "Set", of: Array.from(value, storeValue) };
-  if (value instanceof Map) return { [MARK]: "Map", of: Array.from(value, (pair) => pair.map(storeValue)) };
+  if (typeof value === "bigint") return { [TYPE_TAG]: "bigint", of: String(value) };
+  if (value instanceof Date) return { [TYPE_TAG]: "Date", of: value.getTime() };
+  if (value instanceof Uint8Array) return { [TYPE_TAG]: "bytes", of: [...value] };
+  if (value instanceof Set) return { [TYPE_TAG]: "Set", of: Array.from(value, storeValue) };
+  if (value instanceof Map) return { [TYPE_TAG]: "Map", of: Array.from(value, (pair) => pair.map(storeValue)) };
   if (Array.isArray(value)) return Array.from(value, storeValue);
   const prototype = typeof value === "object" ? Object.getPrototypeOf(value) : undefined;
   if (prototype === Object.prototype || prototype === null) {
     const entries = Object.entries(value as object).map(([key, item]) => [key, storeValue(item)] as const);
     // The keys `$` and `__proto__` have a special meaning. An object with such a key is stored as a list of entries.
-    const isPlain = entries.every(([key]) => key !== MARK && key !== "__proto__");
-    return isPlain ? Object.fromEntries(entries) : { [MARK]: "object", of: entries.map((entry) => [...entry]) };
+    const isPlain = entries.every(([key]) => key !== TYPE_TAG && key !== "__proto__");
+    return isPlain ? Object.fromEntries(entries) : { [TYPE_TAG]: "object", of: entries.map((entry) => [...entry]) };
   }
   throw new UnstorableValue(`${show(value)} cannot be serialized to a file`);
 }
@@ -279,10 +279,10 @@ export function storeValue(value: unknown): Json {
 export function readValue(stored: Json): unknown {
   if (typeof stored !== "object" || stored === null) return stored;
   if (Array.isArray(stored)) return stored.map(readValue);
-  const { [MARK]: mark, of } = stored;
+  const { [TYPE_TAG]: mark, of } = stored;
   if (mark === undefined)
     return Object.fromEntries(Object.entries(stored).map(([key, item]) => [key, readValue(item)]));
-  if (SINGLE.has(mark as string)) return SINGLE.get(mark as string);
+  if (SPECIAL_VALUES.has(mark as string)) return SPECIAL_VALUES.get(mark as string);
   const items = () => (of as Json[]).map(readValue);
   switch (mark) {
     case "bigint":

@@ -8,7 +8,7 @@ import { verdictOf } from "../verdict/verdict.ts";
 import { listAssumptions } from "./assumptions.ts";
 import type { ConvergeRun, CrdtRun } from "./crdt-run.ts";
 import { LOST_UPDATE_FIX } from "./oracles/diagnosis.ts";
-import type { DecidedPlan } from "./plan.ts";
+import type { PlanWithDefaults } from "./plan.ts";
 import {
   classOfOracle,
   listUnchallengedProperties,
@@ -22,7 +22,12 @@ type Outcome = Pick<ConvergeRun, "status" | "statusReason" | "properties" | "lef
 /** The verdict on a whole run, and why. */
 export function judgeOutcome(
   runs: readonly CrdtRun[],
-  { mode, crdts, shard, index }: Pick<DecidedPlan, "mode" | "crdts"> & Partial<Pick<DecidedPlan, "shard" | "index">>,
+  {
+    mode,
+    crdts,
+    shard,
+    index,
+  }: Pick<PlanWithDefaults, "mode" | "crdts"> & Partial<Pick<PlanWithDefaults, "shard" | "index">>,
 ): Outcome {
   const interrupted = runs.some((run) => run.interrupted) || runs.length < crdts.length;
   if (mode === "zoo") return judgeZoo(runs, interrupted);
@@ -47,12 +52,14 @@ export function judgeOutcome(
   if (status === "failed") {
     const failed = runs.filter(({ crdt }) => Object.keys(crdt.failed).length > 0);
     const each = failed.map(({ crdt }) => `${crdt.name}: ${Object.keys(crdt.failed).join(", ")}`);
-    const rest = interrupted ? " It was interrupted." : `${endedEarly(runs)}${fewerThanAsked(runs)}`;
+    const rest = interrupted
+      ? " It was interrupted."
+      : `${describeUnfinishedSearches(runs)}${describeMissingSchedules(runs)}`;
     return { ...table, status, statusReason: `${each.join("; ")}.${rest}` };
   }
   if (interrupted) {
     const ran = sum(runs, ({ crdt }) => crdt.schedules);
-    const reason = `Interrupted after ${ran} schedules, none of which failed.${endedEarly(runs)}${fewerThanAsked(runs)}`;
+    const reason = `Interrupted after ${ran} schedules, none of which failed.${describeUnfinishedSearches(runs)}${describeMissingSchedules(runs)}`;
     return { ...table, status: "interrupted", statusReason: reason };
   }
   if (status === "unknown") {
@@ -60,8 +67,8 @@ export function judgeOutcome(
     return { ...table, status, statusReason: `${[...new Set(reasons)].join(" ")} Nothing failed.` };
   }
   const part = shard === undefined || shard.count === 1 ? "" : ` This was part ${shard.index + 1} of ${shard.count}.`;
-  const shallow = index === undefined ? tooFew(runs, shard?.count) : "";
-  const statusReason = `All ${properties.length} checks passed.${part}${fewerThanAsked(runs)}${shallow}`;
+  const shallow = index === undefined ? describeSlowSearches(runs, shard?.count) : "";
+  const statusReason = `All ${properties.length} checks passed.${part}${describeMissingSchedules(runs)}${shallow}`;
   return { ...table, status, statusReason };
 }
 
@@ -77,7 +84,7 @@ function whyNotTested(run: CrdtRun, property: string): string | undefined {
     const kinds = alwaysRefused.map((kind) => `"${kind}"`).join(", ");
     return `${name} refused every operation of the kind ${kinds}. These operations were therefore not tested. Remove them from the adapter's fields, or make apply() accept them.`;
   }
-  return endedEarly([run]).trim() || undefined;
+  return describeUnfinishedSearches([run]).trim() || undefined;
 }
 
 const SWITCHED_OFF = {
@@ -107,7 +114,7 @@ function limitsOf({ crdt: { name, writesLate, limits = [] } }: CrdtRun): Limit[]
 }
 
 /** Returns a sentence for each unfinished exhaustive search, stating how much of the search space it covered. */
-function endedEarly(runs: readonly Pick<CrdtRun, "crdt">[]): string {
+function describeUnfinishedSearches(runs: readonly Pick<CrdtRun, "crdt">[]): string {
   return runs
     .flatMap(({ crdt: { name, exhaustive } }) => {
       if (exhaustive === undefined || exhaustive.exhausted) return [];
@@ -121,7 +128,7 @@ function endedEarly(runs: readonly Pick<CrdtRun, "crdt">[]): string {
 }
 
 /** Returns a sentence for each CRDT that ran fewer schedules than the user requested. */
-function fewerThanAsked(runs: readonly Pick<CrdtRun, "crdt">[]): string {
+function describeMissingSchedules(runs: readonly Pick<CrdtRun, "crdt">[]): string {
   return runs
     .flatMap(({ crdt: { name, schedules, schedulesAsked } }) =>
       schedulesAsked === undefined || schedules >= schedulesAsked
@@ -132,7 +139,7 @@ function fewerThanAsked(runs: readonly Pick<CrdtRun, "crdt">[]): string {
 }
 
 /** Returns a sentence for each CRDT that was too slow to reach the minimum number of schedules. */
-function tooFew(runs: readonly Pick<CrdtRun, "crdt">[], shards = 1): string {
+function describeSlowSearches(runs: readonly Pick<CrdtRun, "crdt">[], shards = 1): string {
   const minimum = Math.ceil(MIN_SCHEDULES.replicas / shards);
   return runs
     .filter(
@@ -166,7 +173,7 @@ type Findings = ConvergeResult["findings"];
 
 /** Lists a run's findings: one per failed check, or with `--zoo`, one per deliberately broken CRDT whose bug went undetected. */
 export function findingsOf({ mode, crdts }: Pick<ConvergeRun, "mode" | "crdts">): Findings {
-  return mode === "zoo" ? crdts.flatMap(survivorOf) : crdts.flatMap(brokenOf);
+  return mode === "zoo" ? crdts.flatMap(survivorOf) : crdts.flatMap(listOracleFindings);
 }
 
 function survivorOf({ name, mutant, schedules }: ConvergeRun["crdts"][number]): Findings {
@@ -175,7 +182,7 @@ function survivorOf({ name, mutant, schedules }: ConvergeRun["crdts"][number]): 
   return [{ check: "zoo", class: "broken on purpose, and not detected", arm: name, count: 1, evidence: [], message }];
 }
 
-function brokenOf({ name, failed, failures }: ConvergeRun["crdts"][number]): Findings {
+function listOracleFindings({ name, failed, failures }: ConvergeRun["crdts"][number]): Findings {
   return Object.entries(failed).map(([oracle, count]) => {
     const first = failures.find((failure) => failure.oracle === oracle);
     const shown = first ? ` Expected ${first.expected}; it shows ${first.actual}.` : "";

@@ -6,7 +6,7 @@ import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt
 import { GENERATOR } from "../../converge/generator.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
 import { NOT_REPEATABLE, ORACLES } from "../../converge/oracles/registry.ts";
-import { type ConvergePlan, type CrdtRef, decidePlan } from "../../converge/plan.ts";
+import { applyPlanDefaults, type ConvergePlan, type CrdtRef } from "../../converge/plan.ts";
 import { contentOf, counterexampleText, placeReplayFile } from "../../converge/replay-file.ts";
 import { runConverge } from "../../converge/run-converge.ts";
 import { findingsOf } from "../../converge/verdict.ts";
@@ -108,7 +108,7 @@ export function beginConvergeRun(
 }
 
 function unfinishedRun(plan: ConvergePlan, done: readonly CrdtRun[], statusReason: string): ConvergeRun {
-  const { mode, seed, threads } = decidePlan(plan);
+  const { mode, seed, threads } = applyPlanDefaults(plan);
   const crdts = done.map(({ crdt }) => crdt);
   const warnings = done.flatMap((one) => one.warnings);
   return { mode, seed, threads, crdts, warnings, durationMs: 0, files: {}, status: "interrupted", statusReason };
@@ -165,7 +165,7 @@ function withRerunCommands(
 ): ConvergeCrdt {
   const ref = plan.crdts.find(({ name }) => name === crdt.name);
   // A failure that depends on earlier schedules can be reproduced only by rerunning the whole search.
-  const needsWholeSearch = decidePlan(plan).mode !== "fuzz" || NOT_REPEATABLE in crdt.failed;
+  const needsWholeSearch = applyPlanDefaults(plan).mode !== "fuzz" || NOT_REPEATABLE in crdt.failed;
   const failures = crdt.failures.map((failure) => {
     const { file, index, replay } = failure;
     if (file !== undefined && replay === formatReplayCommand(file))

@@ -28,12 +28,12 @@ import {
 } from "../replicas/definition.ts";
 import { isGuardedCode, liftGuards, runAsGuardedCode } from "../replicas/guarded-code.ts";
 import { ADVICE_FOR_ADAPTER, loadWithoutNetwork } from "../replicas/network-guard.ts";
-import { same, show, valueNumber } from "../values.ts";
-import { type LoadedAdapter, withChanges } from "../world/replica.ts";
+import { nthUniqueValue, same, show } from "../values.ts";
+import { type LoadedAdapter, withOverrides } from "../world/replica.ts";
 import { listEnvironmentFiles } from "./definition-files.ts";
 
 /** The timeout for `createAdapter`. Packages that load WebAssembly need seconds on a busy machine. */
-const CREATE_LIMIT_MS = 20_000;
+const CREATE_ADAPTER_TIMEOUT_MS = 20_000;
 
 /**
  * Loads a CRDT's module, and creates its adapter.
@@ -45,7 +45,7 @@ const CREATE_LIMIT_MS = 20_000;
  */
 export async function loadAdapter(ref: CrdtRef, ownsThread = false, printsLogs = false): Promise<LoadedAdapter> {
   const load = async (): Promise<LoadedAdapter> =>
-    (await loadIfDevices(ref, printsLogs)) ?? (await loadUnnamed(ref, ownsThread));
+    (await loadIfDevices(ref, printsLogs)) ?? (await loadWithoutEnvironment(ref, ownsThread));
   return withRegionNames(await loadGuarded(ref.path, load, ownsThread), ref);
 }
 
@@ -90,7 +90,7 @@ export async function loadWithSeparateModules(ref: CrdtRef, separatesPackages: b
 }
 
 const withRegionNames = (adapter: LoadedAdapter, { regionNames }: CrdtRef): LoadedAdapter =>
-  regionNames === undefined ? adapter : withChanges(adapter, { regionNames });
+  regionNames === undefined ? adapter : withOverrides(adapter, { regionNames });
 
 /** Imports the device sandbox lazily, because it is slow to load and only some definitions need it. */
 const importDeviceLoader = (): Promise<typeof import("../environment/load-devices.ts")> =>
@@ -126,19 +126,19 @@ async function loadWithAliases(path: string): Promise<Record<string, unknown>> {
   }
 }
 
-async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAdapter> {
+async function loadWithoutEnvironment(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAdapter> {
   // Install the virtual clocks before loading. Libraries capture `Date` and timers on import, before we know whether the module needs
   // virtual time.
   if (ownsThread && !isBuiltIn(ref.path)) await installVirtualGlobals();
-  const { create, takes, isApplication } = await loadCreate(ref);
+  const { create, takes, isApplication } = await loadAdapterFactory(ref);
   if (isApplication) await installVirtualGlobals();
   else if (isGuardedCode()) await admitUndeclaredAdapter(ref);
   refuseUnknownOptions(ref, takes);
   const createFrom = async (source?: PackageSource) => {
     try {
       const created = Promise.resolve(create(ref.options ?? {}, source));
-      const adapter = await awaitWithTimeout(CREATE_LIMIT_MS, created, () => {
-        throw new Error(`its promise was still pending after ${CREATE_LIMIT_MS / 1_000} s`);
+      const adapter = await awaitWithTimeout(CREATE_ADAPTER_TIMEOUT_MS, created, () => {
+        throw new Error(`its promise was still pending after ${CREATE_ADAPTER_TIMEOUT_MS / 1_000} s`);
       });
       return isApplication
         ? ((await createAdapterFromDefinition(adapter, ref)) as CrdtAdapter)
@@ -164,7 +164,7 @@ async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAda
 const installVirtualGlobals = async (): Promise<void> =>
   (await import("../replicas/globals.ts")).installVirtualGlobals();
 
-interface Loaded {
+interface AdapterFactory {
   /** True if `create` returns a `defineReplicas` definition instead of a CRDT adapter. */
   isApplication?: boolean;
   create: CrdtModule["createAdapter"];
@@ -175,12 +175,12 @@ interface Loaded {
 const FOR_APPLICATIONS =
   "For an application, name a second file that imports it and has `export default defineReplicas({ ... })`: see docs/guides/replicas.md";
 
-async function loadCreate(ref: CrdtRef): Promise<Loaded> {
+async function loadAdapterFactory(ref: CrdtRef): Promise<AdapterFactory> {
   try {
     const module = crdtOf(await loadWithAliases(ref.path), ref.name);
     if ("definedReplicas" in module) {
       const { definedReplicas: given } = module;
-      const define = (typeof given === "function" ? given : () => given) as Loaded["create"];
+      const define = (typeof given === "function" ? given : () => given) as AdapterFactory["create"];
       return { create: define, takes: hasNoParameter(define) ? [] : undefined, isApplication: true };
     }
     if ("actions" in module && !("createAdapter" in module))
@@ -344,7 +344,7 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
   const problems = parsed.success
     ? []
     : parsed.error.issues.map(({ path, message }) => `${path.join(".") || "it"}: ${message}`);
-  if (typeof adapter === "object" && adapter !== null) problems.push(...misspelt(adapter));
+  if (typeof adapter === "object" && adapter !== null) problems.push(...listMisspeltProperties(adapter));
   if (parsed.success) {
     for (const [what, items] of [
       ["fields", parsed.data.fields],
@@ -361,7 +361,7 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
     if (parsed.data.writesLate && !parsed.data.server)
       problems.push("writesLate: requires a server, so add server: true");
     for (const field of parsed.data.fields) {
-      if (repeats(field as Field))
+      if (hasDuplicateFreshValues(field as Field))
         problems.push(`fields.${field.name}.fresh: returns duplicate values, but they must be unique`);
     }
     if (parsed.data.fields.length === 0 && (parsed.data.operations ?? []).length === 0) {
@@ -374,7 +374,7 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
     // Clear a user-defined `application` property, because Holdfast uses that name to mark `defineReplicas` applications.
     return given.style && given.encodings && !("application" in given)
       ? given
-      : withChanges(given, { style, encodings, application: undefined });
+      : withOverrides(given, { style, encodings, application: undefined });
   }
   const got = typeof adapter === "object" && adapter !== null ? "" : ` (it gave ${show(adapter)})`;
   throw new UsageError(
@@ -384,20 +384,20 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
 }
 
 /** How many values of a field's `fresh()` generator are sampled to check that they are unique. */
-const FRESH_VALUES = 60;
+const FRESH_SAMPLE_SIZE = 60;
 
 /**
  * Whether a field's `fresh()` generator returns duplicates. Values must be unique, so that each identifies the operation that wrote
  * it.
  */
-function repeats(field: Field): boolean {
+function hasDuplicateFreshValues(field: Field): boolean {
   if (!("fresh" in field) || field.fresh === undefined) return false;
-  const values = Array.from({ length: FRESH_VALUES }, (_, number) => valueNumber(field, number));
+  const values = Array.from({ length: FRESH_SAMPLE_SIZE }, (_, number) => nthUniqueValue(field, number));
   return values.some((value, at) => values.findIndex((other) => same(other, value)) !== at);
 }
 
 /** Finds properties whose names are close to a known name. Extra properties are allowed, but a misspelt declaration would be ignored. */
-function misspelt(adapter: object): string[] {
+function listMisspeltProperties(adapter: object): string[] {
   const known = Object.keys(adapterSchema.shape);
   return Object.keys(adapter).flatMap((key) => {
     const nearest = known.includes(key) ? undefined : nearestName(key, known);

@@ -9,7 +9,7 @@ import {
   type PreparedAdapter,
   type PreparedReplica,
   READERS,
-  withChanges,
+  withOverrides,
 } from "../world/replica.ts";
 
 /**
@@ -33,14 +33,14 @@ export async function prepareAdapter(adapter: LoadedAdapter): Promise<PreparedAd
   const readsLater = reads.some(isPromise);
   if (!readsLater && !isPromise(made) && !isPromise(created)) return adapter as PreparedAdapter;
   const ready = async (replica: Awaitable<AsyncReplica>) =>
-    (readsLater ? await readAhead(adapter, await replica) : await replica) as PreparedReplica;
+    (readsLater ? await withPrefetchedReads(adapter, await replica) : await replica) as PreparedReplica;
   const own: Pick<PreparedAdapter, "sample" | "genesis" | "create" | "load"> = {
     sample,
     genesis: () => genesis,
     create: (context) => ready(adapter.create(context)),
     load: (saved, context, lost) => ready(adapter.load(saved, context, lost)),
   };
-  return withChanges(adapter, own);
+  return withOverrides(adapter, own);
 }
 
 const rightsName = (field: string, key: string): string => JSON.stringify([field, key]);
@@ -57,7 +57,7 @@ function readsOf({ fields }: AsyncCrdtAdapter, replica: AsyncReplica): { name: s
 }
 
 /** Wraps a replica so that its async getters can be read synchronously: their results are prefetched after each call, and cached. */
-async function readAhead(adapter: AsyncCrdtAdapter, replica: AsyncReplica): Promise<PreparedReplica> {
+async function withPrefetchedReads(adapter: AsyncCrdtAdapter, replica: AsyncReplica): Promise<PreparedReplica> {
   const reads = readsOf(adapter, replica);
   const answers = new Map<string, { value: unknown } | { error: unknown }>();
   const readAgain = async () => {
@@ -87,7 +87,8 @@ async function readAhead(adapter: AsyncCrdtAdapter, replica: AsyncReplica): Prom
       }
     };
   }
-  if (replica.fork) prepared.fork = async (context: never) => await readAhead(adapter, await replica.fork!(context));
+  if (replica.fork)
+    prepared.fork = async (context: never) => await withPrefetchedReads(adapter, await replica.fork!(context));
   await readAgain();
   return prepared as unknown as PreparedReplica;
 }

@@ -1,12 +1,12 @@
 import { DEFAULT_ELEMENTS, DEFAULT_VALUES, type Field, type SetField } from "../../contracts/crdt-fields.ts";
 import { START_MS } from "../schedule/schedule.ts";
 import { isPromise } from "../task.ts";
-import { show, storeValue, UnstorableValue, valueNumber } from "../values.ts";
+import { nthUniqueValue, show, storeValue, UnstorableValue } from "../values.ts";
 import type { Traits } from "../world/capabilities.ts";
 import { NEW_VALUE } from "../world/operation.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
-import { type PreparedAdapter, withChanges } from "../world/replica.ts";
+import { type PreparedAdapter, withOverrides } from "../world/replica.ts";
 import { Runner } from "../world/runner.ts";
 import type { Failure } from "../world/world.ts";
 
@@ -14,7 +14,7 @@ import type { Failure } from "../world/world.ts";
  * The adapter behaviour that `probeAdapter` detected before the search. It is plain data, so that one thread can probe and share the
  * result.
  */
-export interface Probed extends Traits {
+export interface ProbeResult extends Traits {
   unsupported: Unsupported[];
   /** True if any adapter call returned a promise. */
   isAsync?: boolean;
@@ -32,18 +32,18 @@ interface Unsupported {
   isRefused?: boolean;
 }
 
-export const NOTHING_PROBED: Probed = { unsupported: [] };
+export const NOTHING_PROBED: ProbeResult = { unsupported: [] };
 
 /**
  * Detects which default values and operations a CRDT supports without concurrency, so that the search reports only replication bugs.
  * Anything that a field declares explicitly must work, and is not probed. A step counts as unsupported only if the same sequence
  * passes without it.
  */
-export async function probeAdapter(adapter: PreparedAdapter, heartbeat?: Int32Array): Promise<Probed> {
+export async function probeAdapter(adapter: PreparedAdapter, heartbeat?: Int32Array): Promise<ProbeResult> {
   const probe = new Probe(adapter, heartbeat);
   const undefinedFields = await probe.findUndefinedFields();
   const writesLate = adapter.server && adapter.writesLate === undefined && (await probe.findLateWrites());
-  const sendsInParts = adapter.server && (await probe.findParts());
+  const sendsInParts = adapter.server && (await probe.detectPagination());
   const unsupported: Unsupported[] = [];
   for (const field of adapter.fields) unsupported.push(...(await probe.findUnsupported(field)));
   const traits = { writesLate: writesLate || undefined, sendsInParts: sendsInParts || undefined, undefinedFields };
@@ -51,13 +51,13 @@ export async function probeAdapter(adapter: PreparedAdapter, heartbeat?: Int32Ar
 }
 
 /** Returns a copy of the adapter whose field declarations exclude the unsupported values and operations. */
-export function narrowAdapter(adapter: PreparedAdapter, { unsupported }: Probed): PreparedAdapter {
+export function narrowAdapter(adapter: PreparedAdapter, { unsupported }: ProbeResult): PreparedAdapter {
   const leftOut = unsupported.filter(({ isRefused }) => !isRefused);
   if (leftOut.length === 0) return adapter;
   const fields = adapter.fields.map((field) =>
     leftOut.filter((each) => each.field === field.name).reduce(narrow, field),
   );
-  return withChanges(adapter, { fields });
+  return withOverrides(adapter, { fields });
 }
 
 function narrow(field: Field, { kind, index = 0 }: Unsupported): Field {
@@ -83,7 +83,7 @@ const DECLARATIONS = {
 } as const;
 
 /** Formats the warnings about unsupported values and operations, grouped by field and kind. */
-export function probeWarnings({ unsupported, undefinedFields = [] }: Probed): string[] {
+export function probeWarnings({ unsupported, undefinedFields = [] }: ProbeResult): string[] {
   const groups = new Map<string, Unsupported[]>();
   for (const each of unsupported) {
     const key = JSON.stringify([each.field, each.kind]);
@@ -110,20 +110,20 @@ function nameOf({ kind, index = 0 }: Unsupported): string {
 const isRegister = (field: Field) => field.type === "register" || field.type === "map";
 
 /** Whether JSON cannot represent the value. A CRDT may lose such a value in serialization, but losing any other value is a failure. */
-const isBeyondJson = (value: unknown): boolean => value === undefined || Number.isNaN(value) || Object.is(value, -0);
+const isLostInJson = (value: unknown): boolean => value === undefined || Number.isNaN(value) || Object.is(value, -0);
 
 /** The three replicas of a probe run. If the adapter has a server, FIRST is the server and the others are its clients. */
 const [FIRST, WRITER, READER] = REGION_IDS as [string, string, string];
 
 /** The number of client pushes used to detect a server that delays persistence, such as one that flushes every second push. */
-const PUSHES = 4;
+const MAX_PROBE_PUSHES = 4;
 /** The numbers of queued writes used to detect paginated sync. The largest exceeds the writes of any default-length schedule. */
-const BACKLOGS = [1, 4, 32, 640];
+const BACKLOG_SIZES = [1, 4, 32, 640];
 
 type OperationStep = Extract<RecordedStep, { event: "operation" }>;
 
 /** Steps that may corrupt a written value, such as a restart. `where` describes them in the warning. */
-interface Way {
+interface ValueRoundTrip {
   where: string;
   steps: RecordedStep[];
 }
@@ -175,12 +175,12 @@ class Probe {
     const { fields, encodings, survives = [] } = this.adapter;
     const encoding = encodings[0]!.name;
     const endings: RecordedStep[][] = [
-      transfer(FIRST, READER, encoding, PUSHES),
+      transfer(FIRST, READER, encoding, MAX_PROBE_PUSHES),
       [{ event: "restart", region: FIRST }],
       ...(survives.includes("buffer") ? [[{ event: "restart", region: FIRST, without: "buffer" } as const]] : []),
     ];
     const pushes: RecordedStep[] = [];
-    for (let push = 0; push < PUSHES && fields[0] !== undefined; push++) {
+    for (let push = 0; push < MAX_PROBE_PUSHES && fields[0] !== undefined; push++) {
       pushes.push(...write(fields[0], push + 1), ...transfer(WRITER, FIRST, encoding, push));
       for (const ending of endings) {
         const steps = [...pushes, ...ending];
@@ -195,13 +195,13 @@ class Probe {
   }
 
   /** Detects paginated sync: a single push or response carries only some of the pending writes, but all of them eventually arrive. */
-  async findParts(): Promise<boolean> {
+  async detectPagination(): Promise<boolean> {
     const { fields, encodings } = this.adapter;
     const encoding = encodings[0]!.name;
     const inParts = { ...this.traits, sendsInParts: true as const };
     // Spread the writes over all keys, because page sizes are counted in rows.
     const rows = fields.flatMap((field): Field[] => field.keys?.map((key) => ({ ...field, keys: [key] })) ?? [field]);
-    for (const count of rows.length === 0 ? [] : BACKLOGS) {
+    for (const count of rows.length === 0 ? [] : BACKLOG_SIZES) {
       const writes = Array.from({ length: count }, (_, number) =>
         write(rows[number % rows.length]!, number + 1),
       ).flat();
@@ -258,8 +258,8 @@ class Probe {
   }
 
   private async findValues(field: Field): Promise<Unsupported[]> {
-    const ways: Way[] = [];
-    for (const way of this.waysOut()) {
+    const ways: ValueRoundTrip[] = [];
+    for (const way of this.listRoundTrips()) {
       if (await this.passes([...write(field, 1), ...way.steps])) ways.push(way);
     }
     // Also test overwriting 0, because a CRDT may treat a similar value, such as -0, as unchanged and skip the write.
@@ -273,7 +273,7 @@ class Probe {
         where: " when it replaces a similar value",
         steps: [other, set, other],
       }));
-      const leaves = isBeyondJson(value) ? ways.map(({ where, steps }) => ({ where, steps: [set, ...steps] })) : [];
+      const leaves = isLostInJson(value) ? ways.map(({ where, steps }) => ({ where, steps: [set, ...steps] })) : [];
       const how = await this.firstFailure([{ where: "", steps: [set] }, ...overwrites, ...leaves]);
       if (how !== undefined) found.push({ field: field.name, kind: "value", index, how });
       else if (others.length > 0) others.push(set);
@@ -281,10 +281,10 @@ class Probe {
     return found;
   }
 
-  private async firstFailure(ways: readonly Way[]): Promise<string | undefined> {
+  private async firstFailure(ways: readonly ValueRoundTrip[]): Promise<string | undefined> {
     for (const { where, steps } of ways) {
       const { failure } = await this.run(steps);
-      if (failure !== undefined) return `${howOf(failure)}${where}`;
+      if (failure !== undefined) return `${describeSymptom(failure)}${where}`;
     }
     return undefined;
   }
@@ -297,13 +297,14 @@ class Probe {
     const found: Unsupported[] = [];
     for (const [index, element] of DEFAULT_ELEMENTS.entries()) {
       const { failure } = await this.run([operation(field, { kind: "add", element })]);
-      if (failure !== undefined) found.push({ field: field.name, kind: "element", index, how: howOf(failure) });
+      if (failure !== undefined)
+        found.push({ field: field.name, kind: "element", index, how: describeSymptom(failure) });
     }
     return found;
   }
 
   /** Lists the step sequences that serialize a written value: a save and reload, and a message in each encoding. */
-  private *waysOut(): Iterable<Way> {
+  private *listRoundTrips(): Iterable<ValueRoundTrip> {
     const { encodings, codec, server } = this.adapter;
     yield { where: " after a restart", steps: [{ event: "restart", region: WRITER }] };
     for (const { name, kind } of encodings) {
@@ -351,7 +352,7 @@ class Probe {
   }
 }
 
-const howOf = ({ thrown, actual }: Failure): string =>
+const describeSymptom = ({ thrown, actual }: Failure): string =>
   thrown ? actual : `shows ${actual.replace("(absent)", "nothing")}`;
 
 const elementOf = (field: SetField): string => (field.elements ?? DEFAULT_ELEMENTS)[0]!;
@@ -374,7 +375,7 @@ function write(field: Field, number: number): OperationStep[] {
   if (field.type.endsWith("counter")) return [operation(field, { kind: "increment", amount: 1 })];
   const kind = isRegister(field) ? "set" : field.type === "unique" ? "claim" : "insert";
   try {
-    return [operation(field, { kind, value: storeValue(valueNumber(field, number)) })];
+    return [operation(field, { kind, value: storeValue(nthUniqueValue(field, number)) })];
   } catch (error) {
     if (error instanceof UnstorableValue) return [];
     throw error;

@@ -45,7 +45,7 @@ export interface ProcessAdapterOptions {
  */
 export function processAdapter({ command, cwd }: ProcessAdapterOptions): CrdtAdapter {
   if (command.length === 0) throw new UsageError("A replica process needs a command.", { code: "BAD_ADAPTER" });
-  const line = new Line(command, cwd);
+  const line = new ProcessClient(command, cwd);
   const [answer] = line.ask([["hello"]]);
   const { adapter, can } = readDeclaration(answer, command.join(" "));
   let numbers = 0;
@@ -117,7 +117,7 @@ const PREFETCHED = ["value", "state", "version", "stamp", "tombstones"] as const
 type Prefetched = (typeof PREFETCHED)[number];
 
 class ProcessReplica implements Replica {
-  private readonly line: Line;
+  private readonly line: ProcessClient;
   private readonly number: number;
   private readonly context: ReplicaContext;
   private readonly prefetchedReads: readonly Prefetched[];
@@ -129,7 +129,13 @@ class ProcessReplica implements Replica {
   readonly collect?: (cut: StableCut) => void;
   readonly rights?: (field: string, key: string) => number;
 
-  constructor(line: Line, can: Declaration["can"], number: number, context: ReplicaContext, birth: readonly Step[]) {
+  constructor(
+    line: ProcessClient,
+    can: Declaration["can"],
+    number: number,
+    context: ReplicaContext,
+    birth: readonly Step[],
+  ) {
     this.line = line;
     this.number = number;
     this.context = context;
@@ -191,7 +197,7 @@ const asRefusal = (result: unknown): string | undefined => (result === null ? un
 type Step = readonly [string, ...unknown[]];
 
 /** Sends requests to the process. Starts a new process if the last one has ended. */
-class Line {
+class ProcessClient {
   private readonly command: readonly string[];
   private readonly cwd: string | undefined;
   private pipe: LinePipe | undefined;
@@ -328,24 +334,24 @@ function makePipes(...paths: readonly string[]): void {
  * The key of a global hook that notes the id of the replicas' process. If a thread hangs while it reads from this process, the thread's parent
  * kills the process. The hook is global because an adapter may load a second copy of this module.
  */
-const NOTE = Symbol.for("holdfast.noteChildPid");
+const CHILD_PID_HOOK = Symbol.for("holdfast.noteChildPid");
 
-interface Note {
+interface ChildPidHook {
   begun(pid: number): void;
   ended(pid: number): void;
 }
-const holder = globalThis as { [NOTE]?: Note };
+const holder = globalThis as { [CHILD_PID_HOOK]?: ChildPidHook };
 
 /**
  * Publishes the child process's pid in shared memory, so that the parent thread can kill it. The pid is cleared on exit, because the
  * OS may reuse it.
  */
 export function setChildPidCell(memory: Int32Array, index: number): void {
-  holder[NOTE] = {
+  holder[CHILD_PID_HOOK] = {
     begun: (pid) => void Atomics.store(memory, index, pid),
     ended: (pid) => void Atomics.compareExchange(memory, index, pid, 0),
   };
 }
 
-const noteBegunChild = (pid: number): void => holder[NOTE]?.begun(pid);
-const noteEndedChild = (pid: number): void => holder[NOTE]?.ended(pid);
+const noteBegunChild = (pid: number): void => holder[CHILD_PID_HOOK]?.begun(pid);
+const noteEndedChild = (pid: number): void => holder[CHILD_PID_HOOK]?.ended(pid);

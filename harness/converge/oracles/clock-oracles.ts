@@ -1,6 +1,6 @@
 import type { Stamp } from "../../contracts/crdt-adapter.ts";
 import type { Region } from "../world/region.ts";
-import { refusePromise } from "../world/replica.ts";
+import { assertSynchronous } from "../world/replica.ts";
 import type { World } from "../world/world.ts";
 import type { ClockFacts, ClockOracle } from "./oracle.ts";
 
@@ -31,12 +31,15 @@ export function checkClock(
   const { hlc } = world.adapter;
   const after = region.replica.stamp?.();
   if (hlc === undefined || after === undefined) return true;
-  if (world.checks.isOverlapping || isPlainlyRight(region, act, mustAdvance, remote, refusal, after, hlc.maxDriftMs)) {
+  if (
+    world.checks.isOverlapping ||
+    isCommonValidUpdate(region, act, mustAdvance, remote, refusal, after, hlc.maxDriftMs)
+  ) {
     region.stampL = after.l;
     region.stampC = after.c;
     return true;
   }
-  refusePromise(after, "stamp", world.adapter);
+  assertSynchronous(after, "stamp", world.adapter);
   before.l = region.stampL;
   before.c = region.stampC;
   facts.act = act;
@@ -62,7 +65,7 @@ export function checkClock(
 }
 
 /** A fast path that accepts the common, correct updates of a hybrid logical clock, so that the full checks rarely run. */
-function isPlainlyRight(
+function isCommonValidUpdate(
   { stampL, stampC, clock }: Region,
   act: ClockFacts["act"],
   mustAdvance: boolean,
@@ -86,7 +89,7 @@ export const CLOCK_DRIFT = "CLOCK_DRIFT";
  * wall clock. Many libraries reject drift by throwing.
  * @throws the original error otherwise
  */
-export function refusalOfGuard(error: unknown, world: World, region: Region, remote: Stamp | undefined): string {
+export function toDriftRefusal(error: unknown, world: World, region: Region, remote: Stamp | undefined): string {
   const ownMs = world.capabilities.hasStamps ? region.stampL : world.latestMs;
   const aheadMs = Math.max(ownMs, remote?.l ?? 0) - region.clock.ms;
   if (aheadMs > (world.adapter.hlc?.maxDriftMs ?? Number.POSITIVE_INFINITY)) return CLOCK_DRIFT;

@@ -33,7 +33,7 @@ export function diagnose(failure: ConvergeFailure, regionIds: readonly string[] 
 type Rule = (failure: ConvergeFailure, needed: readonly ConvergeStep[]) => LikelyCause | false | undefined;
 
 /** Fixed diagnoses by check name, for the checks whose failure has only one possible cause. */
-const SEEN: Readonly<Record<string, LikelyCause>> = {
+const CAUSE_BY_ORACLE: Readonly<Record<string, LikelyCause>> = {
   [NOT_REPEATABLE]: {
     cause: "The data type is not deterministic: the same steps gave different results.",
     fix: "Take ids, times and random numbers from the adapter's `context`, keep no state in the module, and settle each promise only when its work is done.",
@@ -48,7 +48,7 @@ const SEEN: Readonly<Record<string, LikelyCause>> = {
   },
 };
 
-const seenByOracle: Rule = ({ oracle }) => Object.hasOwn(SEEN, oracle) && SEEN[oracle];
+const seenByOracle: Rule = ({ oracle }) => Object.hasOwn(CAUSE_BY_ORACLE, oracle) && CAUSE_BY_ORACLE[oracle];
 
 const earlyAcknowledgement: Rule = (_, needed) => {
   const write = needed.find(({ acknowledges }) => acknowledges !== undefined)?.acknowledges;
@@ -203,7 +203,7 @@ const CRASH_RULES: readonly Rule[] = [loadAfterClockStep, undeclaredGuard];
  * is required, but not how the code mishandles it. Overlapping calls and reordering can be side effects of other steps, so their texts
  * avoid "requires".
  */
-const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
+const CAUSE_BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   overlap: { cause: "In this counterexample, two calls overlap." },
   restart: { cause: "This counterexample requires a restart." },
   "server restart": { cause: "This counterexample requires a server restart." },
@@ -330,7 +330,7 @@ function diagnoseByNeeds(failure: ConvergeFailure, hasServer: boolean): LikelyCa
       fix: "Keep a rejected message and apply it later, or fetch it again in sync(). If your transport redelivers a message whose handler threw, declare `network: { retriesRejected: true }`. If your clock skew is bounded, declare `maxClockSkewMs`.",
     };
   }
-  const faults = needs.flatMap((name) => BY_FAULT[name] ?? []);
+  const faults = needs.flatMap((name) => CAUSE_BY_FAULT[name] ?? []);
   const hasEarlierWrite = steps.filter(({ kind }) => kind === "operation").length > 1;
   if (oracle === "CALM-RUN" && needs.includes("clock") && faults.length === 1 && hasEarlierWrite) {
     return {

@@ -122,7 +122,7 @@ function* again(
 ): Task<Omit<LawViolation, "region"> | undefined> {
   const value = replica.value();
   const state = replica.state?.();
-  if (!(yield* take(replica, message))) return undefined;
+  if (!(yield* tryReceive(replica, message))) return undefined;
   const [newValue, newState] = [replica.value(), replica.state?.()];
   if (value !== newValue && !same(value, newValue)) {
     const about = differentField(value, newValue);
@@ -167,7 +167,7 @@ function* mergeEachOther(copies: ReplicaCopies, one: number, other: number): Tas
   const [a, b] = [copies.ids[one]!, copies.ids[other]!];
   const finding = difference(left, right, { right: `${a} merged with ${b}`, wrong: `${b} merged with ${a}` });
   if (finding === undefined) copies.giveBack(one, left, message);
-  return finding && !(yield* healsByExchange(copies, left, right)) ? { region: other, ...finding } : undefined;
+  return finding && !(yield* convergesAfterMerge(copies, left, right)) ? { region: other, ...finding } : undefined;
 }
 
 function* eitherOrder(
@@ -182,11 +182,16 @@ function* eitherOrder(
   const second = yield* copies.message(encoding, other, third);
   const left = yield* copies.copyAfter(third, first);
   const right = left && (yield* copies.copyAfter(third, second));
-  if (left === undefined || right === undefined || !(yield* take(left, second)) || !(yield* take(right, first)))
+  if (
+    left === undefined ||
+    right === undefined ||
+    !(yield* tryReceive(left, second)) ||
+    !(yield* tryReceive(right, first))
+  )
     return undefined;
   const [a, b, c] = [copies.ids[one], copies.ids[other], copies.ids[third]];
   const finding = difference(left, right, { right: `${c} with ${a}, then ${b}`, wrong: `${c} with ${b}, then ${a}` });
-  return finding && !(yield* healsByExchange(copies, left, right)) ? { region: third, ...finding } : undefined;
+  return finding && !(yield* convergesAfterMerge(copies, left, right)) ? { region: third, ...finding } : undefined;
 }
 
 const notAssociative: LawOracle = {
@@ -199,14 +204,14 @@ const notAssociative: LawOracle = {
       if (![one, other, third].every((region) => copies.isSettled(region))) continue;
       const [b, c] = [yield* copies.full(copies.original(other)), yield* copies.full(copies.original(third))];
       const stepwise = yield* copies.copyAfter(one, b);
-      if (stepwise === undefined || !(yield* take(stepwise, c))) continue;
+      if (stepwise === undefined || !(yield* tryReceive(stepwise, c))) continue;
       const together = yield* copies.copyAfter(other, c);
       if (together === undefined) continue;
       const grouped = yield* copies.copy(one);
-      if (!(yield* take(grouped, yield* copies.full(together)))) continue;
+      if (!(yield* tryReceive(grouped, yield* copies.full(together)))) continue;
       const [x, y, z] = [copies.ids[one], copies.ids[other], copies.ids[third]];
       const finding = difference(stepwise, grouped, { right: `(${x} + ${y}) + ${z}`, wrong: `${x} + (${y} + ${z})` });
-      if (finding && !(yield* healsByExchange(copies, stepwise, grouped))) return { region: one, ...finding };
+      if (finding && !(yield* convergesAfterMerge(copies, stepwise, grouped))) return { region: one, ...finding };
     }
     return undefined;
   },
@@ -216,14 +221,14 @@ const notAssociative: LawOracle = {
  * Whether two differing replicas converge after merging each other's state. A merge may itself write, as when it deletes a conflict's
  * loser, so a temporary difference is allowed. CRDTs that expose `state()` get no such allowance.
  */
-function* healsByExchange(copies: ReplicaCopies, one: PreparedReplica, other: PreparedReplica): Task<boolean> {
+function* convergesAfterMerge(copies: ReplicaCopies, one: PreparedReplica, other: PreparedReplica): Task<boolean> {
   if (one.state !== undefined) return false;
   const [ofOne, ofOther] = [yield* copies.full(one), yield* copies.full(other)];
-  return (yield* take(one, ofOther)) && (yield* take(other, ofOne)) && same(one.value(), other.value());
+  return (yield* tryReceive(one, ofOther)) && (yield* tryReceive(other, ofOne)) && same(one.value(), other.value());
 }
 
 /** Delivers a message to a replica. Returns false if the message is undefined or rejected, in which case the caller skips its check. */
-function* take(replica: PreparedReplica, message: unknown): Task<boolean> {
+function* tryReceive(replica: PreparedReplica, message: unknown): Task<boolean> {
   return message !== undefined && (yield* wait(replica.receive(message))) === undefined;
 }
 

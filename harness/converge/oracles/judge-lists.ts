@@ -1,8 +1,8 @@
 import type { Operation } from "../../contracts/crdt-fields.ts";
-import type { Cell } from "../schedule/pool.ts";
+import type { Cell } from "../schedule/key-pool.ts";
 import { same, show } from "../values.ts";
 import type { Region } from "../world/region.ts";
-import type { Typed } from "../world/schedule-state.ts";
+import type { ListInsert } from "../world/schedule-state.ts";
 import type { World } from "../world/world.ts";
 import { mismatch } from "./value-oracles.ts";
 import { asItems, readView } from "./views.ts";
@@ -26,7 +26,7 @@ export function judgeList(world: World, region: number, cell: Cell, shown: unkno
     return mismatch(world, region, cell, shown, expected, { repeated: items.every(isKnown) && order.includes(-1) });
   }
   // If two regions restore an item by concurrent undos, it shows twice. The order of the two copies cannot be checked.
-  if (field.undo && hasDoubles(inserts, written)) return true;
+  if (field.undo && hasDuplicates(inserts, written)) return true;
   const swapped = world.lists!.note(order);
   if (!swapped) return true;
   const [first, second] = swapped.map((operation) => show(written[operation]));
@@ -53,7 +53,7 @@ function insertsOf(items: readonly unknown[], inserts: readonly number[], writte
   return order;
 }
 
-function hasDoubles(inserts: readonly number[], written: readonly unknown[]): boolean {
+function hasDuplicates(inserts: readonly number[], written: readonly unknown[]): boolean {
   for (let at = 1; at < inserts.length; at++) {
     const item = written[inserts[at]!];
     for (let before = 0; before < at; before++) if (isSameItem(written[inserts[before]!], item)) return true;
@@ -79,7 +79,7 @@ function judgeMovable(
   const isRight =
     !repeated &&
     items.every((item) => placeOf(distinct, item) >= 0) &&
-    distinct.every((value) => placeOf(items, value) >= 0 || isErasedMeanwhile(world, region, cell, value, placed));
+    distinct.every((value) => placeOf(items, value) >= 0 || isErasedConcurrently(world, region, cell, value, placed));
   return isRight || mismatch(world, region, cell, items, [distinct], { repeated });
 }
 
@@ -90,7 +90,7 @@ function placeOf(items: readonly unknown[], wanted: unknown): number {
 }
 
 /** Whether an erase of the item was concurrent with its moves. */
-function isErasedMeanwhile(
+function isErasedConcurrently(
   { truth, operationLog }: World,
   region: number,
   cell: Cell,
@@ -110,7 +110,12 @@ function isErasedMeanwhile(
 }
 
 /** The ORDER check for a local insert or move: the replica must then show the item at the requested index. */
-export function judgePlace(world: World, region: Region, cell: Cell, { kind, index, value }: Operation): boolean {
+export function judgeItemPosition(
+  world: World,
+  region: Region,
+  cell: Cell,
+  { kind, index, value }: Operation,
+): boolean {
   const shown = readView(region.view, cell.group);
   if (typeof shown === "string" && shown[index] === value) return true;
   const item = asItems(shown)?.[index];
@@ -140,7 +145,7 @@ export function liveOperations({ truth }: World, region: number, cell: Cell): nu
 }
 
 /** Records an inserted list item and its neighbours, for the later check that concurrently typed text does not interleave. */
-export function noteTyped(
+export function recordListInsert(
   { truth, operationLog }: World,
   region: Region,
   cell: Cell,
@@ -161,15 +166,15 @@ export function noteTyped(
 }
 
 /** The fewest list items that can interleave: two concurrent runs of two items each. */
-const FEWEST_ITEMS = 4;
+const MIN_INTERLEAVING_ITEMS = 4;
 
 /**
  * The INTERLEAVED check: after the final exchange, two items that one replica typed next to each other must still be adjacent, unless
  * an insert targeted that gap. Source: Weidner and Kleppmann, "The Art of the Fugue: Minimizing Interleaving in Collaborative Text
  * Editing", 2023.
  */
-export function judgePassages(world: World): boolean {
-  if (world.operationLog.typed.length < FEWEST_ITEMS) return true;
+export function judgeInterleaving(world: World): boolean {
+  if (world.operationLog.typed.length < MIN_INTERLEAVING_ITEMS) return true;
   for (const { cells, field } of world.pool.groups) {
     if (field.type !== "list" || field.moves || field.mayInterleave === "always") continue;
     if (!judgeCell(world, cells[0]!, field.mayInterleave === "never")) return false;
@@ -181,13 +186,13 @@ function judgeCell(world: World, cell: Cell, alsoBackwards: boolean): boolean {
   const shown = readView(world.regions[0]!.view, cell.group);
   const items = asItems(shown) ?? [];
   const places = new Map(items.map((item, at) => [item, at]));
-  if (places.size < FEWEST_ITEMS) return true;
+  if (places.size < MIN_INTERLEAVING_ITEMS) return true;
   const typed = world.operationLog.typed.filter((each) => each.cell === cell);
   const byItem = new Map(typed.map((each) => [each.item, each]));
   const behind = counts(typed.map(({ left }) => left));
   const before = counts(typed.map(({ right }) => right));
   // An item that was erased and then restored by an undo may have another position.
-  const standsStill = ({ item, insert }: Typed) => places.has(item) && !world.truth.isEverDominated(insert);
+  const standsStill = ({ item, insert }: ListInsert) => places.has(item) && !world.truth.isEverDominated(insert);
   for (const own of typed) {
     if (!own.isSure || !standsStill(own)) continue;
     const [left, right] = [byItem.get(own.left), byItem.get(own.right)];

@@ -1,17 +1,17 @@
-// Checks a replica's value after each step. The reference model (`Truth`) says which operations the replica has applied, and each
+// Checks a replica's value after each step. The reference model says which operations the replica has applied, and each
 // field's type and conflict rule determine the values that they allow. value-oracles.ts then classifies any mismatch, for example as a
 // lost update.
 
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
-import type { Cell, FieldGroups, Group } from "../schedule/pool.ts";
+import type { Cell, CellGroup, FieldGroups } from "../schedule/key-pool.ts";
 import { same, show } from "../values.ts";
 import { SITUATION } from "../world/coverage.ts";
 import type { Region } from "../world/region.ts";
-import { refusePromise } from "../world/replica.ts";
+import { assertSynchronous } from "../world/replica.ts";
 import type { World } from "../world/world.ts";
 import { judgeList, liveOperations } from "./judge-lists.ts";
 import { mismatch } from "./value-oracles.ts";
-import { asItems, asPairs, NOTHING, pathUp, readGroup, readView, unexpectedKey } from "./views.ts";
+import { asItems, asPairs, listAncestors, NOTHING, readGroup, readView, unexpectedKey } from "./views.ts";
 
 /**
  * Checks a replica's value against the value that the reference model expects from the operations it has received. Returns false on a
@@ -21,26 +21,26 @@ export function judge(world: World, region: Region): boolean {
   const { truth } = world;
   const { index } = region;
   const view = region.replica.value();
-  const learnt = truth.learnt[index]!;
+  const learnt = truth.changeCount[index]!;
   // Skip the check if an immutable value is the same object as last time, and the replica has received no new operation since.
   const trusting = world.capabilities.immutable && !world.checks.deep;
   if (trusting && view === region.view && learnt === region.judgedAt) return true;
   const before = region.view;
-  region.view = refusePromise(view, "value", world.adapter);
+  region.view = assertSynchronous(view, "value", world.adapter);
   region.judgedAt = learnt;
   if (typeof view !== "object" || view === null || view instanceof Map) {
     world.fail("CRASH", index, "value() returns an object with a property per field", `value() returned ${show(view)}`);
     return false;
   }
   if (world.capabilities.partial && !truth.isCertain(index)) {
-    region.judgeAnew();
-    return before === undefined || before === view || judgeKept(world, region, before);
+    region.invalidateChecks();
+    return before === undefined || before === view || judgeNothingVanished(world, region, before);
   }
   const { fields } = world.pool;
   for (let at = 0; at < fields.length; at++) {
     const field = fields[at]!;
     const shown = (view as Record<string, unknown>)[field.name];
-    const learntHere = truth.learntOf[index * truth.fields + at]!;
+    const learntHere = truth.fieldChangeCount[index * truth.fields + at]!;
     const isObject = typeof shown === "object" && shown !== null;
     if (trusting && isObject && shown === region.shownFields[at] && learntHere === region.judgedFields[at]) continue;
     region.shownFields[at] = shown;
@@ -66,12 +66,12 @@ function judgeField(world: World, region: number, field: FieldGroups, view: obje
  * The VANISHED check, for a replica whose exact value is unspecified because messages are missing: data that was visible must stay
  * visible, unless a received operation removed it.
  */
-function judgeKept(world: World, { index, view }: Region, before: unknown): boolean {
+function judgeNothingVanished(world: World, { index, view }: Region, before: unknown): boolean {
   for (const group of world.pool.groups) {
     const shown = readView(view, group);
     const vanished = vanishedFrom(world, index, group, readView(before, group), shown);
     if (vanished === undefined) continue;
-    world.coverage.met(SITUATION.vanished);
+    world.coverage.countSituation(SITUATION.vanished);
     if (group.field.mayVanish) continue;
     const expected = `${group.label} still shows ${show(vanished)}: no received operation removed it`;
     world.fail("VANISHED", index, expected, shown === ABSENT ? "nothing" : show(shown), group.field.name);
@@ -80,7 +80,7 @@ function judgeKept(world: World, { index, view }: Region, before: unknown): bool
   return true;
 }
 
-function vanishedFrom(world: World, region: number, group: Group, before: unknown, shown: unknown): unknown {
+function vanishedFrom(world: World, region: number, group: CellGroup, before: unknown, shown: unknown): unknown {
   const { truth } = world;
   const { written } = world.operationLog;
   const { type } = group.field;
@@ -104,18 +104,19 @@ function vanishedFrom(world: World, region: number, group: Group, before: unknow
   });
 }
 
-function isRight(world: World, region: number, group: Group, shown: unknown): boolean {
-  if (world.operationLog.undos > 0 && isOpenAfterUndo(world, group)) return true;
+function isRight(world: World, region: number, group: CellGroup, shown: unknown): boolean {
+  if (world.operationLog.undos > 0 && isUnpredictableAfterUndo(world, group)) return true;
   if (!world.capabilities.hasGaps || world.capabilities.partial) return judgeGroup(world, region, group, shown);
   return judgeWithOpen(world, region, group, shown);
 }
 
-function judgeWithOpen(world: World, region: number, group: Group, shown: unknown): boolean {
-  world.checks.supposes = true;
+function judgeWithOpen(world: World, region: number, group: CellGroup, shown: unknown): boolean {
+  world.checks.isHypothetical = true;
   try {
-    if (judgeGroup(world, region, group, shown) || followsFromMore(world, region, group, shown)) return true;
+    if (judgeGroup(world, region, group, shown) || isExplainedByUncertainOperations(world, region, group, shown))
+      return true;
   } finally {
-    world.checks.supposes = false;
+    world.checks.isHypothetical = false;
   }
   return judgeGroup(world, region, group, shown);
 }
@@ -124,28 +125,28 @@ function judgeWithOpen(world: World, region: number, group: Group, shown: unknow
  * Whether a field's exact value is unpredictable because it supports undo and several replicas wrote to it. An undo can restore what
  * another replica replaced, so only convergence is checked then.
  */
-const isOpenAfterUndo = ({ truth }: World, { field, cells }: Group): boolean =>
+const isUnpredictableAfterUndo = ({ truth }: World, { field, cells }: CellGroup): boolean =>
   field.undo === true && field.type !== "counter" && cells.some(({ index }) => truth.hasSeveralAuthors(index));
 
 /**
  * The limit on operations whose delivery or effect is uncertain. Beyond it, a value is accepted unchecked, because there are 2^n
  * combinations to try.
  */
-const MAX_OPEN = 8;
+const MAX_UNCERTAIN_OPERATIONS = 8;
 
 /**
  * Whether an unexpected value is explained by operations that the replica may or may not have received, because a message can carry
- * more than required. Tries every subset of those operations (see `Truth`).
+ * more than required. Tries every subset of those operations (see `ReferenceModel`).
  */
-function followsFromMore(world: World, region: number, group: Group, shown: unknown): boolean {
+function isExplainedByUncertainOperations(world: World, region: number, group: CellGroup, shown: unknown): boolean {
   const { truth } = world;
   const known = truth.openOperations(region, group.cells);
-  if (known.length > MAX_OPEN) return true;
+  if (known.length > MAX_UNCERTAIN_OPERATIONS) return true;
   // Without resets, no operation removes the effect of an increment.
   const isSum = group.field.type === "counter" && group.field.resets !== true;
   const effects = isSum ? [] : truth.openEffects(region, group.cells);
   const count = known.length + effects.length;
-  if (count > MAX_OPEN) return true;
+  if (count > MAX_UNCERTAIN_OPERATIONS) return true;
   for (let choice = 1; choice < 2 ** count; choice++) {
     const isChosen = (_: number, at: number) => (choice & (1 << at)) !== 0;
     const withoutEffect = effects.filter((operation, at) => isChosen(operation, known.length + at));
@@ -154,7 +155,7 @@ function followsFromMore(world: World, region: number, group: Group, shown: unkn
   return false;
 }
 
-function judgeGroup(world: World, region: number, group: Group, shown: unknown): boolean {
+function judgeGroup(world: World, region: number, group: CellGroup, shown: unknown): boolean {
   const cell = group.cells[0]!;
   if (world.capabilities.partial && isSomeUnsure(world, region, group)) return true;
   switch (group.field.type) {
@@ -175,7 +176,7 @@ function judgeGroup(world: World, region: number, group: Group, shown: unknown):
   }
 }
 
-function isSomeUnsure({ truth }: World, region: number, { cells }: Group): boolean {
+function isSomeUnsure({ truth }: World, region: number, { cells }: CellGroup): boolean {
   for (let at = 0; at < cells.length; at++) if (truth.isUnsure(region, cells[at]!.index)) return true;
   return false;
 }
@@ -228,7 +229,7 @@ const maximalValues = (world: World, region: number, cell: Cell): unknown[] =>
  * @param first one of the concurrent writes
  */
 function noteConcurrent({ truth, coverage }: World, region: number, cell: Cell, first: number): void {
-  coverage.met(SITUATION.concurrentWrites);
+  coverage.countSituation(SITUATION.concurrentWrites);
   const { words, stampL, stampC } = truth;
   if (stampL[first]! < 0) return;
   for (let word = 0; word < words; word++) {
@@ -237,7 +238,7 @@ function noteConcurrent({ truth, coverage }: World, region: number, cell: Cell, 
       const operation = word * 32 + 31 - Math.clz32(live);
       live ^= 1 << (operation & 31);
       if (operation === first || stampL[operation] !== stampL[first] || stampC[operation] !== stampC[first]) continue;
-      coverage.met(SITUATION.tie);
+      coverage.countSituation(SITUATION.tie);
       return;
     }
   }
@@ -262,7 +263,7 @@ function judgeMapKeys(world: World, region: number, { name, groups }: FieldGroup
   return false;
 }
 
-function judgeSet(world: World, region: number, group: Group, shown: unknown): boolean {
+function judgeSet(world: World, region: number, group: CellGroup, shown: unknown): boolean {
   const { truth } = world;
   const items = asItems(shown);
   if (items === undefined) return mismatch(world, region, group.cells[0]!, shown, ["an array or a Set"]);
@@ -293,13 +294,13 @@ function noteConcurrentRemove({ truth, coverage }: World, region: number, cell: 
     for (let add = 0; add < truth.count; add++) {
       const isAdd = (truth.effects[cell.index * truth.words + (add >>> 5)]! & (1 << (add & 31))) !== 0;
       if (!isAdd || !truth.knows(region, add) || truth.saw(add, remove) || truth.saw(remove, add)) continue;
-      coverage.met(SITUATION.concurrentRemove);
+      coverage.countSituation(SITUATION.concurrentRemove);
       return;
     }
   }
 }
 
-function judgeUnexpectedItems(world: World, region: number, group: Group, items: readonly unknown[]): boolean {
+function judgeUnexpectedItems(world: World, region: number, group: CellGroup, items: readonly unknown[]): boolean {
   const strange = items.find((item) => !group.cells.some(({ element }) => element === item));
   const expected = `${group.label} shows each element once, and only elements that were added`;
   if (strange !== undefined)
@@ -344,7 +345,7 @@ function judgeTree(world: World, region: number, cell: Cell, shown: unknown): bo
   };
   const known = new KnownTree(world, region, cell);
   for (const [node] of pairs) {
-    const last = pathUp(node, parents).at(-1)!;
+    const last = listAncestors(node, parents).at(-1)!;
     if (last === "") continue;
     if (parents.has(last)) return fail("CIRCLE", `${label} has ${show(node)} somewhere under its root`);
     if (!known.isErased(last))

@@ -1,6 +1,6 @@
 import type { ReplicaContext } from "../../contracts/crdt-adapter.ts";
 import { type Task, wait } from "../task.ts";
-import { recoded } from "../world/messages.ts";
+import { roundTripThroughCodec } from "../world/messages.ts";
 import type { PreparedReplica } from "../world/replica.ts";
 import type { World } from "../world/world.ts";
 import type { LawViolation, Oracle } from "./oracle.ts";
@@ -20,7 +20,7 @@ export class ReplicaCopies {
   private readonly unusedAfter: { region: number; message: unknown; replica: PreparedReplica }[] = [];
   // Cached saves and exported messages. They stay valid, because the original replicas do not change while the merge laws are checked.
   private readonly saved: ({ of: unknown } | undefined)[] = [];
-  private readonly wholes: ({ of: unknown } | undefined)[] = [];
+  private readonly fullStates: ({ of: unknown } | undefined)[] = [];
   private readonly messages: { encoding: string; from: number; to: number; message: unknown }[] = [];
 
   private readonly onAllRegions: boolean;
@@ -30,12 +30,12 @@ export class ReplicaCopies {
     this.onAllRegions = onAllRegions;
     this.world = world;
     this.ids = world.regions.map(({ id }) => id);
-    this.encodings = this.neighbours(world.capabilities.encodings.map(({ name }) => name));
+    this.encodings = this.sampleEncodings(world.capabilities.encodings.map(({ name }) => name));
     this.survivesDuplicates = world.capabilities.survivesDuplicates;
   }
 
   /** Samples two adjacent encoding names, using the schedule's random bits. With `onAllRegions`, returns all names. */
-  private neighbours(names: readonly string[]): readonly string[] {
+  private sampleEncodings(names: readonly string[]): readonly string[] {
     if (this.onAllRegions || names.length <= 2) return names;
     const first = (this.world.finishBits >>> 6) % names.length;
     return [names[first]!, names[(first + 1) % names.length]!];
@@ -43,23 +43,23 @@ export class ReplicaCopies {
 
   /** Returns the regions on which to check a single-replica law: one at random, or all with `onAllRegions`. */
   regions(): readonly number[] {
-    return this.some((first) => first);
+    return this.sampleRegions((first) => first);
   }
 
   pairs(): readonly (readonly [number, number])[] {
     const { length } = this.ids;
     const distance = 1 + (this.world.finishBits % (length - 1));
-    return this.some((first) => [first, (first + distance) % length] as const);
+    return this.sampleRegions((first) => [first, (first + distance) % length] as const);
   }
 
   triples(): readonly (readonly [number, number, number])[] {
     const { length } = this.ids;
     if (length < 3) return [];
-    return this.some((first) => [first, (first + 1) % length, (first + 2) % length] as const);
+    return this.sampleRegions((first) => [first, (first + 1) % length, (first + 2) % length] as const);
   }
 
   /** Builds a tuple of regions from one randomly chosen first region, or from every region with `onAllRegions`. */
-  private some<Group>(group: (first: number) => Group): readonly Group[] {
+  private sampleRegions<Group>(group: (first: number) => Group): readonly Group[] {
     const { length } = this.ids;
     if (!this.onAllRegions) return [group((this.world.finishBits >>> 3) % length)];
     return Array.from({ length }, (_, first) => group(first));
@@ -123,8 +123,8 @@ export class ReplicaCopies {
   *full(replica: PreparedReplica): Task<unknown> {
     const region = this.world.regions.findIndex((each) => each.replica === replica);
     if (region < 0) return yield* this.exportFull(replica);
-    this.wholes[region] ??= { of: yield* this.exportFull(replica) };
-    return this.wholes[region].of;
+    this.fullStates[region] ??= { of: yield* this.exportFull(replica) };
+    return this.fullStates[region].of;
   }
 
   private *exportFull(replica: PreparedReplica): Task<unknown> {
@@ -153,7 +153,7 @@ export class ReplicaCopies {
     const peer = regions[to]!;
     const request = { peer: peer.id, since: peer.replica.version?.(), from: 0, to: 0 };
     if (kind !== "operations") return yield* wait(replica.export(encoding, request));
-    const range = this.ownLackingAt(from, to);
+    const range = this.findMissingOwnRange(from, to);
     return range && (yield* wait(replica.export(encoding, { ...request, peer: "", since: undefined, ...range })));
   }
 
@@ -161,7 +161,7 @@ export class ReplicaCopies {
    * Returns the index range of the sender's own operations that the receiver lacks. Returns undefined if it lacks none, or also lacks
    * operations of other replicas.
    */
-  private ownLackingAt(from: number, to: number): { from: number; to: number } | undefined {
+  private findMissingOwnRange(from: number, to: number): { from: number; to: number } | undefined {
     const { truth, regions } = this.world;
     const { own, ownCount } = regions[from]!;
     const lacking: number[] = [];
@@ -180,7 +180,7 @@ export class ReplicaCopies {
 
   /** The message after encoding and decoding. Undefined: the adapter has no codec. */
   throughCodec(message: unknown): Task<unknown> {
-    return recoded(this.world.adapter, message);
+    return roundTripThroughCodec(this.world.adapter, message);
   }
 }
 

@@ -1,7 +1,7 @@
-import type { Cell, Group } from "../schedule/pool.ts";
+import type { Cell, CellGroup } from "../schedule/key-pool.ts";
 import { same } from "../values.ts";
 import type { Region } from "../world/region.ts";
-import { refusePromise } from "../world/replica.ts";
+import { assertSynchronous } from "../world/replica.ts";
 import type { World } from "../world/world.ts";
 
 /**
@@ -16,7 +16,7 @@ export function checkRights(world: World, touched: Region): boolean {
   return true;
 }
 
-function checkRightsOf(world: World, touched: Region, group: Group): boolean {
+function checkRightsOf(world: World, touched: Region, group: CellGroup): boolean {
   const { truth, regions } = world;
   const { operations } = world.operationLog;
   const cell = group.cells[0]!.index;
@@ -35,7 +35,7 @@ function checkRightsOf(world: World, touched: Region, group: Group): boolean {
   }
   let held = 0;
   for (const { replica } of regions) {
-    held += refusePromise(replica.rights?.(group.field.name, group.key), "rights", world.adapter) ?? 0;
+    held += assertSynchronous(replica.rights?.(group.field.name, group.key), "rights", world.adapter) ?? 0;
   }
   if (held + inFlight <= value) return true;
   const all = regions.map(({ id, replica }) => `${id} ${replica.rights?.(group.field.name, group.key)}`).join(", ");

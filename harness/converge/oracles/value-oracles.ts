@@ -1,5 +1,5 @@
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
-import type { Cell } from "../schedule/pool.ts";
+import type { Cell } from "../schedule/key-pool.ts";
 import { same, show } from "../values.ts";
 import type { World } from "../world/world.ts";
 import type { KnownOperation, Mismatch, ValueOracle } from "./oracle.ts";
@@ -17,7 +17,7 @@ export function mismatch(
   expected: readonly unknown[],
   { repeated = false } = {},
 ): false {
-  if (world.checks.supposes) return false;
+  if (world.checks.isHypothetical) return false;
   const facts: Mismatch = {
     shown,
     expected,

@@ -1,16 +1,16 @@
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Field } from "../../contracts/crdt-fields.ts";
-import { FEW_KEYS, type Group } from "../schedule/pool.ts";
+import { type CellGroup, FEW_KEYS } from "../schedule/key-pool.ts";
 import type { World } from "../world/world.ts";
 
 /** Reads one field, or one key of a keyed field, from the result of a replica's `value()`. Returns ABSENT if it is missing. */
-export function readView(view: unknown, group: Group): unknown {
+export function readView(view: unknown, group: CellGroup): unknown {
   if (typeof view !== "object" || view === null) return ABSENT;
   return readGroup(view, (view as Record<string, unknown>)[group.field.name], group);
 }
 
 /** Like `readView`, for a field that was already read from the view. */
-export function readGroup(view: object, field: unknown, group: Group): unknown {
+export function readGroup(view: object, field: unknown, group: CellGroup): unknown {
   if (!group.keyed) {
     return field !== undefined || Object.hasOwn(view, group.field.name) ? field : ABSENT;
   }
@@ -28,7 +28,7 @@ export function readGroup(view: object, field: unknown, group: Group): unknown {
  * Finds a key that appears in a field although the schedule never used it. Declared keys that still have their initial value are
  * allowed.
  */
-export function unexpectedKey(shown: unknown, groups: readonly Group[], world: World): unknown {
+export function unexpectedKey(shown: unknown, groups: readonly CellGroup[], world: World): unknown {
   if (typeof shown !== "object" || shown === null) return undefined;
   const { field } = groups[0]!;
   if (shown instanceof Map) {
@@ -52,9 +52,9 @@ function isUnwritten(world: World, field: Field, key: unknown, shown: unknown): 
 }
 
 /** Caches the keys of large fields as sets, because a linear search for each key would be too slow. */
-const keySets = new WeakMap<readonly Group[], ReadonlySet<unknown>>();
+const keySets = new WeakMap<readonly CellGroup[], ReadonlySet<unknown>>();
 
-function hasKey(groups: readonly Group[], key: unknown): boolean {
+function hasKey(groups: readonly CellGroup[], key: unknown): boolean {
   if (groups.length > FEW_KEYS) {
     if (!keySets.has(groups)) keySets.set(groups, new Set(groups.map((group) => group.key)));
     return keySets.get(groups)!.has(key);
@@ -83,7 +83,7 @@ export function asPairs(shown: unknown): readonly (readonly [string, string])[] 
 }
 
 /** The ancestors of a node, the nearest first. The root is "". In a cycle, the path ends before a node repeats. */
-export function pathUp(node: string, parents: ReadonlyMap<string, string>): string[] {
+export function listAncestors(node: string, parents: ReadonlyMap<string, string>): string[] {
   const path: string[] = [];
   for (let above = parents.get(node); above !== undefined && !path.includes(above); above = parents.get(above)) {
     path.push(above);

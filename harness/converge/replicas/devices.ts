@@ -460,7 +460,7 @@ export class DeviceCluster implements DeviceObserver {
   private noteRefusal({ index, process }: Device, error: unknown, call: ApplicationCall | undefined): void {
     const { coverage, rules } = this.world;
     this.driftRefusals++;
-    coverage.met(SITUATION.driftRefusal);
+    coverage.countSituation(SITUATION.driftRefusal);
     if (!rules.hasDriftExperiment) {
       coverage.count("exceptions taken for a drift guard");
       return;

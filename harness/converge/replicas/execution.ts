@@ -478,7 +478,7 @@ export class ScheduleExecution {
     if (place < 0) return step.event === "repeat" && !devices.network.hasExpired(message) && this.repeat(message);
     if (!devices.network.canArrive(message)) return false;
     if (overtakes(world, place)) {
-      world.coverage.met(SITUATION.outOfOrder);
+      world.coverage.countSituation(SITUATION.outOfOrder);
       this.used.add("reordering");
     }
     return step.event === "arrive" && step.beside
@@ -496,7 +496,7 @@ export class ScheduleExecution {
     const mayRepeat = this.devices.network.mayRepeat(kind);
     const isPossible = isDuplicate ? mayRepeat : !fifo && !causal && (!request || kind === "request");
     if (!isPossible || !this.world.reaches(mail.from[message]!, mail.to[message]!)) return false;
-    if (isDuplicate) coverage.met(SITUATION.duplicateLate);
+    if (isDuplicate) coverage.countSituation(SITUATION.duplicateLate);
     this.used.add(isDuplicate ? (request ? "repeated request" : "duplicate") : "reordering");
     return this.deliver(message);
   }

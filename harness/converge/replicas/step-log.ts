@@ -4,9 +4,9 @@ import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schem
 import { FATE_BY_HOP } from "../../results/converge-schema.ts";
 import { show } from "../values.ts";
 import type { Failure } from "../world/world.ts";
+import { abridgeMessage } from "./abridge-message.ts";
 import { copyMessage, listWrittenValues } from "./copy.ts";
 import { foldIdleRequests, joinRoundTrips } from "./fold-requests.ts";
-import { abridgeMessage } from "./message-brief.ts";
 import type { ApiRequest } from "./network.ts";
 import { type Network, shortenUuids } from "./network.ts";
 import { selectLines, type TimelineLine } from "./select-lines.ts";

@@ -1,8 +1,8 @@
 // Traces a lost or resurrected value through a counterexample: when it was written or removed, whether it was sent, which reply lacked
 // it, and what replaced it. It reports only what messages and views show, so it draws no conclusion from encoded messages.
 import type { HarmedValue } from "../../results/converge-schema.ts";
+import { findStampOf, mayHideValues } from "./abridge-message.ts";
 import type { RequestLine } from "./fold-requests.ts";
-import { findStampOf, mayHideValues } from "./message-brief.ts";
 
 export interface TracedLine extends RequestLine {
   /** The parsed body of the step's message. */

@@ -4,7 +4,7 @@
 
 import { Random } from "../../core/random-stream.ts";
 import { type GeneratorRules, rulesOf } from "../generator.ts";
-import { FEW_KEYS } from "./pool.ts";
+import { FEW_KEYS } from "./key-pool.ts";
 
 /**
  * A schedule is an Int32Array: HEADER integers, then STRIDE integers per event, [kind, a, b, c]. Each argument is taken modulo the
@@ -15,7 +15,7 @@ export const STRIDE = 4;
 
 /** The index of each header field in a schedule's integer array. */
 export const HEAD = {
-  /** The number of the key subset that the schedule uses (see pool.ts). A negative value -n means a random subset with up to n keys. */
+  /** The number of the key subset that the schedule uses (see key-pool.ts). A negative value -n means a random subset with up to n keys. */
   pool: 0,
   /** Random bits that select the message encoding and delivery order of the final exchange. */
   finish: 1,
@@ -108,7 +108,7 @@ export interface GeneratorOptions {
   version?: number | undefined;
   minEvents: number;
   maxEvents: number;
-  /** The number of key subsets that a schedule can choose from (see pool.ts). */
+  /** The number of key subsets that a schedule can choose from (see key-pool.ts). */
   pools: number;
   /** The largest number of keys or set elements that any of the CRDT's fields declares. */
   declaredKeys?: number;
@@ -134,8 +134,8 @@ export interface GeneratorOptions {
  * The number of alternative event distributions, in which some event kinds are rarer, more frequent or disabled. Half of all schedules
  * use one (swarm testing).
  */
-const TABLES = 32;
-const FACTORS: readonly number[] = [0, 0, 0.3, 1, 1, 3];
+const SWARM_TABLE_COUNT = 32;
+const WEIGHT_FACTORS: readonly number[] = [0, 0, 0.3, 1, 1, 3];
 const EARLY_SCHEDULES = 2_000;
 /** One schedule in this many stays random during a search's initial systematic phase, so that even a very short search has random ones. */
 const RANDOM_IN_OPENING_EVERY = 4;
@@ -144,7 +144,7 @@ const WIDE_EVERY = 12;
 /** The events per declared key in a schedule that fills a field. This many often suffice to write every key. */
 const EVENTS_PER_KEY = 8;
 /** The event kinds that are never disabled, because nothing replicates without them. */
-const NEEDED: ReadonlySet<EventKind> = new Set(["operation", "send", "deliver"]);
+const REQUIRED_KINDS: ReadonlySet<EventKind> = new Set(["operation", "send", "deliver"]);
 
 /** Generates schedules deterministically: the same options and index always produce the same schedule. */
 export class Generator {
@@ -162,8 +162,8 @@ export class Generator {
     this.rules = rulesOf(options.version);
     this.usual = weightTable(options.kinds, () => 1);
     this.busy = weightTable(options.kinds, (kind) => (kind === "operation" ? 6 : 1));
-    this.steady = weightTable(options.kinds, (kind) => (kind === "operation" ? 12 : NEEDED.has(kind) ? 1 : 0));
-    this.tables = Array.from({ length: TABLES }, (_, number) => unusualTable(options.kinds, number));
+    this.steady = weightTable(options.kinds, (kind) => (kind === "operation" ? 12 : REQUIRED_KINDS.has(kind) ? 1 : 0));
+    this.tables = Array.from({ length: SWARM_TABLE_COUNT }, (_, number) => buildSwarmTable(options.kinds, number));
     this.buffer = new Int32Array(
       HEADER + STRIDE * Math.max(options.maxEvents, options.long?.events ?? 0, options.long?.lateDuplicateEvents ?? 0),
     );
@@ -225,7 +225,7 @@ export class Generator {
     buffer[HEAD.deep] = random.next() & 0xffff;
     buffer[HEAD.random] = random.next() & 0xffff;
     buffer[HEAD.regions] = regions[random.below(regions.length)]!;
-    const choice = random.below(2 * TABLES);
+    const choice = random.below(2 * SWARM_TABLE_COUNT);
     const isLong = long !== undefined && random.below(index < EARLY_SCHEDULES ? long.everyAtFirst : long.every) === 0;
     const hasLateDuplicate = isLong && choice % 2 === 1 && this.options.kinds.has("again");
     const table = hasLateDuplicate ? this.steady : isLong ? this.busy : (tables[choice] ?? this.usual);
@@ -240,7 +240,7 @@ export class Generator {
       this.repeatFirstMessage(end);
       return end === buffer.length ? buffer : buffer.subarray(0, end);
     }
-    if (choice % READER_EVERY === 0) this.letOneOnlyRead(choice, end);
+    if (choice % READER_EVERY === 0) this.makeOneRegionReadOnly(choice, end);
     if (random.below(ROLLBACK_EVERY) === 0 && this.options.kinds.has("restore")) {
       this.rollBackBeforeDelivery(random.below(buffer[HEAD.regions]!), end);
     }
@@ -289,7 +289,7 @@ export class Generator {
    * Makes one region read-only, and restores it from an early backup. A writing region can rarely be restored, because peers already
    * have its newer operations. A peer is restored at the end, and a server midway, so that its clients keep using it.
    */
-  private letOneOnlyRead(choice: number, end: number): void {
+  private makeOneRegionReadOnly(choice: number, end: number): void {
     const { buffer } = this;
     const regions = buffer[HEAD.regions]!;
     const { hasServer, kinds } = this.options;
@@ -369,11 +369,11 @@ const ROLLBACK_EVERY = 8;
 const LATE_DUPLICATE_EVERY = 16;
 
 /** Builds an event distribution with randomly scaled weights. It depends only on `number`, and not on the run's seed. */
-function unusualTable(kinds: ReadonlySet<EventKind>, number: number): Uint8Array {
+function buildSwarmTable(kinds: ReadonlySet<EventKind>, number: number): Uint8Array {
   const random = new Random().seed(0x5a4d, number);
   return weightTable(kinds, (kind) => {
-    const factor = FACTORS[random.below(FACTORS.length)]!;
-    return NEEDED.has(kind) ? Math.max(0.3, factor) : factor;
+    const factor = WEIGHT_FACTORS[random.below(WEIGHT_FACTORS.length)]!;
+    return REQUIRED_KINDS.has(kind) ? Math.max(0.3, factor) : factor;
   });
 }
 

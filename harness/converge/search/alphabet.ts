@@ -1,12 +1,12 @@
 // Defines the alphabet of the exhaustive search: the finite set of events with which a schedule can be extended.
 
-import { POOLS, type Pool } from "../schedule/pool.ts";
+import { type KeyPool, POOL_COUNT } from "../schedule/key-pool.ts";
 import { CLOCK_STEPS_MS, type EventKind, KIND } from "../schedule/schedule.ts";
 import { THROUGH_CODEC } from "../world/events.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
 
 /** The network's state after a schedule's last event. The exhaustive search uses it to list the events that can come next. */
-export interface Snapshot {
+export interface NetworkSnapshot {
   readonly inFlight: readonly number[];
   readonly past: readonly number[];
   readonly from: readonly number[];
@@ -19,7 +19,7 @@ export interface Snapshot {
 }
 
 /** A possible next event of a schedule, with the regions and the message that it touches. */
-export interface Candidate {
+export interface CandidateEvent {
   readonly event: readonly [number, number, number, number];
   /** Encodes the event's kind and variant, but not its regions or message, so that events can be compared after renaming regions. */
   readonly action: number;
@@ -44,11 +44,11 @@ export type AlphabetSize = "standard" | "full";
 const CLOCK_STEPS: readonly number[] = [1_000, -1_000, 120_000, -120_000].map((step) => CLOCK_STEPS_MS.indexOf(step));
 
 /** Selects the key subset for an exhaustive search: the smallest for `standard`, and the first of the largest for `full`. */
-export function poolOf(poolNumber: (number: number) => Pool, size: AlphabetSize): number {
+export function poolOf(poolNumber: (number: number) => KeyPool, size: AlphabetSize): number {
   if (size === "standard") return 0;
   let best = 0;
-  // Consider only every fourth pool, because those avoid edge-case keys and elements (see `isOrdinary` in pool.ts).
-  for (let number = 1; number < POOLS / 2; number += 4) {
+  // Consider only every fourth pool, because those avoid edge-case keys and elements (see `isOrdinary` in key-pool.ts).
+  for (let number = 1; number < POOL_COUNT / 2; number += 4) {
     if (poolNumber(number).cells.length > poolNumber(best).cells.length) best = number;
   }
   return best;
@@ -63,14 +63,14 @@ export interface Alphabet {
 }
 
 /** Lists the events that are possible in every state, because they depend on no existing message or partition. */
-export function ownEvents(
+export function listUnconditionalEvents(
   adapter: PreparedAdapter,
-  pool: Pool,
+  pool: KeyPool,
   { size, regions, can, coordinates }: Alphabet,
-): Candidate[] {
-  const candidates: Candidate[] = [];
+): CandidateEvent[] {
+  const candidates: CandidateEvent[] = [];
   const full = size === "full";
-  const put = (region: number, event: Candidate["event"], variant = 0, mentions = -1, isGlobal = false) =>
+  const put = (region: number, event: CandidateEvent["event"], variant = 0, mentions = -1, isGlobal = false) =>
     candidates.push({ event, action: event[0] * 0x10000 + variant, region, mentions, message: -1, isGlobal });
   const encodings = full ? adapter.encodings : adapter.encodings.slice(0, 1);
   for (let region = 0; region < regions; region++) {
@@ -105,7 +105,7 @@ function throughCodec(peer: number, peers: number): number {
 }
 
 /** Yields each distinct operation once, with its simplest argument. Increments may also use -1, and transfers target every peer. */
-function* operations(pool: Pool, region: number, regions: number, full: boolean) {
+function* operations(pool: KeyPool, region: number, regions: number, full: boolean) {
   const seen = new Set<string>();
   for (const [template, { kind, cell, own }] of pool.templates.entries()) {
     const key = `${kind}/${cell?.index}/${own?.name}`;
@@ -129,9 +129,9 @@ function* operations(pool: Pool, region: number, regions: number, full: boolean)
 }
 
 /** The events that deliver, repeat, forward or lose an existing message, and the events that heal a link. */
-export function laterEvents(snapshot: Snapshot, { size, regions, can }: Alphabet): Candidate[] {
-  const candidates: Candidate[] = [];
-  const put = (event: Candidate["event"], message: number, region: number, mentions = -1, isGlobal = false) =>
+export function listNetworkEvents(snapshot: NetworkSnapshot, { size, regions, can }: Alphabet): CandidateEvent[] {
+  const candidates: CandidateEvent[] = [];
+  const put = (event: CandidateEvent["event"], message: number, region: number, mentions = -1, isGlobal = false) =>
     candidates.push({ event, action: event[0] * 0x10000, region, mentions, message, isGlobal });
   snapshot.inFlight.forEach((message, place) => {
     put([KIND.deliver, place, 0, 0], message, snapshot.to[message]!);

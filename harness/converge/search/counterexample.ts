@@ -7,7 +7,7 @@ import { LAW_ORACLES } from "../oracles/end-oracles.ts";
 import { listDefinedSyncOptions } from "../replicas/application.ts";
 import { StepLog } from "../replicas/step-log.ts";
 import { listDifferences } from "../replicas/view-differences.ts";
-import { cellNames } from "../schedule/pool.ts";
+import { cellNames } from "../schedule/key-pool.ts";
 import {
   EVENT_KINDS,
   type EventKind,
@@ -27,7 +27,7 @@ import { type RunHooks, Runner } from "../world/runner.ts";
 import type { Failure, World, WorldOptions } from "../world/world.ts";
 import { FinalSteps } from "./final-steps.ts";
 import { type IsOver, shrink } from "./shrink.ts";
-import { describeEvent, describeStep, shownBy, withAcknowledgements } from "./step-texts.ts";
+import { describeEvent, describeStep, formatReplicaValue, withAcknowledgements } from "./step-texts.ts";
 
 /** A failing schedule for the report: shrunk, with a text for each step. */
 export type Counterexample = Omit<ConvergeFailure, "seed" | "index" | "replay" | "file"> & {
@@ -36,7 +36,7 @@ export type Counterexample = Omit<ConvergeFailure, "seed" | "index" | "replay" |
 };
 
 /** How often a shrunk counterexample is rerun to confirm it, because a CRDT with unseeded randomness may fail only sometimes. */
-const REPEATS = 5;
+const CONFIRMATION_RUNS = 5;
 
 /**
  * Shrinks a schedule that fails the check `oracle`, and describes the remaining steps.
@@ -85,7 +85,7 @@ export function* shrinkAndDescribe(
   );
   const described = yield* describeRecording(sizedRunner(shrunk), shrunk);
   const isStopped = (): boolean => runner.world.heartbeat[HEARTBEAT.stop] === 1;
-  for (let run = 0; run < REPEATS && described.oracle === oracle && !isStopped(); run++) {
+  for (let run = 0; run < CONFIRMATION_RUNS && described.oracle === oracle && !isStopped(); run++) {
     const again = yield* describeRecording(sizedRunner(shrunk), shrunk);
     if (again.oracle !== oracle) return again;
   }
@@ -117,7 +117,7 @@ export function* describeRecording(runner: Runner, recording: Recording): Task<C
   });
 }
 
-interface Described {
+interface ScheduleOutline {
   events: number;
   kindOf(event: number): EventKind;
   ending: Pick<Recording, "finish" | "random" | "deep">;
@@ -125,7 +125,7 @@ interface Described {
 
 type Run = (runner: Runner, hooks: RunHooks) => Awaitable<Failure | undefined>;
 
-function* describe(runner: Runner, run: Run, described: Described): Task<Counterexample> {
+function* describe(runner: Runner, run: Run, described: ScheduleOutline): Task<Counterexample> {
   const { steps, recorded, failure, failedAt, values, valueAtStart } = yield* trace(runner, run, described);
   const field = runner.world.adapter.fields.find(({ name }) => name === failure?.about);
   const recording = recorded && { ...recordingOf(runner, described), steps: recorded };
@@ -134,13 +134,13 @@ function* describe(runner: Runner, run: Run, described: Described): Task<Counter
     about: failure?.about,
     fieldType: field?.type,
     ...(failure?.place && { place: failure.place }),
-    ...(runner.scene && {
-      needs: [...runner.scene.used].sort(),
+    ...(runner.lastExecution && {
+      needs: [...runner.lastExecution.used].sort(),
       lacks: failure?.lacks,
-      syncsBy: listDefinedSyncOptions(runner.scene.devices.application),
-      ...runner.scene.devices.stepLog!.explanation,
+      syncsBy: listDefinedSyncOptions(runner.lastExecution.devices.application),
+      ...runner.lastExecution.devices.stepLog!.explanation,
       ...(failure?.expectedViews && {
-        differences: listDifferences(failure.expectedViews, runner.scene.devices.all[failure.region]!.view),
+        differences: listDifferences(failure.expectedViews, runner.lastExecution.devices.all[failure.region]!.view),
       }),
     }),
     eventsBefore: failure?.performedSteps ?? Math.min(described.events, (failure?.event ?? described.events) + 1),
@@ -151,14 +151,16 @@ function* describe(runner: Runner, run: Run, described: Described): Task<Counter
     comparedWith: failure?.comparedWith,
     expected: failure?.expected ?? "",
     actual:
-      failure?.thrown && !runner.scene ? `${yield* throwerOf(runner, run)}${failure.actual}` : (failure?.actual ?? ""),
+      failure?.thrown && !runner.lastExecution
+        ? `${yield* throwerOf(runner, run)}${failure.actual}`
+        : (failure?.actual ?? ""),
     values,
     valueAtStart,
     recording,
   };
 }
 
-function recordingOf({ world, allOracles }: Runner, { ending }: Described): Omit<Recording, "steps"> {
+function recordingOf({ world, allOracles }: Runner, { ending }: ScheduleOutline): Omit<Recording, "steps"> {
   return {
     regions: world.regions.length,
     deep: ending.deep,
@@ -186,7 +188,7 @@ function* throwerOf(runner: Runner, run: Run): Task<string> {
  * @param event that event's index, or the number of events for the final exchange
  * @param reason what happened, such as `did not return within 5000 ms`
  */
-export function* unfinished(
+export function* describeHungSchedule(
   runner: Runner,
   schedule: Int32Array,
   deep: boolean,
@@ -196,7 +198,7 @@ export function* unfinished(
   const { world } = runner;
   const events = eventCount(schedule);
   const before = schedule.slice(0, HEADER + STRIDE * Math.min(event, events));
-  const described: Described = {
+  const described: ScheduleOutline = {
     events: eventCount(before),
     kindOf: (each) => EVENT_KINDS[schedule[HEADER + each * STRIDE]!]!,
     ending: { finish: schedule[HEAD.finish]!, random: schedule[HEAD.random]!, deep },
@@ -361,7 +363,7 @@ interface Trace {
 }
 
 /** Runs a schedule and writes down every step that it takes, up to its failure. */
-function* trace(runner: Runner, run: Run, { events, kindOf }: Described): Task<Trace> {
+function* trace(runner: Runner, run: Run, { events, kindOf }: ScheduleOutline): Task<Trace> {
   const { world } = runner;
   if (world.adapter.application) return yield* traceApplication(runner, run);
   const steps: ConvergeStep[] = [];
@@ -375,7 +377,7 @@ function* trace(runner: Runner, run: Run, { events, kindOf }: Described): Task<T
   const failure = yield* wait(
     run(runner, {
       before(event) {
-        if (event === 0) valueAtStart = shownBy(world.regions[0]!.replica);
+        if (event === 0) valueAtStart = formatReplicaValue(world.regions[0]!.replica);
         if (event === events) final.begin(world.links.cutCount > 0 || steps.some(({ kind }) => kind === "clock"));
       },
       after: note,
@@ -386,7 +388,7 @@ function* trace(runner: Runner, run: Run, { events, kindOf }: Described): Task<T
   if (failure !== undefined && failure.event < events && steps.length === failure.event) note(failure.event, true);
   const ending = final.stepsFor(failure);
   const failedAt = failure !== undefined && failure.event < events ? failure.event : steps.length + ending.failedAt;
-  const values = world.regions.map((region) => shownBy(region.replica));
+  const values = world.regions.map((region) => formatReplicaValue(region.replica));
   return { steps: [...steps, ...ending.steps], recorded, failure, failedAt, values, valueAtStart };
 }
 
@@ -394,7 +396,7 @@ function* traceApplication(runner: Runner, run: Run): Task<Trace> {
   const stepLog = new StepLog();
   const recorded: RecordedStep[] = [];
   const failure = yield* wait(run(runner, { stepLog, recorded }));
-  const { isIdle, devices } = runner.scene!;
+  const { isIdle, devices } = runner.lastExecution!;
   const values = devices.all.map(({ view, hasView }) => (hasView ? show(view) : ""));
   return {
     ...stepLog.conclude(failure, isIdle, runner.world.hasServer),
@@ -417,9 +419,9 @@ function withStep(recorded: RecordedStep[] | undefined, world: World, kind: Even
 }
 
 /** The adapter methods that return a replica, which must be wrapped too to see its exceptions. */
-const GIVES_REPLICA: ReadonlySet<string> = new Set(["create", "load", "fork"]);
+const REPLICA_FACTORIES: ReadonlySet<string> = new Set(["create", "load", "fork"]);
 /** The adapter's nested objects, whose methods must be wrapped too to see their exceptions. */
-const PARTS: ReadonlySet<string> = new Set(["codec", "hlc"]);
+const NESTED_OBJECTS: ReadonlySet<string> = new Set(["codec", "hlc"]);
 
 /** Wraps an adapter. `thrower` then gives the name of the function that threw first, such as `apply` or `codec.decode`. */
 function trackThrowingMethod(watched: PreparedAdapter): { adapter: PreparedAdapter; thrower(): string | undefined } {
@@ -430,12 +432,12 @@ function trackThrowingMethod(watched: PreparedAdapter): { adapter: PreparedAdapt
       get(_, key) {
         const value: unknown = object[key as keyof Watched];
         const name = String(key);
-        if (PARTS.has(name) && typeof value === "object" && value !== null) return watch(value, `${name}.`);
+        if (NESTED_OBJECTS.has(name) && typeof value === "object" && value !== null) return watch(value, `${name}.`);
         if (typeof value !== "function") return value;
         function* call(args: unknown[]): Task<unknown> {
           try {
             const answer = yield* wait(Reflect.apply(value as () => unknown, object, args));
-            return GIVES_REPLICA.has(name) ? watch(answer as object) : answer;
+            return REPLICA_FACTORIES.has(name) ? watch(answer as object) : answer;
           } catch (error) {
             thrower ??= `${prefix}${name}`;
             throw error;

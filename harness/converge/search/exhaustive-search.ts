@@ -19,11 +19,11 @@ import type { Failure, World } from "../world/world.ts";
 import {
   type Alphabet,
   type AlphabetSize,
-  type Candidate,
-  laterEvents,
-  ownEvents,
+  type CandidateEvent,
+  listNetworkEvents,
+  listUnconditionalEvents,
+  type NetworkSnapshot,
   poolOf,
-  type Snapshot,
 } from "./alphabet.ts";
 import { FAILURES_PER_CAUSE, type FoundFailure } from "./found-failures.ts";
 
@@ -60,26 +60,26 @@ export interface ExhaustiveReport {
 }
 
 /** The depth at which the search tree's subtrees are divided among the partitions. Every partition runs the shallower nodes. */
-const SHARED_DEPTH = 2;
+const PARTITION_DEPTH = 2;
 
 /** A node of the search tree: a schedule that ran, and its branches that have not run yet. */
 interface Node {
-  readonly past: readonly Past[];
+  readonly past: readonly PathEvent[];
   readonly messagesBefore: number;
-  readonly branches: Generator<readonly [Candidate, number], undefined>;
+  readonly branches: Generator<readonly [CandidateEvent, number], undefined>;
 }
 
-export class Search {
+export class ExhaustiveSearch {
   private readonly part: ExhaustivePart;
   private readonly runner: Runner;
   /** The events that are possible in every state, such as local operations. Filled in by `prepare`. */
-  private own: readonly Candidate[] = [];
+  private own: readonly CandidateEvent[] = [];
   private readonly alphabet: Alphabet;
   /** Shared memory from which the parent thread reads the progress and the current schedule, to report a hang. */
   private readonly heartbeat: Int32Array;
   private readonly buffer: Int32Array;
   private readonly views: readonly Int32Array[];
-  private snapshot: Snapshot | undefined;
+  private snapshot: NetworkSnapshot | undefined;
   private ordinal = 0;
   schedules = 0;
   private prunedOrders = 0;
@@ -128,12 +128,12 @@ export class Search {
     const { runner, buffer, alphabet } = this;
     const { world } = runner;
     const pool = world.poolNumber(buffer[HEAD.pool]!);
-    for (const { event } of ownEvents(world.adapter, pool, alphabet)) {
+    for (const { event } of listUnconditionalEvents(world.adapter, pool, alphabet)) {
       yield* wait(runner.run(Int32Array.from([...buffer.subarray(0, HEADER), ...event]), false, { skipsFinish: true }));
     }
     world.coverage.reset();
     alphabet.coordinates = world.coordination.wasEverUsed;
-    this.own = ownEvents(world.adapter, pool, alphabet);
+    this.own = listUnconditionalEvents(world.adapter, pool, alphabet);
   }
 
   /**
@@ -159,7 +159,7 @@ export class Search {
       }
       const { past, messagesBefore } = node;
       const [candidate, namedAfter] = value;
-      if (past.length === SHARED_DEPTH - 1 && !this.isMine()) continue;
+      if (past.length === PARTITION_DEPTH - 1 && !this.ownsNextSubtree()) continue;
       yield* this.enter(way, [...past, { candidate, messagesBefore }], namedAfter);
       if (isOver()) return way.length === 0;
     }
@@ -167,14 +167,14 @@ export class Search {
   }
 
   /** Runs the schedule `past`, and pushes its node on the search stack if the schedule can be extended. */
-  private *enter(way: Node[], past: readonly Past[], named: number): Task<void> {
+  private *enter(way: Node[], past: readonly PathEvent[], named: number): Task<void> {
     const { snapshot, isWhole } = yield* this.run(past);
     if (snapshot === undefined || !isWhole || past.length === this.part.depth) return;
     way.push({ past, messagesBefore: snapshot.count, branches: this.next(snapshot, past, named) });
   }
 
   /** Whether the next subtree belongs to this thread's partition. Subtrees are assigned round-robin. */
-  private isMine(): boolean {
+  private ownsNextSubtree(): boolean {
     return this.ordinal++ % this.part.parts === this.part.part;
   }
 
@@ -183,15 +183,15 @@ export class Search {
    * far.
    */
   private *next(
-    snapshot: Snapshot,
-    past: readonly Past[],
+    snapshot: NetworkSnapshot,
+    past: readonly PathEvent[],
     named: number,
-  ): Generator<readonly [Candidate, number], undefined> {
+  ): Generator<readonly [CandidateEvent, number], undefined> {
     const { symmetry } = this.part;
-    for (const candidates of [this.own, laterEvents(snapshot, this.alphabet)]) {
+    for (const candidates of [this.own, listNetworkEvents(snapshot, this.alphabet)]) {
       for (const candidate of candidates) {
         const namedAfter = symmetry ? nameRegions(named, candidate) : 0;
-        const counts = past.length >= SHARED_DEPTH || this.part.part === 0 ? 1 : 0;
+        const counts = past.length >= PARTITION_DEPTH || this.part.part === 0 ? 1 : 0;
         if (namedAfter < 0) this.prunedNames += counts;
         else if (!isNormal(past, candidate)) this.prunedOrders += counts;
         else if (symmetry && !isLeast([...past, { candidate, messagesBefore: snapshot.count }], namedAfter))
@@ -202,19 +202,19 @@ export class Search {
   }
 
   /** Runs one schedule. `isWhole` is false if it failed, or if its last event had nothing to do. Such a schedule is not extended. */
-  private *run(past: readonly Past[]): Task<{ snapshot: Snapshot | undefined; isWhole: boolean }> {
+  private *run(past: readonly PathEvent[]): Task<{ snapshot: NetworkSnapshot | undefined; isWhole: boolean }> {
     const { runner, buffer } = this;
     const { coverage } = runner.world;
     this.events = past.length;
     this.snapshot = undefined;
     if (past.length > 0) buffer.set(past.at(-1)!.candidate.event, HEADER + (past.length - 1) * STRIDE);
-    this.beat(past.length);
+    this.publishProgress(past.length);
     const skipped = coverage.skipped;
     const failure = yield* wait(runner.run(this.views[past.length]!, this.part.allOracles, this.hooks));
     const { snapshot } = this;
     if (coverage.skipped > skipped) return { snapshot, isWhole: false };
     // Every partition runs the schedules near the tree's root, so count them only in partition 0.
-    if (past.length >= SHARED_DEPTH || this.part.part === 0) this.count(failure, past.length);
+    if (past.length >= PARTITION_DEPTH || this.part.part === 0) this.count(failure, past.length);
     return { snapshot, isWhole: failure === undefined };
   }
 
@@ -234,7 +234,7 @@ export class Search {
     return this.schedules * this.part.parts + this.part.part;
   }
 
-  private beat(events: number): void {
+  private publishProgress(events: number): void {
     const { heartbeat, index } = this;
     heartbeat[HEARTBEAT.events] = events;
     heartbeat[HEARTBEAT.indexLow] = index | 0;
@@ -247,7 +247,7 @@ export class Search {
    */
   *probe(random: Random): Task<number> {
     yield* this.prepare();
-    let past: readonly Past[] = [];
+    let past: readonly PathEvent[] = [];
     let named = 0;
     let weight = 1;
     let estimate = 1;
@@ -291,7 +291,7 @@ export async function estimateSearch(
   longestMs = LONGEST_MS,
   heartbeat?: Int32Array,
 ): Promise<Estimate> {
-  const search = new Search(adapter, { ...options, part: 0, parts: 1 }, heartbeat);
+  const search = new ExhaustiveSearch(adapter, { ...options, part: 0, parts: 1 }, heartbeat);
   const random = new Random().seed(0xe57, options.depth);
   const startedMs = performance.now();
   let sum = 0;
@@ -308,7 +308,7 @@ export async function estimateSearch(
   return { schedules: Math.round(sum / probes), schedulesPerSecond: search.schedules / seconds };
 }
 
-function snapshotOf(world: World): Snapshot {
+function snapshotOf(world: World): NetworkSnapshot {
   const { mail } = world;
   const { count } = mail;
   return {
@@ -332,8 +332,8 @@ function cutsOf(world: World): (readonly [number, number])[] {
 }
 
 /** An event on the current path through the search tree. */
-interface Past {
-  readonly candidate: Candidate;
+interface PathEvent {
+  readonly candidate: CandidateEvent;
   /** The number of messages sent before this event. */
   readonly messagesBefore: number;
 }
@@ -343,7 +343,7 @@ interface Past {
  * independent, unless one sends the message that the other uses. Of all orders of independent events, the normal form is the one that
  * runs the lowest region first. Source: Anisimov and Knuth, "Inhomogeneous sorting", 1979.
  */
-export function isNormal(past: readonly Past[], next: Candidate): boolean {
+export function isNormal(past: readonly PathEvent[], next: CandidateEvent): boolean {
   if (next.isGlobal) return true;
   let messagesAfter = Number.POSITIVE_INFINITY;
   for (let at = past.length - 1; at >= 0; at--) {
@@ -360,7 +360,7 @@ export function isNormal(past: readonly Past[], next: Candidate): boolean {
  * Symmetry reduction: regions must first appear in index order. Given that `named` regions have appeared, returns their count after
  * this event, or -1 if the schedule is just a renaming of another.
  */
-export function nameRegions(named: number, { region, mentions }: Candidate): number {
+export function nameRegions(named: number, { region, mentions }: CandidateEvent): number {
   if (region > named) return -1;
   const after = Math.max(named, region + 1);
   if (mentions < 0) return after;
@@ -368,7 +368,7 @@ export function nameRegions(named: number, { region, mentions }: Candidate): num
 }
 
 /** Symmetry reduction tries all permutations of at most this many regions. With more, some equivalent schedules run repeatedly. */
-const MAX_NAMED = 4;
+const MAX_PERMUTED_REGIONS = 4;
 /** The longest schedule that symmetry reduction handles, because it stores sets of events in 32-bit masks. */
 const MAX_EVENTS = 31;
 
@@ -378,23 +378,23 @@ const MAX_EVENTS = 31;
  * @param past the whole schedule, in normal form
  * @param named the number of distinct regions in it
  */
-export function isLeast(past: readonly Past[], named: number): boolean {
-  if (named < 2 || named > MAX_NAMED || past.length > MAX_EVENTS) return true;
-  const letters = lettersOf(past);
-  for (const names of renamings(named)) if (isBelow(letters, names)) return false;
+export function isLeast(past: readonly PathEvent[], named: number): boolean {
+  if (named < 2 || named > MAX_PERMUTED_REGIONS || past.length > MAX_EVENTS) return true;
+  const letters = toCanonicalEvents(past);
+  for (const names of renamings(named)) if (isRenamingSmaller(letters, names)) return false;
   return true;
 }
 
 /** An event, in a form that does not depend on the order of independent events. */
-interface Letter {
-  readonly candidate: Candidate;
+interface CanonicalEvent {
+  readonly candidate: CandidateEvent;
   /** The index of the event that sent this event's message. -1: it uses no message. */
   readonly maker: number;
   /** The event's position among the events of its own region. */
   readonly number: number;
 }
 
-function lettersOf(past: readonly Past[]): Letter[] {
+function toCanonicalEvents(past: readonly PathEvent[]): CanonicalEvent[] {
   const numbers: number[] = [];
   return past.map(({ candidate }) => {
     const number = numbers[candidate.region] ?? 0;
@@ -404,7 +404,7 @@ function lettersOf(past: readonly Past[]): Letter[] {
   });
 }
 
-function makerOf(past: readonly Past[], message: number): number {
+function makerOf(past: readonly PathEvent[], message: number): number {
   let maker = 0;
   while (maker + 1 < past.length && past[maker + 1]!.messagesBefore <= message) maker++;
   return maker;
@@ -414,7 +414,7 @@ function makerOf(past: readonly Past[], message: number): number {
  * Whether renaming the regions by the permutation `names`, and reordering independent events, gives a lexicographically smaller
  * schedule.
  */
-function isBelow(letters: readonly Letter[], names: readonly number[]): boolean {
+function isRenamingSmaller(letters: readonly CanonicalEvent[], names: readonly number[]): boolean {
   let done = 0;
   for (let place = 0; place < letters.length; place++) {
     const next = earliest(letters, names, done);
@@ -429,7 +429,7 @@ function isBelow(letters: readonly Letter[], names: readonly number[]): boolean 
  * Picks the next event of a topological sort: among the events whose dependencies are in the bit mask `done`, the one with the lowest
  * renamed region.
  */
-function earliest(letters: readonly Letter[], names: readonly number[], done: number): number {
+function earliest(letters: readonly CanonicalEvent[], names: readonly number[], done: number): number {
   let found = -1;
   for (let at = 0; at < letters.length; at++) {
     if ((done & (1 << at)) !== 0 || !isReady(letters, at, done)) continue;
@@ -438,7 +438,7 @@ function earliest(letters: readonly Letter[], names: readonly number[], done: nu
   return found;
 }
 
-function isReady(letters: readonly Letter[], at: number, done: number): boolean {
+function isReady(letters: readonly CanonicalEvent[], at: number, done: number): boolean {
   const { candidate, maker } = letters[at]!;
   for (let earlier = 0; earlier < at; earlier++) {
     if ((done & (1 << earlier)) !== 0) continue;
@@ -452,7 +452,7 @@ function isReady(letters: readonly Letter[], at: number, done: number): boolean 
  * Compares two events for sorting: the one at index `renamed` with its regions permuted by `names`, and the one at index `plain`
  * unchanged.
  */
-function compare(letters: readonly Letter[], names: readonly number[], renamed: number, plain: number): number {
+function compare(letters: readonly CanonicalEvent[], names: readonly number[], renamed: number, plain: number): number {
   const [a, b] = [letters[renamed]!, letters[plain]!];
   const [first, second] = regionsOf(a.candidate, names);
   const [ownFirst, ownSecond] = regionsOf(b.candidate);
@@ -468,21 +468,21 @@ function compare(letters: readonly Letter[], names: readonly number[], renamed: 
  * Returns the two regions that an event involves, optionally permuted by `names`. A link's ends are sorted, because links are
  * undirected.
  */
-function regionsOf(candidate: Candidate, names?: readonly number[]): readonly [number, number] {
+function regionsOf(candidate: CandidateEvent, names?: readonly number[]): readonly [number, number] {
   const { region, mentions } = candidate;
   const first = names?.[region] ?? region;
   const second = mentions < 0 ? -1 : (names?.[mentions] ?? mentions);
   return isLink(candidate) && second < first ? [second, first] : [first, second];
 }
 
-const isLink = ({ event }: Candidate): boolean => event[0] === KIND.cut || event[0] === KIND.heal;
+const isLink = ({ event }: CandidateEvent): boolean => event[0] === KIND.cut || event[0] === KIND.heal;
 
-const known: (readonly (readonly number[])[] | undefined)[] = [];
+const renamingsByCount: (readonly (readonly number[])[] | undefined)[] = [];
 
 /** All permutations of this many regions, except the identity. */
 function renamings(count: number): readonly (readonly number[])[] {
-  known[count] ??= permutations(Array.from({ length: count }, (_, name) => name)).slice(1);
-  return known[count];
+  renamingsByCount[count] ??= permutations(Array.from({ length: count }, (_, name) => name)).slice(1);
+  return renamingsByCount[count];
 }
 
 function permutations(names: readonly number[]): number[][] {

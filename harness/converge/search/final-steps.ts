@@ -5,9 +5,9 @@ import { receiveMessage } from "../world/messages.ts";
 import type { Region } from "../world/region.ts";
 import type { FinalExchangeHooks } from "../world/schedule-state.ts";
 import type { Failure, World } from "../world/world.ts";
-import { showMessage, shownBy, stateOf } from "./step-texts.ts";
+import { formatReplicaValue, showMessage, stateOf } from "./step-texts.ts";
 
-interface Noted {
+interface LoggedStep {
   step: ConvergeStep;
   /** True if the step changed its replica's value. */
   hadEffect?: boolean;
@@ -17,7 +17,7 @@ interface Noted {
 /** Records each send and merge of the final exchange as a readable step of the counterexample. */
 export class FinalSteps implements FinalExchangeHooks {
   private readonly world: World;
-  private readonly noted: Noted[] = [];
+  private readonly noted: LoggedStep[] = [];
   /** The number of the first message whose sending has not been recorded as a step yet. */
   private described = 0;
 
@@ -40,7 +40,7 @@ export class FinalSteps implements FinalExchangeHooks {
     const { world } = this;
     const { mail, regions, action } = world;
     this.noteSends();
-    const before = shownBy(region.replica);
+    const before = formatReplicaValue(region.replica);
     const from = mail.via[number]!;
     const text = `${region.id} merges m${number} from ${regions[from]!.id}`;
     const step: ConvergeStep = {
@@ -50,7 +50,7 @@ export class FinalSteps implements FinalExchangeHooks {
       received: { number, from, to: region.index },
       content: showMessage(mail.payload[number]),
     };
-    const noted: Noted = { step, hasFailed: true };
+    const noted: LoggedStep = { step, hasFailed: true };
     this.noted.push(noted);
     action.refusal = undefined;
     try {
@@ -85,7 +85,8 @@ export class FinalSteps implements FinalExchangeHooks {
    */
   stepsFor(failure: Failure | undefined): { steps: ConvergeStep[]; failedAt: number } {
     const merges = this.mergesFor(failure);
-    const sendOf = ({ step }: Noted) => merges.find((each) => each.step.received?.number === step.sent?.[0]?.number);
+    const sendOf = ({ step }: LoggedStep) =>
+      merges.find((each) => each.step.received?.number === step.sent?.[0]?.number);
     const kept = this.noted.filter((noted) => {
       const { kind, sent } = noted.step;
       if (kind === "settle") return merges.length > 0;
@@ -95,7 +96,7 @@ export class FinalSteps implements FinalExchangeHooks {
       sent[0]!.to = sendOf(noted)?.step.region ?? sent[0]!.to;
       return sendOf(noted) !== undefined;
     });
-    const isRefusal = ({ step }: Noted) =>
+    const isRefusal = ({ step }: LoggedStep) =>
       failure?.oracle === REFUSED && step.region === failure.region && step.refused !== undefined;
     const failedAt = kept.findLastIndex((noted) => noted.hasFailed || isRefusal(noted));
     return { steps: kept.map(({ step }) => step), failedAt: failedAt < 0 ? kept.length : failedAt };
@@ -105,7 +106,7 @@ export class FinalSteps implements FinalExchangeHooks {
    * Selects the merges to report: those that changed a value or failed, and the first from each peer into a replica involved in the
    * failure.
    */
-  private mergesFor(failure: Failure | undefined): Noted[] {
+  private mergesFor(failure: Failure | undefined): LoggedStep[] {
     const links = new Set<string>();
     return this.noted.filter(({ step: { region, received, refused }, hadEffect, hasFailed }) => {
       if (received === undefined) return false;

@@ -29,7 +29,7 @@ export const crashOf = ({ index, event, message }: BrokenThread): FoundFailure =
 });
 
 /** A CRDT's search stops after this many hangs or thread crashes. */
-export const MAX_BROKEN = 10;
+export const MAX_THREAD_CRASHES = 10;
 
 /** The number of failed schedules per check (`counts`), and the shortest few failures of each cause (`best`). */
 export interface FailureCounts {

@@ -6,7 +6,7 @@ import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
 import { listSequentialVariants, simplifyAppStep } from "../replicas/steps.ts";
 import { CLOCK_STEPS_MS, WRONG_DATE_STEPS_MS } from "../schedule/schedule.ts";
 import { runTask, type Task, wait } from "../task.ts";
-import { storeValue, valueNumber } from "../values.ts";
+import { nthUniqueValue, storeValue } from "../values.ts";
 import type { RecordedStep, Recording } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 
@@ -16,7 +16,7 @@ import { REGION_IDS } from "../world/region.ts";
  */
 const MAX_STEPS = 500_000;
 /** The fixed cost of one shrinking attempt, in steps, for creating the replicas and running the final exchange. */
-const STEPS_AROUND = 100;
+const ATTEMPT_OVERHEAD_STEPS = 100;
 
 /** Shrinking passes that try every pair of steps are quadratic, so they run only on schedules up to this length. */
 const MAX_STEPS_FOR_PAIRS = 16;
@@ -37,7 +37,7 @@ interface ShrinkOptions {
 /** Called before each attempt, with the number of attempts so far. True ends the shrinking. */
 export type IsOver = (runs: number) => boolean;
 
-interface Shrunk {
+interface ShrinkResult {
   recording: Recording;
   /** Shrinking stopped early, because the time or the number of runs was used up. */
   wasCutShort: boolean;
@@ -48,10 +48,10 @@ interface Shrunk {
  * without losing the failure. Deterministic, unless it is ended early. Steps name their messages, so that leaving one out
  * does not change what the others mean. Delta debugging after Zeller and Hildebrandt, 2002.
  */
-export const shrink = (recording: Recording, options: ShrinkOptions): Awaitable<Shrunk> =>
+export const shrink = (recording: Recording, options: ShrinkOptions): Awaitable<ShrinkResult> =>
   runTask(runPasses(recording, options));
 
-function* runPasses(recording: Recording, options: ShrinkOptions): Task<Shrunk> {
+function* runPasses(recording: Recording, options: ShrinkOptions): Task<ShrinkResult> {
   const attempts = new Attempts(options);
   const passes = [removeChunks, simplifyAllAtOnce, simplifySteps, simplifyNames, simplifyRegions, simplifyEnd];
   const lastPasses = [removeOverlaps, useEarlierMessages, removePairs, renumberFresh];
@@ -100,7 +100,7 @@ class Attempts {
       return false;
     }
     this.runs++;
-    this.left -= recording.steps.length + STEPS_AROUND;
+    this.left -= recording.steps.length + ATTEMPT_OVERHEAD_STEPS;
     const answer = yield* wait(stillFails(recording));
     this.answers.set(text, answer);
     return answer;
@@ -204,13 +204,13 @@ function* simplifyAllAtOnce(recording: Recording, attempts: Attempts): Task<Reco
     if (parent !== undefined) copy.parent = nameOf(parent) as string;
     return copy;
   });
-  const withValues = yield* changed(recording, simple, attempts);
+  const withValues = yield* tryReplacingSteps(recording, simple, attempts);
   const withAmounts = (amountOf: (amount: number) => number) => (recorded: Recording) =>
     recorded.steps.map((step) =>
       step.event === "operation" && step.amount !== undefined ? { ...step, amount: amountOf(step.amount) } : step,
     );
-  const withSigns = yield* changed(withValues, withAmounts(Math.sign)(withValues), attempts);
-  const simplest = yield* changed(withSigns, withAmounts(() => 1)(withSigns), attempts);
+  const withSigns = yield* tryReplacingSteps(withValues, withAmounts(Math.sign)(withValues), attempts);
+  const simplest = yield* tryReplacingSteps(withSigns, withAmounts(() => 1)(withSigns), attempts);
   return yield* gatherOperations(simplest, attempts);
 }
 
@@ -229,7 +229,7 @@ function* renumberFresh(recording: Recording, attempts: Attempts): Task<Recordin
         }
       : step,
   );
-  return yield* changed(recording, steps, attempts);
+  return yield* tryReplacingSteps(recording, steps, attempts);
 }
 
 /** Tries to move all operations to one region. This simplifies counterexamples that need many operations. */
@@ -246,14 +246,14 @@ function* gatherOperations(recording: Recording, attempts: Attempts): Task<Recor
 
 function freshValue(fields: readonly Field[], name: string, number: number) {
   const field = fields.find((each) => each.name === name);
-  return storeValue(field === undefined ? number : valueNumber(field, number));
+  return storeValue(field === undefined ? number : nthUniqueValue(field, number));
 }
 
 /**
  * Returns the recording with these steps if it still fails. Otherwise, or if the steps are unchanged, returns
  * `recording` itself.
  */
-function* changed(recording: Recording, steps: RecordedStep[], attempts: Attempts): Task<Recording> {
+function* tryReplacingSteps(recording: Recording, steps: RecordedStep[], attempts: Attempts): Task<Recording> {
   if (JSON.stringify(steps) === JSON.stringify(recording.steps)) return recording;
   return yield* attempts.first(recording, [{ ...recording, steps }]);
 }
@@ -263,7 +263,7 @@ function* simplifySteps(recording: Recording, attempts: Attempts): Task<Recordin
   for (let at = 0; at < current.steps.length; at++) {
     for (let before: Recording | undefined; before !== current; ) {
       before = current;
-      const candidates = simpler(current, current.steps[at]!, attempts.actions).map((step) => ({
+      const candidates = listSimplerSteps(current, current.steps[at]!, attempts.actions).map((step) => ({
         ...before!,
         steps: before!.steps.with(at, step),
       }));
@@ -274,7 +274,7 @@ function* simplifySteps(recording: Recording, attempts: Attempts): Task<Recordin
 }
 
 /** Simpler forms of a step, the simplest first. */
-function simpler(recording: Recording, step: RecordedStep, actions: readonly string[]): RecordedStep[] {
+function listSimplerSteps(recording: Recording, step: RecordedStep, actions: readonly string[]): RecordedStep[] {
   if ("id" in step) return simplifyAppStep(step, actions);
   const forms = simplerArguments(recording, step);
   if (!("during" in step) || !step.during) return forms;
@@ -381,7 +381,7 @@ function* renameAll(
 const isForAll = ({ event }: RecordedStep): boolean => event === "wait" || event === "rest";
 
 /** How many final exchange orders the shrinker tries. Renaming or removing regions changes that order, which can hide the failure. */
-const FINISHES = 16;
+const FINAL_EXCHANGE_ORDERS = 16;
 
 /** Tries to rename the regions in the order of their first use, and to drop unused regions. */
 function* simplifyRegions(recording: Recording, attempts: Attempts): Task<Recording> {
@@ -421,7 +421,8 @@ const regionsOf = (step: RecordedStep): number[] => [
 
 function* withFinishes(recording: Recording, { options }: Attempts): Iterable<Recording> {
   yield recording;
-  for (let finish = 0; finish < (options.finishOrders ?? FINISHES); finish++) yield { ...recording, finish };
+  for (let finish = 0; finish < (options.finishOrders ?? FINAL_EXCHANGE_ORDERS); finish++)
+    yield { ...recording, finish };
 }
 
 function* simplifyEnd(recording: Recording, attempts: Attempts): Task<Recording> {

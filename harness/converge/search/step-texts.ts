@@ -7,7 +7,7 @@ import type { World } from "../world/world.ts";
 // Formats a counterexample's steps as sentences. Each step must be formatted right after it runs, because the next event overwrites
 // `world.action`.
 
-export const shownBy = (replica: { value(): unknown }): string => {
+export const formatReplicaValue = (replica: { value(): unknown }): string => {
   try {
     return show(replica.value());
   } catch (error) {
@@ -44,7 +44,7 @@ export function describeStep(world: World, kind: EventKind, didSomething: boolea
 export function stateOf(world: World, region: number): Pick<ConvergeStep, "clock" | "value"> {
   const { clock, replica } = world.regions[region]!;
   const stamp = world.adapter.hlc === undefined ? undefined : replica.stamp?.();
-  return { clock: { wallMs: clock.ms, l: stamp?.l, c: stamp?.c }, value: shownBy(replica) };
+  return { clock: { wallMs: clock.ms, l: stamp?.l, c: stamp?.c }, value: formatReplicaValue(replica) };
 }
 
 /**

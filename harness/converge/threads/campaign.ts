@@ -4,16 +4,22 @@
 import { schedulerTimesMs } from "../../core/process-state.ts";
 import { MAX_DEFAULT_SEARCH_MS, MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import { addCountsByName, sum } from "../../statistics/sums.ts";
-import type { CrdtRef, DecidedPlan } from "../plan.ts";
+import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
 import type { Counterexample } from "../search/counterexample.ts";
-import { addFailures, countFailures, crashOf, type FoundFailure, MAX_BROKEN } from "../search/found-failures.ts";
+import {
+  addFailures,
+  countFailures,
+  crashOf,
+  type FoundFailure,
+  MAX_THREAD_CRASHES,
+} from "../search/found-failures.ts";
 import { Coverage } from "../world/coverage.ts";
 import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../world/heartbeat.ts";
 import { type ReportedFailure, reportFailures, shrinkTimeMs } from "./failures.ts";
-import { runModuleControl } from "./module-control.ts";
 import { withOpenPool } from "./open-pool.ts";
 import type { PooledThread, StartThread, ThreadPool } from "./replica-thread.ts";
 import type { AdapterFacts, Chunk, ChunkReport } from "./replica-worker.ts";
+import { runModuleControl } from "./shared-module-check.ts";
 import { warnOfOverrun } from "./time-limit.ts";
 
 interface CampaignOptions {
@@ -68,9 +74,9 @@ const CHUNK_MS = 250;
 const FIRST_CHUNK = 16;
 const MAX_CHUNK = 20_000;
 const SLICE_MS = 1_000;
-/** On a busy or slow machine, the search is extended in increments of this length, up to a total of `LONGEST_MS`. */
+/** On a busy or slow machine, the search is extended in increments of this length, up to a total of `MAX_EXTENDED_SEARCH_MS`. */
 const EXTENSION_MS = 3_000;
-const LONGEST_MS = 300_000;
+const MAX_EXTENDED_SEARCH_MS = 300_000;
 
 /**
  * Runs one CRDT's random search on a thread pool, until the time or schedule limit. The findings do not depend on which thread runs
@@ -79,7 +85,7 @@ const LONGEST_MS = 300_000;
  */
 export class Campaign {
   private readonly ref: CrdtRef;
-  private readonly plan: DecidedPlan;
+  private readonly plan: PlanWithDefaults;
   private readonly options: CampaignOptions;
   private readonly coverage = new Coverage();
   private found = countFailures([]);
@@ -98,7 +104,7 @@ export class Campaign {
   private slice = { schedules: 0, startedMs: 0 };
 
   /** @param plan the run plan, with `schedules` already reduced to this shard's share */
-  constructor(ref: CrdtRef, plan: DecidedPlan, options: CampaignOptions) {
+  constructor(ref: CrdtRef, plan: PlanWithDefaults, options: CampaignOptions) {
     this.ref = ref;
     this.plan = plan;
     this.options = options;
@@ -164,7 +170,7 @@ export class Campaign {
       const lacksSchedules =
         this.coverage.schedules < MIN_SCHEDULES.replicas / shard.count && elapsedMs < MAX_DEFAULT_SEARCH_MS;
       if (!lacksProcessorTime && !lacksSchedules) return false;
-      if (elapsedMs >= LONGEST_MS) return true;
+      if (elapsedMs >= MAX_EXTENDED_SEARCH_MS) return true;
       this.untilMs = absoluteNowMs() + EXTENSION_MS;
     }
   }
@@ -247,7 +253,7 @@ export class Campaign {
     const { index, message } = broken;
     this.brokenSchedules.push(crashOf(broken));
     // Stop at the first out-of-memory crash, because it would recur, and filling the heap takes seconds each time.
-    if (this.brokenSchedules.length >= MAX_BROKEN || message === OUT_OF_MEMORY) this.stopped = true;
+    if (this.brokenSchedules.length >= MAX_THREAD_CRASHES || message === OUT_OF_MEMORY) this.stopped = true;
     const ran = (index - first) / stride;
     if (!Number.isInteger(ran) || ran < 0 || ran >= count) {
       // The thread died before it started this batch, so requeue all of it.

@@ -3,7 +3,7 @@ import { type ConvergeCrdt, type ConvergeFailure, failureCauseKey } from "../../
 import { GENERATOR } from "../generator.ts";
 import { convergeDefaults } from "../options.ts";
 import { NOT_REPEATABLE } from "../oracles/registry.ts";
-import type { CrdtRef, DecidedPlan } from "../plan.ts";
+import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
 import { crdtOf, type ReplayContent } from "../replay-file.ts";
 import type { Counterexample } from "../search/counterexample.ts";
 import { bestFirst, bestOfEachCause, type FoundFailure } from "../search/found-failures.ts";
@@ -41,7 +41,7 @@ const DESCRIBING_MS = 500;
  * The shortest failure of each cause gets this many shrinking attempts, even after the deadline. That is enough to reduce a hundred
  * events to a few.
  */
-const MIN_RUNS = 400;
+const MIN_SHRINK_ATTEMPTS = 400;
 
 /**
  * Shrinks and describes failures on the threads of a pool. The shortest failure of each cause comes first, then the second of each cause,
@@ -70,10 +70,10 @@ export async function reportFailures(
       const isSure = rank === 0 && !signal?.aborted;
       const mayShrink = isSure || (lateMs < 0 && !(wasAborted && rank > 0));
       const described = mayShrink
-        ? await shrunk(pool, thread, failure, endMs, isSure ? MIN_RUNS : 0, signal)
-        : await asFound(pool, thread, failure);
+        ? await shrinkOnThread(pool, thread, failure, endMs, isSure ? MIN_SHRINK_ATTEMPTS : 0, signal)
+        : await describeUnshrunk(pool, thread, failure);
       const isChecked = rank === 0 && !signal?.aborted;
-      const counterexample = isChecked ? await onNewThread(pool, failure, described) : described;
+      const counterexample = isChecked ? await confirmOnNewThread(pool, failure, described) : described;
       reported.push({ index: failure.index, counterexample, cause: failureCauseKey(failure) });
       onProgress?.(counterexample.shrinkingCutShort && rank > 0 ? undefined : counterexample);
     }
@@ -106,7 +106,7 @@ function hasOtherCause(failure: FoundFailure, reported: readonly FailureWithCaus
     .every(({ counterexample: { needs = [] } }) => needs.some((need) => lacks.includes(need)));
 }
 
-async function shrunk(
+async function shrinkOnThread(
   pool: ThreadPool,
   thread: PooledThread,
   failure: FoundFailure,
@@ -114,33 +114,37 @@ async function shrunk(
   minRuns: number,
   signal: AbortSignal | undefined,
 ): Promise<Counterexample> {
-  if (failure.isBroken) return await asFound(pool, thread, failure);
+  if (failure.isBroken) return await describeUnshrunk(pool, thread, failure);
   // Describe an application's failure before shrinking it. An abort may kill the thread during a slow attempt, which would leave
   // nothing to report.
-  const unshrunk = failure.lacks && minRuns > 0 ? await asFound(pool, thread, failure) : undefined;
+  const unshrunk = failure.lacks && minRuns > 0 ? await describeUnshrunk(pool, thread, failure) : undefined;
   if (unshrunk && signal?.aborted) return unshrunk;
   try {
     const small = await thread.call("shrink", failure, untilMs, minRuns);
-    return small.oracle === failure.oracle ? small : hadOtherResult(failure, small);
+    return small.oracle === failure.oracle ? small : describeDifferentRerun(failure, small);
   } catch (error) {
     if (!(error instanceof BrokenThread)) throw error;
     // A shrinking attempt hung or crashed the thread, so report the original, unshrunk schedule.
-    return unshrunk ?? (await asFound(pool, thread, failure));
+    return unshrunk ?? (await describeUnshrunk(pool, thread, failure));
   }
 }
 
 /** Describes a failure without shrinking it. If the thread hangs or crashes, retries on a new thread with a longer step timeout. */
-async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundFailure): Promise<Counterexample> {
-  if (failure.isBroken && failure.about === OUT_OF_MEMORY) return tooMuchMemory(failure.eventsBefore - 1);
+async function describeUnshrunk(
+  pool: ThreadPool,
+  thread: PooledThread,
+  failure: FoundFailure,
+): Promise<Counterexample> {
+  if (failure.isBroken && failure.about === OUT_OF_MEMORY) return describeOutOfMemory(failure.eventsBefore - 1);
   try {
     const described = await thread.call("describe", failure).catch((error: unknown) => {
       if (error instanceof BrokenThread && !error.wasStopped) return pool.callOnNewThread("describe", failure);
       throw error;
     });
-    if (described.oracle !== failure.oracle) return hadOtherResult(failure, described);
+    if (described.oracle !== failure.oracle) return describeDifferentRerun(failure, described);
     return failure.isBroken ? described : { ...described, shrinkingCutShort: true };
   } catch (error) {
-    return brokeAgain(failure, error);
+    return describeCrashedRerun(failure, error);
   }
 }
 
@@ -148,7 +152,7 @@ async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundFai
  * Reports an out-of-memory crash without steps. A leak builds up over all of a thread's schedules, so the last one's steps would
  * mislead.
  */
-const tooMuchMemory = (event: number): Counterexample =>
+const describeOutOfMemory = (event: number): Counterexample =>
   withoutSteps(
     "CRASH",
     event,
@@ -160,7 +164,7 @@ const tooMuchMemory = (event: number): Counterexample =>
  * Confirms a counterexample on a new thread with a longer step timeout. This rules out module state left by earlier schedules, and
  * slow steps mistaken for hangs.
  */
-async function onNewThread(
+async function confirmOnNewThread(
   pool: ThreadPool,
   failure: FoundFailure,
   described: Counterexample,
@@ -176,7 +180,7 @@ async function onNewThread(
   } catch (error) {
     if (error instanceof BrokenThread && error.wasStopped) return described;
     const isSameStep = error instanceof BrokenThread && error.event >= recording.steps.length - 1;
-    return isBroken && isSameStep ? described : brokeAgain(failure, error);
+    return isBroken && isSameStep ? described : describeCrashedRerun(failure, error);
   }
 }
 
@@ -186,14 +190,14 @@ const PASSED_WITH_TIME =
   "it passed in a new thread with more time. So the module keeps state or timers between schedules, or a step is slow (see --step-deadline)";
 
 /** Builds the NOT-REPEATABLE result for a failed schedule that passed, or failed a different check, when it was rerun. */
-const hadOtherResult = (failure: FoundFailure, { oracle }: Counterexample): Counterexample =>
+const describeDifferentRerun = (failure: FoundFailure, { oracle }: Counterexample): Counterexample =>
   unrepeatableFailure(failure, oracle === "" ? "it passed" : `it failed by ${oracle}`);
 
 /**
  * Describes a failure whose rerun hung, crashed or was interrupted.
  * @throws the error, unless it is a `BrokenThread`
  */
-function brokeAgain(failure: FoundFailure, error: unknown): Counterexample {
+function describeCrashedRerun(failure: FoundFailure, error: unknown): Counterexample {
   if (!(error instanceof BrokenThread)) throw error;
   if (!error.wasStopped) return unrepeatableFailure(failure, `it ${error.message}`);
   const { oracle, eventsBefore } = failure;
@@ -225,16 +229,16 @@ function withoutSteps(oracle: string, event: number, expected: string, actual: s
   return { oracle, expected, actual, ...events, steps: [], failedAt: 0, region: 0 };
 }
 
-const SHARE = 1 / 4;
-const MIN_MS = 2_000;
-const MAX_MS = 10_000;
+const SHRINK_TIME_SHARE = 1 / 4;
+const MIN_SHRINK_MS = 2_000;
+const MAX_SHRINK_MS = 10_000;
 
 /**
  * Returns the shrinking time after a time-limited search: a quarter of the limit, between 2 s and 10 s. Other searches shrink a CRDT
  * without a deadline, so that their output is deterministic.
  */
 export function shrinkTimeMs(timeMs: number): number {
-  return Math.min(MAX_MS, Math.max(MIN_MS, timeMs * SHARE));
+  return Math.min(MAX_SHRINK_MS, Math.max(MIN_SHRINK_MS, timeMs * SHRINK_TIME_SHARE));
 }
 
 /**
@@ -243,7 +247,7 @@ export function shrinkTimeMs(timeMs: number): number {
  */
 export function describeFailures(
   ref: CrdtRef,
-  plan: DecidedPlan,
+  plan: PlanWithDefaults,
   reported: readonly ReportedFailure[],
   counts: Readonly<Record<string, number>>,
 ): Pick<ConvergeCrdt, "failed" | "failures"> & { files: Record<string, ReplayContent> } {
@@ -279,7 +283,7 @@ export function describeFailures(
  */
 function describeUnrepeatable(
   ref: CrdtRef,
-  plan: DecidedPlan,
+  plan: PlanWithDefaults,
   reported: readonly ReportedFailure[],
   first: ReportedFailure,
   counts: Readonly<Record<string, number>>,
@@ -313,7 +317,7 @@ export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeF
  * Builds the command that reproduces a failure, for runs started from a stored plan instead of command-line options.
  * @param index the schedule to rerun, or undefined for all
  */
-export function formatRerunOfPlan(ref: CrdtRef, plan: DecidedPlan, index: number | undefined): string {
+export function formatRerunOfPlan(ref: CrdtRef, plan: PlanWithDefaults, index: number | undefined): string {
   const { seed, regions, ops, oracles, stepDeadlineMs, copies, overlap, zoo, generator = GENERATOR } = plan;
   return formatRerunCommand("converge", {
     crdt: ref.argument ?? ref.name,

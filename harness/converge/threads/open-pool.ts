@@ -1,5 +1,5 @@
-import { NOTHING_PROBED, type Probed } from "../adapter/probe-adapter.ts";
-import type { CrdtRef, DecidedPlan } from "../plan.ts";
+import { NOTHING_PROBED, type ProbeResult } from "../adapter/probe-adapter.ts";
+import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
 import { BrokenThread } from "../world/heartbeat.ts";
 import { type StartThread, ThreadPool } from "./replica-thread.ts";
 import type { AdapterFacts } from "./replica-worker.ts";
@@ -10,11 +10,11 @@ import type { AdapterFacts } from "./replica-worker.ts";
  */
 export async function withOpenPool<Result>(
   ref: CrdtRef,
-  plan: DecidedPlan,
+  plan: PlanWithDefaults,
   { startThread, signal }: { startThread: StartThread; signal?: AbortSignal | undefined },
   work: (pool: ThreadPool, facts: AdapterFacts) => Promise<Result>,
 ): Promise<Result> {
-  let probed: Probed = NOTHING_PROBED;
+  let probed: ProbeResult = NOTHING_PROBED;
   const pool = new ThreadPool(
     startThread,
     async (thread) => void (await thread.call("open", ref, plan, probed)),

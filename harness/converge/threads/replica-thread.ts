@@ -9,7 +9,7 @@ import { RpcChannel, workerThreadRpcPort } from "../../core/channel.ts";
 import { UsageError } from "../../core/errors.ts";
 import { resolveDistFile } from "../../core/folders.ts";
 import { trySignal } from "../../core/supervisor/process-identity.ts";
-import { BrokenThread, HEAP_LIMIT_MB, HEARTBEAT, OUT_OF_MEMORY, ranLast } from "../world/heartbeat.ts";
+import { BrokenThread, HEAP_LIMIT_MB, HEARTBEAT, OUT_OF_MEMORY, readThreadPosition } from "../world/heartbeat.ts";
 import type { PassOutput } from "./output.ts";
 import { ReplicaWorker } from "./replica-worker.ts";
 
@@ -64,7 +64,8 @@ export async function startWorkerThread(
     for (const name of ["stdout", "stderr"] as const)
       worker[name].setEncoding("utf8").on("data", (text: string) => passOutput(text, process[name]));
   }
-  const broken = (reason: string, wasStopped = false) => new BrokenThread(reason, ranLast(heartbeat), wasStopped);
+  const broken = (reason: string, wasStopped = false) =>
+    new BrokenThread(reason, readThreadPosition(heartbeat), wasStopped);
   const channel = new RpcChannel<ReplicaWorker>(
     {
       ...workerThreadRpcPort(worker),
@@ -77,7 +78,7 @@ export async function startWorkerThread(
   );
   const kill = (reason: string, wasStopped = false) => {
     channel.close(broken(reason, wasStopped));
-    endChild(heartbeat);
+    killChildProcess(heartbeat);
     void worker.terminate();
   };
   let calls = 0;
@@ -116,7 +117,7 @@ export async function startWorkerThread(
       checkLater();
     },
     async close() {
-      endChild(heartbeat);
+      killChildProcess(heartbeat);
       await worker.terminate();
     },
   };
@@ -151,11 +152,11 @@ export async function startInCallersThread(): Promise<ReplicaThread> {
 }
 
 /** Padding around the shared words, in words of 4 bytes. A cache line has 64 or 128 bytes. */
-const MARGIN = 32;
+const PADDING_WORDS = 32;
 
 /** Allocates shared words on separate cache lines, to avoid false sharing: a thread writes some of them at every event. */
 function sharedWords(length: number): Int32Array {
-  return new Int32Array(new SharedArrayBuffer(4 * (MARGIN + length + MARGIN)), 4 * MARGIN, length);
+  return new Int32Array(new SharedArrayBuffer(4 * (PADDING_WORDS + length + PADDING_WORDS)), 4 * PADDING_WORDS, length);
 }
 
 /** Calls `onHang` if the thread makes no progress within the deadline. Returns a function that ends the watching. */
@@ -166,7 +167,7 @@ function startWatchdog(
 ): () => void {
   if (deadlineMs === undefined) return () => {};
   const periodMs = Math.max(10, deadlineMs / 8);
-  const stall = new Stall(periodMs);
+  const stall = new StallTimer(periodMs);
   const poll = () => {
     const progress = `${heartbeat[HEARTBEAT.progress]}/${heartbeat[HEARTBEAT.event]}`;
     // Measure wall time instead of CPU time while the thread waits for a promise or an external process, because such a hang uses no
@@ -199,7 +200,7 @@ function threadTimeMs(heartbeat: Int32Array): number {
  * so that a busy machine does not look like a hang. One poll adds at most two periods, in case the machine slept or the process was
  * suspended.
  */
-export class Stall {
+export class StallTimer {
   private readonly periodMs: number;
   private progress: string | undefined;
   private polledAtMs = 0;
@@ -241,7 +242,7 @@ function endReason(error: NodeJS.ErrnoException): string {
 }
 
 /** Kills the external replica process, if any. A thread that is blocked reading from that process cannot be terminated until then. */
-function endChild(heartbeat: Int32Array): void {
+function killChildProcess(heartbeat: Int32Array): void {
   // Clear the pid while reading it, because the OS may reuse it after the kill.
   const pid = Atomics.exchange(heartbeat, HEARTBEAT.childPid, 0);
   if (pid <= 0) return;

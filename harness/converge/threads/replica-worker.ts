@@ -10,39 +10,45 @@ import { nowWithoutCpuWaitMs } from "../../core/process-state.ts";
 import { withStorageErrors, writeAllBytes } from "../../core/storage-error.ts";
 import { loadAdapter, loadWithSeparateModules } from "../adapter/load-adapter.ts";
 import { prepareAdapter } from "../adapter/prepare-adapter.ts";
-import { NOTHING_PROBED, narrowAdapter, type Probed, probeAdapter, probeWarnings } from "../adapter/probe-adapter.ts";
+import {
+  NOTHING_PROBED,
+  narrowAdapter,
+  type ProbeResult,
+  probeAdapter,
+  probeWarnings,
+} from "../adapter/probe-adapter.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
 import { rulesOf } from "../generator.ts";
-import type { CrdtRef, DecidedPlan } from "../plan.ts";
+import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
 import { offeredProperties } from "../properties.ts";
-import { summarizeAppForReport } from "../replicas/facts.ts";
+import { summarizeAppForReport } from "../replicas/app-summary.ts";
 import { ruleOutMissingApis } from "../replicas/missing-apis.ts";
 import { countOpeningSchedules } from "../replicas/opening.ts";
 import { profileApplication } from "../replicas/profile.ts";
 import { listEventKinds } from "../replicas/step-generator.ts";
-import { countDeclaredKeys, POOLS } from "../schedule/pool.ts";
+import { countDeclaredKeys, POOL_COUNT } from "../schedule/key-pool.ts";
 import { EVENT_KINDS, eventCount, Generator, HEAD, HEADER, STRIDE } from "../schedule/schedule.ts";
 import {
   type Counterexample,
+  describeHungSchedule,
   describeSchedule,
   failingOracle,
   replayRecording,
   shrinkAndDescribe,
-  unfinished,
 } from "../search/counterexample.ts";
 import {
   type Estimate,
   type ExhaustiveOptions,
   type ExhaustivePart,
   type ExhaustiveReport,
+  ExhaustiveSearch,
   estimateSearch,
-  Search,
 } from "../search/exhaustive-search.ts";
 import { countFailures, type FailureCounts, type FoundFailure } from "../search/found-failures.ts";
 import type { IsOver } from "../search/shrink.ts";
 import { isPromise, runTask, type Task, wait } from "../task.ts";
 import type { Traits } from "../world/capabilities.ts";
-import { Coverage, type CoverageNumbers, SOMETIMES_KEYS, type SometimesKey } from "../world/coverage.ts";
+import { Coverage, type CoverageNumbers, SITUATION_KEYS, type SituationKey } from "../world/coverage.ts";
 import { possibleKinds } from "../world/events.ts";
 import { absoluteNowMs, HEARTBEAT } from "../world/heartbeat.ts";
 import type { Recording } from "../world/recorded-steps.ts";
@@ -54,7 +60,7 @@ import { graceMsOf } from "./time-limit.ts";
 /** What the main thread needs to know about an adapter that only another thread has loaded. */
 export interface AdapterFacts {
   /** The coverage situations, such as concurrent writes or a late duplicate, that can occur with this adapter. */
-  sometimes: readonly SometimesKey[];
+  sometimes: readonly SituationKey[];
   broken: { wrongThought: string; caughtBy: readonly string[] } | undefined;
   /** Describes the regions that must be reachable for a write to complete. Undefined if writes need no coordination. */
   writesWaitFor: string | undefined;
@@ -85,10 +91,10 @@ export class ReplicaWorker {
   private readonly ownsThread: boolean;
   private adapter: PreparedAdapter | undefined;
   private probed = NOTHING_PROBED;
-  private plan: DecidedPlan | undefined;
+  private plan: PlanWithDefaults | undefined;
   private chunks: ChunkRunner | undefined;
   private journal: Journal | undefined;
-  private search: Search | undefined;
+  private search: ExhaustiveSearch | undefined;
   /** When this thread stops shrinking an application's failures, as a time of `nowWithoutCpuWaitMs`. */
   private shrinkBudgetEndsMs: number | undefined;
   private shrinkGraceEndsMs: number | undefined;
@@ -104,7 +110,7 @@ export class ReplicaWorker {
    * Loads an adapter and makes its first replicas.
    * @throws HarnessError when it cannot be used
    */
-  async open(ref: CrdtRef, plan: DecidedPlan, probed = NOTHING_PROBED): Promise<AdapterFacts> {
+  async open(ref: CrdtRef, plan: PlanWithDefaults, probed = NOTHING_PROBED): Promise<AdapterFacts> {
     this.close();
     const loaded = await loadAdapter(ref, this.ownsThread, plan.index !== undefined);
     if (loaded.application) {
@@ -141,18 +147,18 @@ export class ReplicaWorker {
     return [...(this.adapter!.application?.environment?.sharedPackages ?? [])];
   }
 
-  probe(): Promise<Probed> {
+  probe(): Promise<ProbeResult> {
     return this.adapter!.application ? Promise.resolve(NOTHING_PROBED) : probeAdapter(this.adapter!, this.heartbeat);
   }
 
   /** Excludes the values and operations that probing found unsupported from later schedules, and returns a summary of the adapter. */
-  narrow(probed: Probed): AdapterFacts {
+  narrow(probed: ProbeResult): AdapterFacts {
     this.probed = probed;
     this.chunks = undefined;
     const { world } = this.opened.runner;
     const { broken, writesWaitFor, hlc } = world.adapter;
     return {
-      sometimes: possibleSometimes(world),
+      sometimes: listPossibleSituations(world),
       broken: broken && { wrongThought: broken.wrongThought, caughtBy: [...broken.caughtBy] },
       writesWaitFor,
       untested: untestedBy(world.adapter),
@@ -193,7 +199,9 @@ export class ReplicaWorker {
     const { runner, schedule, deep } = this.opened.runOf(failure);
     const { isBroken, eventsBefore, about = "" } = failure;
     return runTask(
-      isBroken ? unfinished(runner, schedule, deep, eventsBefore - 1, about) : describeSchedule(runner, schedule, deep),
+      isBroken
+        ? describeHungSchedule(runner, schedule, deep, eventsBefore - 1, about)
+        : describeSchedule(runner, schedule, deep),
     );
   }
 
@@ -218,7 +226,8 @@ export class ReplicaWorker {
       adapter,
       options: { traits },
     } = this.opened.runner.world;
-    if (!goesOn || this.search === undefined) this.search = new Search(adapter, { ...part, traits }, this.heartbeat);
+    if (!goesOn || this.search === undefined)
+      this.search = new ExhaustiveSearch(adapter, { ...part, traits }, this.heartbeat);
     const isDone = await this.search.advance(() => this.isOver(untilMs));
     return { ...this.search.report(), isDone };
   }
@@ -353,10 +362,10 @@ type OnSchedule = (index: number, schedule: Int32Array) => void;
  * If schedules take longer than this on average, the deadline is checked after each one. Faster ones check it less often, because
  * reading the clock is costly.
  */
-const SLOW_MS = 0.5;
+const SLOW_SCHEDULE_MS = 0.5;
 
 /** The plan options that determine which schedules are generated, and which checks run. */
-type SchedulePlan = Pick<DecidedPlan, "seed" | "regions" | "ops" | "oracles" | "mode" | "copies" | "generator">;
+type SchedulePlan = Pick<PlanWithDefaults, "seed" | "regions" | "ops" | "oracles" | "mode" | "copies" | "generator">;
 
 /** Generates and runs batches of random schedules in the current thread. */
 export class ChunkRunner {
@@ -395,15 +404,19 @@ export class ChunkRunner {
       generator,
     });
     const kinds = adapter.application ? listEventKinds(adapter.application) : possibleKinds(this.runner.world, copies);
-    const { times, ...often } = LONG[adapter.style];
-    const events = Math.min(LONGEST, maxEvents * times);
-    const long = { ...often, events, lateDuplicateEvents: Math.min(LONGEST, maxEvents * LATE_DUPLICATE_LENGTH_FACTOR) };
+    const { times, ...often } = LONG_SCHEDULES[adapter.style];
+    const events = Math.min(MAX_SCHEDULE_EVENTS, maxEvents * times);
+    const long = {
+      ...often,
+      events,
+      lateDuplicateEvents: Math.min(MAX_SCHEDULE_EVENTS, maxEvents * LATE_DUPLICATE_LENGTH_FACTOR),
+    };
     this.generator = new Generator({
       seed,
       version: generator,
       minEvents,
       maxEvents,
-      pools: POOLS,
+      pools: POOL_COUNT,
       declaredKeys: countDeclaredKeys(adapter),
       kinds,
       openingSchedules:
@@ -467,7 +480,7 @@ export class ChunkRunner {
       // schedules.
       if (untilMs !== undefined && (isSlow || ran % 8 === 7)) {
         const nowMs = performance.now();
-        isSlow = nowMs - startedMs > (ran + 1) * SLOW_MS;
+        isSlow = nowMs - startedMs > (ran + 1) * SLOW_SCHEDULE_MS;
         if (performance.timeOrigin + nowMs >= untilMs) {
           ran++;
           break;
@@ -497,7 +510,8 @@ export class ChunkRunner {
     const isLong = eventCount(schedule) > this.maxEvents;
     if (regions === world.regions.length && !isLong) return this.runner;
     const key = `${regions}/${isLong}`;
-    const runner = this.runners.get(key) ?? this.runner.withSize(regions, isLong ? LONGEST : this.maxEvents);
+    const runner =
+      this.runners.get(key) ?? this.runner.withSize(regions, isLong ? MAX_SCHEDULE_EVENTS : this.maxEvents);
     this.runners.set(key, runner);
     return runner;
   }
@@ -543,7 +557,7 @@ const VARIED_REGIONS: readonly number[] = [3, 3, 3, 3, 2, 2, 4, 5];
 export const MAX_REGIONS = Math.max(...VARIED_REGIONS);
 
 /** The frequency of extra-long schedules (one in N, early and later in the search) and their length multiplier, by adapter style. */
-const LONG = {
+const LONG_SCHEDULES = {
   immutable: { everyAtFirst: 128, every: 4_096, times: 20 },
   mutable: { everyAtFirst: 256, every: 1_024, times: 4 },
 } as const;
@@ -552,7 +566,7 @@ const LONG = {
  * tombstones.
  */
 const LATE_DUPLICATE_LENGTH_FACTOR = 8;
-const LONGEST = 1_600;
+const MAX_SCHEDULE_EVENTS = 1_600;
 /** The minimum time that an extra-long schedule may run before it is abandoned. */
 const MIN_LONG_MS = 1_000;
 
@@ -561,7 +575,7 @@ function eventRange(ops: number): { minEvents: number; maxEvents: number } {
   return { minEvents: Math.max(1, Math.round((ops * 2) / 3)), maxEvents: Math.max(1, Math.round((ops * 4) / 3)) };
 }
 
-const ELSEWHERE = "another file with --journal";
+const JOURNAL_PATH_ADVICE = "another file with --journal";
 
 /**
  * A journal for crashes that end the whole process, as in native code. Each schedule and each step is written before it runs. So the last
@@ -576,7 +590,7 @@ export class Journal implements RunHooks {
   /** @param path the journal file, which is opened for appending */
   constructor(path: string) {
     this.path = path;
-    this.file = withStorageErrors(path, () => withRealFileSystem(() => openSync(path, "a")), ELSEWHERE);
+    this.file = withStorageErrors(path, () => withRealFileSystem(() => openSync(path, "a")), JOURNAL_PATH_ADVICE);
   }
 
   begin(index: number, schedule: Int32Array): void {
@@ -595,7 +609,7 @@ export class Journal implements RunHooks {
   }
 
   private write(line: unknown): void {
-    withStorageErrors(this.path, () => writeAllBytes(this.file, `${JSON.stringify(line)}\n`), ELSEWHERE);
+    withStorageErrors(this.path, () => writeAllBytes(this.file, `${JSON.stringify(line)}\n`), JOURNAL_PATH_ADVICE);
   }
 }
 
@@ -603,14 +617,14 @@ export class Journal implements RunHooks {
  * Lists the coverage situations that can occur with this adapter. For example, a concurrent add and remove needs a set, and a rejected
  * operation needs a bounded counter or unique keys.
  */
-export function possibleSometimes(world: World): SometimesKey[] {
+export function listPossibleSituations(world: World): SituationKey[] {
   const { adapter, regions } = world;
   const { encodings, causal, fifo, sendsState, collects } = world.capabilities;
   const has = (...types: readonly string[]) => adapter.fields.some(({ type }) => types.includes(type));
   const onlyWhole = encodings.every(({ kind }) => kind === "full");
   const losesPending = adapter.persistsPending === false || (adapter.survives ?? []).includes("buffer");
   const hasClock = world.capabilities.hasStamps;
-  const possible: Readonly<Record<SometimesKey, boolean>> = {
+  const possible: Readonly<Record<SituationKey, boolean>> = {
     vanished: false,
     duplicateLate: world.capabilities.survivesDuplicates,
     outOfOrder: !causal && !fifo,
@@ -631,5 +645,5 @@ export function possibleSometimes(world: World): SometimesKey[] {
     collectedSome: collects,
     forwardedAgain: !causal && !fifo && !world.hasServer && regions.length > 2,
   };
-  return SOMETIMES_KEYS.filter((key) => possible[key]);
+  return SITUATION_KEYS.filter((key) => possible[key]);
 }

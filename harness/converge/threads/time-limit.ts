@@ -1,6 +1,6 @@
 // How far a search of an application may exceed `--time`. One schedule, or one attempt to shrink it, can take seconds.
 import { formatDurationMs } from "../../core/config/units.ts";
-import type { DecidedPlan } from "../plan.ts";
+import type { PlanWithDefaults } from "../plan.ts";
 
 const GRACE_SHARE = 1 / 4;
 const MIN_GRACE_MS = 1_000;
@@ -8,7 +8,7 @@ const MIN_GRACE_MS = 1_000;
 const ANNOUNCED_OVERRUN = { factor: 1.5, ms: 2_000 };
 
 /** Returns how long running schedules may continue past `--time`. Shrinking gets the same grace period. Undefined without `--time`. */
-export const graceMsOf = ({ timeMs, waitsForProcessor }: DecidedPlan): number | undefined =>
+export const graceMsOf = ({ timeMs, waitsForProcessor }: PlanWithDefaults): number | undefined =>
   timeMs === undefined || waitsForProcessor ? undefined : Math.max(MIN_GRACE_MS, GRACE_SHARE * timeMs);
 
 export interface PhaseTimes {
@@ -17,7 +17,7 @@ export interface PhaseTimes {
   afterMs: number;
 }
 
-export function warnOfOverrun(plan: DecidedPlan, { loadMs, searchMs, afterMs }: PhaseTimes): string[] {
+export function warnOfOverrun(plan: PlanWithDefaults, { loadMs, searchMs, afterMs }: PhaseTimes): string[] {
   const { timeMs = 0 } = plan;
   const totalMs = loadMs + searchMs + afterMs;
   const toleratedMs = Math.max(ANNOUNCED_OVERRUN.factor * timeMs, timeMs + ANNOUNCED_OVERRUN.ms);

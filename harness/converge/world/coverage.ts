@@ -8,7 +8,7 @@ import {
 import { EVENT_KINDS } from "../schedule/schedule.ts";
 
 /** Coverage goals: situations that a search should produce at least once, each with its label in the result. */
-export const SOMETIMES = {
+export const SITUATION_LABELS = {
   vanished: "something vanished while messages were missing",
   duplicateLate: "a duplicate was delivered after later messages",
   outOfOrder: "a message overtook an earlier one",
@@ -30,15 +30,15 @@ export const SOMETIMES = {
   forwardedAgain: "a message reached a replica over two ways",
 } as const;
 
-export type SometimesKey = keyof typeof SOMETIMES;
+export type SituationKey = keyof typeof SITUATION_LABELS;
 
-export const SOMETIMES_KEYS = Object.keys(SOMETIMES) as readonly SometimesKey[];
-export const SITUATION = Object.fromEntries(SOMETIMES_KEYS.map((key, index) => [key, index])) as Readonly<
-  Record<SometimesKey, number>
+export const SITUATION_KEYS = Object.keys(SITUATION_LABELS) as readonly SituationKey[];
+export const SITUATION = Object.fromEntries(SITUATION_KEYS.map((key, index) => [key, index])) as Readonly<
+  Record<SituationKey, number>
 >;
 
 /** The names of the counters that record what a run exercised. A property passes only if its counters show that it was tested. */
-export type Unit =
+export type EvidenceCounter =
   | "operations"
   | "changed values"
   | "synced changes"
@@ -71,13 +71,13 @@ export class Coverage {
   /** The number of executed events of each kind. `skipped` counts no-op events, such as a delivery with no message in flight. */
   readonly events = new Float64Array(EVENT_KINDS.length);
   skipped = 0;
-  readonly sometimes = new Float64Array(SOMETIMES_KEYS.length);
+  readonly sometimes = new Float64Array(SITUATION_KEYS.length);
   /** One bit for each kind of operation that a replica accepted. */
   accepted = 0;
   /** How many operations of each kind were refused. */
   readonly refused = new Float64Array(OPERATION_KINDS.length);
 
-  readonly evidence = new Map<Unit, number>();
+  readonly evidence = new Map<EvidenceCounter, number>();
   /** The names of the application's actions that have completed at least once. */
   readonly actions = new Set<string>();
   /** The largest numbers of operations and of rows in any single schedule. */
@@ -95,7 +95,7 @@ export class Coverage {
     this.agreement = mergeConvergenceTimes([this.agreement, { schedulesByRounds: { [rounds]: 1 }, longestMs: ms }]);
   }
 
-  count(unit: Unit, times = 1): void {
+  count(unit: EvidenceCounter, times = 1): void {
     if (times > 0) this.evidence.set(unit, (this.evidence.get(unit) ?? 0) + times);
   }
 
@@ -103,7 +103,7 @@ export class Coverage {
     if (size > this.reached[what]) this.reached[what] = size;
   }
 
-  met(index: number): void {
+  countSituation(index: number): void {
     this.sometimes[index]!++;
   }
 
@@ -152,9 +152,9 @@ export class Coverage {
    * Returns how often each coverage situation occurred, by label.
    * @param possible the situations to list even if their count is zero
    */
-  sometimesCounts(possible: readonly SometimesKey[] = SOMETIMES_KEYS): Record<string, number> {
-    const shown = SOMETIMES_KEYS.filter((key) => possible.includes(key) || this.sometimes[SITUATION[key]]! > 0);
-    return Object.fromEntries(shown.map((key) => [SOMETIMES[key], this.sometimes[SITUATION[key]]!]));
+  sometimesCounts(possible: readonly SituationKey[] = SITUATION_KEYS): Record<string, number> {
+    const shown = SITUATION_KEYS.filter((key) => possible.includes(key) || this.sometimes[SITUATION[key]]! > 0);
+    return Object.fromEntries(shown.map((key) => [SITUATION_LABELS[key], this.sometimes[SITUATION[key]]!]));
   }
 
   /** Lists the operation kinds that the CRDT rejected every time, and that are therefore untested. */
@@ -186,7 +186,7 @@ export class Coverage {
 const ENOUGH_REFUSALS = 20;
 
 export interface CoverageNumbers {
-  evidence: readonly [Unit, number][];
+  evidence: readonly [EvidenceCounter, number][];
   actions: readonly string[];
   reached: Coverage["reached"];
   limits: readonly ToleratedDataLoss[];

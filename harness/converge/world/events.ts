@@ -22,9 +22,9 @@ import { SITUATION } from "./coverage.ts";
 import { broadcast, canArrive, placeInFlight, receiveMessage, sendMessage } from "./messages.ts";
 import { chooseOperation, performOperation } from "./operation.ts";
 import { chooseOverlap, performOverlapped } from "./overlap.ts";
+import type { Knowledge } from "./reference-model.ts";
 import type { Region } from "./region.ts";
-import { refusePromise } from "./replica.ts";
-import type { Knowledge } from "./truth.ts";
+import { assertSynchronous } from "./replica.ts";
 import type { World } from "./world.ts";
 
 /**
@@ -65,12 +65,12 @@ const BY_KIND: Readonly<Record<EventKind, EventType>> = {
   cut: { choose: chooseLink, perform: cut },
   heal: { choose: chooseCutLink, perform: heal },
   restart: { choose: chooseRestart, perform: asTask(restart) },
-  amnesia: { choose: chooseAmnesia, perform: asTask(loseEverything) },
+  amnesia: { choose: chooseAmnesia, perform: asTask(wipeRegion) },
   collect: { choose: chooseRegion, perform: asTask(collectGarbage) },
   forward: { choose: chooseForwarded, perform: asTask(forward) },
   backup: { choose: chooseRegion, perform: asTask(backUp) },
   restore: { choose: chooseRestore, perform: asTask(restore) },
-  copy: { choose: chooseCopy, perform: asTask(openCopy) },
+  copy: { choose: chooseCopy, perform: asTask(cloneReplica) },
 };
 
 /** The event implementations, indexed by the kind number that schedules store. */
@@ -153,17 +153,20 @@ function deliver(world: World): Awaitable<boolean> {
   if (place < 0 || !canArrive(world, message)) return false;
   const region = world.regions[mail.to[message]!]!;
   action.region = region.index;
-  if (overtakes(world, place)) coverage.met(SITUATION.outOfOrder);
-  if (mail.copyOf[message]! >= 0 && mail.from[message] !== region.index) coverage.met(SITUATION.forwardedAgain);
+  if (overtakes(world, place)) coverage.countSituation(SITUATION.outOfOrder);
+  if (mail.copyOf[message]! >= 0 && mail.from[message] !== region.index)
+    coverage.countSituation(SITUATION.forwardedAgain);
   const answer = receiveMessage(world, region, message);
-  return isPromise(answer) ? resume(answer, delivered, world, region, place) : delivered(answer, world, region, place);
+  return isPromise(answer)
+    ? resume(answer, completeDelivery, world, region, place)
+    : completeDelivery(answer, world, region, place);
 }
 
 /**
  * Completes a delivery, removing an accepted message from the network.
  * @param place the message's index in `inFlight`, or -1 for a duplicate or late delivery
  */
-function delivered(_: unknown, world: World, region: Region, place: number): true {
+function completeDelivery(_: unknown, world: World, region: Region, place: number): true {
   if (world.failure !== undefined || world.action.refusal !== undefined) return true;
   if (place >= 0) world.mail.takeOut(place);
   if (world.capabilities.reportsRights) checkRights(world, region);
@@ -212,9 +215,12 @@ function deliverAgain(world: World): Awaitable<boolean> {
   if (world.capabilities.causal && !truth.covers(to, mail.needs, message * truth.words)) return false;
   const region = world.regions[to]!;
   action.region = to;
-  if (mail.arrivals[message]! > 0 && truth.known[to * truth.words] === 0) world.coverage.met(SITUATION.toFormerLife);
+  if (mail.arrivals[message]! > 0 && truth.known[to * truth.words] === 0)
+    world.coverage.countSituation(SITUATION.toFormerLife);
   const answer = receiveMessage(world, region, message);
-  return isPromise(answer) ? resume(answer, delivered, world, region, -1) : delivered(answer, world, region, -1);
+  return isPromise(answer)
+    ? resume(answer, completeDelivery, world, region, -1)
+    : completeDelivery(answer, world, region, -1);
 }
 
 /** Chooses a message that has arrived, and a third region to which its receiver forwards it. */
@@ -331,7 +337,7 @@ function stepClock(world: World): boolean {
   const region = regions[action.region]!;
   region.clock.ms = Math.max(0, region.clock.ms + action.stepMs);
   world.latestMs = Math.max(world.latestMs, region.clock.ms);
-  if (action.stepMs < 0 && region.clock.ms < region.stampL) coverage.met(SITUATION.clockBack);
+  if (action.stepMs < 0 && region.clock.ms < region.stampL) coverage.countSituation(SITUATION.clockBack);
   return true;
 }
 
@@ -355,7 +361,7 @@ function* restart(world: World): Task<boolean> {
   region.replica = yield* wait(adapter.load(saved, region.context, action.lost));
   region.restartedAt = truth.count;
   region.mayForgetUndo();
-  region.judgeAnew();
+  region.invalidateChecks();
   if (world.capabilities.writesLate && region.index === 0) {
     region.view = undefined;
     region.stampL = -1;
@@ -365,7 +371,7 @@ function* restart(world: World): Task<boolean> {
       ? truth.forgetPending(region.index)
       : world.capabilities.partial && truth.keepOnlyClosed(region.index);
     if (forgot) {
-      coverage.met(SITUATION.pendingLost);
+      coverage.countSituation(SITUATION.pendingLost);
       region.view = undefined;
     }
   }
@@ -443,14 +449,14 @@ function* restore(world: World): Task<boolean> {
   const backup = region.backup!;
   region.ownCount = backup.ownCount;
   region.replica = yield* wait(adapter.load(backup.saved as never, region.context, undefined));
-  if (truth.restore(region.index, backup.knowledge)) coverage.met(SITUATION.rolledBack);
+  if (truth.restore(region.index, backup.knowledge)) coverage.countSituation(SITUATION.rolledBack);
   region.stampL = world.capabilities.writesLate && region.index === 0 ? -1 : backup.stampL;
   region.stampC = backup.stampC;
   region.session++;
   region.view = undefined;
   region.undoable = [...backup.undoable];
   region.mayForgetUndo();
-  region.judgeAnew();
+  region.invalidateChecks();
   forgetLinks(world, region.index);
   if (checkClock(world, region, "load", false, undefined, undefined)) judge(world, region);
   return true;
@@ -471,7 +477,7 @@ function chooseAmnesia({ regions, action, adapter, mail }: World, a: number, b: 
  * Whether a region's data may be wiped. A server's never is, and a client's only if it has sent nothing, or the server has all its
  * operations.
  */
-function canLoseEverything(world: World, { index, own, ownCount, sent }: Region): boolean {
+function canWipeRegion(world: World, { index, own, ownCount, sent }: Region): boolean {
   if (!world.hasServer) return true;
   return (
     index > 0 && (sent === 0 || own.subarray(0, ownCount).every((operation) => hasReachedServer(world, operation)))
@@ -479,10 +485,10 @@ function canLoseEverything(world: World, { index, own, ownCount, sent }: Region)
 }
 
 /** Simulates total data loss, by replacing a region's replica with an empty one. */
-function* loseEverything(world: World): Task<boolean> {
+function* wipeRegion(world: World): Task<boolean> {
   const { regions, action } = world;
   const region = regions[action.region]!;
-  if (!canLoseEverything(world, region)) return false;
+  if (!canWipeRegion(world, region)) return false;
   noteForgotten(world, region);
   world.truth.forget(region.index);
   region.forget();
@@ -509,10 +515,10 @@ function chooseCopy({ regions, action, hasServer }: World, a: number, b: number)
  * Replaces the target region's replica with the source's saved state under a new id, as when a file is copied to a second device. The
  * source keeps running.
  */
-function* openCopy(world: World): Task<boolean> {
+function* cloneReplica(world: World): Task<boolean> {
   const { regions, action, truth, adapter } = world;
   const [original, region] = [regions[action.region]!, regions[action.peer]!];
-  if (!canLoseEverything(world, region)) return false;
+  if (!canWipeRegion(world, region)) return false;
   const saved = yield* wait(original.replica.save());
   // Count the clone as a sent message, because peers can now learn the original's operations from it.
   original.sent++;
@@ -562,7 +568,7 @@ function noteForgotten({ truth, regions, coverage }: World, region: Region): voi
   for (let operation = 0; operation < truth.count; operation++) {
     if (!truth.knows(region.index, operation)) continue;
     if (regions.some((other) => other !== region && truth.knows(other.index, operation))) continue;
-    coverage.met(SITUATION.forgotten);
+    coverage.countSituation(SITUATION.forgotten);
     return;
   }
 }
@@ -571,23 +577,23 @@ function noteForgotten({ truth, regions, coverage }: World, region: Region): voi
 function* collectGarbage(world: World): Task<boolean> {
   const region = world.regions[world.action.region]!;
   world.collections++;
-  if (world.links.cutCount > 0) world.coverage.met(SITUATION.collectedInPartition);
+  if (world.links.cutCount > 0) world.coverage.countSituation(SITUATION.collectedInPartition);
   const before = tombstones(world, region);
   yield* wait(collect(world, region));
-  if (tombstones(world, region) < before) world.coverage.met(SITUATION.collectedSome);
+  if (tombstones(world, region) < before) world.coverage.countSituation(SITUATION.collectedSome);
   judge(world, region);
   return true;
 }
 
 const tombstones = ({ adapter }: World, { replica }: Region): number =>
-  refusePromise(replica.tombstones?.(), "tombstones", adapter) ?? 0;
+  assertSynchronous(replica.tombstones?.(), "tombstones", adapter) ?? 0;
 
 /** Calls a replica's `collect()` with the latest version that it has received from each region. */
 export function collect(world: World, region: Region): Awaitable<unknown> {
   const { regions } = world;
   const versions = regions.map((_, peer) =>
     peer === region.index
-      ? refusePromise(region.replica.version?.(), "version", world.adapter)
+      ? assertSynchronous(region.replica.version?.(), "version", world.adapter)
       : world.peerVersions.version[region.index * regions.length + peer],
   );
   return region.replica.collect!({

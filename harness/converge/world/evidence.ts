@@ -10,8 +10,8 @@ import type { World } from "./world.ts";
 export function detectValueChange(world: World, { replica }: Region): void {
   if (world.hasChanged || world.adapter.fields.length > 0) return;
   const value = fingerprint(replica.value());
-  world.blankValue ??= value;
-  world.hasChanged = value !== world.blankValue;
+  world.initialValueHash ??= value;
+  world.hasChanged = value !== world.initialValueHash;
 }
 
 /**

@@ -34,7 +34,7 @@ export const HEARTBEAT = {
 export const absoluteNowMs = (): number => performance.timeOrigin + performance.now();
 
 /** The schedule and event that a worker thread was running when it hung or crashed. */
-type RanLast = Pick<BrokenThread, "index" | "event" | "schedule">;
+type ThreadPosition = Pick<BrokenThread, "index" | "event" | "schedule">;
 
 /** Thrown when a worker thread hangs or crashes during a call. The thread cannot be used again. */
 export class BrokenThread extends Error {
@@ -47,7 +47,7 @@ export class BrokenThread extends Error {
   readonly wasStopped: boolean;
 
   /** @param reason completes the sentence "it ...", such as `did not return within 5000 ms` */
-  constructor(reason: string, { index, event, schedule }: RanLast, wasStopped = false) {
+  constructor(reason: string, { index, event, schedule }: ThreadPosition, wasStopped = false) {
     super(reason);
     this.name = "BrokenThread";
     this.index = index;
@@ -61,7 +61,7 @@ export const HEAP_LIMIT_MB = 512;
 /** The reason of a `BrokenThread` whose replicas needed more than `HEAP_LIMIT_MB`. */
 export const OUT_OF_MEMORY = `ran out of memory (${HEAP_LIMIT_MB} MB of heap)`;
 
-export function ranLast(heartbeat: Int32Array): RanLast {
+export function readThreadPosition(heartbeat: Int32Array): ThreadPosition {
   const { indexHigh, indexLow, event, events, schedule } = HEARTBEAT;
   const end = schedule + HEADER + heartbeat[events]! * STRIDE;
   return {

@@ -1,16 +1,16 @@
 // Sends and delivers a CRDT's messages. Payloads are opaque, so each send records which operations the message must contain and which
-// it may contain. Each delivery adds them to the receiver's reference model (`Truth`), against which the replica's value is checked.
+// it may contain. Each delivery adds them to the receiver's reference model, against which the replica's value is checked.
 
 import type { Awaitable, Stamp } from "../../contracts/crdt-adapter.ts";
-import { CLOCK_DRIFT, checkClock, refusalOfGuard } from "../oracles/clock-oracles.ts";
+import { CLOCK_DRIFT, checkClock, toDriftRefusal } from "../oracles/clock-oracles.ts";
 import { judge } from "../oracles/judge-values.ts";
 import { isPromise, recover, resume, runTask, type Task, wait } from "../task.ts";
 import { fingerprint, same, show, showBeside } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
+import type { ReferenceModel } from "./reference-model.ts";
 import type { Region } from "./region.ts";
-import { type PreparedAdapter, refusePromise } from "./replica.ts";
-import type { Truth } from "./truth.ts";
+import { assertSynchronous, type PreparedAdapter } from "./replica.ts";
 import type { World } from "./world.ts";
 
 /**
@@ -32,7 +32,7 @@ export function sendMessage(
   request.from = 0;
   request.to = 0;
   let payload = from.replica.export(world.capabilities.encodings[encoding]!.name, request);
-  if (throughCodec) payload = runTask(recoded(world.adapter, payload));
+  if (throughCodec) payload = runTask(roundTripThroughCodec(world.adapter, payload));
   return isPromise(payload)
     ? resume(payload, postState, world, from, to, encoding)
     : postState(payload, world, from, to, encoding);
@@ -66,11 +66,11 @@ function postState(payload: unknown, world: World, from: Region, to: number, enc
 function sentByClient({ hasServer, truth, finalExchange }: World, region: Region): Int32Array | undefined {
   const { isServerComplete } = finalExchange;
   if (!hasServer || region.index === 0 || isServerComplete) return undefined;
-  return ownOperations(truth, region).map((mask, word) => mask & ~truth.returnedWord(region.index, word));
+  return ownOperations(truth, region).map((mask, word) => mask & ~truth.confirmedWord(region.index, word));
 }
 
 /** Returns a bit set of the operations that a region has performed under its current replica id. */
-function ownOperations({ words }: Truth, { own, ownCount }: Region): Int32Array {
+function ownOperations({ words }: ReferenceModel, { own, ownCount }: Region): Int32Array {
   const mask = new Int32Array(words);
   for (let at = 0; at < ownCount; at++) mask[own[at]! >>> 5]! |= 1 << (own[at]! & 31);
   return mask;
@@ -88,7 +88,7 @@ export function* broadcast(
   const { adapter, truth, mail } = world;
   const request = { peer: "", since: undefined, from: first, to: end };
   const exported = from.replica.export(world.capabilities.encodings[encoding]!.name, request);
-  const payload = yield* throughCodec ? recoded(adapter, exported) : wait(exported);
+  const payload = yield* throughCodec ? roundTripThroughCodec(adapter, exported) : wait(exported);
   if (payload === undefined) return 0;
   const { words } = truth;
   let original = -1;
@@ -122,7 +122,7 @@ function put(world: World, from: Region, to: number, encoding: number, payload: 
   const message = world.mail.post(from.index, from.session, to, encoding, from.sent++, payload);
   if (world.capabilities.usesVersions) {
     world.mail.version[message] = world.peerVersions.areSent
-      ? refusePromise(from.replica.version?.(), "version", adapter)
+      ? assertSynchronous(from.replica.version?.(), "version", adapter)
       : undefined;
   }
   if (world.checks.checksFingerprints) world.mail.fingerprint[message] = fingerprint(payload);
@@ -130,7 +130,7 @@ function put(world: World, from: Region, to: number, encoding: number, payload: 
 }
 
 /** Encodes a message and decodes it again. Undefined: there is no message, or no codec. */
-export function* recoded({ codec }: PreparedAdapter, exported: Awaitable<unknown>): Task<unknown> {
+export function* roundTripThroughCodec({ codec }: PreparedAdapter, exported: Awaitable<unknown>): Task<unknown> {
   const message = yield* wait(exported);
   if (message === undefined || codec === undefined) return undefined;
   return yield* wait(codec.decode(yield* wait(codec.encode(message))));
@@ -166,14 +166,14 @@ function isFirstInLine({ mail }: World, message: number): boolean {
 export function receiveMessage(world: World, region: Region, message: number): Awaitable<void> {
   world.heartbeat[HEARTBEAT.progress]!++;
   // Read a new replica's value before the delivery, so that there is something to compare with afterwards.
-  region.view ??= refusePromise(region.replica.value(), "value", world.adapter);
+  region.view ??= assertSynchronous(region.replica.value(), "value", world.adapter);
   const remote = world.adapter.hlc?.messageStamp(world.mail.payload[message]);
   return isPromise(remote)
-    ? resume(remote, handOver, world, region, message)
-    : handOver(remote, world, region, message);
+    ? resume(remote, callReceive, world, region, message)
+    : callReceive(remote, world, region, message);
 }
 
-function handOver(remote: Stamp | undefined, world: World, region: Region, message: number): Awaitable<void> {
+function callReceive(remote: Stamp | undefined, world: World, region: Region, message: number): Awaitable<void> {
   const { replica } = region;
   // `state()` must not return a promise, but only `checkUntouched` verifies that, to keep this hot path fast.
   const stateBefore = replica.state?.();
@@ -181,23 +181,23 @@ function handOver(remote: Stamp | undefined, world: World, region: Region, messa
   try {
     refusal = replica.receive(world.mail.payload[message]);
   } catch (error) {
-    refusal = refusalOfGuard(error, world, region, remote);
+    refusal = toDriftRefusal(error, world, region, remote);
   }
   return isPromise(refusal)
     ? resume(
-        recover(refusal, refusalOfGuard, world, region, remote),
-        received,
+        recover(refusal, toDriftRefusal, world, region, remote),
+        handleReceiveResult,
         world,
         region,
         message,
         remote,
         stateBefore,
       )
-    : received(refusal, world, region, message, remote, stateBefore);
+    : handleReceiveResult(refusal, world, region, message, remote, stateBefore);
 }
 
 /** Handles the result of a replica's `receive()`: validates it, updates the reference model, and runs the checks. */
-export function received(
+export function handleReceiveResult(
   refusal: string | undefined,
   world: World,
   region: Region,
@@ -224,7 +224,7 @@ export function received(
     rememberPeer(world, region, message);
     if (world.checks.judgesEachMessage) judge(world, region);
   } else {
-    world.coverage.met(refusal === CLOCK_DRIFT ? SITUATION.driftRefusal : SITUATION.otherRefusal);
+    world.coverage.countSituation(refusal === CLOCK_DRIFT ? SITUATION.driftRefusal : SITUATION.otherRefusal);
     if (!world.checks.isOverlapping) checkUntouched(world, region, stateBefore);
   }
 }
@@ -248,11 +248,11 @@ function learn(world: World, region: Region, message: number): void {
     // assumes FIFO delivery, and so need not detect old messages.
     const mayForget = regions[0]!.session > 0 || world.capabilities.fifo;
     const sure = ownOperations(truth, region);
-    if (!isVague(world, region, message)) addMask(sure, mail.carried, offset);
+    if (!hasUncertainContent(world, region, message)) addMask(sure, mail.carried, offset);
     truth.learnFromServer(region.index, sure, mail.knowledge, offset, mayForget);
   } else if (!world.capabilities.writesLate || !world.checks.judgesEachMessage) {
     if (buffered) truth.learnBuffered(region.index, mail.carried, offset);
-    else if (!isVague(world, region, message)) truth.learn(region.index, mail.carried, offset);
+    else if (!hasUncertainContent(world, region, message)) truth.learn(region.index, mail.carried, offset);
   }
   if (!hasGaps) return;
   for (let word = 0; word < truth.words; word++) {
@@ -282,7 +282,7 @@ const lacksBase = (
  * Whether it is uncertain which operations a message gives its receiver: it may be one page of a paginated sync, or a delta whose base
  * is missing.
  */
-const isVague = (world: World, region: Region, message: number): boolean =>
+const hasUncertainContent = (world: World, region: Region, message: number): boolean =>
   (world.capabilities.sendsInParts && world.checks.judgesEachMessage) || lacksBase(world, region, message);
 
 /** Records the sender's version at the receiver, as the base for later deltas. Outdated messages are ignored. */
@@ -302,10 +302,10 @@ function rememberPeer(world: World, region: Region, message: number): void {
 
 function noteArrival({ mail, coverage, truth }: World, region: Region, message: number): void {
   if (mail.arrivals[message] === 0) mail.firstArrivalAfter[message] = region.received;
-  else if (region.received > mail.firstArrivalAfter[message]! + 1) coverage.met(SITUATION.duplicateLate);
+  else if (region.received > mail.firstArrivalAfter[message]! + 1) coverage.countSituation(SITUATION.duplicateLate);
   mail.arrivals[message]!++;
   region.received++;
-  if (!truth.covers(region.index, mail.needs, message * truth.words)) coverage.met(SITUATION.gap);
+  if (!truth.covers(region.index, mail.needs, message * truth.words)) coverage.countSituation(SITUATION.gap);
 }
 
 function checkUntouched(world: World, region: Region, stateBefore: unknown): void {
@@ -319,7 +319,7 @@ function checkUntouched(world: World, region: Region, stateBefore: unknown): voi
     fail(world, region, `the clock at (${region.stampL}, ${region.stampC})`, `the clock at (${stamp.l}, ${stamp.c})`);
     return;
   }
-  const state = refusePromise(replica.state?.(), "state", world.adapter);
+  const state = assertSynchronous(replica.state?.(), "state", world.adapter);
   if (state !== stateBefore && !same(state, stateBefore)) {
     fail(world, region, `the state ${showBeside(stateBefore, state)}`, showBeside(state, stateBefore));
     return;

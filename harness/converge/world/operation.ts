@@ -1,22 +1,22 @@
 // Generates and applies local CRDT operations, such as sets, increments and inserts. Each accepted operation is recorded in the
-// reference model (`Truth`), and the replica's value is then checked. Most written values are unique, and most increments are powers
+// reference model, and the replica's value is then checked. Most written values are unique, and most increments are powers
 // of three, so that a wrong result identifies the operation that was lost or duplicated.
 
 import { ABSENT, type Awaitable } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_VALUES, OPERATION_KINDS, type Operation, type OperationKind } from "../../contracts/crdt-fields.ts";
-import { checkClock, refusalOfGuard } from "../oracles/clock-oracles.ts";
-import { judgePlace, liveOperations, noteTyped } from "../oracles/judge-lists.ts";
+import { checkClock, toDriftRefusal } from "../oracles/clock-oracles.ts";
+import { judgeItemPosition, liveOperations, recordListInsert } from "../oracles/judge-lists.ts";
 import { judge } from "../oracles/judge-values.ts";
 import { checkClaims, checkRights } from "../oracles/rights-and-claims.ts";
-import { asItems, asPairs, pathUp, readView } from "../oracles/views.ts";
-import type { Cell, OperationTemplate } from "../schedule/pool.ts";
+import { asItems, asPairs, listAncestors, readView } from "../oracles/views.ts";
+import type { Cell, OperationTemplate } from "../schedule/key-pool.ts";
 import { SAME_OPERATION } from "../schedule/schedule.ts";
 import { isPromise, recover, resume, runTask, type Task, wait } from "../task.ts";
-import { fingerprint, same, show, valueNumber } from "../values.ts";
+import { fingerprint, nthUniqueValue, same, show } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
 import { detectValueChange } from "./evidence.ts";
 import type { Region } from "./region.ts";
-import { applyUndo, judgeReturn, noteUndoable } from "./undo.ts";
+import { applyUndo, judgeRestoredPosition, noteUndoable } from "./undo.ts";
 import type { World } from "./world.ts";
 
 /**
@@ -85,8 +85,8 @@ export function performOperation(world: World): Awaitable<boolean> {
     ? runTask(applyAndCompare(world, region, operation))
     : applyTo(world, region, copyOf(operation));
   return isPromise(refusal)
-    ? resume(refusal, applied, world, region, replaced, before)
-    : applied(refusal, world, region, replaced, before);
+    ? resume(refusal, handleApplyResult, world, region, replaced, before)
+    : handleApplyResult(refusal, world, region, replaced, before);
 }
 
 /**
@@ -94,7 +94,7 @@ export function performOperation(world: World): Awaitable<boolean> {
  * @param replaced the inserts and moves that this operation supersedes
  * @param before the replica's previous value, if it supports undo
  */
-function applied(
+function handleApplyResult(
   refusal: string | undefined,
   world: World,
   region: Region,
@@ -107,7 +107,7 @@ function applied(
   const { cell } = action.template!;
   action.refusal = typeof refusal === "string" ? refusal : undefined;
   if (world.coordination.learnedPairs.length > 0) learnBefore(world, region);
-  if (refusal !== undefined) return refused(world, region, refusal);
+  if (refusal !== undefined) return handleRefusal(world, region, refusal);
   const number = recordOperation(world, region, cell, operation);
   for (const each of replaced) world.truth.noteDominates(number, each);
   noteAccepted(world, operation.kind, number);
@@ -124,8 +124,8 @@ function applied(
   if (!judge(world, region)) return true;
   if (cell === undefined) detectValueChange(world, region);
   if (cell?.group.field.type === "list" && operation.kind !== "erase") {
-    if (!judgePlace(world, region, cell, operation)) return true;
-    if (operation.kind === "insert") noteTyped(world, region, cell, number, operation.index);
+    if (!judgeItemPosition(world, region, cell, operation)) return true;
+    if (operation.kind === "insert") recordListInsert(world, region, cell, number, operation.index);
   }
   if (world.pool.hasUndo && cell !== undefined) noteUndoable(region, cell, operation, before);
   if (world.capabilities.reportsRights) checkRights(world, region);
@@ -145,7 +145,7 @@ function* performUndo(world: World, region: Region, operation: Operation): Task<
   for (const each of replacedBy(world, region, cell, made.kind, made.value)) truth.noteDominates(number, each);
   if (world.capabilities.hasGaps && !truth.isCertain(region.index)) truth.noteUnsure(region.index, number);
   truth.learnOne(region.index, number);
-  if (judge(world, region) && undone?.group.field.type === "list") judgeReturn(world, region, undone);
+  if (judge(world, region) && undone?.group.field.type === "list") judgeRestoredPosition(world, region, undone);
   return true;
 }
 
@@ -167,9 +167,9 @@ function applyTo(world: World, region: Region, operation: Operation): Awaitable<
   try {
     const refusal = region.replica.apply(operation);
     if (!isPromise(refusal)) return refusal;
-    return resume(recover(refusal, refusalOfGuard, world, region, undefined), readOthersAgain, world);
+    return resume(recover(refusal, toDriftRefusal, world, region, undefined), readOthersAgain, world);
   } catch (error) {
-    return refusalOfGuard(error, world, region, undefined);
+    return toDriftRefusal(error, world, region, undefined);
   }
 }
 
@@ -283,7 +283,7 @@ function noteAccepted({ truth, coverage }: World, kind: OperationKind, number: n
   }
 }
 
-function refused(world: World, region: Region, refusal: string): true {
+function handleRefusal(world: World, region: Region, refusal: string): true {
   world.coordination.learnedPairs.length = 0;
   if (typeof refusal !== "string") {
     world.fail(
@@ -294,7 +294,7 @@ function refused(world: World, region: Region, refusal: string): true {
     );
     return true;
   }
-  world.coverage.met(SITUATION.operationRefused);
+  world.coverage.countSituation(SITUATION.operationRefused);
   world.coverage.refused[OPERATION_KINDS.indexOf(world.action.operation!.kind)]!++;
   judge(world, region);
   return true;
@@ -330,7 +330,7 @@ function noteRestartBetween({ truth, coverage }: World, region: Region, { kind }
   for (let operation = 0; operation < region.restartedAt; operation++) {
     const bit = 1 << (operation & 31);
     if ((truth.dominates[number * truth.words + (operation >>> 5)]! & bit) === 0) continue;
-    coverage.met(SITUATION.restartBetween);
+    coverage.countSituation(SITUATION.restartBetween);
     return;
   }
 }
@@ -338,7 +338,7 @@ function noteRestartBetween({ truth, coverage }: World, region: Region, { kind }
 /** Counter increments are powers of three below 3^MAX_POWER, so that a wrong sum reveals which increment was lost or counted twice. */
 const MAX_POWER = 16;
 /** Large counter increments that overflow 32-bit integers. One increment in 16 is large. */
-const LARGE: readonly number[] = [2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 32 + 1, 2 ** 40];
+const LARGE_INCREMENTS: readonly number[] = [2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 32 + 1, 2 ** 40];
 /**
  * An upper bound on the sum of a schedule's small counter increments. It is reserved so that large ones cannot push the total past
  * 2^53.
@@ -439,7 +439,7 @@ const shownParents = (region: Region, cell: Cell): ReadonlyMap<string, string> =
 
 /** Whether a tree node may be placed under `parent`: it must be the root (""), or an existing node outside the node's own subtree. */
 const canHaveParent = (node: string, parent: string, parents: ReadonlyMap<string, string>): boolean =>
-  parent === "" || (parent !== node && parents.has(parent) && !pathUp(parent, parents).includes(node));
+  parent === "" || (parent !== node && parents.has(parent) && !listAncestors(parent, parents).includes(node));
 
 /** Builds a tree insert, move or erase. The random integer `choice` selects the node and its new parent. */
 function operationOnTree(
@@ -488,20 +488,20 @@ function chooseValue(world: World, region: Region, cell: Cell, choice: number): 
   if (world.options.arguments === "unit" || choice % 4 !== 3) return freshValue(world, cell);
   // With undo, rewrite the current value instead of an edge-case value. All other writes are unique, so that a restored value
   // identifies its write.
-  if (world.pool.hasUndo) return valueInForce(world, region, cell) ?? freshValue(world, cell);
+  if (world.pool.hasUndo) return findCurrentValue(world, region, cell) ?? freshValue(world, cell);
   const value = special.length === 0 ? NEW_VALUE : special[world.choose(choice >>> 2, special.length)];
   return value === NEW_VALUE ? freshValue(world, cell) : value;
 }
 
 /** Returns the value of the latest write to this register that the region has applied and not overwritten. */
-const valueInForce = (world: World, region: Region, cell: Cell): unknown =>
+const findCurrentValue = (world: World, region: Region, cell: Cell): unknown =>
   liveOperations(world, region.index, cell)
     .map((write) => world.operationLog.operations[write]!.value)
     .at(-1);
 
 function freshValue(world: World, cell: Cell): unknown {
   const { field } = cell.group;
-  return valueNumber(field, world.operationLog.freshValues++);
+  return nthUniqueValue(field, world.operationLog.freshValues++);
 }
 
 /**
@@ -528,7 +528,7 @@ function chooseSize(world: World, choice: number): number {
   if (place === 14) return 0;
   const rest = Number.MAX_SAFE_INTEGER - SMALL_DELTAS_TOTAL - world.operationLog.magnitude;
   if (place === 15 && rest > 0) {
-    const size = LARGE[choice >>> 4] ?? rest;
+    const size = LARGE_INCREMENTS[choice >>> 4] ?? rest;
     if (size <= rest) {
       world.operationLog.magnitude += size;
       return size;

@@ -2,11 +2,11 @@
 import { setImmediate } from "node:timers/promises";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import type { OperationKind } from "../../contracts/crdt-fields.ts";
-import { refusalOfGuard } from "../oracles/clock-oracles.ts";
+import { toDriftRefusal } from "../oracles/clock-oracles.ts";
 import { type Task, wait } from "../task.ts";
-import { canArrive, placeInFlight, received } from "./messages.ts";
+import { canArrive, handleReceiveResult, placeInFlight } from "./messages.ts";
 import type { Region } from "./region.ts";
-import { withChanges } from "./replica.ts";
+import { withOverrides } from "./replica.ts";
 import type { Overlap, World } from "./world.ts";
 
 const MICROTASKS = 3;
@@ -62,7 +62,7 @@ export function* performOverlapped(
     try {
       return await replica.receive(mail.payload[message]);
     } catch (error) {
-      return refusalOfGuard(error, world, region, remote);
+      return toDriftRefusal(error, world, region, remote);
     }
   };
   let refusal: string | undefined;
@@ -76,8 +76,8 @@ export function* performOverlapped(
   };
   for (let word = 0; word < truth.words; word++)
     truth.possible[region.index * truth.words + word]! |= mail.knowledge[message * truth.words + word]!;
-  region.judgeAnew();
-  region.replica = withChanges(replica, {
+  region.invalidateChecks();
+  region.replica = withOverrides(replica, {
     apply: (operation: Parameters<typeof replica.apply>[0]) => beside(() => replica.apply(operation)),
     receive: (payload: unknown) => beside(() => replica.receive(payload)),
   });
@@ -86,7 +86,7 @@ export function* performOverlapped(
     const did = yield* wait(perform(world));
     if (!did || world.failure !== undefined) return did;
     const ofEvent = action.refusal;
-    received(refusal, world, region, message, remote, undefined);
+    handleReceiveResult(refusal, world, region, message, remote, undefined);
     if (refusal === undefined) mail.takeOut(placeInFlight(world, message));
     action.refusal = ofEvent;
     return true;

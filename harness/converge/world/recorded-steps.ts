@@ -7,7 +7,7 @@ import { DEFAULT_VALUES, type Operation, type OperationKind } from "../../contra
 import { UsageError } from "../../core/errors.ts";
 import { isIdOfRegion } from "../region-names.ts";
 import { appStepSchemas } from "../replicas/steps.ts";
-import type { OperationTemplate } from "../schedule/pool.ts";
+import type { OperationTemplate } from "../schedule/key-pool.ts";
 import { type EventKind, KIND } from "../schedule/schedule.ts";
 import { type Task, wait } from "../task.ts";
 import { readValue, same, storeValue } from "../values.ts";
@@ -25,7 +25,7 @@ const step = <Event extends EventKind, Shape extends z.core.$ZodLooseShape>(even
   z.strictObject({ event: z.literal(event), ...shape });
 
 /** The required properties of each kind of operation. */
-const NEEDED: ReadonlyMap<string, readonly ("value" | "element" | "amount" | "index" | "to")[]> = new Map([
+const REQUIRED_PROPERTIES: ReadonlyMap<string, readonly ("value" | "element" | "amount" | "index" | "to")[]> = new Map([
   ["set", ["value"]],
   ["add", ["element"]],
   ["remove", ["element"]],
@@ -58,7 +58,7 @@ const recordedStepSchema = z.discriminatedUnion("event", [
     refused: z.literal(true).optional(),
     during,
   }).superRefine((operation, { addIssue }) => {
-    for (const property of NEEDED.get(operation.kind) ?? []) {
+    for (const property of REQUIRED_PROPERTIES.get(operation.kind) ?? []) {
       if (operation[property] !== undefined) continue;
       addIssue({ code: "custom", path: [property], message: `is missing, and "${operation.kind}" needs it` });
     }
@@ -213,8 +213,8 @@ export class RecordedSteps {
     const { world, messages } = this;
     const { action } = world;
     if ("id" in step) this.refuse("it was recorded with defineReplicas, but the file exports an adapter");
-    const isRecalled = this.recall(step);
-    action.overlap = isRecalled ? this.recallOverlap(step) : undefined;
+    const isRecalled = this.loadStep(step);
+    action.overlap = isRecalled ? this.loadOverlap(step) : undefined;
     const did = isRecalled && (yield* wait(EVENTS[KIND[step.event]]!.perform(world)));
     this.count++;
     if (did && step.event === "forward") messages.set(step.as, action.message);
@@ -228,13 +228,13 @@ export class RecordedSteps {
    * Loads a recorded step's arguments into `world.action`. Returns false if the message or list item that it refers to does not exist
    * in this run.
    */
-  private recall(step: RecordedStep): boolean {
+  private loadStep(step: RecordedStep): boolean {
     const { action, adapter } = this.world;
     if ("region" in step) action.region = this.regionNamed(step.region);
     if ("to" in step && step.to !== undefined) action.peer = this.regionNamed(step.to);
     switch (step.event) {
       case "operation":
-        this.recallOperation(step);
+        this.loadOperation(step);
         return isPossible(this.world);
       case "clock":
         action.stepMs = step.ms;
@@ -272,13 +272,13 @@ export class RecordedSteps {
    * Resolves the message that a recorded step races with. Returns undefined if shrinking has removed it, in which case the step runs
    * alone.
    */
-  private recallOverlap(step: RecordedStep): Overlap | undefined {
+  private loadOverlap(step: RecordedStep): Overlap | undefined {
     if (!("during" in step) || !step.during || !this.world.capabilities.overlaps) return undefined;
     const message = this.messages.get(step.during.message) ?? -1;
     return message >= 0 && canOverlap(this.world, step.event)(message) ? { ...step.during, message } : undefined;
   }
 
-  private recallOperation(step: Extract<RecordedStep, { event: "operation" }>): void {
+  private loadOperation(step: Extract<RecordedStep, { event: "operation" }>): void {
     const { world } = this;
     const { kind, field, key = "", element = "", amount = 0, index = 0, parent = "", to } = step;
     const template = world.pool.templates.find((each) => isTemplateOf(each, step));

@@ -1,10 +1,10 @@
 import type { ReplicaContext } from "../../contracts/crdt-adapter.ts";
 import { Random } from "../../core/random-stream.ts";
 import { isIdOfRegion } from "../region-names.ts";
-import type { Group } from "../schedule/pool.ts";
+import type { CellGroup } from "../schedule/key-pool.ts";
 import { START_MS } from "../schedule/schedule.ts";
+import type { Knowledge } from "./reference-model.ts";
 import type { PreparedReplica } from "./replica.ts";
-import type { Knowledge } from "./truth.ts";
 
 /** The default region ids. They are deliberately unsorted, so that tie-breaking by id does not coincide with the regions' index order. */
 export const REGION_IDS: readonly string[] = ["fra", "cai", "iad", "gru", "syd", "nrt", "bom", "cpt", "arn"];
@@ -106,7 +106,7 @@ interface Backup {
   readonly collections: number;
   readonly stampL: number;
   readonly stampC: number;
-  readonly undoable: readonly Change[];
+  readonly undoable: readonly UndoableChange[];
 }
 
 /** One simulated site: its CRDT replica, its wall clock, and the bookkeeping that the checks need. It outlives restarts of its replica. */
@@ -147,12 +147,12 @@ export class Region {
   /** The schedule's total operation count when this region last restarted, or -1 if it never has. */
   restartedAt = -1;
   /**
-   * The reference model's change counter (`Truth.learnt`) when this replica was last checked, to skip redundant checks. -1 forces the
+   * The reference model's change counter (`changeCount`) when this replica was last checked, to skip redundant checks. -1 forces the
    * next check.
    */
   judgedAt = -1;
   /** The expected undo stack: the changes made by this replica's own operations, newest last. */
-  undoable: Change[] = [];
+  undoable: UndoableChange[] = [];
   /** Whether this replica has attempted an undo. It may reject the first one, because some libraries start tracking changes only then. */
   hasUndone = false;
   /** Each field's value and reference model change counter at its last check, so that unchanged fields can be skipped. */
@@ -191,7 +191,7 @@ export class Region {
     this.backup = undefined;
     this.undoable = [];
     this.hasUndone = false;
-    this.judgeAnew();
+    this.invalidateChecks();
   }
 
   /** Marks the undo stack as possibly lost after a restart, because only some CRDTs persist their undo history. */
@@ -201,7 +201,7 @@ export class Region {
   }
 
   /** Invalidates the cached check results, so that the next check examines every field. */
-  judgeAnew(): void {
+  invalidateChecks(): void {
     this.judgedAt = -1;
     for (let field = 0; field < this.judgedFields.length; field++) this.judgedFields[field] = -1;
   }
@@ -240,8 +240,8 @@ export function sampleContext(genesis: unknown, ids = REGION_IDS): ReplicaContex
 }
 
 /** The change that one operation made to a region's value of a field, or of one key of a field. */
-export interface Change {
-  readonly group: Group;
+export interface UndoableChange {
+  readonly group: CellGroup;
   /** The value, item or element that was removed (`gone`) or added (`came`). ABSENT: none. */
   readonly gone: unknown;
   readonly came: unknown;

@@ -44,7 +44,7 @@ export interface PreparedAdapter extends Omit<LoadedAdapter, "create" | "load"> 
  * Returns a copy of an adapter with some properties overridden. Methods stay bound to the original, because it may be a class
  * instance.
  */
-export function withChanges<Adapter extends object, Changes>(
+export function withOverrides<Adapter extends object, Changes>(
   adapter: Adapter,
   changes: Changes,
 ): Omit<Adapter, keyof Changes> & Changes {
@@ -59,8 +59,8 @@ export function withChanges<Adapter extends object, Changes>(
   return Object.create(adapter, Object.getOwnPropertyDescriptors({ ...copy, ...changes }));
 }
 
-const NEEDED = ["apply", "export", "receive", "value", "save"] as const;
-const OPTIONAL = ["state", "fork", "version", "collect", "tombstones", "stamp", "rights", "forward"] as const;
+const REQUIRED_METHODS = ["apply", "export", "receive", "value", "save"] as const;
+const OPTIONAL_METHODS = ["state", "fork", "version", "collect", "tombstones", "stamp", "rights", "forward"] as const;
 
 /** Validates the object that an adapter's `create()` returned. @throws UsageError if a replica method is missing or not a function */
 export function checkReplica(replica: unknown): AsyncReplica {
@@ -69,9 +69,9 @@ export function checkReplica(replica: unknown): AsyncReplica {
     throw refuse(`create() must return a replica, but it returned ${show(replica)}`);
   }
   const functions = replica as Partial<Replica>;
-  const missing = NEEDED.filter((name) => typeof functions[name] !== "function");
+  const missing = REQUIRED_METHODS.filter((name) => typeof functions[name] !== "function");
   if (missing.length > 0) throw refuse(`the replica that create() returned has no function ${missing.join(", ")}`);
-  const wrong = OPTIONAL.find((name) => !["undefined", "function"].includes(typeof functions[name]));
+  const wrong = OPTIONAL_METHODS.find((name) => !["undefined", "function"].includes(typeof functions[name]));
   if (wrong === undefined) return replica as AsyncReplica;
   throw refuse(
     `a replica's \`${wrong}\` must be a function, but it is ${show(functions[wrong])}. If you use this name for your own data, rename the property`,
@@ -92,7 +92,7 @@ export class AsyncAdapterError extends UsageError {
  * Asserts that a replica's read-only method returned synchronously, and returns its result. @throws AsyncAdapterError if it is a
  * promise
  */
-export function refusePromise<Answer>(answer: Answer, what: Reader, { name }: { name: string }): Answer {
+export function assertSynchronous<Answer>(answer: Answer, what: Reader, { name }: { name: string }): Answer {
   if (answer instanceof Promise) {
     // Suppress the abandoned promise's rejection, which would otherwise crash the process.
     answer.catch(() => {});

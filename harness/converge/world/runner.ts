@@ -1,5 +1,5 @@
 // The main loop for one schedule: reset the `World`, create the replicas, perform each event (events.ts), and run the final exchange
-// (finish.ts), stopping at the first failure. Schedules of `defineReplicas` applications are delegated to ../replicas/run-schedule.ts.
+// (final-exchange.ts), stopping at the first failure. Schedules of `defineReplicas` applications are delegated to ../replicas/run-schedule.ts.
 
 import { setImmediate } from "node:timers/promises";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
@@ -7,18 +7,18 @@ import { Random } from "../../core/random-stream.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import { reloadRegion } from "../oracles/end-oracles.ts";
 import { ReplicaCopies } from "../oracles/replica-copies.ts";
+import { listUnusedActionsAndFaults } from "../replicas/app-summary.ts";
 import { checkEditDuringSync } from "../replicas/edit-during-sync.ts";
 import type { ScheduleExecution } from "../replicas/execution.ts";
-import { listUnusedActionsAndFaults } from "../replicas/facts.ts";
 import { compareWithSequentialRun } from "../replicas/judge-history.ts";
 import { type AppRunHooks, runAppSchedule } from "../replicas/run-schedule.ts";
-import { makeWidePool, type Pool, poolOfCells } from "../schedule/pool.ts";
+import { type KeyPool, makeWidePool, poolOfCells } from "../schedule/key-pool.ts";
 import { eventCount, HEAD, HEADER, KIND, START_IN_1970_MS, START_MS, STRIDE } from "../schedule/schedule.ts";
 import { isPromise, runTask, type Task, wait } from "../task.ts";
 import { EVENTS } from "./events.ts";
 import { countEvidence } from "./evidence.ts";
 import { failByException } from "./exception.ts";
-import { finish } from "./finish.ts";
+import { finish } from "./final-exchange.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { RecordedSteps, type Recording, StaleStep } from "./recorded-steps.ts";
 import { AsyncAdapterError, type PreparedAdapter } from "./replica.ts";
@@ -46,13 +46,13 @@ export class Runner {
   readonly world: World;
   readonly allOracles: boolean;
   /** The final state of the last schedule, if it ran a `defineReplicas` application. Used to describe its failure. */
-  scene: ScheduleExecution | undefined;
+  lastExecution: ScheduleExecution | undefined;
   private readonly options: RunnerOptions;
   private readonly stepTierOnly: boolean;
   /** The setup of the running schedule. All schedules reuse this object. */
   private setup: ScheduleSetup;
   /** Caches the key pool of the last replayed recording, because shrinking replays the same keys many times. */
-  private replayed: { cells: Recording["cells"]; pool: Pool } | undefined;
+  private replayed: { cells: Recording["cells"]; pool: KeyPool } | undefined;
 
   constructor(adapter: PreparedAdapter, options: RunnerOptions) {
     this.options = options;
@@ -124,7 +124,7 @@ export class Runner {
     heartbeat[HEARTBEAT.event] = 0;
     world.begin(this.setup, 0, false);
     const scene = await runAppSchedule(world, source, hooks, endMs);
-    this.scene = scene;
+    this.lastExecution = scene;
     if (world.rules.hasSequentialBaseline && scene.isIdle && !world.failure) await compareWithSequentialRun(scene);
     if (world.rules.checksEditsDuringSync && scene.isIdle && !world.failure) await checkEditDuringSync(scene);
     if (scene.isIdle && !scene.deadline?.wasMissed) scene.singleWriter.failIfTemporarilyReverted();
@@ -191,7 +191,7 @@ export class Runner {
         if (did && !isRecorded) world.coverage.events[source[HEADER + event * STRIDE]!]!++;
         if (!did) world.coverage.skipped++;
         else if (world.failure === undefined && (this.allOracles || world.capabilities.ownOracles))
-          yield* this.judgeMore();
+          yield* this.runOptionalStepChecks();
         hooks?.after?.(event, did);
       }
       if (world.failure === undefined && hooks?.skipsFinish !== true) {
@@ -214,7 +214,7 @@ export class Runner {
   }
 
   /** Runs the optional per-step checks: save and reload with `--oracles all`, and the adapter's custom checks. */
-  private *judgeMore(): Task<void> {
+  private *runOptionalStepChecks(): Task<void> {
     const { world } = this;
     const { region } = world.action;
     if (this.allOracles) {
@@ -223,7 +223,7 @@ export class Runner {
     }
     for (const oracle of world.adapter.oracles ?? []) {
       if (oracle.tier !== "step") continue;
-      const wrong = yield* wait(oracle.check(world.ownFacts(region)));
+      const wrong = yield* wait(oracle.check(world.buildOracleFacts(region)));
       if (wrong !== undefined) world.fail(oracle.name, region, oracle.summary, wrong);
     }
   }

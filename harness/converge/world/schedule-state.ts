@@ -1,7 +1,7 @@
 // The smaller components of the simulation state (`World`). They are allocated once, and `begin` resets them for each schedule. Arrays
 // indexed by a pair of regions a and b use the index `a * regions + b`.
 import type { Operation } from "../../contracts/crdt-fields.ts";
-import type { Cell } from "../schedule/pool.ts";
+import type { Cell } from "../schedule/key-pool.ts";
 import type { Task } from "../task.ts";
 import type { Region } from "./region.ts";
 
@@ -50,7 +50,7 @@ export class OperationLog {
   /** Indexed by operation number: the value that each operation wrote (ABSENT for a deletion), and the operation itself. */
   readonly written: unknown[] = [];
   readonly operations: Operation[] = [];
-  readonly typed: Typed[] = [];
+  readonly typed: ListInsert[] = [];
   /** The number of operations so far, including those that a replica rejected. */
   attempts = 0;
   freshValues = 0;
@@ -71,7 +71,7 @@ export class OperationLog {
 }
 
 /** An item that was typed into a list, and the items between which it was typed. */
-export interface Typed {
+export interface ListInsert {
   readonly cell: Cell;
   /** The insert operation's index in the reference model. */
   readonly insert: number;
@@ -97,7 +97,7 @@ export class CheckMode {
    * True while a value is compared with one of several hypothetical sets of received operations. A mismatch is then not recorded as a
    * failure.
    */
-  supposes = false;
+  isHypothetical = false;
   /** True just after two calls on one replica have overlapped, when either may have changed its clock or its state. */
   isOverlapping = false;
 
@@ -140,7 +140,7 @@ export class Coordination {
   }
 }
 
-/** The progress of the final exchange, which finish.ts runs. */
+/** The progress of the final exchange, which final-exchange.ts runs. */
 export class FinalExchange {
   hooks: FinalExchangeHooks | undefined;
   /** True in the last rounds, once the clients have resent everything that their server lacked. */

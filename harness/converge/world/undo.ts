@@ -6,11 +6,11 @@ import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Operation } from "../../contracts/crdt-fields.ts";
 import { liveOperations } from "../oracles/judge-lists.ts";
 import { asItems, readView } from "../oracles/views.ts";
-import type { Cell, Group } from "../schedule/pool.ts";
+import type { Cell, CellGroup } from "../schedule/key-pool.ts";
 import { type Task, wait } from "../task.ts";
 import { same, show } from "../values.ts";
-import type { Change, Region } from "./region.ts";
-import { refusePromise } from "./replica.ts";
+import type { Region, UndoableChange } from "./region.ts";
+import { assertSynchronous } from "./replica.ts";
 import type { World } from "./world.ts";
 
 /** Records the change by the region's last operation, so that a later undo can be checked. */
@@ -30,7 +30,7 @@ export function noteUndoable(region: Region, { group, element }: Cell, { kind }:
 }
 
 /** The changes between two states of a field or key. A list or a set has one change for each added or removed item. */
-function changesOf(group: Group, before: unknown, after: unknown): Change[] {
+function changesOf(group: CellGroup, before: unknown, after: unknown): UndoableChange[] {
   const change = (gone: unknown, came: unknown, amount = 0, among: readonly unknown[] = []) => ({
     group,
     gone,
@@ -75,23 +75,23 @@ export function* applyUndo(
   world: World,
   region: Region,
   operation: Operation,
-): Task<{ made: Operation; cell: Cell | undefined; undone: Change | undefined } | undefined> {
+): Task<{ made: Operation; cell: Cell | undefined; undone: UndoableChange | undefined } | undefined> {
   const { adapter, action } = world;
-  const before = region.view ?? refusePromise(region.replica.value(), "value", adapter);
+  const before = region.view ?? assertSynchronous(region.replica.value(), "value", adapter);
   const refusal = yield* wait(region.replica.apply(operation));
   action.refusal = typeof refusal === "string" ? refusal : undefined;
-  const after = refusePromise(region.replica.value(), "value", adapter);
+  const after = assertSynchronous(region.replica.value(), "value", adapter);
   const changes = world.pool.groups.flatMap((group) =>
     changesOf(group, readView(before, group), readView(after, group)),
   );
-  const isOfOthers = changes.some((change) => takesFromOthers(world, region, change));
+  const isOfOthers = changes.some((change) => removesForeignWrite(world, region, change));
   const [change] = changes;
   const undone = change && region.undoable.findLast((own) => isInverse(world, region, own, change));
   const isFirst = !region.hasUndone;
   region.hasUndone = true;
   if (isFirst && refusal !== undefined && changes.length === 0) region.undoable.length = 0;
   const wrong =
-    takeBack(world, region, changes) ??
+    popUndoneChange(world, region, changes) ??
     (isOfOthers
       ? "after an undo, other replicas' writes are visible, including those that the undone write had hidden"
       : undefined);
@@ -108,9 +108,9 @@ export function* applyUndo(
  * Pops the change that an undo reverted from the expected undo stack. If the undo was wrong, returns a description of the expected
  * behaviour.
  */
-function takeBack(world: World, region: Region, changes: readonly Change[]): string | undefined {
+function popUndoneChange(world: World, region: Region, changes: readonly UndoableChange[]): string | undefined {
   const { undoable } = region;
-  const newest = undoable.findLast((own) => mustBeTakenBack(world, region, own));
+  const newest = undoable.findLast((own) => mustBeUndone(world, region, own));
   const expected = expectedOf(region, newest);
   if (changes.length > 1) return expected;
   const [change] = changes;
@@ -129,7 +129,7 @@ function takeBack(world: World, region: Region, changes: readonly Change[]): str
 }
 
 /** The text for `expected` of a wrong undo. `newest` is the newest operation that the replica must be able to undo. */
-function expectedOf({ id, undoable }: Region, newest: Change | undefined): string {
+function expectedOf({ id, undoable }: Region, newest: UndoableChange | undefined): string {
   if (undoable.length === 0) return "an undo changes nothing";
   if (newest !== undefined && newest === undoable.at(-1)) return `an undo takes back: ${describe([newest])}`;
   return `an undo reverts what ${id} did last, or changes nothing`;
@@ -139,9 +139,9 @@ function expectedOf({ id, undoable }: Region, newest: Change | undefined): strin
  * Checks that undoing an erase restores the list item between its former neighbours. Skipped if a neighbour is gone, or another
  * replica has touched any of the three items.
  */
-export function judgeReturn(world: World, region: Region, erase: Change): void {
+export function judgeRestoredPosition(world: World, region: Region, erase: UndoableChange): void {
   const { group, gone, among } = erase;
-  if (gone === ABSENT || !mustBeTakenBack(world, region, erase)) return;
+  if (gone === ABSENT || !mustBeUndone(world, region, erase)) return;
   const shown = readView(region.view, group);
   const items = asItems(shown) ?? [];
   const placeOf = (wanted: unknown) => items.findIndex((item) => same(item, wanted));
@@ -160,7 +160,7 @@ export function judgeReturn(world: World, region: Region, erase: Change): void {
  * Whether an undo removes a write of another replica. Values alone do not show this, because two replicas can write the same value. After the
  * undo, a register must show a write that no other replica has replaced, and a set must keep an element that others have added.
  */
-function takesFromOthers(world: World, region: Region, { group, gone, came }: Change): boolean {
+function removesForeignWrite(world: World, region: Region, { group, gone, came }: UndoableChange): boolean {
   const { truth } = world;
   const { written } = world.operationLog;
   const { field, cells } = group;
@@ -192,33 +192,33 @@ function writesOfOthers(world: World, region: Region, cell: Cell): number[] {
   );
 }
 
-function isInverse(world: World, region: Region, own: Change, change: Change): boolean {
+function isInverse(world: World, region: Region, own: UndoableChange, change: UndoableChange): boolean {
   if (own.group !== change.group) return false;
   // Undoing a move can remove the item, if another replica has undone its insert in the meantime.
   const isMove = own.gone === ABSENT && own.came === ABSENT && own.group.field.type === "list";
-  if (isMove) return !isAlone(world, region, own.group);
+  if (isMove) return !isOnlyWriter(world, region, own.group);
   if (!same(own.came, change.gone) || own.amount !== -change.amount) return false;
   if (same(own.gone, change.came)) return true;
   const { type } = own.group.field;
   // Undoing a register write need not restore the previous value if another replica has also written, because that write may now win.
-  return (type === "register" || type === "map") && !isAlone(world, region, own.group);
+  return (type === "register" || type === "map") && !isOnlyWriter(world, region, own.group);
 }
 
 /**
  * Whether an undo must revert this change. It must if the replica remembers it, and no other replica can have removed
  * or replaced it.
  */
-function mustBeTakenBack(world: World, region: Region, { group, gone, came, isRemembered }: Change): boolean {
+function mustBeUndone(world: World, region: Region, { group, gone, came, isRemembered }: UndoableChange): boolean {
   if (!isRemembered || (world.capabilities.partial && !world.truth.isCertain(region.index))) return false;
   if (group.field.type === "list") return isUntouched(world, region, group, gone === ABSENT ? came : gone);
-  return group.field.type === "counter" || isAlone(world, region, group);
+  return group.field.type === "counter" || isOnlyWriter(world, region, group);
 }
 
 /**
  * Whether no other replica has erased, moved or restored an item of a list, as far as the region may know. Any undo by the item's author
  * counts too: it may have undone the insert while the item was erased, which is not visible.
  */
-function isUntouched({ truth, operationLog }: World, region: Region, { cells }: Group, item: unknown): boolean {
+function isUntouched({ truth, operationLog }: World, region: Region, { cells }: CellGroup, item: unknown): boolean {
   const { written, operations } = operationLog;
   const { index } = cells[0]!;
   const isPlaced = (operation: number) => truth.cell[operation] === index && same(written[operation], item);
@@ -233,13 +233,13 @@ function isUntouched({ truth, operationLog }: World, region: Region, { cells }: 
 }
 
 /** Whether the region cannot have received any other replica's operation on this field or key. */
-function isAlone({ truth }: World, region: Region, { cells }: Group): boolean {
+function isOnlyWriter({ truth }: World, region: Region, { cells }: CellGroup): boolean {
   const isForeign = (operation: number) => truth.author[operation] !== region.context.number;
   return !cells.some(({ index }) => truth.mayKnow(region.index, index, isForeign));
 }
 
 /** Converts the change that an undo made into the ordinary operation with the same effect, for the reference model. */
-function asOperation({ group, gone, came, amount }: Change, undo: Operation): Operation {
+function asOperation({ group, gone, came, amount }: UndoableChange, undo: Operation): Operation {
   const { type, name } = group.field;
   const place = { ...undo, field: name, key: group.key };
   if (type === "counter") return { ...place, kind: "increment", amount };
@@ -250,10 +250,10 @@ function asOperation({ group, gone, came, amount }: Change, undo: Operation): Op
   return { ...place, kind: came === ABSENT ? "delete" : "set", value: came };
 }
 
-const describe = (changes: readonly Change[]): string =>
+const describe = (changes: readonly UndoableChange[]): string =>
   changes.length === 0 ? "nothing changed" : changes.map(describeOne).join(", and ");
 
-function describeOne({ group, gone, came, amount }: Change): string {
+function describeOne({ group, gone, came, amount }: UndoableChange): string {
   if (amount !== 0) return `${group.label} changed by ${amount}`;
   if (gone === ABSENT) return `${show(came)} came into ${group.label}`;
   if (came === ABSENT) return `${show(gone)} went out of ${group.label}`;

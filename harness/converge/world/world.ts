@@ -3,7 +3,7 @@ import type { Field, Operation } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import type { Random } from "../../core/random-stream.ts";
 import { type GeneratorRules, rulesOf } from "../generator.ts";
-import { makePool, type OperationTemplate, POOLS, type Pool } from "../schedule/pool.ts";
+import { type KeyPool, makePool, type OperationTemplate, POOL_COUNT } from "../schedule/key-pool.ts";
 import { START_MS } from "../schedule/schedule.ts";
 import { isPromise, resume } from "../task.ts";
 import { same } from "../values.ts";
@@ -11,10 +11,10 @@ import { Capabilities, type Traits } from "./capabilities.ts";
 import { Coverage } from "./coverage.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { Mailbox } from "./mailbox.ts";
+import { ListOrder, ReferenceModel } from "./reference-model.ts";
 import { listRegionIds, Region, type ScheduleEnvironment } from "./region.ts";
-import { checkReplica, type PreparedAdapter, type PreparedReplica, refusePromise } from "./replica.ts";
+import { assertSynchronous, checkReplica, type PreparedAdapter, type PreparedReplica } from "./replica.ts";
 import { CheckMode, Coordination, FinalExchange, Links, OperationLog, PeerVersions } from "./schedule-state.ts";
-import { ListOrder, Truth } from "./truth.ts";
 
 export interface WorldOptions {
   regions: number;
@@ -38,11 +38,11 @@ export const SERVER_ROUNDS = 3;
 /** The maximum number of final exchange rounds in which a server that persists asynchronously must flush and distribute all writes. */
 export const MAX_LATE_ROUNDS = 20;
 /** The limit on sync rounds with pagination. At worst, each operation takes one round to reach the server, and one to come back. */
-export const mostRoundsInParts = (operations: number): number => 2 * operations + SERVER_ROUNDS;
+export const maxPaginatedRounds = (operations: number): number => 2 * operations + SERVER_ROUNDS;
 
 /** A schedule's initial configuration: its keys, random seeds and start time. */
 export interface ScheduleSetup {
-  pool: Pool;
+  pool: KeyPool;
   /** Random bits that choose the encodings and the order of the final exchange. */
   finishBits: number;
   /** The seed of the random numbers that replicas get from `context.random`. */
@@ -56,7 +56,7 @@ export interface ScheduleSetup {
 /**
  * The complete state of the simulation during one schedule: the replicas (`regions`), the network (`mail`, `links`), the reference
  * model (`truth`), and the first failure. To avoid allocations, all schedules reuse one instance: `begin` resets it, events.ts
- * advances it, and finish.ts runs the final checks.
+ * advances it, and final-exchange.ts runs the final checks.
  */
 export class World implements ScheduleEnvironment {
   // Configuration and statistics that persist across schedules.
@@ -68,7 +68,7 @@ export class World implements ScheduleEnvironment {
   readonly hasServer: boolean;
   readonly coverage: Coverage;
   readonly heartbeat: Int32Array;
-  private readonly pools: (Pool | undefined)[] = [];
+  private readonly pools: (KeyPool | undefined)[] = [];
 
   // The simulated system: the replicas, and the network between them.
   readonly regions: readonly Region[];
@@ -79,13 +79,13 @@ export class World implements ScheduleEnvironment {
   readonly finalExchange: FinalExchange;
 
   // The reference model and operation history, from which the checks compute expected values.
-  truth: Truth;
+  truth: ReferenceModel;
   readonly lists: ListOrder | undefined;
   readonly operationLog = new OperationLog();
   readonly checks = new CheckMode();
 
   // The current schedule's configuration, which `begin` copies from its `ScheduleSetup`.
-  pool!: Pool;
+  pool!: KeyPool;
   wide: Random | undefined;
   randomSeed = 0;
   finishBits = 0;
@@ -109,7 +109,7 @@ export class World implements ScheduleEnvironment {
   /** True once an operation has changed its replica's value. */
   hasChanged = false;
   /** The hash of a replica's initial value. For an adapter that declares no fields, it reveals whether any operation had an effect. */
-  blankValue: number | undefined;
+  initialValueHash: number | undefined;
   failure: Failure | undefined;
 
   constructor(adapter: PreparedAdapter, options: WorldOptions) {
@@ -122,12 +122,12 @@ export class World implements ScheduleEnvironment {
     const { regions, maxEvents } = options;
     const maxWords = Math.max(1, Math.ceil(maxEvents / 32));
     let cells = 0;
-    for (let number = 0; number < POOLS; number++) cells = Math.max(cells, makePool(adapter, number).cells.length);
+    for (let number = 0; number < POOL_COUNT; number++) cells = Math.max(cells, makePool(adapter, number).cells.length);
     const ids = listRegionIds(adapter).slice(0, regions);
     const genesis = adapter.genesis?.();
     this.regions = ids.map((_, index) => new Region(index, ids, genesis, maxWords * 32, adapter.fields.length));
     // Reserve one extra cell and field in the reference model for the adapter's custom operations.
-    this.truth = new Truth(regions, maxEvents, cells + 1, adapter.fields.length + 1);
+    this.truth = new ReferenceModel(regions, maxEvents, cells + 1, adapter.fields.length + 1);
     this.mail = new Mailbox(maxEvents + 4 * regions * regions, maxWords);
     this.lists = adapter.fields.some(({ type }) => type === "list") ? new ListOrder(maxEvents) : undefined;
     this.links = new Links(regions);
@@ -144,8 +144,8 @@ export class World implements ScheduleEnvironment {
     return checkReplica(this.adapter.create(region.renew(1, this)));
   }
 
-  poolNumber(number: number): Pool {
-    const at = number % POOLS;
+  poolNumber(number: number): KeyPool {
+    const at = number % POOL_COUNT;
     this.pools[at] ??= makePool(this.adapter, at);
     return this.pools[at];
   }
@@ -158,9 +158,14 @@ export class World implements ScheduleEnvironment {
     this.pool = pool;
     this.wide = wide;
     this.hasChanged = false;
-    this.blankValue = undefined;
+    this.initialValueHash = undefined;
     if (pool.cells.length >= this.truth.cells)
-      this.truth = new Truth(this.regions.length, this.options.maxEvents, pool.cells.length + 1, this.truth.fields);
+      this.truth = new ReferenceModel(
+        this.regions.length,
+        this.options.maxEvents,
+        pool.cells.length + 1,
+        this.truth.fields,
+      );
     this.finishBits = finishBits;
     this.randomSeed = randomSeed;
     this.startMs = startMs;
@@ -205,7 +210,7 @@ export class World implements ScheduleEnvironment {
    * @param about the wrong field or the exception, used to group failures by cause
    */
   fail(oracle: string, region: number, expected: string, actual: string, about?: string): void {
-    if (this.checks.supposes || this.failure !== undefined) return;
+    if (this.checks.isHypothetical || this.failure !== undefined) return;
     this.failure = { oracle, event: this.event, region, expected, actual, about, thrown: false };
     const undeclared = about && undeclaredField(this.regions[region]!.view, about, this.adapter);
     if (!undeclared) return;
@@ -239,7 +244,7 @@ export class World implements ScheduleEnvironment {
   }
 
   /** Builds the input for the adapter's custom checks, such as each replica's value and applied operations. */
-  ownFacts(touched: number | undefined): OracleFacts {
+  buildOracleFacts(touched: number | undefined): OracleFacts {
     const { truth } = this;
     const { operations } = this.operationLog;
     const knows = (region: number) => () =>
@@ -263,7 +268,7 @@ export class World implements ScheduleEnvironment {
 
 function created(replica: PreparedReplica, { adapter }: World, region: Region): void {
   region.replica = replica;
-  const stamp = adapter.hlc && refusePromise(replica.stamp?.(), "stamp", adapter);
+  const stamp = adapter.hlc && assertSynchronous(replica.stamp?.(), "stamp", adapter);
   if (stamp === undefined) return;
   region.stampL = stamp.l;
   region.stampC = stamp.c;

@@ -6,7 +6,7 @@ import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
 import { profileApplication } from "../../../harness/converge/replicas/profile.ts";
 import { listEventKinds } from "../../../harness/converge/replicas/step-generator.ts";
 import { StepLog } from "../../../harness/converge/replicas/step-log.ts";
-import { POOLS } from "../../../harness/converge/schedule/pool.ts";
+import { POOL_COUNT } from "../../../harness/converge/schedule/key-pool.ts";
 import { Generator } from "../../../harness/converge/schedule/schedule.ts";
 import type { RecordedStep } from "../../../harness/converge/world/recorded-steps.ts";
 import { REGION_IDS } from "../../../harness/converge/world/region.ts";
@@ -28,7 +28,7 @@ const generator = new Generator({
   seed: 1,
   minEvents: maxEvents,
   maxEvents,
-  pools: POOLS,
+  pools: POOL_COUNT,
   kinds: listEventKinds(application),
   regions: [3],
 });

@@ -1,6 +1,11 @@
 import type { CrdtAdapter, Replica, ReplicaContext } from "../../../harness/contracts/crdt-adapter.ts";
 import type { Operation, OperationKind } from "../../../harness/contracts/crdt-fields.ts";
-import { type Cell, makePool, type OperationTemplate, POOLS } from "../../../harness/converge/schedule/pool.ts";
+import {
+  type Cell,
+  makePool,
+  type OperationTemplate,
+  POOL_COUNT,
+} from "../../../harness/converge/schedule/key-pool.ts";
 import {
   CLOCK_STEPS_MS,
   HEAD,
@@ -205,10 +210,10 @@ export class BareLoop {
   }
 
   private pool(number: number) {
-    const known = this.pools.get(number % POOLS);
+    const known = this.pools.get(number % POOL_COUNT);
     if (known !== undefined) return known;
-    const made = makePool(this.adapter, number % POOLS);
-    this.pools.set(number % POOLS, made);
+    const made = makePool(this.adapter, number % POOL_COUNT);
+    this.pools.set(number % POOL_COUNT, made);
     return made;
   }
 

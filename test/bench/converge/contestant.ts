@@ -2,7 +2,7 @@
 // batches of schedules, runs them, and answers with the processor time of each batch, in µs.
 //   node contestant.mjs MODULE CONTESTANT EVENTS
 import type { CrdtModule } from "../../../harness/contracts/crdt-adapter.ts";
-import { POOLS } from "../../../harness/converge/schedule/pool.ts";
+import { POOL_COUNT } from "../../../harness/converge/schedule/key-pool.ts";
 import { Generator, HEAD } from "../../../harness/converge/schedule/schedule.ts";
 import { DEEP_EVERY } from "../../../harness/converge/threads/replica-worker.ts";
 import { possibleKinds } from "../../../harness/converge/world/events.ts";
@@ -24,7 +24,7 @@ const adapter = await ((await import(modulePath)) as CrdtModule).createAdapter({
 const runner = new Runner(adapter, { regions: REGIONS, maxEvents, stepTierOnly: contestant === "step tier" });
 const deepEvery = DEEP_EVERY[adapter.style];
 const kinds = possibleKinds(runner.world);
-const generator = new Generator({ seed: 1, minEvents: maxEvents, maxEvents, pools: POOLS, kinds, regions: [3] });
+const generator = new Generator({ seed: 1, minEvents: maxEvents, maxEvents, pools: POOL_COUNT, kinds, regions: [3] });
 const run = chooseRun();
 
 process.on("message", ({ first, count }: Batch) => {

@@ -1,7 +1,7 @@
 // Finds a counterexample of 60 events in every broken type that is a changed copy of a correct one, and shortens it. Prints the
 // name, the oracle, the remaining events and the processor time of each, as JSON.
 import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
-import { POOLS } from "../../../harness/converge/schedule/pool.ts";
+import { POOL_COUNT } from "../../../harness/converge/schedule/key-pool.ts";
 import { Generator } from "../../../harness/converge/schedule/schedule.ts";
 import { shrinkAndDescribe } from "../../../harness/converge/search/counterexample.ts";
 import { runTask } from "../../../harness/converge/task.ts";
@@ -22,7 +22,14 @@ for (const ref of JSON.parse(process.argv[2]!) as { name: string; path: string }
   const adapter = await loadAdapter(ref);
   const runner = new Runner(adapter, { regions: 3, maxEvents: EVENTS });
   const kinds = possibleKinds(runner.world);
-  const generator = new Generator({ seed: 1, minEvents: EVENTS, maxEvents: EVENTS, pools: POOLS, kinds, regions: [3] });
+  const generator = new Generator({
+    seed: 1,
+    minEvents: EVENTS,
+    maxEvents: EVENTS,
+    pools: POOL_COUNT,
+    kinds,
+    regions: [3],
+  });
   for (let index = 0; index < MAX_SCHEDULES; index++) {
     const schedule = generator.generate(index).slice();
     const failure = await runner.run(schedule, true);

@@ -10,7 +10,7 @@ import { makeConvergeRequest } from "../../../../harness/commands/converge/reque
 import { makeExploreRequest } from "../../../../harness/commands/explore/explore.ts";
 import { makeLockRequest } from "../../../../harness/commands/lock/request.ts";
 import { makeMatrixRequest } from "../../../../harness/commands/matrix/matrix.ts";
-import { decidePlan } from "../../../../harness/converge/plan.ts";
+import { applyPlanDefaults } from "../../../../harness/converge/plan.ts";
 import { formatRerunOfPlan } from "../../../../harness/converge/threads/failures.ts";
 import { flagName, optionEnvVariableName } from "../../../../harness/core/config/option.ts";
 import { OUTPUT_OPTION_KEYS, replayCommand } from "../../../../harness/core/config/rerun-command.ts";
@@ -67,7 +67,7 @@ test("the rerun commands that harness converge prints reproduce the run's plan a
   for await (const [{ plan, replay, rerunOf }, read] of drawRequests("converge", makeConvergeRequest, choices, cwd)) {
     expect((await read(replay)).plan, replay).toEqual(plan);
     const ref = plan.crdts.at(-1);
-    const ofPlan = ref.path.startsWith(join(cwd, "ci")) ? [] : [formatRerunOfPlan(ref, decidePlan(plan), 7)];
+    const ofPlan = ref.path.startsWith(join(cwd, "ci")) ? [] : [formatRerunOfPlan(ref, applyPlanDefaults(plan), 7)];
     for (const line of [rerunOf(ref, 7), ...ofPlan])
       expect(scheduleOf((await read(line)).plan), line).toEqual(scheduleOf({ ...plan, index: 7 }));
   }

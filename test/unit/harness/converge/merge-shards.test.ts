@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { mergeRuns, share } from "../../../../harness/converge/merge-shards.ts";
+import { countShardSchedules, mergeRuns } from "../../../../harness/converge/merge-shards.ts";
 import { convergeResult } from "../../../fixtures/results/converge-result.ts";
 
 function shard(index, changed) {
@@ -23,7 +23,7 @@ test("an incomplete shard makes the merged converge result interrupted and its p
 
 test("schedules are divided evenly among shards, with none left over", () => {
   for (const count of [1, 2, 5, 9]) {
-    const parts = Array.from({ length: count }, (_, index) => share(7, { index, count }));
+    const parts = Array.from({ length: count }, (_, index) => countShardSchedules(7, { index, count }));
     expect(parts.reduce((sum, part) => sum + part, 0)).toBe(7);
     expect(Math.max(...parts) - Math.min(...parts)).toBeLessThanOrEqual(1);
   }

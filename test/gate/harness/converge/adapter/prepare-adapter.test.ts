@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { prepareAdapter } from "../../../../../harness/converge/adapter/prepare-adapter.ts";
-import { Search } from "../../../../../harness/converge/search/exhaustive-search.ts";
+import { ExhaustiveSearch } from "../../../../../harness/converge/search/exhaustive-search.ts";
 import { ChunkRunner } from "../../../../../harness/converge/threads/replica-worker.ts";
 import { loadAdapter } from "../../../../unit/workloads/crdts/fixture.ts";
 
@@ -65,7 +65,7 @@ test("an exhaustive search gives the same report for an asynchronous CRDT adapte
   const part = { regions: 2, depth: 2, symmetry: true, alphabet: "standard", allOracles: false, part: 0, parts: 1 };
   const reports = [];
   for (const each of [adapter, await prepareAdapter(delayed(adapter, microtask))]) {
-    const search = new Search(each, part);
+    const search = new ExhaustiveSearch(each, part);
     expect(await search.advance()).toBe(true);
     reports.push(search.report());
   }

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { POOLS } from "../../../../../harness/converge/schedule/pool.ts";
+import { POOL_COUNT } from "../../../../../harness/converge/schedule/key-pool.ts";
 import { Generator, HEADER, KIND, STRIDE } from "../../../../../harness/converge/schedule/schedule.ts";
 import {
+  describeHungSchedule,
   describeRecording,
   shrinkAndDescribe,
-  unfinished,
 } from "../../../../../harness/converge/search/counterexample.ts";
 import { runTask } from "../../../../../harness/converge/task.ts";
 import { possibleKinds } from "../../../../../harness/converge/world/events.ts";
@@ -18,7 +18,7 @@ function firstFailure(mistake: Mistake, oracle: string, where: "at an event" | "
     seed: 5,
     minEvents: 60,
     maxEvents: 60,
-    pools: POOLS,
+    pools: POOL_COUNT,
     kinds: possibleKinds(runner.world),
     regions: [3],
   });
@@ -82,7 +82,7 @@ test("a CRDT counterexample ends with the step that threw", () => {
 
 test("the counterexample of a hung CRDT adapter ends with the step that hung", () => {
   const { runner, schedule } = firstFailure("no-tombstone", "RESURRECTED");
-  const told = runTask(unfinished(runner, schedule, false, 10, "did not return within 5000 ms"));
+  const told = runTask(describeHungSchedule(runner, schedule, false, 10, "did not return within 5000 ms"));
   expect(told.steps).toHaveLength(11);
   expect(told.steps.at(-1)?.text).toMatch(
     /^\w+ receives m\d+ from \w+$|^\w+ (adds|removes) "\w+" |^a step of \w+ runs \(\w+\)$/,
@@ -96,5 +96,5 @@ test("a CRDT hang is not reported if the rerun never reaches the step that hung"
   const delivery = schedule.slice(0, HEADER + STRIDE);
   delivery.set([KIND.deliver, 0, 0, 0], HEADER);
   // The delivery cannot happen, because no message has been sent.
-  expect(runTask(unfinished(runner, delivery, false, 0, "did not return within 2 ms")).oracle).toBe("");
+  expect(runTask(describeHungSchedule(runner, delivery, false, 0, "did not return within 2 ms")).oracle).toBe("");
 });

@@ -1,20 +1,20 @@
 import { describe, expect, test } from "vitest";
 import type { CrdtAdapter } from "../../../../../harness/contracts/crdt-adapter.ts";
-import type { Candidate } from "../../../../../harness/converge/search/alphabet.ts";
+import type { CandidateEvent } from "../../../../../harness/converge/search/alphabet.ts";
 import {
   type ExhaustiveOptions,
   type ExhaustivePart,
+  ExhaustiveSearch,
   estimateSearch,
   isLeast,
   isNormal,
   nameRegions,
-  Search,
 } from "../../../../../harness/converge/search/exhaustive-search.ts";
 import { documentAdapter } from "../../../../fixtures/converge/document.ts";
 
 /** Runs one part of all schedules up to a depth, including the shorter schedules. */
 function searchPart(adapter: CrdtAdapter, part: ExhaustivePart) {
-  const search = new Search(adapter, part);
+  const search = new ExhaustiveSearch(adapter, part);
   search.advance();
   return search.report();
 }
@@ -47,7 +47,7 @@ describe("an exhaustive CRDT search", () => {
   });
 
   test("gives the same report when paused and resumed repeatedly", () => {
-    const search = new Search(documentAdapter(), { ...options, part: 0, parts: 1 });
+    const search = new ExhaustiveSearch(documentAdapter(), { ...options, part: 0, parts: 1 });
     let slices = 1;
     let asked = 0;
     while (!search.advance(() => ++asked % 10 === 0)) slices++;
@@ -67,7 +67,7 @@ describe("an exhaustive CRDT search", () => {
  * An event of a small reference model, used to count schedules by brute force. Two schedules are equivalent if they differ only by
  * swapping adjacent events of different regions, other than a message's send and its receive.
  */
-interface Event extends Candidate {
+interface Event extends CandidateEvent {
   /** Sender and number of the message that is sent or received. */
   name: string;
 }

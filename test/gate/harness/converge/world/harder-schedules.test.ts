@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { diagnose } from "../../../../../harness/converge/oracles/diagnosis.ts";
-import { decidePlan } from "../../../../../harness/converge/plan.ts";
+import { applyPlanDefaults } from "../../../../../harness/converge/plan.ts";
 import { replayRecording } from "../../../../../harness/converge/search/counterexample.ts";
 import { ChunkRunner } from "../../../../../harness/converge/threads/replica-worker.ts";
 import { search } from "../../../../unit/harness/converge/search.ts";
@@ -104,7 +104,7 @@ test("schedule generator 3 often produces identical concurrent operations, and g
     nameOf: ({ id, count, amount }) => (amount % 3 === 0 && amount !== 0 ? `${amount}` : `${id}:${count}`),
   });
   const failing = (generator) => {
-    const chunks = new ChunkRunner(byAmount, decidePlan({ crdts: [], seed: 1, ops: 12, generator }));
+    const chunks = new ChunkRunner(byAmount, applyPlanDefaults({ crdts: [], seed: 1, ops: 12, generator }));
     const { counts } = chunks.run({ first: 2_000, stride: 1, count: 200 }).found;
     return Object.values(counts).reduce((sum, count) => sum + count, 0);
   };

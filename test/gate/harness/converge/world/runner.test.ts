@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { CrdtAdapter, Replica } from "../../../../../harness/contracts/crdt-adapter.ts";
-import { POOLS } from "../../../../../harness/converge/schedule/pool.ts";
+import { POOL_COUNT } from "../../../../../harness/converge/schedule/key-pool.ts";
 import { Generator } from "../../../../../harness/converge/schedule/schedule.ts";
 import { possibleKinds } from "../../../../../harness/converge/world/events.ts";
 import { Runner } from "../../../../../harness/converge/world/runner.ts";
@@ -12,7 +12,7 @@ import { documentAdapter, type Mistake } from "../../../../fixtures/converge/doc
 function search(adapter: CrdtAdapter, schedules: number, until: readonly string[] = ["never"]) {
   const runner = new Runner(adapter, { regions: 3, maxEvents: 60 });
   const kinds = possibleKinds(runner.world, true);
-  const generator = new Generator({ seed: 1, minEvents: 20, maxEvents: 60, pools: POOLS, regions: [3], kinds });
+  const generator = new Generator({ seed: 1, minEvents: 20, maxEvents: 60, pools: POOL_COUNT, regions: [3], kinds });
   const found = new Map<string, { index: number; expected: string; actual: string }>();
   for (let index = 0; index < schedules && !until.every((oracle) => found.has(oracle)); index++) {
     const failure = runner.run(generator.generate(index), index % 2 === 0);
@@ -74,7 +74,7 @@ describe("a planted CRDT bug is detected by the expected checks", () => {
 
 test("a reused CRDT schedule runner gives the same failures as a fresh one", () => {
   const adapter = documentAdapter("clock-not-saved");
-  const options = { seed: 3, minEvents: 60, maxEvents: 60, pools: POOLS, regions: [3] };
+  const options = { seed: 3, minEvents: 60, maxEvents: 60, pools: POOL_COUNT, regions: [3] };
   const fresh = (index: number) => {
     const runner = new Runner(adapter, { regions: 3, maxEvents: 60 });
     return runner.run(new Generator({ ...options, kinds: possibleKinds(runner.world) }).generate(index), true);

@@ -1,28 +1,28 @@
 import { describe, expect, it, test } from "vitest";
-import { decidePlan } from "../../../../../harness/converge/plan.ts";
+import { applyPlanDefaults } from "../../../../../harness/converge/plan.ts";
 import {
   ClosedPool,
   type ReplicaThread,
-  Stall,
+  StallTimer,
   ThreadPool,
 } from "../../../../../harness/converge/threads/replica-thread.ts";
 import { BrokenThread } from "../../../../../harness/converge/world/heartbeat.ts";
 
 it("a thread's stall time grows while it makes no progress, and resets when it does", () => {
-  const stall = new Stall(100);
+  const stall = new StallTimer(100);
   expect([0, 100, 250].map((nowMs) => stall.poll("1", nowMs, nowMs))).toEqual([0, 100, 250]);
   expect([300, 400].map((nowMs) => stall.poll("2", nowMs, nowMs))).toEqual([0, 100]);
 });
 
 it("time during which the machine is suspended does not count as a thread stall", () => {
-  const stall = new Stall(100);
+  const stall = new StallTimer(100);
   stall.poll("1", 0, 0);
   expect(stall.poll("1", 3_600_000, 3_600_000)).toBe(200);
   expect(stall.poll("1", 3_600_100, 3_600_100)).toBe(300);
 });
 
 it("time spent waiting for a CPU counts only fractionally as a thread stall", () => {
-  const stall = new Stall(100);
+  const stall = new StallTimer(100);
   stall.poll("1", 0, 0);
   expect([100, 200].map((nowMs) => stall.poll("1", nowMs, 25))).toEqual([25, 35]);
 });
@@ -65,7 +65,7 @@ function poolOfFakes({
 }
 
 const ref = { name: "x", path: "x" };
-const plan = decidePlan({ crdts: [ref], seed: 7 });
+const plan = applyPlanDefaults({ crdts: [ref], seed: 7 });
 
 describe("closing a thread pool", () => {
   test("rejects pending calls and starts no replacement threads", async () => {

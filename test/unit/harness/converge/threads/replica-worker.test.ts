@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { findWorkload } from "../../../../../harness/commands/workloads.ts";
-import { decidePlan } from "../../../../../harness/converge/plan.ts";
+import { applyPlanDefaults } from "../../../../../harness/converge/plan.ts";
 import { eventCount } from "../../../../../harness/converge/schedule/schedule.ts";
 import { ChunkRunner, Journal, ReplicaWorker } from "../../../../../harness/converge/threads/replica-worker.ts";
 import { loadAdapter } from "../../../workloads/crdts/fixture.ts";
@@ -34,7 +34,7 @@ test.runIf(existsSync("/dev/full"))("the converge journal reports a full disk wi
 test("shrinking makes its minimum number of attempts even if its deadline has passed", async () => {
   const { ref } = findWorkload("crdt", "row-lww", "/");
   const worker = new ReplicaWorker(new Int32Array(16));
-  await worker.open(ref, decidePlan({ crdts: [ref], seed: 7 }));
+  await worker.open(ref, applyPlanDefaults({ crdts: [ref], seed: 7 }));
   const [first] = (await worker.runChunk({ first: 0, stride: 1, count: 20 })).found.best;
   const stepsBy = (untilMs: number | undefined) => worker.shrink(first!, untilMs, 400)?.recording?.steps;
   expect(stepsBy(0)).toHaveLength(stepsBy(undefined)!.length);

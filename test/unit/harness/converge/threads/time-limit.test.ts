@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { decidePlan } from "../../../../../harness/converge/plan.ts";
+import { applyPlanDefaults } from "../../../../../harness/converge/plan.ts";
 import { warnOfOverrun } from "../../../../../harness/converge/threads/time-limit.ts";
 
 test.each([
@@ -9,7 +9,7 @@ test.each([
 ])(
   "converge warns only if it far exceeds an explicit --time (%s ms, plus %i ms of shrinking)",
   (timeMs, afterMs, warnings) => {
-    const plan = decidePlan({ crdts: [], seed: 1, timeMs });
+    const plan = applyPlanDefaults({ crdts: [], seed: 1, timeMs });
     expect(warnOfOverrun(plan, { loadMs: 1_000, searchMs: 10_000, afterMs })).toEqual(warnings);
   },
 );

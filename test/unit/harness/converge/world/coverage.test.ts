@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { possibleSometimes } from "../../../../../harness/converge/threads/replica-worker.ts";
+import { listPossibleSituations } from "../../../../../harness/converge/threads/replica-worker.ts";
 import { World } from "../../../../../harness/converge/world/world.ts";
 import { createAdapter as document } from "../../../../../workloads/crdts/types/document.ts";
 import { opCounterType } from "../../../../../workloads/crdts/types/operation-log.ts";
 import { pureAdapter } from "../../../../../workloads/crdts/types/pure-adapter.ts";
 
 const possible = (adapter: ConstructorParameters<typeof World>[0], regions = 3) =>
-  possibleSometimes(new World(adapter, { regions, maxEvents: 20 }));
+  listPossibleSituations(new World(adapter, { regions, maxEvents: 20 }));
 
 test("a counter CRDT's coverage goals exclude timestamp ties, removes and clock drift", () => {
   const met = possible(pureAdapter(opCounterType) as ConstructorParameters<typeof World>[0]);

@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
-import { Truth } from "../../../../../harness/converge/world/truth.ts";
+import { ReferenceModel } from "../../../../../harness/converge/world/reference-model.ts";
 
 /** Creates a reference model with two cells and room for 70 operations, so that its bitmasks span three 32-bit words. */
-function make(): Truth {
-  const truth = new Truth(2, 70, 2, 1);
+function make(): ReferenceModel {
+  const truth = new ReferenceModel(2, 70, 2, 1);
   truth.begin(70, Int32Array.from([0, 0]));
   return truth;
 }
 
-const write = (truth: Truth, region: number): number => {
+const write = (truth: ReferenceModel, region: number): number => {
   const operation = truth.add(region, 0, 0);
   truth.noteDominatesSeen(operation, truth.effects, 0);
   truth.noteEffect(operation, 0);
@@ -16,7 +16,7 @@ const write = (truth: Truth, region: number): number => {
   return operation;
 };
 
-const live = (truth: Truth, region: number): number[] =>
+const live = (truth: ReferenceModel, region: number): number[] =>
   Array.from({ length: truth.count }, (_, operation) => operation).filter(
     (operation) => (truth.liveWord(region, 0, operation >>> 5) & (1 << (operation & 31))) !== 0,
   );

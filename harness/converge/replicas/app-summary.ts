@@ -1,4 +1,4 @@
-import type { SometimesKey } from "../world/coverage.ts";
+import type { SituationKey } from "../world/coverage.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import { type Application, canRestartReplicas } from "./application.ts";
@@ -11,7 +11,7 @@ export function summarizeAppForReport({ adapter, hasServer, capabilities }: Worl
   const { definition, actions, losesMessages, profile } = adapter.application!;
   const { check, checkAtRest, saveServer, restoreServer, receive, maxClockSkewMs, syncChangesView, network } =
     definition;
-  const sometimes: (SometimesKey | false)[] = [
+  const sometimes: (SituationKey | false)[] = [
     !hasServer && survivesDuplicates && "duplicateLate",
     !hasServer && !fifo && !causal && "outOfOrder",
   ];

@@ -14,7 +14,7 @@
  * knows the causes of all its known operations, and certain if it also knows all its possible ones. An operation is unsure if its
  * region was not certain, so that it may have further causes.
  */
-export class Truth {
+export class ReferenceModel {
   words = 1;
   count = 0;
   readonly regions: number;
@@ -49,7 +49,7 @@ export class Truth {
   readonly dominated: Int32Array;
   readonly received: Int32Array;
   /** A bit set per client of the operations that the server has confirmed, by having them when it sent a response that arrived. */
-  private readonly returned: Int32Array;
+  private readonly confirmed: Int32Array;
   /** A bit set per region of the operations that it may have received, because messages can carry more than required. */
   readonly possible: Int32Array;
   /**
@@ -63,8 +63,8 @@ export class Truth {
    * Change counters per region, and per region and field. They grow whenever the applied operations change, so that unchanged data
    * need not be rechecked.
    */
-  readonly learnt: Int32Array;
-  readonly learntOf: Int32Array;
+  readonly changeCount: Int32Array;
+  readonly fieldChangeCount: Int32Array;
   /** Caches `isClosed`: each region's change counter when it last had all causal predecessors of its operations. */
   private readonly closedAt: Int32Array;
   readonly fields: number;
@@ -75,7 +75,7 @@ export class Truth {
   readonly cells: number;
 
   /** The backing memory of the bit sets and counters that start at zero, so that one `fill` resets them for a new schedule. */
-  private readonly blank: Int32Array;
+  private readonly zeroedMemory: Int32Array;
 
   /**
    * @param cells the most registers, counters, lists and set elements in a schedule, plus one slot for custom operations
@@ -101,22 +101,22 @@ export class Truth {
     const rows = regions + 1;
     this.sums = new Float64Array(rows * cells);
     const sizes = [cells * words, cells * words, ...new Array(5).fill(rows * words), words, rows, rows * fields, rows];
-    this.blank = new Int32Array(sizes.reduce((sum, size) => sum + size, 0));
+    this.zeroedMemory = new Int32Array(sizes.reduce((sum, size) => sum + size, 0));
     let at = 0;
     const next = (size: number) => {
       at += size;
-      return this.blank.subarray(at - size, at);
+      return this.zeroedMemory.subarray(at - size, at);
     };
     this.effects = next(cells * words);
     this.removals = next(cells * words);
     this.known = next(rows * words);
     this.dominated = next(rows * words);
     this.received = next(rows * words);
-    this.returned = next(rows * words);
+    this.confirmed = next(rows * words);
     this.possible = next(rows * words);
     this.unsure = next(words);
-    this.learnt = next(rows);
-    this.learntOf = next(rows * fields);
+    this.changeCount = next(rows);
+    this.fieldChangeCount = next(rows * fields);
     this.closedAt = next(rows);
   }
 
@@ -132,7 +132,7 @@ export class Truth {
     this.words = words;
     this.count = 0;
     this.cellFields = cellFields;
-    this.blank.fill(0);
+    this.zeroedMemory.fill(0);
     this.sums.fill(0);
   }
 
@@ -182,13 +182,13 @@ export class Truth {
   }
 
   learnOne(region: number, operation: number): void {
-    const wasClosed = this.closedAt[region] === this.learnt[region];
+    const wasClosed = this.closedAt[region] === this.changeCount[region];
     const word = operation >>> 5;
     const bit = 1 << (operation & 31);
     this.received[region * this.words + word]! |= bit;
     this.learnWord(region, word, bit);
     // A local operation depends only on operations that the region already has, so the cached `isClosed` result stays valid.
-    if (wasClosed && this.region[operation] === region) this.closedAt[region] = this.learnt[region]!;
+    if (wasClosed && this.region[operation] === region) this.closedAt[region] = this.changeCount[region]!;
   }
 
   /** Marks the operations in the bit set at `masks[offset]` as received and applied by the region. */
@@ -231,7 +231,7 @@ export class Truth {
 
   private learnWord(region: number, word: number, fresh: number): void {
     const { words, dominated } = this;
-    this.learnt[region]!++;
+    this.changeCount[region]!++;
     this.known[region * words + word]! |= fresh;
     let left = fresh;
     while (left !== 0) {
@@ -240,7 +240,7 @@ export class Truth {
       const operation = word * 32 + 31 - Math.clz32(bit);
       const cell = this.cell[operation]!;
       this.sums[region * this.cells + cell]! += this.amount[operation]!;
-      this.learntOf[region * this.fields + this.cellFields[cell]!]!++;
+      this.fieldChangeCount[region * this.fields + this.cellFields[cell]!]!++;
       for (let other = 0; other < words; other++) {
         dominated[region * words + other]! |= this.dominates[operation * words + other]!;
       }
@@ -258,9 +258,9 @@ export class Truth {
 
   /** Whether the region's operations are causally closed: it has every causal predecessor of each operation that it has applied. */
   isClosed(region: number): boolean {
-    if (this.closedAt[region] === this.learnt[region]) return true;
+    if (this.closedAt[region] === this.changeCount[region]) return true;
     if (!this.hasAllCauses(region)) return false;
-    this.closedAt[region] = this.learnt[region]!;
+    this.closedAt[region] = this.changeCount[region]!;
     return true;
   }
 
@@ -337,8 +337,8 @@ export class Truth {
   /** Clears all operations of a region, after it has lost its data. */
   forget(region: number): void {
     const { words } = this;
-    this.learnt[region]!++;
-    for (let field = 0; field < this.fields; field++) this.learntOf[region * this.fields + field]!++;
+    this.changeCount[region]!++;
+    for (let field = 0; field < this.fields; field++) this.fieldChangeCount[region * this.fields + field]!++;
     for (let at = region * words; at < (region + 1) * words; at++) {
       this.known[at] = 0;
       this.received[at] = 0;
@@ -421,7 +421,7 @@ export class Truth {
    * its operations, even if responses are reordered
    */
   learnFromServer(client: number, sure: Int32Array, knowledge: Int32Array, offset: number, mayForget: boolean): void {
-    const { words, returned } = this;
+    const { words, confirmed: returned } = this;
     for (let word = 0; word < words; word++) returned[client * words + word]! |= knowledge[offset + word]!;
     if (!mayForget || this.coveredBy(sure, client)) this.learn(client, sure, 0);
     else this.keepOnly(client, sure);
@@ -434,8 +434,8 @@ export class Truth {
   }
 
   /** Returns one 32-bit word of a bit set: the operations that the server's responses have confirmed to this client. */
-  returnedWord(client: number, word: number): number {
-    return this.returned[client * this.words + word]!;
+  confirmedWord(client: number, word: number): number {
+    return this.confirmed[client * this.words + word]!;
   }
 
   /** Returns the largest causally closed subset of the operations that a region has applied, as a bit set. */

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Field } from "../../../../../harness/contracts/crdt-fields.ts";
-import { makePool, POOLS } from "../../../../../harness/converge/schedule/pool.ts";
+import { makePool, POOL_COUNT } from "../../../../../harness/converge/schedule/key-pool.ts";
 
 const fields: Field[] = [
   { name: "fields", type: "register", conflict: "lww", keys: ["a", "b", "__proto__"] },
@@ -15,7 +15,7 @@ test("the first key pool for CRDT schedules has only each field's first key and 
 });
 
 test("the key pools for CRDT schedules are small, and together cover every key and element", () => {
-  const pools = Array.from({ length: POOLS }, (_, number) => makePool({ fields }, number));
+  const pools = Array.from({ length: POOL_COUNT }, (_, number) => makePool({ fields }, number));
   for (const { groups, cells } of pools) {
     expect(groups.length).toBeLessThanOrEqual(4);
     expect(cells.length).toBeLessThanOrEqual(5);
@@ -30,6 +30,6 @@ test("the key pools for CRDT schedules are small, and together cover every key a
 });
 
 test("a key pool marks inherited property names such as __proto__ as not plain keys", () => {
-  const pools = Array.from({ length: POOLS }, (_, number) => makePool({ fields }, number));
+  const pools = Array.from({ length: POOL_COUNT }, (_, number) => makePool({ fields }, number));
   for (const { groups } of pools) for (const { key, plainKey } of groups) expect(plainKey).toBe(key !== "__proto__");
 });

@@ -1,7 +1,7 @@
 // Checks whether a verdict depends on replicas sharing module-level variables, as they do without the `environment` option. A shared
 // clock or id counter can hide a bug or cause one, so some schedules are rerun with separate module instances.
 
-import type { CrdtRef, DecidedPlan } from "../plan.ts";
+import type { CrdtRef, PlanWithDefaults } from "../plan.ts";
 import type { FoundFailure } from "../search/found-failures.ts";
 import { absoluteNowMs } from "../world/heartbeat.ts";
 import type { PooledThread } from "./replica-thread.ts";
@@ -35,7 +35,7 @@ const ADVICE = 'Add `environment: "node"` or "browser" to give each replica its 
 export async function runModuleControl(
   thread: PooledThread,
   ref: CrdtRef,
-  { shard }: DecidedPlan,
+  { shard }: PlanWithDefaults,
   { schedules, elapsedMs, failed }: Search,
 ): Promise<ModuleControl> {
   const run = async (first: number, count: number, untilMs?: number): Promise<readonly FoundFailure[]> =>

@@ -4,7 +4,7 @@
 
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { END_ORACLES, LAW_ORACLES } from "../oracles/end-oracles.ts";
-import { judgePassages } from "../oracles/judge-lists.ts";
+import { judgeInterleaving } from "../oracles/judge-lists.ts";
 import { judge } from "../oracles/judge-values.ts";
 import type { EndFacts, EndReplica } from "../oracles/oracle.ts";
 import { ReplicaCopies } from "../oracles/replica-copies.ts";
@@ -16,8 +16,8 @@ import { detectValueChange } from "./evidence.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { broadcast, canArrive, isUnchanged, receiveMessage, sendMessage } from "./messages.ts";
 import type { Region } from "./region.ts";
-import { refusePromise } from "./replica.ts";
-import { MAX_LATE_ROUNDS, mostRoundsInParts, SERVER_ROUNDS, type World } from "./world.ts";
+import { assertSynchronous } from "./replica.ts";
+import { MAX_LATE_ROUNDS, maxPaginatedRounds, SERVER_ROUNDS, type World } from "./world.ts";
 
 /**
  * A schedule whose random `finishBits` are below this repeats its final exchange, to check that nothing changes. That is one random
@@ -31,9 +31,9 @@ const SECOND_ROUND_BELOW = 2 ** 12;
  * checks the result. Some schedules then sync again and collect garbage.
  */
 export function* finish(world: World, stepTierOnly: boolean, skipsExchange: boolean): Task<void> {
-  for (const region of world.regions) region.view ??= refusePromise(region.replica.value(), "value", world.adapter);
+  for (const region of world.regions) region.view ??= assertSynchronous(region.replica.value(), "value", world.adapter);
   heal(world);
-  setClocksRight(world);
+  synchronizeClocks(world);
   if (!world.capabilities.survivesLoss) yield* deliverAllInFlight(world);
   if (world.failure !== undefined) return;
   if (!stepTierOnly && !judgeEnd(world, "before the exchange")) return;
@@ -41,16 +41,16 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
   yield* exchange(world, 1);
   if (world.hasServer || world.capabilities.buffered) yield* exchangeUntilAllKnow(world);
   if (world.failure !== undefined || !(judgeResult(world) || (yield* checkFinalState(world)))) return;
-  if (world.blankValue !== undefined) detectValueChange(world, world.regions[world.action.author]!);
+  if (world.initialValueHash !== undefined) detectValueChange(world, world.regions[world.action.author]!);
   if (
     stepTierOnly ||
     !judgeUnexpectedKeys(world) ||
-    !judgePassages(world) ||
-    (world.adapter.oracles !== undefined && !(yield* judgeOwn(world)))
+    !judgeInterleaving(world) ||
+    (world.adapter.oracles !== undefined && !(yield* runCustomOracles(world)))
   )
     return;
   if (!world.checks.deep && world.finishBits >= SECOND_ROUND_BELOW) return;
-  remember(world);
+  snapshotReplicas(world);
   yield* exchange(world, 2);
   if (world.failure !== undefined || !(judgeChanges(world) || (yield* judgeChangesWhenIdle(world))) || !judgeAll(world))
     return;
@@ -74,14 +74,14 @@ function* checkFinalState(world: World): Task<boolean> {
   world.finalExchange.wasProlonged = true;
   world.failure = undefined;
   yield* exchangeUntilIdle(world);
-  for (const region of world.regions) region.judgeAnew();
+  for (const region of world.regions) region.invalidateChecks();
   return world.failure === undefined && judgeResult(world);
 }
 
 /** Handles a repeated sync that still changed a replica. That is a failure only if the changes never stop, or end in a wrong value. */
 function* judgeChangesWhenIdle(world: World): Task<boolean> {
   if (!(yield* checkFinalState(world))) return false;
-  remember(world);
+  snapshotReplicas(world);
   yield* exchange(world, 2);
   return world.failure === undefined && judgeChanges(world);
 }
@@ -94,7 +94,7 @@ function heal(world: World): void {
  * Sets every wall clock to the greatest timestamp that any replica may hold, so that a correct CRDT does not reject the final messages
  * for clock drift.
  */
-function setClocksRight({ regions, adapter, latestMs }: World): void {
+function synchronizeClocks({ regions, adapter, latestMs }: World): void {
   let greatestMs = -1;
   if (adapter.hlc !== undefined) for (const { stampL } of regions) greatestMs = Math.max(greatestMs, stampL);
   for (const { clock } of regions) clock.ms = greatestMs < 0 ? latestMs : greatestMs;
@@ -153,7 +153,7 @@ function* exchangeUntilAllKnow(world: World): Task<void> {
 function* exchangeUntilIdle(world: World): Task<void> {
   const { mail, truth, regions, hasServer } = world;
   const seen = new Set<number>();
-  for (let round = 0; round < mostRoundsInParts(truth.count) && world.failure === undefined; round++) {
+  for (let round = 0; round < maxPaginatedRounds(truth.count) && world.failure === undefined; round++) {
     const first = mail.count;
     yield* exchange(world, 1);
     const outcome = fingerprint([
@@ -167,7 +167,7 @@ function* exchangeUntilIdle(world: World): Task<void> {
 
 function judgeAll(world: World): boolean {
   // Invalidate the cached check results, because `needsLateRound` updated each `region.view` without checking it.
-  if (world.capabilities.writesLate) for (const region of world.regions) region.judgeAnew();
+  if (world.capabilities.writesLate) for (const region of world.regions) region.invalidateChecks();
   const { regions, truth } = world;
   const { immutable, hasGaps } = world.capabilities;
   const { deep } = world.checks;
@@ -202,16 +202,16 @@ function judgeUnexpectedKeys(world: World): boolean {
   return true;
 }
 
-function remember({ regions, adapter, finalExchange }: World): void {
+function snapshotReplicas({ regions, adapter, finalExchange }: World): void {
   const { valuesBefore, statesBefore } = finalExchange;
   for (const { index, view, replica } of regions) {
     valuesBefore[index] = view;
-    statesBefore[index] = refusePromise(replica.state?.(), "state", adapter);
+    statesBefore[index] = assertSynchronous(replica.state?.(), "state", adapter);
   }
 }
 
 function judgeEnd(world: World, moment: EndFacts["moment"]): boolean {
-  if (isAllTheSame(world, moment)) return true;
+  if (passesQuickCheck(world, moment)) return true;
   const facts: EndFacts = { moment, replicas: world.regions.map(({ index }) => endReplica(world, index)) };
   for (const oracle of END_ORACLES) {
     const finding = oracle.judge(facts);
@@ -224,8 +224,9 @@ function judgeEnd(world: World, moment: EndFacts["moment"]): boolean {
 }
 
 /** A fast path for the end-of-schedule checks: true if the replicas clearly pass, so that the checks' input need not be built. */
-function isAllTheSame(world: World, moment: EndFacts["moment"]): boolean {
-  if (moment === "before the exchange") return !world.capabilities.usesVersions || !isSomeInSync(world.regions);
+function passesQuickCheck(world: World, moment: EndFacts["moment"]): boolean {
+  if (moment === "before the exchange")
+    return !world.capabilities.usesVersions || !differsAtEqualVersions(world.regions);
   if (moment === "after the exchange") return isAllEqual(world.regions);
   return moment === "after the second round" && isNothingNew(world);
 }
@@ -251,7 +252,7 @@ function isNothingNew({ regions, finalExchange }: World): boolean {
 }
 
 /** Whether two replicas have equal versions but show different values. */
-function isSomeInSync(regions: World["regions"]): boolean {
+function differsAtEqualVersions(regions: World["regions"]): boolean {
   for (let one = 0; one < regions.length; one++) {
     const { view, replica } = regions[one]!;
     for (let other = one + 1; other < regions.length; other++) {
@@ -276,7 +277,7 @@ function endReplica({ regions, adapter, finalExchange, capabilities }: World, in
     state: writesLate ? statesBefore[index] : replica.state?.(),
     stateBefore: statesBefore[index],
     version: writesLate && index === 0 ? undefined : replica.version?.(),
-    tombstones: refusePromise(replica.tombstones?.(), "tombstones", adapter),
+    tombstones: assertSynchronous(replica.tombstones?.(), "tombstones", adapter),
   };
 }
 
@@ -295,10 +296,10 @@ function* judgeLaws(world: World): Task<boolean> {
   return true;
 }
 
-function* judgeOwn(world: World): Task<boolean> {
+function* runCustomOracles(world: World): Task<boolean> {
   for (const oracle of world.adapter.oracles ?? []) {
     if (oracle.tier !== "end") continue;
-    const wrong = yield* wait(oracle.check(world.ownFacts(undefined)));
+    const wrong = yield* wait(oracle.check(world.buildOracleFacts(undefined)));
     if (wrong === undefined) continue;
     world.fail(oracle.name, 0, oracle.summary, wrong);
     return false;
@@ -334,7 +335,7 @@ function* exchange(world: World, round: 1 | 2): Task<void> {
     yield* makeFinalMessages(world, encoding);
     const end = mail.count;
     world.checks.checksFingerprints = false;
-    yield* takeAll(world, encoding);
+    yield* deliverFinalMessages(world, encoding);
     if (world.failure === undefined) requireAll(world);
     if (!world.checks.deep || round === 2) return;
     for (let message = first; message < end && world.failure === undefined; message++) {
@@ -377,7 +378,7 @@ function* makeFinalMessages(world: World, encoding: number): Task<void> {
         message = isPromise(sent) ? yield* wait(sent) : sent;
       }
       if (message < 0 && !isFull && lacksDelta(world, region.index, to))
-        message = yield* wait(postWhole(world, region, to));
+        message = yield* wait(sendFullState(world, region, to));
       finalMessages[region.index * count + to] = message;
     }
   }
@@ -394,7 +395,7 @@ function lacksDelta({ truth, regions, peerVersions }: World, from: number, to: n
 }
 
 /** Sends a region's entire state, in a full-state encoding if there is one, and otherwise as a delta from an empty version. */
-function postWhole(world: World, from: Region, to: number): Awaitable<number> {
+function sendFullState(world: World, from: Region, to: number): Awaitable<number> {
   const { regions } = world;
   const { encodings, stateEncodings } = world.capabilities;
   const full = encodings.findIndex(({ kind }) => kind === "full");
@@ -403,7 +404,7 @@ function postWhole(world: World, from: Region, to: number): Awaitable<number> {
   return sendMessage(world, from, to, stateEncodings[0]!, false);
 }
 
-function* takeAll(world: World, encoding: number): Task<void> {
+function* deliverFinalMessages(world: World, encoding: number): Task<void> {
   const { regions } = world;
   const { messages: finalMessages } = world.finalExchange;
   const count = regions.length;
@@ -423,13 +424,14 @@ function* takeAll(world: World, encoding: number): Task<void> {
       if (world.action.refusal !== undefined) refused++;
       else finalMessages[from * count + to] = -1;
     }
-    for (let turn = 1; turn < count && refused > 0; turn++) refused = yield* takeRefused(world, region);
-    if (refused > 0 && world.capabilities.encodings[encoding]!.kind === "delta") yield* takeWholes(world, region);
+    for (let turn = 1; turn < count && refused > 0; turn++) refused = yield* retryRefusedMessages(world, region);
+    if (refused > 0 && world.capabilities.encodings[encoding]!.kind === "delta")
+      yield* fallBackToFullStates(world, region);
     if (world.failure !== undefined) return;
   }
 }
 
-function* takeRefused(world: World, region: Region): Task<number> {
+function* retryRefusedMessages(world: World, region: Region): Task<number> {
   const { regions } = world;
   const { messages: finalMessages } = world.finalExchange;
   const count = regions.length;
@@ -449,13 +451,13 @@ function* takeRefused(world: World, region: Region): Task<number> {
 }
 
 /** Falls back to sending the full state for each delta that this region rejected, as a real sync protocol would. */
-function* takeWholes(world: World, region: Region): Task<void> {
+function* fallBackToFullStates(world: World, region: Region): Task<void> {
   const { regions } = world;
   const { messages: finalMessages } = world.finalExchange;
   const count = regions.length;
   for (let from = 0; from < count; from++) {
     if (from === region.index || finalMessages[from * count + region.index]! < 0) continue;
-    const message = yield* wait(postWhole(world, regions[from]!, region.index));
+    const message = yield* wait(sendFullState(world, regions[from]!, region.index));
     if (message < 0) continue;
     yield* wait(merge(world, region, message));
     if (world.failure !== undefined) return;

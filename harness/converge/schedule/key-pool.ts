@@ -10,14 +10,14 @@ import { writeKey } from "../values.ts";
  * The number of key subsets (pools) from which schedules draw their operations. Pool 0 has only the first key and element of each
  * field.
  */
-export const POOLS = 64;
+export const POOL_COUNT = 64;
 /** Key pools from this index on restrict their operations to a single field, so that it grows large. */
-const FIRST_NARROW = 48;
+const FIRST_SINGLE_FIELD_POOL = 48;
 
 /** The smallest unit of CRDT data that is checked independently: a register, a counter, a list, or one element of a set. */
 export interface Cell {
   readonly index: number;
-  readonly group: Group;
+  readonly group: CellGroup;
   /** The set element that this cell tracks. Empty for other field types. */
   readonly element: string;
 }
@@ -26,7 +26,7 @@ export interface Cell {
  * A field, or one key of a keyed field, whose value is read as a unit. A set has one cell per element, and other types have a single
  * cell.
  */
-export interface Group {
+export interface CellGroup {
   readonly field: Field;
   readonly keyed: boolean;
   readonly key: string;
@@ -47,12 +47,12 @@ export interface FieldGroups {
   readonly name: string;
   /** True for a field of type `map`, in which keys that were never written must be absent. */
   readonly isMap: boolean;
-  readonly groups: readonly Group[];
+  readonly groups: readonly CellGroup[];
 }
 
 /** The keys and elements of one schedule. Mostly there are only a few, because most bugs need two operations on the same key. */
-export interface Pool {
-  readonly groups: readonly Group[];
+export interface KeyPool {
+  readonly groups: readonly CellGroup[];
   readonly cells: readonly Cell[];
   /** The entries of `groups`, split by field, in the order in which the adapter declares its fields. */
   readonly fields: readonly FieldGroups[];
@@ -67,17 +67,17 @@ export interface Pool {
 type Fields = Pick<CrdtAdapter, "fields" | "operations">;
 
 /** Builds the key subset and operation mix with this number. It does not depend on the run's seed. */
-export function makePool(adapter: Fields, number: number): Pool {
+export function makePool(adapter: Fields, number: number): KeyPool {
   const random = new Random().seed(0x9e37, number);
   const pool = buildPool(adapter, (field) =>
     chooseKeys(field, number, random).map((key) => ({ key, elements: chooseElements(field, number, random) })),
   );
-  const templates = number < FIRST_NARROW ? pool.templates : narrow(pool, number);
+  const templates = number < FIRST_SINGLE_FIELD_POOL ? pool.templates : restrictToOneField(pool, number);
   const hasUndo = pool.hasUndo && (number === 0 || isOrdinary(number));
   return {
     ...pool,
     hasUndo,
-    templates: hasUndo ? withMuchUndo(templates) : templates.filter(({ kind }) => kind !== "undo"),
+    templates: hasUndo ? withFrequentUndo(templates) : templates.filter(({ kind }) => kind !== "undo"),
   };
 }
 
@@ -94,7 +94,7 @@ export const countDeclaredKeys = ({ fields }: Fields): number => Math.max(0, ...
  * Builds a key pool in which one random field has up to `width` keys or elements. They are redrawn for each schedule, so that all
  * declared keys are eventually tested.
  */
-export function makeWidePool(adapter: Fields, width: number, random: Random): Pool {
+export function makeWidePool(adapter: Fields, width: number, random: Random): KeyPool {
   const fills = width > FEW_KEYS;
   const candidates = adapter.fields.filter((field) => !fills || countNames(field) > FEW_KEYS);
   const wide = candidates[random.below(candidates.length)];
@@ -111,7 +111,7 @@ export function makeWidePool(adapter: Fields, width: number, random: Random): Po
     return {
       ...pool,
       hasUndo: false,
-      templates: random.below(2) === 0 ? ofWide : ofWide.filter(({ kind }) => !TAKES_AWAY.has(kind)),
+      templates: random.below(2) === 0 ? ofWide : ofWide.filter(({ kind }) => !REMOVING_KINDS.has(kind)),
     };
   return { ...pool, hasUndo: false, templates: random.below(2) === 0 ? all : ofWide };
 }
@@ -122,35 +122,35 @@ const isOrdinary = (number: number): boolean => number % 4 === 1;
 const UNDO: OperationTemplate = { kind: "undo", cell: undefined, own: undefined };
 
 /** Reweights the operations so that about a quarter of them are undos. */
-function withMuchUndo(templates: readonly OperationTemplate[]): readonly OperationTemplate[] {
+function withFrequentUndo(templates: readonly OperationTemplate[]): readonly OperationTemplate[] {
   const others = templates.filter(({ kind }) => kind !== "undo");
   return [...others, ...Array<OperationTemplate>(Math.ceil(others.length / 3)).fill(UNDO)];
 }
 
-const TAKES_AWAY: ReadonlySet<OperationKind> = new Set(["delete", "remove", "reset", "erase", "decrement"]);
+const REMOVING_KINDS: ReadonlySet<OperationKind> = new Set(["delete", "remove", "reset", "erase", "decrement"]);
 /** The weight of operations that add data relative to those that remove it, in key pools meant to grow one field. */
 const ADDING_FACTOR = 6;
 
 /** Restricts a pool's operations to one field, to find bugs that need many items. Odd-numbered pools also make removals rare. */
-function narrow({ fields, templates }: Pool, number: number): readonly OperationTemplate[] {
+function restrictToOneField({ fields, templates }: KeyPool, number: number): readonly OperationTemplate[] {
   const field = fields[(number >>> 1) % Math.max(1, fields.length)];
   const own = templates.filter(({ cell }) => cell !== undefined && field?.groups.includes(cell.group));
   if (own.length === 0) return templates;
   return number % 2 === 0
     ? own
     : own.flatMap((template) =>
-        Array<OperationTemplate>(TAKES_AWAY.has(template.kind) ? 1 : ADDING_FACTOR).fill(template),
+        Array<OperationTemplate>(REMOVING_KINDS.has(template.kind) ? 1 : ADDING_FACTOR).fill(template),
       );
 }
 
 /** Identifies a register, counter, list or set element by name, as stored in counterexample files. */
 type CellName = readonly [field: string, key: string, element: string];
 
-export const cellNames = ({ cells }: Pool): CellName[] =>
+export const cellNames = ({ cells }: KeyPool): CellName[] =>
   cells.map(({ group, element }) => [group.field.name, group.key, element]);
 
 /** Rebuilds a key pool from the names in a counterexample. A field that is not mentioned gets its first key and element. */
-export function poolOfCells(adapter: Fields, names: readonly CellName[]): Pool {
+export function poolOfCells(adapter: Fields, names: readonly CellName[]): KeyPool {
   return buildPool(adapter, (field) => {
     const own = names.filter(([name]) => name === field.name);
     if (own.length === 0) {
@@ -166,13 +166,13 @@ export function poolOfCells(adapter: Fields, names: readonly CellName[]): Pool {
 function buildPool(
   adapter: Fields,
   chosen: (field: Field) => readonly { key: string; elements: readonly string[] }[],
-): Pool {
-  const groups: Group[] = [];
+): KeyPool {
+  const groups: CellGroup[] = [];
   const cells: Cell[] = [];
   for (const field of adapter.fields) {
     for (const { key, elements } of chosen(field)) {
       const label = field.keys === undefined ? field.name : `${field.name}.${writeKey(key)}`;
-      const group: Group = {
+      const group: CellGroup = {
         field,
         keyed: field.keys !== undefined,
         key,
