@@ -116,7 +116,7 @@ const APP_ORACLES: readonly Oracle[] = [
   },
   {
     name: "CALM-RUN",
-    title: "faults changed the result of non-concurrent actions",
+    title: "the result differs from the sequential baseline",
     tier: "end",
     summary:
       "With defineReplicas: no two actions were concurrent, but the final view differs from that of a run without faults",
