@@ -33,7 +33,7 @@ test.each(withRedelivery)(
     const stored = (await expectToOpenWhole(cwd, REDELIVERY)).counterexample;
     const { status, counterexample } = await resultOf(cwd, "replay", join(REDELIVERY, "counterexample.json"));
     expect([status, counterexample.property]).toEqual(["failed", stored.property]);
-    for (const { message } of [stored, counterexample]) expect(message).toMatch(/total.*value=1\n.*total.*value=2/);
+    for (const { message } of [stored, counterexample]) expect(message).toContain("total at 2 instead of 1");
   },
 );
 
