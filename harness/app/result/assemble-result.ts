@@ -117,7 +117,7 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
     schema: "harness.result/1",
     kind: "app",
     ...envelope,
-    ...(notTested.length > 0 && { leftOut: [...(meta.leftOut ?? []), ...notTested] }),
+    ...(notTested.length > 0 && { leftOut: [...new Set([...(meta.leftOut ?? []), ...notTested])] }),
     status: interrupted === undefined ? verdictOf(properties) : "interrupted",
     statusReason: interrupted === undefined ? reason : toSentence(interrupted),
     seed: plan.seed,
