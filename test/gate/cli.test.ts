@@ -166,7 +166,8 @@ describe("a user module that hangs or exits while loading", () => {
   test("can be interrupted with Ctrl-C during an infinite loop", async () => {
     writeFileSync(
       join(folder, "module.mjs"),
-      `import { writeFileSync } from "node:fs"; writeFileSync("loops", ""); for (;;) {}`,
+      // Only an adapter's top-level code can write the real file that the test waits for.
+      `import { writeFileSync } from "node:fs"; export function createAdapter() {} writeFileSync("loops", ""); for (;;) {}`,
     );
     const running = harness(["converge", "--crdt", "./module.mjs"]);
     while (!readdirSync(folder).includes("loops")) await new Promise((resolve) => setTimeout(resolve, 50));
