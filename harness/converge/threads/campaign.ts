@@ -163,7 +163,7 @@ export class Campaign {
       if (!waitsForProcessor || this.failed > 0 || this.options.signal?.aborted) return false;
       const now = schedulerTimesMs();
       const elapsedMs = performance.now() - this.startedMs;
-      // Detect a busy machine by time spent waiting for a CPU. Low CPU usage is no proof, because replicas may run in an external
+      // Detect a busy machine by time spent waiting for a CPU. Low CPU usage proves nothing, because replicas may run in an external
       // process.
       const isBusy = now.waitedMs - before.waitedMs > elapsedMs / 2;
       const lacksProcessorTime = isBusy && now.ranMs - before.ranMs < timeMs;
