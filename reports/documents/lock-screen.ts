@@ -111,7 +111,7 @@ function listNotTested({ power, config, plan, leftOut = [] }: LockResult): strin
   return [
     ...lines,
     String(config.lock) === "set-nx"
-      ? "Next: your worker (`harness app --bullmq QUEUE -- node worker.js`) or lock (`explore --lock FILE`)."
+      ? "Next: test yours with `harness app --bullmq QUEUE -- node worker.js`, or `explore --lock FILE`."
       : "Not tested: your own worker code. Use `harness app` for that.",
   ];
 }
