@@ -18,7 +18,7 @@ describe("a cron job that is simulated for a whole month", { timeout: 300_000 },
     ["weekday and time", "*/10 * * * *", 600_000, "(...),.* (..:..):", "01-08 00:10"],
     ["day of the month", "@daily", 86_400_000, ", (..)", "02-02 00:00"],
   ])(
-    "is reported to miss a run if its lock key contains only the %s (--due %s)",
+    "is reported as missing a run if its lock key contains only the run's %s (--due %s)",
     async (_, due, periodMs, part, missed) => {
       const { result } = await runCron(due, periodMs, "part-of-time", part);
       expect(result.counterexample).toMatchObject({

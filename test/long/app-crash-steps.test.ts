@@ -44,11 +44,14 @@ onLinux("the crash test, which kills a worker after each command of a job", { ti
     ["an idempotency key", ["--effect-http", "path"], ["TIMEOUT_S=5"], []],
     ["a timeout within the deadline", within("15m"), [], []],
     ["a timeout past the deadline", within("10s"), [], ["slow recovery"]],
-  ])("reports the expected findings for a queue with %s", async ([, options, variables, expected], { expect }) => {
-    const { classes, exitCode, steps, why } = await killAtEachStep(options, ...variables);
-    expect([exitCode, classes], why).toEqual([expected.length, expected]);
-    expect(steps.length).toBeGreaterThan(2);
-  });
+  ])(
+    "reports slow recovery only if redelivery misses the deadline (a queue with %s)",
+    async ([, options, variables, expected], { expect }) => {
+      const { classes, exitCode, steps, why } = await killAtEachStep(options, ...variables);
+      expect([exitCode, classes], why).toEqual([expected.length, expected]);
+      expect(steps.length).toBeGreaterThan(2);
+    },
+  );
 
   test("is UNKNOWN, not FAILED, if a duplicate job appears only with an accelerated clock", async ({ expect }) => {
     const { result, why } = await killAtEachStep(sent, "SWEEP_MS=400000");
@@ -58,16 +61,19 @@ onLinux("the crash test, which kills a worker after each command of a job", { ti
   test.for([
     ["acknowledges for a dead child", "lost"],
     ["retries for a dead child", "safe"],
-  ])("also kills the job's child process alone, and judges a parent that %s", async ([way, outcome], { expect }) => {
-    const { result, why } = await killAtEachStep(atLeastOnce, `WAY=${way}`, "TIMEOUT_S=30");
-    expect(result.crashSteps.otherCrashes, why).toMatchObject([{ kind: "child process", outcome }]);
-  });
+  ])(
+    "also kills only the job's child process, and reports the job as lost unless it is retried (the parent %s)",
+    async ([way, outcome], { expect }) => {
+      const { result, why } = await killAtEachStep(atLeastOnce, `WAY=${way}`, "TIMEOUT_S=30");
+      expect(result.crashSteps.otherCrashes, why).toMatchObject([{ kind: "child process", outcome }]);
+    },
+  );
 
   test.for([
     ["skips", "failed", /Redis bull:mail:wait: none, expected/],
     ["deduplicates", "passed", /"Redis bull:orders:\*\.ats"/],
   ])(
-    "checks that the follow-up job is still enqueued when a BullMQ retry %s it",
+    "checks that a retried BullMQ job still enqueues its follow-up job (the retry %s the enqueue)",
     async ([way, status, text], { expect }) => {
       const file = fixture("follow-up.mjs");
       const work = ["--workers", "1", "--only-faults", "worker-kill", "--start", `node ${file} {id}`];
@@ -129,13 +135,15 @@ onLinux("the crash test, which kills a worker after each command of a job", { ti
     expect(outcomes, why).toBe(expected);
   });
 
-  test("falls back to timed kills if --effect-command reads job effects from a file", async ({ expect }) => {
+  test("falls back to killing workers at set times if --effect-command reads job effects from a file", async ({
+    expect,
+  }) => {
     const { result, exitCode, why } = await killAtEachStep(ledger, `LEDGER_FILE=${join(home, "ledger.txt")}`);
     expect(exitCode, why).toBe(0);
     expect(result.leftOut.join()).toContain("effects are stored outside");
   });
 
-  test("falls back to timed kills if the program keeps state in a file", async ({ expect }) => {
+  test("falls back to killing workers at set times if the program keeps state in a file", async ({ expect }) => {
     const { result, exitCode, why } = await killAtEachStep(atLeastOnce, "WAY=file");
     expect(exitCode, why).toBe(0);
     expect(result.leftOut.join()).toContain("state outside Redis and PostgreSQL");
@@ -146,7 +154,9 @@ onLinux("the crash test of a worker that claims jobs in batches", { timeout: 1_8
   const file = fixture("crash-batch.mjs");
   const work = [...atLeastOnce, "--workers", "1", "--start", `node ${file} {id}`, "--only-faults", "worker-kill"];
 
-  test("passes if the jobs are acknowledged last and a slow sweeper requeues them", async ({ expect }) => {
+  test("passes if each job is acknowledged after its work, even if unacknowledged jobs are requeued only once a minute", async ({
+    expect,
+  }) => {
     const { result, why } = await runApp([...work, "--env", "SWEEP_MS=60000"], ["node", file]);
     expect(result.crashSteps.otherCrashes, why).toMatchObject([{ kind: "several jobs", outcome: "safe" }]);
   });
@@ -172,14 +182,17 @@ onLinux("a run in which a killed worker leaves its job claimed", { timeout: 1_80
   test.for([
     ["failed", ["--env", "WAY=no sweeper", "--assume", "no-restorable-state"], /still be in taken/],
     ["unknown", ["--topology", "sentinel"], /stored in taken.*--recover-within/],
-  ])("gets the status %s with the options %j", async ([status, options, message], { expect }) => {
-    const { result, why } = await runApp([...work, ...options], ["node", file]);
-    expect([result?.status, why]).toEqual([status, expect.stringMatching(message)]);
-  });
+  ])(
+    "has the status '%s' and names the Redis key that still holds the job (options %j)",
+    async ([status, options, message], { expect }) => {
+      const { result, why } = await runApp([...work, ...options], ["node", file]);
+      expect([result?.status, why]).toEqual([status, expect.stringMatching(message)]);
+    },
+  );
 });
 
 onLinux("an injected connection reset", { timeout: 1_800_000 }, () => {
-  test("interrupts a request after it has claimed its job and before the job takes effect", async ({ expect }) => {
+  test("can hit an HTTP request between claiming its job and doing it, so that the job is lost", async ({ expect }) => {
     const [service, port] = [fixture("claims-request.mjs"), await freePort()];
     const options = ["--workers", "1", "--env", `PORT=${port}`, "--start", `API_PORT=${port} node ${service} {id}`];
     const { result, why } = await runApp(

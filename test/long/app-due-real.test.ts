@@ -46,7 +46,7 @@ describe.concurrent.skipIf(process.platform !== "linux" || !python)("an hourly c
     ["one-step", "all", 0],
     ["unlocked", "2", 1],
   ] as const)(
-    "is judged correctly despite slow start-up (locking: %s, slow worker: %s, exit code %i)",
+    "passes with a lock and fails without one, even if workers start slowly (locking: %s, slow worker: %s, exit code %i)",
     async ([way, slow, code], { expect }) => {
       const flags = ["--env", `SLOW_WORKER=${slow}`, "--env", "WORKER={worker}", "--faults", "none"];
       const { exitCode, why } = await runPython(way, ...flags);

@@ -47,7 +47,7 @@ describe("cron jobs in virtual time (--due)", { timeout: 300_000 }, () => {
     expect(violated).toEqual(["recovery"]);
   });
 
-  test("runs missed during a short lock TTL pass, but fail with a long TTL or a stricter --recover-within", async () => {
+  test("a job may miss runs until a leftover lock expires, but fails if the TTL is long or --recover-within is short", async () => {
     const run = (minutes: number, ...flags: string[]) =>
       runCron(`${minutes}m`, minutes * 60_000, "one-key", "--only-faults", "delay-request,refuse", ...flags);
     expect((await run(3)).result).toMatchObject({ status: "passed", assumptions: [{ name: "lease" }] });
@@ -57,7 +57,7 @@ describe("cron jobs in virtual time (--due)", { timeout: 300_000 }, () => {
     ).toEqual(["recovery"]);
   });
 
-  test("a lock key built from the current time causes a duplicate after a pause, and the finding advises the scheduled time", async () => {
+  test("a job whose lock key contains the current time runs twice after a pause, and the advice is to use the scheduled time", async () => {
     const { result } = await runCron("10m", 600_000, "present-time", "--only-faults", "worker-stop");
     expect(result.counterexample.message).toMatch(/was done twice.*from its scheduled time instead of/s);
   });
@@ -69,7 +69,7 @@ describe("cron jobs in virtual time (--due)", { timeout: 300_000 }, () => {
     expect((await inBerlin("claims")).exitCode).toBe(0);
   });
 
-  test("a polling job's idle time between runs is skipped, unless --assume no-idle-waits is given", async () => {
+  test("the simulation skips a polling job's idle time between runs, unless --assume no-idle-waits is given", async () => {
     const run = (...flags: string[]) =>
       runCron("2h", 2 * HOUR_MS, "claims", "--env", "POLL_MS=1000", "--faults", "none", ...flags);
     expect((await run()).result).toMatchObject({ status: "passed", assumptions: [{ name: "idle-waits" }] });
@@ -83,7 +83,7 @@ describe("cron jobs in virtual time (--due)", { timeout: 300_000 }, () => {
     expect(result.leftOut).toContainEqual(expect.stringMatching(/^missed work.*--due/));
   });
 
-  test("when polling uses up --time, the result names the repeated Redis command", async () => {
+  test("if a job polls Redis so often that the search runs out of --time, the result names the polling command", async () => {
     const { result } = await runCron(
       "24h",
       24 * HOUR_MS,
@@ -122,7 +122,7 @@ describe("late job redelivery in virtual time", { timeout: 300_000 }, () => {
     expect(result.counterexample.message).toContain("late, but not lost");
   });
 
-  test("a missed cron run followed by a duplicate is not described as 'late, but not lost'", async () => {
+  test("a cron job that misses one run and later runs twice is not reported as merely late", async () => {
     const { cwd, app } = project();
     writeFileSync(
       join(cwd, "repeats.mjs"),

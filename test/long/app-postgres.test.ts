@@ -148,7 +148,9 @@ describe.skipIf(bin === undefined)(
       expect(result?.jobs.lost).toBe(0);
     });
 
-    test("still passes the next fault after advancing the clock to expire a claim", async ({ expect }) => {
+    test("the worker also passes a connection reset that follows a clock jump past its claim timeout", async ({
+      expect,
+    }) => {
       const faults = [
         "--only-faults",
         "worker-kill,reset",

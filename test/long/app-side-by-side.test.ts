@@ -31,7 +31,9 @@ describe.runIf(process.platform === "linux").concurrent("the fault trials of har
     });
   });
 
-  test("never run two --check commands concurrently, even in parallel trials", async ({ expect }) => {
+  test("never run the user's --check command twice at the same time, even if they run in parallel", async ({
+    expect,
+  }) => {
     const check = "mkdir checking && sleep 15 && rmdir checking";
     expect(await run("nothing", "", "--check", check)).toMatchObject({ overlap: true });
   });

@@ -27,7 +27,7 @@ test.each([
   // The run does not wait this long for a first effect.
   [600, 64],
 ])(
-  "harness app --virtual on a job that sends a non-idempotent INCR after %d s exits with %d",
+  "harness app --virtual waits minutes, but not forever, for a job's first effect (after %d s: exit code %d)",
   async (seconds, exitCode) => {
     const late = `setTimeout(async () => {
     console.log((await redis.incr(url)) > 1 ? "BAD" : "", "done", url.slice(1)); }, ${seconds}e3);`;
@@ -45,7 +45,7 @@ test("a worker that listens on the wrong queue is a usage error, even without --
 test.each([
   ["keeps its results in a list", 'for (;;) await redis.blmove("jobs", "results", "LEFT", "RIGHT", 0);'],
   ["asks only every two minutes", 'setInterval(() => redis.lpop("jobs", 100), 120_000);'],
-])("a queue worker that %s passes without --effect", async (_, code) => {
+])("harness app --virtual passes a queue worker that %s, even without --effect", async (_, code) => {
   const { exitCode, stdout, stderr } = await runProgram(code, ...queue, ...calm, "--never", "BAD");
   expect(exitCode, stdout + stderr).toBe(0);
 });

@@ -87,7 +87,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect([late.exitCode, late.result.limits[0].message]).toEqual([0, expect.stringContaining("late, but not lost")]);
   });
 
-  test("drops --effect-http responses, which exposes a retry without an idempotency key", async () => {
+  test("drops responses of the --effect-http endpoint, and so exposes a client that retries without an idempotency key", async () => {
     const { cwd, app } = project();
     const source = readFileSync(join(cwd, "worker.mjs"), "utf8");
     const sends = (send) => source.replace(/console\.log\(.*\);/, send);
@@ -225,7 +225,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect([exitCode, stderr]).toEqual([64, expect.stringContaining("The program exited before it listened on PORT.")]);
   });
 
-  test("reports process.abort() as a crash, and reports jobs that share one Idempotency-Key", async () => {
+  test("reports process.abort() as a crash, and reports different jobs that send the same Idempotency-Key", async () => {
     const { cwd, app } = project();
     const source = readFileSync(join(cwd, "server.mjs"), "utf8");
     writeFileSync(join(cwd, "aborts.mjs"), `${source}\nredis.on("close", () => process.abort());`);

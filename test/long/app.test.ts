@@ -113,7 +113,7 @@ test.concurrent("harness app reports a lost job if a killed worker acknowledged 
   expect(first.why).toMatch(/sent XACK orders .* The test killed worker/);
 });
 
-test.concurrent("a worker is killed between a job's HTTP call and its acknowledgement, even if the call does not identify the worker", async ({
+test.concurrent("harness app can kill a worker between a job's HTTP call and its acknowledgement, even if the call names no worker", async ({
   expect,
 }) => {
   const program = ["node", fixture("acknowledges.mjs")];
@@ -152,7 +152,7 @@ test.concurrent("harness app submits more jobs during a worker's graceful shutdo
   expect(states["exactly once"], why).toBe("violated");
 });
 
-test.concurrent("with several --role programs, requests go to the HTTP server and each role is killed in its own trial", async ({
+test.concurrent("with several --role programs, harness app sends requests to the HTTP server and tests killing each role separately", async ({
   expect,
 }) => {
   const roles = ["--role", `api=node ${fixture("api.mjs")}`, "--role", `mailer:2=node ${fixture("pops.mjs")}`];
@@ -175,7 +175,7 @@ test.concurrent("harness app injects faults into a program that uses only Redis 
   expect(result?.outcomes?.map(({ name }) => name)).toEqual(["worker-kill", "worker-kill", "reset"]);
 });
 
-test.concurrent("harness app finds the crash of a slow timer whose Lua script was removed by a Redis restart", async ({
+test.concurrent("harness app finds a crash in an infrequent timer that calls a Lua script which Redis lost in a restart", async ({
   expect,
 }) => {
   const options = ["--never", "impossible", "--workers", "1", "--env", "SCRIPT=1", "--only-faults", "redis-restart"];
@@ -248,7 +248,7 @@ test.concurrent("harness app reports a command whose keys span two Redis Cluster
   expect(classes, why).toEqual(["cross slot"]);
 });
 
-test.concurrent("harness app distinguishes workers on one Redis port, and kills those that ignore SIGTERM along with their daemons", async ({
+test.concurrent("harness app tells apart workers that share a Redis port, and finally kills workers and daemons that ignore SIGTERM", async ({
   expect,
 }) => {
   const port = await freePort("127.0.0.1");
@@ -280,7 +280,7 @@ test.concurrent.runIf(canBeAlone())(
 );
 
 test.concurrent.runIf(canBeAlone())(
-  "harness app refuses to run beside a non-empty Redis on port 6379 with --network host, but runs by default",
+  "harness app refuses --network host if a Redis with data listens on port 6379, but runs with its default network",
   async ({ expect }) => {
     const { server: binary, env } = await findRedis();
     const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`);

@@ -5,7 +5,7 @@ import { FIXED, NO_FAULTS } from "../fixtures/scenario/project.ts";
 
 const FLAGS = [...NO_FAULTS, "--workers", "1"];
 
-test("scenarios that share server processes still find races within one SQL statement and in background work", async () => {
+test("harness app finds races within one SQL statement and in background work, even if scenarios share server processes", async () => {
   const scenarios = `import * as all from "./scenarios.mjs";
 export const { card, cardInOneText } = all;
 export const remind = { actions: { remind: ({ client }) => client()("/remind", { method: "POST" }) } };`;

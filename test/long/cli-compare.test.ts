@@ -56,7 +56,7 @@ describe("harness compare on two stored results", () => {
     expect(await compare(cwd, "base", "head", "--gate-unpaired", ...wide)).toMatchObject({ exitCode: 0 });
   });
 
-  test("uses reference timings to fail a slower lock but not a slower machine", async () => {
+  test("corrects for machine speed with each run's PING timings, so a slower lock fails but a slower machine passes", async () => {
     const cwd = stored({
       base: referencedLockResult({ seed: 1 }),
       busy: referencedLockResult({ seed: 2, roundTripMs: 2.7 }),
@@ -74,7 +74,7 @@ describe("harness compare on two stored results", () => {
     });
   });
 
-  test("gets reference timings from real runs, which do not count them as lock commands", async () => {
+  test("can rely on real runs to record reference PING timings, and not to count those PINGs as lock commands", async () => {
     const cwd = folderForTest();
     const load = ["--faults", "none", "--duration", "2s", "--rounds", "1", "--job-time", "5ms", "--no-control"];
     const { stdout } = await startHarness(["lock", ...load, "--json"], cwd);
@@ -245,7 +245,7 @@ describe("harness compare running two builds alternately", () => {
     expect(calls(cwd)).toHaveLength(40);
   });
 
-  test("reports an unconfirmed 3 ms slowdown as inconclusive, which exits with 2 under --strict", async () => {
+  test("reports a 3 ms slowdown as inconclusive if a second batch of runs lacks it, and exits with 2 under --strict", async () => {
     const cwd = builds({ addedMs: 3, onlyFirst: 10 });
     const { exitCode, result } = await compare(cwd, "--run", "base", "head", "--pairs", "10", "--strict");
     expect(exitCode).toBe(2);

@@ -140,7 +140,7 @@ describe("harness converge with a faulty CRDT adapter", () => {
     },
   );
 
-  test("keeps the last journal step and earlier CRDTs' results if the adapter kills the process", async () => {
+  test("leaves the last step in the --journal file, and keeps earlier CRDTs' results, if the adapter kills the process", async () => {
     const journal = join(folder, "journal.ndjson");
     const types = ["--crdt", "row-lww", "--crdt", `${fixture("bad-counter.mjs")}(fault=aborts)`];
     const limits = ["--seed", "7", "--ops", "30", "--schedules", "20", "--threads", "1"];

@@ -71,7 +71,7 @@ test.each([
   expect(await search(`apps/${name}`, options, plan)).toMatchObject({ causes: [], status: "passed" });
 });
 
-test("an app that rejects large clock drift passes with a reported assumption, which maxClockSkewMs makes unnecessary", async () => {
+test("an app that rejects timestamps far in the future passes, with a note that disappears once maxClockSkewMs is set", async () => {
   const guard = expect.objectContaining({ name: "drift guard" });
   expect(await search("apps/states", { guards: true })).toMatchObject({
     status: "passed",
@@ -91,7 +91,7 @@ test.each([
   },
 );
 
-test("generated schedules reach over 300 rows, while generator version 3 still uses only two", async () => {
+test("generated schedules write to over 300 different rows, but to only two with the older generator version 3", async () => {
   const reach = async (plan) =>
     (await search("bounds", { kind: "map", keys: 1_000 }, { ops: 60, ...plan })).crdt.reached.rows;
   expect(await reach({ schedules: 1_500 })).toBeGreaterThan(300);

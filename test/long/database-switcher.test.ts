@@ -99,11 +99,14 @@ test.each([
     }`,
     "select 1",
   ],
-])("--tests grades each route correctly for a suite that uses %s", async (_, tests, schema) => {
-  const { grades, counterexample } = await run(tests, schema);
-  expect(grades).toEqual(RIGHT);
-  expect(counterexample.message).toMatch(/ left wallets.cents at /);
-});
+])(
+  "harness app --tests gives each route the right race verdict if the user's test suite uses %s",
+  async (_, tests, schema) => {
+    const { grades, counterexample } = await run(tests, schema);
+    expect(grades).toEqual(RIGHT);
+    expect(counterexample.message).toMatch(/ left wallets.cents at /);
+  },
+);
 
 test("--tests keeps the service on its own database when the suite also writes to a second one", async () => {
   const tests = `await sql("billing", "create table invoices (id int)"); await post("/racy"); await post("/sound");`;

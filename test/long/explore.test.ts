@@ -90,7 +90,7 @@ async function aimedDefects(file: string) {
     .map((defect) => ({ ...defect, diagnosis: findings[defect.findings[0]].diagnosis }));
 }
 
-test("harness explore finds a renewal that counts servers without the key toward its quorum, and guesses no cause", async () => {
+test("harness explore fails a quorum lock that counts every reply as a successful renewal, and does not guess a cause", async () => {
   expect(await aimedDefects("counts-every-reply.ts")).toMatchObject([
     {
       tag: "renewal: ran out",
@@ -103,7 +103,7 @@ test("harness explore finds a renewal that counts servers without the key toward
   ]);
 });
 
-test("a lock that starts timing its lease before it waits fails without a fault, and no safety margins are reported", async () => {
+test("harness explore fails a lock that counts its lease from before the wait, needs no fault, and reports no safety margins", async () => {
   const { defects, margins } = await exploreFixture("counts-before-it-waits.mjs", "--seed", "1", "--schedules", "1");
   expect(defects).toContainEqual(expect.objectContaining({ tag: "validity: used-up lease", steps: [] }));
   expect(margins).toEqual([]);
@@ -115,7 +115,7 @@ test("harness explore finds an ownership violation when two jobs share one conne
   );
 });
 
-test("a renewal timer that survives a failed release is the only defect reported for a lock that renews at half its TTL", async () => {
+test("harness explore reports exactly one defect for a lock whose renewal timer keeps running after a failed release", async () => {
   expect(await aimedDefects("leaks-its-timer.ts")).toMatchObject([
     { tag: "orphan lock: renewed after a failed release", needsExactTiming: false },
   ]);
@@ -133,11 +133,14 @@ test.each([
   ["script without a check in the retry", "DEL does not check"],
   ["DEL in the retry under a long lease", "DEL does not check"],
   ["counted tokens", "Both holders had the same token"],
-])("harness explore proves that a suspicious lock pattern deletes another holder's key: %s", async (mistake, cause) => {
-  expect(await aimedDefects(`one-mistake.mjs(mistake=${mistake})`)).toMatchObject([
-    { tag: "ownership: deleted", needsExactTiming: false, diagnosis: { cause: expect.stringContaining(cause) } },
-  ]);
-});
+])(
+  "harness explore finds and explains a release that deletes another holder's key (the lock's mistake: %s)",
+  async (mistake, cause) => {
+    expect(await aimedDefects(`one-mistake.mjs(mistake=${mistake})`)).toMatchObject([
+      { tag: "ownership: deleted", needsExactTiming: false, diagnosis: { cause: expect.stringContaining(cause) } },
+    ]);
+  },
+);
 
 test.each([
   ["one token", "ownership: deleted", "Both holders had the same token", "exclusion: broken promise"],

@@ -44,7 +44,7 @@ function simulation(banned: Record<string, string[]>) {
 const outcomes = ({ known }) => known.map(({ faults, outcome }) => `${faults}: ${outcome}`).sort();
 
 describe("accepted (known) findings of a simulation", { timeout: 300_000 }, () => {
-  test("harness accept covers the faults seen so far, while new faults and replays still fail and a fix is reported", async () => {
+  test("after harness accept, a search passes under the same faults, but fails under a new fault, and a replay still fails", async () => {
     const { cwd, harness, entries, search, ban } = simulation({ "is quick": ["slow"] });
     expect((await search("delay-reply,delay-request")).exitCode).toBe(1);
     cpSync(join(latestRun(cwd), "counterexample.json"), join(cwd, "slow.json"));
@@ -114,7 +114,7 @@ describe("accepted (known) findings", { timeout: 300_000 }, () => {
     expect([twice.exitCode, twice.result.counterexample.kind]).toEqual([1, "duplicates"]);
   });
 
-  test("harness converge and merge pass the accepted CRDT, but still fail a different one", async () => {
+  test("harness converge and harness merge pass a CRDT whose finding was accepted, but still fail another buggy CRDT", async () => {
     const { harness } = project("test/fixtures/known");
     const converge = (crdt: string, ...more: string[]) =>
       harness("converge", "--crdt", crdt, "--schedules", "60", "--threads", "1", "--seed", "1", ...more);
@@ -132,7 +132,7 @@ describe("accepted (known) findings", { timeout: 300_000 }, () => {
   });
 });
 
-test("accepting that a lock fails open makes it pass with any seed, and hides none of ten other bugs", {
+test("a lock that fails open passes with any seed once that finding is accepted, while ten other bugs in it still fail", {
   timeout: 900_000,
 }, async () => {
   const { harness, entries } = project("test/fixtures/known");

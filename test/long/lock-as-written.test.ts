@@ -59,7 +59,7 @@ test.each(locks)("an unmodified lock written as %s passes on real processes", as
 });
 
 test.each(["lock(name, ttlSeconds)", "lock(name)"])(
-  "harness explore finds an ownership bug by outlasting the TTL that the call %s actually sets",
+  "harness explore finds an ownership bug by waiting out the TTL that the lock really sets (--call %s)",
   async (acquire) => {
     const lock = ["--lock", fixture("token-by-name.mjs"), "--call", `${acquire}; unlock(name)`];
     const { all, exitCode } = await harness([...search, ...lock]);

@@ -97,7 +97,7 @@ test.each([
 });
 
 test.each(["streams", "bullmq"])(
-  "on the %s queue, the same workers run each job with the plain and the careful handler, and only the latter is traced",
+  "harness lock runs each job with and without an 'already done' check, and records only the checked run (%s queue)",
   async (queue) => {
     const { result, folder } = await runLock(["--queue", queue, "--duration", "5s"]);
     expect(result.findings.filter(({ inherent }) => !inherent)).toEqual([]);

@@ -55,7 +55,7 @@ test.skipIf(python === undefined).each([
   [{ TIMEOUT_SECONDS: "0.9" }, undefined, []],
   [{ READ_TIMEOUT_SECONDS: "60" }, undefined, []],
 ])(
-  "harness lock on a Python lock configured with %o reports this violated property, if any: %s",
+  "harness lock reports the expected violation, or none, for a Python lock with the settings %o (expected: %s)",
   async (env, property, trials) => {
     for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
     onTestFinished(() => void vi.unstubAllEnvs());

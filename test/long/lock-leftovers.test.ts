@@ -25,7 +25,7 @@ test("a leftover wait-list entry without a TTL is diagnosed as blocking the lock
   ]);
 });
 
-test("a lock that keeps failing in one process is diagnosed by restarting that worker", async () => {
+test("harness explore explains a lock that stays broken in one process by showing that a worker restart fixes it", async () => {
   const { failures } = await search("chained(redis, name, ttlMs, work)");
   expect(failures).toMatchObject([{ cause: expect.stringContaining("restarted the worker") }]);
 });
@@ -43,7 +43,7 @@ test.each([
   [50_000, false, [180_000]],
   [5_000, true, []],
 ])(
-  "a timed-out acquire passes, with a warning if it orphans its key (timeout %d ms, releases: %s, blocked for %j ms)",
+  "a lock whose acquire times out passes, with a warning if its key stays (timeout %d ms, releases: %s, blocks for %j ms)",
   async (timeoutMs, isFixed, blockedMs) => {
     const { failures, suspicions } = await search(
       `client = connect(${timeoutMs}); withTimeout(client, name, work, ${isFixed})`,
@@ -53,7 +53,7 @@ test.each([
 );
 
 test.each([20, 2_000])(
-  "a lock that throws although its last retry acquired the key fails (retry delay about %d ms)",
+  "harness explore fails a lock that throws even though its last retry acquired the key (retry delay about %d ms)",
   async (pauseMs) => {
     const { failures } = await search(`withTries(redis, name, ttlMs, work, ${pauseMs})`);
     expect(failures[0]?.cause).toContain("threw after Redis had written its key");

@@ -41,7 +41,7 @@ const MONOREPO = {
     }`,
 };
 
-test("the suggested command tests a dependency-injected lock class in a monorepo, in virtual time and on real processes", async () => {
+test("the command that Holdfast suggests for a dependency-injected lock class in a monorepo works in virtual and real time", async () => {
   const cwd = writeProject(MONOREPO);
   const first = await run("npx harness explore --lock ./src/lock.ts", cwd);
   expect(first.exitCode).toBe(64);
@@ -61,7 +61,7 @@ test("a --call that does not match the lock's signature is rejected with a corre
 });
 
 test.each(["explore", "lock", "matrix"])(
-  "harness %s --renews suggests a --call for a plain lock module, and is rejected for a lock adapter",
+  "harness %s with --renews suggests a --call for a module of plain lock functions, and rejects a built-in lock",
   async (command) => {
     const cwd = writeProject({ "lock.mjs": `${CORE} export const withLock = hold;` });
     const suggested = await run(`npx harness ${command} --lock ./lock.mjs --renews`, cwd);

@@ -44,7 +44,7 @@ describe("faults triggered between a Redis command and its reply", () => {
     expect(run.result.findings.map(({ check }) => check)).toContain("lost work");
   });
 
-  test("SCRIPT FLUSH after an acquire breaks no release, and a paused worker sees its acquire reply only after resuming", async () => {
+  test("a release still works after SCRIPT FLUSH, and a worker paused at its acquire sees the reply only after resuming", async () => {
     const trouble =
       'redis-script-flush(on=command(SET NX, "*lock:*"), nth=2), ' +
       'worker-stop(on=command(SET NX, "*lock:*"), nth=4, target=worker:2, for=500ms)';

@@ -22,11 +22,14 @@ export async function withLock(_name, ttlMs, work) {
 test.each([
   ["with NX", "passed", ', "NX"'],
   ["without NX", "failed", ""],
-])("a lock that uses one Redis key for all names, set %s, gets the status %s", async (_, status, condition) => {
-  const cwd = folderForTest();
-  writeFileSync(join(cwd, "lock.mjs"), lockWith(condition));
-  symlinkSync(resolve("node_modules"), join(cwd, "node_modules"));
-  const lock = ["--lock", "./lock.mjs", "--call", "withLock(name, ttlMs, work)"];
-  const { stdout } = await startHarness(["explore", ...lock, "--seed", "1", "--schedules", "20", "--json"], cwd);
-  expect(JSON.parse(stdout).status).toBe(status);
-});
+])(
+  "harness explore judges a lock that uses a single Redis key for all lock names (SET %s: %s)",
+  async (_, status, condition) => {
+    const cwd = folderForTest();
+    writeFileSync(join(cwd, "lock.mjs"), lockWith(condition));
+    symlinkSync(resolve("node_modules"), join(cwd, "node_modules"));
+    const lock = ["--lock", "./lock.mjs", "--call", "withLock(name, ttlMs, work)"];
+    const { stdout } = await startHarness(["explore", ...lock, "--seed", "1", "--schedules", "20", "--json"], cwd);
+    expect(JSON.parse(stdout).status).toBe(status);
+  },
+);

@@ -26,7 +26,7 @@ const listCommands = ({ stdout }, label) =>
     line.split(" "),
   );
 
-test("accepting one numbered lock defect leaves the other failing, across harness lock and harness explore", async () => {
+test("if a lock has two defects and one is accepted by its number, the other still fails harness lock and harness explore", async () => {
   const { harness, explore, lock } = testLock("counter, fails open");
   const first = await lock("1");
   expect(listTitles(first)).toEqual([

@@ -93,7 +93,7 @@ test.each([
   },
 );
 
-test("two concurrent successes of a request that only sets a state give a warning, not a failure", async () => {
+test("--tests only warns if two concurrent requests that set the same state both succeed where one should get a 409", async () => {
   const { status, warnings } = await start('await post("/star")').finish();
   expect([status, warnings]).toEqual(["passed", [expect.stringMatching(/^POST .star: .* both succeeded.* 409/)]]);
 });

@@ -28,7 +28,7 @@ await send("/orders", { headers });
 await send("/tags", { headers });
 writeFileSync("ended", "");`;
 
-test("replaying a --tests finding stops the suite at the failing request, and still ignores bookkeeping columns", async () => {
+test("a replay of a --tests finding stops the user's suite at the failing request, and ignores the same columns as the run", async () => {
   const { run, cwd, harness } = makeService({ "tests.mjs": WRITE_THEN_READ });
   const { counterexample } = await run("--tests", "node tests.mjs", "--workers", "1", ...NO_FAULTS);
   expect(counterexample.message).toContain("accounts.cents");
@@ -46,7 +46,7 @@ test("replaying a --tests finding stops the suite at the failing request, and st
   expect(await replay(rest)).toEqual([1, false, true]);
 });
 
-test("--tests checks single-use requests for races even if they change only a token or a key", async () => {
+test("--tests checks requests that redeem a single-use token for races, even if they change nothing but the token", async () => {
   const tests = `for (const route of ["/login", "/refresh", "/redeem"])
     await fetch(process.env.BASE_URL + route, { method: "POST", body: '{"token":"ann"}' });`;
   const { routes } = await makeService({ "tests.mjs": tests }).run("--tests", "node tests.mjs", ...NO_FAULTS);

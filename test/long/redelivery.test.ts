@@ -97,13 +97,16 @@ describe("delivering a queued job twice", () => {
   test.each([
     ["is the queue's event log if it starts at the enqueue", "insert or update", 0],
     ["is an effect if only the finished job writes it", "delete", 1],
-  ])("a table that the queue's trigger fills %s", async (_, events, expected) => {
-    const trigger = `create table history (event text);
+  ])(
+    "the test classifies a table that is written by a trigger on the queue table: it %s",
+    async (_, events, expected) => {
+      const trigger = `create table history (event text);
 create function note() returns trigger language plpgsql as $$ begin insert into history values (tg_op); return null; end $$;
 create trigger note after ${events} on jobs for each row execute function note();`;
-    const { exitCode, said } = await run("QUEUE=table STYLE=claim", undefined, trigger);
-    expect(exitCode, said).toBe(expected);
-  });
+      const { exitCode, said } = await run("QUEUE=table STYLE=claim", undefined, trigger);
+      expect(exitCode, said).toBe(expected);
+    },
+  );
 
   test.each([
     ["STYLE=adds", 1],
@@ -113,7 +116,7 @@ create trigger note after ${events} on jobs for each row execute function note()
     ["STYLE=adds-once", 0],
     ["STYLE=adds-with-guarded-ack", 0],
   ])(
-    "detects a double update in a table that is also the queue, and only then fails (%s)",
+    "fails only a worker that applies its update twice, when the updated table is also the queue (%s)",
     async (variables, expected) => {
       const table = `create table refunds (shop int, id int, primary key (shop, id), done bool default false, tries int default 0,
   lease timestamptz default '2000-01-01', updated_at timestamptz, paid int default 0, is_paid bool default false,
@@ -129,7 +132,7 @@ create trigger note after ${events} on jobs for each row execute function note()
   const PIPELINED = [...ONLY, "--start", "node pipelined.mjs {id}", "--", "node", "pipelined.mjs"];
 
   test.each([2, 60])(
-    "fails with %i blocking reads on one connection, and shows both workers' commands",
+    "fails a non-idempotent worker that pipelines %i blocking reads on one connection, and shows both workers' commands",
     async (reads) => {
       const { counterexample, said } = await run(`READS=${reads}`, PIPELINED);
       expect(counterexample?.message ?? said).toContain("left Redis total at 2 instead of 1");
@@ -143,7 +146,7 @@ create trigger note after ${events} on jobs for each row execute function note()
     expect([exitCode, said]).toEqual([2, expect.stringContaining("the pause made it time out")]);
   });
 
-  test("fails on an expired lease if worker-stop is requested, and allows duplicates under at-least-once", async () => {
+  test("fails a worker whose lease expires when worker-stop is requested, and allows duplicates under at-least-once", async () => {
     const named = await run("STYLE=lock-and-check", ["--only-faults", "redeliver,worker-stop", ...WORKER]);
     expect([named.exitCode, named.counterexample?.message]).toEqual([1, expect.stringContaining("had expired")]);
     const allowed = await run("STYLE=check", [...ONLY, "--guarantee", "at-least-once", ...WORKER]);
@@ -230,13 +233,16 @@ describe("a job enqueued by an HTTP request", () => {
   test.each([
     ["STYLE=check", "wrong data"],
     ["STYLE=claim", "held"],
-  ])("gets its own row in the route table (worker %s, grade '%s')", async (variables, grade) => {
-    const { routes, said } = await run(`QUEUE=bullmq ${variables}`, [...ONLY, "--tests", "node tests.mjs", ...ROLES]);
-    expect(Object.fromEntries(routes.map((row) => [row.route, row.grade])), said).toEqual({
-      "POST /orders": "held",
-      "the job of POST /orders": grade,
-    });
-  });
+  ])(
+    "is listed separately from its request in the table of results per route (worker %s, grade '%s')",
+    async (variables, grade) => {
+      const { routes, said } = await run(`QUEUE=bullmq ${variables}`, [...ONLY, "--tests", "node tests.mjs", ...ROLES]);
+      expect(Object.fromEntries(routes.map((row) => [row.route, row.grade])), said).toEqual({
+        "POST /orders": "held",
+        "the job of POST /orders": grade,
+      });
+    },
+  );
 
   test("fails without a fault if it can run before its row is committed", async () => {
     const flags = ["--faults", "none", "--scenario", "order.mjs", ...ROLES];

@@ -16,7 +16,7 @@ test.each([
   ["passed", "--network private --workers 1 --jobs 5 --faults none"],
   ["failed", "--only-faults redeliver"],
 ])(
-  "a BullMQ worker that uses a different Redis database than REDIS_URL gets the status %s with %s",
+  "harness app supports a BullMQ queue in a different Redis database than REDIS_URL names (status %s with %s)",
   async (status, flags) => {
     const options = ["--json", "--bullmq", "mail", "--effect", "sent (\\S+)", ...flags.split(" ")];
     const command = ["node", "--env-file=app.env", "worker.mjs"];

@@ -29,7 +29,7 @@ async function run(...flags) {
   return { failed, waits: stderr.match(/Waiting/g)?.length };
 }
 
-test("three routes that leave partial writes all fail after a single shared wait for recovery", async () => {
+test("harness app waits only once for background repair before it fails three routes that leave partial writes", async () => {
   expect(await run()).toEqual({ failed: ["POST /a", "POST /b", "POST /c"], waits: 1 });
 });
 

@@ -41,7 +41,7 @@ describe.each([
     expect(counterexample.message).toContain("stored the same row twice in orders");
   });
 
-  test("a race behind an emailed link gives one finding, whose timeline shows both servers' reads and writes", async () => {
+  test("a race in the handler of an emailed link gives one finding, whose timeline shows both servers' reads and writes", async () => {
     const { play, cwd } = makeService();
     const { counterexample, further, said } = await play("mail", ...testbed, ...NO_FAULTS);
     expect(further).toBeUndefined();

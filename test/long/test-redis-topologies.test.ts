@@ -59,7 +59,7 @@ test("redis-reshard moves keys to another primary, and a client of the cluster f
 test.each([
   ["replicated", ({ url }) => new Redis(url)],
   ["sentinel", ({ sentinel }) => new Redis(sentinel)],
-])("with the topology %s, a client writes again after a failover", async (topology, connect) => {
+])("a client of testRedis() with the topology %s can write again after a failover", async (topology, connect) => {
   const { redis, client } = await start(topology, connect);
   const portOfServer = async () => /tcp_port:(\d+)/.exec(await client.info("server"))[1];
   const before = await portOfServer();

@@ -19,7 +19,7 @@ const lease = `ttl: "200ms", jobTime: "constant(1s)", visibility: 400, duration:
     faults: "worker-stop(at=1s, for=0.5s)", skipTests: ["plain-handler", "trials", "search", "benchmarks"], seed: 3`;
 
 describe("the library API under node:test", () => {
-  test("assertions pass, or show the finding and its evidence", async () => {
+  test("Holdfast's assertions accept a passing result, and throw with the finding and its evidence for a failing one", async () => {
     writeFileSync(
       join(folder, "with-node-test.mjs"),
       `import { rejects, throws } from "node:assert";
@@ -92,7 +92,7 @@ test("no such option", async () => {
 });
 
 describe("the Vitest matchers", () => {
-  test("pass a correct subject, show a counterexample for a broken one, and reject an inconclusive result even with .not", async () => {
+  test("pass a correct CRDT or lock, show a counterexample for a broken one, and reject an UNKNOWN result even with .not", async () => {
     writeFileSync(
       join(folder, "with-vitest.test.mjs"),
       `import { expect, test } from "vitest";

@@ -150,7 +150,7 @@ test("--sweep prints a table per lock, and harness check on it is UNKNOWN becaus
   expect(checked.stdout).toContain("A sweep stores the history of only one load level");
 });
 
-test("a fixed-rate --sweep explains that a job whose lock is held waits for redelivery", async () => {
+test("harness lock --sweep at a fixed rate explains that a job waits for redelivery if its lock is already held", async () => {
   const args = "lock --virtual --sweep keys=1,2 --rate 50/s --duration 400ms --rounds 1 --seed 1".split(" ");
   const { stdout } = await startHarness([...args, "--job-time", "constant(50ms)"], folderForTest());
   expect(stdout).toContain("A job whose lock is already held waits until the queue delivers it again, after 2s");

@@ -29,7 +29,7 @@ test.each([
   ["a reference", 3, "writes while idle (tags)"],
   ["a schedule", 4, "One run changed tags"],
 ])(
-  "a background timer's write during %s is reported without failing, and a one-time cache fill skips no test",
+  "a scenario passes with a note if a background timer writes during %s, and a one-time cache fill skips no test",
   async (_, call, note) => {
     const flags = [...NO_FAULTS, "--workers", "1", "--env", `TIMER_AT_CALL=${call}`];
     const { exitCode, said, leftOut, warnings } = await makeService().play("busy", ...flags);
@@ -171,7 +171,7 @@ describe("harness app --tests", () => {
     expect([later.counterexample.kind, later.known[0].outcome]).toEqual(["POST /extend", "occurred"]);
   });
 
-  test("passes with a quarter of the routes untested, and is UNKNOWN with more", async () => {
+  test("passes if a quarter of the routes could not be tested, and is UNKNOWN if more could not", async () => {
     const { run } = makeService();
     const flags = [...TESTS, ...FIXED, "--env", "UPLOAD_BYTES=100000000"];
     const one = await run(...flags);

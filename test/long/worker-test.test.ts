@@ -47,7 +47,7 @@ test.each([
   [20_000, "passed"],
   [3_000_000, "failed"],
 ])(
-  "a worker that throws on a held lock fails only if the lock outlasts redelivery (TTL %i ms: %s)",
+  "a worker that throws when its lock is taken fails only if the lock is still held at redelivery (TTL %i ms: %s)",
   async (ttlMs, status) => {
     const { result, text } = await runMailer(
       "throwsIfBusy key",
@@ -128,7 +128,10 @@ test.runIf(python)("Celery passes with late acknowledgements, retries and an ide
   expect(exitCode, text).toBe(0);
 });
 
-test.runIf(findSidekiq())("Sidekiq with an idempotency key loses its job only in a crash", async () => {
-  const { rows, text } = await runWorkerTest(["--start", "ruby mail_job.rb {id}"], "sidekiq -r ./mail_job.rb");
-  expect(rows, text).toEqual([ONCE, ONCE, "failed: lost", ONCE, ONCE, ONCE]);
-});
+test.runIf(findSidekiq())(
+  "a Sidekiq worker with an idempotency key does its job exactly once under every fault but a crash, which loses the job",
+  async () => {
+    const { rows, text } = await runWorkerTest(["--start", "ruby mail_job.rb {id}"], "sidekiq -r ./mail_job.rb");
+    expect(rows, text).toEqual([ONCE, ONCE, "failed: lost", ONCE, ONCE, ONCE]);
+  },
+);

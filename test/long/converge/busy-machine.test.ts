@@ -28,7 +28,7 @@ test.each([
   { share: 0.1, status: "passed", seconds: 100 },
   { share: 0.01, status: "unknown", seconds: 300 },
 ])(
-  "with $share of a CPU, the default convergence search extends to $seconds s and ends as $status",
+  "a convergence search that gets $share of a CPU and has no --time runs for $seconds s and ends as $status",
   async ({ share, ...expected }) => {
     expect(await runWithShare(share)).toEqual(expected);
   },

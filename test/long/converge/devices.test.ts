@@ -69,7 +69,7 @@ test("--time abandons a schedule that would take many times as long, and does no
   expect(crdt.reached.operations).toBeLessThan(20);
 }, 180_000);
 
-test("a run whose loading and shrinking exceed --time says where the time went", async () => {
+test("a convergence search warns that it exceeded --time if loading the app and shrinking took too long", async () => {
   const { warnings } = await searchFiles(
     { "replicas.mjs": SLOW_APPLICATION },
     { schedules: undefined, timeMs: 3_000, ops: 90 },

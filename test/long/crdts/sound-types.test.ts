@@ -14,7 +14,7 @@ test.each(soundDeltas())(
 );
 
 test.each(["op-counter", "op-set"])(
-  "the CRDT %s passes the convergence search with and without exportsPending",
+  "the CRDT %s passes the convergence search whether or not its adapter sets the exportsPending option",
   async (name) => {
     const adapter = await loadAdapter(name);
     expect(failuresOf(adapter, 1_000, 60)).toEqual({});

@@ -32,7 +32,7 @@ test("redlock 5 hangs in acquire when most nodes are silent, unless its clients 
   expect(seen).toEqual([{ byDefault: "still waiting", withTimeLimit: "ExecutionError" }]);
 });
 
-test("redlock 5, using(): its signal aborts after the lock was released", async () => {
+test("redlock 5's using() can abort its signal after the lock was already released", async () => {
   const { seen } = await run("redlock-5-late-abort");
   expect(seen).toEqual([{ atRelease: false, onServer: null, afterwards: "Cannot extend an already-expired lock." }]);
 });

@@ -10,7 +10,7 @@ it("the proxy passes large values in both directions", async () => {
   expect((await client.getBuffer("large"))?.equals(value)).toBe(true);
 });
 
-it("a proxy fault that affects half of the connections spares the same number for the same seed", async () => {
+it("a proxy fault with toxicity 0.5 skips the same number of connections each time it gets the same seed", async () => {
   const spared = async () => {
     const own = await startProxiedRedis({ seed: 42 });
     try {

@@ -47,7 +47,7 @@ describe("the fault proxy's process", () => {
   });
 
   it.runIf(process.platform === "linux")(
-    "identifies this run's clients on a shared port, and resets other connections",
+    "identifies the run's own clients on a shared port, and resets connections from other processes",
     async () => {
       const proxy = await startFaultProxy({ seed: 1 });
       const sources: string[] = [];
@@ -79,23 +79,26 @@ describe("the fault proxy's process", () => {
   });
 
   const maySetPriority = process.getuid?.() === 0 && existsSync("/proc/self/autogroup");
-  it.skipIf(!maySetPriority)("raises its own and its session's CPU priority while a fault is active", async () => {
-    const supervisor = await startSupervisor({ runId: `proxy-priority-${process.pid}` });
-    const proxy = await startFaultProxy({ seed: 1, supervisor });
-    const pid = proxy.pid as number;
-    const standing = () => [
-      os.getPriority(pid),
-      readFileSync(`/proc/${pid}/autogroup`, "utf8").match(/nice (\S+)/)?.[1],
-    ];
-    const usual = standing();
-    expect(usual[1]).toBe("0");
-    await proxy.setFault("f", { name: "latency", targets: [], parameters: { base: 1 } });
-    expect(standing()).toEqual([-10, "-10"]);
-    await proxy.clearFault("f");
-    expect(standing()).toEqual(usual);
-    await proxy.close();
-    await supervisor.close();
-  });
+  it.skipIf(!maySetPriority)(
+    "raises the CPU priority of itself and of its Linux session while a fault is active",
+    async () => {
+      const supervisor = await startSupervisor({ runId: `proxy-priority-${process.pid}` });
+      const proxy = await startFaultProxy({ seed: 1, supervisor });
+      const pid = proxy.pid as number;
+      const standing = () => [
+        os.getPriority(pid),
+        readFileSync(`/proc/${pid}/autogroup`, "utf8").match(/nice (\S+)/)?.[1],
+      ];
+      const usual = standing();
+      expect(usual[1]).toBe("0");
+      await proxy.setFault("f", { name: "latency", targets: [], parameters: { base: 1 } });
+      expect(standing()).toEqual([-10, "-10"]);
+      await proxy.clearFault("f");
+      expect(standing()).toEqual(usual);
+      await proxy.close();
+      await supervisor.close();
+    },
+  );
 
   it.skipIf(!maySetPriority)(
     "does not change the CPU priority of a session that it shares with its parent",

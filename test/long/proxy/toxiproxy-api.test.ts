@@ -54,7 +54,7 @@ describe("the Toxiproxy-compatible API, called through toxiproxy-node-client", (
     expect(JSON.parse(await toxiproxy.getVersion()).version).toMatch(/^2\.\d+\.\d+/);
   });
 
-  it("creates, shows, updates and removes proxies that forward", async () => {
+  it("creates, shows, updates and removes a proxy, which forwards traffic to Redis", async () => {
     const proxy = await redisProxy();
     expect(proxy.toJson()).toEqual({
       enabled: true,

@@ -59,7 +59,7 @@ test("a busy loop that continues after the fault heals fails the simulation unde
   expect([counterexample.property, limits]).toEqual(["no busy loop", []]);
 });
 
-test("an old counterexample replays with two undeclared Redis addresses as one server, while a new search is UNKNOWN", async () => {
+test("a program that uses two undeclared Redis addresses is UNKNOWN in a new search, but its old counterexample still replays", async () => {
   const code = 'await redis.set("a", 1); process.send(!(await new Redis("cache.example").get("a")));';
   const stored = { schema: "harness.simulation-counterexample/1", simulation: "./a.sim.mjs", seed: 1, faults: [] };
   const cwd = project({

@@ -299,7 +299,7 @@ test("SQL that cannot run in virtual time, such as pg_sleep(), is reported by na
 });
 
 test.each([false, true])(
-  "an ORM that loads entities by file path gets its own simulated process's classes (fresh: %s)",
+  "each simulated process gets its own entity classes, even if an ORM loads them by file path (fresh: %s)",
   async (isFresh) => {
     const folder = project({
       "node_modules/typeorm/index.js": `exports.register = (entity) => (globalThis.typeormMetadataArgsStorage ??= []).push(entity);
