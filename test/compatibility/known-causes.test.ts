@@ -14,7 +14,7 @@ describe.each(await unpackThoseWith(KNOWN_CAUSES))("known-findings files written
   test.each([
     ["lock", 0],
     ["replicas", 2],
-  ])("still match today's findings for the %s", async (name, code) => {
+  ])("still match the findings that the current version reports for the %s example", async (name, code) => {
     const folder = join(cwd, KNOWN_CAUSES, name);
     const args = JSON.parse(readFileSync(join(folder, "arguments.json"), "utf8"));
     const { exitCode, stdout, stderr } = await command.run(

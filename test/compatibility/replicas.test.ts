@@ -21,14 +21,14 @@ describe.each(projects)("defineReplicas results stored by release $release", ({ 
     return JSON.parse(stdout).crdts[0];
   }
 
-  test.each(names)("each counterexample of %s still fails the same check", async (name) => {
+  test.each(names)("each stored counterexample of the sync app %s still fails the same check", async (name) => {
     const { failures } = storedOf(name);
     expect(failures).not.toEqual([]);
     for (const { file, oracle } of failures)
       expect((await replay(join(REPLICAS, name, file))).failed, file).toEqual({ [oracle]: 1 });
   });
 
-  test.each(names)("the stored seed of %s still generates the same schedules", async (name) => {
+  test.each(names)("the stored seed of the sync app %s still generates the same schedules", async (name) => {
     const { events, failed } = storedOf(name);
     // Stored plans use /project/ as a placeholder in the application's absolute path.
     const plan = join(cwd, REPLICAS, name, "plan.json");

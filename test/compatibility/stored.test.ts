@@ -85,7 +85,7 @@ describe.each(releases)("files stored by release %s", (release) => {
     expect(exported("new/folder/history.json")).toMatchObject(eventsIn("lock"));
   });
 
-  test("harness check reproduces the stored job counts and matrix cells", async () => {
+  test("harness check reproduces a lock run's job counts and a matrix run's lock/scenario pairs", async () => {
     expect(counts(await resultOf("check", "lock"))).toMatchObject(counts(json("lock/result.json")));
     expect((await resultOf("check", "matrix-1")).cells).toMatchObject([{ lock: "set-nx", scenario: "slow-job" }]);
   });
@@ -131,7 +131,7 @@ describe.each(releases)("files stored by release %s", (release) => {
     },
   );
 
-  test("a default convergence result compares with one of today, without --force", async () => {
+  test("a stored result of harness converge with default options can be compared with a new one, without --force", async () => {
     await harness("converge", "--schedules", "20", "--seed", "7", "--threads", "1", "--reporter", "terminal");
     // Use the current Node version, because results from different major versions are not comparable.
     const old = json("converge-default/result.json");
@@ -142,7 +142,7 @@ describe.each(releases)("files stored by release %s", (release) => {
     expect(await resultOf("compare", "base.json", "latest")).toMatchObject({ comparable: true, findings: [] });
   });
 
-  test("a stored seed generates the same CRDT schedules, or is rejected if it needs the retired generator 1", async () => {
+  test("a stored seed generates the same CRDT schedules, or is rejected if it needs version 1 of the schedule generator", async () => {
     const { exitCode, stdout, stderr } = await command.run("replay", "converge", "--json");
     const [old] = json("converge/result.json").crdts;
     if (json(`converge/${old.failures[0].file}`).schema === "harness.counterexample/1") {

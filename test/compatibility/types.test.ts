@@ -89,35 +89,38 @@ beforeAll(async () => {
     await execa("node", ["build.mjs", "--types"], { cwd: thisPackage });
 }, 900_000);
 
-test.each(releases)("programs that were written against the declarations of %s still compile", async (release) => {
-  const files: string[] = [];
-  const project = await unpack(release);
-  onTestFinished(() => rmSync(project, { recursive: true, force: true }));
-  writeFileSync(join(project, "main.ts"), programFor(project, "."));
-  writeFileSync(join(project, "assert.ts"), programFor(project, "./assert"));
-  const own = [
-    "main.ts",
-    "assert.ts",
-    "emitted.test.ts",
-    "init/my-lock.ts",
-    "init/my-crdt.ts",
-    "init/harness.config.ts",
-  ];
-  if (existsSync(join(project, REPLICAS))) own.push("init/my-replicas.ts", "replicas-server.test.ts");
-  const simulations = join(project, "simulations");
-  if (existsSync(simulations))
-    for (const name of readdirSync(simulations, { recursive: true }))
-      if (name.endsWith(".sim.ts")) files.push(join(simulations, name));
-  // Stub the types of pg, which users supply themselves and which Holdfast does not guarantee.
-  writeFileSync(join(project, "pg.d.ts"), 'declare module "pg";');
-  files.push(join(project, "pg.d.ts"), ...own.map((name) => join(project, name)));
-  const program = ts.createProgram(files, options, host);
-  const errors = files.flatMap((name) =>
-    program.getSemanticDiagnostics(program.getSourceFile(name)).map(({ file, start, messageText }) => {
-      const line = file.text.split("\n")[file.getLineAndCharacterOfPosition(start).line];
-      const causes = ts.flattenDiagnosticMessageText(messageText, "\n").split("\n");
-      return `${name}: ${line.trim()} ${causes.slice(-2).map((cause) => cause.trim().slice(0, 300))}`;
-    }),
-  );
-  expect(errors.filter((error) => !CHANGED_BY_7CFD61A0.test(error))).toEqual([]);
-});
+test.each(releases)(
+  "TypeScript programs written against the type declarations of release %s still compile",
+  async (release) => {
+    const files: string[] = [];
+    const project = await unpack(release);
+    onTestFinished(() => rmSync(project, { recursive: true, force: true }));
+    writeFileSync(join(project, "main.ts"), programFor(project, "."));
+    writeFileSync(join(project, "assert.ts"), programFor(project, "./assert"));
+    const own = [
+      "main.ts",
+      "assert.ts",
+      "emitted.test.ts",
+      "init/my-lock.ts",
+      "init/my-crdt.ts",
+      "init/harness.config.ts",
+    ];
+    if (existsSync(join(project, REPLICAS))) own.push("init/my-replicas.ts", "replicas-server.test.ts");
+    const simulations = join(project, "simulations");
+    if (existsSync(simulations))
+      for (const name of readdirSync(simulations, { recursive: true }))
+        if (name.endsWith(".sim.ts")) files.push(join(simulations, name));
+    // Stub the types of pg, which users supply themselves and which Holdfast does not guarantee.
+    writeFileSync(join(project, "pg.d.ts"), 'declare module "pg";');
+    files.push(join(project, "pg.d.ts"), ...own.map((name) => join(project, name)));
+    const program = ts.createProgram(files, options, host);
+    const errors = files.flatMap((name) =>
+      program.getSemanticDiagnostics(program.getSourceFile(name)).map(({ file, start, messageText }) => {
+        const line = file.text.split("\n")[file.getLineAndCharacterOfPosition(start).line];
+        const causes = ts.flattenDiagnosticMessageText(messageText, "\n").split("\n");
+        return `${name}: ${line.trim()} ${causes.slice(-2).map((cause) => cause.trim().slice(0, 300))}`;
+      }),
+    );
+    expect(errors.filter((error) => !CHANGED_BY_7CFD61A0.test(error))).toEqual([]);
+  },
+);

@@ -14,7 +14,7 @@ describe.each(projects)("counterexamples from real service processes, stored by 
     JSON.parse(readFileSync(join(cwd, WARM, name, "result.json"), "utf8")).counterexample;
 
   test.each(readdirSync(join(cwd, WARM)))(
-    "%s still violates the same property with the same database rows",
+    "the counterexample %s still violates the same property with the same database rows",
     async (name) => {
       const stored = storedOf(name);
       const args = ["replay", join(WARM, name, "counterexample.json"), "--json", "--reporter", "terminal"];
