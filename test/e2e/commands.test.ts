@@ -15,7 +15,7 @@ test.runIf(hasRedis)(
   },
 );
 
-test("converge passes a CRDT and fails last-writer-wins rows, and compare reports the new failure", async () => {
+test("harness converge passes a document CRDT and fails last-writer-wins rows, and harness compare reports that as a new failure", async () => {
   const cwd = folderForTest();
   const converge = (crdt) =>
     startHarness(

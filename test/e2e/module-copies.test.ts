@@ -80,11 +80,11 @@ beforeAll(async () => {
   }
 });
 
-test.each(Object.keys(locks))("each simulated process has one copy of its own: %s", (name) => {
+test.each(Object.keys(locks))("each simulated process gets exactly one private copy of the module %s", (name) => {
   expect(resultOf(name)).toEqual({ counts: [1, 1, 1, 1, 2, 2, 2, 2], isRestored: true });
 });
 
-test("a large package is evaluated once for each worker, so it draws no random numbers from a schedule", () => {
+test("a large package is evaluated only once per simulated worker, so a random id that it creates stays the same", () => {
   const [first, second, ...later] = (resultOf("id-of-package.cjs") as { counts: number[] }).counts;
   expect(first).not.toBe(second);
   expect(later).toEqual([first, second, first, second, first, second]);
@@ -93,15 +93,15 @@ test("a large package is evaluated once for each worker, so it draws no random n
 test.each([
   ["decorator.ts", /^Error: \S+ could not be loaded: it uses a standard \(TC39\) decorator/],
   ["syntax.ts", /^Error: \S+ could not be loaded: [^/]*\(line 1\)$/],
-])("a module that cannot be translated is named once: %s", (name, message) => {
+])("the error for a module that cannot be compiled names the file only once: %s", (name, message) => {
   expect(resultOf(name)).toEqual({ counts: expect.stringMatching(message), isRestored: true });
 });
 
-test("a module that throws leaves the simulation as it was", () => {
+test("a module that throws while loading reports its error, and the simulation's state is restored", () => {
   expect(resultOf("throws.cjs")).toEqual({ counts: expect.stringContaining("no database"), isRestored: true });
 });
 
-test("a module that waits for ever is an error", () => {
+test("a module whose top-level await never settles fails with 'never finishes loading'", () => {
   expect(resultOf("never.mjs")).toEqual({
     counts: expect.stringContaining("never finishes loading"),
     isRestored: true,

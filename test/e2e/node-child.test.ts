@@ -16,7 +16,7 @@ function start(signal: AbortSignal) {
   return { ask: () => channel.call("stats", undefined), end };
 }
 
-test("a child answers until it ends; then it is named, and leaves no listener at the signal", async () => {
+test("after a Node child process ends, calls to it reject with its name, and its abort listener is removed", async () => {
   const { signal } = new AbortController();
   const { ask, end } = start(signal);
   expect(await ask().finally(end)).toBeTypeOf("object");
@@ -24,11 +24,14 @@ test("a child answers until it ends; then it is named, and leaves no listener at
   expect(getEventListeners(signal, "abort")).toEqual([]);
 });
 
-test.each(["before", "after"])("a signal that aborts %s the start rejects a call with its reason", async (when) => {
-  const [controller, reason] = [new AbortController(), new Error("interrupted")];
-  if (when === "before") controller.abort(reason);
-  const { ask, end } = start(controller.signal);
-  const answer = ask();
-  controller.abort(reason);
-  await expect(answer.finally(end)).rejects.toBe(reason);
-});
+test.each(["before", "after"])(
+  "a call to a Node child process rejects with the abort reason if the signal aborts %s the child starts",
+  async (when) => {
+    const [controller, reason] = [new AbortController(), new Error("interrupted")];
+    if (when === "before") controller.abort(reason);
+    const { ask, end } = start(controller.signal);
+    const answer = ask();
+    controller.abort(reason);
+    await expect(answer.finally(end)).rejects.toBe(reason);
+  },
+);

@@ -11,7 +11,7 @@ afterAll(() => redis.close());
 const inject = (name, parameters = {}) => redis.proxy.setFault("f1", { name, targets: [], parameters });
 const blockedClients = async () => Number(/blocked_clients:(\d+)/.exec(await redis.direct().info("clients"))[1]);
 
-describe("managed-failover", () => {
+describe("the proxy's managed-failover fault", () => {
   const take = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end";
 
   /** What a client gets for reads, writes, scripts and a transaction. Errors are cut to their code. */
@@ -33,18 +33,21 @@ describe("managed-failover", () => {
   }
   const codeOf = (error) => error.message.split(" ")[0];
 
-  it.each([2, 3])("answers an open connection as a real demoted server does, in RESP%i", async (protocol) => {
-    const direct = redis.direct();
-    const client = redis.client("client:1", { protocol });
-    await client.set("a", "mine");
-    await direct.replicaof("127.0.0.1", await freePort());
-    const ofReplica = await answersTo(client);
-    await direct.replicaof("NO", "ONE");
-    await inject("managed-failover");
-    expect(await answersTo(client)).toEqual(ofReplica);
-    expect(ofReplica.slice(0, 5)).toEqual(["mine", "READONLY", "READONLY", 0, "READONLY"]);
-    expect(await redis.client("client:1").eval(take, 1, "a", "mine")).toBe(1);
-  });
+  it.each([2, 3])(
+    "answers commands on an existing connection as a real primary does after its demotion, in RESP%i",
+    async (protocol) => {
+      const direct = redis.direct();
+      const client = redis.client("client:1", { protocol });
+      await client.set("a", "mine");
+      await direct.replicaof("127.0.0.1", await freePort());
+      const ofReplica = await answersTo(client);
+      await direct.replicaof("NO", "ONE");
+      await inject("managed-failover");
+      expect(await answersTo(client)).toEqual(ofReplica);
+      expect(ofReplica.slice(0, 5)).toEqual(["mine", "READONLY", "READONLY", 0, "READONLY"]);
+      expect(await redis.client("client:1").eval(take, 1, "a", "mine")).toBe(1);
+    },
+  );
 
   it("ends a blocked command with UNBLOCKED, and closes its connection", async () => {
     const raw = await redis.raw("client:1");
@@ -58,7 +61,7 @@ describe("managed-failover", () => {
   it.each([
     ["a write", "SET b 1\r\nGET a\r\n"],
     ["a script that writes", `*3\r\n$4\r\nEVAL\r\n$23\r\nredis.call('set','b',1)\r\n$1\r\n0\r\n`],
-  ])("with old=closed, answers reads, and closes the connection after it has refused %s", async (_, write) => {
+  ])("with old=closed, answers reads on an existing connection, and closes it after rejecting %s", async (_, write) => {
     await redis.direct().set("a", "is-READONLY You can't write against a read only replica.");
     const raw = await redis.raw("client:1");
     raw.send("PING\r\n");
@@ -70,7 +73,7 @@ describe("managed-failover", () => {
     expect(await redis.client("client:1").set("b", "2")).toBe("OK");
   });
 
-  it("with old=silent, tells an open connection nothing, and gives it no job", async () => {
+  it("with old=silent, sends nothing on an existing connection, so its blocked BLPOP receives no job", async () => {
     const raw = await redis.raw("client:1");
     raw.send("BLPOP jobs 0\r\n");
     await until(async () => (await blockedClients()) === 1);
@@ -86,7 +89,7 @@ describe("managed-failover", () => {
   });
 });
 
-it("reset-handshake closes an open connection, and resets a new one when it sends", async () => {
+it("the proxy's reset-handshake fault closes existing connections, and resets a new one at its first command", async () => {
   const open = await redis.raw("client:1");
   open.send("PING\r\n");
   await until(() => open.text !== "");
@@ -100,7 +103,7 @@ it("reset-handshake closes an open connection, and resets a new one when it send
   expect(await redis.client("client:1").get("handshake")).toBe(null);
 });
 
-describe("drop-idle", () => {
+describe("the proxy's drop-idle fault", () => {
   it("resets an idle connection", async () => {
     const idle = await redis.raw("client:1");
     await inject("drop-idle", { idle: 20 });
@@ -108,7 +111,7 @@ describe("drop-idle", () => {
     await redis.proxy.clearFault("f1");
   });
 
-  it("with mode=silent, leaves the connection dead after the fault", async () => {
+  it("with mode=silent, leaves an idle connection unresponsive even after the fault is healed", async () => {
     const idle = await redis.raw("client:1");
     idle.send("BLPOP jobs 0\r\n");
     await until(async () => (await blockedClients()) === 1);
