@@ -7,13 +7,13 @@ const nightly = ["--due", "0 0 * * *", "--effect", "report sent", "--cores", "1"
 const cron = (way: string) => ["--", "node", "cron.mjs", way];
 
 describe("cron jobs in virtual time (harness app --virtual --due)", { timeout: 300_000 }, () => {
-  test("a run is reported as missed if its worker is killed after taking the lock", async () => {
+  test("a scheduled run is reported as missed if its worker is killed after taking the lock", async () => {
     const { result } = await project().app(...nightly, "--only-faults", "worker-kill", ...cron("claims"));
     expect(result.counterexample.message).toMatch(/^The run of 2026-01-03 00:00:00 UTC was due, and had no effect/);
     expect(result.counterexample.steps[0]).toMatch(/sent SET .* was killed before the reply/);
   });
 
-  test("a job with one lock key per run passes at-most-once, and missed runs are reported as 'not guaranteed'", async () => {
+  test("a cron job with one lock key per run passes --guarantee at-most-once, and its missed runs are listed without failing the test", async () => {
     const { exitCode, held, result } = await project().app(
       ...nightly,
       "--guarantee",

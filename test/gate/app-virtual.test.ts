@@ -40,7 +40,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(result.warnings).toContainEqual(expect.stringContaining("jobs remained in bull:mail:delayed"));
   });
 
-  test("runs a workspace package in its own folder, as does a real replay", async () => {
+  test("runs a pnpm workspace package in its own folder, both in the simulation and in a replay on real processes", async () => {
     const { cwd, harness, app } = project();
     mkdirSync(join(cwd, "api"));
     for (const [path, text] of Object.entries({
@@ -68,7 +68,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(exitCode).toBe(0);
   });
 
-  test("loads a native addon that a service needs but catches errors from, and passes without database commands", async () => {
+  test("loads a native addon that a service needs to start, even if the service catches the load error", async () => {
     const { cwd, app } = project();
     cpSync(findAddon(), join(cwd, "addon.node"));
     const serve = 'require("node:http").createServer((_, response) => response.end()).listen(process.env.PORT)';
@@ -85,7 +85,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(refused.stderr).toContain('POST /orders/3: status 401, "log in first"');
   });
 
-  test("finds a duplicate among --effect-sql rows, which real runs also count as jobs", async () => {
+  test("finds a duplicate job in the rows of --effect-sql, and a run on real processes counts the same rows as jobs", async () => {
     const { harness, app } = project();
     const rows = [...orders, "--postgres", "schema.sql", "--env", "ROWS=1", "--effect-sql", "SELECT url FROM orders"];
     const found = await app(...rows, "--only-faults", "reset", "--", "npm start");

@@ -161,7 +161,7 @@ describe("harness replay", () => {
   });
 
   test.each(["replay", "report", "check", "export"])(
-    "harness %s on a folder of several runs suggests the latest one",
+    "harness %s rejects a folder that contains several runs, and suggests the latest run",
     async (command) => {
       mkdirSync(join(folder, "harness-results", "lock-1"), { recursive: true });
       symlinkSync("lock-1", join(folder, "harness-results", "latest"));

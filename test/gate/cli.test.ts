@@ -47,7 +47,7 @@ describe("CLI basics", () => {
   });
 });
 
-describe("the CLI exits with 64 and an explanation for", () => {
+describe("the CLI exits with 64 and explains the problem when it is given", () => {
   test.each([
     [["lokc"], 'There is no command "lokc". Did you mean "lock"?'],
     [["--seed", "7"], "Put the command first, and --seed after it."],
@@ -83,7 +83,7 @@ describe("the CLI exits with 64 and an explanation for", () => {
     expect(readdirSync(folder)).toEqual([]);
   });
 
-  test.runIf(process.platform === "linux")("an --out where nothing can be made", async () => {
+  test.runIf(process.platform === "linux")("an --out folder that cannot be created", async () => {
     const { exitCode, stderr } = await harness([
       "converge",
       "--crdt",
@@ -100,7 +100,7 @@ describe("the CLI exits with 64 and an explanation for", () => {
     expect(exitCode).toBe(64);
   });
 
-  test("an --out that is a file", async () => {
+  test("an --out path inside a regular file", async () => {
     writeFileSync(join(folder, "taken"), "");
     const { stderr, exitCode } = await harness(["lock", "--faults", faults, "--out", "taken/results", "--dry-run"]);
     expect(stderr).toContain("is a file, not a folder");
@@ -178,7 +178,7 @@ describe("a user module that hangs or exits while loading", () => {
   });
 });
 
-describe("what could not be written is noticed", () => {
+describe("failures to write output", () => {
   test.runIf(existsSync("/dev/full"))("the CLI exits with 69 if stdout is on a full disk", async () => {
     const { exitCode, stderr } = await execa("sh", ["-c", `"${process.execPath}" "${bin}" list faults > /dev/full`], {
       reject: false,
@@ -373,7 +373,7 @@ describe("informational commands", () => {
     },
   );
 
-  test("harness lab plays its scenes, and advances one step per input line with --step", async () => {
+  test("harness lab prints the requested CRDT lessons, and with --step advances one step per line of input", async () => {
     expect((await harness(["lab", "1", "2"])).stdout).toContain("Scene 2:");
     const json = JSON.parse((await harness(["lab", "5", "--json"])).stdout);
     expect(json.length).toBeGreaterThan(1);

@@ -32,7 +32,7 @@ test.each([
   expect(first.effectMs).toBeLessThanOrEqual(second.startMs);
 });
 
-test("on BullMQ, a job's done marker does not let a lock that does nothing pass", async () => {
+test("on BullMQ, a lock that grants every acquire fails, even if the handler skips jobs that are marked as done", async () => {
   const lock = resolve("test/fixtures/locks/grants-always.ts");
   const { result } = await simulate("--queue", "bullmq", ROUNDS_ONLY, "--faults", "default", "--lock", lock);
   expect(result.status).toBe("failed");

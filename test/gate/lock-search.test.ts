@@ -6,7 +6,7 @@ import { folderForTest, latestRun, startHarness } from "../support/run-harness.t
 
 const violated = ({ properties }) => properties.filter(({ state }) => state === "violated").map(({ name }) => name);
 
-test("the lock search's targeted schedules find a release that does not check its owner, and the replay gets the same verdict", async () => {
+test("the lock search finds a release that does not check the lock's owner, and a replay gives the same verdict", async () => {
   const cwd = folderForTest();
   const args = ["explore", "--lock", "broken-get-then-del", "--schedules", "1", "--json"];
   const { exitCode, stdout, stderr } = await startHarness(args, cwd);
@@ -23,7 +23,7 @@ const mendable = (mistake) => [
   ...["--call", `withLock(name, ttlMs, work, { mistake: "${mistake}" })`],
 ];
 
-test("a key that contains the host name fails on two hosts, in the search and in simulated and real replays", async () => {
+test("a lock whose key contains the host name fails across two hosts, in the search and in simulated and real replays", async () => {
   const cwd = folderForTest();
   const { stdout } = await startHarness(["explore", ...mendable("host in the key"), "--time", "1ms", "--json"], cwd);
   const { defects, findings, margins } = exploreResultSchema.parse(JSON.parse(stdout));

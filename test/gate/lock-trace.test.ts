@@ -75,7 +75,7 @@ async function trace(isOwnerKnown = () => true): Promise<Traced> {
   };
 }
 
-describe("the command trace of a node", () => {
+describe("tracing the commands of one Redis node", () => {
   test("the Redis command trace records a lock's commands in the server's order, including those inside Lua scripts", async () => {
     const { recorder, commands, details, entries } = await trace();
     await client.set("lock:a", "t1", "PX", 5000, "NX");
@@ -165,7 +165,7 @@ describe("the command trace of a node", () => {
   });
 });
 
-test("the Redis command trace records the owner of a connection that the proxy reported only after its commands", async () => {
+test("the Redis command trace records which worker owns a connection, even if the proxy reports that after the connection's commands", async () => {
   let isOwnerKnown = false;
   const { recorder, details, until } = await trace(() => isOwnerKnown);
   await client.set("lock:k1", "token");

@@ -14,7 +14,7 @@ function moduleOf(code: string): string {
   return path;
 }
 
-test("a module's load limit counts CPU time, not wall-clock time", async () => {
+test("the time limit for loading a user's module counts CPU time, not wall-clock time", async () => {
   const waits = moduleOf("await new Promise((resolve) => setTimeout(resolve, 2_500));");
   const loops = moduleOf("for (;;) {}");
   expect(await Promise.all([waits, loops].map((path) => probeModule(path, { limits })))).toEqual([
@@ -25,14 +25,17 @@ test("a module's load limit counts CPU time, not wall-clock time", async () => {
   ]);
 });
 
-test.each(["mjs", "cjs"])("a module that keeps loading %s files may exceed the CPU time limit", async (ending) => {
-  const parts = Array.from({ length: 6 }, (_, index) => `./part${index}.${ending}`);
-  const path = moduleOf(parts.map((part) => `await import("${part}");`).join("\n"));
-  const computes =
-    "for (const start = process.cpuUsage(); Object.values(process.cpuUsage(start)).reduce((a, b) => a + b) < 300_000; );";
-  for (const part of parts) writeFileSync(join(path, "..", part), computes);
-  expect(await probeModule(path, { limits: { ...limits, processorS: 1 } })).toEqual({});
-});
+test.each(["mjs", "cjs"])(
+  "a user's module may exceed the CPU time limit for loading as long as it keeps importing new %s files",
+  async (ending) => {
+    const parts = Array.from({ length: 6 }, (_, index) => `./part${index}.${ending}`);
+    const path = moduleOf(parts.map((part) => `await import("${part}");`).join("\n"));
+    const computes =
+      "for (const start = process.cpuUsage(); Object.values(process.cpuUsage(start)).reduce((a, b) => a + b) < 300_000; );";
+    for (const part of parts) writeFileSync(join(path, "..", part), computes);
+    expect(await probeModule(path, { limits: { ...limits, processorS: 1 } })).toEqual({});
+  },
+);
 
 test("an infinite loop in createLock hits the CPU time limit", async () => {
   const path = moduleOf("export function createLock() { for (;;) {} }");
@@ -50,7 +53,7 @@ test("a module that waits forever while loading is reported as hanging", async (
   });
 });
 
-test("only a few user modules are trial-loaded concurrently", async () => {
+test("at most two user modules are test-loaded in child processes concurrently", async () => {
   const folder = folderForTest();
   // Each module keeps a marker file while it loads, and counts the markers to see how many are loading concurrently.
   const paths = Array.from({ length: 7 }, (_, index) => {
@@ -72,7 +75,7 @@ test("only a few user modules are trial-loaded concurrently", async () => {
 });
 
 test.runIf(process.platform === "linux")(
-  "child processes that a user's module starts during its trial load are killed afterwards",
+  "processes that a user's module starts while it is being test-loaded are killed afterwards",
   async () => {
     const file = join(folderForTest(), "children");
     expect(await probeModule(moduleOf(startChildren(file)))).toEqual({});

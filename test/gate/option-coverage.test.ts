@@ -44,7 +44,7 @@ describe("harness lock", () => {
   const lock = ["--lock", resolve("examples/lock/lock.ts"), "--call", "withLock(name, ttlMs, work)"];
   const broken = [...lock, "--virtual", "--seed", "1", "--duration", "10s"];
 
-  test("harsher faults do not hide a release without an ownership check", async () => {
+  test("with --faults harsh, still detects a lock release that does not check the owner", async () => {
     const { result } = await runLock([...broken, "--faults", "harsh"]);
     expect(result.properties).toContainEqual(expect.objectContaining({ name: "ownership", state: "violated" }));
   });

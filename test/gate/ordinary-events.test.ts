@@ -28,7 +28,7 @@ test.each([
   ["RACE=wakeUp", "add-job", /ran only when the next job arrived/, /LPOP jobs.*a job was added before the reply/],
   ["RACE=requeue", "start-worker", /twice/, /LREM running.*another worker started before the command/],
 ])(
-  "the queue race %s is found and replayed with only the ordinary event %s, and its fix passes",
+  "the queue race %s is found and replayed without a fault, using only the normal event %s, and its fix passes",
   async (race, event, harm, step) => {
     const folder = project();
     const { result, stderr } = await searchQueue(folder, race);
@@ -58,7 +58,7 @@ async function searchLock(options) {
   return JSON.parse(stdout);
 }
 
-test("a release that wipes the next job's token fails without a fault, and the advised local token passes", async () => {
+test("a lock whose release clears the token of the worker's next job fails without a fault, and passes with the suggested local variable", async () => {
   const { defects, properties, findings } = await searchLock("{}");
   expect(defects[0].steps.at(-1)).toContain("another of its jobs ran before the reply came");
   expect(properties.find(({ name }) => name === "release").incidents[0].faults).toEqual([]);

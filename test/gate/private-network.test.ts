@@ -65,7 +65,7 @@ describe.runIf(await findNamespaceLauncher().catch(() => false))("with --network
     expect((await startHarness(["replay", "--network", "host"], cwd)).stderr).toContain("not private");
   });
 
-  test("an unguarded program cannot reach the host's ports or sockets, and API errors keep their class", async () => {
+  test("a program without Holdfast's connection guard cannot reach the host's ports or sockets, and runApp rejects with a UsageError", async () => {
     const own = await usersServer();
     const path = `/tmp/redis-of-test-${process.pid}.sock`;
     const socketServer = createServer(() => own.connections++);
@@ -111,7 +111,7 @@ test("if namespaces are forbidden, no command runs, and the error suggests --net
   expect(existsSync(join(cwd, "ran"))).toBe(false);
 });
 
-describe("a search on reused processes without namespaces or /proc", () => {
+describe("a search on real service processes, on a machine without Linux namespaces or /proc", () => {
   // The service resolves its provider's name to this test's listener, so a call that is not blocked reaches nothing else.
   const makeServer = (port) => `import { createServer, get } from "node:http";
 import pg from "pg";

@@ -50,7 +50,7 @@ async function openData(schema) {
 const RESTORED = { tables: [], databases: [] };
 const read = async (sql, database) => JSON.stringify((await query(sql, database)).rows);
 
-test("the PostgreSQL row journal restores any checkpoint exactly from any other", async () => {
+test("the PostgreSQL row journal restores the database exactly to any checkpoint, starting from any other", async () => {
   const data = await openData(SCHEMA);
   const dump = `${['"Odd Name"', "line", "parts"].map((name) => `select (own.*)::text from ${name} own`).join(" union all ")} order by 1`;
   const states = [];

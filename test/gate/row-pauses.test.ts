@@ -54,7 +54,7 @@ test.each([
   ["two routes", "upsert", "/up /down"],
   ["two requests of one route", "upsert", "/bins?up /bins?up /bins?down"],
   ["two inserts of one route", "insert", "/bins?up /bins?down"],
-])("--tests reports the deadlock of %s", async (_, statement, paths) => {
+])("harness app --tests reports a database deadlock between %s", async (_, statement, paths) => {
   const { warnings, said } = await makeBins(statement).run("--tests", `node tests.mjs ${paths}`, ...NO_FAULTS);
   expect(warnings, said).toContainEqual(expect.stringMatching(BOTH_STATEMENTS));
 });

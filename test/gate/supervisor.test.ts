@@ -103,14 +103,14 @@ describe("the cleanup supervisor", () => {
     expect(gone(supervisor.pid)).toBe(true);
   });
 
-  it("throws if the system rejects a start, and reports a missing program in its result", async () => {
+  it("spawnSupervised throws if the operating system refuses to start a process, but returns ENOENT for a missing program", async () => {
     const supervisor = await startSupervisor({ runId: newRunId() });
     expect(() => spawnSupervised(supervisor, join(process.execPath, "below-a-file"), [])).toThrow("refused to start");
     expect((await spawnSupervised(supervisor, "no-such-program", [])).code).toBe("ENOENT");
     await supervisor.close();
   });
 
-  it("spares a process that was disowned, and one of another run", async () => {
+  it("does not kill a process that was unregistered, or one that belongs to another run", async () => {
     const supervisor = await startSupervisor({ runId: newRunId() });
     const other = { env: { ...process.env, [RUN_ID_VARIABLE]: `${supervisor.runId}-other` } };
     const spared = [spawn("sleep", ["60"], other), spawn("sleep", ["60"])];

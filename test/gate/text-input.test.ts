@@ -55,7 +55,7 @@ describe.each([
   ["as UTF-16 without a mark", utf16],
   ["as UTF-16, big-endian", (text) => utf16(`\ufeff${text}`).swap16()],
   ["as Windows-1252", (text) => Buffer.from(text, "latin1")],
-])("saved %s", (_how, save) => {
+])("input files that were saved %s", (_how, save) => {
   test("a re-encoded text file reads unchanged", () => {
     expect(readTextFile(saved("a.txt", save("250µs\nzwölf\n")).path)).toBe("250µs\nzwölf\n");
   });
@@ -79,7 +79,7 @@ describe.each([
 test.each([
   ["a byte order mark and CR LF", (text) => `\ufeff${text.replaceAll("\n", "\r\n")}`],
   ["UTF-16", (text) => utf16(`\ufeff${text}`)],
-])("a history with %s has the same events", async (_how, save) => {
+])("a history file saved with %s yields the same events", async (_how, save) => {
   const eventsOf = async (file) => {
     const events = [];
     for await (const batch of readHistoryEvents(file)) events.push(...batch);
@@ -115,7 +115,7 @@ describe("JSON", () => {
 });
 
 test.each(["", "# later\n", "---\n"])(
-  "a fault file with only %j is refused, and does not mean no faults",
+  "a fault file that contains only %j is rejected as empty, instead of meaning no faults",
   async (text) => {
     await expect(planOf({ faults: [saved("plan.yaml", text).path] })).rejects.toThrow("plan.yaml is empty");
   },

@@ -22,7 +22,7 @@ function inBareFolder() {
 
 const SAYS_SO = /PASSED No duplicates with set-nx [^:]* This run was in virtual time, because no Redis was found\./;
 
-test("without Redis, the README's first command runs in virtual time, and says so even on a recheck", async () => {
+test("without Redis, the README's first command runs in virtual time, and both its output and a later harness check say so", async () => {
   const harness = inBareFolder();
   const { exitCode, stdout, stderr } = await harness(["lock", "--workers", "4", "--rate", "1200", "--seed", "1"]);
   expect(exitCode, stderr).toBe(0);

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { referencePages } from "../../../build/docs/pages.ts";
 import { isGenerated } from "../../documentation/run-page.ts";
 
-test("the pages of the reference are those that the registries give", async () => {
+test("the generated reference pages are up to date with `npm run docs`", async () => {
   const pages = await referencePages();
   const stale = Object.entries(pages).filter(
     ([path, text]) => !existsSync(path) || readFileSync(path, "utf8") !== text,
@@ -18,7 +18,7 @@ test("the pages of the reference are those that the registries give", async () =
   expect(there.filter(isGenerated).sort()).toEqual(Object.keys(pages).sort());
 });
 
-test("every link of the documentation leads somewhere", () => {
+test("the documentation has no broken links", () => {
   const pages = [
     "README.md",
     "CONTRIBUTING.md",

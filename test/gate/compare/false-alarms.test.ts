@@ -5,13 +5,13 @@ import { alarms, bare, family } from "../../unit/reports/compare/simulation.ts";
 
 // The proof that the statistics keep what they promise, on simulated machines.
 
-describe("comparisons of a configuration with itself", () => {
+describe("performance comparisons of a configuration with itself", () => {
   it.each([
     { weather: 0.05, noise: 0.02 },
     { weather: 0.3, noise: 0.05 },
     { weather: 0, noise: 0.1 },
   ])(
-    "in turns, with weather $weather and noise $noise, raise a false alarm in fewer than 5% of families",
+    "raise a false alarm less than 5% of the time with interleaved rounds (machine drift $weather, noise $noise)",
     (machine) => {
       const rate = alarms(1000, (random) => family({ random, ...machine }, 12, "turns"), bare);
       // 5 % and three standard errors of 1,000 families.
@@ -19,7 +19,7 @@ describe("comparisons of a configuration with itself", () => {
     },
   );
 
-  it("one after the other raise many: that is why rounds are paired, and why unpaired results do not gate", () => {
+  it("raise a false alarm over 20% of the time if all base rounds run before all head rounds", () => {
     const rate = alarms(200, (random) => family({ random, weather: 0.3, noise: 0.05 }, 12, "blocks"), {
       ...bare,
       paired: false,
@@ -28,15 +28,15 @@ describe("comparisons of a configuration with itself", () => {
   });
 });
 
-describe("a change that is there", () => {
+describe("a real performance change between two compared configurations", () => {
   const power = (change: number, noise: number, rounds = 12) =>
     alarms(300, (random) => family({ random, weather: 0.1, noise }, rounds, "turns", change), bare);
 
-  it("of 10% in noise of 3% is found nearly always", () => {
+  it("is detected over 97% of the time if the change is 10% and the noise is 3%", () => {
     expect(power(0.1, 0.03)).toBeGreaterThan(0.97);
   });
 
-  it("of the noise's own size is found sometimes, of none hardly ever: the power grows with the change", () => {
+  it("is detected more often the larger it is", () => {
     const [small, middle, large] = [power(0.02, 0.05), power(0.05, 0.05), power(0.12, 0.05)];
     expect(small).toBeLessThan(middle);
     expect(middle).toBeLessThan(large);
@@ -45,16 +45,19 @@ describe("a change that is there", () => {
 
   // Of the t-test on 0.955 as many pairs: the efficiency of the signed-rank test for normal noise is 3 / pi (Lehmann,
   // Nonparametrics, 1975). 2.093 is the 97.5 % point of t with 19 degrees of freedom.
-  it.each([0.4, 0.7, 1])("of %f deviations is found in 20 pairs as often as theory gives", (deviations) => {
-    const noise = 0.05;
-    const change = Math.expm1(deviations * Math.SQRT2 * noise);
-    const one = (random: () => number) => family({ random, weather: 0, noise }, 20, "turns", change).slice(0, 1);
-    const theory = normalShare(deviations * Math.sqrt((3 / Math.PI) * 20) - 2.093);
-    // Three standard errors of 800 families at most, and what the approximation is off by.
-    expect(Math.abs(alarms(800, one, bare) - theory)).toBeLessThan(0.075);
-  });
+  it.each([0.4, 0.7, 1])(
+    "of %f standard deviations is detected in 20 pairs of rounds as often as statistical theory predicts",
+    (deviations) => {
+      const noise = 0.05;
+      const change = Math.expm1(deviations * Math.SQRT2 * noise);
+      const one = (random: () => number) => family({ random, weather: 0, noise }, 20, "turns", change).slice(0, 1);
+      const theory = normalShare(deviations * Math.sqrt((3 / Math.PI) * 20) - 2.093);
+      // Three standard errors of 800 families at most, and what the approximation is off by.
+      expect(Math.abs(alarms(800, one, bare) - theory)).toBeLessThan(0.075);
+    },
+  );
 
-  it("cannot be found with fewer pairs than the minimum", () => {
+  it("is never detected with fewer than the minimum number of pairs of rounds", () => {
     expect(power(3, 0.01, 8)).toBe(0);
     expect(power(3, 0.01, 9)).toBe(1);
   });
@@ -71,7 +74,7 @@ function normalShare(z: number): number {
   return z > 0 ? 1 - tail : tail;
 }
 
-it("equal sides regress in both batches, and so fail, in less than 1% of comparisons", () => {
+it("fewer than 1% of comparisons of identical configurations show the same regression in two batches of rounds", () => {
   const machine = { random: randomLcg(0.7), weather: 0.1, noise: 0.1 };
   const regressed = () =>
     judgeMetrics(family(machine, 11, "turns"), { paired: true })

@@ -36,16 +36,19 @@ function found(percentile: keyof typeof shares, requests: number, change: number
   return alarms(200, one, bare);
 }
 
-describe.each(["p50", "p90", "p99"] as const)("the %s of as many requests as it takes", (percentile) => {
-  const requests = MIN_SAMPLES_PER_PERCENTILE[percentile];
+describe.each(["p50", "p90", "p99"] as const)(
+  "comparing %s latency with the minimum number of requests per round",
+  (percentile) => {
+    const requests = MIN_SAMPLES_PER_PERCENTILE[percentile];
 
-  it("raises no more false alarms than promised, over seven pairs", () => {
-    // 5 % and three standard errors of 200 comparisons.
-    expect(found(percentile, requests, 0)).toBeLessThan(0.05 + 3 * Math.sqrt((0.05 * 0.95) / 200));
-  });
+    it("keeps to a 5% false alarm rate over seven pairs of rounds", () => {
+      // 5 % and three standard errors of 200 comparisons.
+      expect(found(percentile, requests, 0)).toBeLessThan(0.05 + 3 * Math.sqrt((0.05 * 0.95) / 200));
+    });
 
-  it("shows a doubling nearly always, and that of a fifth as many does not", () => {
-    expect(found(percentile, requests, 1)).toBeGreaterThan(0.9);
-    expect(found(percentile, requests / 5, 1)).toBeLessThan(0.8);
-  });
-});
+    it("detects a doubling over 90% of the time, unlike a comparison with a fifth as many requests", () => {
+      expect(found(percentile, requests, 1)).toBeGreaterThan(0.9);
+      expect(found(percentile, requests / 5, 1)).toBeLessThan(0.8);
+    });
+  },
+);

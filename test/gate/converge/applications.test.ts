@@ -33,7 +33,7 @@ test("a sync app's counterexample uses the app's own action names, and replays u
   await expect(runReplay(refOf("apps/states"), stored)).rejects.toThrow('there is no action "write"');
 });
 
-test("the convergence search lists a frequent and a rare bug once each", async () => {
+test("the convergence search reports each of an app's two bugs once, although one occurs far more often", async () => {
   const { causes, properties } = await search("apps/states", { bug: "tie deaf" }, { schedules: 150 });
   expect(causes.map(({ needs }) => needs)).toEqual([["tag()"], ["rename()"]]);
   expect(properties.find(({ name }) => name === "late joiner")).toMatchObject({
@@ -88,7 +88,7 @@ test.each([
   },
 );
 
-test("a single selected schedule may pass without running every action, but is UNKNOWN if it changes nothing", async () => {
+test("a run of one convergence schedule may pass without calling every action, but is UNKNOWN if no action changes the data", async () => {
   const plan = { index: 1, schedules: undefined };
   expect(await search("apps/odd", { kind: "never" }, plan)).toMatchObject({
     status: "passed",

@@ -105,28 +105,31 @@ test("simulated devices do not share lodash's module state", async () => {
 
 test.each([
   [
-    "is told if a package's state causes its failure",
+    "says so if a package's shared state causes the failure",
     "",
     "owners.get() === app",
     "passed",
     [/in the replicas' packages \(owners\)/],
   ],
-  ["gets no such hint for a bug of its own", "", "false", undefined, []],
+  ["does not blame shared package state for the app's own bug", "", "false", undefined, []],
   [
-    "is warned if its packages cannot be separated",
+    "has a warning if the replicas cannot get separate copies of their packages",
     'require("child_process").execSync("true");',
     "false",
     undefined,
     [/packages \(owners\), which may cause/],
   ],
-])("a failing replicas definition without the environment option %s", async (_, onLoad, check, outcome, warnings) => {
-  const run = await searchFiles({
-    "node_modules/owners/index.js": `${onLoad} let owner; module.exports = { set: (app) => (owner = app), get: () => owner };`,
-    "replicas.mjs": defineTags(
-      `create: () => owners.set({}), check: (tags, app) => Object.keys(tags).length < 1 || ${check}`,
-      'import owners from "owners";',
-    ),
-  });
-  expect(run).toMatchObject({ status: "failed", crdt: { withSeparateModules: outcome } });
-  expect(run.warnings).toEqual(warnings.map((pattern) => expect.stringMatching(pattern)));
-});
+])(
+  "the result of a failing defineReplicas app without the environment option %s",
+  async (_, onLoad, check, outcome, warnings) => {
+    const run = await searchFiles({
+      "node_modules/owners/index.js": `${onLoad} let owner; module.exports = { set: (app) => (owner = app), get: () => owner };`,
+      "replicas.mjs": defineTags(
+        `create: () => owners.set({}), check: (tags, app) => Object.keys(tags).length < 1 || ${check}`,
+        'import owners from "owners";',
+      ),
+    });
+    expect(run).toMatchObject({ status: "failed", crdt: { withSeparateModules: outcome } });
+    expect(run.warnings).toEqual(warnings.map((pattern) => expect.stringMatching(pattern)));
+  },
+);

@@ -13,12 +13,15 @@ test.each([
   ["push-pull", 5, /GET \/changes\?since=0 → 200 \(examples.*broken.js:5\)/],
   ["websocket", 0, /is lost, and its socket closes \(examples.*broken.js:13\)/],
   ["shared-file", 12, /PUT \/bookmarks.json → 204 \(examples.*broken.js:7\)/],
-])("the example sync-%s fails, and its fix passes", async (name, index, line) => {
-  const path = resolve(`examples/sync-${name}/replicas.js`);
-  const { causes } = await searchPath(path, {}, { index });
-  expect(causes[0].steps.map(({ text }) => text).join("\n")).toMatch(line);
-  expect(await searchPath(path, { fixed: true }, { schedules: 24 })).toMatchObject(PASSED);
-});
+])(
+  "the broken version of examples/sync-%s fails the convergence search, and the fixed version passes",
+  async (name, index, line) => {
+    const path = resolve(`examples/sync-${name}/replicas.js`);
+    const { causes } = await searchPath(path, {}, { index });
+    expect(causes[0].steps.map(({ text }) => text).join("\n")).toMatch(line);
+    expect(await searchPath(path, { fixed: true }, { schedules: 24 })).toMatchObject(PASSED);
+  },
+);
 
 test("Dexie, idb, Express, path aliases and mocks work on simulated devices across restarts", async () => {
   const folder = folderForTest();

@@ -19,12 +19,12 @@ const searchReplacingClient = (upload: string) =>
     { schedules: 4 },
   );
 
-test("a local edit that sync reverts and then restores is reported as a temporary revert", async () => {
+test("a local edit that disappears during sync and later returns is reported as a temporary revert", async () => {
   const { causes } = await searchReplacingClient("app.tags = await post(app.outbox[0]); app.outbox.shift();");
   expect(causes).toMatchObject([{ oracle: "SYNC-CHANGED", about: "a temporary revert", needs: ["tag()"] }]);
 });
 
-test("a temporary revert of edits in every schedule does not hide a permanently lost edit", async () => {
+test("a permanently lost edit is still reported when sync also reverts edits temporarily in every schedule", async () => {
   const { causes } = await searchReplacingClient("app.tags = await post(app.outbox.shift());");
   expect(causes).toContainEqual(expect.objectContaining({ about: undefined, needs: ["loss", "tag()"] }));
 });
@@ -38,7 +38,7 @@ test.each([
   ["server", "Object.assign(app, await post(app));", "server: () => () => Response.json({ at: undefined })"],
   ["reader", "await post(app);", SERVER],
 ])(
-  "a divergence finding says that the missing value is stuck at the %s, and shows one sync that failed to fetch it",
+  "a divergence finding says that a missing value never got past the %s, and shows one sync that failed to fetch it",
   async (stuckAt, sync, server) => {
     const text = defineTags(
       `environment: "node", ${server}, async sync(app) { ${sync} }`,
@@ -54,7 +54,7 @@ test.each([
   },
 );
 
-test("a divergence finding does not guess where a value is stuck if sync messages are base64-encoded", async () => {
+test("a divergence finding does not guess how far a missing value travelled if sync messages are base64-encoded", async () => {
   const text = defineTags(
     `environment: "node", ${SERVER}, sync: (app) => post({ data: btoa(JSON.stringify(app)) })`,
     POST,

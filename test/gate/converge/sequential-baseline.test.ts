@@ -21,7 +21,7 @@ test.each([
   ["ledger", { restarts: true, repeatsRequests: true, checks: true }],
   ["ledger", { client: "retrying", restarts: true, checks: true }],
   ["ledger", { client: "careless" }],
-])("the correct sync app %s with %o passes without a 'not guaranteed' note", async (name, options) => {
+])("the correct sync app %s with %o passes the convergence search without any caveat", async (name, options) => {
   expect(await search(`apps/${name}`, options, PLAN)).toMatchObject({ causes: [], status: "passed", limits: [] });
 });
 
@@ -33,7 +33,7 @@ test("a write that loses to a causally earlier write fails, and replays until th
   expect((await runReplay(refOf("apps/shop"), stored)).oracle).toBe("");
 });
 
-test("schedule generator 4 still reports SYNC-CHANGED when sync changes the only writer's data", async () => {
+test("with version 4 of the schedule generator, a sync that alters the only writer's data is still reported as SYNC-CHANGED", async () => {
   expect((await search("apps/home", {}, { generator: 4 })).causes[0].oracle).toBe("SYNC-CHANGED");
 });
 
@@ -57,7 +57,7 @@ test.each([
   },
 );
 
-test("the lost-update note explains that two concurrent removals of one item can look like a lost update", async () => {
+test("the report's note on a lost update explains that two concurrent removals of one item can look the same", async () => {
   const { limits } = await search("apps/editor", {}, { ...PLAN, schedules: 400 });
   expect(limits.map(({ message }) => message)).toContainEqual(
     expect.stringMatching(
@@ -102,7 +102,7 @@ test("data lost by restoring the server from a backup is noted in the verdict, a
   expect(convergeHeadline(run)).toContain("but restoring the server from a backup loses data");
 });
 
-test("counterexample steps show JSON strings as data, and omit random choices that only guard an action", async () => {
+test("a sync app's counterexample shows JSON strings as data, and omits random choices that only decide whether an action runs", async () => {
   const [{ steps }] = (await search("apps/ledger", { bug: "drops all" })).causes;
   expect(steps.map(({ text }) => text)).toContain('cai: book("v1")');
   expect(steps.map(({ content }) => content).join()).toMatch(/book\(JSON {key: "[\w-]+", text: "v1"}\)/);

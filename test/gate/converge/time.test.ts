@@ -57,7 +57,7 @@ test("an exception whose message mentions clock drift is still a crash if clock 
   expect(Object.keys(crdt.failed)).toEqual(["CRASH"]);
 });
 
-test("schedule generator 6 still tolerates clock drift exceptions and generates no offline periods", async () => {
+test("with version 6 of the schedule generator, an app that throws on clock drift still passes, and no device goes offline for long", async () => {
   const { status, crdt } = await search("apps/guarded", { text: "clock drift" }, { ...PLAN, generator: 6 });
   expect(status).toBe("passed");
   expect(crdt.evidence).toHaveProperty("exceptions taken for a drift guard");

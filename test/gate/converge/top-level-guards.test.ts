@@ -83,7 +83,7 @@ test.each([
   });
 });
 
-test("without worker threads, real I/O is blocked for a definition's timers, but allowed for the caller and in mkdtemp folders", async () => {
+test("with threads: 0, a replicas definition's deferred code cannot use the real network or disk, except for mkdtemp folders, but its caller can", async () => {
   const { cwd, node } = await createProject({
     "replicas.mjs": defineTags(
       "",
@@ -114,7 +114,7 @@ test.each([
   "explore ./spawn.sim.mjs --schedules 1 --threads 1",
   "app --virtual --bullmq jobs --effect (done) --schedules 1 --threads 1 -- node app.mjs",
 ])(
-  "harness %s keeps top-level code away from the real network and disk",
+  "harness %s blocks real network and disk access by a module's top-level code",
   async (line) => {
     const simulate = (body) =>
       `import { defineSimulation } from "holdfast"; export default defineSimulation(async (sim) => { ${body} });`;

@@ -237,7 +237,7 @@ describe("proxy faults inside MULTI", () => {
   });
 });
 
-describe("the proxy's onCommand watch", () => {
+describe("a watch for a Redis command, set with the proxy's onCommand()", () => {
   it("fires even if an error-reply fault answers the command, without delaying that error", async () => {
     const client = redis.client("client:1");
     await inject("error-reply", { command: "SET", nth: 1 });
@@ -250,7 +250,7 @@ describe("the proxy's onCommand watch", () => {
     expect(await client.set("a", "2")).toBe("OK");
   });
 
-  it("fires once Redis has applied the command, and withholds that connection's matching replies until it ends", async () => {
+  it("fires once Redis has applied the command, and withholds that connection's matching replies until the watch is removed", async () => {
     const [client, other] = [redis.client("client:1"), redis.client("client:2")];
     await Promise.all([client.ping(), other.ping()]);
     let applied = 0;

@@ -3,7 +3,7 @@ import { assertHolds } from "../../../harness/api/assert.ts";
 import { reported } from "../../fixtures/results/context.ts";
 import { failedLocks, tableOf } from "../../fixtures/results/with-properties.ts";
 
-test("JUnit has one case for each property: a violation fails, and what was not tested is an error", () => {
+test("a JUnit report has one test case per property, with a failure for a violation and an error for an untested property", () => {
   const xml = reported("junit", failedLocks());
   expect(xml).toContain('<testsuite name="lock set-nx" tests="7" failures="1" errors="0"');
   expect(xml).toContain('<testsuite name="lock my-lock" tests="7" failures="0" errors="1"');

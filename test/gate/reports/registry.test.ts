@@ -32,7 +32,7 @@ describe("the registry of reporters", () => {
   });
 });
 
-describe.each(examples)("a result: $name", ({ name, make }) => {
+describe.each(examples)("the example result $name", ({ name, make }) => {
   const result = make();
 
   it("each example result matches the result schema", () => {
@@ -55,7 +55,7 @@ describe.each(examples)("a result: $name", ({ name, make }) => {
   );
 });
 
-describe.each(hostile)("hostile texts in a result: $name", ({ make }) => {
+describe.each(hostile)("the example result $name with malicious text in it", ({ make }) => {
   const result = make();
 
   it.each(builtInReporters)(

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { latestRun, startHarness } from "../../support/run-harness.ts";
 import { counter, project } from "../../support/simulations/project.ts";
 
-test("a simulation search finds and shrinks a bug, and its regression test still fails after the bug is rewritten", async () => {
+test("a simulation search finds and shrinks a bug, and the generated regression test still fails if the bug moves to another Redis command", async () => {
   const cwd = project(counter(false));
   const { exitCode, stdout } = await startHarness(["explore", "count.sim.mjs", "--seed", "1", "--cores", "1"], cwd);
   expect(exitCode).toBe(1);

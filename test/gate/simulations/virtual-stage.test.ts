@@ -691,7 +691,7 @@ describe("faults in a simulation", () => {
     expect([lines[0], times[0], lines[1][0], times[1] >= 2]).toEqual(["null", 1, "1", true]);
   });
 
-  describe("a search's fault, printed and passed to sim.inject, has the same effect", () => {
+  describe("a fault that a search prints has the same effect when it is passed to sim.inject", () => {
     // The second INCR runs at 1.25 s. Its value shows whether keys survived and whether it ran twice. The last line shows whether
     // scripts survived.
     const probe = {
@@ -723,7 +723,7 @@ describe("faults in a simulation", () => {
     // Skip faults that need a replica or PostgreSQL, `redis-loading` (which sim.inject applies without a restart), and
     // `close-handshake` (which sim.inject lacks).
     test.each(COMMAND_FAULTS.filter((name) => !/failover|lag|loading|postgres|close/.test(name)))(
-      "%s",
+      "for the fault %s",
       async (name) => {
         const fault = { name, ...(SEARCH_FAULTS[name].written.ms && { ms: 2_000 }) };
         const place = places[name] ?? afterCommand;
@@ -737,7 +737,7 @@ describe("faults in a simulation", () => {
     );
   });
 
-  test("a fault is injected only during sim.run, not sim.sleep", async () => {
+  test("a scheduled fault is injected only during sim.run, not during sim.sleep", async () => {
     const { struck } = await run('sim.spawn("./a.mjs"); await sim.sleep("1s");', files, [{ at, name: "reset" }]);
     expect(struck).toEqual([]);
   });
@@ -894,14 +894,14 @@ describe("simulated Redis error faults", () => {
     expect(lines).toEqual(["LOADING Redis is loading the dataset in memory"]);
   });
 
-  test("each recorded command is tagged with the traits that decide which errors can hit it", async () => {
+  test("each recorded Redis command is tagged with the traits, such as 'write', that decide which error faults apply to it", async () => {
     const { commands } = await runProgram(code, { order: { keeps: "timeline" } });
     expect(commands.slice(2).map(({ traits }) => String(traits))).toEqual([
       ...["redis", "redis,write", "redis,write,memory", "redis,write,memory", "redis,hash"],
     ]);
   });
 
-  test("reset-handshake breaks the connection, and the next one before it is ready", async () => {
+  test("reset-handshake resets the current connection, and then the next one before its handshake completes", async () => {
     const events = `for (const name of ["connect", "ready"]) redis.on(name, () => console.log(name)); await redis.get("a").catch(() => {});`;
     const { lines } = await runProgram(events, { faults: faultAt("GET a", "reset-handshake") });
     expect(String(lines)).toBe("connect,ready,connect,connect,ready");

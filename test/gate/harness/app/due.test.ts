@@ -11,26 +11,26 @@ function listTicks(written, from, count) {
   return ticks.slice(1).map((atMs) => formatTime(timetable, atMs).slice(5));
 }
 
-describe("a timetable", () => {
+describe("a cron timetable (--due)", () => {
   test.each(["", "nightly", "51 0 * *", "61 * * * *", "0 0 31 2 *", "10ms", "CRON_TZ=Mars/Base 0 0 * * *"])(
-    "refuses %j",
+    "is rejected if it is the invalid text %j",
     (written) => expect(() => parseTimetable(written, "UTC")).toThrow(),
   );
 
-  test("its own zone comes before that of the program", () => {
+  test("uses the time zone in its CRON_TZ prefix instead of the program's", () => {
     expect(listTicks("CRON_TZ=Asia/Tokyo 0 9 * * *", "2026-01-01T12:00Z", 1)).toEqual(["01-02 09:00:00 GMT+9"]);
   });
 
-  test("a time of day is due once in a night that has it never or twice", () => {
+  test("runs a daily job exactly once when daylight saving time skips or repeats its hour", () => {
     expect(listTicks("30 2 * * *", "2026-03-28T12:00Z", 2)).toEqual(["03-29 03:30:00 GMT+2", "03-30 02:30:00 GMT+2"]);
     expect(listTicks("30 2 * * *", "2026-10-24T12:00Z", 2)).toEqual(["10-25 02:30:00 GMT+2", "10-26 02:30:00 GMT+1"]);
   });
 
-  test("a job of every hour is due in both hours with one name", () => {
+  test("runs an hourly job in both occurrences of the hour that repeats when daylight saving time ends", () => {
     expect(listTicks("30 * * * *", "2026-10-25T00:00Z", 2)).toEqual(["10-25 02:30:00 GMT+2", "10-25 02:30:00 GMT+1"]);
   });
 
-  test("finds both changes of the clocks", () => {
+  test("knows when daylight saving time starts and ends in its time zone", () => {
     expect(listClockChanges("Europe/Berlin", Date.UTC(2026, 0))).toEqual([
       { atMs: Date.parse("2026-03-29T01:00Z"), isForward: true },
       { atMs: Date.parse("2026-10-25T01:00Z"), isForward: false },
@@ -38,7 +38,7 @@ describe("a timetable", () => {
     expect(listClockChanges("UTC", Date.UTC(2026, 0))).toEqual([]);
   });
 
-  test("a real run waits only for short periods", () => {
+  test("counts as too slow to wait for in real time if its longest interval exceeds 10 s", () => {
     const check = (written) =>
       findLongCronIntervalMs({ work: { from: "program", due: parseTimetable(written, "UTC") } });
     expect(check("10s")).toBeUndefined();
@@ -61,12 +61,20 @@ function readUnits(effects, downtimes = []) {
   return matchEffectsToCronRuns({ workers: 2, command: [] }, events, 1, downtimes);
 }
 
-describe("the ledger of ticks", () => {
+describe("matching a cron job's side effects to its scheduled runs", () => {
   test.each([
-    ["an effect before the first tick belongs to none", { 5: "x", 100: "x" }, [[100], [], []]],
-    ["a clock may be ahead", { 100: "x", 189: "x", 190: "x" }, [[100, 189], [190], []]],
-    ["a second effect makes up for a missed tick", { 100: "x", 300: "x", 310: "x" }, [[100], [310], [300]]],
-    ["unless its name shows a repeat", { 100: "a", 300: "c", 310: "c" }, [[100], [], [300, 310]]],
+    ["an effect before the first scheduled run belongs to no run", { 5: "x", 100: "x" }, [[100], [], []]],
+    [
+      "a slightly early effect belongs to the next run, because a worker's clock may be ahead",
+      { 100: "x", 189: "x", 190: "x" },
+      [[100, 189], [190], []],
+    ],
+    ["an extra effect counts as catching up on a missed run", { 100: "x", 300: "x", 310: "x" }, [[100], [310], [300]]],
+    [
+      "an extra effect with the same id counts as a duplicate, even after a missed run",
+      { 100: "a", 300: "c", 310: "c" },
+      [[100], [], [300, 310]],
+    ],
   ])("%s", (_, effects, expected) => {
     expect(readUnits(effects).map((unit) => unit.effects.map(({ atNs }) => atNs))).toEqual(expected);
   });
@@ -76,7 +84,7 @@ describe("the ledger of ticks", () => {
     [[], 200, "unavoidable"],
     [[1], 200, undefined],
     [[1, 2], 199, undefined],
-  ])("with the workers %j down until %i, a missed tick is excused as %s", (workers, endNs, excuse) => {
+  ])("with the workers %j down until time %i, the excuse for a missed run is %s", (workers, endNs, excuse) => {
     const ledger = readUnits({ 100: "x" }, [{ workers, startNs: 150, endNs }]);
     const trials = [{ id: 1, fault: "worker-kill", startNs: 150, isComplete: true, stalls: [] }];
     expect(checkDeliveryGuarantee({ ledger, trials }, "exactly-once").harms).toMatchObject([

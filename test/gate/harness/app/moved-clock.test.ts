@@ -20,7 +20,7 @@ function writeFile(content) {
   return join(folder, "job");
 }
 
-test("a clock moves only forward, and only for its own servers and workers", () => {
+test("a faked clock moves only forward, and affects only its own servers and workers", () => {
   const [moved, other] = [1, 2].map(() => new MovedClock(writeFile("")));
   moved.set(0);
   const read = (clock) => Number(readFileSync(clock.serverEnvironment.FAKETIME_TIMESTAMP_FILE, "utf8"));
@@ -33,7 +33,7 @@ test("a clock moves only forward, and only for its own servers and workers", () 
   });
 });
 
-test("a moved clock begins in the past, and after 1970", () => {
+test("the faked clock for a cron job starts in the past, but after 1970", () => {
   const start = (due) => chooseClockStartMs(parseTimetable(due, "UTC"), Date.UTC(2026, 0));
   expect(start("0 * * * *")).toBe(Date.UTC(2026, 0, 1, -100));
   expect(start("@yearly")).toBe(Date.UTC(1986, 0));
@@ -44,13 +44,16 @@ test.each([
   [3, "/lib/ld-musl-x86_64.so.1", /musl/],
   [3, "\x04\0\0\0Go\0\0", /Go program/],
   [1, "", /static binary/],
-])("a binary with the header %i and the text %j has the obstacle %s", (type, text, reason) => {
-  const elf = Buffer.alloc(256);
-  elf.write("\x7fELF\x02\x01");
-  Object.assign(elf, { 32: 64, 54: 56, 56: 1, 64: type });
-  elf.write(text, 128);
-  expect(explainFixedClock(writeFile(elf)) ?? "none").toMatch(reason);
-});
+])(
+  "for a binary with the ELF segment type %i and the text %j, the reason why its clock cannot be faked matches %s",
+  (type, text, reason) => {
+    const elf = Buffer.alloc(256);
+    elf.write("\x7fELF\x02\x01");
+    Object.assign(elf, { 32: 64, 54: 56, 56: 1, 64: type });
+    elf.write(text, 128);
+    expect(explainFixedClock(writeFile(elf)) ?? "none").toMatch(reason);
+  },
+);
 
 const mark = (outcome, atNs, detail) => ({ op: "round", outcome, atNs, detail });
 
@@ -68,27 +71,27 @@ function readUnits(effectsNs, firstCounts = true) {
 }
 
 test.each([
-  ["a second effect before the move is a repeat", [100, 149, 200], true, [2, 1]],
-  ["an effect of starting workers is none", [100, 151, 200], true, [1, 1]],
-  ["but it makes up for a missed tick", [151, 200], true, [1, 1]],
-  ["a tick that does not count is not judged", [100, 101, 200], false, [1]],
-  ["and hides no later repeat", [200, 201], false, [2]],
-])("%s", (_, effectsNs, firstCounts, expected) => {
+  ["a second side effect before the move is a duplicate", [100, 149, 200], true, [2, 1]],
+  ["a side effect of workers that restart after the move is not a duplicate", [100, 151, 200], true, [1, 1]],
+  ["a side effect of workers that restart after the move catches up on a missed run", [151, 200], true, [1, 1]],
+  ["a run that is marked as excluded is not checked", [100, 101, 200], false, [1]],
+  ["an excluded run does not hide a later duplicate", [200, 201], false, [2]],
+])("when a cron job's clock is moved forward between scheduled runs, %s", (_, effectsNs, firstCounts, expected) => {
   expect(readUnits(effectsNs, firstCounts).map(({ effects }) => effects.length)).toEqual(expected);
 });
 
-test("the last tick is missed once it is over", () => {
+test("a cron job's last scheduled run counts as missed if its time window ends without a side effect", () => {
   expect(readUnits([100]).map(isMissing)).toEqual([false, true]);
 });
 
-test("the same line twice from one command is a repeat, and two different lines are a doubt", () => {
+test("two output lines from one cron run count as a duplicate only if their text is the same", () => {
   const record = { ledger: readUnits([100, 101, 200, 201]), trials: [{ id: 0, fault: null, stalls: [] }] };
   expect(checkDeliveryGuarantee(record, "at-most-once").harms).toMatchObject([{ kind: "twice" }]);
   for (const { effects } of record.ledger) effects[0].text = "sending";
   expect(checkDeliveryGuarantee(record, "at-most-once").harms).toEqual([]);
 });
 
-test("a claim is the winner's write between the tick and the effect, and no heartbeat", () => {
+test("the write that claims a cron run is the executing worker's successful write before the side effect, excluding heartbeats", () => {
   const send = (atNs, worker, line, value) => ({
     atNs,
     worker,

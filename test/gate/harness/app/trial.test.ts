@@ -139,19 +139,19 @@ const away =
     Object.assign(world, { awayMs });
 const due = (dueMs: number) => (world) => Object.assign(world.queue[0], { dueMs });
 
-test("workers that are back within the bound recover, and the time is measured", async () => {
+test("workers that resume within the recovery time limit after a fault pass, and their recovery time is measured", async () => {
   const { harms, attempts, recoveryMs } = await play(away(29_000, 29_000));
   expect({ harms, attempts }).toEqual({ harms: [], attempts: ["healing"] });
   expect(Math.round(recoveryMs / 100)).toBe(290);
 });
 
-test("the bound of the user holds to a fraction of a second", async () => {
+test("--recover-within is enforced to a fraction of a second", async () => {
   const plan = { recoverWithinMs: 5_000 };
   expect((await play(away(4_800, 4_800), { plan })).harms).toEqual([]);
   expect((await play(away(5_500, 5_500), { plan })).harms).toEqual(["slow"]);
 });
 
-test("new workers tell stuck processes from stuck data", async () => {
+test("if work does not resume after a fault, starting new workers shows whether the processes or the stored data are stuck", async () => {
   expect(await play(away(NEVER, NEVER))).toMatchObject({
     harms: ["stuck process"],
     attempts: ["healing", "new workers"],
@@ -159,7 +159,7 @@ test("new workers tell stuck processes from stuck data", async () => {
   expect((await play((world) => (world.isDataStuck = true))).harms).toEqual(["stuck data", "lost"]);
 });
 
-test("one stuck worker is found although the other does all the work", async () => {
+test("a worker that stays stuck after a fault is detected even if another worker does all the jobs", async () => {
   expect((await play(away(0, NEVER))).harms).toEqual(["stuck process"]);
 });
 
@@ -167,37 +167,37 @@ test("a worker that does one last job after the fault has not recovered", async 
   expect((await play((world) => (world.quits = 2))).harms).toEqual(["stuck process"]);
 });
 
-test("only the wide probe reaches the dead connection of a pool", async () => {
+test("a dead connection in a pool is detected by submitting 20 new jobs after the fault, but not by submitting 2", async () => {
   const playWith = (confirming: number) =>
     play((world) => (world.refusesEvery = 10), { expected: { probeJobs: { first: 2, confirming } } });
   expect((await playWith(2)).harms).toEqual([]);
   expect((await playWith(20)).harms).toEqual(["stuck process"]);
 });
 
-test("a run that does not see polls lets the silent worker serve a probe alone", async () => {
+test("if workers' polling is not observable, an idle worker must handle new jobs alone to show that it has recovered", async () => {
   const blind = { expected: { regularWorkers: [] }, canRetire: true };
   expect((await play(away(0, NEVER), blind)).harms).toEqual(["stuck process"]);
   expect((await play(away(0, 10_000), blind)).harms).toEqual([]);
 });
 
-test("a job that is gone is lost, and the program has recovered", async () => {
+test("a job that vanishes from the queue during a fault is reported as lost, without a recovery failure", async () => {
   expect(await play((world) => world.queue.pop())).toMatchObject({ harms: ["lost"], attempts: ["healing"] });
 });
 
-test("a job may wait for the timeouts of the program", async () => {
+test("a job that waits for the program's own timeouts after a fault is not a recovery failure", async () => {
   const waited = await play(due(80_000), { expected: { timeoutsMs: 60_000 } });
   expect(waited).toMatchObject({ harms: [], attempts: ["healing"] });
   expect(Math.round(waited.standstillMs / 1_000)).toBe(80);
 });
 
-test("an unseen timeout is awaited and not held against the program, unless the user has set the bound", async () => {
+test("the recovery check also waits for a redelivery timeout that it cannot observe, unless --recover-within is set", async () => {
   const expected = { unseen: { leaseMs: 0, timeoutMs: 300_000 } };
   const late = (world) => world.queue.map((job) => (job.dueMs = 200_000));
   expect((await play(late, { expected })).harms).toEqual([]);
   expect((await play(late, { expected, plan: { recoverWithinMs: 10_000 } })).harms).toEqual(["stuck data"]);
 });
 
-test("a job that comes back within an hour is a limit, and a later one is stuck", async () => {
+test("a job that is redelivered within an hour of a fault is attributed to a long timeout, and a later one is reported as lost", async () => {
   expect(await play(due(1_800_000))).toMatchObject({
     harms: ["stuck data (long timeout)"],
     attempts: ["healing", "new workers", "an hour"],
@@ -205,12 +205,12 @@ test("a job that comes back within an hour is a limit, and a later one is stuck"
   expect((await play(due(7_200_000))).harms).toEqual(["stuck data", "lost"]);
 });
 
-test("a job that runs again and again does not keep the trial from ending", async () => {
+test("a job that repeats forever after a fault is reported as a duplicate, and the fault test still ends", async () => {
   expect((await play((world) => (world.queue[0].againAfterMs = 10_000))).harms).toEqual(["twice"]);
 });
 
 test.each([40_000, 600_000, 21_600_000])(
-  "with moved clocks, a job that returns after %i ms is late, and the wait is not charged",
+  "if clocks can be moved forward, a job redelivered after %i ms is attributed to a long timeout, and the wait is not counted as recovery time",
   async (dueMs) => {
     const { harms, recoveryMs } = await play(due(dueMs), { time: {} });
     expect(harms).toEqual(["stuck data (long timeout)"]);
@@ -218,25 +218,25 @@ test.each([40_000, 600_000, 21_600_000])(
   },
 );
 
-test("moved clocks hide neither a job that never returns nor stuck workers", async () => {
+test("moving clocks forward after a fault hides neither a job that is never redelivered nor stuck workers", async () => {
   expect((await play(due(NEVER), { time: {} })).harms).toEqual(["stuck data", "lost"]);
   expect((await play(away(NEVER, NEVER), { time: {} })).harms).toEqual(["stuck process"]);
 });
 
-test("without moved clocks, a stored job is lost only after the user's deadline", async () => {
+test("if clocks cannot be moved forward, a job that is still stored counts as lost only if --recover-within is set", async () => {
   const time = { obstacle: "it is Go" };
   expect((await play(due(NEVER), { time })).states).toEqual(["not tested", "not tested"]);
   expect((await play(due(NEVER), { time, plan: { recoverWithinMs: 5_000 } })).harms).toContain("lost");
   expect((await play((world) => world.queue.pop(), { time })).harms).toEqual(["lost"]);
 });
 
-test("a restart for a clock jump does not hide stuck workers that cannot be probed", async () => {
+test("restarting workers to move their clocks forward does not hide that they were stuck, even if job ids are reused", async () => {
   expect((await play(away(NEVER, NEVER), { time: {}, expected: { reusesNames: true } })).harms).toEqual([
     "stuck process",
   ]);
 });
 
-test("time moves for a lock that rejects new jobs, even if no job is missing", async () => {
+test("clocks are moved forward if a leftover lock blocks new jobs after a fault, even if no job is missing", async () => {
   expect((await play((world) => (world.lockedMs = 600_000), { time: {} })).harms).toEqual([
     "stuck data (long timeout)",
   ]);

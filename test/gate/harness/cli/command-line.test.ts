@@ -10,13 +10,13 @@ import { UsageError } from "../../../../harness/core/errors.ts";
 const warningsWith = async (environment: Record<string, string>) =>
   (await resolveCommand(command as Command, [], { environment, cwd: tmpdir() })).warnings;
 
-test("a variable that no command reads is told, with the nearest that one does", async () => {
+test("an unknown HARNESS_ environment variable causes a warning that suggests the closest valid name", async () => {
   expect(await warningsWith({ HARNESS_SCHEDULE: "64", PATH: "/bin" })).toEqual([
     "Warning: the environment variable HARNESS_SCHEDULE is not recognized. Did you mean HARNESS_SCHEDULES?",
   ]);
 });
 
-test("variables of any command, and empty ones, are nothing to tell", async () => {
+test("a HARNESS_ environment variable causes no warning if any command reads it, or if it is blank", async () => {
   const environment = { HARNESS_SEED: "7", HARNESS_WORKERS: "4", HARNESS_JOIN_TOKEN: "x", HARNESS_BOGUS: " " };
   expect(await warningsWith(environment)).toEqual([]);
 });
@@ -26,19 +26,22 @@ test.each([
   ["matrix", "scenario", "HARNESS_MATRIX_CASE"],
   ["app", "check", "HARNESS_CHECK_COMMAND"],
   ["lock", "check", "HARNESS_CHECK_FILE"],
-])("%s --%s reads %s, or else the variable that it shares", async (name, key, variable) => {
-  const loaded = await commandIndex.find((entry) => entry.name === name).load();
-  const read = async (environment) => {
-    const argv = name === "app" ? ["--", "node"] : [];
-    const { options, warnings } = await resolveCommand(loaded, argv, { environment, cwd: tmpdir() });
-    return [...options.texts[key], options.origins[key].detail, ...warnings];
-  };
-  const shared = `HARNESS_${key.toUpperCase()}`;
-  expect(await read({ [shared]: "old" })).toEqual(["old", shared]);
-  expect(await read({ [shared]: "old", [variable]: "own" })).toEqual(["own", variable]);
-});
+])(
+  "harness %s --%s reads the environment variable %s, and falls back to the one named after the flag",
+  async (name, key, variable) => {
+    const loaded = await commandIndex.find((entry) => entry.name === name).load();
+    const read = async (environment) => {
+      const argv = name === "app" ? ["--", "node"] : [];
+      const { options, warnings } = await resolveCommand(loaded, argv, { environment, cwd: tmpdir() });
+      return [...options.texts[key], options.origins[key].detail, ...warnings];
+    };
+    const shared = `HARNESS_${key.toUpperCase()}`;
+    expect(await read({ [shared]: "old" })).toEqual(["old", shared]);
+    expect(await read({ [shared]: "old", [variable]: "own" })).toEqual(["own", variable]);
+  },
+);
 
-test("of many that another program sets, the first are told and the others counted", async () => {
+test("only the first three unknown HARNESS_ environment variables are named in warnings, and the rest are counted", async () => {
   const names = ["ACCOUNT_NR", "BUILD_NR", "ORG_NR", "PIPELINE_NR", "STAGE_NR"];
   const warnings = await warningsWith(Object.fromEntries(names.map((name) => [`HARNESS_${name}`, "1"])));
   expect(warnings).toHaveLength(4);
@@ -60,7 +63,7 @@ const tried = defineCommand({
   run: () => 0,
 }) as unknown as Command;
 
-test("flags are read by key, each as often as it was given", () => {
+test("parseArgv groups flag values by option key, and keeps every value of a repeated flag", () => {
   const argv = [
     "locks",
     "--job-time",
@@ -79,7 +82,7 @@ test("flags are read by key, each as often as it was given", () => {
   });
 });
 
-test("what is given twice is handed on twice, for the option to refuse", () => {
+test("parseArgv keeps both values of a single-value flag that is given twice, so that validation can reject it", () => {
   expect(parseArgv(tried, ["locks", "--workers", "1", "--workers", "2"]).flags.workers).toEqual(["1", "2"]);
 });
 
@@ -94,12 +97,12 @@ test.each([
   [["locks", "more"], 'Unexpected argument "more": harness try takes WHAT.'],
   [["lokcs"], 'harness try does not know "lokcs". Did you mean "locks"?'],
   [[], "harness try needs WHAT: what to try, one of locks, faults."],
-])("%j is refused", (argv, message) => {
+])("parseArgv rejects the arguments %j with a usage error", (argv, message) => {
   expect(() => parseArgv(tried, argv)).toThrow(message);
   expect(() => parseArgv(tried, argv)).toThrow(UsageError);
 });
 
-test("options in quotes are one word, as a positional and as a value", () => {
+test("parseArgv treats a quoted string of options as one positional argument or flag value", () => {
   const argv = ["--job-time", "--lock set-nx --ttl 2s", "--lock=--a b"];
   expect(
     parseArgv({ ...tried, positionals: [{ name: "SIDE", summary: "a side" }] }, [...argv, "--lock set-nx"]),
@@ -110,7 +113,7 @@ test("options in quotes are one word, as a positional and as a value", () => {
 });
 
 test.each(["price quoted: (\\d+)", "quoted:", "--workers 2 --quiet"])(
-  "the value %s is read as it was written",
+  "parseArgv passes the flag value %s through unchanged",
   (value) => {
     expect(parseArgv(tried, ["locks", "--lock", value]).flags).toEqual({ lock: [value] });
   },
@@ -121,7 +124,7 @@ test.each([
   ["agent", "threads"],
   ["explore", "cores"],
   ["app", "cores"],
-])("%s reads both --threads and --cores as its option %s", async (name, key) => {
+])("harness %s accepts both --threads and --cores for its option %s", async (name, key) => {
   const command = { ...(await commandIndex.find((entry) => entry.name === name).load()), positionals: [] };
   for (const flag of ["--threads", "--cores"]) expect(parseArgv(command, [flag, "3"]).flags).toEqual({ [key]: ["3"] });
 });

@@ -47,7 +47,7 @@ test.each([
   expect(readFaults()).toEqual(expected);
 });
 
-test("harness accept takes one defect by its number, and lists the defects after a wrong number", async () => {
+test("harness accept --defect accepts one defect by its number, and lists the defects if the number is wrong", async () => {
   const result = withFaults("reset", "refuse");
   Object.assign(result.findings[1], { check: "lost work", class: "gone" });
   const { accept, readFaults } = storedRun(result);
@@ -89,7 +89,7 @@ describe("harness accept searches for findings that the first one hides", () => 
     return { told, asked: search.mock.calls.map(([, options]) => options), paths, faults: readFaults() };
   }
 
-  test("harness accept repeats the search with the same seed and twice the budget", async () => {
+  test("harness accept repeats the search with the same seed and twice the time and schedules", async () => {
     const { asked, paths, faults } = await acceptSearch(searched());
     const known = [{ faults: ["worker-kill"] }];
     expect(asked).toMatchObject([{ seed: 7, timeMs: 10, schedules: 14, isTimeGiven: false, collects: true, known }]);

@@ -60,7 +60,7 @@ test("the terminal report mentions report.html only if it exists", async () => {
   expect((await run(await loadReporters(["terminal", "html"], folder))).stdout).not.toContain("report.html");
 });
 
-test("with --json the result is the one document on stdout", async () => {
+test("with --json, reporters print nothing to stdout besides the JSON result", async () => {
   const out = await run(await loadReporters(["terminal", "html", "github"], folder), true);
   expect(JSON.parse(out.stdout).kind).toBe("lock");
   expect(readdirSync(folder)).toEqual(["report.html"]);

@@ -21,7 +21,7 @@ test("a path through the latest link resolves to the run's relative path", () =>
   expect(resolveStablePath("results/latest/none.json", cwd)).toBe("results/latest/none.json");
 });
 
-test("a run is found by its path, or by the name that it has in the folder for results", () => {
+test("a stored run is found by its path, or by its name inside the results folder", () => {
   const find = (named: string) => findRunFolder(named, { cwd, out: "results" });
   const run = join(cwd, "results/converge-1");
   expect(find("results/latest")).toBe(run);

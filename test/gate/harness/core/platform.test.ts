@@ -9,7 +9,7 @@ const actual = process.platform;
 const pretend = (value) => Object.defineProperty(process, "platform", { value });
 afterEach(() => pretend(actual));
 
-test("on Windows, whatever needs signals says to use WSL before it starts anything", async () => {
+test("on Windows, starting Redis, a worker or a user's program fails immediately with advice to use WSL", async () => {
   pretend("win32");
   const refusal = expect.objectContaining({ exitCode: 69, message: expect.stringContaining("WSL") });
   await expect(findRedis()).rejects.toEqual(refusal);

@@ -287,7 +287,7 @@ describe("the fault driver with fake timers", () => {
   const at20 = planned({ trigger: { kind: "at", atMs: 20 } });
   const late = planned({ trigger: { ...onGrant, afterMs: 10 }, forMs: 5 });
 
-  test("heals a fault without a duration when the workload ends, or earlier on the fulfilled signal", async () => {
+  test("heals a fault without a duration when the workload ends, or earlier if the caller signals that it has served its purpose", async () => {
     expect((await round([at20])).told).toEqual(["inject f1 20", "heal f1 60"]);
     const served = new AbortController();
     setTimeout(() => served.abort(), 30);
@@ -299,7 +299,7 @@ describe("the fault driver with fake timers", () => {
     expect((await round([late], { eventsMs: { f1: 61 } })).told).toEqual(["no inject f1 60"]);
   });
 
-  test("records an error for a trigger that never fired, even in a control run, unless the run was aborted", async () => {
+  test("records an error for a trigger that never fired, even in a no-lock baseline, unless the run was aborted", async () => {
     expect((await round([late], { abortMs: 30 })).told).toEqual([]);
     expect((await round([late], { abortMs: 30, eventsMs: { f1: 25 } })).told).toEqual([]);
     expect((await round([late], { isControl: true })).told).toEqual(["no inject f1 60"]);
@@ -393,7 +393,7 @@ describe("a fault triggered by a Redis command", () => {
     expect(ends).toEqual(["f1-watch1 ended"]);
   });
 
-  test("counts commands per targeted worker, but across all clients of a targeted link or node", async () => {
+  test("counts commands separately for each targeted worker, but together for all clients of a targeted link or node", async () => {
     const { watches, network } = watchedNetwork();
     const targets = [["worker:1", "worker:2"], ["node:3"], ["client:1-node:2"], ["node:2-node:1"]];
     const faults = targets.map((each, index) => planned({ id: `f${index}`, trigger: onSet, targets: each }));
@@ -413,7 +413,7 @@ describe("a fault triggered by a Redis command", () => {
     [{ afterMs: 1 }, { worker: "stopped" }, { holdsReplies: false }],
     [{}, { worker: "told to end" }, { holdsReplies: false }],
   ])(
-    "with the trigger %j and effects %j, makes the proxy watch with %j and sets no trigger in workers",
+    "with the trigger %j and the effects %j, is detected by the proxy (watch options %j) instead of by the workers",
     async (trigger, effects, watch) => {
       const { watches, network } = watchedNetwork();
       const fault = planned({ trigger: { ...onSet, ...trigger }, targets: ["node:1"] });
@@ -438,7 +438,7 @@ describe("a fault triggered by a Redis command", () => {
       );
   });
 
-  test("stops watching once on healAll, and records an error if that fails", async () => {
+  test("has its proxy watch removed only once by repeated healAll calls, and a failed removal is recorded as an error", async () => {
     const faults = ["f1", "f2"].map((id) => planned({ id, trigger: onSet }));
     const network = { onCommand: async () => () => Promise.reject(new Error("gone")) };
     const { driven, log } = driver(faults, { network });
@@ -448,7 +448,7 @@ describe("a fault triggered by a Redis command", () => {
     expect(log).toEqual(["heal f1: gone", "heal f2: gone"]);
   });
 
-  test("records an error if the command never occurs, except in a control run without a lock", async () => {
+  test("records an error if the command never occurs, except in a no-lock baseline", async () => {
     for (const isControl of [undefined, false, true]) {
       const { log: ends, network } = watchedNetwork();
       const { driven, log } = driver([planned({ trigger: onSet })], { network, isControl });

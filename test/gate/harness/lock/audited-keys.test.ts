@@ -4,7 +4,7 @@ import { startStubRedis } from "../../../../harness/commands/module-probe/stub-r
 import { readKeyspace } from "../../../../harness/lock/benchmark/audit.ts";
 import { lockName } from "../../../../harness/lock/plan/lock-name.ts";
 
-test("the audit counts lock keys in every database, but no counters", async () => {
+test("the count of lock keys left in Redis covers every database, and excludes counter keys", async () => {
   const redis = new Redis(await startStubRedis(), "127.0.0.1");
   onTestFinished(() => redis.disconnect());
   await redis.mset(`lock:${lockName("a")}`, 1, "grants:1767225600", 1);

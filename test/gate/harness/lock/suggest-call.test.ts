@@ -142,15 +142,18 @@ test.each([
     `export const acquire = (redis) => take(redis, "nightly", "me", 9000);
     export const release = (redis) => free(redis, "nightly", "me");`,
   ],
-])("the --call expression %s is suggested for a module with matching exports", async (call, source) => {
-  expect(await suggest(source)).toEqual({ call });
-});
+])(
+  "the suggested way to call a user's lock module is --call %s if the module has matching exports",
+  async (call, source) => {
+    expect(await suggest(source)).toEqual({ call });
+  },
+);
 
 test.each([
   ["./connection", true],
   ["redis", false],
 ])(
-  "if the lock's file imports `redis` from %s, --call uses that import instead of a new client: %s",
+  "if a user's lock module imports `redis` from %s, the --call expression uses that import instead of a new client: %s",
   async (specifier, isKept) => {
     const source = `import redis from "${specifier}";`;
     const file = join(writeProject({ "lock.ts": source, "connection.ts": CONNECTION }), "lock.ts");
@@ -160,7 +163,7 @@ test.each([
   },
 );
 
-test("a --call is suggested for each exported lock function", async () => {
+test("for a module with several lock functions, a --call expression is suggested for each one", async () => {
   const source = `export const withLock = (redis, key, fn) => hold(redis, key, 9000, fn);
     export const withUserLock = (redis, id, fn) => hold(redis, "user:" + id, 9000, fn);
     export default { withLock };`;
@@ -175,7 +178,7 @@ test.each([
   ['import type { RedisClientType } from "redis";', undefined],
   ['import Redis from "ioredis"; new Redis();', undefined],
 ])(
-  "the Redis library that --call supplies is named, with a warning only if the project creates another kind of client: %s",
+  "Holdfast names the Redis client library that it passes to a user's lock, and warns only if the project uses another one: %s",
   (wiring, warning) => {
     const folder = writeProject({ "lock.ts": 'import type { Redis } from "ioredis";', "src/wiring.ts": wiring });
     expect(describeSuppliedClient(join(folder, "lock.ts"))).toEqual({
@@ -185,14 +188,14 @@ test.each([
   },
 );
 
-test("a suggested --call invents no release function for a module that has none", async () => {
+test("the --call expression suggested for a lock module without a release function has a placeholder instead of an invented call", async () => {
   expect(await suggest('export const getLock = (redis, key) => take(redis, key, "me", 9000);')).toEqual({
     call: "getLock(redis, name); Promise.resolve(/* release it here */)",
     problem: expect.stringContaining("no function that releases"),
   });
 });
 
-test("a module without a lock gets no suggested --call expression", async () => {
+test("a module that exports no lock function gets no suggestion for how to call it with --call", async () => {
   expect(await suggest("export const add = (a, b) => a + b;")).toBeUndefined();
 });
 
@@ -200,13 +203,16 @@ test.each([
   [10_000, {}, false],
   [1_000_000, {}, true],
   [1_000_000, { ioredis: "5" }, false],
-])("a package of %d bytes that needs %j is cached across simulated processes: %s", (bytes, peerDependencies, lasts) => {
-  const folder = writeProject({
-    "node_modules/some/package.json": JSON.stringify({ peerDependencies }),
-    "node_modules/some/lib/index.js": " ".repeat(bytes),
-  });
-  expect(isCachedAcrossProcesses(join(folder, "node_modules/some/lib/index.js"))).toBe(lasts);
-});
+])(
+  "a package of %d bytes with the peer dependencies %j is cached across simulated processes: %s",
+  (bytes, peerDependencies, lasts) => {
+    const folder = writeProject({
+      "node_modules/some/package.json": JSON.stringify({ peerDependencies }),
+      "node_modules/some/lib/index.js": " ".repeat(bytes),
+    });
+    expect(isCachedAcrossProcesses(join(folder, "node_modules/some/lib/index.js"))).toBe(lasts);
+  },
+);
 
 test.each([
   [2, false],
@@ -221,7 +227,7 @@ test.each([
   ["", true],
   ['import Redis from "ioredis";', false],
   ["export const instanceId = crypto.randomUUID();", false],
-])("a settings schema with %j is cached across simulated processes: %s", (more, lasts) => {
+])("a module that imports Zod and contains %j is cached across simulated processes: %s", (more, lasts) => {
   const folder = writeProject({ "env.ts": `import { z } from "zod"; ${more}` });
   expect(isCachedAcrossProcesses(join(folder, "env.ts"))).toBe(lasts);
 });

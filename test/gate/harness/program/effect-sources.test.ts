@@ -23,15 +23,15 @@ function temporaryFile() {
   return join(folder, "effects.log");
 }
 
-test("a line of a worker is an effect if it matches, and only where effects are lines", async () => {
+test("a worker's output line counts as a side effect only if output is being watched and the line matches the pattern", async () => {
   const [lines, none] = [await watch({ in: "output", pattern }), await watch(undefined)];
   for (const line of ["  sent 7 today ", "idle"]) for (const one of [lines, none]) one.read(2, line);
   expect(lines.seen).toEqual([{ identity: "7", text: "sent 7 today", worker: 2 }]);
   expect([none.seen, lines.urlOf(1), lines.hang()()]).toEqual([[], undefined, undefined]);
 });
 
-describe("a file", () => {
-  test("has effects in its new, whole lines, of whichever length and line end", async () => {
+describe("a file that is watched for a job's side effects", () => {
+  test("yields one effect per complete new line, whatever the line's length or ending", async () => {
     const path = temporaryFile();
     writeFileSync(path, "sent old\n");
     const { close, seen, names } = await watch({ in: "file", path, pattern: "^sent (.+)$" });
@@ -42,7 +42,7 @@ describe("a file", () => {
     expect(seen[1].worker).toBe(0);
   });
 
-  test("is read to its end when the run catches up", async () => {
+  test("has been read to its end once caughtUp() resolves", async () => {
     const path = temporaryFile();
     const { caughtUp, close, names } = await watch({ in: "file", path, pattern });
     writeFileSync(path, "sent 1\n");
@@ -51,7 +51,7 @@ describe("a file", () => {
     await close();
   });
 
-  test("need not exist yet, and may be emptied", async () => {
+  test("need not exist at the start, and may be truncated later", async () => {
     const path = temporaryFile();
     const { close, names } = await watch({ in: "file", path, pattern });
     writeFileSync(path, "sent first\n");
@@ -62,7 +62,7 @@ describe("a file", () => {
   });
 });
 
-describe("a request", () => {
+describe("an HTTP request that is recorded as a job's side effect", () => {
   const field = { in: "field", name: "invoice.id" };
 
   test.each([
@@ -78,14 +78,14 @@ describe("a request", () => {
     [field, { body: '{"note":"&invoice.id=7&"}' }, undefined],
     [field, { body: "a=1&invoice.id=7" }, "7"],
     [field, { body: "a=1" }, undefined],
-  ])("named by %j, with %j, is the effect %s", async (identity, init, name) => {
+  ])("with the id source %j and the request options %j gets the job id %s", async (identity, init, name) => {
     const { urlOf, names } = await watch({ in: "requests", identity });
     const response = await fetch(`${urlOf(1)}/mail?to=1`, { method: "POST", ...init });
     expect([response.status, response.headers.get("content-type")]).toEqual([200, "application/json"]);
     expect(names()).toEqual(name === undefined ? [] : [name]);
   });
 
-  test("is carried out while the receiver hangs, and is answered afterwards", async () => {
+  test("is recorded immediately while the stub server is hanging, and is answered afterwards", async () => {
     const { urlOf, hang, seen, close } = await watch({ in: "requests", identity: { in: "path" } });
     const answer = hang();
     const answered = vi.fn((response) => response.json());
@@ -103,11 +103,11 @@ describe("a request", () => {
   });
 });
 
-describe("a list", () => {
+describe("a list that is polled for a job's side effects", () => {
   const untilClosed = (_, signal) => new Promise((resolve) => signal.addEventListener("abort", resolve));
   const listOf = (read) => ({ read, pause: untilClosed, close: vi.fn() });
 
-  test("has effects in the lines that it did not have at first, and a line that comes again is one more", async () => {
+  test("yields one effect per line added since the first poll, including a repeated line", async () => {
     let lines = ["old", "old"];
     const list = listOf(async () => lines);
     const seen = [];
@@ -122,7 +122,7 @@ describe("a list", () => {
     expect(list.close).toHaveBeenCalledOnce();
   });
 
-  test("is read again and again, also after a reading has failed", async () => {
+  test("is polled again after a poll fails", async () => {
     const readings = [[], new Error("busy"), ["a"]];
     const read = async () => {
       const reading = readings.shift() ?? ["a"];
@@ -136,13 +136,13 @@ describe("a list", () => {
     await close();
   });
 
-  test("that cannot be read at first is closed", async () => {
+  test("is closed if the first poll fails", async () => {
     const list = listOf(() => Promise.reject(new Error("no")));
     await expect(followList(list, () => {})).rejects.toThrow("no");
     expect(list.close).toHaveBeenCalledOnce();
   });
 
-  test("of a command has what it prints, without its errors", async () => {
+  test("consists of the stdout of --effect-command, without its stderr", async () => {
     const path = temporaryFile();
     writeFileSync(path, "");
     const supervisor = await startSupervisor({ runId: `effects-${process.pid}` });
@@ -157,7 +157,7 @@ describe("a list", () => {
     await expect(caughtUp()).rejects.toThrow(/^--effect-command cat .* ended with code 1/);
   });
 
-  test("of rows has their first column, and its table may be missing only at first", async () => {
+  test("consists of the first column of --effect-sql, whose table may be missing only at the first poll", async () => {
     const missing = Object.assign(new Error("no such table"), { code: "42P01" });
     const query = vi.spyOn(pg.Pool.prototype, "query");
     onTestFinished(() => query.mockRestore());

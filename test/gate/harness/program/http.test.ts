@@ -30,7 +30,7 @@ async function balancerOver(...statuses: (number | undefined)[]) {
   return { balancer, received, answers, bodies };
 }
 
-test("requests go to the workers in turn, past one that does not listen, with their bodies and answers", async () => {
+test("the load balancer forwards requests and responses round-robin, and skips a worker that is not listening", async () => {
   const { balancer, received, answers, bodies } = await balancerOver(201, undefined, 404);
   const post = async (body: string) => (await fetch(`${balancer.url}/orders`, { method: "POST", body })).text();
   expect([await post("a"), await post("b")]).toEqual(["from 201", "from 404"]);
@@ -39,7 +39,7 @@ test("requests go to the workers in turn, past one that does not listen, with th
   expect(bodies).toEqual([undefined, "from 404"]);
 });
 
-test("the run's client tries again with the same key after an error and a timeout, but not after a refusal", async () => {
+test("Holdfast's HTTP client retries with the same idempotency key after a 503 or a timeout, but not after a 429", async () => {
   const { balancer, received, answers } = await balancerOver(503, 0, 429);
   const work = {
     from: "requests",
@@ -59,7 +59,7 @@ test("the run's client tries again with the same key after an error and a timeou
   expect(new Set(received)).toEqual(new Set(['POST /orders/7 u-7 {"id":7,"key":"u-7"}']));
 });
 
-test("without any worker, the answer is 502", async () => {
+test("the load balancer returns 502 if no worker is listening", async () => {
   const { balancer, answers } = await balancerOver(undefined);
   expect((await fetch(balancer.url)).status).toBe(502);
   expect(answers).toEqual([[0, 0]]);
@@ -70,7 +70,7 @@ test.each([
   ["application/json", "destroy", 0],
   ["application/json", "flushHeaders", 0],
   ["text/event-stream", "flushHeaders", 200],
-])("half a body of %s, and then %s(), counts as status %i", async (type, then, status) => {
+])("the load balancer records a partial %s response followed by %s() as status %i", async (type, then, status) => {
   const server = await serve(
     createServer((_, response) => {
       response.writeHead(200, { "content-type": type }).write("{");

@@ -9,7 +9,7 @@ import { Recorder } from "../../../../harness/program/record/recorder.ts";
 import { keepLine, quotedLines } from "../../../../harness/program/shell.ts";
 import { startWorkers } from "../../../../harness/program/workers.ts";
 
-test("of an error with a long stack trace, its message is quoted", () => {
+test("the excerpt of a worker's output keeps an error's message and drops its long stack trace", () => {
   const lines: string[] = [];
   const trace = Array.from({ length: 30 }, (_, index) => `    at load (/app/node_modules/queue/${index}.js:1:1)`);
   for (const line of ["Error: the package ioredis is not installed", ...trace, "Node.js v20"]) keepLine(lines, line);
@@ -42,7 +42,7 @@ function startScript(script: string, count: number) {
   return { workers, told, outputOf: (worker: number) => readFileSync(join(folder, `${worker}`), "utf8") };
 }
 
-test("a program may write the password of its Redis: neither its output nor its last error keeps it", async () => {
+test("a Redis password that a worker prints is redacted in its stored output and its last error", async () => {
   registerSecret("hunter-2");
   const { workers, told, outputOf } = startScript('echo "Error: redis://:hunter-2@host"; exit 3', 1);
   await vi.waitFor(() => expect(told.some(({ outcome }) => outcome === "crashed")).toBe(true), 10_000);
@@ -52,7 +52,7 @@ test("a program may write the password of its Redis: neither its output nor its 
   await workers.end(1_000);
 });
 
-test("a worker that outlasts its grace is killed, and gets no second SIGTERM", async () => {
+test("a worker that is still running after its shutdown grace period gets SIGKILL, not a second SIGTERM", async () => {
   const code = "process.once('SIGTERM', () => {}); console.log('ready'); setInterval(() => {}, 1000)";
   const { workers, told } = startScript(`exec "${process.execPath}" -e "${code}"`, 1);
   await vi.waitFor(() => expect(workers.lastLines()).toContain("ready"), 10_000);
@@ -61,7 +61,7 @@ test("a worker that outlasts its grace is killed, and gets no second SIGTERM", a
   expect(told.find(({ outcome }) => outcome === "killed")?.detail).toEqual({ ignoredSigterm: true });
 });
 
-test("a worker that two faults kill at the same time is started again once", async () => {
+test("a worker that two faults kill at the same time is restarted only once", async () => {
   const { workers, told } = startScript("exec sleep 60", 1);
   const [worker] = workers.all;
   await Promise.all([worker?.kill(), worker?.kill()]);
@@ -69,7 +69,7 @@ test("a worker that two faults kill at the same time is started again once", asy
   await workers.end(1_000);
 });
 
-test("a worker that ends by itself is told with its last error, and not with that of another worker", async () => {
+test("a crashed worker is reported with its own last error, not another worker's", async () => {
   const script = 'echo "Error: no queue for $WORKER"; [ $WORKER = 2 ] || exec sleep 60; echo bye; exit 3';
   const { workers, told } = startScript(script, 2);
   await vi.waitFor(() => expect(told.some(({ outcome }) => outcome === "crashed")).toBe(true), 10_000);

@@ -44,7 +44,7 @@ test.each([
   expect(judge(change).status).toBe("failed");
 });
 
-test("a known finding covers a violation that needs an extra fault, but not the reverse", () => {
+test("a known finding covers the same violation with an additional fault, but not with fewer faults", () => {
   const [one, two] = [["a"], ["a", "b"]].map((faults) => ({ property: "p", faults }));
   expect([coversFinding(one!, two!), coversFinding(two!, one!)]).toEqual([true, false]);
 });
@@ -119,7 +119,7 @@ test("the verdict names up to three known violations, and only counts them if th
   expect(explain("abcd")).toBe("No new finding. Known violations remain: 4 properties.");
 });
 
-test("known findings do not change a search's own verdict, and each simulation in a suite gets its own", () => {
+test("known findings are recorded on a simulation's result without changing its status, and separately for each simulation in a suite", () => {
   const search = simulationResult();
   const accepted = [{ command: "explore", subject: search.simulation, property: search.properties![0]!.name }] as never;
   const judged = applyAcceptedFindings(search, accepted);

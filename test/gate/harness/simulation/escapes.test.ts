@@ -191,7 +191,7 @@ test.each([
   { hooks: false, immediates: true },
   { hooks: true, immediates: false },
   { hooks: true, immediates: true },
-])("import() takes no virtual time: %o", async ({ hooks, immediates }) => {
+])("import() in a simulated process takes no virtual time: %o", async ({ hooks, immediates }) => {
   const own = fs.mkdtempSync(join(folder, "modules-"));
   // Vitest would replace an `import()` in this file.
   fs.writeFileSync(join(own, "lock.cjs"), 'module.exports = async () => (await import("./a.mjs")).value;');

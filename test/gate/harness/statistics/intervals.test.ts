@@ -7,7 +7,7 @@ import {
   upperBound95,
 } from "../../../../harness/statistics/intervals.ts";
 
-describe("upper bound", () => {
+describe("the 95% upper confidence bound of a failure rate", () => {
   test("zero failures in 72 hours of jobs bound the failure rate at 5.8e-7", () => {
     expect(upperBound95(0, 5_184_000)).toBeCloseTo(5.779e-7, 10);
     expect(upperBound95(0, 5_184_000)).toBeCloseTo(1 - 0.05 ** (1 / 5_184_000), 12);
@@ -62,7 +62,7 @@ test("rateOverRounds handles zero cases, a single round and no rounds", () => {
   expect(rateOverRounds([])).toEqual({ rate: 0, interval: [0, 1] });
 });
 
-describe("an interval of 95% covers at least 93%", () => {
+describe("95% confidence intervals contain the true value in at least 93% of simulated runs", () => {
   const coverage = (truth: number, draw: () => readonly number[]) =>
     Array.from({ length: 2_000 }, draw).filter(([lower, upper]) => lower! <= truth && truth <= upper!).length / 2_000;
 

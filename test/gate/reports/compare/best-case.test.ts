@@ -13,7 +13,7 @@ const judge = (base, head, options = {}) =>
 const regressed = ({ metrics }) =>
   metrics.filter(({ gated, verdict }) => gated && verdict === "regressed").map(({ metric }) => metric);
 
-test("an unchanged lock passes on a busy machine, and the verdict says which slowdown it excludes", () => {
+test("comparing an unchanged lock on a busy machine passes, and the verdict states the largest slowdown that is still possible", () => {
   const result = judge(run(), run({}, BUSY));
   expect([result.status, result.verdict]).toEqual(["passed", "unchanged"]);
   expect(compareHeadline(result)).toMatch(/rose by at most 60 µs \(p50\) and 0\.45 ms \(p99\)/);
@@ -29,30 +29,33 @@ test.each([
   [{ p99Ms: 5, hasFreshCopies: false }, []],
   [{ p50Ms: 2, p99Ms: 3, referenceMs: 1 }, []],
   [{ p50Ms: 0.02, p99Ms: 0.03, referenceMs: 0.01 }, []],
-])("on a busy machine, a best case of %j regresses in %j", (head, expected) => {
-  expect(regressed(judge(run(), run(head, BUSY)))).toEqual(expected);
-});
+])(
+  "on a busy machine, a lock whose best-case latency changes to %j is reported as regressed in %j",
+  (head, expected) => {
+    expect(regressed(judge(run(), run(head, BUSY)))).toEqual(expected);
+  },
+);
 
-test("a noisy best-case p99 widens the slowdown that a pass leaves possible", () => {
+test("a noisy best-case p99 latency raises the possible slowdown that a passing comparison states", () => {
   expect(compareHeadline(judge(run(), run({ p99Ms: 5, noiseMs: 4.8 })))).toContain("4.70 ms (p99)");
 });
 
-test("a lock that sleeps does not regress on a faster machine", () => {
+test("an unchanged lock with a fixed sleep is not reported as regressed when the head run has a faster machine", () => {
   const sleeping = { p50Ms: 1.2, p99Ms: 1.3 };
   expect(regressed(judge(run(sleeping), run({ ...sleeping, referenceMs: 0.03 })))).toEqual([]);
 });
 
-test("a few more microseconds fail only with a threshold for the best case", () => {
+test("a best-case latency increase of 20 microseconds fails a comparison only if the user sets a threshold for it", () => {
   const [base, head] = [0.03, 0.05].map((p50Ms) => run({ p50Ms, referenceMs: 0.02 }));
   expect(judge(base, head).verdict).toBe("unchanged");
   expect(regressed(judge(base, head, { thresholds: { "bestCase.p50": 0.3 } }))).toEqual(["bestCase.p50"]);
 });
 
-test("a raised latency threshold also accepts a slower best case", () => {
+test("raising a comparison's p50 threshold also allows a slower best-case latency", () => {
   expect(judge(run(), run({ p50Ms: 1.2, p99Ms: 1.3 }), { thresholds: { p50: 2 } }).status).toBe("passed");
 });
 
-test("unclear raw timings matter only with --strict or with their own threshold", () => {
+test("noisy latency measurements affect a comparison's verdict only with --strict or an explicit threshold for them", () => {
   expect(judge(run(), run({}, BUSY), { strict: true }).status).toBe("unknown");
   expect(judge(run(), run({}, BUSY), { thresholds: { "acquire.p99": 0.1 } }).verdict).toBe("inconclusive");
 });
@@ -61,11 +64,14 @@ test.each([
   [{ tailMs: 5 }, ["acquire.p99"]],
   [{ keptShare: 0.525 }, ["fullLoad"]],
   [{ ...BUSY, keptShare: 0.1 }, ["fullLoad"]],
-])("with an unchanged best case, raw timings of %j still regress in %j", (head, expected) => {
-  expect(regressed(judge(run(), run({}, head)))).toEqual(expected);
-});
+])(
+  "even if a lock's best-case latency is unchanged, the measurements %j under load are reported as regressed in %j",
+  (head, expected) => {
+    expect(regressed(judge(run(), run({}, head)))).toEqual(expected);
+  },
+);
 
-test("a report without a best case is compared by its raw timings", () => {
+test("if either run has no best-case latency, a comparison uses the latencies measured under load", () => {
   expect(judge(meteredResult(), run({}, { disturbedShare: 0.9 })).verdict).toBe("inconclusive");
   expect(judge(run(), meteredResult()).verdict).toBe("unchanged");
 });

@@ -29,7 +29,7 @@ const metric = (result: CompareResult, name: string): ComparedMetric => {
   return found;
 };
 
-describe("pairs of rounds", () => {
+describe("comparing runs whose rounds were interleaved in pairs", () => {
   it("comparing two runs of the same configuration reports no change", () => {
     const result = unchangedComparison();
     expect(result.verdict).toBe("unchanged");
@@ -132,7 +132,7 @@ describe("pairs of rounds", () => {
   });
 });
 
-describe("rounds of 20 requests", () => {
+describe("comparing runs with only 20 requests per round", () => {
   const short = (options: Partial<Parameters<typeof noisyLockResult>[0]> = {}) =>
     noisyLockResult({ seed: 1, rounds: 8, samples: 20, noise: 0.005, ...options });
   /** Only the slowest tenth of the requests is slower. */
@@ -168,7 +168,7 @@ describe("rounds of 20 requests", () => {
     expect(compared(short(), slowTail(2.4), { paired: false }).status).toBe("passed");
   });
 
-  it("a doubled tail latency with few requests makes a comparison inconclusive, and every report shows it", () => {
+  it("a doubled tail latency makes the comparison inconclusive, and the terminal, Markdown, HTML and JUnit reports show it", () => {
     const result = compared(short(), slowTail(2));
     expect(result).toMatchObject({ verdict: "inconclusive", status: "passed" });
     expect(compareHeadline(result)).toMatch(/acquire p90 \+\d+(\.\d)?%.* may be noise/);
@@ -208,7 +208,7 @@ it("a round without completed jobs still counts in a comparison", () => {
   expect(metric(compared(idle, idle), "achieved")).toMatchObject({ effect: 0, verdict: "unchanged" });
   expect(metric(compared(noisyLockResult({ seed: 1, rounds: 11 }), idle), "achieved").verdict).toBe("regressed");
 });
-describe("stored results", () => {
+describe("comparing stored results", () => {
   it("a comparison of stored results is inconclusive about a slowdown without --gate-unpaired", () => {
     const result = storedComparison();
     expect(result).toMatchObject({ verdict: "inconclusive", status: "passed", paired: false });
@@ -291,7 +291,7 @@ describe("comparing correctness", () => {
     expect(both.status).toBe("passed");
   });
 
-  it("a comparison fails on a lost job, even in the baseline", () => {
+  it("a comparison fails on a newly lost job, even if it was lost in the no-lock baseline", () => {
     const head = lockResult();
     const [control] = head.arms;
     if (control !== undefined) control.jobs.lost = 2;
@@ -307,7 +307,7 @@ describe("comparing correctness", () => {
     expect(result.metrics[0]?.name).toMatch(/^set-nx → my-lock: /);
   });
 
-  it("a comparison describes a CRDT's new failure, and matches failures only by the check that found them", () => {
+  it("a comparison describes a CRDT's new failure, and treats failures of the same check in both runs as the same failure", () => {
     const found = (check: string, kind: string) => ({
       check,
       class: kind,
@@ -384,7 +384,7 @@ describe("comparing correctness", () => {
   });
 });
 
-describe("a comparison's second batch", () => {
+describe("the second batch of rounds that a comparison runs to confirm a regression", () => {
   it("a second batch of comparison rounds confirms or withdraws a performance regression", () => {
     const first = regressedComparison();
     expect(regressionNeedsConfirmation(first)).toBe(true);
@@ -404,7 +404,7 @@ describe("a comparison's second batch", () => {
   });
 });
 
-describe("calibration", () => {
+describe("calibrating comparison thresholds", () => {
   it("compare --calibrate measures the machine's noise, and suggests thresholds above it", () => {
     const loud = (seed: number) => noisyLockResult({ seed, rounds: 12, noise: 0.2 });
     for (const { metric: name, noise, threshold } of suggestThresholdsFromNoise(compared(loud(1), loud(2)))) {
@@ -416,7 +416,7 @@ describe("calibration", () => {
   });
 });
 
-describe("a calibration", () => {
+describe("the report of a threshold calibration", () => {
   const calibrated = (noise: number): CompareResult => {
     const result = compared(
       noisyLockResult({ seed: 1, rounds: 11, noise }),
@@ -440,7 +440,7 @@ describe("a calibration", () => {
   });
 });
 
-describe("two stored runs", () => {
+describe("comparing two stored runs", () => {
   const run = (options: Partial<Parameters<typeof noisyLockResult>[0]>) =>
     noisyLockResult({ seed: 1, rounds: 3, noise: 0, ...options });
   const simulated = (options = {}) => ({ ...run(options), simulated: true });

@@ -29,7 +29,7 @@ test.each([
   [{ acquire: { sleepMs: 0.02 } }, []],
   [{ acquire: { sleepMs: 0.2 }, disturbedShare: 0.9 }, ["acquire.sleep"]],
   [{ slower: 20, disturbedShare: 0.9 }, ["acquire.p50", "acquire.p90", "acquire.p99"]],
-])("comparing a lock run that changed by %j reports regressions in %j", (head, expected) => {
+])("a comparison whose head lock run differs by %j reports regressions in %j", (head, expected) => {
   const result = compareResultSchema.parse(judge({}, head));
   expect([result.status, regressed(result)]).toEqual([expected.length > 0 ? "failed" : "passed", expected]);
 });
@@ -63,7 +63,7 @@ test("a comparison's headline names the worst slowdown and the extra round trip 
   );
 });
 
-test("--threshold can tighten a latency limit, or loosen it and so also tolerate the sleep that caused the slowdown", () => {
+test("--threshold can tighten a latency limit, and a loosened limit also allows a sleep that was added to the lock", () => {
   expect(regressed(judge({}, { slower: 1.1 }, { "acquire.p50": 0.02 }))).toEqual(["acquire.p50"]);
   expect(judge({}, { slower: 2, acquire: { sleepMs: 1 } }, { p50: 2 }).status).toBe("passed");
 });
@@ -103,7 +103,7 @@ test.each([
   [{ listeners: 2 }, ["leaks.listeners"], "leaves 2 listeners attached"],
   [{ connections: 1 }, ["leaks.connections"], "leaves one connection open"],
 ])(
-  "on a busy machine, comparing a lock run that changed by %j reports regressions in %j",
+  "on a busy machine, a comparison whose head lock run differs by %j reports regressions in %j",
   (head, expected, headline) => {
     const result = compareResultSchema.parse(judge({ ...busy, ...measured() }, { ...busy, ...measured(head) }));
     expect([regressed(result), compareHeadline(result)]).toEqual([expected, expect.stringContaining(headline)]);
@@ -119,7 +119,7 @@ test("a comparison flags lower peak throughput even if a timer leak also slows t
   expect(rowOf(result, "Peak jobs/s")).toEqual(["2,800 jobs/s", "1,400 jobs/s", "−50.0%", "Looks worse"]);
 });
 
-test("a comparison's peak throughput row shows the shares of no-lock throughput from which its change is computed", () => {
+test("a comparison shows each run's peak throughput with its percentage of the no-lock throughput, and computes the change from those", () => {
   const row = rowOf(judge({}, { machine: 0.8, keptShare: 0.35 }), "Peak jobs/s");
   expect(row).toEqual(["2,800 (70.0%)", "1,750 (35.0%)", expect.stringMatching(/^−50.0%/), "Worse"]);
 });
@@ -146,7 +146,7 @@ test("peak throughput within the base run's wide confidence interval is not a re
   expect(regressed(compared(base, meteredResult({ keptShare: 0.3 }), { paired: false }))).toEqual([]);
 });
 
-test("peak throughput may differ between two runs by more than their own intervals suggest", () => {
+test("a drop in peak throughput from 70% to 61% of the no-lock throughput is within the allowance for run-to-run variation", () => {
   expect(regressed(judge({}, { keptShare: 0.61 }))).toEqual([]);
 });
 
@@ -154,21 +154,24 @@ test.each([
   [{ waits: true, redelivered: 20 }, "inconclusive"],
   [{ waits: true, redelivered: 0 }, "regressed"],
   [{ waits: false, redelivered: 20 }, "regressed"],
-])("with %j, more Redis commands per job are judged as %s", ({ waits, redelivered }, verdict) => {
-  const sending = (...perJob) => {
-    const result = structuredClone(meteredResult());
-    if (!waits) result.costs[0].busyKeyWaitMs = undefined;
-    for (const [index, round] of result.arms.at(-1).rounds.entries()) {
-      round.redisUsage = { commands: perJob[index] * round.jobs.executed };
-      round.acquire.count = round.jobs.offered + redelivered;
-    }
-    return result;
-  };
-  const { metrics } = compared(sending(9.3, 9.2, 9.6), sending(10.7, 15.6, 13.5), { paired: false });
-  expect(metrics.find(({ metric }) => metric === "commands").verdict).toBe(verdict);
-});
+])(
+  "for a lock run with %j, a comparison judges an increase in Redis commands per job as %s",
+  ({ waits, redelivered }, verdict) => {
+    const sending = (...perJob) => {
+      const result = structuredClone(meteredResult());
+      if (!waits) result.costs[0].busyKeyWaitMs = undefined;
+      for (const [index, round] of result.arms.at(-1).rounds.entries()) {
+        round.redisUsage = { commands: perJob[index] * round.jobs.executed };
+        round.acquire.count = round.jobs.offered + redelivered;
+      }
+      return result;
+    };
+    const { metrics } = compared(sending(9.3, 9.2, 9.6), sending(10.7, 15.6, 13.5), { paired: false });
+    expect(metrics.find(({ metric }) => metric === "commands").verdict).toBe(verdict);
+  },
+);
 
-test("a comparison explains the ratios in brackets only if its table shows them", () => {
+test("a comparison's note on the ratios in brackets appears only if its table shows such ratios", () => {
   expect(comparisonChangeTable(judge({}, {})).slice(1)).toEqual([expect.stringContaining("ratios in brackets")]);
   expect(comparisonChangeTable(judge({}, {}), 2).slice(1)).toEqual([]);
 });

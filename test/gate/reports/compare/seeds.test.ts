@@ -38,7 +38,7 @@ test("seed-dependent metrics are listed as not tested only if the seeds differ",
   ]);
 });
 
-test("in virtual time, a slower lock fails a comparison across seeds, unless that seed drew other faults", () => {
+test("in virtual time, a slower lock fails a comparison of runs with different seeds, unless the seeds produced different faults", () => {
   const virtual = (seed, faultsText, sleepMs) => ({
     ...run(seed, "random(count=1)", faultsText, { sleepMs, hasReference: false }),
     simulated: true,
@@ -58,7 +58,7 @@ test("in a comparison across seeds, a missing divergence does not count as fixed
   expect(compared({ ...sound, seed: broken.seed + 1 }, broken, stored).status).toBe("failed");
 });
 
-test("the fault durations that a lock tolerates are compared between two searches only if their seeds match", () => {
+test("the longest faults that a lock survives are compared between two searches only if their seeds match", () => {
   const base = exploreResult();
   const head = { ...base, margins: base.margins.map((margin) => ({ ...margin, standsMs: margin.standsMs / 10 })) };
   const worsened = (seed) =>

@@ -10,7 +10,7 @@ const regressed = ({ metrics }) => metrics.filter(({ verdict }) => verdict === "
 const MACHINES = [0.1, 0.4, 2.7, 27];
 const crossed = MACHINES.flatMap((one) => MACHINES.map((other) => [one, other]));
 
-describe("two stored runs with references", () => {
+describe("comparing two stored runs that also timed plain Redis round trips", () => {
   test.each([
     ["one round trip", {}],
     ["three round trips", { roundTrips: 3 }],
@@ -83,7 +83,7 @@ describe("two stored runs with references", () => {
     expect([judge({ calls: 10 }, head).status, judge({}, head).status]).toEqual(["passed", "failed"]);
   });
 
-  test("for stored runs without stall records, --threshold can raise a regression limit but not lower it", () => {
+  test("for stored runs that did not record machine stalls, --threshold can raise a regression limit but not lower it", () => {
     expect(judge({}, { roundTrips: 2.2 }, { thresholds: { p50: 2 } }).status).toBe("passed");
     expect(judge({}, { roundTrips: 1.3 }, { thresholds: { p50: 0.01 } }).status).toBe("passed");
   });
@@ -102,7 +102,7 @@ describe("two stored runs with references", () => {
   });
 });
 
-describe("a stored run without references", () => {
+describe("comparing with a stored run that did not time plain Redis round trips", () => {
   const older = { hasReference: false };
 
   test.each([
@@ -110,7 +110,7 @@ describe("a stored run without references", () => {
     ["the head", {}, older],
     ["both", older, older],
   ])(
-    "with a run that timed no plain round trips as %s, a comparison fails for a slowdown that no machine explains",
+    "if the timings are missing from %s, a comparison still fails for a slowdown too large to be caused by the machine",
     (_, base, head) => {
       const result = judge(base, { ...head, sleepMs: 200 });
       expect(result).toMatchObject({
@@ -139,7 +139,7 @@ describe("a stored run without references", () => {
   });
 });
 
-describe("the tail of two stored runs", () => {
+describe("comparing the tail latency of two stored runs", () => {
   const benchmark = { hasBenchmark: true, calls: 1_000 };
   const tested = ({ metrics }) => metrics.filter(({ gated }) => gated).map(({ metric }) => metric);
 

@@ -31,7 +31,7 @@ test.each([
   },
 );
 
-test("a search that passed after a few schedules says how little it has tried", () => {
+test("a simulation search that passed after only a few schedules warns that its coverage is low", () => {
   const covered = { variants: 29, commands: 10, commandsCovered: 0, kinds: 4, kindsCovered: 0, branches: 2 };
   const result = { ...simulationResult(), status: "passed", counterexample: undefined, covered };
   expect(simulationVerdict(result).reason).toBe(

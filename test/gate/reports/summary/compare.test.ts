@@ -26,7 +26,7 @@ const empty = (status: CompareResult["status"]): CompareResult => ({
   findings: [],
 });
 
-describe("a comparison that was interrupted before both sides had played a round", () => {
+describe("a comparison that was interrupted before both base and head had run a round", () => {
   it("a comparison interrupted before its first round says that nothing was compared, rather than that no failure appeared", () => {
     expect(compareHeadline(empty("interrupted"))).toBe("Nothing was compared.");
     const page = reported("html", empty("interrupted"));
@@ -39,7 +39,7 @@ describe("a comparison that was interrupted before both sides had played a round
   });
 });
 
-describe("a comparison in which something broke", () => {
+describe("a comparison with a new correctness failure", () => {
   const broke = (what: string, group: string, fails = true) => ({
     change: "appeared" as const,
     group,
@@ -67,7 +67,7 @@ describe("a comparison in which something broke", () => {
   });
 });
 
-describe("the sides of a comparison", () => {
+describe("the labels of a comparison's base and head", () => {
   const side = (comparison: CompareResult, commit: string, branch: string | null) => ({
     ...comparison.base,
     environment: { ...comparison.base.environment, code: { commit, branch, dirty: false } },

@@ -10,7 +10,7 @@ import { passedLock } from "../../../fixtures/results/with-properties.ts";
 const options = { width: 110 };
 
 describe("the terminal report of a lock run", () => {
-  it("a lock run's terminal output shows the violation, and leaves tolerated failures to the full report", () => {
+  it("a lock run's terminal output shows the violation, and leaves failures that no lock can prevent to the full report", () => {
     const inherent = { ...overlapFinding(), check: "duplicates", class: "inherent", inherent: true };
     const text = reported(
       "terminal",

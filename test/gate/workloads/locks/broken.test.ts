@@ -133,7 +133,7 @@ test("a lock without a TTL leaves its key forever if the holder never releases i
   expect(await redis.client.pttl("test:lock:k")).toBe(-1);
 });
 
-test("the lock broken-never-tells has no onLost to signal that another client took its key", async () => {
+test("the deliberately broken lock broken-never-tells has no onLost callback to signal that another client took its key", async () => {
   const lock = await make("broken-never-tells");
   expect(lock.onLost).toBeUndefined();
   granted(await lock.acquire("k", 60, unaborted));

@@ -35,7 +35,7 @@ describe.each(scenarioRegistry.map((scenario) => [scenario.name, scenario] as co
       }
     });
 
-    test("does not count an empty history as having tested it", () => {
+    test("does not count as tested by an empty history", () => {
       const plan = planMatrixCell(cellOf(applicable[0]!, scenario), workloads);
       const empty = { arm: "any", round: 1, events: [] };
       expect(scenario.reach.length).toBeGreaterThan(0);
@@ -63,7 +63,7 @@ test("the slow-network scenario applies only to locks that can be renewed or mig
   expect(whyNot("none", false)).toBeUndefined();
 });
 
-test("the default renewal trials use fractional-second TTLs, to expose locks that round them", () => {
+test("the default lock renewal scenarios use fractional-second TTLs, to expose locks that round them", () => {
   const plans = trialScenarios.map((scenario) => planMatrixCell(cellOf(lockOf("any"), scenario), workloads));
   const telling = plans.filter(({ ttlMs, renewEveryMs }) => ttlMs % 1_000 !== 0 && renewEveryMs !== undefined);
   expect(telling.map(({ ttlMs }) => ttlMs)).toEqual([2_900, 1_900]);

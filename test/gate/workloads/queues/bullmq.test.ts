@@ -120,22 +120,25 @@ describe.each(queues)("the queue adapter %s", (name, queue) => {
     finish();
   });
 
-  test.skipIf(name === "bullmq-manual")("a job that stalls too often is given up, and the worker says so", async () => {
-    const { producer, events } = await start({ stalledIntervalMs: 100, maxStalledCount: 0 }, async ({ attempt }) => {
-      if (attempt === 1) await redis.client.del(LOCK);
-      await new Promise((resolve) => setTimeout(resolve, 2_000));
-    });
-    await until(
-      () => events.filter(({ event }) => event === "failed"),
-      (failures) => failures.length > 0,
-    );
-    expect(events.find(({ event }) => event === "failed")).toMatchObject({
-      job: "job1",
-      message: "job stalled more than allowable limit",
-    });
-    await until(
-      () => producer.depth(),
-      ({ waiting, pending }) => waiting + pending === 0,
-    );
-  });
+  test.skipIf(name === "bullmq-manual")(
+    "a job that stalls too often is abandoned, and the worker reports that",
+    async () => {
+      const { producer, events } = await start({ stalledIntervalMs: 100, maxStalledCount: 0 }, async ({ attempt }) => {
+        if (attempt === 1) await redis.client.del(LOCK);
+        await new Promise((resolve) => setTimeout(resolve, 2_000));
+      });
+      await until(
+        () => events.filter(({ event }) => event === "failed"),
+        (failures) => failures.length > 0,
+      );
+      expect(events.find(({ event }) => event === "failed")).toMatchObject({
+        job: "job1",
+        message: "job stalled more than allowable limit",
+      });
+      await until(
+        () => producer.depth(),
+        ({ waiting, pending }) => waiting + pending === 0,
+      );
+    },
+  );
 });

@@ -109,7 +109,7 @@ describe.each(queueRegistry)("the built-in queue $name", ({ module }) => {
     expect(most).toBe(3);
   });
 
-  test("confirms through look() that a delivery is the latest, and tolerates a repeated ack()", async () => {
+  test("confirms through look() that a job has not been redelivered, and accepts a repeated ack()", async () => {
     const producer = await produce("job1");
     const looks: boolean[] = [];
     await consume(async ({ look, ack }) => {

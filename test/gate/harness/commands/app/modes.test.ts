@@ -110,7 +110,7 @@ test("every option of harness app has a sample value in this test", () => {
   expect(Object.keys(SAMPLES).toSorted()).toEqual(Object.keys({ ...appOptions, ...virtualOptions }).toSorted());
 });
 
-describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
+describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("the harness app mode %s", (name, mode) => {
   test("harness app --dry-run shows the selected mode with its defaults and faults", async () => {
     expect(await dryRun(withQueue(mode))).toMatchObject({
       mode: name,
@@ -182,7 +182,7 @@ describe.each(APP_RUN_MODES.map((mode) => [mode.name, mode]))("%s", (name, mode)
   );
 });
 
-test("harness app --scenario supports four faults on real processes, and --virtual has smaller defaults", async () => {
+test("harness app --scenario supports four faults on real processes, and --virtual defaults to fewer workers and jobs", async () => {
   expect((await dryRun({ scenario })).possibleFaults.toSorted()).toEqual([
     "redeliver",
     "reset",
@@ -220,7 +220,7 @@ test.each([
   expect(await findRefusal(options)).toContain(text);
 });
 
-test("search options in environment variables are accepted by a run without a search", async () => {
+test("harness app accepts search options from environment variables even in a mode that does not search", async () => {
   const variable = { kind: "environment", nameOf: () => "HARNESS_TIME", texts: { time: ["5s"] } };
   expect((await validateAppOptions(resolve({ effect }, variable), node, context)).mode.name).toBe(
     "jobs on real processes",
@@ -272,6 +272,6 @@ test.each([
   [{ recoverWithin: "5s" }, undefined],
   [{ onlyFaults: "redeliver,worker-kill" }, undefined],
   [{ effect }, undefined],
-])("--bullmq with %j selects these faults of the worker test: %j", async (options, faults) => {
+])("harness app --bullmq with %j selects these faults for its test of a single job: %j", async (options, faults) => {
   expect((await dryRun({ bullmq: "q", ...options })).workerFaults).toEqual(faults);
 });

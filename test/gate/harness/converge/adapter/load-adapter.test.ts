@@ -63,7 +63,7 @@ describe("loadAdapter", () => {
     );
   });
 
-  test("says which package is missing, and how to get it", async () => {
+  test("names a missing package and the command that installs it", async () => {
     const missing = load("d.mjs", 'import "not-installed-here"; export const createAdapter = () => {}');
     await expect(missing).rejects.toMatchObject({
       exitCode: 69,

@@ -70,7 +70,7 @@ describe("a CRDT register that ignores deletions", () => {
     expect((await search(register({ replica, field: { deletable: true } }))).failure).toBeDefined();
   });
 
-  test("gets no warning about deletion if it also ignores a second write", async () => {
+  test("gets no warning about deletion if it also ignores a second write, which is a different bug", async () => {
     expect((await search(await loadAdapter("broken/hlc-without-counter"), 1)).warnings).toEqual([]);
   });
 });

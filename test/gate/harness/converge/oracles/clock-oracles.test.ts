@@ -8,7 +8,7 @@ test("a CRDT that throws on excessive clock drift passes, with or without stamp(
   expect((await search(register({ replica: () => ({ stamp: undefined }) }))).failed).toEqual({});
 });
 
-test("a CRDT that returns CLOCK_DRIFT on excessive drift passes without declaring hlc", async () => {
+test("a CRDT that returns CLOCK_DRIFT on excessive drift passes without declaring a hybrid logical clock", async () => {
   const refusing = (call) => (argument) => {
     try {
       return call(argument);

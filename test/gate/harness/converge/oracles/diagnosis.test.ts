@@ -34,7 +34,7 @@ test("a CRDT that keeps its local value on equal timestamps is diagnosed with a 
   expect(await causeOf(await loadAdapter("broken/tie-keeps-local"), 100)).toMatch(/^Both writes have the timestamp/);
 });
 
-test("a load() that rejects its saved timestamp as drift is diagnosed as throwing only after a clock jump", async () => {
+test("a CRDT whose load() rejects its saved timestamp as clock drift is diagnosed as throwing only after a clock jump", async () => {
   const load = (saved, { clock }) => {
     if (saved.time.l - clock.now() > 60_000) throw new RangeError("clock drift");
     return saved;

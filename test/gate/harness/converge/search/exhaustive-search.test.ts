@@ -30,7 +30,7 @@ describe("an exhaustive CRDT search", () => {
     expect(whole({ depth: 1 }).schedules).toBe(1 + 11);
   });
 
-  test("adds more keys, decrements, deletions, data loss and partitions with the full event alphabet", () => {
+  test("also tries more keys, decrements, deletions, data loss and partitions when its alphabet option is 'full'", () => {
     // 2 x (set, delete, add, remove), increment, decrement, four clock steps, four sends, restart, amnesia, one link.
     expect(whole({ depth: 1, symmetry: false, alphabet: "full" })).toMatchObject({ schedules: 1 + 63, failed: {} });
     expect(whole({ depth: 2, alphabet: "full" })).toMatchObject({ failed: {} });

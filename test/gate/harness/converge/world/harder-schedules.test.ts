@@ -76,7 +76,7 @@ test("a replica cloned from another's saved state fails if it keeps the original
   expect(replayRecording(keepsAuthor, failure.recording).oracle).toBe(failure.oracle);
 });
 
-test("overlapping calls expose a receive() that awaits between its read and its write, but pass one that awaits first", async () => {
+test("overlapping calls expose a CRDT whose receive() awaits between its read and its write, but not one that awaits before both", async () => {
   const waiting = (isRacy) =>
     logCounter({
       async merge(state, theirs) {
@@ -98,7 +98,7 @@ test("overlapping calls expose a receive() that awaits between its read and its 
   expect((await replayRecording(waiting(false), failure.recording)).oracle).toBe("");
 });
 
-test("schedule generator 3 often produces identical concurrent operations, and generator 2 rarely does", () => {
+test("version 3 of the schedule generator often produces identical concurrent operations, and version 2 rarely does", () => {
   // Changes whose amount is a multiple of 3 use it as their id, so identical concurrent changes collide.
   const byAmount = logCounter({
     nameOf: ({ id, count, amount }) => (amount % 3 === 0 && amount !== 0 ? `${amount}` : `${id}:${count}`),

@@ -62,7 +62,7 @@ test.each([
   expect({ failed, writesLate: traits.writesLate }).toEqual({ failed: {}, writesLate: true });
 });
 
-test("a sync server that is observed or declared to flush immediately is not allowed delayed writes", async () => {
+test("the convergence search makes no allowance for delayed writes if a sync server is observed or declared to flush immediately", async () => {
   const { failed, traits } = await search(engine({ isPrompt: true }), 30);
   expect({ failed, writesLate: traits.writesLate }).toEqual({ failed: {}, writesLate: undefined });
   expect((await search(engine({ writesLate: false }), 30)).failure).toBeDefined();

@@ -66,7 +66,7 @@ describe("a planted CRDT bug is detected by the expected checks", () => {
     "drops-one-sided": ["LOST-UPDATE"],
     throws: ["CRASH"],
   };
-  test.each(Object.entries(expected))("%s: %s", (mistake, oracles) => {
+  test.each(Object.entries(expected))("the bug %s is detected by %s", (mistake, oracles) => {
     const { found } = search(documentAdapter(mistake as Mistake), 2_000, oracles);
     expect([...found.keys()]).toEqual(expect.arrayContaining([...oracles]));
   });
@@ -174,16 +174,16 @@ function listReplica(items: readonly unknown[]): Replica<readonly unknown[], rea
   };
 }
 
-describe("a delta CRDT that exports no delta", () => {
+describe("a delta CRDT whose delta export returns nothing", () => {
   test.each([["delta"], ["delta", "full"]] as const)(
-    "passes if the peer's version is unknown to it, because the full state is sent instead (%s %s)",
+    "passes if that happens only for unknown peer versions, because the full state is sent instead (encodings: %s %s)",
     (...kinds) => {
       const { found } = search(loggedCounter(kinds, "unknown versions"), 150);
       expect(Object.fromEntries(found)).toEqual({});
     },
   );
 
-  test("fails as DIVERGED if it does know the peer's version", () => {
+  test("fails as DIVERGED if that also happens for known peer versions", () => {
     const { found } = search(loggedCounter(["delta", "full"], "all versions"), 2_000, ["DIVERGED"]);
     expect([...found.keys()]).toContain("DIVERGED");
   });

@@ -56,7 +56,7 @@ test("shrinking a failing schedule isolates the one needed job at any position",
     expect((await shrunk({ ...plain, jobs }, (schedule) => schedule.jobs.includes(one))).jobs).toEqual([one]);
 });
 
-test("shrinking a failing schedule keeps a timed fault's time, and a worker's number when it removes later workers", async () => {
+test("shrinking a failing schedule by removing higher-numbered workers changes neither a fault's time nor its target worker", async () => {
   const faults = [
     { name: "worker-kill", worker: 1, when: faultStartAt(100) },
     { name: "redis-script-flush", when: faultStartAt(200) },
@@ -67,7 +67,7 @@ test("shrinking a failing schedule keeps a timed fault's time, and a worker's nu
   });
 });
 
-test("shrinking a failing schedule tries other seeds to remove a fourth fault, but not a third", async () => {
+test("shrinking a failing schedule tries other seeds to get from four faults to three, but not from three to two", async () => {
   const flushes = (count) => Array(count).fill({ name: "redis-script-flush", when: faultStartAt(0) });
   const shows = ({ faults, seed }) => faults.length + Math.min(seed, 2) >= 4;
   const small = await shrunk({ ...plain, faults: flushes(4) }, shows);

@@ -157,7 +157,7 @@ describe("a lock result's metrics", () => {
     }
   });
 
-  test("acquire latency outside faults excludes only the paused worker's calls", () => {
+  test("the acquire latency measured outside faults excludes a paused worker's calls, but not other workers' calls", () => {
     // Worker 1 is stopped from 2 s to 3 s: its acquisition at 2.1 s is out. Worker 2 acquires at 2.3 s in the control.
     expect(lock?.acquireOutsideFaults.count).toBe(18);
     expect(control?.acquire.count).toBe(26);
@@ -182,11 +182,11 @@ describe("a lock result's metrics", () => {
     expect(result.faults.every(({ error }) => error === undefined)).toBe(true);
   });
 
-  test("a lock run counts the duplicates that the lock prevented, but needs a second no-lock baseline to count those that the redelivery check prevented", () => {
+  test("a lock run with one no-lock baseline counts the duplicates that the lock prevented, but not those that the already-done check prevented", () => {
     expect(result.removed).toEqual({ byLook: null, byLock: [{ arm: "set-nx", jobs: 6 }] });
   });
 
-  test("a lock run's metrics bound the duplicate rate per job, per job in flight during a pause, and per fault window", () => {
+  test("a lock run's metrics give an upper bound on the duplicate rate per job, per job in flight during a pause, and per injected fault", () => {
     expect(result.bounds).toMatchObject([
       {
         arm: "set-nx",
@@ -241,7 +241,7 @@ describe("a lock run's status", () => {
     expect(run([5, 6, 7])).toMatchObject({ status: "unknown", power: { faultWindows: 0, enough: false } });
   });
 
-  test("jitter does not count among the faults that caused the no-lock baseline's duplicates if the round also has a pause", () => {
+  test("in a round with both network jitter and a pause, only the pause counts as a fault that caused the no-lock baseline's duplicates", () => {
     const oneStop = [1, 2].flatMap((round) =>
       ["none", "set-nx"].map((arm) => {
         const { events, ...rest } = roundOf(arm, round, { twice: arm === "none" ? powerful : [], faults: round === 1 });
@@ -336,7 +336,7 @@ describe("a lock run's status", () => {
   });
 
   test.each([[[]], [[2]]])(
-    "an interrupted lock run suggests no longer duration if its no-lock baseline has the duplicates %j",
+    "an interrupted lock run blames the interruption, not --duration, for too few baseline duplicates (duplicated jobs: %j)",
     (twice) => {
       const rounds = [roundOf("none", 1, { twice }), roundOf("set-nx", 1)];
       const { properties } = resultOf(planned(), rounds, { interrupted: "Ctrl-C in round 2" });
@@ -456,7 +456,7 @@ test("a Redis command trace that was read late causes a warning only if its time
   expect(delaysOf(at(5, 5), at(8200, 10))).toEqual([expect.stringMatching(/^For 1 of 2 commands in the trace of /)]);
 });
 
-test("the PINGs that acquire latency is compared with count only outside injected pauses, and a history may lack them", () => {
+test("the PING round trips that acquire latency is compared with exclude those during injected pauses, and are optional in a history", () => {
   const trip = (atMs: number, beside: string, tookMs: number) => ({
     ...milestone(atMs, ""),
     op: "reference",

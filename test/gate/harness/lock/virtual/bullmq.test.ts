@@ -9,7 +9,7 @@ const { Queue, Worker } = await import("bullmq");
 
 const HOUR_MS = 3_600_000;
 
-test("BullMQ runs a job that is delayed by hours, and a job that is repeated, at the right hours", async () => {
+test("in virtual time, BullMQ runs a job delayed by 2.5 hours and an hourly job at the right times", async () => {
   const { time, network } = currentSimulation();
   const { port } = new SimulatedServer("node:1", time, network, { port: 6379, remembers: false });
   const done: string[] = [];

@@ -105,7 +105,7 @@ test("the time to acquire includes the wait after a refusal, unlike a single cal
   expect(grant?.maxMs).toBeGreaterThan(2_000);
 });
 
-test("set-nx costs four commands a job: SET, and a script with GET and DEL", async () => {
+test("the set-nx lock costs four Redis commands per job: SET, a script call, and the script's GET and DEL", async () => {
   expect(commandsPerJob(await measure({ jobMs: 10 }))).toBe(4);
 });
 

@@ -26,7 +26,7 @@ test("a correct lock passes a schedule without faults, and its commands are reco
   expect(await runner.observe()).toMatchObject({ renewal: "none", holder: { commands: { 0: { name: "SET" } } } });
 });
 
-test("a grant after the lease has expired is tolerated, unless a regression test names it as its defect", async () => {
+test("an acquire that succeeds after its lease has expired does not fail a schedule, unless a regression test targets that defect", async () => {
   const late = scheduleOf({
     name: "delay-reply",
     worker: 1,
@@ -41,7 +41,7 @@ test("a grant after the lease has expired is tolerated, unless a regression test
 });
 
 test.each(["reset", "redis-kill"])(
-  "a release that is delayed by the fault %s and then a connection reset gets a warning, not a violation",
+  "a lock release that is delayed by the fault %s and then by a connection reset gets a warning, not a violation",
   async (name) => {
     const outages = [fault(name, 100), fault("reset", 2_550)].map((one) => ({ ...one, forMs: 2_400 }));
     const { outcome } = await (await loaded()).run({ ...scheduleOf(...outages), workers: 1 });
@@ -58,12 +58,15 @@ test.each([
   [["redis-kill", "reset"], true],
   [["redis-pause", "redis-oom", "reset"], true],
   [["no-such-fault"], false],
-])("a schedule runs only if its faults are valid and compatible, which for %j is %s", async (names, isPlayed) => {
-  const faults = names.map((name, index) =>
-    name === "no-such-fault" ? { name: "written", plan: name, told: "" } : fault(name, 500 * index),
-  );
-  expect((await (await loaded()).run(scheduleOf(...faults))).outcome !== undefined).toBe(isPlayed);
-});
+])(
+  "a simulated schedule runs only if its faults are valid and compatible (faults: %j, runs: %s)",
+  async (names, isPlayed) => {
+    const faults = names.map((name, index) =>
+      name === "no-such-fault" ? { name: "written", plan: name, told: "" } : fault(name, 500 * index),
+    );
+    expect((await (await loaded()).run(scheduleOf(...faults))).outcome !== undefined).toBe(isPlayed);
+  },
+);
 
 test("a simulated schedule uses the fault proxy only if one of its faults needs it", () => {
   const isProxied = (...faults) => planOfSchedule(scheduleOf(...faults), subject).proxied;

@@ -75,7 +75,7 @@ test("a correct lock runs every job once without faults", async () => {
   expect({ findings, notJudged }).toEqual({ findings: [], notJudged: [] });
 });
 
-test("a lock can read a file while it connects, before its time limit is over", async () => {
+test("a simulated lock can read a real file in createLock() without a virtual-time timeout firing first", async () => {
   const createLock: LockModule["createLock"] = async (context) => {
     const read = readFile("package.json", "utf8").then((text) => text.length > 0);
     if (!(await Promise.race([read, sleep(2_000, false)]))) throw new Error("the file came too late");
@@ -85,7 +85,7 @@ test("a lock can read a file while it connects, before its time limit is over", 
   expect(findings).toEqual([]);
 });
 
-test("a timer that outlives the lock is traced to the package that started it", async () => {
+test("a timer that a lock leaves running is attributed to the package that started it", async () => {
   const filename = "/project/node_modules/@acme/lock/index.js";
   const startTimer = (await import("node:vm")).compileFunction("setInterval(() => {}, 1000)", [], { filename });
   const createLock: LockModule["createLock"] = (context) => startTimer() ?? setNx.createLock(context);
@@ -191,7 +191,7 @@ test("a withLock-style lock's first simulated round is identical to later ones",
   expect(await run()).toBe(await run());
 });
 
-test("a lock may give its key more time when it renews it than when it acquires it", async () => {
+test("a lock that renews its key with a longer TTL than it acquired it with causes no finding", async () => {
   const kill: Faults = [
     {
       ...{ id: "f1", name: "worker-kill", targets: ["worker:1"], parameters: {} },
