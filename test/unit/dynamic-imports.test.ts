@@ -7,7 +7,7 @@ async function check(contents) {
   refuseDynamicCommonJs((await build({ stdin: { contents, resolveDir: "." }, ...options })).metafile);
 }
 
-test("the build refuses import() of a bundled CommonJS package, and no other import", async () => {
+test("the build rejects a dynamic import() of a bundled CommonJS package, and allows other imports", async () => {
   await expect(check('await import("picocolors")')).rejects.toThrow('import("picocolors"), which is CommonJS');
   await check('import pc from "picocolors"; pc.red(); await import("tinyqueue"); await import("node:fs")');
 });

@@ -15,7 +15,7 @@ const figure = (value, more) => ({
 const write = (page, name, figures, machine = "a laptop") =>
   pageText(page, { name, method: `How ${name} is measured. Twice`, figures, machine }, names);
 
-test("writing one benchmark keeps the rows and methods of the others", () => {
+test("updating one benchmark on the benchmark page keeps the other benchmarks' rows and method descriptions", () => {
   const first = write(write("", "proxy", [figure(3)]), "start-up", [figure(1.5), figure(0.5)]);
   expect(first).toContain("| proxy | p50: 3 ms | bare 1 ms | 3.00 |\n");
   expect(first.match(/a laptop/g)).toHaveLength(1);
@@ -37,25 +37,28 @@ Machine: a laptop.
   expect(readPage(second).commands).toHaveLength(1);
 });
 
-test("figures from another machine replace the page", () => {
+test("results from another machine replace all earlier results on the benchmark page", () => {
   const page = write(write("", "proxy", [figure(3)]), "checks", [figure(1)], "a server");
   expect(page).toContain("Machine: a server.");
   expect(page).not.toContain("proxy");
 });
 
-test.for([{ detail: true }, { isPeerEarlierBuild: true }, { peer: undefined }])("the page omits %o", (more) => {
-  expect(write("", "proxy", [figure(1), figure(3, more)]).match(/p50: \S+/g)).toEqual(["p50: 1"]);
-});
+test.for([{ detail: true }, { isPeerEarlierBuild: true }, { peer: undefined }])(
+  "the benchmark page omits a measurement with %o",
+  (more) => {
+    expect(write("", "proxy", [figure(1), figure(3, more)]).match(/p50: \S+/g)).toEqual(["p50: 1"]);
+  },
+);
 
 test.for([
   [{ goal: { atMost: 2 } }, "| bare 1 ms | 4.00 |"],
   [{ goal: { atLeast: 2 } }, "| bare 1 ms | 0.25 |"],
   [{ goal: undefined, measured: "400/s", peer: "bare 100/s" }, "| bare 100/s | 0.25 |"],
-])("the page shows costs: %j", ([more, cells]) => {
+])("the benchmark page shows each ratio as a cost, where lower is better: %j", ([more, cells]) => {
   expect(write("", "proxy", [figure(4, more)])).toContain(cells);
 });
 
-test("a goal is one of the ratio", () => {
+test("a benchmark's goal applies to its ratio against the reference, and is marked if it is missed", () => {
   const figures = [figure(2), figure(2.1), figure(1, { goal: { atLeast: 2 } }), figure(1, { goal: undefined })];
   expect(figures.map(describeGoal)).toEqual(["≤ 2", "≤ 2, **missed**", "≥ 2, **missed**", ""]);
 });

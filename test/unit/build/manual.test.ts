@@ -14,14 +14,17 @@ const sum = (paths, count) => paths.reduce((all, path) => all + count(path), 0);
 const guides = pagesIn("docs/guides");
 const forNewcomers = ["README.md", "docs/tutorial.md", ...guides];
 
-test.for(guides)("%s is short, and begins with a command and its output", (path) => {
-  expect(countWords(path)).toBeLessThanOrEqual(800);
-  const [first, second] = [...read(path).matchAll(/^```(\w+)$/gm)].map(([, language]) => language);
-  expect(first).toBe("sh");
-  expect(["console", "text"]).toContain(second);
-});
+test.for(guides)(
+  "the guide %s has at most 800 words, and its first code blocks are a command and its output",
+  (path) => {
+    expect(countWords(path)).toBeLessThanOrEqual(800);
+    const [first, second] = [...read(path).matchAll(/^```(\w+)$/gm)].map(([, language]) => language);
+    expect(first).toBe("sh");
+    expect(["console", "text"]).toContain(second);
+  },
+);
 
-test("README, tutorial and guides have at most 12,000 words, and an example for every 100", () => {
+test("the README, tutorial and guides total at most 12,000 words, with at least one code block per 100 words", () => {
   const words = sum(forNewcomers, countWords);
   expect(words).toBeLessThanOrEqual(12_000);
   expect(sum(forNewcomers, (path) => read(path).match(/^```/gm).length / 2)).toBeGreaterThanOrEqual(words / 100);

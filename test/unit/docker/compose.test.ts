@@ -55,7 +55,7 @@ const composeSchema = z.strictObject({
 const files = readdirSync(join(docker, "compose"));
 const compose = (file: string) => composeSchema.parse(parse(read("compose", file)));
 
-test("there is a file for each topology, as it is made from the local one's facts", () => {
+test("each Redis topology has a generated Docker Compose file that is up to date", () => {
   const made = composeFiles();
   expect(Object.keys(made)).toEqual(topologies.map(({ name }) => `compose/${name}.yaml`));
   for (const [name, contents] of Object.entries(made)) {
@@ -64,10 +64,10 @@ test("there is a file for each topology, as it is made from the local one's fact
   }
 });
 
-describe.each(files)("%s", (file) => {
+describe.each(files)("the Docker Compose file %s", (file) => {
   const { services } = compose(file);
 
-  test("depends on services that are there and can be healthy, and publishes on loopback only, each port once", () => {
+  test("depends only on services that have a health check, and publishes no port twice", () => {
     const ports = Object.values(services).flatMap((service) => service.ports ?? []);
     expect(new Set(ports).size).toBe(ports.length);
     for (const { depends_on = {} } of Object.values(services)) {
@@ -75,7 +75,7 @@ describe.each(files)("%s", (file) => {
     }
   });
 
-  test("runs servers as nobody special, with nothing to write on but memory, from an image of a version", () => {
+  test("runs Redis from the pinned image as an unprivileged user, with a read-only file system and data in tmpfs", () => {
     const servers = Object.values(services).filter(({ image }) => image !== "holdfast");
     expect(servers.length === 0).toBe(/sentinel|cluster/.test(file));
     for (const server of servers) {
@@ -85,7 +85,7 @@ describe.each(files)("%s", (file) => {
   });
 });
 
-test("what writes results runs as the owner of their folder, which no engine makes as root's", () => {
+test("Compose services that write results run as the results folder's owner, and never let Docker create that folder as root", () => {
   const writers = files.flatMap((file) => Object.values(compose(file).services).filter(({ volumes }) => volumes));
   expect(writers).toHaveLength(files.length);
   for (const { user, volumes } of writers) {
@@ -99,37 +99,43 @@ test("what writes results runs as the owner of their folder, which no engine mak
 
 const INSIDE = ["sentinel", "cluster"];
 
-test.each(INSIDE)("%s.yaml starts no server that the harness would ignore", (name) => {
-  const { services } = compose(`${name}.yaml`);
-  expect(Object.keys(services)).toEqual(["harness"]);
-  expect(services.harness.command.slice(0, 3)).toEqual(["lock", "--topology", name]);
-});
+test.each(INSIDE)(
+  "the Compose file %s.yaml starts only the harness, which runs that topology's Redis servers itself",
+  (name) => {
+    const { services } = compose(`${name}.yaml`);
+    expect(Object.keys(services)).toEqual(["harness"]);
+    expect(services.harness.command.slice(0, 3)).toEqual(["lock", "--topology", name]);
+  },
+);
 
-describe.each(topologies.filter(({ name }) => !INSIDE.includes(name)))("$name", ({ name, nodes, clientNodes }) => {
-  const { services } = compose(`${name}.yaml`);
-  const confOf = (service: string) => services[service]?.environment?.REDIS_CONF?.replaceAll("$$", "$") ?? "";
+describe.each(topologies.filter(({ name }) => !INSIDE.includes(name)))(
+  "the Docker Compose file of the Redis topology $name",
+  ({ name, nodes, clientNodes }) => {
+    const { services } = compose(`${name}.yaml`);
+    const confOf = (service: string) => services[service]?.environment?.REDIS_CONF?.replaceAll("$$", "$") ?? "";
 
-  test("has as many servers as the local one", () => {
-    const names = Object.keys(services);
-    expect(names.filter((service) => service.startsWith("node-"))).toHaveLength(nodes);
-  });
+    test("has as many Redis servers as the same topology without Docker", () => {
+      const names = Object.keys(services);
+      expect(names.filter((service) => service.startsWith("node-"))).toHaveLength(nodes);
+    });
 
-  test("gives the harness the nodes that a client of the local one is given", () => {
-    const command = services.harness?.command ?? [];
-    const urls = command.filter((_, index) => command[index - 1] === "--redis");
-    expect(urls).toEqual(Array.from({ length: clientNodes }, (_, index) => `redis://node-${index + 1}:6379`));
-  });
+    test("passes the harness one --redis URL for each node that clients connect to", () => {
+      const command = services.harness?.command ?? [];
+      const urls = command.filter((_, index) => command[index - 1] === "--redis");
+      expect(urls).toEqual(Array.from({ length: clientNodes }, (_, index) => `redis://node-${index + 1}:6379`));
+    });
 
-  test("keeps nothing on disk, and replicas follow node 1", () => {
-    for (let number = 1; number <= nodes; number++) {
-      expect(confOf(`node-${number}`)).toContain('save ""\nappendonly no\n');
-      const follows = /^replicaof node-1 6379$/m.test(confOf(`node-${number}`));
-      expect(follows).toBe(name === "replicated" && number > 1);
-    }
-  });
-});
+    test("disables Redis persistence, and makes any replicas follow node 1", () => {
+      for (let number = 1; number <= nodes; number++) {
+        expect(confOf(`node-${number}`)).toContain('save ""\nappendonly no\n');
+        const follows = /^replicaof node-1 6379$/m.test(confOf(`node-${number}`));
+        expect(follows).toBe(name === "replicated" && number > 1);
+      }
+    });
+  },
+);
 
-describe("the image", () => {
+describe("the Docker image", () => {
   const dockerfile = read("Dockerfile");
   const instructions = dockerfile
     .replaceAll(/\\\n\s*/g, "")
@@ -137,7 +143,7 @@ describe("the image", () => {
     .filter((line) => /^[A-Z]+ /.test(line));
   const last = (name: string) => instructions.findLast((line) => line.startsWith(`${name} `));
 
-  test("is built in stages, and ends as a user without rights", () => {
+  test("is built in two stages, and runs as an unprivileged user", () => {
     expect(instructions.filter((line) => line.startsWith("FROM "))).toHaveLength(2);
     expect(last("USER")).toBe("USER node");
     expect(instructions.indexOf(last("USER")!)).toBeLessThan(instructions.indexOf(last("ENTRYPOINT")!));
@@ -145,12 +151,12 @@ describe("the image", () => {
     expect(dockerfile).not.toMatch(/:latest|^ADD /m);
   });
 
-  test("hands signals on: tini before the command, both in exec form", () => {
+  test("forwards signals to the harness through tini, with ENTRYPOINT and CMD in exec form", () => {
     for (const name of ["ENTRYPOINT", "CMD"]) expect(() => JSON.parse(last(name)!.slice(name.length))).not.toThrow();
     expect(last("ENTRYPOINT")).toBe('ENTRYPOINT ["tini", "--", "harness"]');
   });
 
-  test("has what the build reads, and nothing of what lies about", () => {
+  test("has a build context that is an allowlist, which includes every file that the build reads", () => {
     const lines = read("Dockerfile.dockerignore").trim().split("\n");
     expect(lines[0]).toBe("*");
     const kept = lines.filter((line) => line.startsWith("!")).map((line) => line.slice(1));
@@ -168,7 +174,7 @@ describe("the image", () => {
     for (const name of wanted) expect(kept).toContain(name);
   });
 
-  test("installs the versions that the tests run with", () => {
+  test("installs the same optional package versions as devDependencies", () => {
     const { devDependencies } = JSON.parse(readFileSync("package.json", "utf8")) as {
       devDependencies: Record<string, string>;
     };
@@ -181,8 +187,8 @@ describe("the image", () => {
   });
 });
 
-describe("the examples", () => {
-  test("an Indexed Job runs as many parts as it has pods, and its shell waits for the harness", () => {
+describe("the Kubernetes and CI examples", () => {
+  test("the Indexed Job runs one shard per pod, and its shell waits for the harness after a signal", () => {
     const job = parse(read("examples", "indexed-job.yaml"));
     const [container] = job.spec.template.spec.containers;
     const [script] = container.args as [string];
@@ -195,7 +201,7 @@ describe("the examples", () => {
   });
 
   test.each(["indexed-job.yaml", "agents-deployment.yaml"])(
-    "%s takes an image that was loaded into the node",
+    "%s uses an image that is already on the node instead of pulling it",
     (file) => {
       expect(parse(read("examples", file)).spec.template.spec.containers).toMatchObject([
         { imagePullPolicy: "IfNotPresent" },
@@ -203,14 +209,14 @@ describe("the examples", () => {
     },
   );
 
-  test("a Deployment of agents takes its URL from a secret", () => {
+  test("the Deployment of agents reads its Redis URL from a Kubernetes secret", () => {
     const deployment = parse(read("examples", "agents-deployment.yaml"));
     const [container] = deployment.spec.template.spec.containers;
     expect(container.env[0]).toMatchObject({ name: "HARNESS_REDIS", valueFrom: { secretKeyRef: {} } });
     expect(deployment.spec.selector.matchLabels).toEqual(deployment.spec.template.metadata.labels);
   });
 
-  test("a CI matrix runs every part once and merges them all", () => {
+  test("the GitHub Actions matrix runs every shard once, and the merge job waits for all of them", () => {
     const workflow = parse(read("examples", "github-shards.yml"));
     const { part, whole } = workflow.jobs;
     const numbers: number[] = part.strategy.matrix.shard;

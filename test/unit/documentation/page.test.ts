@@ -28,7 +28,7 @@ kubectl apply -f job.yaml
 \`\`\`
 `;
 
-test("files and commands are found, with what is said about them", () => {
+test("the documentation parser extracts a page's example files and commands, with their test directives", () => {
   const { files, commands } = readPage(page);
   expect(files).toEqual([
     { name: "my-lock.ts", contents: "// my-lock.ts\nexport const createLock = () => {};\n", line: 4 },
@@ -43,19 +43,19 @@ test("files and commands are found, with what is said about them", () => {
   expect(commands[2]?.directives.skip).toBe("it needs a cluster of machines");
 });
 
-test("a directive with a mistake in it, or a skip without a reason, is refused", () => {
+test("the documentation parser rejects a malformed test directive, or a skip without a reason", () => {
   for (const wrong of ["exit one", "exit 0 or 1", "skip", "skip because no", "replace a with b"]) {
     expect(() => readPage(`<!-- test: ${wrong} -->\n\`\`\`sh\nls\n\`\`\`\n`)).toThrow("not understood");
   }
 });
 
-test("sample output belongs to the last command before it", () => {
+test("the documentation parser attaches sample output to the last command before it", () => {
   const { commands } = readPage("```sh\nls\npwd\n```\n\nYou see:\n\n```console\n/home\n```\n");
   expect(commands.map(({ sample }) => sample)).toEqual([undefined, "/home\n"]);
   expect(() => readPage("```console\n/home\n```\n")).toThrow("follows no command");
 });
 
-test("a sample may differ in figures and line breaks, but not in words or order", () => {
+test("sample output in the docs may differ from the real output in numbers and line breaks, but not in words or their order", () => {
   const output = "Jobs   1,301\nP99  4.8 ms\nPASSED  No job\n        ran twice.\n";
   expect(missingFrom(output, "Jobs 29\nP99 1.2 s\nPASSED  No job ran ...\n")).toEqual([]);
   expect(missingFrom(output, "Jobs 29\nLost 0\n")).toEqual(["Lost 0"]);

@@ -21,15 +21,15 @@ const properties = findings.map((finding) => violated("my-lock", findingTag(find
 describe.each([
   ["explore", { ...exploreResult(), properties }],
   ["lock", { ...lockResult({ status: "failed", locks: ["my-lock"], findings }), properties }],
-])("a run of %s with two findings", (_, result) => {
+])("a run of harness %s with two findings", (_, result) => {
   test.each([
     [0, "ownership"],
     [1, "exclusion"],
-  ])("shows only the other finding with its verdict after finding %d is accepted", (place, check) => {
+  ])("lists only the other finding as a defect after finding %d is accepted as known", (place, check) => {
     expect(listDefects(accepting(result, [place]))).toMatchObject([{ number: 1, types: [{ check }] }]);
   });
 
-  test("prints no failure after both are accepted, and keeps their evidence in the report", () => {
+  test("prints no failure after both findings are accepted as known, and keeps their evidence in the HTML report", () => {
     const passed = accepting(result, [0, 1]);
     expect(reported("terminal", passed)).toContain("Known: ");
     expect(reported("terminal", passed)).not.toContain("✗");
@@ -37,7 +37,7 @@ describe.each([
   });
 });
 
-test("a new cause is reported once, and does not bring back an accepted defect with the same symptom", () => {
+test("a defect with a new cause is reported once, and an accepted defect with the same symptom is not reported again", () => {
   const [symptom, old, fresh] = [findingTag(overlap), "validity: no key", findingTag(deleted)];
   const incidents = [
     [old, "redis-unavailable"],
@@ -58,16 +58,19 @@ test("a new cause is reported once, and does not bring back an accepted defect w
 test.each([
   [0, 1],
   [1, 0],
-])("after counterexample %d of two is accepted, converge shows the other with its verdict", (accepted, shown) => {
-  const run = failedConvergeResult();
-  const failures = ["restart", "loss"].map((fault) => ({ ...lostUpdate(), needs: ["add()", fault] }));
-  const result = {
-    ...run,
-    crdts: [{ ...run.crdts[1], failures }],
-    properties: [violated("row-lww", "LOST-UPDATE: an update is missing")],
-  };
-  const judged = accepting(result, [accepted]);
-  expect(listDefects(judged)).toMatchObject([{ findings: [{ faults: [failures[shown].needs[1]] }] }]);
-  expect(reported("terminal", judged).match(/^\d\) /gm)).toHaveLength(1);
-  expect(reported("html", judged)).toContain("Other findings");
-});
+])(
+  "after counterexample %d of two is accepted as known, harness converge lists only the other as a defect",
+  (accepted, shown) => {
+    const run = failedConvergeResult();
+    const failures = ["restart", "loss"].map((fault) => ({ ...lostUpdate(), needs: ["add()", fault] }));
+    const result = {
+      ...run,
+      crdts: [{ ...run.crdts[1], failures }],
+      properties: [violated("row-lww", "LOST-UPDATE: an update is missing")],
+    };
+    const judged = accepting(result, [accepted]);
+    expect(listDefects(judged)).toMatchObject([{ findings: [{ faults: [failures[shown].needs[1]] }] }]);
+    expect(reported("terminal", judged).match(/^\d\) /gm)).toHaveLength(1);
+    expect(reported("html", judged)).toContain("Other findings");
+  },
+);

@@ -143,6 +143,6 @@ test.each([
   [-0.547, 9.2, "0.45 to 10 times"],
   [-0.923, 0.5, "0.077 to 1.5 times"],
   [11, 2_599, "12 to 2,600 times"],
-])("a range of changes from %d to %d has one unit", (low, high, text) => {
+])("the range of relative changes from %d to %d is formatted with the same unit at both ends", (low, high, text) => {
   expect(formatChangeRange(low, high)).toBe(text);
 });

@@ -12,13 +12,13 @@ const folder = resolve("test/fixtures/screens");
 const names = readdirSync(folder).flatMap((file) => /^.*(?=\.json\.gz$)/.exec(file) ?? []);
 const load = (name) => resultSchema.parse(JSON.parse(gunzipSync(readFileSync(`${folder}/${name}.json.gz`)).toString()));
 
-describe.each(names)("the example %s", (name) => {
+describe.each(names)("the report of the stored example result %s", (name) => {
   const result = load(name);
   const screen = reported("terminal", result, { width: 100, folder: `harness-results/${result.id}` });
 
-  test("matches its snapshot", () => expect(screen).toMatchFileSnapshot(`${folder}/${name}.txt`));
+  test("matches its snapshot in the terminal", () => expect(screen).toMatchFileSnapshot(`${folder}/${name}.txt`));
 
-  test("shows a defect with its source and a fix, in 30 lines of 100 columns", () => {
+  test("shows each defect with its source code and a fix, in 30 terminal lines of 100 columns", () => {
     const lines = screen.trimEnd().split("\n");
     const defects = name === "bullmq-handler" ? 2 : 1;
     expect(listDefects(result)).toHaveLength(defects);
@@ -28,12 +28,12 @@ describe.each(names)("the example %s", (name) => {
     expect(lines.filter((line) => terminalWidthOf(line) > 100 && !line.includes("npx harness"))).toEqual([]);
   });
 
-  test("opens its HTML report with the title, the code and the steps, before the checks", () => {
+  test("shows the title, the code and the steps before the checked properties in HTML", () => {
     expect(reported("html", result)).toMatch(/<h1>.*?<mark>.*?class="(sequence|steps)".*?class="properties"/s);
   });
 });
 
-test("source code stays text in every format", () => {
+test("source code that a report quotes is escaped in the terminal, HTML, Markdown and JUnit", () => {
   const result = load("lock");
   for (const { lines } of result.defects[0].sources) lines.fill("</pre><img src=x> ``` \u001b[2J\r::error::x");
   const [terminal, html, markdown, junit] = ["terminal", "html", "markdown", "junit"].map((name) =>
@@ -46,7 +46,7 @@ test("source code stays text in every format", () => {
   expect(markdown.replace(/^````\n.*?^````/gms, "")).not.toContain("<img");
 });
 
-test("GitHub annotates a defect once, at its source line", () => {
+test("the GitHub reporter annotates a defect once, at its source line", () => {
   expect(reported("github", load("lock"))).toMatch(
     /^::error file=examples\/lock\/lock.ts,line=13,title=1\) .*Fix: .*\n$/,
   );

@@ -36,7 +36,7 @@ test.each<[string, string, RunResult, RunResult]>([
   ["a lock with fewer rounds", "Not tested", brokenLock, shortLock],
   ["a lock with fewer parts", "Not tested", { ...brokenLock, parts: { planned: 9, done: 5, shown: 5 } }, lock],
   ["a cell without a verdict", "Not tested", matrix("broke"), matrix("unknown")],
-])("compared with %s, a failure of the base run is reported as %s", (_, word, base, head) => {
+])("if the head run is %s, a comparison reports the base run's failure as %s", (_, word, base, head) => {
   const result = compared(base, head, { paired: false, strict: true });
   expect(new Set(changeRows({ ...result, metrics: [] }).map((row) => row.word))).toEqual(new Set([word]));
   if (word === "Not tested") expect(result.status).toBe("unknown");
@@ -51,11 +51,14 @@ test.each<[string, string, RunResult]>([
   ["explore", "unknown", search(1)],
   ["converge", "unknown", convergeResult()],
   ["lock", "passed", lock],
-])("comparing a head run of %s that has no verdict gives %s, and never passes with --strict", (_, status, base) => {
-  const head = { ...base, status: "unknown" as const };
-  expect(compared(base, head, { paired: false })).toMatchObject({ verdict: "inconclusive", status });
-  expect(compared(base, head, { paired: false, strict: true }).status).toBe("unknown");
-});
+])(
+  "if the head run of harness %s is UNKNOWN, the comparison's status is %s, and UNKNOWN with --strict",
+  (_, status, base) => {
+    const head = { ...base, status: "unknown" as const };
+    expect(compared(base, head, { paired: false })).toMatchObject({ verdict: "inconclusive", status });
+    expect(compared(base, head, { paired: false, strict: true }).status).toBe("unknown");
+  },
+);
 
 /** Each row in one line. A "!" marks one that fails the comparison. */
 const rows = (base, head) =>
@@ -84,7 +87,7 @@ test.each([
   [{ lost: 1 }, "lost work", "Jobs were lost"],
   [{ duplicated: 1 }, "duplicates", "Jobs ran more than once"],
 ])(
-  "in a comparison, the job count %j gets its own row only if none of the lock's findings reports it",
+  "a comparison adds a row for the lost or duplicate jobs %j only if none of the lock's findings already reports them",
   (jobs, check, what) => {
     const hasRow = (...findings) => rows(lock, withJobs(jobs, findings)).some((row) => row.includes(`: ${what}:`));
     expect(hasRow(finding(), finding({ check }))).toBe(false);
@@ -126,7 +129,7 @@ test("old results of harness app, which record no fault per finding, are compare
   ]);
 });
 
-test("in a comparison, a defect counts as fixed only if the head's search ran as far, with the same faults", () => {
+test("in a comparison, a lock defect counts as fixed only if the head's search ran enough schedules and skipped no additional fault", () => {
   const base = { ...exploreResult(), config: { skipFaults: ["worker-kill"] } };
   const change = (schedules, skipFaults, findings = []) =>
     rows(base, { ...search(schedules), config: { skipFaults }, findings })[0]!.replace(/ .*: /, " ");
@@ -177,7 +180,7 @@ test.each([
   [true, "broke", "held", "appeared!"],
   [true, "held", "broke", "vanished"],
 ])(
-  "for a lock that is deliberately broken (%s), a matrix verdict that goes from %s to %s is reported as %s",
+  "a comparison of matrices (lock deliberately broken: %s) reports a verdict that goes from %s to %s as %s",
   (onPurpose, was, is, change) => {
     const expected = change ? [`${change} a: s0: ${was ?? "not run"} → ${is}`] : [];
     expect(rows(cells(onPurpose, was), cells(onPurpose, is))).toEqual(expected);

@@ -33,11 +33,14 @@ test.each([
   ["simulation", "bail", "bail"],
   ["app", "bailLater", "bailLater!"],
   ["app", "neverbail", "neverbail!"],
-])("when runs of %s are compared, a different value of the option %s is %s", (kind, key, expected) => {
-  const [base, head] = [results[kind], withOption(results[kind], key, "other")];
-  expect([names(base, head), names(head, base)]).toEqual(Array(2).fill(expected ? [expected] : []));
-  expect(names(base, head, () => true)).toEqual([]);
-});
+])(
+  "comparing two %s runs that differ in the option %s lists the difference %s, where ! means not comparable",
+  (kind, key, expected) => {
+    const [base, head] = [results[kind], withOption(results[kind], key, "other")];
+    expect([names(base, head), names(head, base)]).toEqual(Array(2).fill(expected ? [expected] : []));
+    expect(names(base, head, () => true)).toEqual([]);
+  },
+);
 
 test.each([
   ["seed", lock, { ...lock, seed: 1 }],
@@ -58,7 +61,7 @@ test.each([
   expect(names(base, head)).toEqual(expected ? [expected] : []);
 });
 
-test("a comparison shows both values of each differing setting, and its rejection lists only the blocking ones", () => {
+test("a comparison shows both values of each differing setting, and its error lists only those that make the runs incomparable", () => {
   const base = { ...withOption(lock, "keys", null), tool: { version: "1" } };
   const head = { ...withOption(withOption(lock, "keys", [1]), "x", "y"), tool: { version: "2", commit: "c" } };
   const differences = listRunSettingDifferences(base, head);
@@ -77,10 +80,13 @@ test.each([
   [{ generator: 1, replay: "converge" }, "regions"],
   [{ generator: 1, replay: "converge --regions 3" }, "regions!"],
   [{ generator: 2, replay: "converge" }, "regions!"],
-])("comparing a stored --regions 3 (with %j) against the default reports the difference as %s", (more, expected) => {
-  const head = withOption(converge, "regions", undefined);
-  expect(names({ ...withOption(converge, "regions", 3), ...more }, head)).toContain(expected);
-});
+])(
+  "comparing a stored run with --regions 3 and %j against the default lists the difference %s, where ! means not comparable",
+  (more, expected) => {
+    const head = withOption(converge, "regions", undefined);
+    expect(names({ ...withOption(converge, "regions", 3), ...more }, head)).toContain(expected);
+  },
+);
 
 test("comparing runs from different machines gives a warning, except in virtual time", () => {
   const head = on({ cpu: "other", cores: 99 });
@@ -126,7 +132,7 @@ test("a comparison lists the tested metrics first, with the worst at the top", (
   expect(gated).toEqual(gated.toSorted().reverse());
 });
 
-test("the comparison carries the evidence of new findings only, and of at most 40", () => {
+test("a comparison stores evidence only for new findings, and for at most 40 of them", () => {
   const appeared = (base, head) => compared(base, head, stored).findings;
   const [old, fresh] = [overlapFinding(), { ...overlapFinding(), class: "other" }];
   const head = { ...lock, findings: [old, fresh, { ...fresh, inherent: true }] };

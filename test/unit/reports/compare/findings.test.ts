@@ -24,9 +24,12 @@ test.each([
   ["the property was not tested", passedApp({}, "not tested"), ["Not tested"]],
   ["it has another class", appWith({ class: "other" }), ["In both"]],
   ["another fault did the harm", appWith({ fault: "reset" }), ["New failure", "Fixed"]],
-])("a comparison classifies an app finding of the base run if, in the head run, %s", (_, head, expected) => {
-  expect([...new Set(words(app, head))]).toEqual(expected);
-});
+])(
+  "a comparison reports the right state for the base's harness app finding if, in the head run, %s",
+  (_, head, expected) => {
+    expect([...new Set(words(app, head))]).toEqual(expected);
+  },
+);
 
 test("app runs with different fault selections are comparable", () => {
   const head = { ...passedApp({ fault: "reset" }), config: { ...app.config, onlyFaults: ["reset"] } };
@@ -49,11 +52,14 @@ test.each([
   ["an older result lacks the fault", passedSearch(["reset"], { struck: undefined }), "Not tested"],
   ["the fault struck at each kind of command", passedSearch(["worker-kill"]), "Fixed"],
   ["it struck at some", passedSearch(["worker-kill"], { covered: covered(["worker-kill"], 1) }), "Not tested"],
-])("a comparison classifies a simulation finding of the base run if, in the head run, %s", (_, head, word) => {
-  expect(words(search, head)).toEqual([word]);
-});
+])(
+  "a comparison reports the right state for the base's simulation finding if, in the head run, %s",
+  (_, head, word) => {
+    expect(words(search, head)).toEqual([word]);
+  },
+);
 
-test("a finding that the base did not test for fails the comparison, unless it is known", () => {
+test("a head finding that the base run did not test for fails the comparison, unless it is accepted as known", () => {
   const base = passedSearch(["reset"]);
   const row = { base: "not tested there", head: "violated" };
   expect(compared(base, search, { paired: false }).correctness).toMatchObject([{ ...row, fails: true }]);
@@ -75,7 +81,7 @@ test("a comparison lists each finding once, with its state in the base and the h
   ]);
 });
 
-test("in a comparison, a finding that needs an extra fault is not new, but one that no longer needs any fault is", () => {
+test("in a comparison, a finding that now needs a fault is not new, but one that now occurs without any fault is new", () => {
   const anyFault = appWith({ fault: null });
   expect(rows(anyFault, app)).toMatchObject([{ change: "remained" }]);
   expect(rows(app, anyFault)).toMatchObject([{ change: "remained" }, { change: "appeared" }]);

@@ -19,7 +19,7 @@ const flat = (rounds, value = 100) => Array.from({ length: rounds }, () => value
 /** Values that differ a little, so that no two have one rank. */
 const near = (rounds, value) => flat(rounds).map((_, index) => value * (1 + index / 1e4));
 
-describe("eight pairs of rounds", () => {
+describe("comparing a metric over eight pairs of rounds", () => {
   test.each([
     [111, "lower", "regressed"],
     [109, "lower", "unchanged"],
@@ -88,7 +88,7 @@ test("six pairs of rounds can show a significant regression if one metric is tes
   });
 });
 
-describe("stored runs of a real machine", () => {
+describe("comparing a metric between two stored real-time runs", () => {
   test("a comparison of stored runs shows the range of their rounds, and each run's overall value", () => {
     const metric = judge(pair([100, 200], [300, 400], { overall: 7 }), stored);
     expect(metric).toMatchObject({ isRange: true, base: 7, head: 7 });
@@ -99,15 +99,18 @@ describe("stored runs of a real machine", () => {
     [150, "regressed"],
     [900, "regressed"],
     [50, "improved"],
-  ])("between stored runs, a change from 100 to %d only looks %s unless --gate-unpaired is set", (value, verdict) => {
-    const changed = pair(near(8, 100), near(8, value));
-    expect(judge(changed, stored)).toMatchObject({
-      verdict: "inconclusive",
-      note: `looks ${verdict}, but the two runs were measured at different times`,
-      looksWorse: verdict === "regressed",
-    });
-    expect(judge(changed, { ...stored, gateUnpaired: true }).verdict).toBe(verdict);
-  });
+  ])(
+    "between stored runs, a change from 100 to %d is inconclusive and noted as 'looks %s', unless --gate-unpaired is set",
+    (value, verdict) => {
+      const changed = pair(near(8, 100), near(8, value));
+      expect(judge(changed, stored)).toMatchObject({
+        verdict: "inconclusive",
+        note: `looks ${verdict}, but the two runs were measured at different times`,
+        looksWorse: verdict === "regressed",
+      });
+      expect(judge(changed, { ...stored, gateUnpaired: true }).verdict).toBe(verdict);
+    },
+  );
 });
 
 test.each([
@@ -151,7 +154,7 @@ test("a virtual-time comparison uses the median and range for few rounds, and a 
   expect(judge(pair(flat(8), [...flat(7), 25_600]), simulated).effect).toBe(0);
 });
 
-describe("a metric that is not gated", () => {
+describe("a metric that is undersampled or for information only", () => {
   const few = { gated: false, requests: { perRound: 20, needed: 50 } };
 
   test("only the base run's sample count decides whether a metric is tested, and an untested metric has a note with the reason", () => {

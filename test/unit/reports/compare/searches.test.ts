@@ -72,7 +72,7 @@ test.each([
   [73, [], 0],
   [72, exploreResult().defects.slice(0, 1), 1],
 ])(
-  "a comparison warns only of defects that a search of %d schedules could have missed: %#",
+  "a comparison warns that a search of %d schedules may have missed a defect only if it was too short to find it (case %#)",
   (schedules, defects, warnings) => {
     const short = { ...exploreResult(), defects };
     short.tried.schedules = schedules;

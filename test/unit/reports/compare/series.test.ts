@@ -44,7 +44,7 @@ test("a percentile can fail a comparison only if rounds have enough requests for
   expect(needed).toEqual([10, 50, 500, undefined, undefined, 10, 10, undefined]);
 });
 
-test("throughput is compared as the share of completed jobs or as lock cycles, using the baseline if there is no lock", () => {
+test("a comparison measures throughput as the share of completed jobs or as lock cycles per second, and uses the baseline in a run without a lock", () => {
   const jobs = { ...template.jobs, offered: 4, executed: 3 };
   expect(lines(lock([round(1, { jobs, cyclesPerSecond: 9 })], "control"))).toEqual([
     "a|achieved|share of jobs done||higher|true|0|1,0.75",
@@ -66,7 +66,7 @@ test("a CRDT's search speed is compared, unless it is deliberately broken or was
   expect(lines({ kind: "converge", crdts })).toEqual([`a|${rest}|1,4 3,6`, `b|${rest}|1,5`, `c|${rest}|1,5`]);
 });
 
-test("a benchmark is compared by its rounds, or else by its median", () => {
+test("a comparison uses a benchmark's per-round values, or its median if it has no rounds", () => {
   const benchmark = { group: "g", name: "n", unit: "ms", better: "lower", p50: 3 };
   const benchmarks = [[1, 2], []].map((rounds) => ({ ...benchmark, rounds }));
   expect(lines({ kind: "bench", benchmarks })).toEqual([

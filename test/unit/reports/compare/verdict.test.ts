@@ -54,12 +54,15 @@ test.each([
     "inconclusive passed unknown",
     /^Not enough rounds: 8 pairs after the warm-up\. Detecting a change in 1 metric requires 9\. Use --pairs 10\.$/,
   ],
-])("a comparison with %j has this verdict, status, and status with --strict: %s", (given, expected, reason) => {
-  const { verdict, status, statusReason } = decideComparisonVerdict(comparison(given), paired);
-  const strictly = decideComparisonVerdict(comparison(given), { ...paired, strict: true }).status;
-  expect(`${verdict} ${status} ${strictly}`).toBe(expected);
-  expect(statusReason).toMatch(reason);
-});
+])(
+  "a comparison with %j gives '%s' as its verdict, its status and its status with --strict",
+  (given, expected, reason) => {
+    const { verdict, status, statusReason } = decideComparisonVerdict(comparison(given), paired);
+    const strictly = decideComparisonVerdict(comparison(given), { ...paired, strict: true }).status;
+    expect(`${verdict} ${status} ${strictly}`).toBe(expected);
+    expect(statusReason).toMatch(reason);
+  },
+);
 
 test("a noisy comparison of stored runs does not suggest more pairs of rounds", () => {
   const explain = (more) =>

@@ -14,7 +14,7 @@ test.each([
   [1, 1, "A worker died. Found after"],
   [2, 2, "A worker died. Found after"],
   [2, 3, "The search had injected 3 faults, and the failure needs 2 of them."],
-])("if a lock defect needs %i of %i faults, the report says: %s", (needed, faultsBefore, sentence) => {
+])("if a lock defect needs %i of the %i injected faults, the report says: %s", (needed, faultsBefore, sentence) => {
   const result = exploreResult();
   const defect = { ...result.defects[0]!, faultsBefore, steps: Array<string>(needed).fill("A worker died.") };
   const { trigger, details } = describeDefect(result, defect);

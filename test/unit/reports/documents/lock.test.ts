@@ -11,7 +11,7 @@ const row = (label: string, result = lockResult()) =>
 const tonesOf = (cells: ReturnType<typeof row>) =>
   cells?.slice(0, 3).map((cell) => (typeof cell === "object" ? cell.tone : undefined));
 
-describe("the table without / with lock", () => {
+describe("the table of job counts without and with a lock", () => {
   it("a lock report's job table has a column for each lock and baseline", () => {
     const { head, rows } = jobOutcomeTable(lockResult());
     expect(head.map(cellText)).toEqual(["In the rounds", "none-literal", "none", "set-nx"]);

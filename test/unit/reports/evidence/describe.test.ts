@@ -11,7 +11,7 @@ const operations: Operation[] = [
 ] as Operation[];
 const phases: Phase[] = ["invoke", "ok", "fail", "info"];
 
-describe("an excerpt of the history in words", () => {
+describe("describing history events in words", () => {
   it("a finding's event list states the shared round, key and job once, and counts time from the first event", () => {
     const { common, events } = describeEvidence(overlapFinding().evidence as Evidence[]);
     expect(common).toEqual(["round 2", "key webhook:r2-41", "job r2-41"]);

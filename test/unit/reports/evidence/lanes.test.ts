@@ -5,7 +5,7 @@ import { lockResult, overlapFinding } from "../../../fixtures/results/lock-resul
 
 const evidence = overlapFinding().evidence as Evidence[];
 
-describe("the lanes of a finding", () => {
+describe("the per-worker timeline of a finding", () => {
   it("a finding's timeline has a row for each job execution, with the lock held from the grant to the release call", () => {
     const { lanes, endMs } = layOutWorkerTimeline(evidence);
     expect(lanes.map(({ worker, execution }) => [worker, execution])).toEqual([
@@ -37,7 +37,7 @@ describe("the lanes of a finding", () => {
     expect(overlaps).toEqual([]);
   });
 
-  it("a finding's timeline ends a lock hold when the check says it ended, wherever the event excerpt ends", () => {
+  it("a finding's timeline shows a lock as held until the end time that the check computed, not until the last event shown", () => {
     const ends = new Map([
       [1, 2_013.6],
       [3, 9_000],
@@ -53,7 +53,7 @@ describe("the lanes of a finding", () => {
     expect(layOutWorkerTimeline(told).overlaps).toEqual([{ fromMs: 1503.6, toMs: expect.closeTo(2013.6, 6) }]);
   });
 
-  it("a finding's timeline ends a lock hold exactly when the lock is reported lost, but treats a crash only as an upper bound", () => {
+  it("a finding's timeline shows a lock as held exactly until it is reported lost, but marks the end as uncertain after a crash", () => {
     const grant = evidence[2] as Evidence;
     const end = (event: Partial<Evidence>) =>
       layOutWorkerTimeline([grant, { ...grant, atNs: grant.atNs + 5e6, ...event }]).lanes[0]?.holds[0];

@@ -107,7 +107,7 @@ describe("counterexamples", () => {
   });
 });
 
-describe("a campaign's resources", () => {
+describe("the threads and machines that a converge report lists", () => {
   const shard = { shard: "1/3", id: "one", durationMs: 1, cpu: "x", cores: 2 };
 
   it("a converge report states the number of threads for a local run", () => {
@@ -163,7 +163,7 @@ it("a report does not show a replica's untouched empty fields as changed by its 
   expect(changesOfStep({ steps }, 0)).toEqual([{ place: "map.a", before: undefined, after: "0" }]);
 });
 
-it("a data type is shown as passed only if the run has a verdict", () => {
+it("a converge report shows a CRDT as passed only if the run was neither interrupted nor UNKNOWN", () => {
   const shown = (status: "passed" | "interrupted" | "unknown") =>
     JSON.stringify(buildConvergeReport({ ...convergeResult(), status }).sections[0]);
   expect(shown("passed")).toContain("✓ passed");
@@ -171,7 +171,7 @@ it("a data type is shown as passed only if the run has a verdict", () => {
   expect(shown("unknown")).not.toContain("passed");
 });
 
-it("a passing converge report attributes its counterexample to the last-writer-wins baseline", () => {
+it("a passing converge report says that its counterexample belongs to the last-writer-wins baseline, not to the tested CRDT", () => {
   const faults = [{ fault: "partition", baseline: 3, subject: 0 }];
   const baseline = { name: "row-lww", schedules: 10, writes: 4, faults, example: lostUpdate() };
   const { sections } = buildConvergeReport({ ...convergeResult(), baseline });

@@ -10,7 +10,7 @@ import { verdictWordingOf } from "../../../../reports/summary/verdict.ts";
 import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/lock-result.ts";
 
 describe("a lock report's headline", () => {
-  it("the headline names a lock whose grants under load did not reach Redis", () => {
+  it("the headline names a lock whose successful acquires under load do not match Redis's write counters", () => {
     const audit = { grants: 100, writesPerGrant: 2, missingWrites: 20, leftoverKeys: 0 };
     const result = { ...lockResult(), status: "unknown", fullLoad: [{ arm: "mine", jobsPerSecond: 1, audit }] };
     expect(lockRunHeadline(result)).toBe("No verdict: under load, Redis's counters did not match the calls of mine.");
@@ -46,14 +46,14 @@ describe("the headline of a failure", () => {
     return { ...result, status: "failed" as const, arms: [...arms, other], findings: [finding(count)] };
   };
 
-  it("a failed lock run's headline says N of M jobs only if no duplicate came from an extra failure scenario", () => {
+  it("a failed lock run's headline says 'N of M jobs' only if no duplicate came from a separate failure scenario", () => {
     expect(verdictWordingOf(failed(2)).headline).toMatch(/ \(2 of \d+ jobs\)\.$/);
     // One of the three was seen in a trial.
     expect(verdictWordingOf(failed(3)).headline).toMatch(/ \(3 times\)\.$/);
   });
 });
 
-describe("a lock report's trial notes", () => {
+describe("a lock report's notes on failure scenarios", () => {
   const tried = (change: Partial<TrialResult> = {}) => {
     const result = lockResult();
     return { ...result, plan: { ...result.plan, ttlMs: 15_000 }, trials: [{ ...trial, ...change }] };

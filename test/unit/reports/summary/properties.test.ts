@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { propertyTableOf } from "../../../../reports/summary/properties.ts";
 
-test("the coverage line counts all schedules, including those that did not test the first property", () => {
+test("a report's count of tested schedules includes those that did not test the first property", () => {
   const properties = [
     { name: "mutual exclusion", state: "held", tested: { schedules: 78, "contested acquires": 1245 } },
     { name: "ownership", state: "held", tested: { schedules: 75, grants: 591 } },
@@ -26,7 +26,7 @@ test.each([[["a"]], [["a", "b"]]])(
   },
 );
 
-test("reports display the stored property name calm run as sequential baseline", () => {
+test("reports display the stored property name 'calm run' as 'sequential baseline'", () => {
   const properties = [{ name: "calm run", state: "held", tested: { "calm runs": 2 } }];
   expect(propertyTableOf({ status: "passed", findings: [], properties }).groups).toMatchObject([
     { rows: [{ name: "sequential baseline" }], tested: "2 sequential baselines" },

@@ -36,7 +36,7 @@ export function testContract(isWanted: (family: string) => boolean): void {
     await Promise.all(servers.map((server) => server.stop()));
   });
 
-  describe.each(entries)("$name", ({ name, module, family }) => {
+  describe.each(entries)("the built-in lock $name", ({ name, module, family }) => {
     let lockModule: LockModule;
     beforeAll(async () => {
       lockModule = await loadWorkload<LockModule>(module);
@@ -60,13 +60,13 @@ export function testContract(isWanted: (family: string) => boolean): void {
     const clientOf = (node: number) => (servers[node - 1] as TestRedis).client;
     const isGone = (values: (string | null)[]) => values.every((value) => value === null);
 
-    test("says beforehand what it can do", async () => {
+    test("declares the same capabilities on its module as on its instances, and has extend() only if renewal is manual", async () => {
       const lock = await make();
       expect(lockModule.capabilities).toEqual(lock.capabilities);
       expect(lock.extend === undefined).toBe(lock.capabilities.renewal !== "manual");
     });
 
-    test("a grant is a key with a lease, where redisKeys says it is, and nowhere else", async () => {
+    test("a successful acquire sets the keys that redisKeys() lists, with a TTL, and no other keys", async () => {
       const lock = await make();
       const { token, fencingToken } = granted(await lock.acquire("order-1", 30_000, unaborted));
       expect(token).not.toBe("");
@@ -87,13 +87,13 @@ export function testContract(isWanted: (family: string) => boolean): void {
       expect(typeof fencingToken).toBe(lock.capabilities.fencing === "none" ? "undefined" : "number");
     });
 
-    test("the token is the value of the key", async () => {
+    test("the token that an acquire returns is the value of the Redis key", async () => {
       const lock = await make();
       const { token } = granted(await lock.acquire("order-1", 30_000, unaborted));
       expect(await valuesOf(lock, "order-1")).toContain(token);
     });
 
-    test("another is refused while it is held, and granted once its owner freed it", async () => {
+    test("a second client is refused while the lock is held, and acquires it after the release", async () => {
       const [a, b] = [await make(), await make()];
       const { token } = granted(await a.acquire("order-1", 30_000, unaborted));
       expect(await b.acquire("order-1", 30_000, unaborted)).toMatchObject({ outcome: "refused" });
@@ -103,18 +103,24 @@ export function testContract(isWanted: (family: string) => boolean): void {
       granted(await b.acquire("order-1", 30_000, unaborted));
     });
 
-    test.skipIf(name === "broken-reentrant-by-process")("keys are apart", async () => {
-      const lock = await make();
-      const grants = await Promise.all(["a", "b", "c"].map((key) => lock.acquire(key, 30_000, unaborted)));
-      expect(new Set(grants.map((grant) => granted(grant).token)).size).toBe(3);
-    });
+    test.skipIf(name === "broken-reentrant-by-process")(
+      "keys are apart: one client can hold three different keys, each with its own token",
+      async () => {
+        const lock = await make();
+        const grants = await Promise.all(["a", "b", "c"].map((key) => lock.acquire(key, 30_000, unaborted)));
+        expect(new Set(grants.map((grant) => granted(grant).token)).size).toBe(3);
+      },
+    );
 
-    test.skipIf(family === "broken")("a release with a token of somebody else frees nothing", async () => {
-      const [a, b] = [await make(), await make()];
-      const { token } = granted(await a.acquire("order-1", 30_000, unaborted));
-      expect(await b.release("order-1", "not the token")).toEqual({ outcome: "not-owner" });
-      expect(await valuesOf(a, "order-1")).toContain(token);
-    });
+    test.skipIf(family === "broken")(
+      "a release with a token of somebody else returns not-owner, and leaves the lock held",
+      async () => {
+        const [a, b] = [await make(), await make()];
+        const { token } = granted(await a.acquire("order-1", 30_000, unaborted));
+        expect(await b.release("order-1", "not the token")).toEqual({ outcome: "not-owner" });
+        expect(await valuesOf(a, "order-1")).toContain(token);
+      },
+    );
 
     test.skipIf(family === "broken")("a release that comes too late leaves the next holder's lock alone", async () => {
       const lock = await make();
@@ -155,7 +161,7 @@ export function testContract(isWanted: (family: string) => boolean): void {
       expect(least).toBeGreaterThan(0);
     });
 
-    test("an extension lengthens the lease of its owner, and of nobody else", async () => {
+    test("extend() lengthens the TTL for the lock's owner, but not after another client has taken the lock", async () => {
       const lock = await make();
       if (!lock.extend) return;
       const { token } = granted(await lock.acquire("order-1", 2_000, unaborted));
@@ -171,7 +177,7 @@ export function testContract(isWanted: (family: string) => boolean): void {
       for (const physical of keys) expect(await clientOf(physical.node).pttl(physical.key)).toBeLessThanOrEqual(60_000);
     });
 
-    test("with a command timeout it does not wait for a mute server for ever, if it says so", async () => {
+    test("an acquire on an unresponsive Redis ends at the command timeout, if the lock declares full support for one", async () => {
       const lock = await make({ commandTimeoutMs: 200 });
       // On a busy machine, connecting can outlast the timeout.
       let tries = 0;

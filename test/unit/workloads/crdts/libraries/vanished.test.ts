@@ -6,7 +6,7 @@ it.each([
   { keepsKeys: true, oracle: "VANISHED" },
   { keepsKeys: false, oracle: "" },
 ])(
-  "Yjs dropping a value before its replacement arrives is reported as VANISHED only with keepsKeys ($keepsKeys)",
+  "a Yjs key that disappears before its new value arrives is reported as VANISHED only with the keepsKeys option ($keepsKeys)",
   async ({ keepsKeys, oracle }) => {
     const set = (region: string, value: number) =>
       ({ event: "operation", region, kind: "set", field: "map", key: "a", value }) as const;

@@ -36,14 +36,14 @@ const summary = (site: Site) => {
 };
 
 describe("conflict resolution policies for multi-region writes", () => {
-  it("row-lww loses every edit of the region with the slower clock", async () => {
+  it("row-lww (last writer wins per row) loses every edit of the region with the slower clock", async () => {
     expect(sellTheMug(await loadAdapter("row-lww")).map(summary)).toEqual([
       [120, 9, ["new"]],
       [120, 9, ["new"]],
     ]);
   });
 
-  it("row-handler converges on its conflict handler's result, which loses a sale", async () => {
+  it("row-handler converges on its conflict handler's result, which loses a concurrent decrement", async () => {
     expect(sellTheMug(await loadAdapter("row-handler")).map(summary)).toEqual([
       [120, 8, ["new", "sale"]],
       [120, 8, ["new", "sale"]],
@@ -56,7 +56,7 @@ describe("conflict resolution policies for multi-region writes", () => {
     await expect(loadAdapter("row-handler", { handler: "mine" })).rejects.toThrow("careful or remote-first");
   });
 
-  it("field-lww keeps edits to different fields, but loses a concurrent decrement", async () => {
+  it("field-lww (last writer wins per field) keeps edits to different fields, but loses a concurrent decrement", async () => {
     for (const row of sellTheMug(await loadAdapter("field-lww")).map(summary)) {
       expect(row[0]).toBe(120);
       expect([8, 9]).toContain(row[1]);
@@ -79,7 +79,7 @@ describe("conflict resolution policies for multi-region writes", () => {
     );
   });
 
-  it("consensus builds on the latest write of any region, and needs a majority", async () => {
+  it("consensus applies each write to the latest state of all regions, and rejects a write without a majority", async () => {
     let cutOff = -1;
     const adapter = await loadAdapter("consensus");
     const all = sites(adapter, (from, to) => from !== cutOff && to !== cutOff);

@@ -50,7 +50,7 @@ function run(all: readonly Step[], after?: (states: BoundedCounter[]) => void): 
 }
 
 describe("the bounded counter", () => {
-  it("lets each region decrement only by the rights that it holds", () => {
+  it("lets each region decrement only by its own allotted share of the value", () => {
     const start = transferRights(increase(emptyBoundedCounter(), "fra", 1), "fra", "cai", 1);
     expect(() => decrease(start, "fra", 1)).toThrow(refused);
     const sold = decrease(start, "cai", 1);
@@ -73,7 +73,7 @@ describe("the bounded counter", () => {
     }
   });
 
-  it("never goes below zero, anywhere, and rights never exceed the value", () => {
+  it("never goes below zero, and the regions' allotted shares never add up to more than its value", () => {
     fc.assert(
       fc.property(steps, (all) => {
         run(all, (states) => {
