@@ -10,17 +10,20 @@ test.each([
   ["a log line after a commit", "output", committed, true],
   ["an HTTP call after a commit", "requests", committed, false],
   ["a log line after a pop", "output", [enqueued, write("BLPOP jobs", "jobs", "lost"), effect], false],
-])("a crash that loses %s suggests another effect option", (_, source, steps, expected) => {
-  const [{ message }] = reportCrashSteps({ effects: { in: source } }, { steps }, 1, "").findings;
-  expect(message.includes("the log line only reports it")).toBe(expected);
-});
+])(
+  "the finding for a crash that loses %s suggests another effect option only if a log line follows a commit",
+  (_, source, steps, expected) => {
+    const [{ message }] = reportCrashSteps({ effects: { in: source } }, { steps }, 1, "").findings;
+    expect(message.includes("the log line only reports it")).toBe(expected);
+  },
+);
 
-test("a job that survives the crash gets no advice to keep it", () => {
+test("the advice for a job lost in a crash says where the job is still stored, if it is stored anywhere", () => {
   const suggest = (storedIn) => reportCrashSteps({}, { steps: [{ ...committed[2], storedIn }] }, 1, "").help;
   expect([["taken"], []].map(suggest)).toEqual([expect.stringContaining("survives the crash in taken"), undefined]);
 });
 
-test("the steps of an interrupted test neither pass nor fail a property", () => {
+test("an interrupted crash test neither passes nor fails a property", () => {
   const { findings, properties } = reportCrashSteps({}, { steps: committed, isPartial: true }, 1, "");
   expect([findings, properties.map(({ state }) => state)]).toEqual([[], ["not tested", "not tested"]]);
 });

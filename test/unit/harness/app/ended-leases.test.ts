@@ -3,7 +3,7 @@ import { createLockOperationDetector } from "../../../../harness/app/infer/lock-
 import { sha1 } from "../../../../harness/app/infer/script-names.ts";
 import { CALM, judgeStories, mark, trialOf } from "./judge-stories.ts";
 
-describe("a command after the lease", () => {
+describe("a Redis command on a lock whose lease has expired", () => {
   const RELEASE = "call('del')";
   const grant = "0 1 a SET lock 7f3a9c2e NX PX 500";
 
@@ -28,7 +28,7 @@ describe("a command after the lease", () => {
     [grant, "550 1 c SET lock b NX PX 500", `600 1 a EVAL ${RELEASE} 1 lock 7f3a9c2e`],
     [grant, `1 2 b SCRIPT LOAD ${RELEASE}`, `5000 1 a EVALSHA ${sha1(RELEASE)} 1 lock 7f3a9c2e`],
     ["0 0 a SET lock t NX PX 500", "600 1 a DEL lock"],
-  ])("is a late release: %s, %s", (...lines) => {
+  ])("counts as a late release in the sequence that begins with %s, %s", (...lines) => {
     expect(readLateSteps(...lines)).toEqual(["too late"]);
   });
 
@@ -44,11 +44,11 @@ describe("a command after the lease", () => {
       "the script that acquires",
       [`0 1 a EVAL ${RELEASE} 1 lock t`, "0 1 lua SET lock t NX PX 500", `600 1 a EVAL ${RELEASE} 1 lock t`],
     ],
-  ])("is none: %s", (_, lines) => {
+  ])("does not count as a late release in this case: %s", (_, lines) => {
     expect(readLateSteps(...lines)).toEqual([]);
   });
 
-  test("may be the client's own look at its token", () => {
+  test("counts as finding the lock expired if it is the former holder's GET", () => {
     expect(readLateSteps(grant, "600 1 a GET lock")).toEqual(["found expired"]);
   });
 
@@ -58,7 +58,7 @@ describe("a command after the lease", () => {
     [false, "others read it", [grant, "10 2 b GET lock"]],
     [false, "the holder polls it", [grant, "10 1 a GET lock"]],
     [false, "the read confirms a new grant", [grant, "599 1 a SET lock 8e4b0d3f NX PX 500"]],
-  ])("compares the token (%s) if %s", (checked, _, lines) => {
+  ])("counts as an owner token check (%s) if it is a GET and %s", (checked, _, lines) => {
     expect(readSteps([...lines, "600 1 a GET lock"]).at(-1)).toMatchObject({ step: "found expired", checked });
   });
 });
@@ -71,7 +71,7 @@ function job(n: number, key: string, end?: string, tookMs = 2_000, ender = 1): s
 const overrun = job(1, "index", "unlocks-late");
 const thrice = (key: string, end?: string) => [1, 2, 3].map((n) => job(n, key, end)).join("");
 
-test("a lease that ends in a job fails without faults, and the report says what it assumed", () => {
+test("a lease that expires during a job fails a fault-free run, and the report says that it assumed the key is a job lock", () => {
   const { status, findings, assumptions } = judgeStories([
     `${overrun} 11100 2 locks index 1000;; 11200 2 unlocks index`,
   ]);
@@ -90,7 +90,7 @@ test.each([
   ["its client compares the token", thrice("lock", "looks-late")],
   ["its holder knows the time, and leaves it alone", job(1, "lock", "deletes", 10) + job(2, "lock")],
   ["the job takes ten times the lease", job(1, "index", "unlocks-late", 10_000)],
-])("a lock is too short although %s", (_, story) => {
+])("a lock that expires during its job is reported as too short even if %s", (_, story) => {
   expect(judgeStories([story]).classes).toEqual(["lock too short"]);
 });
 
@@ -105,7 +105,7 @@ test.each([
   ],
   ["a claim that is read at the next tick", `${job(1, "lock")} 20000 1 looks-late lock`],
   ["a lock of the queue", job(1, "unacked_mutex", "unlocks-late")],
-])("%s may expire", (_, story) => {
+])("a key may expire without failing the run if it is %s", (_, story) => {
   expect(judgeStories([story]).status).toBe("passed");
 });
 
@@ -116,11 +116,14 @@ test.each([
   ["unknown", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [400, 0] })],
   ["unknown", mark(10_900, "waited", { waitedMs: 400 })],
   ["failed", mark(10_900, "waited", { waitedMs: 400, byWorkerMs: [300, 400] })],
-])("the verdict is %s with %s", (status, stall) => {
-  expect(judgeStories([overrun + stall]).status).toBe(status);
-});
+])(
+  "a lease that expires during a job gives the verdict %s if the machine's load was recorded as: %s",
+  (status, stall) => {
+    expect(judgeStories([overrun + stall]).status).toBe(status);
+  },
+);
 
-test("in a trial, a lease fails before the fault, is excused during it, and is a warning after it", () => {
+test("a lease that expires during a job is a violation before a fault, tolerated during the fault, and a warning afterwards", () => {
   const judge = (story: string) => judgeStories([CALM, `${trialOf("redis-restart", "node:1")};; ${story}`]);
   expect(judge("10 1 locks index 100;; 800 1 unlocks-late index").classes).toEqual(["lock too short"]);
   expect(judge("10 1 locks index 100;; 950 1 unlocks-late index")).toMatchObject({ classes: [], warnings: [] });
@@ -131,15 +134,18 @@ test.each([
   ["failed", "compares-late", ["a", "b", "c"]],
   ["passed", "compares-late", ["a", "a", "a"]],
   ["passed", "looks-late", ["a", "b", "c"]],
-])("a job with an early effect has %s if it %s, with the tokens %j", (status, end, tokens) => {
-  const jobs = tokens.map((token, index) => {
-    const n = index + 1;
-    return `${n}0000 0 adds ${n};; ${n}0000 1 locks lock 500 ${token};; ${n}0010 1 does ${n};; ${n}5000 1 ${end} lock`;
-  });
-  expect(judgeStories([jobs.join(";;")]).status).toBe(status);
-});
+])(
+  "a run whose jobs outlive their lease after their side effect has %s if each ends with '%s' and the lock tokens are %j",
+  (status, end, tokens) => {
+    const jobs = tokens.map((token, index) => {
+      const n = index + 1;
+      return `${n}0000 0 adds ${n};; ${n}0000 1 locks lock 500 ${token};; ${n}0010 1 does ${n};; ${n}5000 1 ${end} lock`;
+    });
+    expect(judgeStories([jobs.join(";;")]).status).toBe(status);
+  },
+);
 
-test("a key without a token or a telling name is only a warning if its writer holds a real lock", () => {
+test("an expired key that does not look like a lock gets only a warning if its writer also holds a real lock", () => {
   const under = (key: string, holder = 1) =>
     [1, 2, 3]
       .map(
@@ -155,7 +161,7 @@ test("a key without a token or a telling name is only a warning if its writer ho
   expect(judgeStories([under("lock")]).status).toBe("failed");
 });
 
-test("the warning of a plain DEL is also true of a client that has compared the token", () => {
+test("the warning for releasing a lock with a plain DEL says that the release lacks an atomic check", () => {
   expect(judgeStories([job(1, "lock", "deletes", 10)]).warnings).toEqual([
     expect.stringContaining("without an atomic check"),
   ]);

@@ -8,7 +8,7 @@ test.each([
     "The lock report expired after 120 ms, while 1 was still working, and 2 acquired it.",
   ],
   ["does not blame a lease that outlasted its job", 100, undefined],
-])("virtual time %s", (_, jobMs, expected) => {
+])("the explanation of a duplicate job in virtual time %s", (_, jobMs, expected) => {
   const words = "SET report 1 PX 120 NX".split(" ");
   const executed = [0, 200].map((atMs, index) => ({
     command: { atMs, db: 0, client: `${index}`, words },

@@ -27,10 +27,10 @@ const toldToEnd = `${lockOf7};; 110 0 fault worker-terminate worker:1;; 110 1 is
 const popped =
   "1 0 adds 7;; 1 0 adds 8;; 100 1 BLPOP waiting 0 -> waiting 7;; 200 2 BLPOP waiting 0 -> waiting 8;; 300 2 does 8";
 
-describe("a deploy", () => {
+describe("stopping a worker with SIGTERM, as a deploy does", () => {
   const told = `${lockOf7};; 110 0 fault worker-terminate worker:1;; 110 1 is stopping`;
 
-  test("warns if the worker ends with the lock of its job", () => {
+  test("gives a warning if the worker exits while holding its job's lock", () => {
     expect(judge(`${told};; 111 1 is exited;; ${takeOver}`).warnings).toEqual([
       expect.stringMatching(/^A deploy interrupts a job: worker 1 got SIGTERM, and ended at once.*lock:7/),
     ]);
@@ -41,7 +41,7 @@ describe("a deploy", () => {
     ['111 1 is exited {"signal":"SIGTERM"};; 900 2 does 7', 1],
     ['111 1 is exited {"code":0};; 900 2 does 7', 0],
     ['500 1 does 7;; 510 1 is exited {"signal":"SIGTERM"}', 0],
-  ])("without a lock, %s has %i warnings", (end, warnings) => {
+  ])("during a job that holds no lock, followed by the events '%s', gives %i warnings", (end, warnings) => {
     const aimed = '110 0 mark aimed {"fault":"f110","heldSinceNs":1e8,"inJob":true}';
     const story = `1 0 adds 7;; 110 0 fault worker-terminate worker:1;; ${aimed};; 110 1 is stopping;; ${end}`;
     expect(judge(story).warnings).toHaveLength(warnings);
@@ -50,14 +50,14 @@ describe("a deploy", () => {
   test.each([
     ["is exited", "violated"],
     ['is killed {"ignoredSigterm":true}', "held"],
-  ])("with a repeat after the worker %s, at least once is %s", (end, state) => {
+  ])("and running its job again after the worker %s gives the at-least-once property the state %s", (end, state) => {
     const { states } = judge(`${told};; 150 1 does 7;; 900 1 ${end};; ${takeOver}`, { guarantee: "at-least-once" });
     expect(states["at least once"]).toBe(state);
   });
 });
 
 describe("a job that ran twice", () => {
-  test("a pause: the evidence has both holds, the end of the lease, the fault and both effects", () => {
+  test("is reported after a worker pause with a timeline of both acquires, the lease's end, the pause and both side effects", () => {
     const { first, jobs, takeOvers } = judge(paused);
     expect(jobs).toMatchObject({ expected: 1, done: 1, twice: 1, most: 2, lost: 0 });
     expect(takeOvers).toBe(1);
@@ -93,11 +93,11 @@ describe("a job that ran twice", () => {
       "worker ended",
       `${popped};; 150 1 does 7;; 160 0 fault worker-kill worker:1;; 900 2 BLPOP waiting 0 -> waiting 7;; 950 2 does 7`,
     ],
-  ])("the events prove the cause: %s", (name, story) => {
+  ])("is attributed to the cause that the recorded events prove: %s", (name, story) => {
     expect(judge(story).first).toMatchObject({ check: "duplicates", class: name });
   });
 
-  test("a fault that hit another worker is not blamed", () => {
+  test("is not blamed on a fault that hit an uninvolved worker", () => {
     const { first } = judge("1 0 adds 7;; 100 1 does 7;; 150 0 fault worker-kill worker:3;; 200 2 does 7");
     expect(first).toMatchObject({
       class: "unexplained",
@@ -105,7 +105,7 @@ describe("a job that ran twice", () => {
     });
   });
 
-  test("check, then act: the evidence has the read, the effect and the write of both workers, and no lease", () => {
+  test("is reported after a check-then-act race with each worker's read, side effect and write", () => {
     const { first } = judge(`
       1 0 adds 7;; 100 1 GET answer:7 -> nil;; 110 0 fault worker-stop worker:1 3000
       2100 2 GET answer:7 -> nil;; 2150 2 does 7;; 2160 2 SET answer:7 done EX 60
@@ -117,7 +117,7 @@ describe("a job that ran twice", () => {
     expect(shown).toEqual(["1 GET", "2 GET", "2 effect", "2 SET", "1 effect", "1 SET"]);
   });
 
-  test("a job that two schedulers enqueued shows both pushes and both claims", () => {
+  test("is reported with both pushes and both pops if two schedulers enqueued it", () => {
     const pushes = "1 0 adds a7;; 1 1 LPUSH waiting a7 -> :1;; 2 2 LPUSH waiting a7 -> :2";
     const { first } = judge(`${pushes};; 3 1 RPOP waiting -> a7;; 4 2 RPOP waiting -> a7;; 5 1 does a7;; 6 2 does a7`);
     expect(first.message).toMatch(
@@ -126,7 +126,7 @@ describe("a job that ran twice", () => {
     expect(judge(`${pushes};; 5 1 does a7;; 6 2 does a7`).first.class).not.toBe("added twice");
   });
 
-  test("a job that ran again and added a second job: the script has its name, and the lock is found by the job's id", () => {
+  test("is traced back to an earlier BullMQ job that lost its lock and enqueued it twice", () => {
     const take = 'EVALSHA moveToActive 1 bull:orders:wait -> data {"order":"a7"} 19';
     const add = 'EVALSHA addStandardJob 1 bull:receipts:wait {"order":"a7"} -> 3';
     const receipt = 'EVALSHA moveToActive 1 bull:receipts:wait -> data {"order":"a7"} 3';
@@ -147,19 +147,19 @@ describe("a job that ran twice", () => {
     expect(ofApi.first?.message).toContain("Worker 1 added the job twice");
   });
 
-  test("the same Idempotency-Key makes it harmless", () => {
+  test("is harmless if both runs sent the same Idempotency-Key", () => {
     expect(judge(paused.replaceAll("does 7", "does 7 key-7"))).toMatchObject({
       verdict: "passed",
       jobs: { twice: 0, harmless: 1 },
     });
   });
 
-  test("one worker that repeats one job without a fault fails, but a pattern that matches two lines of every job proves nothing", () => {
+  test("fails a fault-free run, unless every job appears twice, which suggests that the effect pattern matches two lines per job", () => {
     expect(judge(undefined, {}, "1 1 does 6;; 2 1 does 7;; 50 1 does 7").first?.class).toBe("without any fault");
     expect(judge(undefined, {}, "1 1 does 6;; 2 1 does 6;; 3 2 does 7;; 4 2 does 7").verdict).toBe("unknown");
   });
 
-  test("a lock that ran out while the machine stalled proves nothing", () => {
+  test("gives UNKNOWN if its lock expired while the machine was stalled", () => {
     const calm = `${calmStory};; ${lockOf7};; ${takeOver};; 1300 1 does 7`;
     expect(judge(undefined, {}, calm).verdict).toBe("failed");
     expect(judge(undefined, {}, `${calm};; 1100 0 stalls 900`).verdict).toBe("unknown");
@@ -169,7 +169,7 @@ describe("a job that ran twice", () => {
   });
 });
 
-describe("the guarantee", () => {
+describe("checking a queue's delivery guarantee against recorded events", () => {
   const lostByKill = `${popped};; 110 0 fault worker-kill worker:1;; 110 1 is killed`;
   const lostByStop = `${popped};; 110 0 fault worker-terminate worker:1;; 110 1 is stopping`;
   test.each([
@@ -193,13 +193,13 @@ describe("the guarantee", () => {
     ["at-least-once", "a loss after a kill", lostByKill, "failed"],
     ["at-most-once", "a loss after a kill", lostByKill, "passed"],
     ["at-most-once", "a loss after a graceful stop", lostByStop, "failed"],
-  ])("%s and %s", (guarantee, _, story, verdict) => {
+  ])("gives the expected verdict for %s and %s", (guarantee, _, story, verdict) => {
     const judgement = judge(story, { guarantee });
     expect(judgement.verdict).toBe(verdict);
     expect(judgement.limits).toHaveLength(verdict === "passed" ? 1 : 0);
   });
 
-  test("a lost job is named with the command that took it", () => {
+  test("names a lost job together with the command that dequeued it", () => {
     expect(judge(lostByKill).first).toMatchObject({
       class: "never done",
       message:
@@ -207,7 +207,7 @@ describe("the guarantee", () => {
     });
   });
 
-  test("a killed worker may have had the effect and not printed it, unless it never got the reply that began the job", () => {
+  test("notes that a killed worker may have done a lost job without logging it, unless the worker never received the job", () => {
     const skipped = `${lostByKill};; 900 2 BLPOP waiting 0 -> waiting 7`;
     const results = [
       judge(skipped),
@@ -218,7 +218,7 @@ describe("the guarantee", () => {
     expect(results.map(({ first }) => first.message.includes("without being logged"))).toEqual([true, false, false]);
   });
 
-  test("what follows from writes that Redis lost is a limit, unless the user has asked for this fault", () => {
+  test("tolerates a duplicate job after a failover loses writes, unless the user requested that fault", () => {
     const story = "1 0 adds 7;; 2 1 does 7;; 5 0 fault redis-failover node:1 10;; 30 2 does 7";
     expect(judge(story)).toMatchObject({
       verdict: "passed",
@@ -233,23 +233,23 @@ describe("the guarantee", () => {
   test.each([
     ["before the second effect", "5 0 fault redis-failover node:1 10;; 30 2 does 7", "passed"],
     ["after it", "30 2 does 7;; 31 0 fault redis-failover node:1 10", "failed"],
-  ])("a loss of writes %s", (_, rest, verdict) => {
+  ])("tolerates a duplicate job only if Redis lost writes earlier (writes lost %s)", (_, rest, verdict) => {
     expect(judge(`1 0 adds 7;; 2 1 does 7;; ${rest}`).verdict).toBe(verdict);
   });
 
-  test("more different effects than jobs is never a pass", () => {
+  test("gives UNKNOWN if there are more distinct side effects than jobs", () => {
     expect(judge("1 0 adds 7;; 1 0 fault worker-kill worker:3;; 2 1 does 7,a;; 3 2 does 7,b").verdict).toBe("unknown");
   });
 });
 
-describe("recovery in the history of a release", () => {
+describe("checking recovery in a history that an earlier Holdfast release recorded", () => {
   const stuck = (detail: object) =>
     `50000 0 mark stuck ${JSON.stringify({ boundMs: 30_000, isSilent: false, workers: [], keys: [], jobs: 0, names: [], left: [], ...detail })}`;
   const helped = (by: string) => `60000 0 mark retried {"by":"${by}","hasHelped":true}`;
   const outage = "1 0 adds 7;; 2 1 does 7;; 100 0 fault refuse node:1 9000;; 200 0 adds 8";
   const waits = stuck({ jobs: 1, names: ["8"], left: ["waiting"] });
 
-  test("work that resumes: the outcome says what the program did, and when it worked again", () => {
+  test("reports how the program behaved during the fault, and when it resumed work", () => {
     const { verdict, outcomes } = judge(`${outage};; 10600 2 does 8`);
     expect(verdict).toBe("passed");
     expect(outcomes).toMatchObject([{ name: "refuse", did: "hung", recoveredAfterMs: 1500 }]);
@@ -258,19 +258,19 @@ describe("recovery in the history of a release", () => {
     ]);
   });
 
-  test("a slow answer counts for the fault of its worker, and not for another one at the same time", () => {
+  test("attributes a slow response to the fault on its own worker, not to a concurrent fault on another", () => {
     const faults = "100 0 fault worker-stop worker:2 6000;; 200 0 fault partition client:1 6000";
     const answers = "1000 3 answers 200 4;; 5300 2 answers 200 5000;; 7000 1 answers 200 4";
     expect(judge(`${faults};; ${answers}`).outcomes.map(({ requests }) => requests.p99Ms)).toEqual([5000, 4]);
   });
 
-  test("the story of a lost job has the fault during which it waited", () => {
+  test("includes the fault during which a lost job was queued in that job's timeline", () => {
     const story = `1 0 adds 7;; 2 1 does 7;; 50 0 adds 8;; 50 0 LPUSH waiting 8;; 100 0 fault refuse node:1 5000
       6000 2 BRPOP waiting 1 -> waiting 8`;
     expect(judge(story).first.evidence.map(({ op }) => op)).toContain("fault");
   });
 
-  test("new workers tell stuck processes from stuck data", () => {
+  test("blames stuck processes if restarted workers resume work, and stuck data if they do not", () => {
     const silent = stuck({ isSilent: true, jobs: 1, names: ["8"], left: ["waiting"] });
     expect(judge(`${outage};; ${silent};; 55000 1.2 does 8;; ${helped("restarted")}`)).toMatchObject({
       first: {
@@ -286,7 +286,7 @@ describe("recovery in the history of a release", () => {
     });
   });
 
-  test("a failover is the cause only if Redis refuses the writes for long", () => {
+  test("blames a failover for stuck workers only if Redis keeps rejecting their writes as READONLY", () => {
     const story = `1 0 adds 7;; 2 1 does 7;; 100 0 fault managed-failover client:1;; ${stuck({ isSilent: true })};; ${helped("restarted")}`;
     const classWith = (atMs: number) =>
       judge(`${story};; ${atMs} 1 is refused {"command":"EVAL","text":"READONLY replica"}`).first?.class;
@@ -297,19 +297,19 @@ describe("recovery in the history of a release", () => {
     ]);
   });
 
-  test("a lock without a TTL whose holder was killed", () => {
+  test("blames a lock without a TTL if its holder was killed", () => {
     const story = `${outage};; 300 1 locks lock:8;; 310 0 fault worker-kill worker:1;; 310 1 is killed;; ${stuck({ keys: ["lock:8"] })}`;
     expect(judge(story).first?.class).toBe("locked for ever");
   });
 
-  test("repeats do not hide stuck jobs", () => {
+  test("reports stuck jobs even if the run also has duplicate jobs", () => {
     expect(judge(`${paused};; 5000 0 adds 8;; ${waits}`).states).toMatchObject({
       "exactly once": "violated",
       recovery: "violated",
     });
   });
 
-  test("a long timeout of the program is a limit or not tested, unless the user has set the bound", () => {
+  test("does not fail jobs that wait for one of the program's long timeouts, unless --recover-within is set", () => {
     const anHour = `${outage};; ${waits};; 55000 1.2 does 8;; ${helped("hour-passed")}`;
     expect(judge(anHour)).toMatchObject({ verdict: "passed", limits: [{ property: "recovery" }] });
     expect(judge(anHour, { recoverWithinMs: 30_000 }).verdict).toBe("failed");
@@ -317,7 +317,7 @@ describe("recovery in the history of a release", () => {
   });
 });
 
-describe("trials", () => {
+describe("the result of testing a program with one fault after another", () => {
   const mark = (ms: number, outcome: string, detail: object) => `${ms} 0 mark ${outcome} ${JSON.stringify(detail)}`;
   const attempt = (ms: number, after: string, isServed: boolean) =>
     mark(ms, "attempt", {
@@ -331,7 +331,7 @@ describe("trials", () => {
   const trials = (...all: object[]) => `${mark(0, "trials", { trials: all })};; ${healed}`;
   const served = attempt(6_000, "healing", true);
 
-  test("of faults that overlap, a violation names its own, and has the command that runs it alone", () => {
+  test("names which of two overlapping faults caused a violation, and gives a command that reruns only that fault", () => {
     const strikes = `${mark(20, "strike", { trial: 0, fault: "f20" })};; ${mark(110, "strike", { trial: 1, fault: "f110" })}`;
     const both = trials({ fault: "worker-kill", aimed: true }, { fault: "worker-stop", aimed: true });
     const rest = `${both};; ${strikes};; 20 0 fault worker-kill worker:3;; ${served}`;
@@ -357,13 +357,13 @@ describe("trials", () => {
     expect(judge(undefined, {}, `${calmStory};; 5 0 adds 2`).first.replay).toBe("npx harness app --faults none -- w");
   });
 
-  test("the stop by which the run tries new workers is not blamed for a lost job", () => {
+  test("does not blame a lost job on the worker restart with which Holdfast tests recovery", () => {
     const taken = "1 0 adds 7;; 2 1 BRPOP waiting 1 -> waiting 7;; 100 0 fault refuse node:1 4000";
     const { first } = judge(`${trials({ fault: "refuse" })};; ${taken};; ${served};; 7000 1 is stopping`);
     expect(first.message).toMatch(/never done. The last command about job 7 came from worker 1/);
   });
 
-  test("the error that a consumer expects for its group is not quoted, and another one is", () => {
+  test("quotes the last Redis error, unless it is the BUSYGROUP error that stream consumers expect", () => {
     const messageWith = (text: string) =>
       judge(`${trials({ fault: "refuse" })};; 100 0 fault refuse node:1 4000
         30000 1 is refused {"command":"XGROUP","text":"${text}"};; ${attempt(35_000, "healing", false)}`).first.message;
@@ -371,13 +371,13 @@ describe("trials", () => {
     expect(messageWith("NOGROUP missing")).toContain('The last Redis error was "NOGROUP missing"');
   });
 
-  test("a trial has not recovered while one worker stays stuck", () => {
+  test("gives no recovery time for a fault while one worker stays stuck", () => {
     const oneSilent = served.replace('"silentWorkers":[]', '"silentWorkers":[2]');
     const story = `${trials({ fault: "refuse" })};; 100 0 fault refuse node:1 4000;; ${oneSilent}`;
     expect(judge(`${story};; ${attempt(40_000, "new workers", true)}`).trials[1].recoveredAfterMs).toBe(null);
   });
 
-  test("a program that does not recover while it waits for a processor for most of the time has no verdict", () => {
+  test("is UNKNOWN if the program did not recover, but spent most of that time waiting for a CPU", () => {
     const judgeStuck = (waitedMs: number) =>
       judge(`${trials({ fault: "refuse" })};; 100 0 fault refuse node:1 4000;; ${mark(40_000, "waited", { waitedMs })}
         ${attempt(41_000, "healing", false)};; ${attempt(50_000, "new workers", true)}`);
@@ -389,7 +389,7 @@ describe("trials", () => {
     });
   });
 
-  test("the harm of a tolerated fault is a limit, whose fix fits the client library", () => {
+  test("does not fail workers that stay stuck after a managed failover, and suggests a fix for their Redis client library", () => {
     const story = `${trials({ fault: "managed-failover", tolerated: true })};; 100 0 fault managed-failover client:1
       30000 1 is refused {"command":"SET","text":"READONLY replica"}
       ${attempt(35_000, "healing", false)};; ${attempt(40_000, "new workers", true)}`;
@@ -402,7 +402,7 @@ describe("trials", () => {
     expect(other.limits[0].message).not.toContain("reconnectOnError");
   });
 
-  test("a fault of the user's that hit no work is not tested", () => {
+  test("is UNKNOWN if a fault that the user requested overlapped no job", () => {
     const stateAfter = (killMs: number) => {
       const story = `${trials({ fault: "worker-kill" })};; 1 0 adds 7;; 2000 1 does 7;; ${killMs} 0 fault worker-kill worker:1;; ${served}`;
       const armRounds = [roundOf(1, ended(calmStory)), roundOf(2, ended(story).replace("crash", "trouble"))];
@@ -411,7 +411,7 @@ describe("trials", () => {
     expect([0, 2_100, 4_000].map(stateAfter)).toEqual(["unknown", "passed", "unknown"]);
   });
 
-  test("evidence names the role", () => {
+  test("identifies each worker in a finding by its role, such as api or mailer", () => {
     const roles = ["api", "mailer"].map((name) => ({ name, command: [name], processes: 1 }));
     const { first } = judge(paused, { roles });
     expect(first.message).toMatch(/^Mailer 2 did job 7, and api 1 did it again .* The test paused api 1 /);
@@ -424,7 +424,7 @@ describe("trials", () => {
     [{ connections: 11, incarnation: 2 }, undefined],
     [{ memoryMb: 300 }, /from 150 to 300 MB/],
     [{ memoryMb: 299 }, undefined],
-  ])("what a worker keeps after the probe: %j", ([grown, warning]) => {
+  ])("warns only of a large rise in a worker's connections or memory after a fault: %j", ([grown, warning]) => {
     const before = { incarnation: 1, connections: 1, memoryMb: 150 };
     const usage = mark(7_000, "usage", { before: [before], after: [{ ...before, ...grown }] });
     const { warnings } = judge(`${trials({ fault: "refuse" })};; 100 0 fault refuse node:1 900;; ${served};; ${usage}`);
@@ -432,12 +432,12 @@ describe("trials", () => {
   });
 });
 
-describe("what the user states", () => {
+describe("the checks on a program besides its delivery guarantee", () => {
   const fine = "1 0 adds 7;; 10 0 fault redis-pause node:1 5000;; 6000 1 does 7";
   const violated = (story: string, stated = {}, calm = calmStory) =>
     judge(`${fine};; ${story}`, stated, calm).properties.filter(({ state }) => state === "violated");
 
-  test("the output of a failed check is its evidence", () => {
+  test("report a failed --check command with its output as evidence", () => {
     expect(
       violated('7000 0 mark check {"failure":"ended with code 1","lines":["24 of 25"]}', { check: "./sum" }),
     ).toMatchObject([
@@ -452,7 +452,7 @@ describe("what the user states", () => {
     ).toBe("unknown");
   });
 
-  test("a forbidden line and a crash are both listed, and a producer that a fault has refused violates nothing", () => {
+  test("report both a --never match and a crash, but not a producer that failed during a fault", () => {
     const story = `20 2 is never {"pattern":"STALE","text":"STALE 4"};; 30 3 is crashed {"code":1};; 40 0 mark producer {"command":"./add","failure":"ended with code 2"}`;
     expect(violated(story, { never: ["STALE"], work: plan.work }).map(({ name }) => name)).toEqual([
       "never",
@@ -461,20 +461,20 @@ describe("what the user states", () => {
     expect(violated('30 3 is crashed {"code":0}')).toEqual([]);
   });
 
-  test("a worker that dies by a signal has crashed, unless the test killed it", () => {
+  test("count a worker's death by a signal as a crash, unless Holdfast killed it", () => {
     const names = (story) => violated(story).map(({ name }) => name);
     expect(names('30 3 is crashed {"code":null,"signal":"SIGSEGV"}')).toEqual(["no crash"]);
     expect(names("30 0 fault worker-kill worker:3;; 30 3 is killed")).toEqual([]);
   });
 
-  test("a late answer counts, unless the test paused its worker or the machine stalled", () => {
+  test("report a late response, unless Holdfast paused its worker or the machine stalled", () => {
     const within = { answerWithinMs: 2_000 };
     expect(violated("5020 1 answers 200 5000", within)).toMatchObject([{ name: "answer within 2 s" }]);
     expect(violated("5020 1 answers 0 5000;; 15 0 fault worker-stop worker:1 5000", within)).toEqual([]);
     expect(violated("5020 1 answers 200 5000;; 5000 0 stalls 4000", within)).toEqual([]);
   });
 
-  test("a late answer that the machine may have caused is unknown, and the guess is named", () => {
+  test("give UNKNOWN for a late response that machine load may have caused, and name that assumption", () => {
     const waited = (ms: number) => `${ms} 0 mark waited {"waitedMs":400}`;
     const story = `${waited(1500)};; ${waited(2000)};; 3500 1 answers 200 2800`;
     expect(judge(undefined, { answerWithinMs: 2_000 }, `${calmStory};; ${story}`)).toMatchObject({
@@ -486,7 +486,7 @@ describe("what the user states", () => {
     expect(judge(undefined, { answerWithinMs: 1_999 }, `${calmStory};; ${story}`).verdict).toBe("failed");
   });
 
-  test("refusals without any fault are quoted with their times, and nothing is guessed", () => {
+  test("give UNKNOWN if requests are rejected without any fault, and quote those responses with their times", () => {
     const refusals = [2, 3, 4].map((job) => `${job}00 0 offers ${job};; ${job}10 2 answers 429 10 slow down`);
     const { verdict, statusReason } = judge(undefined, {}, [calmStory, "5 1 answers 200 4", ...refusals].join(";;"));
     expect(verdict).toBe("unknown");
@@ -496,14 +496,14 @@ describe("what the user states", () => {
     );
   });
 
-  test("a worker that deletes the lock of another fails, also if no job ran twice", () => {
+  test("report a worker that deletes another worker's lock, even if no job ran twice", () => {
     const story = (verb: string) => `20 1 locks lock:9 10;; 40 2 locks lock:9 1000;; 50 1 ${verb} lock:9`;
     expect(violated(story("deletes"))).toMatchObject([{ name: "ownership", findings: ["locks: lock deleted"] }]);
     expect(violated(story("unlocks"))).toEqual([]);
   });
 });
 
-describe("a guess that changed a verdict", () => {
+describe("the report's list of assumptions that changed the verdict", () => {
   const assumed = (story: string, stated = {}, calm = calmStory) => {
     const { verdict, assumptions = [] } = judge(story, stated, calm);
     return [verdict, ...assumptions.map(({ override }) => override)];
@@ -520,12 +520,12 @@ describe("a guess that changed a verdict", () => {
       300 0 adds 9;; ${resumedMs} 1 does 9;; 80000 0 mark attempt ${JSON.stringify(attempt)}`;
   };
 
-  test("is not listed if there is none", () => {
+  test("is empty if no assumption affected the verdict", () => {
     expect(assumed(probed(400))).toEqual(["passed"]);
     expect(assumed(paused)).toEqual(["failed"]);
   });
 
-  test("an unknown name does not hide a lost job", () => {
+  test("says that a side effect with an unknown job name was not counted for a lost job", () => {
     const story = `${probed(400)};; 20 0 adds 7;; 150 2 does undefined`;
     expect(judge(story).first?.message).toMatch(/^Job 7 was accepted and never done/);
     expect(judge(story).assumptions).toEqual([
@@ -538,14 +538,14 @@ describe("a guess that changed a verdict", () => {
     expect(assumed(story, { assume: { "job-names": false } })).toEqual(["passed"]);
   });
 
-  test("a stall of the machine that makes a repeat unknown", () => {
+  test("includes a machine stall that made a duplicate job inconclusive", () => {
     const calm = `${calmStory};; 5 0 adds 7;; 100 1 locks lock:7 1000;; 150 1 does 7;; 1100 0 stalls 900;; ${takeOver}`;
     const alone = (stated = {}) => judge(undefined, stated, calm);
     expect([alone().verdict, alone().assumptions?.[0].override]).toEqual(["unknown", "--assume no-machine-stalls"]);
     expect(alone({ assume: { "machine-stalls": false } }).verdict).toBe("failed");
   });
 
-  test("a key that was not taken for the lock of a job, and that a worker has deleted for another", () => {
+  test("includes a key that was assumed not to be a job lock, if one worker deleted it while another held it", () => {
     const calm =
       "1 0 adds 1;; 2 1 locks lock:a 1000;; 3 1 does 1;; 1500 1 locks lock:a 1000;; 3000 1 locks lock:a 1000";
     const story = `${probed(400)};; 20 1 locks lock:a 10;; 40 2 locks lock:a 1000;; 50 1 deletes lock:a`;
@@ -553,20 +553,20 @@ describe("a guess that changed a verdict", () => {
     expect(judge(story, { assume: { "job-lock=lock:a": true } }, calm).states.ownership).toBe("violated");
   });
 
-  test("a lock that was taken for that of periodic work", () => {
+  test("includes a lock that was assumed to belong to a periodic task", () => {
     const story = probed(400, {}, { silentLocks: ["cron"] });
     expect(assumed(story)).toEqual(["failed", "--assume no-periodic-lock=cron"]);
     expect(assumed(story, { assume: { "periodic-lock=cron": false } })).toEqual(["passed"]);
   });
 
-  test("time that a guess has added to the recovery bound, if the program needed it", () => {
+  test("includes an extension of the recovery deadline only if the program needed the extra time", () => {
     const healing = { knownBoundMs: 30_000, allowances: [{ name: "heartbeat", evidence: "A heartbeat.", ms: 30_000 }] };
     expect(assumed(probed(30_100, healing))).toEqual(["passed"]);
     expect(assumed(probed(30_200, healing))).toEqual(["passed", "--recover-within"]);
   });
 });
 
-test("a request with the Idempotency-Key of another job is no effect", () => {
+test("a job is reported as lost if its request reuses another job's Idempotency-Key", () => {
   const ignored = '{"job":"2","firstJob":"1","key":"undefined","text":"POST /2"}';
   const { first } = judge(
     undefined,
@@ -580,17 +580,23 @@ test("a request with the Idempotency-Key of another job is no effect", () => {
 test.each([
   ["worker-kill", "not tested"],
   ["worker-stop", "held"],
-])("a %s that missed its job is listed, and leaves the guarantee %s", (fault, state) => {
-  const aimed = (name, inJob) =>
-    `${mark(1, "trials", { trials: [{ fault: name, aimed: true }] })};; 9 0 fault ${name} worker:1;; ${mark(9, "aimed", { fault: "f9", inJob })}`;
-  const { properties, leftOut } = judgeStories([CALM, aimed("worker-terminate", true), aimed(fault, false)]);
-  expect([properties[0].state, leftOut]).toEqual([state, [expect.stringContaining(`${fault} during a job`)]]);
-});
+])(
+  "a %s fault that hit no running job is listed as not tested, and gives the delivery guarantee the state %s",
+  (fault, state) => {
+    const aimed = (name, inJob) =>
+      `${mark(1, "trials", { trials: [{ fault: name, aimed: true }] })};; 9 0 fault ${name} worker:1;; ${mark(9, "aimed", { fault: "f9", inJob })}`;
+    const { properties, leftOut } = judgeStories([CALM, aimed("worker-terminate", true), aimed(fault, false)]);
+    expect([properties[0].state, leftOut]).toEqual([state, [expect.stringContaining(`${fault} during a job`)]]);
+  },
+);
 
 test.each([
   [undefined, "violated"],
   ["it is a Go program", "not tested"],
-])("a baseline job that is still stored, with the clock obstacle %s, leaves the guarantee %s", (obstacle, state) => {
-  const waited = mark(9, "waited-longer", { elapsedMs: 1, obstacle, storedIn: ["retry"] });
-  expect(judgeStories([`${CALM};; 5 0 adds 2;; ${waited}`]).properties[0].state).toBe(state);
-});
+])(
+  "if a job is still queued after the fault-free run, and the obstacle to advancing the clock is '%s', the delivery guarantee is %s",
+  (obstacle, state) => {
+    const waited = mark(9, "waited-longer", { elapsedMs: 1, obstacle, storedIn: ["retry"] });
+    expect(judgeStories([`${CALM};; 5 0 adds 2;; ${waited}`]).properties[0].state).toBe(state);
+  },
+);

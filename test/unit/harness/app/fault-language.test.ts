@@ -17,15 +17,15 @@ test.for([
   ["postgres-restart(for=1s)", ["node:2"]],
   ["redis-pause(for=1s)", ["node:1"]],
   ["managed-failover(target=client:1)", ["client:1-node:1"]],
-] as const)("beside a PostgreSQL, %s meets %j", ([text, targets]) => {
+] as const)("in a run with both Redis and PostgreSQL, the fault %s targets %j", ([text, targets]) => {
   expect(listTargets(text)).toEqual(targets);
 });
 
-test("a seed draws the same random faults with a PostgreSQL as without", () => {
+test("a seed gives the same random fault targets with and without PostgreSQL", () => {
   expect(listTargets("random(faults=8)")).toEqual(listTargets("random(faults=8)", false));
 });
 
-test("a fault of a server that it cannot meet is refused", () => {
+test("a fault is rejected if its server is missing or of the wrong kind", () => {
   expect(() => listTargets("postgres-restart(for=1s)", false)).toThrow("postgres-restart needs the option postgres");
   expect(() => listTargets("redis-kill(target=postgres)")).toThrow("redis-kill does not apply to the targeted server");
 });

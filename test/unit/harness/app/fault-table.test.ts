@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { chooseFaults } from "../../../../harness/app/virtual/faults.ts";
 
-test("a user who names the redis-kill of a report is led to the outage", () => {
+test("selecting the fault refuse gives its virtual-time equivalent, redis-kill", () => {
   expect(chooseFaults(["refuse"], [])).toEqual(["redis-kill"]);
 });
 
-test("the search has a rare fault only by its name", () => {
+test("a virtual-time search injects managed-failover only if the user selects it", () => {
   expect(chooseFaults([], [])).not.toContain("managed-failover");
   expect(chooseFaults(["managed-failover"], [])).toEqual(["managed-failover"]);
 });

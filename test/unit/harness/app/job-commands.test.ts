@@ -23,13 +23,16 @@ test.each([
   ["XADD jobs * order blob", ["jobs"], false],
   ["XGROUP CREATE jobs all 0-0", ["0-0"], false],
   ["HSET job:1 error ", [""], false],
-])("after %s, the reply %j has a payload: %s", (line, texts, expected) => {
-  const payloads = new StoredPayloads();
-  payloads.note(line.split(" "));
-  expect(payloads.isInReply({ texts })).toBe(expected);
-});
+])(
+  "after the write %s, the Redis reply %j is recognised as containing a job's payload: %s",
+  (line, texts, expected) => {
+    const payloads = new StoredPayloads();
+    payloads.note(line.split(" "));
+    expect(payloads.isInReply({ texts })).toBe(expected);
+  },
+);
 
-test("a payload is recognised in a truncated reply", () => {
+test("a job's payload is recognised in a truncated Redis reply", () => {
   const payloads = new StoredPayloads();
   payloads.note(["RPUSH", "jobs", "x".repeat(5_000)]);
   expect(payloads.isInReply({ texts: ["x".repeat(1_000)] })).toBe(true);
@@ -40,11 +43,14 @@ test.each([
   [2, 5, 0],
   [1, 1, 0],
   [9, 0, 0],
-])("a write that is sent %i times for %i jobs gets %i kills", (times, jobs, kills) => {
-  expect(findJobWrites(Array(times).fill(request("INCR sent")), jobs)).toHaveLength(kills);
-});
+])(
+  "a Redis write that is sent %i times in %i jobs is chosen as the trigger of %i worker kills",
+  (times, jobs, kills) => {
+    expect(findJobWrites(Array(times).fill(request("INCR sent")), jobs)).toHaveLength(kills);
+  },
+);
 
-test("a stage matches only its own successful write", () => {
+test("the trigger for one stage of a job matches only that stage's successful write", () => {
   const writes = ["ann", "bob", "cat"].flatMap((name, index) =>
     ["fetch", "render"].map((state) =>
       request(`HSET job:${index} state ${state} ${state}-by-${name} t1`, { worker: 2 }),
@@ -58,7 +64,7 @@ test("a stage matches only its own successful write", () => {
 
 const TAKE = "UPDATE jobs SET taken = true RETURNING id";
 
-test("a poll that begins to match rows is the claim of a queue, and housekeeping is not", () => {
+test("a SQL poll that starts matching rows once jobs arrive is recognised as the dequeue, but a heartbeat update is not", () => {
   const profiler = new StatementProfiler();
   const [take, beat] = [
     statement(TAKE, "UPDATE 1", { rows: [["7"]] }),
@@ -85,7 +91,7 @@ test("a poll that begins to match rows is the claim of a queue, and housekeeping
   expect(profiler.findClaims(new Map([["LPOP jobs", true]]), [])).toBeUndefined();
 });
 
-test("a claim inside a transaction takes effect at its COMMIT", () => {
+test("a SQL dequeue inside a transaction is attributed to the COMMIT", () => {
   const [profiler, read] = [new StatementProfiler(), createStatementReader()];
   profiler.note(statement(TAKE, "UPDATE 0"), false);
   profiler.note(statement(TAKE, "UPDATE 1", { isInTransaction: true }, read), true);
@@ -94,7 +100,7 @@ test("a claim inside a transaction takes effect at its COMMIT", () => {
   expect([profiler.writes, [...profiler.guessTakes()]]).toEqual([[commit], [[kindOf(commit), false]]]);
 });
 
-test("a tick's commands are the successful writes of its period", () => {
+test("the commands attributed to a cron run are the successful writes during its period", () => {
   const log = createJobCommandLog();
   const lines = ["LPUSH jobs early", "LPUSH jobs a", "GET rate", "SET tick a NX", "RPOP jobs", "LPUSH jobs late"];
   for (const [atNs, line] of lines.entries())
@@ -105,7 +111,7 @@ test("a tick's commands are the successful writes of its period", () => {
   ]);
 });
 
-test("a tick's claim is the write of the worker that had the effect", () => {
+test("the write that claims a cron run is taken from the worker that performed the side effect", () => {
   const writes = [1, 2].map((worker) => request("INCR tick", { worker, atNs: worker, value: worker }));
   expect(findCronClaimWrites(writes, 0, { atNs: 9, worker: 2 })).toMatchObject([{ worker: 2 }]);
 });
@@ -114,7 +120,7 @@ test.each([
   ["SET lock:a 1", 1],
   ["INCR lock:a", 0],
   ["HSET lock:a owner 1", 0],
-])("%s acquires %i locks", (line, locks) => {
+])("the Redis command %s is detected as %i lock operations", (line, locks) => {
   expect(
     createLockOperationDetector()({ serverMs: 0, db: 0, worker: 1, client: "c", words: line.split(" ") }),
   ).toHaveLength(locks);
@@ -124,10 +130,13 @@ test.each([
   ["3 1 does start;; 4 1 does stop", true],
   ["3 1 does v3", true],
   ["3 1 does 3", false],
-])("with the further effects '%s', jobs are matched by name: %s", (more, expected) => {
-  const [plan, events] = [
-    { work: {} },
-    parseEvents(roundOf(1, `0 0 adds 1;; 0 0 adds 2;; 1 1 does 1;; 2 1 does 2;; ${more}`).events),
-  ];
-  expect(chooseEffectMatcher(plan, learnJobNames(plan, events), events, new Set()).isByName).toBe(expected);
-});
+])(
+  "if the fault-free run has the extra side effects '%s', side effects are matched to jobs by name: %s",
+  (more, expected) => {
+    const [plan, events] = [
+      { work: {} },
+      parseEvents(roundOf(1, `0 0 adds 1;; 0 0 adds 2;; 1 1 does 1;; 2 1 does 2;; ${more}`).events),
+    ];
+    expect(chooseEffectMatcher(plan, learnJobNames(plan, events), events, new Set()).isByName).toBe(expected);
+  },
+);

@@ -9,7 +9,7 @@ const commandsOf = (job: string, story: string) =>
     .events.filter((event) => event.op === "trace" && event.job === job)
     .map(({ worker, detail }) => `${worker} ${detail.command}${detail.gets ? " gets" : ""}`);
 
-test("a job is followed by its element in a list, and other jobs are left out", () => {
+test("a job's Redis commands are traced through its list element, excluding those of other jobs", () => {
   const story = `
     1 0 LPUSH waiting {"invoice":7} {"invoice":8} -> :2
     2 1 LMOVE waiting active RIGHT LEFT -> {"invoice":7}
@@ -21,7 +21,7 @@ test("a job is followed by its element in a list, and other jobs are left out", 
   expect(commandsOf("7", story)).toEqual(["0 LPUSH", "1 LMOVE gets", "3 RPOPLPUSH gets", "1 LREM"]);
 });
 
-test("a job is followed by the id of its entry in a stream, and by the key of the hash with its data", () => {
+test("a job's Redis commands are traced through its stream entry id, or the key of the hash that stores its data", () => {
   const stream = `
     1 1 XREADGROUP GROUP g a STREAMS jobs > -> jobs 1700-0 invoice 7
     2 2 XAUTOCLAIM jobs g b 5000 0 -> 0-0 1700-0 invoice 7
@@ -32,21 +32,21 @@ test("a job is followed by the id of its entry in a stream, and by the key of th
   expect(commandsOf("7", hash)).toEqual(["1 RPOP gets", "1 HGETALL gets", "1 DEL"]);
 });
 
-test("a job that no worker got is not confused with a count or an id that looks like its name", () => {
+test("tracing an undelivered job's commands ignores counts and ids that happen to equal its name", () => {
   const taken = [2, 3]
     .map((n) => `${n} 1 EVALSHA moveToActive 1 wait -> {"id":${n}} tries 1;; ${n} 1 does /orders/${n}`)
     .join(";;");
   expect(commandsOf("1", `1 0 adds 1;; 1 0 EVALSHA addJob 1 wait {"id":1} -> :1;; ${taken}`)).toEqual(["0 EVALSHA"]);
 });
 
-test("jobs that workers got, or that were added, and that had no effect are found by the place of the others", () => {
+test("unfinished jobs are identified from the same payload position that holds the names of finished jobs", () => {
   const done = [1, 2, 3].map((n) => `${n} 1 RPOP waiting -> {"try":1,"id":"a${n}"};; ${n} 1 does a${n}`).join(";;");
   expect(roundOf(2, `${done};; 9 2 RPOP waiting -> {"try":1,"id":"a4"}`).undone).toEqual(["a4"]);
   const added = [1, 2, 3].map((n) => `${n} 0 LPUSH waiting a${n} -> :1`).join(";;");
   expect(roundOf(2, `${added};; 5 1 does a1;; 6 1 does a2`).undone).toEqual(["a3"]);
 });
 
-test("the scripts of the installed BullMQ are named by their hashes", () => {
+test("the installed BullMQ's Lua scripts are identified by their SHA-1 hashes", () => {
   const { content } = createRequire(import.meta.url)(
     "../../../../node_modules/bullmq/dist/cjs/scripts/index.js",
   ).moveToActive;

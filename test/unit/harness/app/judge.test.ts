@@ -66,13 +66,13 @@ function judge({ units = [], trial = {}, ofCalm = {}, ...record } = {}) {
   };
 }
 
-test("a run that recorded nothing has no properties, and one without faults has no recovery", () => {
+test("an app run reports no properties if it recorded nothing, and no recovery property if it had no faults", () => {
   expect(judge({ trials: [] })).toMatchObject({ properties: [], harms: [], hasBaselineFailed: false });
   expect(judge({ trials: [calm] }).properties.map(({ name }) => name)).toEqual(["exactly once"]);
   expect(judge({ guarantee: undefined }).properties.map(({ name }) => name)).toEqual(["recovery"]);
 });
 
-test("a scheduled job without a probe gets no advice on the names of jobs", () => {
+test("if no cron job was due after a fault, the recovery message says so instead of giving advice on job names", () => {
   const { recovery } = judge({
     guarantee: undefined,
     ledger: [calmUnit([2], { tick: {} })],
@@ -81,7 +81,7 @@ test("a scheduled job without a probe gets no advice on the names of jobs", () =
   expect(recovery.message).toBe("The run ended before it had tested a cron tick after a fault.");
 });
 
-test("a good run says how much it tested", () => {
+test("each property of a passing app run counts the jobs, faults or checks that tested it", () => {
   const units = [unit(50, [60]), unit(50, [], refused)];
   const judgement = judge({
     units,
@@ -97,7 +97,7 @@ test("a good run says how much it tested", () => {
   expect(judge().guarantee.tested["faults in a job"]).toBe(0);
 });
 
-test("the guarantee is not tested if no aimed fault was in a job", () => {
+test("the delivery guarantee is not tested if every fault meant to interrupt a job missed", () => {
   expect(judge({ trial: { aimed: true, faultsInJob: 0 } }).guarantee.state).toBe("not tested");
   expect(judge({ trial: { aimed: true, faultsInJob: 4 } }).guarantee).toMatchObject({
     state: "held",
@@ -105,7 +105,7 @@ test("the guarantee is not tested if no aimed fault was in a job", () => {
   });
 });
 
-test("a job in a row with an unread timeout is not known to be lost", () => {
+test("a job that remains in a database row whose timeout is unknown is not reported as lost, unless --recover-within is set", () => {
   const units = [unit(50, [], { inRow: { tables: ["jobs"], hasUnreadTimeout: true } })];
   expect(judge({ units }).guarantee.state).toBe("not tested");
   expect(judge({ units, hasOwnBound: true }).guarantee.state).toBe("violated");
@@ -116,12 +116,15 @@ test.each([
   [900_000, {}, "not tested"],
   [900_000, { hasOwnBound: true }, "violated"],
   [900_000, { guarantee: "at-most-once" }, "held"],
-])("a job in a row with the long timeout %s and %j leaves the guarantee %s", (longTimeoutMs, record, state) => {
-  const units = [unit(50, [], { inRow: { tables: ["jobs"], longTimeoutMs } })];
-  expect(judge({ units, ...record }).guarantee.state).toBe(state);
-});
+])(
+  "a job that remains in a database row with a timeout of %s ms, given the settings %j, gives the delivery guarantee the state %s",
+  (longTimeoutMs, record, state) => {
+    const units = [unit(50, [], { inRow: { tables: ["jobs"], longTimeoutMs } })];
+    expect(judge({ units, ...record }).guarantee.state).toBe(state);
+  },
+);
 
-describe("the guarantee", () => {
+describe("the verdict on a queue's delivery guarantee", () => {
   const [lost, twice] = [unit(50, []), unit(50, [60, 150])];
   const [graceful, noFault] = [{ graceful: true }, { startNs: undefined }];
   test.for([
@@ -146,7 +149,7 @@ describe("the guarantee", () => {
     ["exactly-once", "a repeat before a tolerated fault", unit(50, [60, 70]), { tolerated: true }, "twice"],
     ["exactly-once", "a loss with lost writes", lost, { losesWrites: true }, "lost: lost writes"],
     ["exactly-once", "a repeat with lost writes", twice, { losesWrites: true }, "twice: lost writes"],
-  ])("%s and %s", ([guarantee, , wrong, trial, harm]) => {
+  ])("is as expected for %s and %s", ([guarantee, , wrong, trial, harm]) => {
     const judgement = judge({ guarantee, units: [wrong, unit(50, [55])], trial });
     expect(judgement.harms).toEqual([harm]);
     expect(judgement.all[0]).toMatchObject({
@@ -157,21 +160,24 @@ describe("the guarantee", () => {
     expect(judgement.guarantee.state).toBe(harm.includes(":") ? "held" : "violated");
   });
 
-  test.for([twice, lost])("a failover in a trial that aims at a job leaves its harm undecided", (wrong) => {
-    const trial = { aimed: true, losesWrites: true };
-    expect(judge({ units: [wrong], trial }).guarantee).toMatchObject({
-      state: "not tested",
-      message: expect.stringContaining("unplanned Redis failover happened while worker-kill was being tested"),
-    });
-    expect(judge({ units: [unit(50, [55])], trial }).guarantee.state).toBe("held");
-  });
+  test.for([twice, lost])(
+    "is 'not tested' if a job is lost or duplicated while an unplanned failover overlaps the tested fault",
+    (wrong) => {
+      const trial = { aimed: true, losesWrites: true };
+      expect(judge({ units: [wrong], trial }).guarantee).toMatchObject({
+        state: "not tested",
+        message: expect.stringContaining("unplanned Redis failover happened while worker-kill was being tested"),
+      });
+      expect(judge({ units: [unit(50, [55])], trial }).guarantee.state).toBe("held");
+    },
+  );
 
-  test("a failover leaves nothing undecided that the guarantee allows", () => {
+  test("is a pass if an unplanned failover coincides only with a duplicate that at-least-once allows", () => {
     const trial = { aimed: true, losesWrites: true };
     expect(judge({ guarantee: "at-least-once", units: [twice], trial }).guarantee.state).toBe("held");
   });
 
-  test("one trial may have both a violation and a limit", () => {
+  test("separates allowed duplicates from violations within the test of one fault", () => {
     const units = [twice, twice, unit(50, [60, 70])];
     const { all, guarantee } = judge({ guarantee: "at-least-once", units });
     expect(all.map(({ excuse, units }) => [excuse, units.length])).toEqual([
@@ -181,22 +187,22 @@ describe("the guarantee", () => {
     expect(guarantee.message).toBe("Violated with worker-kill.");
   });
 
-  test("work that was refused needs no effect, but may not have two", () => {
+  test("allows a rejected job to have no side effect, but not two", () => {
     expect(judge({ units: [unit(50, [], refused), unit(50, [60], refused)] }).harms).toEqual([]);
     expect(judge({ units: [unit(50, [60, 70], refused)] }).harms).toEqual(["twice"]);
   });
 
-  test("an effect that its receiver recognises is no repeat, but the first one always counts", () => {
+  test("ignores a second side effect that its receiver deduplicated, but always counts the first", () => {
     const known = (ms: number) => effect(ms, { harmless: true });
     expect(judge({ units: [unit(50, [60, known(150)]), unit(50, [known(60)])] }).harms).toEqual([]);
     expect(judge({ units: [unit(50, [known(60), 150])] }).harms).toEqual(["twice"]);
   });
 
-  test("an interrupted trial has lost nothing yet", () => {
+  test("counts duplicates but no lost jobs if the test of a fault was interrupted", () => {
     expect(judge({ units: [lost, twice], trial: { isComplete: false } }).harms).toEqual(["twice"]);
   });
 
-  test("accepted work without an effect fails without faults, too, and then faults would show nothing", () => {
+  test("is a violation even for at-most-once if an accepted job is lost in the fault-free run", () => {
     expect(judge({ guarantee: "at-most-once", units: [calmUnit([])] })).toMatchObject({
       guarantee: { state: "violated", message: "Violated with no fault." },
       hasBaselineFailed: true,
@@ -204,7 +210,7 @@ describe("the guarantee", () => {
     expect(judge({ units: [lost] }).hasBaselineFailed).toBe(false);
   });
 
-  test("no effect at all, or more effects than jobs, is never a pass", () => {
+  test("is 'not tested' if no job had a side effect, or there are more side effects than jobs", () => {
     expect(judge({ ledger: [calmUnit([], refused)] }).guarantee.message).toBe("No job had an effect.");
     const surplus = unit(50, [60], { name: "7,b", isSurplus: true });
     expect(judge({ units: [surplus] }).guarantee).toMatchObject({
@@ -219,7 +225,7 @@ describe("the guarantee", () => {
     ["that began at the second", {}, [70, 80], "violated"],
     ["in a graceful stop", { startNs: ns(10), graceful: true }, [55, 65], "not tested"],
     ["beside a fault", { startNs: ns(10) }, [55, 65], "violated"],
-  ])("a repeat and a stall of the machine %s", ([, trial, [from, to], state]) => {
+  ])("excuses a duplicate job only if a machine stall can explain it (a stall %s)", ([, trial, [from, to], state]) => {
     const stalls = [
       { startNs: ns(from), endNs: ns(to) },
       { startNs: 0, endNs: 1 },
@@ -252,25 +258,28 @@ describe("the guarantee", () => {
     ["one name for different lines", [[by(1, "a"), by(2, "b")]], "mail", "not tested"],
     ["one name for the same line", [[by(1), by(1)]], "mail", "violated"],
     ["one number for different lines", [[by(1, "a"), by(2, "b")]], "mail7", "violated"],
-  ])("without faults, a pattern is to blame or not: %s", ([, jobs, name, state]) => {
-    const ledger = jobs.map((effects) => calmUnit(effects, { name, owesEffect: false }));
-    expect(judge({ ledger })).toMatchObject({ guarantee: { state }, hasBaselineFailed: true });
-    expect(judge({ ledger: ledger.map((one) => ({ ...one, trial: 1 })) }).guarantee.state).toBe("violated");
-  });
+  ])(
+    "is 'not tested' if duplicates in the fault-free run may come from a wrong effect pattern: %s",
+    ([, jobs, name, state]) => {
+      const ledger = jobs.map((effects) => calmUnit(effects, { name, owesEffect: false }));
+      expect(judge({ ledger })).toMatchObject({ guarantee: { state }, hasBaselineFailed: true });
+      expect(judge({ ledger: ledger.map((one) => ({ ...one, trial: 1 })) }).guarantee.state).toBe("violated");
+    },
+  );
 
-  test("a harmless repeat without faults is nothing wrong", () => {
+  test("does not count a deduplicated side effect as a failure of the fault-free run", () => {
     expect(judge({ units: [calmUnit([2, effect(3, { harmless: true })])] }).hasBaselineFailed).toBe(false);
   });
 });
 
-describe("a fault that did not strike", () => {
+describe("a planned fault that was never injected", () => {
   const missed = "It took no job.";
   test.for([
     ["aimed", { aimed: true }, "exactly-once", ["not tested", "held"]],
     ["aimed, where no effects are seen", { aimed: true }, undefined, ["not tested"]],
     ["not aimed", {}, "exactly-once", ["held", "not tested"]],
     ["tolerated", { tolerated: true }, "exactly-once", ["held", "held"]],
-  ])("%s", ([, trial, guarantee, states]) => {
+  ])("leaves only the properties that depend on it untested (the fault is %s)", ([, trial, guarantee, states]) => {
     const { properties } = judge({ guarantee, trial: { ...trial, missed } });
     expect(properties.map(({ state }) => state)).toEqual(states);
     for (const { state, message } of properties) if (state === "not tested") expect(message).toBe(missed);
@@ -280,34 +289,37 @@ describe("a fault that did not strike", () => {
     expect(judge({ units: [unit(50, [])], trial: { aimed: true, missed } }).guarantee.state).toBe("violated");
   });
 
-  test("a doubt of the calm trial is one about the guarantee", () => {
+  test("leaves the delivery guarantee untested if the fault-free run is the one that did not go as planned", () => {
     expect(judge({ ofCalm: { missed } }).properties.map(({ state }) => state)).toEqual(["not tested", "held"]);
   });
 });
 
-describe("refusals without any fault", () => {
+describe("requests that the service rejects in the fault-free run", () => {
   test.for([
     [2, 10, "held"],
     [3, 10, "not tested"],
     [5, 100, "held"],
     [6, 100, "not tested"],
-  ])("%i of %i", ([refusals, offered, state]) => {
-    const ledger = [
-      ...Array.from({ length: offered }, (_, index) => (index < refusals ? calmUnit([], refused) : calmUnit([2]))),
-      ...Array.from({ length: 100 }, () => calmUnit([2], { accepted: undefined })),
-      ...Array.from({ length: 10 }, () => unit(50, [], refused)),
-    ];
-    const { properties, hasBaselineFailed } = judge({
-      ledger,
-      incidentProperties: [{ name: "no crash", claim: "app: no incident", tested: { "signs of work": true } }],
-    });
-    expect(properties.map((one) => one.state)).toEqual([state, state, state]);
-    expect(hasBaselineFailed).toBe(state !== "held");
-    if (state !== "held") expect(properties[0].message).toContain(`${refusals} of ${offered} requests were refused`);
-  });
+  ])(
+    "make every property untested only if they exceed both 2 and 5%% of all requests (%i of %i)",
+    ([refusals, offered, state]) => {
+      const ledger = [
+        ...Array.from({ length: offered }, (_, index) => (index < refusals ? calmUnit([], refused) : calmUnit([2]))),
+        ...Array.from({ length: 100 }, () => calmUnit([2], { accepted: undefined })),
+        ...Array.from({ length: 10 }, () => unit(50, [], refused)),
+      ];
+      const { properties, hasBaselineFailed } = judge({
+        ledger,
+        incidentProperties: [{ name: "no crash", claim: "app: no incident", tested: { "signs of work": true } }],
+      });
+      expect(properties.map((one) => one.state)).toEqual([state, state, state]);
+      expect(hasBaselineFailed).toBe(state !== "held");
+      if (state !== "held") expect(properties[0].message).toContain(`${refusals} of ${offered} requests were refused`);
+    },
+  );
 });
 
-describe("recovery", () => {
+describe("the verdict on a program's recovery from a fault", () => {
   const judgeAttempts = (attempts, { ofHealing = {}, trial = {}, ...more } = {}) =>
     judge({ guarantee: undefined, trial: { ...trial, healing: healing(attempts, ofHealing) }, ...more });
   const [silent, later] = [{ resumedNs: undefined }, { offeredNs: ns(500), endNs: ns(600), resumedNs: ns(550) }];
@@ -322,7 +334,7 @@ describe("recovery", () => {
     ["accepted, where no effects are seen", [unit(310, [], { owesEffect: false })], []],
     ["found by the program", [unit(350, [350], { accepted: undefined, owesEffect: false })], []],
     ["only other work refused", [unit(299, [], refused), unit(401, [], refused)], []],
-  ])("the work of the probe: %s", ([, units, harms]) => {
+  ])("requires every job submitted after the fault to be accepted and done in time: %s", ([, units, harms]) => {
     const judgement = judgeAttempts([attempt("healing")], { units });
     expect(judgement.harms).toEqual(harms);
     expect(judgement.recovery.state).toBe(harms.length > 0 ? "violated" : "held");
@@ -364,15 +376,18 @@ describe("recovery", () => {
     ["a new one gets no work either", [attempt("healing", oneSilent), attempt("new workers", oneSilent)], undefined],
     ["all is well, and an hour passes anyway", [attempt("healing"), attempt("an hour")], undefined],
     ["the run was interrupted", [], undefined],
-  ])("%s", ([, attempts, harm]) => {
-    expect(judgeAttempts(attempts).harms).toEqual(harm ? [harm] : []);
-    expect(judgeAttempts(attempts, { trial: { tolerated: true } }).harms).toEqual(
-      harm ? [`${harm.split(":")[0]}: tolerated`] : [],
-    );
-    expect(judgeAttempts(attempts, { hasOwnBound: true }).harms).toEqual(harm ? [harm.split(":")[0]] : []);
-  });
+  ])(
+    "classifies stuck work by whether restarting the workers or advancing the clock helps: %s",
+    ([, attempts, harm]) => {
+      expect(judgeAttempts(attempts).harms).toEqual(harm ? [harm] : []);
+      expect(judgeAttempts(attempts, { trial: { tolerated: true } }).harms).toEqual(
+        harm ? [`${harm.split(":")[0]}: tolerated`] : [],
+      );
+      expect(judgeAttempts(attempts, { hasOwnBound: true }).harms).toEqual(harm ? [harm.split(":")[0]] : []);
+    },
+  );
 
-  test("new workers that lose jobs too do not show that the old ones were stuck", () => {
+  test("does not blame stuck processes if restarted workers lose jobs too", () => {
     const some = [unit(300, [350]), unit(310, [])];
     const harmsWith = (units, first = attempt("healing")) =>
       judgeAttempts([first, attempt("new workers", later)], { units }).harms;
@@ -390,7 +405,7 @@ describe("recovery", () => {
       expect(harmsWith([...some, unit(450, [])], first)).toEqual(["stuck process"]);
   });
 
-  test("lost writes excuse no program that stays stuck", () => {
+  test("reports a program that stays stuck even if Redis lost writes", () => {
     expect(judgeAttempts([dead], { trial: { losesWrites: true } }).harms).toEqual(["stuck"]);
   });
 
@@ -402,13 +417,13 @@ describe("recovery", () => {
     [{ resumedNs: ns(1_201), ...oneSilent }, 1_001, []],
     [silent, null, ["stuck"]],
     [null, undefined, []],
-  ])("the time of the probe %j is %s", ([ofProbe, ms, harms]) => {
+  ])("measures the recovery time of the test jobs %j as %s ms", ([ofProbe, ms, harms]) => {
     const attempts = [attempt("healing", ofProbe)];
     expect(measureRecovery(healing(attempts), [])).toBe(ms);
     expect(judgeAttempts(attempts).harms).toEqual(harms);
   });
 
-  test("without any probe, it is not tested", () => {
+  test("is 'not tested' if no new job was submitted after the fault", () => {
     for (const trial of [
       { healing: undefined },
       { healing: healing([]) },
@@ -420,7 +435,7 @@ describe("recovery", () => {
       });
   });
 
-  test("jobs that wait for a long timeout of the program leave it open, unless the user has set the bound", () => {
+  test("is 'not tested' while jobs wait for one of the program's long timeouts, unless --recover-within is set", () => {
     const attempts = [backlog, attempt("new workers", later, ["active"])];
     const waits = { ofHealing: { longTimeoutMs: 300_000 }, guarantee: "exactly-once", units: [unit(50, [])] };
     expect(judgeAttempts(attempts, waits)).toMatchObject({
@@ -441,7 +456,7 @@ describe("recovery", () => {
   });
 });
 
-describe("the other properties", () => {
+describe("the verdict on crashes, --check and other properties of an app run", () => {
   const incidentProperties = ["check", "no crash"].map((name) => ({
     name,
     claim: "app: no incident",
@@ -457,20 +472,20 @@ describe("the other properties", () => {
     ["no crash", 150, {}, { losesWrites: true }, "incident"],
     ["check", 150, {}, { losesWrites: true }, "incident: lost writes"],
     ["check", 150, {}, {}, "incident"],
-  ])("%s at %i ms, %j, in the trial %j", ([property, ms, more, trial, harm]) => {
+  ])("classifies a failure of '%s' at %i ms with %j, under a fault with %j", ([property, ms, more, trial, harm]) => {
     const judgement = judge({ incidentProperties, incidents: [incident(property, ms, more)], trial });
     expect(judgement.harms).toEqual([harm]);
     expect(judgement.all[0]).toMatchObject({ property, trial: { id: 1 }, units: [] });
     expect(judgement.property(property).state).toBe(harm === "incident" ? "violated" : "held");
   });
 
-  test("incidents are told together, apart from those with an excuse", () => {
+  test("groups a property's failures into one finding, and its tolerated failures into another", () => {
     const incidents = [incident("check", 50), incident("check", 150), incident("check", 60)];
     const { all } = judge({ incidentProperties, incidents, trial: { tolerated: true } });
     expect(all.map((harm) => harm.incidents.length)).toEqual([2, 1]);
   });
 
-  test("a doubt leaves a property open, unless it is violated", () => {
+  test("is 'not tested' for an inconclusive property, unless that property was also violated", () => {
     const inconclusive = [
       {
         name: "check",
@@ -489,7 +504,7 @@ describe("the other properties", () => {
     });
   });
 
-  test("the gravest harm comes first", () => {
+  test("lists the most severe failure first", () => {
     const trialWith = (id: number, attempts) => ({ ...kill, id, healing: healing(attempts) });
     const dead = attempt("healing", { resumedNs: undefined });
     const trials = [
@@ -505,7 +520,7 @@ describe("the other properties", () => {
     );
   });
 
-  test("of two trials with one kind of harm, that with more work comes first", () => {
+  test("lists the fault that affected more jobs first if two faults caused the same kind of failure", () => {
     const trials = [calm, { ...kill, id: 1 }, { ...kill, id: 2 }];
     const ledger = [1, 2, 2].map((trial) => unit(50, [], { trial }));
     const record = {
@@ -520,7 +535,7 @@ describe("the other properties", () => {
   });
 });
 
-test("a job that is lost during a probe fails it only if it is of the probe's round", () => {
+test("a job that is lost during a recovery check fails that check only if both belong to the same round", () => {
   const withLossIn = (round: number) =>
     judge({
       units: [unit(310, [350]), unit(320, [], { trial: 2 })],

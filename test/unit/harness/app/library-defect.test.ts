@@ -11,16 +11,19 @@ test.each([
   ["asks late", [ONLINE, BEAT, BEAT, "BRPOP celery"], ["not-listening", "listening"]],
   ["is full of jobs that hang", [ONLINE, "BRPOP celery", BEAT, BEAT, BEAT], []],
   ["is blocked", [ONLINE, BEAT], []],
-])("a Celery worker that %s", (_, commands, expected) => {
-  const noted: string[] = [];
-  const note = detectStoppedPolling({
-    now: () => 0,
-    incarnationOf: () => 1,
-    noteWorker: (_, name) => noted.push(name),
-  });
-  for (const command of commands) note(1, command.split(" "));
-  expect(noted).toEqual(expected);
-});
+])(
+  "a Celery worker is reported as not listening only if it sends heartbeats without polling for jobs (it %s)",
+  (_, commands, expected) => {
+    const noted: string[] = [];
+    const note = detectStoppedPolling({
+      now: () => 0,
+      incarnationOf: () => 1,
+      noteWorker: (_, name) => noted.push(name),
+    });
+    for (const command of commands) note(1, command.split(" "));
+    expect(noted).toEqual(expected);
+  },
+);
 
 const sign = (worker: number, connectedNs = 3e9) =>
   `7000 ${worker} is not-listening {"queue":"Celery","connectedNs":${connectedNs}}`;
@@ -28,7 +31,7 @@ const stuck = (story: string) =>
   `${trialOf("redis-restart", "node:1")};; ${stuckUntil("new workers", [1, 2])};; ${story}`;
 const both = `${sign(1)};; ${sign(2)}`;
 
-test("the library's defect fails the run, and is told after the user's own findings", () => {
+test("a known Celery defect fails the run, and is listed after the findings in the user's code", () => {
   const crash = `${trialOf("refuse", "node:1")};; 1500 1 is crashed {"code":1}`;
   const { classes, findings } = judgeStories([CALM, stuck(both), crash]);
   expect(classes).toEqual(["worker crashed", "library defect"]);
@@ -42,6 +45,6 @@ test.each([
   ["one asks for jobs after all", `${both};; 9000 2 is listening`],
   ["one did not connect again", `${sign(1)};; ${sign(2, 1)}`],
   ["a request is refused", `${both};; 4000 0 offers 9`],
-])("the library is not blamed if %s", (_, story) => {
+])("stuck workers are not blamed on the known Celery defect if %s", (_, story) => {
   expect(judgeStories([CALM, stuck(story)]).classes).toEqual(["stuck process"]);
 });

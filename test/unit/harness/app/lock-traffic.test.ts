@@ -19,7 +19,7 @@ function stepsOf(sent: readonly SentRequest[]): string[] {
   });
 }
 
-test("SET NX PX acquires, a second one is refused until the first has run out", () => {
+test("lock detection reads SET NX PX as an acquire, which is refused until the previous lease has expired", () => {
   expect(
     stepsOf([
       [0, 1, "SET lock:7 a NX PX 500"],
@@ -31,7 +31,7 @@ test("SET NX PX acquires, a second one is refused until the first has run out", 
   ).toEqual(["1 granted lock:7 500", "2 refused lock:7", "2 granted lock:7 500", "2 released lock:7"]);
 });
 
-test("SETNX with an EXPIRE after it is a lock that was acquired and given its lease", () => {
+test("lock detection reads SETNX followed by EXPIRE as an acquire and its lease", () => {
   expect(
     stepsOf([
       [0, 1, "SETNX job:1 a"],
@@ -42,7 +42,7 @@ test("SETNX with an EXPIRE after it is a lock that was acquired and given its le
   ).toEqual(["1 granted job:1", "1 extended job:1 10000", "2 refused job:1", "2 granted job:1"]);
 });
 
-test("the lock of a BullMQ job is written, renewed and deleted by scripts", () => {
+test("lock detection recognises the acquire, renewal and release inside BullMQ's Lua scripts", () => {
   expect(
     stepsOf([
       [0, 1, "SET bull:mail:3:lock t1 PX 30000", "script"],
@@ -52,7 +52,7 @@ test("the lock of a BullMQ job is written, renewed and deleted by scripts", () =
   ).toEqual(["1 granted bull:mail:3:lock 30000", "1 extended bull:mail:3:lock 30000", "1 released bull:mail:3:lock"]);
 });
 
-test("a cache that is written with an expiry is no lock, nor is a value without one that a script writes", () => {
+test("lock detection ignores cache writes with an expiry, and a script's writes without one", () => {
   expect(
     stepsOf([
       [0, 1, "SET user:7 {} EX 60"],
@@ -63,7 +63,7 @@ test("a cache that is written with an expiry is no lock, nor is a value without 
   ).toEqual([]);
 });
 
-test("whoever deletes the lock of another is told apart from its holder", () => {
+test("lock detection records both the sender and the holder when a worker deletes another worker's lock", () => {
   const read = createLockOperationDetector();
   const send = (worker: number, words: string) =>
     read({ serverMs: 0, db: 0, worker, client: `w${worker}`, words: words.split(" ") });
@@ -72,7 +72,7 @@ test("whoever deletes the lock of another is told apart from its holder", () => 
   expect(send(2, "DEL lock")).toEqual([{ ...released, checked: false }]);
 });
 
-test("a script that reads the lock before it deletes it knows whose lock it is", () => {
+test("lock detection counts a script that reads a lock before deleting it as an owner-checked release", () => {
   const read = createLockOperationDetector();
   const send = (inScript: boolean, words: string) =>
     read({ serverMs: 0, db: 0, worker: 1, client: inScript ? "lua" : "w1", words: words.split(" ") });
@@ -82,7 +82,7 @@ test("a script that reads the lock before it deletes it knows whose lock it is",
   expect(send(true, "DEL lock")).toMatchObject([{ step: "released", checked: true }]);
 });
 
-test("a counter has no holder, and a script that fills a cache without a look at it takes no lock", () => {
+test("lock detection stops tracking a key that is incremented, and ignores a script that fills a cache without reading it", () => {
   expect(
     stepsOf([
       [0, 1, "SET hits:7 0 NX PX 1000"],
@@ -106,7 +106,7 @@ test.each([
   ["DELEX lock IFEQ a", ["1 released lock"]],
   ["UNLINK other lock", ["1 released lock"]],
   ["SET other:lock a XX PX 900", []],
-])("while a lock is held, %s does what it does in Redis", (words, steps) => {
+])("lock detection follows Redis's semantics for %s while a lock is held", (words, steps) => {
   const [, ...after] = stepsOf([
     [0, 1, "SET lock a NX PX 500"],
     [100, 1, words],
@@ -114,7 +114,7 @@ test.each([
   expect(after).toEqual(steps);
 });
 
-test("a flush frees the lock", () => {
+test("lock detection treats FLUSHALL as freeing a held lock", () => {
   expect(
     stepsOf([
       [0, 1, "SET lock a NX PX 500"],
@@ -128,14 +128,14 @@ test.each([
   [["WATCH lock", "GET lock", "MULTI"], true],
   [["WATCH lock", "GET lock"], false],
   [["WATCH lock", "UNWATCH", "MULTI"], false],
-])("after %j, DEL is checked: %s", (before, checked) => {
+])("lock detection counts a DEL after the commands %j as owner-checked: %s", (before, checked) => {
   const read = createLockOperationDetector();
   const send = (words: string) => read({ serverMs: 0, db: 0, worker: 1, client: "w1", words: words.split(" ") });
   for (const words of ["SET lock a NX PX 500", ...before]) send(words);
   expect(send("DEL lock")).toMatchObject([{ step: "released", checked }]);
 });
 
-test("after a command with an unknown result, nothing is said of the lock until its key is deleted", () => {
+test("after a command with an unknown effect on a lock's key, lock detection ignores that key until it is deleted", () => {
   expect(
     stepsOf([
       [0, 1, "SET lock a NX PX 500"],
@@ -150,7 +150,7 @@ test("after a command with an unknown result, nothing is said of the lock until 
 test.each([
   [1, 0],
   [2, 1],
-])("a late release by worker %i leaves worker 1 with %i locks", (worker, locks) => {
+])("a late release of worker 1's lock, sent by worker %i, leaves worker 1 holding %i locks", (worker, locks) => {
   const activity = new Activity(() => 0, new Set(["lock"]));
   activity.noteLockStep({ step: "granted", key: "lock", worker: 1 }, 1);
   activity.noteLockStep({ step: "too late", key: "lock", worker }, 1);

@@ -21,7 +21,7 @@ const ofJobs = (events: readonly HistoryEvent[]) =>
 /** Ten jobs, each second one of which the second worker does. */
 const tenJobs = Array.from({ length: 10 }, (_, index) => ({ atMs: 1_000 * (index + 1), worker: 1 + (index % 2) }));
 
-test("a lock that is taken for each job is one of jobs", () => {
+test("a lock that is acquired around each job is classified as a job lock", () => {
   const events = tenJobs.flatMap(({ atMs, worker }) => [
     acquire(atMs - 10, worker, `lock:${atMs}`),
     effect(atMs, worker),
@@ -30,14 +30,14 @@ test("a lock that is taken for each job is one of jobs", () => {
   expect(ofJobs(events)).toEqual([["lock:*", true]]);
 });
 
-test("a worker that leads the others and does half of the jobs holds no lock of jobs; one that does them all does", () => {
+test("a leader election lock is classified as a job lock only if its holder runs all the jobs", () => {
   const led = (jobs: readonly HistoryEvent[]) =>
     ofJobs([acquire(1, 1, "scheduler:leader"), ...jobs, release(99_000, 1, "scheduler:leader")]);
   expect(led(tenJobs.map(({ atMs, worker }) => effect(atMs, worker)))).toEqual([["scheduler:leader", false]]);
   expect(led(tenJobs.map(({ atMs }) => effect(atMs, 1)))).toEqual([["scheduler:leader", true]]);
 });
 
-test("a key that others delete, and a marker that nobody deletes, are no locks", () => {
+test("a key is not classified as a lock if other workers delete it, or if nobody does", () => {
   const events = tenJobs.flatMap(({ atMs, worker }) => [
     acquire(atMs - 10, worker, "price"),
     acquire(atMs - 5, worker, `answer:${atMs}`),

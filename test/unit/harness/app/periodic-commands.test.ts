@@ -29,7 +29,7 @@ test.for([
   ["0 1 poll, 1000 1 poll, 6001 1 poll", []],
   ["0 1 load, 10 1 load, 999 1 load", []],
   ["0 1 poll, 500 2 poll, 1000 3 poll", []],
-])("the habits of %s", ([requests, periods]) => {
+])("a command counts as periodic only if one worker repeats it steadily: %s", ([requests, periods]) => {
   expect([...watch(requests).measurePeriods()]).toEqual(periods);
 });
 
@@ -41,8 +41,11 @@ test.for([
   ["another of the role takes it over", "200 1 poll, 200 2 claim, 200 3 tick", {}, []],
   ["a transaction has other parts", "200 1 poll+claim, 200 2 poll+poll, 200 3 tick", {}, []],
   ["the process was replaced", "200 1 poll, 200 2 poll, 200 1 claim", { 3: 2 }, []],
-])("after a fault, %s", ([, after, incarnations, stopped]) => {
-  const kinds = new Map(["poll", "claim", "tick"].map((kind) => [kind, 1_000]));
-  const commands = watch(`0 1 once, 0 1 poll, 0 2 poll, 0 1 claim, 0 3 tick, ${after}`, incarnations);
-  expect(commands.findStopped(kinds, 100e6).map(({ worker, kind }) => `${worker} ${kind}`)).toEqual(stopped);
-});
+])(
+  "a worker is reported only if its periodic command has really stopped after a fault: %s",
+  ([, after, incarnations, stopped]) => {
+    const kinds = new Map(["poll", "claim", "tick"].map((kind) => [kind, 1_000]));
+    const commands = watch(`0 1 once, 0 1 poll, 0 2 poll, 0 1 claim, 0 3 tick, ${after}`, incarnations);
+    expect(commands.findStopped(kinds, 100e6).map(({ worker, kind }) => `${worker} ${kind}`)).toEqual(stopped);
+  },
+);

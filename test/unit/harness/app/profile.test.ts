@@ -30,13 +30,13 @@ function profileOf(job: string, periodicCommands = new Map()) {
   });
 }
 
-test("the renewal of a job's lock is no periodic command, because it ends with the jobs", () => {
+test("a job lock's renewal does not count as a periodic command, because it stops when the jobs end", () => {
   const periodsMs = new Map(["EVAL lock:*", "INCR ticks"].map((kind) => [kind, 500]));
   const { periodicCommands } = profileOf("0 locks lock:J 1000;; 1 does J;; 2 unlocks lock:J", periodsMs);
   expect([...periodicCommands.keys()]).toEqual(["INCR ticks"]);
 });
 
-test("the bound of recovery follows from the lease and the search for stalled jobs", () => {
+test("a BullMQ worker's recovery deadline is derived from its lock TTL and its stalled-job check interval", () => {
   const profile = profileOf(
     "0 locks bull:mail:stalled-check 20000;; 0 locks bull:mail:J:lock 30000;; 40 does J;; 50 unlocks bull:mail:J:lock",
   );
@@ -45,7 +45,7 @@ test("the bound of recovery follows from the lease and the search for stalled jo
   expect(recoveryBoundMs({ ...plan, recoverWithinMs: 5_000 }, profile)).toBe(5_000);
 });
 
-test("a stream is known by the read that delivers its jobs, and no timeout is guessed from a claim", () => {
+test("profiling a stream consumer finds XREADGROUP as its dequeue, and infers no timeout from XAUTOCLAIM", () => {
   const claiming = (idleMs: number) =>
     profileOf(
       `0 XAUTOCLAIM jobs g a ${idleMs} 0 -> 0-0;; 1 XREADGROUP GROUP g a STREAMS jobs > -> jobs 1-0 id J;; 5 does J`,
@@ -56,7 +56,7 @@ test("a stream is known by the read that delivers its jobs, and no timeout is gu
   });
 });
 
-test("the last read is that of the key which the worker then writes, whatever comes between", () => {
+test("profiling pairs a job's write with its earlier read of the same key, despite other commands in between", () => {
   const profile = profileOf("0 GET balance:J -> 5;; 1 SISMEMBER booked other -> :0;; 2 SET balance:J 6;; 3 does J");
   expect(profile).toMatchObject({ lastRead: "GET balance:*", lateWrite: { command: "SET", key: "balance:*" } });
 });
@@ -73,11 +73,11 @@ test.for([
   ["0 RPOPLPUSH jobs active -> blob;; 1 LREM active 1 blob -> :1;; 9 does J", [{}, { kind: "LREM active" }]],
   // The kill at the take comes after this write already.
   [`${read};; 1 locks lock:J 900;; 1 SET lock:J a NX PX 900 -> OK;; 9 does J;; 10 unlocks lock:J`, []],
-])("the writes of a job are known: %s", ([job, writes]) => {
+])("profiling finds the Redis writes that each job makes: %s", ([job, writes]) => {
   expect(profileOf(job).jobWrites).toMatchObject(writes);
 });
 
-test("each stage of a job gets a kill, and those beyond the cap are named", () => {
+test("a worker kill is planned after each of a job's first eight stages, and later stages are listed as not tested", () => {
   const states = ["open", "fetch", "parse", "render", "sign", "upload", "index", "notify", "close"];
   const writes = states.map((state, index) => `${index + 1} SET state:J ${state} -> OK`);
   const profile = profileOf([read, ...writes, "19 does J"].join(";;"));
@@ -93,7 +93,7 @@ test("each stage of a job gets a kill, and those beyond the cap are named", () =
   expect(leftOut[0]).toContain("a kill after SET state:* (stage 9) (");
 });
 
-test("writes that differ only in a time are one stage", () => {
+test("a job's writes that differ only in a timestamp count as one stage", () => {
   const job = `${read};; 1 SET seen:J 1700000001 -> OK;; 2 SET seen:J 1700000002 -> OK;; 9 does J`;
   expect(profileOf(job).jobWrites).toMatchObject([{ name: "SET seen:*", stage: [] }]);
 });
@@ -102,11 +102,11 @@ test.each([
   [100, { jobs: 4, holdMs: 2_000 }],
   [2_000, { jobs: 2, holdMs: 2_000 }],
   [20_000, undefined],
-])("a deploy amid jobs of %d ms gets the backlog %j", (jobMs, backlog) => {
+])("the graceful shutdown test for jobs of %d ms first queues the backlog %j", (jobMs, backlog) => {
   expect(chooseBacklogSize({ jobMs, claims: { isQueue: true } })).toEqual(backlog);
 });
 
-test("a counter that gets its TTL in a second command is known with the reply after which it does", () => {
+test("profiling records a counter that gets its TTL in a separate command, and the INCR reply that precedes that command", () => {
   expect(
     profileOf("0 INCR hits:J -> :1;; 1 EXPIRE hits:J 5 -> :1;; 2 INCR hits:J -> :2;; 3 does J").withoutTtl,
   ).toEqual(new Set(["INCR hits:* 1"]));
@@ -124,7 +124,7 @@ function planFaults({ stated = {}, job = "0 RPOP jobs -> J;; 1 does J", ...conte
   return { faults: rounds.map(nameOf), leftOut, rounds };
 }
 
-test("a wrong clock that the program cannot be given is named as left out", () => {
+test("the clock skew fault is skipped with advice if the program's clock cannot be changed", () => {
   expect(planFaults({})).toMatchObject({ faults: expect.arrayContaining(["worker-clock"]), leftOut: [] });
   const { faults, leftOut } = planFaults({ stated: { command: ["python", "worker.py"] } });
   expect(faults).not.toContain("worker-clock");
@@ -133,17 +133,17 @@ test("a wrong clock that the program cannot be given is named as left out", () =
   expect([1, 2].map(rounds[0].clockBehindS)).toEqual([-2, 0]);
 });
 
-test("the outage lasts as long as the repair of a managed Redis, so a client that gives up after 12 s fails", () => {
+test("the default Redis outage lasts 30 s, about as long as a managed Redis takes to recover", () => {
   expect(planFaults({ only: ["refuse"] }).rounds[0].text).toBe("refuse(for=30s)");
 });
 
-test("the probe that confirms a recovery has a request for each connection of a usual pool", () => {
+test("recovery of an HTTP service is confirmed with enough requests to use every connection of a typical pool", () => {
   const requests = { ...plan, workers: 2, work: { from: "requests", perSecond: 20 } };
   const { probeJobs } = makeExpectations(requests, profileOf("1 does J"), { topology: {}, node: {} });
   expect(probeJobs).toEqual({ first: 4, confirming: 20 });
 });
 
-test("a program that uses only PostgreSQL gets no faults of Redis, and is told so", () => {
+test("a program that uses only PostgreSQL gets no Redis faults, and the report says why", () => {
   const profile = { ...profileOf("1 does J"), usesOnlyPostgres: true };
   const { faults, leftOut } = planFaults({ profile, hasPostgres: true });
   expect(faults).toEqual(expect.arrayContaining(["refuse", "drop-idle", "postgres-restart", "worker-kill"]));
@@ -151,12 +151,12 @@ test("a program that uses only PostgreSQL gets no faults of Redis, and is told s
   expect(leftOut).toEqual(["Redis faults (no worker connected to this run's Redis)"]);
 });
 
-test("only a run with a PostgreSQL restarts it", () => {
+test("the postgres-restart fault is planned only for a run with PostgreSQL", () => {
   expect(planFaults({ hasPostgres: true }).faults).toContain("postgres-restart");
   expect(planFaults({}).faults).not.toContain("postgres-restart");
 });
 
-test("each topology has its failovers, and a tolerated fault counts once the user names it", () => {
+test("each Redis topology gets its own failover faults, and a fault that is tolerated by default can fail the run if the user selects it", () => {
   expect(planFaults({}).faults.slice(-3)).toEqual(["managed-failover(old=closed)", "managed-failover?", "redis-kill?"]);
   expect(planFaults({ topology: "cluster" }).faults.slice(-3)).toEqual([
     "redis-reshard",
@@ -170,7 +170,7 @@ test("each topology has its failovers, and a tolerated fault counts once the use
   );
 });
 
-test("each fault has its own round, however long the timeouts are", () => {
+test("each default fault gets its own round, however long the program's lock TTL is", () => {
   const lockedFor = (ms: number) => planFaults({ job: `0 locks lock:J ${ms};; 1 does J;; 2 unlocks lock:J` }).faults;
   expect(lockedFor(30_000)).toEqual(
     expect.arrayContaining(["worker-stop", "worker-kill", "reset", "partition", "redis-pause"]),
@@ -178,19 +178,19 @@ test("each fault has its own round, however long the timeouts are", () => {
   expect(lockedFor(5_000)).toEqual(lockedFor(30_000));
 });
 
-test("a pause of Redis alone waits until a worker has the lock of a job", () => {
+test("a Redis pause is triggered while a worker holds a job lock, if the program uses one", () => {
   const planPause = (job: string) => planFaults({ job, only: ["redis-pause"] }).rounds[0];
   const { aims } = planPause("0 locks lock:J 30000;; 1 does J;; 2 unlocks lock:J");
   expect(aims.map(({ at, fault }) => [at, fault(1)])).toEqual([["take", "redis-pause(for=31s)"]]);
   expect(planPause("1 does J")).toMatchObject({ text: "redis-pause(for=11s)", timing: "amid" });
 });
 
-test("the pause of Redis has its own round with Sentinel, whose failover would excuse the harm of the others", () => {
+test("with Sentinel, the Redis pause gets its own round, so that its failover cannot excuse failures caused by other faults", () => {
   const { faults } = planFaults({ topology: "sentinel", job: "0 locks lock:J 30000;; 1 does J;; 2 unlocks lock:J" });
   expect(faults).toEqual(expect.arrayContaining(["worker-stop", "worker-kill", "reset", "partition", "redis-pause"]));
 });
 
-test("faults are aimed at each role: at a job where it takes some", () => {
+test("faults are planned for each process role, and are triggered during a job if that role runs jobs", () => {
   const roles = [
     { name: "mailer", command: ["node"], processes: 2 },
     { name: "api", command: ["node"], processes: 1 },
@@ -210,15 +210,18 @@ test.for([
   ["a b", { check: "./check" }, { canRepeat: false, skipsKnownJobs: false }],
   ["a", {}, { canRepeat: false }],
   ["", {}, { canRepeat: false, skipsKnownJobs: true }],
-])("after the jobs a and b, a second run of the command gives %j (%j)", ([names, stated, expected]) => {
-  const second = names.split(" ").flatMap((name) => (name ? `9 1 does ${name}` : []));
-  const { events } = roundOf(1, ["1 1 does a", "2 1 does b", "5 0 mark again", ...second].join(";;"));
-  expect(
-    createProfiler().profileOf({ ...plan, ...stated }, events, { idleKinds: new Set(), periodicCommands: new Map() }),
-  ).toMatchObject(expected);
-});
+])(
+  "profiling decides whether the producer command can be rerun, if it first adds the jobs a and b, and then %j (options %j)",
+  ([names, stated, expected]) => {
+    const second = names.split(" ").flatMap((name) => (name ? `9 1 does ${name}` : []));
+    const { events } = roundOf(1, ["1 1 does a", "2 1 does b", "5 0 mark again", ...second].join(";;"));
+    expect(
+      createProfiler().profileOf({ ...plan, ...stated }, events, { idleKinds: new Set(), periodicCommands: new Map() }),
+    ).toMatchObject(expected);
+  },
+);
 
-test("a run names both bounds of recovery, since a timeout counts only if a job waits for it", () => {
+test("the plan states two recovery deadlines, because a queue timeout is added only if a job is waiting for it", () => {
   const timeouts = { jobLocks: [], leaseMs: null, timeoutsMs: 90_000, paceMs: 100 } as never;
   expect(describeTimeouts({}, timeouts)).toContain("within 31s after a fault, or within 121s if the fault has left");
   expect(describeTimeouts({ recoverWithinMs: 5_000 }, timeouts)).toContain(
@@ -226,10 +229,10 @@ test("a run names both bounds of recovery, since a timeout counts only if a job 
   );
 });
 
-test("a job's usual duration is the median of all measurements", () => {
+test("profiling takes a job's typical duration as the median of all measurements", () => {
   expect(profileOf("0 locks lock:J 900;; 5 RPOP jobs -> J;; 15 does J;; 50 unlocks lock:J").jobMs).toBe(50);
 });
 
-test("glob characters in a key are escaped in a fault's pattern", () => {
+test("glob characters in a Redis key are escaped in a fault's key pattern", () => {
   expect(profileOf("0 GET a[b] -> 5;; 2 SET a[b] 6;; 3 does J").lateWrite.key).toBe("a\\[b\\]");
 });

@@ -19,7 +19,7 @@ const trialsOf = (...trials) =>
   `0 0 mark trials ${JSON.stringify({ trials: trials.map((trial) => ({ graceful: false, losesWrites: false, ...trial })) })}`;
 const planned = (...trials) => `${step("crash")};; ${trialsOf(...trials)}`;
 
-test("the guarantee and the bound are the user's, and without effects there is no guarantee", () => {
+test("an app run is checked against the user's delivery guarantee and recovery deadline, and has no guarantee without an effect option", () => {
   expect(read([])).toMatchObject({ guarantee: "exactly-once", hasOwnBound: false, guesses: [] });
   expect(read([], { guarantee: "at-least-once", recoverWithinMs: 1 })).toMatchObject({
     guarantee: "at-least-once",
@@ -28,7 +28,7 @@ test("the guarantee and the bound are the user's, and without effects there is n
   expect(read([], { effects: undefined }).guarantee).toBeUndefined();
 });
 
-test("a round that ended while its workers started is left out, and one without its last mark is not complete", () => {
+test("a recorded round is skipped if it ended during worker startup, and is incomplete if it lacks its end marker", () => {
   const { trials } = read(["1 1 is started", planned({ fault: "reset" })]);
   expect(trials).toMatchObject([
     { id: 0, round: 1, fault: null, faults: [], isComplete: true, missed: undefined },
@@ -40,10 +40,13 @@ test.each([
   ["command", '{"undone":["b"]}', expect.stringMatching(/^No effect was seen for .*\bb\b/)],
   ["command", '{"undone":[]}', undefined],
   ["program", '{"undone":["b"]}', undefined],
-])("work from a %s whose baseline ends with %s has the doubt %j", (from, detail, missed) => {
-  const baseline = `1 0 starts;; 2 0 mark load-end;; 3 1 does a;; 4 0 mark copies-ended ${detail}`;
-  expect(read([], { work: { from, command: "x" } }, baseline).trials[0].missed).toEqual(missed);
-});
+])(
+  "with jobs from a %s and a fault-free run that ends with %s, the reason for an inconclusive result is %j",
+  (from, detail, missed) => {
+    const baseline = `1 0 starts;; 2 0 mark load-end;; 3 1 does a;; 4 0 mark copies-ended ${detail}`;
+    expect(read([], { work: { from, command: "x" } }, baseline).trials[0].missed).toEqual(missed);
+  },
+);
 
 test.each([
   [true, "", true],
@@ -52,40 +55,46 @@ test.each([
   [false, "110 1 answers 0 20", true],
   [false, "90 1 answers 200 20", false],
   [false, "50 0 adds 7", true],
-])("a kill that was aimed with inJob %s, and %j, was in a job: %s", (inJob, more, expected) => {
-  const kill = `100 0 fault worker-kill worker:1;; 100 0 mark aimed ${JSON.stringify({ fault: "f100", inJob })}`;
-  const { trials } = read([`${planned({ fault: "worker-kill", aimed: true })};; ${kill};; ${more}`]);
-  expect(trials[1].faultsInJob).toBe(Number(expected));
-});
+])(
+  "a worker kill recorded with inJob %s and the events %j counts as interrupting a job: %s",
+  (inJob, more, expected) => {
+    const kill = `100 0 fault worker-kill worker:1;; 100 0 mark aimed ${JSON.stringify({ fault: "f100", inJob })}`;
+    const { trials } = read([`${planned({ fault: "worker-kill", aimed: true })};; ${kill};; ${more}`]);
+    expect(trials[1].faultsInJob).toBe(Number(expected));
+  },
+);
 
 test.each([
   [false, 0],
   [true, 2],
-])("with a kill after the effect, and an earlier one with inJob %s, %i count", (inJob, expected) => {
-  const kill = (ms, aim) =>
-    `${ms} 0 fault worker-kill worker:1;; ${ms} 0 mark aimed ${JSON.stringify({ fault: `f${ms}`, ...aim })}`;
-  const story = [
-    planned({ fault: "worker-kill", aimed: true }),
-    "50 0 adds 7;; 90 1 does 7",
-    kill(100, { inJob: true, isAfterEffect: true }),
-    kill(200, { inJob }),
-  ];
-  expect(read([story.join(";;")]).trials[1].faultsInJob).toBe(expected);
-});
+])(
+  "of a worker kill after a job's side effect and another recorded with inJob %s, %i count as interrupting a job",
+  (inJob, expected) => {
+    const kill = (ms, aim) =>
+      `${ms} 0 fault worker-kill worker:1;; ${ms} 0 mark aimed ${JSON.stringify({ fault: `f${ms}`, ...aim })}`;
+    const story = [
+      planned({ fault: "worker-kill", aimed: true }),
+      "50 0 adds 7;; 90 1 does 7",
+      kill(100, { inJob: true, isAfterEffect: true }),
+      kill(200, { inJob }),
+    ];
+    expect(read([story.join(";;")]).trials[1].faultsInJob).toBe(expected);
+  },
+);
 
-test("each kill of a trial counts as a fault in a job", () => {
+test("two worker kills in one fault trial count as two interrupted jobs", () => {
   const kills = "100 0 fault worker-kill worker:1;; 200 0 fault worker-kill worker:2";
   expect(read([`${planned({ fault: "worker-kill", aimed: true })};; ${kills}`]).trials[1].faultsInJob).toBe(2);
 });
 
-describe("trials that share a round", () => {
+describe("when several fault trials share one round", () => {
   const shared = (story) =>
     read([
       `${planned({ fault: "worker-terminate", graceful: true }, { fault: "reset" }, { fault: "worker-kill" })};;
       100 0 fault worker-terminate worker:1;; 200 0 fault worker-kill worker:2;; 300 0 fault reset worker:3;; ${story}`,
     ]);
 
-  test("have the work and the healing of the first that is not graceful", () => {
+  test("the jobs and the recovery are attributed to the first trial that is not a graceful shutdown", () => {
     const { trials, ledger } = shared(
       '1 0 adds 7;; 2 1 does 7;; 400 0 mark healing {"healedNs":4,"boundMs":5,"allowances":[]}',
     );
@@ -101,7 +110,7 @@ describe("trials that share a round", () => {
     ["150 1 does 7;; 160 3 does 7", 1],
     ["50 1 does 7;; 60 3 does 7", 2],
     ["100 2 locks lock:7 1000;; 150 2 does 7;; 200 2 is killed;; 1200 4 locks lock:7 1000;; 1250 4 does 7", 3],
-  ])("the repeat in %s belongs to trial %d", (story, trial) => {
+  ])("the duplicate job in the events '%s' is attributed to trial %d", (story, trial) => {
     expect(shared(`1 0 adds 7;; ${story}`).ledger.at(-1).trial).toBe(trial);
   });
 
@@ -110,12 +119,12 @@ describe("trials that share a round", () => {
     ["99 1", 2],
     ["400 2", 3],
     ["400 0", 2],
-  ])("a crash at %s belongs to trial %d", (at, trial) => {
+  ])("a crash at the time and worker '%s' is attributed to trial %d", (at, trial) => {
     expect(shared(`${at} is crashed {"code":1}`).incidents).toMatchObject([{ trial }]);
   });
 });
 
-test("a trial has the faults that struck for it", () => {
+test("each fault trial lists only the faults that were injected for it", () => {
   const strike = (ms, trial) =>
     `${ms} 0 fault reset worker:1;; ${ms} 0 mark strike {"trial":${trial},"fault":"f${ms}"}`;
   const missed = '30 0 mark missed {"trial":2,"why":"met no job"}';
@@ -128,13 +137,13 @@ test("a trial has the faults that struck for it", () => {
   ]);
 });
 
-test("a kill that struck does not hide another kill that missed", () => {
+test("a worker kill that was injected does not hide another planned kill that never happened", () => {
   const kill = (nth) => planned({ fault: "worker-kill", aimed: true, nth });
   const { trials } = read([kill(1), `${kill(2)};; 1 0 fault worker-kill worker:1`]);
   expect(trials.map(({ missed }) => missed !== undefined)).toEqual([false, true, false]);
 });
 
-test("the last try of an aimed fault says whether it struck", () => {
+test("a retried fault counts as missed only if its last attempt missed", () => {
   const aimed = { fault: "reset", aimed: true };
   const misses = [aimed, { ...aimed, role: "api" }, { ...aimed, fault: "refuse" }, { fault: "reset" }];
   const rounds = [planned(...misses), `${planned(aimed)};; 1 0 fault reset worker:1`, planned({ fault: "reset" })];
@@ -147,11 +156,14 @@ test("the last try of an aimed fault says whether it struck", () => {
 test.each([
   ['["a"]', ["x", "a"]],
   ['["a","b"]', ["x", undefined]],
-])("lost work that was counted gets the names %s only if they can all be its own", (undone, names) => {
-  const story = `${planned({ fault: "reset" })};; 1 0 adds 7;; 2 1 does x;; 3 0 adds 8;; 9 0 mark copies-ended {"undone":${undone}}`;
-  const { ledger } = read([story], {}, "1 0 adds 1;; 2 1 does w");
-  expect(ledger.slice(1).map(({ name }) => name)).toEqual(names);
-});
+])(
+  "lost jobs that were matched only by count get the names %s only if there are no more names than lost jobs",
+  (undone, names) => {
+    const story = `${planned({ fault: "reset" })};; 1 0 adds 7;; 2 1 does x;; 3 0 adds 8;; 9 0 mark copies-ended {"undone":${undone}}`;
+    const { ledger } = read([story], {}, "1 0 adds 1;; 2 1 does w");
+    expect(ledger.slice(1).map(({ name }) => name)).toEqual(names);
+  },
+);
 
 test.each([
   ["redis-pause", "node:1", "1 0 adds 7;; 4001 1 does 7", true],
@@ -168,20 +180,23 @@ test.each([
   ["worker-stop", "worker:1", "1 1 locks lock:7 9000", true],
   ["worker-stop", "worker:1", "1 2 locks lock:7 9000", false],
   ["worker-stop", "worker:1", "1 1 locks lock:7 9000;; 2 1 unlocks lock:7", false],
-])("the user's %s of %s from 5 s to 6 s, with %s, has hit work: %s", (fault, target, story, hasHit) => {
-  const { trials } = read([
-    `${step(GIVEN_STEP)};; ${trialsOf({ fault })};; 5000 0 fault ${fault} ${target} 1000;; ${story}`,
-  ]);
-  expect(trials[1].missed).toEqual(hasHit ? undefined : expect.stringContaining("did not overlap any work"));
-});
+])(
+  "the user's fault %s on %s from 5 s to 6 s, with the events '%s', counts as overlapping a job: %s",
+  (fault, target, story, hasHit) => {
+    const { trials } = read([
+      `${step(GIVEN_STEP)};; ${trialsOf({ fault })};; 5000 0 fault ${fault} ${target} 1000;; ${story}`,
+    ]);
+    expect(trials[1].missed).toEqual(hasHit ? undefined : expect.stringContaining("did not overlap any work"));
+  },
+);
 
-test("a fault of an instant hits the work that follows, and any fault hits a program that finds its own work", () => {
+test("a user's fault always counts as overlapping a job if it is instantaneous, or if the program creates its own jobs", () => {
   const given = (fault, rest) => `${step(GIVEN_STEP)};; ${trialsOf({ fault })};; 5000 0 fault ${fault} ${rest}`;
   expect(read([given("redis-pause", "node:1")]).trials[1].missed).toBeUndefined();
   expect(read([given("redis-pause", "node:1 9")], { work: { from: "program" } }).trials[1].missed).toBeUndefined();
 });
 
-describe("incidents", () => {
+describe("reading crashes, late responses and other failures from an app run's events", () => {
   const watch = (story, stated = {}) => {
     const { incidentProperties, incidents } = read([`${planned({ fault: "reset" })};; ${story}`], stated);
     return {
@@ -194,12 +209,12 @@ describe("incidents", () => {
   test.each([
     ["30 2 unlocks-late lock:7;; 40 1 unlocks lock:7", 1],
     ["30 1 unlocks lock:7;; 40 2 unlocks-late lock:7", undefined],
-  ])("ownership is judged only if a late release finds another holder: %s", (releases, contested) => {
+  ])("counts lock ownership as tested only if a late release finds another holder: %s", (releases, contested) => {
     const { incidentProperties } = watch(`1 2 locks lock:7 10;; 20 1 locks lock:7 1000;; ${releases}`);
     expect(incidentProperties.find(({ name }) => name === "ownership")?.tested["contested releases"]).toBe(contested);
   });
 
-  test("a run watches only what it was asked for, or has seen", () => {
+  test("lists only the properties that the user requested or that the events exercised", () => {
     expect(watch("").incidentProperties).toEqual([
       { name: "no crash", claim: "app: no incident", tested: { "signs of work": true } },
     ]);
@@ -231,7 +246,7 @@ describe("incidents", () => {
       "1 2 locks lock:7 10;; 20 1 locks lock:7 1000;; 30 2 deletes lock:7",
       "ownership|locks|lock deleted|worker 2 deleted worker 1's lock lock:7",
     ],
-  ])("%s", (story, told) => {
+  ])("gives the expected message, or none, for the events '%s'", (story, told) => {
     expect(watch(story, { check: "c", never: ["x"], answerWithinMs: 100 }).told).toEqual(told ? [told] : []);
   });
 
@@ -242,15 +257,18 @@ describe("incidents", () => {
     ["a stall during an earlier request that was still open", "70 0 stalls 20;; 90 1 answers 200 80", true],
     ["a stall during an earlier request that had ended", "70 0 stalls 20;; 80 1 answers 200 70", false],
     ["a stall during a request to another worker", "70 0 stalls 20;; 90 2 answers 200 80", false],
-  ])("an answer is 20 ms late, beside %s", (_, story, isDoubt) => {
-    const { incidentProperties, incidents } = watch(`${story};; 200 1 answers 200 120`, { answerWithinMs: 100 });
-    expect([incidentProperties[0].inconclusiveReason !== undefined, incidents.length]).toEqual([
-      isDoubt,
-      isDoubt ? 0 : 1,
-    ]);
-  });
+  ])(
+    "treats a response that is 20 ms late as inconclusive only if machine load can explain it: %s",
+    (_, story, isDoubt) => {
+      const { incidentProperties, incidents } = watch(`${story};; 200 1 answers 200 120`, { answerWithinMs: 100 });
+      expect([incidentProperties[0].inconclusiveReason !== undefined, incidents.length]).toEqual([
+        isDoubt,
+        isDoubt ? 0 : 1,
+      ]);
+    },
+  );
 
-  test("a check that the run has ended is a doubt, and no violation", () => {
+  test("treats a --check command that Holdfast had to stop as inconclusive, not as a violation", () => {
     const passed = '1 0 mark check {"lines":[]}';
     const ended = watch(`${passed};; 2 0 mark check {"failure":"f","wasEnded":true,"lines":[]}`, { check: "c" });
     expect([ended.told, ended.incidentProperties[0].inconclusiveReason]).toEqual([[], "c did not end."]);
@@ -266,29 +284,32 @@ describe("incidents", () => {
     ["worker-stop worker:2 9", false],
     ["worker-terminate worker:1 9", false],
     ["reset worker:1 9", false],
-  ])("a late answer of worker 1 just before %s is unavoidable: %s", (fault, isUnavoidable) => {
+  ])("treats worker 1's late response just before the fault %s as unavoidable: %s", (fault, isUnavoidable) => {
     const { incidents } = watch(`200 1 answers 0 150;; 900 0 fault ${fault}`, { answerWithinMs: 100 });
     expect(incidents).toMatchObject([{ isUnavoidable, atNs: 200e6, evidence: [{ op: "deliver" }], lines: [] }]);
   });
 });
 
-test.each(["1 0 mark load-start", "1 1 does 7", step("crash")])("a round with %s has begun", (story) => {
-  expect(read([story]).rounds).toHaveLength(2);
-});
+test.each(["1 0 mark load-start", "1 1 does 7", step("crash")])(
+  "a recorded round counts as started if it has the event '%s'",
+  (story) => {
+    expect(read([story]).rounds).toHaveLength(2);
+  },
+);
 
 test.each([
   ["killed", true],
   ["stopping", true],
   ["crashed", true],
   ["started", false],
-])("a process that is %s has ended: %s", (outcome, hasEnded) => {
+])("a worker process that is recorded as %s counts as ended: %s", (outcome, hasEnded) => {
   const [, round] = read([`${step("crash")};; 1 2.3 is ${outcome} {"code":1}`]).rounds;
   const process = processOf({ worker: 2, incarnation: 3 });
   expect(round.endOf(process)?.outcome).toBe(hasEnded ? outcome : undefined);
   expect(round.endOf(processOf({ worker: 2 }))).toBeUndefined();
 });
 
-test("a fault of a worker hits the process that had started last", () => {
+test("a worker kill is attributed to that worker's most recently started process", () => {
   const starts = "1 2 is started;; 5 2.2 is started;; 5 1.7 is started;; 6 2.3 is started";
   const [, round] = read([
     `${step("crash")};; ${starts};; 5 0 fault worker-kill worker:2;; 7 0 fault reset worker:2`,
@@ -300,13 +321,16 @@ test.each([
   ["output", true],
   ["file", true],
   ["requests", false],
-])("effects in %s are lines, which a kill can lose: %s", (source, hasSelfReportedEffects) => {
-  expect(read([], { effects: { ...plan.effects, in: source } }).rounds[0].hasSelfReportedEffects).toBe(
-    hasSelfReportedEffects,
-  );
-});
+])(
+  "with side effects read from %s, a kill can lose the record of a side effect: %s",
+  (source, hasSelfReportedEffects) => {
+    expect(read([], { effects: { ...plan.effects, in: source } }).rounds[0].hasSelfReportedEffects).toBe(
+      hasSelfReportedEffects,
+    );
+  },
+);
 
-test("lost work that has a name keeps it", () => {
+test("a lost job with a known name is not renamed from the list of unfinished jobs", () => {
   const story = `${planned({ fault: "reset" })};; 1 0 adds 7;; 9 0 mark copies-ended {"undone":["a"]}`;
   expect(read([story]).ledger.at(-1).name).toBe("7");
 });

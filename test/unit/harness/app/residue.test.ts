@@ -11,14 +11,14 @@ const inventory = (more = {}) => ({
 });
 const subjects = (before, now) => findLeaks(inventory(before), inventory(now)).map(({ subject }) => subject);
 
-test("a key without a TTL is residue only if such keys always had one", () => {
+test("a Redis key without a TTL is reported as left over only if keys with its pattern always had a TTL before", () => {
   const [expiring, keys] = [new Set(["hits:*"]), [{ key: "hits:7", expires: false }]];
   expect(subjects({ expiring }, { keys })).toEqual(["key hits:*"]);
   expect(subjects({}, { keys })).toEqual([]);
   expect(subjects({ expiring, keys: [{ key: "hits:1", expires: false }] }, { keys })).toEqual([]);
 });
 
-test("a connection is abandoned if a fault met it, and a new one took its work while it was idle", () => {
+test("an idle connection is reported as abandoned if a fault hit it, and its process then opened a replacement", () => {
   const last = { kind: "BEGIN", wasStruck: true };
   const old = { process: "api-1", server: "PostgreSQL", openedMs: 0, activeMs: 10, last, kinds: new Set(["BEGIN"]) };
   const beside = (next, own = old) => subjects({}, { connections: [own], opened: [own, { ...old, ...next }] });
@@ -28,14 +28,14 @@ test("a connection is abandoned if a fault met it, and a new one took its work w
   expect(beside({ openedMs: 11 }, { ...old, last: { ...last, wasStruck: false } })).toEqual([]);
 });
 
-test("a transaction or an advisory lock is residue unless the baseline left as many", () => {
+test("an open transaction or advisory lock is reported as left over, unless the fault-free run left as many", () => {
   const session = { process: "api-1", pid: 1, step: 1, sql: "BEGIN", isInTransaction: true };
   const sessions = [{ ...session, advisoryLockSql: "SELECT pg_advisory_lock(1)" }];
   expect(subjects({}, { sessions })).toEqual(["transaction", "advisory lock"]);
   expect(subjects({ sessions }, { sessions })).toEqual([]);
 });
 
-test("a process is silent if none of its connections to a server has carried anything since the probe", () => {
+test("a process is reported as no longer polling if none of its connections to a server was used after the recovery check began", () => {
   const used = (process, activeMs) => ({ process, server: "Redis", activeMs, last: { kind: "GET user:*" } });
   const opened = [used("a-1", 500), used("a-1", 700), used("a-2", 500), used("a-2", 9_000), used("a-3", 600)];
   expect(describeInactivity({ opened, connections: [opened[4]] }, 9_000, () => true)).toEqual([

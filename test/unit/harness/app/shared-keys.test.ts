@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { QueueMismatchDetector } from "../../../../harness/app/infer/shared-keys.ts";
 
-test("a heartbeat that was first taken for the producer's does not show that the worker serves its queue", async () => {
+test("a heartbeat key that was first attributed to the producer does not prove that the worker reads the producer's queue", async () => {
   const keys = new QueueMismatchDetector();
   const readOpen = async () => new Map([["waiting", 40]]);
   let isKnownWorker = false;

@@ -45,13 +45,13 @@ async function playAll(steps, { lanes = 3, bail = false, isOverdue = false } = {
 const well = () => ({});
 const fails = () => ({ newViolations: 1 });
 
-describe("the queue of rounds", () => {
-  test("plays each round once, and no more at a time than there are lanes", async () => {
+describe("the scheduler that runs test rounds in parallel", () => {
+  test("runs each round once, within the concurrency limit", async () => {
     const played = await playAll({ a: fails, b: well, c: well, d: fails }, { lanes: 2 });
     expect(played).toEqual({ kept: ["a", "b", "c", "d"], most: 2, violations: 2, leftOut: [] });
   });
 
-  test("takes the verdict that a round has alone, if load may have decided it", async () => {
+  test("reruns a round alone and takes that verdict if machine load may have decided the first one", async () => {
     const late = (isBeside) => ({ dependsOnLoad: true, newViolations: Number(isBeside) });
     expect(await playAll({ a: late, b: well }, { bail: true })).toMatchObject({
       kept: ["a alone", "b"],
@@ -62,12 +62,15 @@ describe("the queue of rounds", () => {
   test.each([
     [1, ["b", "a alone"]],
     [0, ["a", "b", "a alone"]],
-  ])("confirms a loss beside a duplicate, and with %i violations alone keeps %j", async (newViolations, kept) => {
-    const a = (isBeside) => (isBeside ? { newViolations: 2, hasMissingWork: true } : { newViolations });
-    expect((await playAll({ a, b: well })).kept).toEqual(kept);
-  });
+  ])(
+    "reruns a round with lost jobs alone, and if the rerun has %i violations keeps the results %j",
+    async (newViolations, kept) => {
+      const a = (isBeside) => (isBeside ? { newViolations: 2, hasMissingWork: true } : { newViolations });
+      expect((await playAll({ a, b: well })).kept).toEqual(kept);
+    },
+  );
 
-  test("plays all rounds again alone after a sign of sharing, also those that had ended", async () => {
+  test("reruns every round alone, including finished ones, once rounds appear to share state", async () => {
     const steps = {
       a: (isBeside) => ({ newViolations: Number(isBeside) }),
       b: () => ({ showsSharing: true }),
@@ -77,7 +80,7 @@ describe("the queue of rounds", () => {
       expect(await playAll(steps, { bail })).toMatchObject({ kept: ["a alone", "b alone", "c alone"], violations: 0 });
   });
 
-  test("refuses a program only for what it does alone, and hides no other error", async () => {
+  test("rejects a program only for a usage error that recurs in a round run alone, and rethrows other errors", async () => {
     const throwing = (error, always) => (isBeside) => {
       if (isBeside || always) throw error;
     };
@@ -87,25 +90,25 @@ describe("the queue of rounds", () => {
     await expect(playAll({ a: well, b: throwing(new TypeError("a bug"), false) })).rejects.toThrow("a bug");
   });
 
-  test("ends the other rounds with --bail, and lets them finish in an overdue run", async () => {
+  test("stops the running rounds after a failure with --bail, but lets them finish if the run is merely over its time budget", async () => {
     const steps = { a: fails, b: well, c: well, d: well };
     expect(await playAll(steps, { bail: true })).toMatchObject({ kept: ["a"], leftOut: ["b", "c", "d"] });
     expect(await playAll(steps, { isOverdue: true })).toMatchObject({ kept: ["a", "b", "c"], leftOut: ["d"] });
   });
 
-  test("ends the other rounds of an overdue run if a lock without a TTL has stopped a cron job", async () => {
+  test("stops the running rounds of a run that is over its time budget if a lock without a TTL has blocked a cron job", async () => {
     const steps = { a: () => ({ newViolations: 1, isLockedOut: true }), b: well };
     expect(await playAll(steps, { isOverdue: true })).toMatchObject({ kept: ["a"], leftOut: ["b"] });
     expect(await playAll(steps)).toMatchObject({ kept: ["a", "b"] });
   });
 
-  test("gives a fault that misses three tries, and the last one alone", async () => {
+  test("tries a fault that keeps missing three times, and runs the last attempt alone", async () => {
     const played = await playAll({ a: () => ({ again: { name: "a" } }), b: well, c: well, d: well, e: well });
     expect(played.kept).toEqual(["a", "b", "c", "d", "e", "a", "a alone"]);
   });
 });
 
-describe.runIf(process.platform === "linux")("the number of lanes", () => {
+describe.runIf(process.platform === "linux")("the number of test rounds that run in parallel", () => {
   const stated = (isAssumed) => ({ assume: { "separate-trials": isAssumed } });
   test.for([
     [5, "in parallel", {}],
@@ -132,7 +135,7 @@ describe.runIf(process.platform === "linux")("the number of lanes", () => {
   });
 });
 
-test("kills and stops come first, then the outage, and side by side then the longest", () => {
+test("worker kills and pauses are tested first, then the Redis outage, and in a parallel run then the longest rounds", () => {
   const lastsMs = { refuse: 30, "drop-idle": 2, "worker-stop": 1, "worker-kill": 1, "redis-pause": 40 };
   const rounds = Object.entries(lastsMs).map(([fault, ms]) => ({ fault, lastsMs: ms }));
   const order = (lanes) => orderRounds(rounds, lanes).map(({ fault }) => fault);
@@ -140,7 +143,7 @@ test("kills and stops come first, then the outage, and side by side then the lon
   expect(order(2)).toEqual(["worker-kill", "worker-stop", "refuse", "redis-pause", "drop-idle"]);
 });
 
-test("no number of lanes makes the forecast shorter than the longest round", () => {
+test("the estimated remaining time is never shorter than the longest round, however many rounds run in parallel", () => {
   const rounds = [58_000, 8_000, 8_000].map((lastsMs) => ({ step: { lastsMs } }));
   expect([1, 8].map((lanes) => estimateRemainingMs(rounds, { lanes, batchMs: 0 }))).toEqual([80_000, 60_000]);
 });
@@ -153,7 +156,7 @@ test.each([
   expect(estimateRemainingMs(rounds, { lanes: 1, batchMs: 0 }) === Infinity).toBe(expected);
 });
 
-test("a slow producer makes a long run, also if lanes bring it under ten minutes", () => {
+test("a slow producer command gets a long-run notice, even if parallel rounds bring the run under ten minutes", () => {
   const steps = Array.from({ length: 12 }, () => ({ lastsMs: 18_000 }));
   expect(describeLongRun(steps, { lanes: 4, batchMs: 20_000 })).toContain(
     "about 5 minutes, because --start takes 20 s",
@@ -161,7 +164,7 @@ test("a slow producer makes a long run, also if lanes bring it under ten minutes
   expect(describeLongRun(steps, { lanes: 1, batchMs: 2_000 })).toBeUndefined();
 });
 
-test("the commands of a round wait for a burst of another, but not for ever", async () => {
+test("one round's producer commands wait for another round's burst of commands, but only for a second", async () => {
   vi.useFakeTimers();
   onTestFinished(() => void vi.useRealTimers());
   const turns = new ProducerThrottle();
@@ -182,10 +185,13 @@ test.each([
   [19, false, false],
   [21, false, true],
   [200, false, true],
-])("after %d minutes, a failed run (expected to be long: %s) skips its other trials: %s", (minutes, isLong, skips) => {
-  expect(isFailedRunOverdue(minutes * 60_000, isLong)).toBe(skips);
-});
+])(
+  "after %d minutes, a failed run (expected to be long: %s) skips its remaining faults: %s",
+  (minutes, isLong, skips) => {
+    expect(isFailedRunOverdue(minutes * 60_000, isLong)).toBe(skips);
+  },
+);
 
-test("a failed cron run on a fake clock soon stops starting trials", () => {
+test("a failed cron test on a fake clock skips its remaining faults after a short time", () => {
   expect([9_000, 120_000].map((elapsedMs) => isFailedRunOverdue(elapsedMs, false, true))).toEqual([false, true]);
 });

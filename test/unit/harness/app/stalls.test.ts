@@ -18,7 +18,7 @@ const eventsOf = (...lines) => roundOf(1, lines.join(";;")).events;
 const waited = (ms, waitedMs, byWorkerMs) => mark(ms, "waited", { waitedMs, byWorkerMs });
 const denied = { "machine-stalls": false };
 
-test("a stall counts if it exceeds a third of the shortest lease", () => {
+test("a machine stall is considered only if it exceeds a third of the shortest lock lease", () => {
   const holds = [900, 9_000, undefined].map((leaseMs) => ({ grant: { detail: { leaseMs } } }));
   const events = eventsOf("1000 0 stalls 300", "2000 0 stalls 310", waited(5_000, 500));
   expect(findMachineStalls(events, holds)).toEqual({
@@ -43,11 +43,14 @@ test.each([
   [4_500, `2000 0 stalls 600;; ${waited(2_000, 600, [0, 600])}`, undefined],
   [9_000, "3000 0 stalls 1100", true],
   [9_000, "3000 0 stalls 900", undefined],
-])("a job that ends at %i ms, with a lease from 1 s to 4 s and %s, is excused: %s", (doneMs, story, expected) => {
-  const run = [eventsOf(story), { grant: { atNs: 1e9 }, leaseEndNs: 4e9 }, { worker: 1, atNs: doneMs * 1e6 }];
-  expect(blameExpiryOnCpuLoad(...run)?.isAssumed).toBe(expected);
-  expect(blameExpiryOnCpuLoad(...run, denied)).toBeUndefined();
-});
+])(
+  "for a job that ends at %i ms, with a lease from 1 s to 4 s and the events '%s', the expiry is blamed on CPU load: %s",
+  (doneMs, story, expected) => {
+    const run = [eventsOf(story), { grant: { atNs: 1e9 }, leaseEndNs: 4e9 }, { worker: 1, atNs: doneMs * 1e6 }];
+    expect(blameExpiryOnCpuLoad(...run)?.isAssumed).toBe(expected);
+    expect(blameExpiryOnCpuLoad(...run, denied)).toBeUndefined();
+  },
+);
 
 test.each([
   [2_000, waited(4_000, 2_100), true],
@@ -55,11 +58,14 @@ test.each([
   [3_000, waited(4_000, 2_100), undefined],
   [2_000, waited(1_000, 2_100), undefined],
   [2_000, waited(4_001, 2_100), undefined],
-])("a recovery from 1 s to 4 s, with a deadline of %i ms and %s, is excused: %s", (boundMs, story, expected) => {
-  const events = eventsOf(mark(1_000, "healing", { boundMs }), mark(4_000, "attempt", {}), story);
-  expect(blameSlowRecoveryOnCpuLoad(events)?.isAssumed).toBe(expected);
-  expect(blameSlowRecoveryOnCpuLoad(events, denied)).toBeUndefined();
-});
+])(
+  "a recovery from 1 s to 4 s, with a deadline of %i ms and the events '%s', is blamed on CPU load: %s",
+  (boundMs, story, expected) => {
+    const events = eventsOf(mark(1_000, "healing", { boundMs }), mark(4_000, "attempt", {}), story);
+    expect(blameSlowRecoveryOnCpuLoad(events)?.isAssumed).toBe(expected);
+    expect(blameSlowRecoveryOnCpuLoad(events, denied)).toBeUndefined();
+  },
+);
 
 test.each([
   [{}, undefined],
@@ -67,7 +73,7 @@ test.each([
   [{ writtenNs: 2e9 }, true],
   [{ wasRefused: false }, true],
   [{ key: "settings" }, true],
-])("load excuses a stuck cron job whose key without a TTL has %j: %s", (change, expected) => {
+])("a stuck cron job is blamed on CPU load if its leftover key without a TTL has %j: %s", (change, expected) => {
   const key = { key: "report", wasRefused: true, writtenNs: 0, askedNs: 5e9, ...change };
   const events = eventsOf(
     mark(500, "tick", {}),
@@ -80,7 +86,7 @@ test.each([
   expect(blameSlowRecoveryOnCpuLoad(events)?.isAssumed).toBe(expected);
 });
 
-test("a stall delays a worker's responses until it has no pending request", () => {
+test("a machine stall is assumed to delay a worker's responses until that worker has no pending request", () => {
   const answers = [
     "1300 1 answers 200 100",
     "2000 1 answers 200 1000",
@@ -93,7 +99,7 @@ test("a stall delays a worker's responses until it has no pending request", () =
   expect(createStallDelayEstimator(events, denied)(events[1])).toBe(0);
 });
 
-test("extra recovery time needs a reason", () => {
+test("the recovery deadline is extended only for CPU load, a known queue timeout or a lease of at most a minute", () => {
   expect([extraTimeForCpuLoad(1), extraTimeForQueueTimeout(), extraTimeForLockExpiry([60_001])]).toEqual([
     undefined,
     undefined,
@@ -115,17 +121,20 @@ test.each([
   [true, "", true],
   [false, "5 2 renews lock:2 3000", true],
   [false, "5 2 renews leader 3000", undefined],
-])("a lock with wasAccessed %s and '%s' may have missed a renewal: %s", (wasAccessed, other, expected) => {
-  const hold = { key: "lock:1", grant: { atNs: 1e9 }, leaseEndNs: 4e9, lateRelease: { detail: { wasAccessed } } };
-  expect(blameExpiryOnCpuLoad(eventsOf("3000 0 stalls 1100", other), hold, { worker: 1, atNs: 9e9 })?.isAssumed).toBe(
-    expected,
-  );
-});
+])(
+  "an expired lock with wasAccessed %s and the events '%s' may have missed a renewal because of a machine stall: %s",
+  (wasAccessed, other, expected) => {
+    const hold = { key: "lock:1", grant: { atNs: 1e9 }, leaseEndNs: 4e9, lateRelease: { detail: { wasAccessed } } };
+    expect(blameExpiryOnCpuLoad(eventsOf("3000 0 stalls 1100", other), hold, { worker: 1, atNs: 9e9 })?.isAssumed).toBe(
+      expected,
+    );
+  },
+);
 
 test.each([
   [["SET lock a NX PX 100", "GET other", "DEL lock"], false],
   [["SET lock a NX PX 100", "PEXPIRE lock 100", "DEL lock"], true],
-])("the late release in %j has wasAccessed %s", (lines, wasAccessed) => {
+])("lock detection marks the late release in the commands %j with wasAccessed %s", (lines, wasAccessed) => {
   const read = createLockOperationDetector();
   const steps = lines.flatMap((line, index) =>
     read({ serverMs: 1000 * index, db: 0, worker: 1, client: "c", words: line.split(" ") }),

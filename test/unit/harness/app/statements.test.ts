@@ -13,21 +13,24 @@ test.each([
   ["UPDATE 1", "COMMIT", { commands: [{ name: "COMMIT", keys: ["jobs"] }], isCommitted: true }],
   ["UPDATE 1", "ROLLBACK", undefined],
   ["UPDATE 0", "COMMIT", undefined],
-])("a transaction with %s that ends in %s", (tag, end, expected) => {
-  const read = createStatementReader();
-  expect(read(batch("UPDATE jobs SET taken = true", tag, { isInTransaction: true })).isCommitted).toBe(false);
-  expect({ end: read(batch("COMMIT", end)) }).toMatchObject({ end: expected });
-});
+])(
+  "a SQL transaction counts as a committed write only if it changed rows and committed (%s, then %s)",
+  (tag, end, expected) => {
+    const read = createStatementReader();
+    expect(read(batch("UPDATE jobs SET taken = true", tag, { isInTransaction: true })).isCommitted).toBe(false);
+    expect({ end: read(batch("COMMIT", end)) }).toMatchObject({ end: expected });
+  },
+);
 
 test.each([
   ["WITH next AS (SELECT id FROM jobs) UPDATE jobs SET n = EXTRACT(epoch FROM age) FROM next", "jobs", "moves"],
   ['SELECT * FROM "public"."jobs" FOR UPDATE SKIP LOCKED', "jobs", "reads"],
   ["SELECT * FROM claim_job($1)", "claim_job", "moves"],
-])("%s is about %s, and %s", (sql, table, does) => {
+])("the SQL statement %s is attributed to the table or function %s, and classified as '%s'", (sql, table, does) => {
   expect(createStatementReader()(batch(sql, "SELECT 0")).commands).toMatchObject([{ keys: [table], does }]);
 });
 
-test("a job is followed by the id of its row, although that is the number of another job", () => {
+test("a job's SQL statements are traced through its row id, even if that id equals another job's number", () => {
   const [read, trail] = [createStatementReader(), createJobCommandLog()];
   const note = (atNs, answered) => trail.note({ ...read(answered), atNs, worker: 1, incarnation: 1 });
   for (const job of [1, 2, 3, 4]) {
@@ -43,7 +46,7 @@ test("a job is followed by the id of its row, although that is the number of ano
   ]);
 });
 
-test("a prepared statement is reported with binary values, and with the start of a large row", () => {
+test("the PostgreSQL statement watcher decodes a prepared statement's binary values, and truncates a large row", () => {
   const answers = [];
   const silent = { receive() {}, finished() {}, lost() {} };
   let toClient = silent;

@@ -6,7 +6,7 @@ test.each([
   [[0, 1, 1, 0, 1, 0], [2, 3], []],
   [[0, 0, 0, 2, 0, 1], [2], [4, 6]],
 ])(
-  "with the subscribers %j, the primaries %j fail over and the replicas %j die",
+  "with the subscriber counts %j per Redis Cluster node, the primaries %j are failed over and the replicas %j are killed",
   async (counts, primaries, replicas) => {
     const nodes = counts.map((count, index) => ({
       name: `node:${index + 1}`,
