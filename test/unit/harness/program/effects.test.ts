@@ -11,11 +11,11 @@ test.each([
   ["JSON with colours", '{"msg":"\\u001b[32msent invoice inv-7\\u001b[39m","time":1}'],
   ["logfmt", 'time=1 msg="sent invoice inv-7" pid=3'],
   ["colours", "\u001b[32minfo\u001b[39m sent invoice \u001b[1minv-7\u001b[22m"],
-])("a line in %s names the same job", (_, line) => {
+])("the same job name is extracted from a log line in the format: %s", (_, line) => {
   expect(jobIn(plainLine(line), sent)).toBe("inv-7");
 });
 
-test("a pattern may name a field of a JSON line, or be anchored at the ends of its message", () => {
+test("an effect pattern can match a field of a JSON log line, or be anchored to the ends of the log message", () => {
   const line = '{"order":"a7","msg":"sent 7"}';
   expect(jobIn(line, /"order":"(\w+)"/)).toBe("a7");
   expect(jobIn(line, /^sent (\S+)$/)).toBe("7");
@@ -29,6 +29,6 @@ test.each([
   ['msg="sent 7"', /^sent (\S+)$/, "7"],
   ['said "sent 7"', /^sent (\S+)$/, undefined],
   ['{"msg":"sent 7 "}', /^sent \S+$/, "sent 7"],
-])("the line %s names, by %s, the job %s", (line, pattern, job) => {
+])("from the log line %s, the effect pattern %s extracts the job name %s", (line, pattern, job) => {
   expect(jobIn(line, pattern)).toBe(job);
 });

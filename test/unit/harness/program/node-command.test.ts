@@ -44,7 +44,7 @@ test.for([
   "yarn serve",
   "npm exec -- serve",
   "node_modules/.bin/serve",
-])("%s is an installed Node script", (command) =>
+])("the start command %s resolves to an installed package's Node script", (command) =>
   expect(readNodeCommand([`${command} up -s`], cwd, {})).toEqual(served),
 );
 
@@ -55,7 +55,7 @@ test.for([
   "yarn workspace @shop/api start -s",
   "npm start --silent -w apps/api -- -s",
   "npm --prefix apps/api start -- -s",
-])("%s runs in the folder of its package", (command) => {
+])("the start command %s runs in its workspace package's folder", (command) => {
   expect(readNodeCommand([command], cwd, {})).toEqual({ ...served, cwd: join(cwd, "apps/api") });
 });
 
@@ -66,12 +66,12 @@ test.for([
   [["npm --silent run plain"], []],
   [["npx", "tsx", "./main.js"], []],
   [["node", "--import", "tsx", "--enable-source-maps", "main.js", "--port"], ["--port"]],
-])("%j is the file with the arguments %j", ([command, args]) => {
+])("the start command %j resolves to the entry file with the arguments %j", ([command, args]) => {
   const env = { REDIS_URL: "redis://run" };
   expect(readNodeCommand(command, cwd, env)).toEqual({ file, args, preloads: [], env });
 });
 
-test("a script brings its variables, and those of the run win over a file", () => {
+test("an npm script's environment variables are applied, and Holdfast's variables override those from an env file", () => {
   expect(readNodeCommand(["npm", "run", "worker", "--", "c"], cwd, { REDIS_URL: "redis://run" })).toEqual({
     file,
     args: ["a b", "c"],
@@ -96,10 +96,10 @@ test.for([
   ["pnpm --filter old start", /Choose one of these: @shop\/api\.$/],
   ["pnpm -F api -F web start", "starts several packages"],
   ["node dist/main.js", "There is no file dist/main.js"],
-])("%s is refused: %s", ([command, why]) => {
+])("the start command %s is rejected for virtual time: %s", ([command, why]) => {
   expect(() => readNodeCommand([command], cwd, {})).toThrow(why);
 });
 
-test("a loader is no mistake in the command, but a part of the program that cannot be simulated", () => {
+test("a start command with --loader is reported as impossible to simulate, not as a usage error", () => {
   expect(() => readNodeCommand(["node --loader ./tracing.js main.js"], cwd, {})).toThrow(UnavailableError);
 });

@@ -8,13 +8,13 @@ const linesOf = async (...chunks: string[]) => {
   return lines;
 };
 
-test("lines end with LF, CR LF or CR, wherever the chunks are cut", async () => {
+test("a program's output is split into lines at LF, CR LF or CR, regardless of chunk boundaries", async () => {
   expect(await linesOf("sent 1\r", "\nsent", " 2\n10%\r20%\r", "done")).toEqual([
     ...["sent 1", "sent 2", "10%", "20%", "done"],
   ]);
 });
 
-test("output without any end of line is cut, so that it does not fill the memory", async () => {
+test("a program's output without line breaks is split into pieces, so that it does not fill the memory", async () => {
   const lines = await linesOf(...Array.from({ length: 40 }, () => "x".repeat(1 << 16)));
   expect(lines.length).toBeGreaterThan(1);
   expect(lines.join("")).toHaveLength(40 << 16);

@@ -4,7 +4,7 @@ import { Recorder } from "../../../../harness/program/record/recorder.ts";
 
 const makeRecorder = () => new Recorder({ plan: {}, round: 1, now: () => 1, activity: new Activity(() => 1) });
 
-test("an Idempotency-Key makes a repeat of its own job harmless, and the request of another job no effect", () => {
+test("a reused Idempotency-Key makes the same job's second request harmless, but cancels another job's side effect", () => {
   const recorder = makeRecorder();
   for (const [identity, key] of [
     ["1", "a"],
@@ -19,7 +19,7 @@ test("an Idempotency-Key makes a repeat of its own job harmless, and the request
   expect(recorder.formatEffects()).not.toContain('"job":"2"');
 });
 
-test("an end by a signal is a crash, unless the run has sent one", () => {
+test("a worker's death by a signal is recorded as a crash, unless Holdfast asked it to stop", () => {
   const recorder = makeRecorder();
   recorder.noteEnd(1, 1, { code: undefined, signal: "SIGABRT", wasAsked: false, lastLines: ["TypeError: no", "}"] });
   recorder.noteEnd(1, 2, { code: 143, signal: undefined, wasAsked: true, lastLines: [] });
@@ -29,7 +29,7 @@ test("an end by a signal is a crash, unless the run has sent one", () => {
   ]);
 });
 
-test("each event has its time, round and process, and is stored at once", () => {
+test("each event of a program under test is stored immediately, with its time, round and process", () => {
   const stored = [];
   const activity = new Activity(() => 1);
   const recorder = new Recorder({ plan: {}, round: 3, now: () => 5e6, activity, store: (one) => stored.push(one) });
@@ -66,7 +66,7 @@ test.each([
   [400, "fail", true],
   [499, "fail", true],
   [500, "fail", false],
-])("an answer with the status %d is %s, and shows that its worker is ready: %s", (status, phase, isReady) => {
+])("an HTTP response with status %d is recorded as %s, and marks its worker as ready: %s", (status, phase, isReady) => {
   const activity = { noteReady: vi.fn(), noteWork: vi.fn() };
   const recorder = new Recorder({ plan: {}, round: 1, now: () => 1, activity } as never);
   recorder.noteAnswer({ worker: 2, request: "GET /", status, tookMs: 1 } as never);
@@ -77,7 +77,7 @@ test.each([
   ]);
 });
 
-test("a thousand forbidden lines are recorded", () => {
+test("at most a thousand output lines that match --never are recorded", () => {
   const recorder = new Recorder({ plan: { never: ["^a"] }, round: 1, now: () => 1, activity: new Activity(() => 1) });
   for (const line of ["b", ...Array(1_001).fill("ab")]) recorder.noteLine(1, line);
   expect(recorder.events).toHaveLength(1_000);
@@ -87,7 +87,7 @@ test("a thousand forbidden lines are recorded", () => {
   expect(lenient.events).toEqual([]);
 });
 
-test("the user's check gets each effect as a line of JSON, with its time of day", () => {
+test("the --check command gets each side effect as a line of JSON, with its wall-clock time", () => {
   const clock = vi.spyOn(Date, "now").mockReturnValue(1_000);
   onTestFinished(() => clock.mockRestore());
   let nowNs = 0;

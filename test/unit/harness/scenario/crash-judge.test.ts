@@ -36,13 +36,16 @@ test.each([
   ["an effect before the crash and after it", [mail], done([3]), [], ['the effect "7"']],
   ["the same idempotency key", [{ ...mail, key: "a" }], done([3], [{ ...mail, key: "a" }]), [], []],
   ["a new idempotency key", [{ ...mail, key: "a" }], done([3], [{ ...mail, key: "b" }]), [], ['the effect "7"']],
-])("a recovery with %s", (_, earlier, recovered, missing, repeated) => {
-  const judge = new RecoveryChecker(recording, []);
-  judge.learnFromRerun(done([2]));
-  judge.learnFromClaim(states[0], after(done([5], [mail], 2)));
-  const mismatch = judge.compare({ snapshot: claimed, effectsBefore: earlier }, after(recovered));
-  expect(Object.values(mismatch).map((all) => all.map(({ subject }) => subject))).toEqual([missing, repeated]);
-});
+])(
+  "crash recovery is checked for missing and repeated writes and side effects when it ends with %s",
+  (_, earlier, recovered, missing, repeated) => {
+    const judge = new RecoveryChecker(recording, []);
+    judge.learnFromRerun(done([2]));
+    judge.learnFromClaim(states[0], after(done([5], [mail], 2)));
+    const mismatch = judge.compare({ snapshot: claimed, effectsBefore: earlier }, after(recovered));
+    expect(Object.values(mismatch).map((all) => all.map(({ subject }) => subject))).toEqual([missing, repeated]);
+  },
+);
 
 /** A job whose steps leave the given snapshots. The first is the enqueued job. */
 function recordSteps(snapshots, ignored = [], library = undefined) {
@@ -80,18 +83,21 @@ test.each([
     "repeated orders.value: none, expected 2",
   ],
   [[{ token: "a" }, { token: "b" }], { token: "a" }, "missing orders.value.token: ***, expected ***"],
-])("a column that goes through %j and ends as %j", (values, value, expected) => {
-  expect(recordSteps(values.map((one) => order({ value: one }))).describe(1, after(order({ value })))).toBe(expected);
-});
+])(
+  "a column that normally takes the values %j, but ends as %j after a crash, is reported as a missing or repeated write",
+  (values, value, expected) => {
+    expect(recordSteps(values.map((one) => order({ value: one }))).describe(1, after(order({ value })))).toBe(expected);
+  },
+);
 
-test("a hold that the retry took and released again is a repeat", () => {
+test("a reserved amount that remains after a crash counts as a repeated write if the retry reserved and released it again", () => {
   const { describe } = recordSteps([0, 10, 0].map((held) => order({ held })));
   const snapshots = [order({ held: 10 })];
   expect(describe(1, { snapshots, writeKinds: ["write 1", "write 2"] })).toMatch(/^repeated/);
   expect(describe(1, { snapshots, writeKinds: ["write 1"] })).toMatch(/^missing/);
 });
 
-test("a hold is also a repeat if its transaction's other write changes nothing the second time", () => {
+test("a reserved amount that remains after a crash counts as a repeated write even if the retry skips another write of that transaction", () => {
   const { describe, steps } = recordSteps([0, 10, 0].map((held) => order({ held })));
   steps[1].writeKinds = ["INSERT INTO receipts", "UPDATE orders"];
   const snapshots = [order({ held: 10 })];
@@ -99,7 +105,7 @@ test("a hold is also a repeat if its transaction's other write changes nothing t
   expect(describe(1, { snapshots, writeKinds: ["INSERT INTO receipts", "write 2"] })).toMatch(/^missing/);
 });
 
-test("the claim's control run excuses only its own columns, and lists them", () => {
+test("crash recovery ignores and lists only the columns that a redelivery alone changes, such as an attempt counter", () => {
   const row = (attempts, refunded) => order({ attempts, refunded });
   const { judge, steps, describe } = recordSteps([row(0, 0), row(1, 0), row(1, 10)]);
   judge.learnFromClaim(steps[1], after(row(2, 0)));
@@ -107,7 +113,7 @@ test("the claim's control run excuses only its own columns, and lists them", () 
   expect(judge.listIgnored(steps[2], after(row(2, 20)))).toMatchObject([{ field: "orders.attempts" }]);
 });
 
-test("a value that varies must still be written", () => {
+test("a column whose value varies between runs must still be written after a crash", () => {
   const { judge, describe } = recordSteps([order({ until: 1 }), order({ until: 31 })]);
   judge.learnFromRerun(order({ until: 32 }));
   expect([33, 1].map((until) => describe(0, after(order({ until }))))).toEqual([
@@ -120,7 +126,7 @@ const [MINUTE_MS, HOUR_MS, DAY_MS] = [60_000, 3_600_000, 86_400_000];
 const orderAt = (timeMs, value) => ({ ...order({ value }), timeMs });
 
 test.each([10 * MINUTE_MS, HOUR_MS, 30 * DAY_MS, 300 * DAY_MS])(
-  "a time that is extended by %i ms may follow the clock, but not be extended twice",
+  "after a crash, a timestamp that a job extends by %i ms may shift with the clock, but must not be extended twice",
   (termMs) => {
     const paid = (timeMs, untilMs) => orderAt(timeMs, new Date(1.8e12 + untilMs).toISOString());
     const { judge, describe } = recordSteps([paid(0, -DAY_MS), paid(0, termMs)]);
@@ -140,11 +146,14 @@ test.each([
   [[0, 50, 100], 102, 50, "missing orders.value: 50, expected 100"],
   [[0, 0, 100], 102, 900, ""],
   [["", "a1"], "b2", "c3", ""],
-])("a value that goes through %j, is %j in a control run, and ends as %j", (values, control, value, expected) => {
-  const { judge, describe } = recordSteps(values.map((one) => orderAt(0, one)));
-  judge.learnFromRerun(orderAt(DAY_MS, control));
-  expect(describe(1, after(orderAt(HOUR_MS, value)))).toBe(expected);
-});
+])(
+  "crash recovery allows for normal variation in a value that takes the values %j, is %j in a rerun, and ends as %j after a crash",
+  (values, control, value, expected) => {
+    const { judge, describe } = recordSteps(values.map((one) => orderAt(0, one)));
+    judge.learnFromRerun(orderAt(DAY_MS, control));
+    expect(describe(1, after(orderAt(HOUR_MS, value)))).toBe(expected);
+  },
+);
 
 test.each([
   ["is raised twice before it expires", HOUR_MS, MINUTE_MS, 20, "repeated Redis quota: 20, expected 10"],
@@ -152,19 +161,22 @@ test.each([
   ["is written anew after it has expired", HOUR_MS, 2 * HOUR_MS, 5, ""],
   ["expires too soon to be observed reliably", 1_500, 500, 20, ""],
   ["workers also write without a job", HOUR_MS, MINUTE_MS, 20, "", 11],
-])("a value with a TTL that %s", (_, ttlMs, returnMs, value, expected, agedValue = undefined) => {
-  const quota = (timeMs, stored) => ({
-    timeMs,
-    effects: [mail],
-    keys: new Map(stored ? [["quota", { key: "quota", ttlMs }]] : []),
-    tables: stored ? { "Redis quota": { source: "reads", rows: [{ key: "quota", value: stored }] } } : {},
-  });
-  const { judge, describe } = recordSteps([quota(0), quota(0, 10)]);
-  judge.learnFromAging(quota(DAY_MS, agedValue));
-  expect(describe(1, after(quota(returnMs, value), quota(DAY_MS)))).toBe(expected);
-});
+])(
+  "crash recovery reports a Redis value with a TTL only if it is reliably wrong before it expires (a value that %s)",
+  (_, ttlMs, returnMs, value, expected, agedValue = undefined) => {
+    const quota = (timeMs, stored) => ({
+      timeMs,
+      effects: [mail],
+      keys: new Map(stored ? [["quota", { key: "quota", ttlMs }]] : []),
+      tables: stored ? { "Redis quota": { source: "reads", rows: [{ key: "quota", value: stored }] } } : {},
+    });
+    const { judge, describe } = recordSteps([quota(0), quota(0, 10)]);
+    judge.learnFromAging(quota(DAY_MS, agedValue));
+    expect(describe(1, after(quota(returnMs, value), quota(DAY_MS)))).toBe(expected);
+  },
+);
 
-test("only the place with the job's payload is named as holding it", () => {
+test("after a crash, only the table or key that contains the job's payload is reported as storing the job", () => {
   const others = { cached: [{ id: 7 }], beats: [{ at: 1 }] };
   const taken = snapshot({ ...others, beats: [{ at: 2 }], lock: [{ owner: "a" }], taken: [{ job: 7 }] });
   const { job, steps } = recordSteps([snapshot({ ...others, ready: [{ id: 7 }] }), taken, snapshot(others)]);
@@ -173,7 +185,7 @@ test("only the place with the job's payload is named as holding it", () => {
   expect(listJobHolders(job, snapshot({ ...others, beats: [{ at: 3 }] }))).toEqual([]);
 });
 
-test("a heartbeat is also removed from a step that it shares with the job's write", () => {
+test("a heartbeat write is removed from a crash point that also has one of the job's writes", () => {
   const data = (at, sent) => snapshot({ beats: [{ at }], outbox: [{ sent }] });
   const { job, judge, steps } = recordSteps([data(1, false), data(2, false), data(3, true)]);
   Object.assign(job, { empty: job.queued, sampledCommands: [] });
@@ -184,7 +196,7 @@ test("a heartbeat is also removed from a step that it shares with the job's writ
   expect(job.states.slice(1)).toMatchObject([{ changed: ["outbox"], writeKinds: ["write 2"] }]);
 });
 
-test("housekeeping neither causes nor hides a finding", () => {
+test("a background cleanup that later deletes a row neither causes nor hides a crash recovery finding", () => {
   const { judge, describe } = recordSteps([order(), order({ total: 10 })]);
   judge.learnFromAging(order());
   expect(describe(0, after(order({ total: 10 }), order()))).toBe("");
@@ -204,7 +216,7 @@ test.each([
   [{ ignored: ["Redis total"] }, ""],
   [{ ignored: ["Redis tot"] }, "missing"],
 ])(
-  "a Redis key with %j is judged as '%s'",
+  "after a crash, a Redis key with %j is classified as '%s'",
   ({ key = "total", ttlMs = -1, value, controlKey = key, ignored }, expected) => {
     const withKey = (name, stored) => ({
       effects: [mail],
@@ -217,7 +229,7 @@ test.each([
   },
 );
 
-test("a heartbeat is no step, but a background write of compared data is", () => {
+test("a heartbeat is not a crash point, but a background write to the compared data is", () => {
   const data = (at, sent) => snapshot({ beats: [{ at }], outbox: [{ sent }] });
   const { job, judge, steps } = recordSteps([data(1, false), data(2, false), data(2, true)]);
   Object.assign(job, { empty: job.queued, sampledCommands: [] });
@@ -228,7 +240,7 @@ test("a heartbeat is no step, but a background write of compared data is", () =>
   expect(job).toMatchObject({ states: [{ effectsAfter: [mail] }, steps[2]], heartbeatPlaces: ["beats"] });
 });
 
-test("a library's gap of two round trips is not excused", () => {
+test("a lost job is blamed on the queue library only if the job was unprotected for a single round trip", () => {
   const job = {
     states: [1, 2, 3, 4].map(() => ({ changed: ["rq:wip"], effectsBefore: [] })),
     library: findLibrary(["rq:wip"]),
@@ -248,19 +260,22 @@ test.each([
   ["shop:dramatiq:default", "Dramatiq"],
   ["pitbull:1", undefined],
   ["shop:processes", undefined],
-])("the key %s shows the library %s", (key, name) => {
+])("the Redis key %s identifies the queue library as %s", (key, name) => {
   expect(findLibrary([key])?.name).toBe(name);
 });
 
 test.each([
   ["dramatiq:__acks__.1.default", true],
   ["taken", false],
-])("whether an untouched job in %s gets the longer wait: %s", (place, expected) => {
-  const crash = snapshot({ [place]: [{ id: 7 }] });
-  expect([crash, empty].map((now) => isHeldByRedeliveringLibrary(recording, crash, now))).toEqual([expected, false]);
-});
+])(
+  "after a crash, a job that remains in %s gets extra time for its queue library to redeliver it: %s",
+  (place, expected) => {
+    const crash = snapshot({ [place]: [{ id: 7 }] });
+    expect([crash, empty].map((now) => isHeldByRedeliveringLibrary(recording, crash, now))).toEqual([expected, false]);
+  },
+);
 
-test("a claim is a leftover until a worker touches it", () => {
+test("a crashed worker's claim on a job is reported as left over until another worker changes it", () => {
   expect([claimed, done([3])].map((now) => listCrashLeftovers(recording, claimed, now))).toEqual([["jobs"], []]);
   expect([claimed, empty].map((now) => listJobLocations(recording, now))).toEqual([["jobs"], []]);
 });
@@ -271,24 +286,27 @@ test.each([
   ["the user's code closes it", "_kombu.binding.celery", "reserved", [], false],
   ["it spans the job", "_kombu.binding.celery", "unacked", [mail], false],
   ["only a name resembles the library's", "unacked", "unacked", [], false],
-])("whose gap it is if %s", (_, key, closedBy, effectsBefore, expected) => {
-  const steps = [{}, { changed: [closedBy], effectsBefore }, {}];
-  expect(isLossCausedByQueueLibrary({ states: steps, library: findLibrary([key]) }, 0, [true, false, false])).toBe(
-    expected,
-  );
-});
+])(
+  "a lost job is blamed on the queue library only if the library's own next write would have protected it: %s",
+  (_, key, closedBy, effectsBefore, expected) => {
+    const steps = [{}, { changed: [closedBy], effectsBefore }, {}];
+    expect(isLossCausedByQueueLibrary({ states: steps, library: findLibrary([key]) }, 0, [true, false, false])).toBe(
+      expected,
+    );
+  },
+);
 
-test("prefixed keys, metrics and scheduled jobs are recognised", () => {
+test("a queue library's keys are recognised with a custom prefix, and so are its keys for metrics and scheduled jobs", () => {
   expect(["{shop}:mail:1", "orders:1"].map(findLibrary(["{shop}:mail:stalled-check"]).owns)).toEqual([true, false]);
   expect([hasRole("noJobs", "j|250101|9:05"), hasRole("timed", "rq:scheduled:default")]).toEqual([true, true]);
 });
 
-test("workers run just before each TTL ends, and at each jump", () => {
+test("crash recovery runs the workers just before each TTL expires, and after each clock jump", () => {
   const periods = planRecovery([0, 100], [-1, 60, 62, 30, 500], 5);
   expect(periods.map(({ fromMs, untilMs }) => `${fromMs}-${untilMs}`)).toEqual(["0-0", "25-30", "55-60", "100-100"]);
 });
 
-test("taking BullMQ's marker is not the dequeue", () => {
+test("popping BullMQ's marker key is not mistaken for dequeuing the job", () => {
   const keys = ["bull:mail:marker", "bull:mail:wait"];
   const steps = keys.map((key) => ({ changed: [key] }));
   const produced = snapshot({ [keys[0]]: [], [keys[1]]: [] });

@@ -7,35 +7,38 @@ test.each([
   ["beat effect ack", ["beat after 0 effects", "ack after 1 effects"]],
   ["beat ack effect beat", ["beat,ack after 0 effects", "beat after 1 effects"]],
   ["effect beat beat ack", ["beat,beat,ack after 1 effects"]],
-])("commands on one paused connection keep their order relative to the effect: %s", async (actions, expected) => {
-  const traffic = new TrafficProxy();
-  const [effects, received, steps] = [[], [], []];
-  let onListed = () => {};
-  const list = async () => {
-    onListed();
-    return [...effects];
-  };
-  const server = () => ({ receive: (bytes) => received.push(String(bytes).split("\r\n")[4]) });
-  const link = traffic.intercept({ name: "worker", group: "worker" }, server, {})({});
-  traffic.gate.close(["worker"]);
-  const selectStep = watchArrivals({ traffic, effects: { list }, processes: { waitUntilIdle: sleep } });
-  for (const action of actions.split(" ")) {
-    if (action === "effect") effects.push({ identity: "7" });
-    else
-      await new Promise((resolve) => {
-        onListed = resolve;
-        link.receive(Buffer.from(`*2\r\n$3\r\nDEL\r\n$${action.length}\r\n${action}\r\n`));
-      });
-  }
-  while (traffic.gate.findNext(["worker"])) {
-    const step = await selectStep();
-    traffic.gate.passUpTo(step.lastArrival);
-    steps.push(`${received.splice(0)} after ${step.effects.length} effects`);
-  }
-  expect(steps).toEqual(expected);
-});
+])(
+  "commands on one paused connection keep their order relative to the job's side effect: %s",
+  async (actions, expected) => {
+    const traffic = new TrafficProxy();
+    const [effects, received, steps] = [[], [], []];
+    let onListed = () => {};
+    const list = async () => {
+      onListed();
+      return [...effects];
+    };
+    const server = () => ({ receive: (bytes) => received.push(String(bytes).split("\r\n")[4]) });
+    const link = traffic.intercept({ name: "worker", group: "worker" }, server, {})({});
+    traffic.gate.close(["worker"]);
+    const selectStep = watchArrivals({ traffic, effects: { list }, processes: { waitUntilIdle: sleep } });
+    for (const action of actions.split(" ")) {
+      if (action === "effect") effects.push({ identity: "7" });
+      else
+        await new Promise((resolve) => {
+          onListed = resolve;
+          link.receive(Buffer.from(`*2\r\n$3\r\nDEL\r\n$${action.length}\r\n${action}\r\n`));
+        });
+    }
+    while (traffic.gate.findNext(["worker"])) {
+      const step = await selectStep();
+      traffic.gate.passUpTo(step.lastArrival);
+      steps.push(`${received.splice(0)} after ${step.effects.length} effects`);
+    }
+    expect(steps).toEqual(expected);
+  },
+);
 
-test("thousands of heartbeats can queue up behind a paused command", () => {
+test("thousands of heartbeats that queue up behind a paused Redis command are all delivered afterwards", () => {
   const traffic = new TrafficProxy();
   let received = 0;
   const link = traffic.intercept({ name: "worker", group: "worker" }, () => ({ receive: () => received++ }), {})({});
@@ -48,7 +51,7 @@ test("thousands of heartbeats can queue up behind a paused command", () => {
 test.each([
   [["EVAL sweep", "SET pass"], ["EVAL sweep"]],
   [["EVAL sweep", "GET pass"], []],
-])("a crash step is named after a background script only if the job wrote nothing: %j", (texts, unrelated) => {
+])("a crash point is named after a background script only if the job itself wrote nothing: %j", (texts, unrelated) => {
   const sent = texts.map((text) => ({ kind: text, plainKind: text, words: text.split(" "), entries: [{ text }] }));
   expect(listUnrelatedCommands(sent, (kind) => kind === "EVAL sweep")).toEqual(unrelated);
 });

@@ -29,14 +29,14 @@ const diff = (seen, references, ignored = []) =>
   );
 const answer = (action, status, isBusy = false) => ({ action, status, isBusy, body: null });
 
-test("a field that differs between references is noise, but its neighbours and its null are not", () => {
+test("a field that varies between sequential runs is ignored, but a change to null or to a neighbouring field is not", () => {
   const run = (at, sum = 4) => outcome({ orders: [{ data: { at, sum } }] });
   expect(diff(run(3), [run(1), run(2)])).toEqual([]);
   expect(diff(run(3, 5), [run(1), run(2)])).toEqual(["- data={at: *, sum: 4}", "+ data={at: *, sum: 5}"]);
   expect(diff(run(null), [run(1), run(2)])).toHaveLength(2);
 });
 
-test("noise is masked by column, not by name, and rows are a multiset", () => {
+test("comparing tables ignores row order, counts duplicate rows, and masks a varying column only in its own table", () => {
   const run = (id, ...codes) => outcome({ a: [{ id }], b: codes.map((code) => ({ id: code })) });
   expect(diff(run(9, "y", "x"), [run(1, "x", "y"), run(2, "x", "y")])).toEqual([]);
   expect(diff(run(9, "x", "x"), [run(1, "x"), run(2, "x")])).toEqual(['+ id="x"']);
@@ -46,7 +46,7 @@ test("noise is masked by column, not by name, and rows are a multiset", () => {
 test.each([
   ["a foreign key", { orders: { links: { user: { table: "users", column: "id" } } } }],
   ["a copy of a random key", { users: { key: "id" } }],
-])("%s stands for its row", (_, schema) => {
+])("when tables are compared, %s is replaced by the row that it refers to", (_, schema) => {
   const run = (seed, owner) =>
     outcome(
       {
@@ -66,7 +66,7 @@ const explain = (seen, reference, mode = "retried", actions = ["a"]) =>
   explainViolation({ scenario: "default", mode, actions }, seen, rule(seen, [reference]));
 const changed = (before, ...rows) => outcome({ t: rows }, { t: { before } });
 
-test("changed rows compare as whole tables would", () => {
+test("comparing only the changed rows gives the same differences as comparing whole tables", () => {
   const was = { id: 1, n: 0 };
   expect(diff(outcome({}), [changed([was], { id: 1, n: 1 })])).toEqual(["- id=1 n=1", "+ id=1 n=0"]);
   expect(diff(changed([was], { id: 1, n: 2 }), [changed([was], { id: 1, n: 1 })])).toEqual([
@@ -76,7 +76,7 @@ test("changed rows compare as whole tables would", () => {
   expect(diff(changed([was]), [outcome({})])).toEqual(["- id=1 n=0"]);
 });
 
-test("a row whose only change is a reading of the clock has not changed, also for the rows that point to it", () => {
+test("a row whose only change is a current timestamp counts as unchanged, even for the rows that refer to it", () => {
   const child = { c: { source: "rows", rows: [{ t: 1 }], before: [], links: { t: { table: "t", column: "id" } } } };
   const touch = (ms) => ({
     ...outcome({}),
@@ -87,7 +87,7 @@ test("a row whose only change is a reading of the clock has not changed, also fo
   expect([NOW - 13_000, NOW + 3_000].map(grade)).toEqual(["wrong data", "wrong data"]);
 });
 
-test("generated columns, objects whose keys are ids, and ignored fields are not compared", () => {
+test("comparing tables skips generated columns, objects keyed by ids, and ignored fields", () => {
   const run = (row) => outcome({ t: [row] }, { t: { generated: ["id"] } });
   expect(diff(run({ id: 2 }), [run({ id: 1 })])).toEqual([]);
   expect(diff(run({ by: { c: 1 } }), [run({ by: { a: 1 } }), run({ by: { b: 1 } })])).toEqual([]);
@@ -108,7 +108,7 @@ test.each([
   [5e12, undefined],
   ["on 2026-01-01", undefined],
   ["2026-01-01 or so", undefined],
-])("%j is the time %j", (value, ms) => expect(parseTimestampMs(value)).toBe(ms));
+])("parseTimestampMs reads %j as %j", (value, ms) => expect(parseTimestampMs(value)).toBe(ms));
 
 const expiring = (inMs, shiftMs = 0) => ({
   ...outcome({
@@ -126,14 +126,17 @@ test.each([
   ["one month for two of unequal length", 31 * DAY, [59 * DAY, 61 * DAY], "wrong data"],
   ["jitter on which the references nearly agree", 50 * DAY, [59 * DAY, 60 * DAY], "held"],
   ["wide jitter", 5 * HOUR, [HOUR, 2 * HOUR], "held"],
-])("a time is compared by its distance from the clock: %s", (_, seenMs, references, grade) => {
-  const outcomes = references.map((ms, index) => expiring(ms, 40 * DAY * (index + 1)));
-  expect(rule(expiring(seenMs), outcomes).grade).toBe(grade);
-  for (const entry of ["plans", "plans.until"])
-    expect(rule(expiring(seenMs), outcomes, { ignored: [entry] }).grade).toBe("held");
-});
+])(
+  "a stored timestamp is compared with sequential runs by its offset from the current time: %s",
+  (_, seenMs, references, grade) => {
+    const outcomes = references.map((ms, index) => expiring(ms, 40 * DAY * (index + 1)));
+    expect(rule(expiring(seenMs), outcomes).grade).toBe(grade);
+    for (const entry of ["plans", "plans.until"])
+      expect(rule(expiring(seenMs), outcomes, { ignored: [entry] }).grade).toBe("held");
+  },
+);
 
-test("a wrong time is shown as its distance", () => {
+test("a finding shows a wrong timestamp relative to the current time", () => {
   const { data } = rule(expiring(-1), [expiring(3 * DAY), expiring(3 * DAY, DAY)]).nearest;
   expect(data.map(({ text, isExtra }) => [text, isExtra])).toEqual([
     ["until=(now + 3 days)", false],
@@ -141,27 +144,27 @@ test("a wrong time is shown as its distance", () => {
   ]);
 });
 
-test("only a request that was told to come again may count as never sent", () => {
+test("a concurrent request may be treated as never sent only if its response asked the client to retry", () => {
   const list = (...pair) => listSequentialOrders(pair, ({ isBusy }) => isBusy).map(({ actions }) => actions.join(""));
   expect(list(answer("a", 200), answer("b", 500))).toEqual(["ab", "ba"]);
   expect(list(answer("a", 200), answer("b", 409, true))).toEqual(["ab", "ba", "a"]);
   expect(list(answer("a", 409, true), answer("b", 409, true))).toEqual(["ab", "ba", "b", "a", ""]);
 });
 
-test("only a refusal, and no error, may be explained by work that is under way", () => {
+test("a 4xx response may be explained by another request's unfinished work, but a 5xx or a missing response may not", () => {
   const list = (status) =>
     listBackToBackOrders([answer("a", status), answer("b", 200)]).map(({ actions }) => actions.join(""));
   expect([410, 200, 500, 0].map(list)).toEqual([["ba"], [], [], []]);
 });
 
-test("each success has happened, and each other try may have", () => {
+test("when a request is retried, each successful attempt must have taken effect, and each failed attempt may have", () => {
   const tries = [answer("a", 0), answer("a", 200)];
   expect(
     [0, 1, 2].map((successes) => listAllowedRetryExecutions(tries, successes).map(({ actions }) => actions.length)),
   ).toEqual([[0, 1, 2], [1, 2], [2]]);
 });
 
-test("success is what the references answered", () => {
+test("a response counts as a success only if it resembles the successful response in the sequential runs", () => {
   const got = (body, more) => ({ ...answer("a", 200), body, location: "/done", ...more });
   const twice = ["x", "y"].map((id) => ({
     ...outcome({}),
@@ -176,7 +179,7 @@ test("success is what the references answered", () => {
   expect(countSuccesses([answer("a", 410)], [{ ...outcome({}), answers: [answer("a", 410)] }])).toBe(0);
 });
 
-test("a repeated call is one with the same body, and ignore takes its host", () => {
+test("an extra external call counts as a repeat only if it has the same body, and the ignore option can exclude its host", () => {
   const charges = (...amounts) => outcome({ pay: amounts.map((body) => ({ body })) }, CALLS);
   const grade = (seen, rules = { allowsRepeats: true }) => rule(seen, [charges(100)], rules).grade;
   expect([charges(100), charges(100, 100)].map((seen) => grade(seen))).toEqual(["held", "repeated call"]);
@@ -190,7 +193,7 @@ test("a repeated call is one with the same body, and ignore takes its host", () 
   );
 });
 
-test("an action is blocked only if it is refused where each serial run takes it", () => {
+test("a later request counts as blocked only if it is rejected although every sequential run accepts it", () => {
   const probed = (status) => ({ ...outcome({}), probe: { answer: answer("a", status), waitedMs: 0 } });
   const grade = (status, ...references) => rule(probed(status), references.map(probed)).grade;
   expect([grade(409, 200), grade(200, 200), grade(409, 410), grade(409, 200, 410)]).toEqual([
@@ -209,19 +212,22 @@ test.each([
   ["POST /a", [201, 201], [201, 200], "wrong answers", "held"],
   ["POST /a", [200, 422], [200, 409], "wrong answers", "held"],
   ["POST /a", [500, 200], [200, 500], "held", "held"],
-])("with right rows, %s that gets %j for %j is graded", (action, statuses, serial, chosen, recorded) => {
-  const [seen, reference] = [statuses, serial].map((own) => ({
-    ...outcome({}),
-    answers: own.map((status) => answer(action, status)),
-  }));
-  const rulings = [false, true].map((isRecordedRequest) =>
-    rule(seen, [reference], { isRecordedRequest }, { actions: [action, action], answers: seen.answers }),
-  );
-  expect(rulings.map(({ grade }) => grade)).toEqual([chosen, recorded]);
-  expect(rulings.map(isViolation)).toEqual([chosen, recorded].map((grade) => grade === "wrong answers"));
-});
+])(
+  "with correct data, two calls of %s that return %j instead of the sequential %j get the expected classification",
+  (action, statuses, serial, chosen, recorded) => {
+    const [seen, reference] = [statuses, serial].map((own) => ({
+      ...outcome({}),
+      answers: own.map((status) => answer(action, status)),
+    }));
+    const rulings = [false, true].map((isRecordedRequest) =>
+      rule(seen, [reference], { isRecordedRequest }, { actions: [action, action], answers: seen.answers }),
+    );
+    expect(rulings.map(({ grade }) => grade)).toEqual([chosen, recorded]);
+    expect(rulings.map(isViolation)).toEqual([chosen, recorded].map((grade) => grade === "wrong answers"));
+  },
+);
 
-test("the nearest order has the same data, and then the same statuses. Bodies only warn", () => {
+test("the closest sequential order is chosen by data and then by status codes, and a different response body is only a warning", () => {
   const run = (n, status, body = 1) => ({ ...outcome({ t: [{ n }] }), answers: [{ ...answer("a", status), body }] });
   const against = (...runs) =>
     judge(
@@ -235,7 +241,7 @@ test("the nearest order has the same data, and then the same statuses. Bodies on
   expect(diffResponseBodies(against(run(1, 200, 2), run(1, 200)))).toEqual([]);
 });
 
-test("only what an idle service does in both halves is a habit", () => {
+test("a call or write counts as background activity only if an idle service makes it in both halves of the observation", () => {
   const [poll, send] = [{ body: { wait: 1 } }, { body: { text: "hi" } }];
   const at = (beats, once) =>
     outcome(
@@ -256,7 +262,7 @@ test("only what an idle service does in both halves is a habit", () => {
   expect(dropPeriodicExternalCalls(at(2, 0), habits).tables).not.toHaveProperty("pay");
 });
 
-test("drift is another status, a change that only some runs make, or an amount that grows from run to run", () => {
+test("sequential runs count as nondeterministic if they differ in a status, in whether a row changes, or in an updated amount", () => {
   const update = (row) => changed([{ n: 100, token: "a", until: 2e9 }], { n: 110, token: "a", until: 2e9, ...row });
   const drift = (...runs) => findNondeterminism(runs, RULES);
   expect(drift(update({ token: "b", until: 3e9 }), update({ token: "c", until: 3e9 + 1 }))).toBeUndefined();
@@ -274,7 +280,7 @@ test("drift is another status, a change that only some runs make, or an amount t
   expect(drift(pointing(7), pointing(8))).toBeUndefined();
 });
 
-test("a finding begins with the harm, and shows only the columns that matter", () => {
+test("a finding about wrong data begins with what went wrong, and shows only the relevant columns", () => {
   const wide = (left) => outcome({ coupons: [{ code: "ONCE", a: 1, b: 2, c: 3, d: 4, left }] });
   expect(explain(wide(-1), wide(0), "together", ["a", "a"])).toEqual([
     "Two concurrent calls of a left coupons.left at -1 instead of 0.",
@@ -289,7 +295,7 @@ test("a finding begins with the harm, and shows only the columns that matter", (
   expect(explain(rows(0), rows(500))[0]).toBe("After a fault, a left 500 rows too few in t.");
 });
 
-test("after a fault, a table that has only grown may be a log, and a column that has counted the tries may be a counter", () => {
+test("after a fault, the advice suggests ignoring a table that only gained rows, or a column that counts attempts", () => {
   const run = (attempts, state = "done") => outcome({ refunds: [{ state, attempts }] });
   const advise = (seen, reference = run(1)) =>
     explain(seen, reference).flatMap((line) => /ignore: .*/.exec(line) ?? []);
@@ -300,7 +306,7 @@ test("after a fault, a table that has only grown may be a log, and a column that
 });
 
 test.each([true, false])(
-  "a repeated call is blamed on its idempotency keys only if it had them: %s",
+  "a repeated external call is blamed on differing idempotency keys only if it sent such keys: %s",
   (hasIdempotencyKeys) => {
     const run = (...calls) => outcome({ pay: calls }, { pay: { ...CALLS.pay, hasIdempotencyKeys } });
     const [once, twice] = [run({ cents: 5 }), run({ cents: 5 }, { cents: 5 })];
@@ -310,7 +316,7 @@ test.each([true, false])(
   },
 );
 
-test("a request that has barely begun is also compared with a whole one, and its table is not called a log", () => {
+test("the finding for a request that was interrupted early compares it with a complete call, instead of suggesting that its table be ignored", () => {
   const seen = outcome({ flags: [{ n: 1 }] });
   const references = [outcome({}), outcome({ flags: [{ n: 1 }], events: [{ n: 1 }, { n: 2 }] })].map((one, calls) => ({
     order: { mode: "serial", actions: Array(calls).fill("a") },
@@ -320,7 +326,7 @@ test("a request that has barely begun is also compared with a whole one, and its
   expect(lines.at(-1)).toBe("Compared with a complete call, it left 2 rows too few in events.");
 });
 
-test("the first line names each table that has a row twice", () => {
+test("a finding's first line names every table that has a duplicate row", () => {
   const run = (...rows) => outcome({ activity: rows, revisions: rows, words: rows });
   expect(explain(run({ n: 1 }, { n: 1 }), run({ n: 1 }))[0]).toContain("twice in activity, revisions and words.");
 });
@@ -331,16 +337,19 @@ test.each([
   [{ error: "used" }, "wrong answers"],
   [{ errors: [{}] }, "wrong answers"],
   [{ ok: true, error: null, errors: [] }, "held"],
-])("two successes, where a serial run answers the second with 200 and %j: %s", (body, grade) => {
-  const answers = [answer("a", 200), answer("a", 200)];
-  const serial = { ...outcome({}), answers: [answers[0], { ...answers[1], body }] };
-  for (const isRecordedRequest of [false, true])
-    expect(
-      rule({ ...outcome({}), answers }, [serial], { isRecordedRequest }, { actions: ["a", "a"], answers }).grade,
-    ).toBe(grade);
-});
+])(
+  "two successful responses, where a sequential run answers the second with 200 and %j, are classified as '%s'",
+  (body, grade) => {
+    const answers = [answer("a", 200), answer("a", 200)];
+    const serial = { ...outcome({}), answers: [answers[0], { ...answers[1], body }] };
+    for (const isRecordedRequest of [false, true])
+      expect(
+        rule({ ...outcome({}), answers }, [serial], { isRecordedRequest }, { actions: ["a", "a"], answers }).grade,
+      ).toBe(grade);
+  },
+);
 
-test("a noisy text that only a race stores twice is found, unless it is short or a time", () => {
+test("a generated string that only concurrent requests store twice is reported, unless it is short or a timestamp", () => {
   const run = (...numbers) => outcome({ invoices: numbers.map((number) => ({ number })) });
   const find = (text, reference = run("INV-0102-1", "INV-0102-2")) =>
     findDuplicateTokens(run(text, text), [reference], new Set(["invoices.number"]));
@@ -389,28 +398,31 @@ test.each([
     10_000,
     "held",
   ],
-])("a race that stores one value of %s twice is judged", (_, serial, raced, tookMs, grade) => {
-  const clock = { fromMs: NOW - HOUR, untilMs: NOW + 500 };
-  const run = (numbers) => ({ ...outcome({ tickets: numbers.map((number) => ({ number })) }), clock, tookMs });
-  const gradeWith = (rules) => rule(run(raced), serial.map(run), rules).grade;
-  expect(gradeWith({ isRace: true })).toBe(grade);
-  expect([gradeWith({ isRace: false }), gradeWith({ isRace: true, ignored: ["tickets.number"] })]).toEqual([
-    "held",
-    "held",
-  ]);
-});
+])(
+  "a value that concurrent requests store twice is a violation only if it is reliably unique in sequential runs: %s",
+  (_, serial, raced, tookMs, grade) => {
+    const clock = { fromMs: NOW - HOUR, untilMs: NOW + 500 };
+    const run = (numbers) => ({ ...outcome({ tickets: numbers.map((number) => ({ number })) }), clock, tookMs });
+    const gradeWith = (rules) => rule(run(raced), serial.map(run), rules).grade;
+    expect(gradeWith({ isRace: true })).toBe(grade);
+    expect([gradeWith({ isRace: false }), gradeWith({ isRace: true, ignored: ["tickets.number"] })]).toEqual([
+      "held",
+      "held",
+    ]);
+  },
+);
 
-test("412 and 422 give way only to a success", () => {
+test("a 412 or 422 response counts as a conflict only if a concurrent request succeeded", () => {
   const gives = (status, other) => isConflictResponse(answer("a", status), [answer("a", status), answer("a", other)]);
   expect([gives(412, 200), gives(422, 200), gives(422, 422), gives(400, 200)]).toEqual([true, true, false, false]);
 });
 
-test("an error in the body of a 200 gives way to a success, and not to another error", () => {
+test("a 200 response with an error in its body counts as a conflict only if a concurrent request succeeded", () => {
   const [refused, granted] = [{ ...answer("a", 200), body: { errors: ["Taken"] } }, answer("a", 200)];
   expect([granted, refused].map((other) => isConflictResponse(refused, [refused, other]))).toEqual([true, false]);
 });
 
-test("a success that has stored none of its rows says so", () => {
+test("a finding says so if a successful request stored none of its rows", () => {
   const actions = ["a", "a"];
   const answers = actions.map((action) => answer(action, 201));
   const rows = (count) => ({ ...outcome({ t: Array(count).fill({ n: 1 }) }), answers });
@@ -421,7 +433,7 @@ test("a success that has stored none of its rows says so", () => {
   expect(explainWith(["t", "t"])).toBe("Two concurrent calls of a left 1 row too few in t.");
 });
 
-test("wrong rows are a violation", () => {
+test("rows that differ from those of the sequential run are a violation", () => {
   expect(isViolation(rule(outcome({ t: [{ n: 1 }] }), [outcome({ t: [{ n: 2 }] })]))).toBe(true);
 });
 
@@ -431,7 +443,7 @@ test.each([
   ["POST /posts/{}/likes", [{ id: 1 }, { id: 2 }], "wrong answers"],
   ["POST /seats/{}/book", ["ok", "ok"], "wrong answers"],
   ["POST /favorites/{}/coupon", ["ok", "ok"], "wrong answers"],
-])("two successes of %s with the bodies %j and the right data are graded %s", (action, bodies, grade) => {
+])("two successful calls of %s with the bodies %j and correct data are classified as '%s'", (action, bodies, grade) => {
   const answers = bodies.map((body) => ({ ...answer(action, 200), body }));
   const baseline = { ...outcome({ rows: [{ n: 1 }] }), answers: [answers[0], answer(action, 409)] };
   const baselines = [{ order: { actions: [action, action], answers }, outcomes: [baseline, baseline] }];

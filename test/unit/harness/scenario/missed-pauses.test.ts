@@ -19,11 +19,14 @@ test.each([
   [["UPDATE"], ["INSERT", "DELETE"], false],
   [[], ["PING"], false],
   [["PING"], ["UPDATE"], false],
-])("with pauses that hit %j and missed %j, a pair counts as tested: %s", (hit, missed, expected) => {
-  const coverage = new Coverage();
-  const tasks = [...hit, ...missed].map(pauseAt);
-  coverage.plan(tasks);
-  for (const [index, task] of tasks.entries())
-    coverage.noteRun(task, { struck: index < hit.length ? task.faults : [], outcome: { answers: [] } });
-  expect(Object.values(coverage.listTried(SERIALIZABLE))).toEqual([expected]);
-});
+])(
+  "if pauses were reached at the commands %j and missed at %j, a pair of racing requests counts as tested: %s",
+  (hit, missed, expected) => {
+    const coverage = new Coverage();
+    const tasks = [...hit, ...missed].map(pauseAt);
+    coverage.plan(tasks);
+    for (const [index, task] of tasks.entries())
+      coverage.noteRun(task, { struck: index < hit.length ? task.faults : [], outcome: { answers: [] } });
+    expect(Object.values(coverage.listTried(SERIALIZABLE))).toEqual([expected]);
+  },
+);

@@ -24,7 +24,7 @@ import {
 
 beforeAll(loadSqlParser);
 
-test("a client keeps its cookies by their path until they expire, beside those that it was given", async () => {
+test("a scenario's HTTP client sends stored cookies by path until they expire, along with its configured cookies", async () => {
   const given = [
     ["a=1; Path=/; Secure; Domain=shop.example", "a=2; Path=/admin", "b=2"],
     ["b=; Max-Age=0", "a=; Path=/old; Max-Age=0"],
@@ -58,7 +58,7 @@ test.each([
   [["SET", "cart:1", "x"], ["GET", "user:1"], false],
   [["EVALSHA", "f00", "0"], ["GET", "user:1"], true],
   [["EVALSHA", "f00", "0"], "select from a", false],
-])("%j and %j may race: %s", (first, second, mayRace) => {
+])("the commands %j and %j have a read-write conflict: %s", (first, second, mayRace) => {
   const catalog = {
     tables: { child: { links: { a_id: { table: "a" } } } },
     opaque: ["triggered", "a_view", "own_function"],
@@ -69,7 +69,7 @@ test.each([
   expect([hasReadWriteConflict(one, other), hasReadWriteConflict(other, one)]).toEqual([mayRace, mayRace]);
 });
 
-test("a route has no ids and no values, and GraphQL has one for each operation", () => {
+test("a route's name replaces ids and data values with placeholders, and a GraphQL request is named after its operation", () => {
   const routes = new RouteNames();
   expect(routes.name("PUT", "/api/v1/posts/my-title/likes/7?x=1", (part) => part === "my-title")).toBe(
     "PUT /api/v1/posts/{}/likes/{}",
@@ -98,12 +98,15 @@ const makeExchange = (route, more) => ({
 test.each([
   [SIZE_LIMITS.requests, 0],
   [SIZE_LIMITS.allBodiesBytes / SIZE_LIMITS.bodyBytes, SIZE_LIMITS.bodyBytes],
-])("of ten times too many requests, %i are kept, and the others are left out by name", (most, length) => {
-  const requests = new DistinctRequests();
-  for (let index = 0; index < 10 * most; index++)
-    requests.add(makeExchange(`POST /${index}`, { body: { length } }), { fields: ["orders"], rows: [] });
-  expect([requests.kept.length, requests.leftOut.size]).toEqual([most, 9 * most]);
-});
+])(
+  "if the user's tests send ten times too many requests, %i are kept, and the rest are listed as not tested",
+  (most, length) => {
+    const requests = new DistinctRequests();
+    for (let index = 0; index < 10 * most; index++)
+      requests.add(makeExchange(`POST /${index}`, { body: { length } }), { fields: ["orders"], rows: [] });
+    expect([requests.kept.length, requests.leftOut.size]).toEqual([most, 9 * most]);
+  },
+);
 
 test.each([
   [[201, 201, 201, 409, 409], [2]],
@@ -115,30 +118,36 @@ test.each([
       .flat(),
     [1, 4, 7, 10, 13],
   ],
-])("the last success before a refusal is tested, too, unless it is the first of its route (%#)", (statuses, chosen) => {
-  const last = new LastSuccessTracker();
-  const book = (more) => makeExchange("POST /{}/book", { url: "/7/book", writes: ["INSERT"], ...more });
-  for (let id = 0; id < 10 * MAX_TRACKED_URLS; id++) last.note(book({ url: `/other${id}/book` }));
-  const bookings = statuses.map((status, checkpoint) => book({ status, checkpoint }));
-  for (const booking of bookings) last.note(booking);
-  expect(last.listAdditional([bookings[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
-});
+])(
+  "the last successful request before a rejection is also tested for races, unless it is its route's first request (%#)",
+  (statuses, chosen) => {
+    const last = new LastSuccessTracker();
+    const book = (more) => makeExchange("POST /{}/book", { url: "/7/book", writes: ["INSERT"], ...more });
+    for (let id = 0; id < 10 * MAX_TRACKED_URLS; id++) last.note(book({ url: `/other${id}/book` }));
+    const bookings = statuses.map((status, checkpoint) => book({ status, checkpoint }));
+    for (const booking of bookings) last.note(booking);
+    expect(last.listAdditional([bookings[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
+  },
+);
 
 test.each([
   ["an error in its body", { writes: ["INSERT"] }, { error: { code: -32_000 } }, [1]],
   ["the same reads and no write", { writes: [], statements: ["SELECT seats"] }, "<p>Sold out</p>", [1]],
   ["other reads", { writes: [], statements: ["SELECT prices"] }, { result: 3 }, []],
-])("an answer of 200 with %s follows these last successes", (_, third, answer, chosen) => {
-  const last = new LastSuccessTracker();
-  const common = { url: "/rpc", writes: ["INSERT"], statements: ["INSERT", "SELECT seats"] };
-  const calls = [{}, {}, third].map((more, checkpoint) =>
-    makeExchange("POST /rpc", { ...common, checkpoint, ...more }),
-  );
-  for (const call of calls) last.note(call, call === calls[2] ? answer : {});
-  expect(last.listAdditional([calls[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
-});
+])(
+  "a 200 response with %s is examined as a possible rejection, to select the last successful request before it",
+  (_, third, answer, chosen) => {
+    const last = new LastSuccessTracker();
+    const common = { url: "/rpc", writes: ["INSERT"], statements: ["INSERT", "SELECT seats"] };
+    const calls = [{}, {}, third].map((more, checkpoint) =>
+      makeExchange("POST /rpc", { ...common, checkpoint, ...more }),
+    );
+    for (const call of calls) last.note(call, call === calls[2] ? answer : {});
+    expect(last.listAdditional([calls[0]]).map(({ checkpoint }) => checkpoint)).toEqual(chosen);
+  },
+);
 
-test("requests of a route are one only if their statements are, and a variant says which request it is", () => {
+test("recorded requests to one route are merged only if they run the same SQL, and each variant names its original request", () => {
   const requests = new DistinctRequests();
   const send = (url, statements, fields = ["jars.count"]) => {
     const place = { inRoute: ++sent, inTests: 10 + sent };
@@ -169,18 +178,18 @@ test.each([
   ],
   ["[0.10000000000000000001, 1.50000000000000000000, 0.30000000000000004]", ["0.10000000000000000001", 1.5, 0.1 + 0.2]],
   [String.raw`["\"9007199254740993", 1${"0".repeat(160)}1]`, ['"9007199254740993', `1${"0".repeat(160)}1`]],
-])("no number of JSON is rounded (%#)", (json, values) => {
+])("parseJsonLossless never rounds a number (%#)", (json, values) => {
   expect(parseJsonLossless(json)).toEqual(values);
 });
 
-test("a function that has changed nothing once is looked at again", () => {
+test("a request that calls a SQL function is examined again, even if it changed nothing the first time", () => {
   const requests = new DistinctRequests();
   const call = (mayHideWrites) => makeExchange(`POST /${mayHideWrites}`, { statements: ["SELECT"], mayHideWrites });
   for (const exchange of [call(true), call(false)]) requests.add(exchange, { fields: [], rows: [] });
   expect([requests.isKnown(call(true)), requests.isKnown(call(false))]).toEqual([false, true]);
 });
 
-test("a route that got only errors is named", () => {
+test("a route whose recorded requests all failed is listed as rejected", () => {
   const requests = new DistinctRequests();
   for (const route of ["PUT /user", "POST /tags"])
     requests.add(makeExchange(route, { status: 500 }), { fields: [], rows: [] });
@@ -188,21 +197,21 @@ test("a route that got only errors is named", () => {
   expect(requests.listRefused()).toEqual(["PUT /user"]);
 });
 
-test("of many overlapped requests of a route, the first ones and one with a new write are sent again", () => {
+test("of many concurrent recorded requests to a route, only the first few and any with a new write are sent again", () => {
   const requests = new DistinctRequests();
   for (let index = 0; index < 10 * SIZE_LIMITS.overlapped; index++)
     requests.addOverlapped(makeExchange("POST /rpc", { index, writes: [index === 99 ? "DELETE a" : "UPDATE a"] }));
   expect(requests.overlapped.map(({ index }) => index)).toEqual([0, 1, 2, 99]);
 });
 
-test("a time of last use is no change, and what one reading route alone writes is no bookkeeping", () => {
+test("updating a last-used timestamp does not count as a change, and a field is ignored only if most GET routes write it", () => {
   const changes = { tokens: { key: "id", before: [{ id: 1, at: "2026-01-01" }], rows: [{ id: 1, at: "2026-01-02" }] } };
   expect(summariseChanges(changes, Date.parse("2026-01-03"))).toEqual({ fields: [], rows: [] });
   expect(summariseChanges(changes, Date.parse("2026-01-01"))).toEqual({ fields: ["tokens.at"], rows: ["tokens 1"] });
   expect(findFieldsWrittenByGets([["log", "links.used"], ["log"]])).toEqual(["log"]);
 });
 
-test("background work ends with the commit of its last write that is compared", () => {
+test("a request's background work ends at the commit of its last write to a table that is not ignored", () => {
   const write = (table, isInTransaction = true) => ({
     reads: [],
     writes: table ? [`table:${table}`] : [],
@@ -216,7 +225,7 @@ test("background work ends with the commit of its last write that is compared", 
   expect(findEnd(write("log"), commit())).toBe(-1);
 });
 
-test("a stand-in works on a streamed request only after its last chunk", () => {
+test("a streamed request to a stub counts as pending only after its last chunk", () => {
   const traffic = new TrafficProxy();
   const wire = { receive() {}, finished() {}, lost() {} };
   const link = traffic.intercept({ name: "server-1", group: "server" }, () => wire, { host: "apm.example" })(wire);

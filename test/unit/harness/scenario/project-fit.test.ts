@@ -19,11 +19,11 @@ test.each([
   ["src/config.ts", "apiPrefix: process.env.API_PREFIX || 'shop',", "/shop"],
   ["main.py", 'root.mount("/shop/v3/", api)', "/shop/v3"],
   [".env", "API_PREFIX=/shop\n", "/shop"],
-])("the prefix in %s is a candidate", (file, text, prefix) => {
+])("the URL prefix configured in %s is found as a candidate for the service's routes", (file, text, prefix) => {
   expect(scanSourceForUrlPaths(project({ [file]: text })).prefixes).toContain(prefix);
 });
 
-test("a prefix counts only if the service treats an unknown path differently", async () => {
+test("a candidate URL prefix is chosen only if the service answers it differently from an unknown path", async () => {
   const send = async ({ url }) => (url.startsWith("/admin/") ? 401 : url === "/shop/likes" ? 201 : 404);
   const requests = [{ url: "/likes" }, { url: "/really-missing" }];
   expect(await findPathPrefix(requests, ["/admin", "/api", "/shop"], send)).toBe("/shop");
@@ -31,7 +31,7 @@ test("a prefix counts only if the service treats an unknown path differently", a
   expect(["/shops", "/shop/1"].map((url) => addPrefix(url, "/shop"))).toEqual(["/shop/shops", "/shop/1"]);
 });
 
-test("a word that the application spells out stays in the route, unless a stored finding has the old name", () => {
+test("a path segment that is literal in the app's source stays in the route's name, unless a known finding uses the older name", () => {
   const { fixedWords } = scanSourceForUrlPaths(
     project({ "app.js": 'app.post("/users/:name/admin")', "app.test.js": 'post("/users/ann/admin")' }),
   );
@@ -51,25 +51,31 @@ test.each([
   [{ requests: 0, hasFailed: false }, undefined],
   [{ statuses: new Set([404]) }, "/shop"],
   [{ statuses: new Set([404, 201]) }, undefined],
-])("tests run again at most once for each mismatch (%#)", async (more, word) => {
-  const adaptations = new FailingUserTestFixer();
-  const adapt = () =>
-    adaptations.adaptTo(
-      { hasFailed: true, requests: 1, restartMs: 0, statuses: new Set(), ...more },
-      async () => "/shop",
-    );
-  expect([await adapt(), await adapt()]).toEqual([word && expect.stringContaining(word), undefined]);
-});
+])(
+  "the user's failing tests are rerun at most once for each setup problem that Holdfast can correct (%#)",
+  async (more, word) => {
+    const adaptations = new FailingUserTestFixer();
+    const adapt = () =>
+      adaptations.adaptTo(
+        { hasFailed: true, requests: 1, restartMs: 0, statuses: new Set(), ...more },
+        async () => "/shop",
+      );
+    expect([await adapt(), await adapt()]).toEqual([word && expect.stringContaining(word), undefined]);
+  },
+);
 
 test.each([
   ["/2", true, "/2"],
   ["?db=3", true, "/3"],
   ["", true, ""],
   ["/2", false, ""],
-])("a Redis URL that ends in '%s' keeps its database: %s", (end, keepsDatabase, kept) => {
-  const [{ redirect }] = findServerAddressVariables({ QUEUE: `redis://cache.example${end}` });
-  expect(redirect({ url: "redis://private", keepsDatabase })).toEqual({ QUEUE: `redis://private${kept}` });
-});
+])(
+  "redirecting a Redis URL that ends in '%s' keeps its database number only if keepsDatabase is set (%s)",
+  (end, keepsDatabase, kept) => {
+    const [{ redirect }] = findServerAddressVariables({ QUEUE: `redis://cache.example${end}` });
+    expect(redirect({ url: "redis://private", keepsDatabase })).toEqual({ QUEUE: `redis://private${kept}` });
+  },
+);
 
 const [READ, WRITE] = ["SELECT n FROM a", "UPDATE a SET n = 2"];
 test.each([
@@ -82,7 +88,7 @@ test.each([
   [[`${READ} FOR UPDATE`, WRITE], { isInTransaction: true }, 0],
   [["SELECT pg_advisory_lock(1)", READ, WRITE], {}, 0],
   [[READ, WRITE], { isInTransaction: true, isSerializable: true }, 0],
-])("%j with %j has %i unguarded writes", (statements, more, expected) => {
+])("the SQL statements %j with %j contain %i unlocked read-modify-writes", (statements, more, expected) => {
   expect(listUnlockedReadModifyWrites(statements.map((sql) => ({ sql, ...more })))).toHaveLength(expected);
 });
 
@@ -91,7 +97,7 @@ test.each([
   ["x = 1", "", 1],
   ["x = 1 AND y = 2", "ON CONFLICT (x, y) DO UPDATE SET n = 3", 1],
 ])(
-  "with a unique index on x and y, a lookup of %s and an INSERT %s are %i unguarded writes",
+  "with a unique index on x and y, a SELECT where %s followed by an INSERT %s counts as %i unlocked read-modify-writes",
   (where, end, expected) => {
     const commands = [{ sql: `SELECT n FROM a WHERE ${where}` }, { sql: `INSERT INTO a VALUES (1, 2, 3) ${end}` }];
     expect(listUnlockedReadModifyWrites(commands, { tables: { a: { uniqueKeys: [["x", "y"]] } } })).toHaveLength(
@@ -100,7 +106,7 @@ test.each([
   },
 );
 
-test("likely races come first, and neither variants nor a costly route delay other routes", () => {
+test("routes that are likely to race are tested first, and variants or costly routes do not delay the others", () => {
   const outlines = ["safe", "costly", "a", "a (2)", "b"].map((name) => ({
     name,
     recorded: { priority: { isLikelyToRace: name !== "safe", commands: name === "costly" ? 50 : 5 } },
@@ -108,7 +114,7 @@ test("likely races come first, and neither variants nor a costly route delay oth
   expect(sortByRaceLikelihood(outlines).map(({ name }) => name)).toEqual(["a", "b", "a (2)", "costly", "safe"]);
 });
 
-test.each([2, 140])("the excerpt of a job with %i statements shows both workers equally", (length) => {
+test.each([2, 140])("a race's timeline excerpt shows both workers equally for a job with %i statements", (length) => {
   const send = (process) =>
     Array.from({ length }, (_, n) => ({ kind: "command", process, text: `UPDATE a ${n}`, touches: ["a"] }));
   const shown = [...chooseRaceEntries([...send("first"), ...send("second")], { harmed: ["a"], written: ["a"] })];

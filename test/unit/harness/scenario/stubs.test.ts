@@ -27,7 +27,7 @@ test.each([
   ['{"a":1,"b":2}', '{ "b": 2, "a": 1 }'],
   [new URLSearchParams("a=1&b=2"), new URLSearchParams("b=2&a=1")],
   [multipart(), multipart()],
-])("a concurrent retry of %s gets the first response", async (first, second) => {
+])("a stub with idempotency keys answers a concurrent retry of %s with the first response", async (first, second) => {
   const { post, countEffects } = openStub();
   expect(await Promise.all([post(STRIPE, first), post(STRIPE, second)])).toEqual(["200 1", "200 1"]);
   expect(countEffects()).toBe(1);
@@ -41,13 +41,16 @@ test.each([
   [PAYPAL, {}, "/charges", "200 1", 1],
   [PAYPAL, {}, "/refunds", "200 2", 2],
   [{}, { idempotencyKey: ({ body }) => JSON.parse(body).key }, "/charges", "400 idempotency_error", 1],
-])("%o with %o, reused for another amount at %s, gets %s", async (headers, options, path, expected, effects) => {
-  const { post, countEffects, stubs } = openStub(options);
-  await post(headers, '{"key":"k","amount":1}');
-  expect(await post(headers, '{"key":"k","amount":2}', path)).toBe(expected);
-  expect(countEffects()).toBe(effects);
-  expect(stubs.listReusedKeys()).toEqual(expected.startsWith("400") ? [`POST pay${path}`] : []);
-});
+])(
+  "a stub that gets the headers %o, with the options %o, answers a key reused for another amount at %s with %s",
+  async (headers, options, path, expected, effects) => {
+    const { post, countEffects, stubs } = openStub(options);
+    await post(headers, '{"key":"k","amount":1}');
+    expect(await post(headers, '{"key":"k","amount":2}', path)).toBe(expected);
+    expect(countEffects()).toBe(effects);
+    expect(stubs.listReusedKeys()).toEqual(expected.startsWith("400") ? [`POST pay${path}`] : []);
+  },
+);
 
 test.each([
   [STRIPE, 400, "400 1"],
@@ -55,13 +58,16 @@ test.each([
   [STRIPE, 500, "500 1"],
   [STRIPE, 429, "200 2"],
   [PAYPAL, 500, "200 2"],
-])("with %o, retries after status %s get %s", async (headers, status, expected) => {
-  const { post, countEffects } = openStub({}, status);
-  await post(headers);
-  expect([await post(headers), await post(headers), countEffects()]).toEqual([expected, expected, 1]);
-});
+])(
+  "a stub that gets the idempotency header %o answers retries after status %s with %s",
+  async (headers, status, expected) => {
+    const { post, countEffects } = openStub({}, status);
+    await post(headers);
+    expect([await post(headers), await post(headers), countEffects()]).toEqual([expected, expected, 1]);
+  },
+);
 
-test("keys are forgotten between schedules, and ignored while tests are recorded", async () => {
+test("a stub forgets idempotency keys between schedules, and ignores them while the user's tests are recorded", async () => {
   const { post, stubs } = openStub();
   await post(STRIPE);
   stubs.begin({});
@@ -70,7 +76,7 @@ test("keys are forgotten between schedules, and ignored while tests are recorded
   expect(await post(STRIPE, "other")).toBe("200 3");
 });
 
-test("a key can be used again after a validation error", async () => {
+test("a stub lets an idempotency key be reused after a validation error", async () => {
   const responses = [
     Response.json({ error: { code: "parameter_missing" } }, { status: 400 }),
     Response.json({ id: 2 }),
@@ -83,10 +89,13 @@ test("a key can be used again after a validation error", async () => {
 test.each([
   [{}, ["pay"]],
   [{ idempotencyKey: () => "k" }, []],
-])("with %o, a repeated call assumes idempotency of %j", async (options, hosts) => {
-  const { post, stubs } = openStub(options);
-  await post(STRIPE);
-  expect(stubs.listAssumedIdempotent()).toEqual([]);
-  await post(STRIPE);
-  expect(stubs.listAssumedIdempotent()).toEqual(hosts);
-});
+])(
+  "after a repeated call to a stub with the options %o, the hosts listed as assumed idempotent are %j",
+  async (options, hosts) => {
+    const { post, stubs } = openStub(options);
+    await post(STRIPE);
+    expect(stubs.listAssumedIdempotent()).toEqual([]);
+    await post(STRIPE);
+    expect(stubs.listAssumedIdempotent()).toEqual(hosts);
+  },
+);

@@ -30,7 +30,7 @@ test.each([
   [{ statuses: [404] }, /found no path prefix that works/],
   [{ statuses: [404, 401], sent: ['CREATE DATABASE "shop_test"'] }, /^The tests created the database shop_test/],
   [{ statuses: [200] }, /^Choose tests that change data/],
-])("tests that give the search nothing get their reason (%j)", (facts, reason) => {
+])("if the user's tests yield no requests to test for races, the message explains why (%j)", (facts, reason) => {
   expect(explain(facts)).toMatch(reason);
 });
 
@@ -41,10 +41,10 @@ test.each([
   ["# fail 4", "4 tests"],
   ["===== 5 failed, 1 passed in 0.31s =====", "5 tests"],
   ["login failed", undefined],
-])("the line %j counts the failed tests", (line, counted) => {
+])("the number of failed tests is parsed from the test runner's output line %j", (line, counted) => {
   expect(parseFailedTestCount(line)).toBe(counted);
 });
 
-test("a provider's own header is an idempotency key, and the id of a trace is none", () => {
+test("paypal-request-id is recognised as an idempotency key, but the tracing header x-request-id is not", () => {
   expect([{ "paypal-request-id": "a" }, { "x-request-id": "b" }].map(readIdempotencyKey)).toEqual(["a", undefined]);
 });
