@@ -74,7 +74,7 @@ test("each extra failure test is planned as a separate round for each lock that 
   ]);
 });
 
-describe("a trial", () => {
+describe("an extra failure test (trial) of a lock", () => {
   test("an extra failure test of a lock passes without findings, and counts lock takeovers", () => {
     const { findings, trials: judged } = judge([first, second].flatMap(execution));
     expect(findings).toEqual([]);

@@ -53,9 +53,12 @@ test.each([
 test.each([
   [70, false],
   [700, true],
-])("a short run with %d samples free of machine stalls continues only to reach a p99: %s", (samples, expected) => {
-  expect(needsMoreSamples(withTail(samples), 5_000, 0.1)).toBe(expected);
-});
+])(
+  "a short latency benchmark with %d samples free of machine stalls continues only if it can reach enough for a p99: %s",
+  (samples, expected) => {
+    expect(needsMoreSamples(withTail(samples), 5_000, 0.1)).toBe(expected);
+  },
+);
 
 test.each([
   { every: 100, tailMs: 5.5, ms: 5_000, scale: 1, continues: true },

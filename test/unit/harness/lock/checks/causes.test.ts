@@ -20,9 +20,12 @@ const reset = (target) => [
 test.each([
   ["client:1", /^Catch errors/],
   ["client:2", /^Keep renewing/],
-])("a lock that used to renew in time is not told to renew more often after a reset of %s", (target, fix) => {
-  expect(found([renewsOnlyAtFirst, reset(target)])[0].diagnosis.fix).toMatch(fix);
-});
+])(
+  "a lock that renewed on time at first and then stopped gets advice that depends on whose connection was reset (%s)",
+  (target, fix) => {
+    expect(found([renewsOnlyAtFirst, reset(target)])[0].diagnosis.fix).toMatch(fix);
+  },
+);
 
 test("a finding shows what its own worker had written to stderr", () => {
   const wrote = (atMs, number, line) => worker(atMs, "stderr", { worker: number, detail: { line } });

@@ -681,7 +681,7 @@ const enter = (worker: number, atMs: number, calledMs: number) =>
     "PEXPIRE k1 1000",
   ].map((text) => command(atMs, text, { by: "lua", worker, serverMs: EPOCH_MS + atMs, scriptArgs: [`m${calledMs}`] }));
 
-test("a member of a sorted set has expired when its score is older than the TTL of the key", () => {
+test("a lock entry in a sorted set counts as expired once its timestamp score is older than the key's TTL", () => {
   const endAt = (atMs: number, clockMs: number) =>
     reconstructKeyStates([...enter(1, 0, 0), ...enter(2, 900, 900), ...enter(3, atMs, clockMs)] as TraceEvent[])
       .entries[0]?.end?.how;
@@ -693,7 +693,7 @@ describe("a lock that timestamps its entry at the acquire call", () => {
     [0, untilMs].map((atMs) => fault(atMs, atMs ? "heal" : "inject", { name: "redis-pause", target: "node:1" }));
   const kinds = (events: HistoryEvent[]) => found(events, { excusesLimits: true }).map(({ kind }) => kind);
 
-  test("a lock that counts its lease from the acquire call is not blamed if a fault delayed the call, but is if the lock itself waited", () => {
+  test("a lock that counts its lease from the acquire call is blamed for a second holder if it waited for the key, but not if a fault delayed the call", () => {
     const events = [
       ...execution({ worker: 1, acquire: [1, 910], release: [1_300, 1_301] }),
       ...execution({ worker: 2, job: "j2", acquire: [1_100, 1_110], release: [1_400, 1_401] }),

@@ -56,7 +56,7 @@ test("only the time in which the key is free counts toward a hanging acquire", (
   expect(classes([...holder, ...attempt(1, [100])])).toEqual(["acquire"]);
 });
 
-test("an acquire may wait one more TTL after a rival's acquire with an unknown outcome, unless that one hung too", () => {
+test("an acquire gets one more TTL before it counts as hanging if a rival's acquire had an unknown outcome, unless the rival hung too", () => {
   const within = attempt(2, [1000, 6500], { outcome: "indeterminate" });
   // 6.9 s, of which the other may have had the key for one.
   expect(classes([...attempt(1, [1000, 7900], { outcome: "failed" }), ...within])).toEqual([]);

@@ -70,7 +70,7 @@ test("an acquire is not reported as lacking its Redis key if the command trace i
   expect(classes(ready(0, 1, { decides: false }))).toEqual([]);
 });
 
-test("a command that was traced late is dated by the server's time", () => {
+test("an acquire is not reported as lacking its key if the server's timestamp shows that a late-traced SET ran in time", () => {
   expect(classes(set(2500, undefined, { serverMs: 510 }))).toEqual([]);
 });
 

@@ -28,7 +28,7 @@ describe("a free lock that is never granted", () => {
   const refusedAt = (...times: number[]) =>
     times.flatMap((atMs, nth) => attempt(2, [atMs, atMs + 1], { attempt: nth + 1 }));
 
-  test("the liveness check lets a withLock wrapper whose key is a hash renew it, and choose its own TTL", () => {
+  test("the liveness check allows for the renewals and the self-chosen TTL of a withLock wrapper that stores its lock in a hash", () => {
     const wrapper = ready(0, 1, { renewal: "none", lease: "own" });
     const holder = execution({ worker: 1, job: "a", acquire: [0, 10], effect: [4_000, 4_001] });
     const hash = (ttlMs: number, ...refusedMs: number[]) =>
@@ -52,7 +52,7 @@ describe("a free lock that is never granted", () => {
     expect(classes([...before, ...failed(4_000), ...failed(5_300)])).toEqual(["no grant"]);
   });
 
-  test("the liveness check allows that an unanswered acquire may take the key long after the last release", () => {
+  test("refusals are tolerated while an earlier acquire that got no reply may have taken the key", () => {
     const pause = { name: "redis-pause", target: "node:1" };
     const unanswered = attempt(3, [6_100, 6_150], { outcome: "indeterminate", job: "b" });
     const before = [...held, fault(6_000, "inject", pause), ...unanswered, fault(8_400, "heal", pause)];
@@ -150,7 +150,7 @@ describe("a free lock that is never granted", () => {
     expect(classes([...held, ...unknown, ...refusedAt(1500, 2700)])).toEqual(["no grant"]);
   });
 
-  test("the liveness check allows that an acquire interrupted by a crash may have taken the key up to the crash", () => {
+  test("refusals are tolerated while an acquire that a crash interrupted may still hold the key", () => {
     const cutOff = [...attempt(1, [200], { job: "a" }), worker(400, "crashed", { worker: 1 })];
     expect(classes([...held, ...cutOff, ...refusedAt(2490)])).toEqual([]);
     expect(classes([...held, ...cutOff, ...refusedAt(1500, 2700)])).toEqual(["no grant"]);
@@ -193,7 +193,7 @@ describe("a free lock that is never granted", () => {
   });
 });
 
-describe("wedged worker", () => {
+describe("a stuck worker", () => {
   const jobs = (...times: number[]) => times.flatMap((atMs, nth) => arrival(`j${nth}`, atMs));
   const taken = (number: number, nth: number, atMs: number, doneMs: number) =>
     execution({
@@ -230,7 +230,7 @@ describe("wedged worker", () => {
     expect(classes([...late, sample(1, 554), sample(2, 3)])).toEqual(["wedged worker"]);
   });
 
-  test("a worker is not wedged if it is busy, has no jobs, has exited or is delayed by a fault", () => {
+  test("a worker does not count as stuck if it is busy, has no jobs, has exited or is delayed by a fault", () => {
     const busy = [ready(0, 1), ...jobs(100, 101), ...taken(1, 0, 110, 3000), ...taken(1, 1, 3001, 3100)];
     expect(classes(busy)).toEqual([]);
     const nothing = [

@@ -50,13 +50,13 @@ test("a GET before the takeover and a DEL after it are diagnosed as a non-atomic
   ]);
 });
 
-test("a release script that compares tokens but deletes another holder's key is diagnosed with a shared token, or not at all", () => {
+test("a release script that compares tokens but deletes another holder's key gets a diagnosis only if both holders had the same token", () => {
   const release = inScript(1, 1_500, "t1", "GET k1", "DEL k1");
   expect(afterTakeover(release, "t1")[0]?.diagnosis?.cause).toContain("Both holders had the same token");
   expect(afterTakeover(release)).toMatchObject([{ class: "deleted", diagnosis: undefined }]);
 });
 
-test("a waiter's script may refresh a long cleanup TTL, but not the holder's lease", () => {
+test("another worker's script may set a very long cleanup TTL on a held lock's key, but not a lease-length TTL", () => {
   const extending = (ttlMs) => afterTakeover(inScript(1, 1_500, "t1", "GET k1", `PEXPIRE k1 ${ttlMs}`));
   expect(extending(3_600_000)).toEqual([]);
   expect(extending(1_000)).toMatchObject([{ class: "extended" }]);
@@ -72,7 +72,7 @@ test("an unchecked DEL of the holder's own key is only a warning", () => {
   expect([findings, warnings]).toMatchObject([[], [{ check: "ownership", class: "unguarded" }]]);
 });
 
-test("a key that does not contain the name of its lock is learnt from the acquire that wrote it", () => {
+test("a Redis key that does not contain its lock's name is identified from the acquire that wrote it", () => {
   const hashed = (event: HistoryEvent) => {
     const { key: _, ...unnamed } = event;
     return event.op === "trace" ? unnamed : event;

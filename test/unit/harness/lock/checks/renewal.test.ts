@@ -136,7 +136,7 @@ test("a lock that stops renewing without a fault, and then aborts its job, is re
   expect(classes([...aborted(1_200), fault(from + 400, "inject", stop), fault(from + 990, "heal", stop)])).toEqual([]);
 });
 
-test("a lease that began with the call, and ran out because Redis paused, is not blamed on the renewals", () => {
+test("a lease that is counted from the acquire call and expires during a Redis pause is not reported as a renewal bug", () => {
   const start = 1_767_225_600_000;
   const sent = (atMs: number, text: string, worker = 1) => command(atMs, text, { worker, serverMs: start + atMs });
   const events = [

@@ -44,7 +44,7 @@ test("a defect records when it was found, and its shrinking statistics", async (
   ]);
 });
 
-test("the schedule of a failure that no lock can prevent is shrunk but not rerun in a fresh process, and keepsSchedules turns shrinking off", async () => {
+test("a failure that no lock can prevent is not rerun in a fresh process, and its schedule is shrunk unless keepsSchedules is set", async () => {
   const behave = () => ({ findings: [{ ...twoHolders, inherent: true }], warnings: [finding("hygiene", "leftovers")] });
   for (const [keepsSchedules, left] of [
     [false, 0],
@@ -73,7 +73,7 @@ test.each([
   [false, 0],
   [true, 1],
 ])(
-  "the lock search omits a check's warnings if it also found a violation, but not for an unavoidable failure (unavoidable: %s)",
+  "the lock search drops a check's warnings if that check also found an avoidable violation (unavoidable: %s)",
   async (inherent, count) => {
     const { defects, see } = collection(() => ({
       findings: [{ ...noKey, inherent }],
@@ -149,7 +149,7 @@ test("a violation without a known cause is reported with its shortest schedule, 
   expect(defects.all).toMatchObject([{ foundAfter: 3 }]);
 });
 
-test("shrinking keeps a schedule that shows two holders over one that shows only a write after the lease, unless the latter is shorter", async () => {
+test("shrinking prefers a schedule that shows two lock holders to one that shows only a late write, unless the latter needs fewer faults", async () => {
   const late = finding("validity", "late grant");
   const harm = (check) => ({ findings: [late, { ...finding(check, "any"), kind: "violation", causedBy: "validity" }] });
   const twoJobs = { ...scheduleWith(0), jobs: [0, 100].map((atMs) => ({ key: "k1", atMs, forMs: 50 })) };
@@ -177,7 +177,7 @@ test.each([
 
 const withFix = (one, fix) => ({ ...one, diagnosis: { cause: "", certainty: "proven", fix } });
 
-test("findings with the same proven fix are one defect, and those with another fix are two", async () => {
+test("the lock search groups findings into one defect only if they have the same proven fix", async () => {
   const ofFault = {
     "redis-pause": withFix(finding("ownership", "deleted"), "A new token."),
     reset: withFix(finding("ownership", "extended"), "A new token."),
@@ -200,7 +200,7 @@ test.each([
   ["j1", [["exclusion: broken promise", 0]]],
   ["j2", [["exclusion: worker's clock", 1]]],
 ])(
-  "a defect is named after its fault only if the run without that fault harms other jobs: %s",
+  "a lock defect is attributed to an injected fault only if the same job is unaffected without that fault (affected without it: %s)",
   async (job, expected) => {
     const harming = (kind, harmed) => ({ ...finding("exclusion", kind), evidence: [{ job: harmed }] });
     const { defects, see } = collection(({ faults }) => ({

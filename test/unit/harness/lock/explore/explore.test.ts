@@ -40,7 +40,7 @@ async function explored(behave = () => {}, { observed, ...options } = {}) {
   return { ...result, processes, verdict: verdictOf(result.properties) };
 }
 
-test("a lock without findings passes, and its fault tolerance is measured", async () => {
+test("a lock without findings passes the search, which then measures the longest pause, delay and clock jump that it survives", async () => {
   const phases = new Set();
   const { verdict, margins, warnings } = await explored((schedule) => ({ broke: has(schedule, "redis-pause") }), {
     observed: { ownLeaseMs: 30_000, warnings: ["Cannot tell."] },
@@ -58,7 +58,7 @@ test("a lock without findings passes, and its fault tolerance is measured", asyn
   ]);
 });
 
-test("measuring fault tolerance gets half of the search time, and warns if that is too little", async () => {
+test("measuring the longest faults that a lock survives gets half of the search time, and warns if that is too little", async () => {
   expect(await explored(undefined, { budget: { timeMs: 9 } })).toMatchObject({
     margins: { length: 1 },
     warnings: [expect.stringContaining("--time")],

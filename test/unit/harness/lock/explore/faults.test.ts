@@ -39,7 +39,7 @@ test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
   },
 );
 
-test("--skip-faults takes exactly the faults that the search draws, by their names in the fault language", () => {
+test("--skip-faults accepts exactly the faults that the lock search injects, under their --faults names", () => {
   const drawn = [1, 5].flatMap((nodes) => listApplicableFaults({ capabilities: { nodes } }));
   expect(new Set(drawn)).toEqual(new Set(LOCK_SEARCH_FAULTS));
   expect(LOCK_SEARCH_FAULTS.map((name) => faultNamed(name)?.name)).toEqual(LOCK_SEARCH_FAULTS);

@@ -13,7 +13,7 @@ const breaksIf =
   async ({ faults: [fault] }) =>
     fault !== undefined && isHarmful(fault);
 
-test("the tolerated fault size is the minimum over all injection times, less the rival's 100 ms polling interval", async () => {
+test("the longest pause that a lock is reported to survive is the minimum over all injection times, less the rival's 100 ms polling interval", async () => {
   // The least of the lease is left right before the renewal.
   const pauses = ({ name, when, forMs }) => name === "worker-stop" && forMs > (when.atMs === 396 ? 820 : 1_200);
   const [stop, ...others] = await findToleranceMargins(renewing, breaksIf(pauses));
@@ -27,7 +27,7 @@ test("the tolerated fault size is the minimum over all injection times, less the
   expect(others[0].told).toBe("The lock tolerates a Redis pause of 3 s or more.");
 });
 
-test("clock jump tolerance is also measured on the waiting worker", async () => {
+test("the largest clock jump that a lock survives is also measured on the waiting worker", async () => {
   const margins = await findToleranceMargins(
     renewing,
     breaksIf(({ worker, stepMs }) => worker === 2 && stepMs > 10),
@@ -37,14 +37,14 @@ test("clock jump tolerance is also measured on the waiting worker", async () => 
   ]);
 });
 
-test("the tolerance measurement finds that a slightly late reply breaks a lock, even if the lock safely rejects a very late one", async () => {
+test("measuring the reply delay that a lock survives finds a failure at a slight delay, even if a long delay is safe", async () => {
   const late = ({ name, forMs }) => name === "delay-reply" && forMs >= 1_150 && forMs < 1_200;
   expect(await findToleranceMargins(renewing, breaksIf(late))).toContainEqual(
     expect.objectContaining({ breaksMs: 1_150 }),
   );
 });
 
-test("the remaining fault tolerances are skipped when time runs out", async () => {
+test("measuring the longest faults that a lock survives skips the remaining faults when time runs out", async () => {
   let asked = 0;
   const margins = await findToleranceMargins(
     renewing,
@@ -65,11 +65,11 @@ test("the measured job duration that a non-renewing lock tolerates is slightly l
   });
 });
 
-test("fault tolerance is not measured for a lock that fails without faults", async () => {
+test("the longest faults that a lock survives are not measured if it fails without faults", async () => {
   expect(await findToleranceMargins(renewing, async () => true)).toEqual([]);
 });
 
-test("fault tolerance is not measured for a semaphore, because one rival does not fill it", async () => {
+test("the longest faults that a lock survives are not measured for a semaphore, because one rival does not fill it", async () => {
   expect(await findToleranceMargins({ ...renewing, holders: 2 }, async () => false)).toEqual([]);
 });
 
@@ -79,7 +79,7 @@ async function triedFor(lock) {
   return tried;
 }
 
-test("a tolerance of 3 s or more is reported only after the fault was tried at every injection time", async () => {
+test("a lock is reported to survive a fault of 3 s or more only after that fault was tried at every injection time", async () => {
   const steps = (await triedFor(renewing)).flatMap(describeScheduleSteps);
   expect(steps.filter((step) => / 3 s/.test(step))).toMatchInlineSnapshot(`
     [
@@ -110,7 +110,7 @@ test.each([
   ["auto", 2_500, undefined],
   ["manual", 2_500, 300],
 ])(
-  "when measuring fault tolerance with renewal %s, faults hit a job of %i ms, and a rival keeps retrying for one more lease",
+  "to measure the longest faults that a lock with renewal %s survives, they hit a job of %i ms while a rival retries for one more lease",
   async (renewal, forMs, renewEveryMs) => {
     const tried = await triedFor({ renewal, holder: { ...renewing.holder, worker: 2 } });
     const {
@@ -132,7 +132,7 @@ test("a lock's own TTL is reported if it is at least twice the requested one", (
   expect(describeLongLease(2_400)).toMatchObject([{ fault: "worker-kill", standsMs: 2_400, breaksMs: null }]);
 });
 
-test("no reported tolerance contradicts a failure that the search found", async () => {
+test("the longest pause that a lock is reported to survive is shorter than any pause that broke it during the search", async () => {
   const pause = { name: "worker-stop", worker: 1, when: { atMs: 777 }, forMs: 1_300 };
   const broken = [{ workers: 3, jobs: [], faults: [pause], seed: 0 }];
   const atThatMoment = breaksIf(({ when, forMs }) => when?.atMs === 777 && forMs >= 600);

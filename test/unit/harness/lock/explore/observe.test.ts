@@ -18,7 +18,7 @@ test("a lock whose every release ends with an error cannot pass", () => {
   expect(doubtIn(failed, released)).toBeUndefined();
 });
 
-test("missing or pending releases do not make the search inconclusive", () => {
+test("a lock search is inconclusive if its only completed release failed, but not if there were no releases", () => {
   expect(doubtIn()).toBeUndefined();
   const failed = event([2, "release", "info", { error: "ERR" }]);
   expect(doubtIn(event([0, "acquire", "ok"]), event([1, "release", "invoke"]), failed)).toMatch(/ERR/);
@@ -71,7 +71,7 @@ test("a schedule's outcome lists its command names and, if the lock was granted,
   expect(outcomeIn(roundOf(attempt(1, [105, 106]))).order).toBeUndefined();
 });
 
-test("the search aims competing acquires at the end of a finding's lease, or else its last two events, and records who held the lock then", () => {
+test("a finding's follow-up schedules target the end of its lease, or else its last two events, and know who held the lock at those times", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const round = roundOf(first, second, fault(150, "inject", stop), fault(160, "heal", stop));
   const lease = {

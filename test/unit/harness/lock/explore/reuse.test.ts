@@ -11,7 +11,7 @@ function plannerAfterBaseline(renewal = "none") {
   return planner;
 }
 
-test("each new kind of leftover state gets one schedule in which every worker uses the lock again", () => {
+test("each new kind of Redis state that a lock leaves behind gets one schedule in which the workers use the lock again", () => {
   const planner = plannerAfterBaseline();
   expect(planner.follow(schedule, [left("counter")])).toEqual([]);
   expect(planner.follow(schedule, [left("ticket")])[0].jobs.map(({ atMs }) => atMs)).toEqual([0, 3_100, 3_300]);

@@ -83,7 +83,7 @@ describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
   });
 });
 
-test("a schedule that tries to turn suspicious lock behavior into a violation lengthens the holder's job, adds rivals, and kills a worker or delays a command", () => {
+test("to turn suspicious lock behavior into a violation, follow-up schedules lengthen the holder's job, kill a worker or delay a command", () => {
   const moment = { atMs: 300, holders: ["j2"], sent: { command: "DEL", worker: 2 } };
   const [longer, death, late] = followUpSchedules(calm, moment, randomStream(1, "test"));
   const rivals = [305, 400, 900, 1_500].map((atMs) => job(atMs, 300));

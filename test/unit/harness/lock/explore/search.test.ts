@@ -126,7 +126,7 @@ test("a known ownership defect is found again even if the lock now uses another 
   expect((await foundAgain(findingsOf, 1, "ownership: extended")).tags).toEqual(["ownership: deleted"]);
 });
 
-test("a known defect is found again if its own schedule no longer shows it, and other defects do not count", async () => {
+test("a regression test searches for its lock defect if the stored schedule no longer shows it, and ignores other defects", async () => {
   const under = (name: string, kind: string) => (schedule: Schedule) =>
     has(name)(schedule) ? [finding("exclusion", kind)] : [];
   const tags = ["exclusion: broken promise"];
@@ -403,14 +403,17 @@ test("a counterexample omits a fault that only makes a race condition more likel
 test.each([
   [10, false],
   [3_000, true],
-])("if each schedule of a failed lock takes %i ms, the search ends early: %s", async (cpuMs, hasEndedEarly) => {
-  const { options, run } = fakeSearch(() => [finding("exclusion", "broken promise")], { holder });
-  const runners = [async (schedule) => ({ ...(await run(schedule)), cpuMs })];
-  const result = await searchForLockDefects({ ...options, runners, budget: { schedules: 200 } });
-  expect(result).toMatchObject({ hasEndedEarly, defects: [{ tag: "exclusion: broken promise" }] });
-  expect(result.tried.schedules < 10).toBe(hasEndedEarly);
-  expect(result.defects[0].shrunkInMs).toBeLessThanOrEqual(8_000 + 7 * cpuMs);
-});
+])(
+  "if a lock has already failed and each schedule takes %i ms, the search ends early: %s",
+  async (cpuMs, hasEndedEarly) => {
+    const { options, run } = fakeSearch(() => [finding("exclusion", "broken promise")], { holder });
+    const runners = [async (schedule) => ({ ...(await run(schedule)), cpuMs })];
+    const result = await searchForLockDefects({ ...options, runners, budget: { schedules: 200 } });
+    expect(result).toMatchObject({ hasEndedEarly, defects: [{ tag: "exclusion: broken promise" }] });
+    expect(result.tried.schedules < 10).toBe(hasEndedEarly);
+    expect(result.defects[0].shrunkInMs).toBeLessThanOrEqual(8_000 + 7 * cpuMs);
+  },
+);
 
 test.each([true, false])(
   "the search keeps any violation that it found before a simulation process got stuck (violation found: %s)",

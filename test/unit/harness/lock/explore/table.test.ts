@@ -71,7 +71,7 @@ test("a property is not applicable only if it applied to no schedule", () => {
   expect(table.result([]).leftOut).toEqual(["fencing: no tokens"]);
 });
 
-test("an inconclusive search marks only passed properties as not tested", () => {
+test("an inconclusive search changes passed properties to not tested, and leaves the others unchanged", () => {
   const rows = [held("a"), notTested("b"), { name: "c", state: "violated" }];
   expect(markIfInconclusive(rows, undefined)).toEqual(rows);
   expect(markIfInconclusive(rows, "Unsure.")).toEqual([notTested("a", "Unsure."), rows[1], rows[2]]);

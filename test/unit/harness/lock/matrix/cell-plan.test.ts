@@ -38,7 +38,7 @@ describe("a matrix cell's plan", () => {
     );
   });
 
-  test("a lock-scenario test acknowledges jobs in an order that its queue supports, and checks for redelivery only if it does so inside the lock", () => {
+  test("a lock-scenario test uses an acknowledgement order that its queue supports, and checks for redelivery only with --ack inside", () => {
     expect(plan).toMatchObject({ ack: "inside", arms: [{ look: true }] });
     const inside = planMatrixCell(cellOf(lockOf("b", { queue: "bullmq" }), scenarioOf("s")), workloads);
     expect(inside).toMatchObject({ queue: { name: "bullmq" }, ack: "after", arms: [{ look: false }] });

@@ -190,7 +190,7 @@ describe("the plan of a lock experiment", () => {
     expect(plan.proxied).toBe(false);
   });
 
-  test("jitter and pauses reach the queue, but a fault that would lose its jobs does not", () => {
+  test("jitter and pauses also affect the job queue, but the queue gets its own Redis if a fault would delete its jobs", () => {
     expect(makeLockPlan(experiment())).toMatchObject({ queueOn: "lock", faultsReachQueue: true });
     expect(makeLockPlan(experiment({ faultText: "redis-flush(at=1s)" })).queueOn).toBe("own");
     expect(makeLockPlan(experiment({ values: { queueOn: "own" } })).queueOn).toBe("own");

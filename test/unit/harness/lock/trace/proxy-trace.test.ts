@@ -36,7 +36,7 @@ test("a command trace taken at the proxy omits passwords, and commands that the 
   expect(traceOf([["AUTH", "secret"], "+OK"], [SET, "-OOM no memory"])).toEqual([]);
 });
 
-test("if the server's reply differs from the Redis model's, the key is unknown, and script commands are not inferred", () => {
+test("the command trace marks a key's state as unknown, and infers no script commands, if a reply contradicts its model of Redis", () => {
   const lines = traceOf([SET, "$-1"], [UNLOCK, ":1"]);
   expect(lines).toEqual(["unknown k", "SET k", "unknown k", "unknown k", "EVAL k", "unknown k"]);
 });

@@ -44,11 +44,11 @@ test("a long simulation that is split into parts is UNKNOWN if one part is incon
   });
 });
 
-test("a long simulation that is split into parts sums their no-lock duplicates to have enough for a verdict", () => {
+test("a long simulation that is split into parts sums their no-lock baseline duplicates, which may then suffice for a verdict", () => {
   const weak = unite([{ ...first, power: { concurrentDuplicatesInControl: 3, faultWindows: 1, enough: false } }]);
   expect([weak.status, unite([weak, weak]).status]).toEqual(["unknown", "passed"]);
 });
 
-test("a run that was interrupted does not pass", () => {
+test("a long simulation that is interrupted between its parts does not pass", () => {
   expect(unite([first, second], "SIGINT").status).toBe("interrupted");
 });

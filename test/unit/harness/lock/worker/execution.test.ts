@@ -200,7 +200,7 @@ test("an acknowledgement is tried again until it is confirmed", async () => {
   expect(log.slice(-7)).toEqual(["ack invoke", "ack info", "ack ok", ...releasedDone]);
 });
 
-test("an acknowledgement that the queue refuses for good is not tried again, and the lock is released", async () => {
+test("a worker does not retry an acknowledgement that the queue rejected permanently, and releases the lock", async () => {
   const gone = Object.assign(new Error("another worker has it"), { code: "DELIVERY_GONE" });
   const inside = await steps({ acks: [gone, true] });
   expect(inside.slice(-6)).toEqual(["ack invoke", "ack fail gone", ...releasedDone]);
@@ -228,7 +228,7 @@ test("a job that outlived its lease is acknowledged anyway", async () => {
   expect(log).toEqual([...granted, ...looked, ...effect, "ack invoke", "ack ok", ...releasedDone]);
 });
 
-test("a job that fails, or whose lock is lost, makes no acknowledgement", async () => {
+test("a worker does not acknowledge a job that failed or lost its lock", async () => {
   expect(await steps({ jobFails: new Error("template missing") })).toEqual([
     ...[...granted, ...looked, "skip info failed"],
     ...releasedAfter("template missing"),
@@ -345,7 +345,7 @@ test.each([
   [{ outcome: "not-owner", error: null }, []],
   [{ outcome: "failed", error: new Error("down") }, ["down"]],
   [{ outcome: "unknown", error: undefined }, ["undefined"]],
-])("a release that answers %o records the errors %j", async (release, recorded) => {
+])("for the release result %o, a worker records the errors %j", async (release, recorded) => {
   const errors = [];
   await steps({ release }, { errors });
   expect(errors).toEqual(recorded);

@@ -94,7 +94,7 @@ const assignment = {
 const triedWith = (acquire: () => Promise<AcquireOutcome>, release = async () => ({ outcome: "released" })) =>
   smokeTestLock({ acquire, release } as unknown as Lock, assignment, [0, 1]);
 
-test("a lock that cannot log in is refused after its first acquire, with what to do", async () => {
+test("a lock whose Redis client cannot authenticate is rejected after its first acquire, with advice", async () => {
   const acquire = vi.fn(async () => {
     throw new Error("NOAUTH Authentication required.");
   });
@@ -119,7 +119,7 @@ test("a lock's startup smoke test accepts an acquire that is refused, or fails o
   await triedWith(async () => ({ outcome: "granted", token: "t1" }));
 });
 
-test("an adapter whose library reports no result of a release is accepted", async () => {
+test("a lock's startup smoke test accepts a release whose outcome is unknown", async () => {
   const release = vi.fn(async () => ({ outcome: "unknown", error: new Error("no result") }));
   await triedWith(async () => ({ outcome: "granted", token: "t1" }), release);
   expect(release).toHaveBeenCalledOnce();

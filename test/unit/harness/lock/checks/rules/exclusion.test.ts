@@ -94,7 +94,7 @@ describe("who counts as a holder", () => {
     ]));
 });
 
-describe("the end of a hold", () => {
+describe("when a worker stops counting as a lock holder", () => {
   const overlap = (...first) => message([first, hold(2, 200, 900, untraced)])?.match(/for (\d+) ms/)?.[1];
   const of = { worker: 1, incarnation: 1, job: "j1", key: "k1", execution: "j1/1@1.1" };
   const open = hold(1, 100, undefined, untraced);
@@ -305,7 +305,7 @@ describe("the lease of a lock that renews itself", () => {
   );
 });
 
-describe("a lost key", () => {
+describe("a lock key that Redis lost", () => {
   const strict = (events, lock = {}) => said(events, { plan: {}, lock });
   const flush = (atMs, node = 1) => during("redis-flush", `node:${node}`, atMs);
   rule(
@@ -595,7 +595,7 @@ rule(
   [{ validUntilMs: 5_000 }, EXPIRED],
 );
 
-test("two holders of a lock that sends no command get advice to take a key", () =>
+test("if a lock admits two holders and sends no Redis command, the advice is to take a key before each job", () =>
   expect(
     story(
       [1, 2].map((number) => hold(number, 100 * number, 500, { nodes: [] })),

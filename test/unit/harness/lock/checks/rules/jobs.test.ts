@@ -19,7 +19,7 @@ const excusing = { plan: { excusesLimits: true } };
 const untraced = { nodes: [] };
 
 rule(
-  "a lock that calls a successful job again violates the jobs property, even if it is a semaphore or Redis lost data",
+  "a withLock wrapper that runs a successful job a second time is a violation, even for a semaphore or after Redis lost data",
   ([error, more, holders = 1]) =>
     about(/job called twice/, excusing).said(
       [answered(hold(1, 100, 200, untraced), "release", { phase: "info", outcome: "unknown", error }), more],
@@ -37,7 +37,7 @@ describe("a job that is done twice", () => {
   const second = (fromMs, more = {}) =>
     hold(2, fromMs, fromMs + 100, { job: "j1", attempt: 2, effect: [fromMs + 10, fromMs + 20], ...more });
   rule(
-    "a job that ran twice concurrently is tolerated if its two lock holders are, or as an expired lease if they never held the lock together",
+    "a job that ran twice concurrently is tolerated if a lease expired or Redis lost the lock's key",
     (events) => said(events),
     [[first(600), second(300)], "concurrent"],
     [[first(1_600), second(1_300)], "outlived lease: concurrent"],

@@ -27,7 +27,7 @@ function judged(compared, tried?, { trial = {}, lock = {}, ...options } = {}) {
 }
 const classes = (findings) => findings.map((one) => one.class);
 
-describe("a trial", () => {
+describe("an extra failure test (trial) of a lock", () => {
   const defect = { tag: "ownership: unguarded", title: "" };
   const verdict = (events, trial) => judged(quiet, events, { trial }).trials.map((one) => [one.verdict, one.doubt]);
   rule(

@@ -124,7 +124,7 @@ describe("failures that no lock can prevent", () => {
   const stop = during("worker-stop", "worker:1", 300, 1_400);
   const own = { lease: "own", renewal: "auto" };
   rule(
-    "a lock that renews its own TTL may lose its lease during an interruption",
+    "a self-renewing lock that chooses its own TTL may lose its lease while a fault interrupts it",
     ([lock, faults]) => exclusion([overdue, faults], { lock }),
     [[own, [stop, during("latency", "node:1", 5, 6)]], "outlived lease: expired hold"],
     [[{ renewal: "auto" }, stop], "expired hold"],
@@ -272,7 +272,7 @@ describe("the property table", () => {
   });
 });
 
-describe("a scenario", () => {
+describe("a failure scenario on a machine that may be overloaded", () => {
   const scenario = { reach: [] };
   const state = (events, plan = {}, real = false) =>
     row("mutual exclusion", [overdue, events], { scenario, plan, real });
@@ -303,7 +303,7 @@ describe("a scenario", () => {
     [[11_000, 9_999], busy("the fault")],
   );
   rule(
-    "the machine counts as busy if a worker's wait for a CPU exceeds 50 ms, and a fifth of the TTL or half the command timeout",
+    "the machine counts as busy if a worker waits for a CPU longer than a fifth of the TTL or half the command timeout, but at least 50 ms",
     ([delayMs, plan]) => state([sample(900, 2, delayMs)], plan),
     [[200, {}], "violated"],
     [[201, {}], busy("worker 2 had to wait 201 ms")],

@@ -40,7 +40,7 @@ describe("a change to a holder's key by another worker", () => {
     ["10.0.0.9:1", UNGUARDED],
   );
   rule(
-    "setting a TTL on another holder's key is a violation, unless the key had none, or a script sets one a hundred times as long",
+    "setting a TTL on another holder's key is a violation, unless the key had no TTL, or a script sets one of a hundred leases or more",
     (events) => said([victim(), events]),
     [checked(1, "t1", "PEXPIRE k1 99999"), "extended"],
     [checked(1, "t1", "PEXPIRE k1 100000"), ""],
@@ -52,7 +52,7 @@ describe("a change to a holder's key by another worker", () => {
     script(2, 2_000, "t2", "EXISTS k1", ...texts, "PEXPIRE k1 1000"),
   ];
   rule(
-    "a semaphore's holders share its TTL and string value, but not hash fields",
+    "any holder of a semaphore may change its TTL or string value, but not another holder's hash field",
     ([events, text]) => said([events, sent(1, 2_500, text)], { lock: { holders: 2 } }),
     [[victim(), "DEL k1"], ""],
     [[writes("HSET k1 t2 1"), "PEXPIRE k1 1000"], ""],
@@ -109,7 +109,7 @@ describe("a change to a holder's key by its own worker", () => {
     [[sent(2, 2_500, "PEXPIRE k1 1000")], UNGUARDED],
   );
   rule(
-    "a command on a lock's key from the holder's own worker gets a warning, unless it checks the owner, the key is shared, or it sets the acquire's TTL",
+    "a holder's own write to its lock key gets a warning if it lacks an owner check, unless it sets the acquire's TTL or the lock is a semaphore",
     ([events, setting]) => said([victim(), events], setting),
     [[checked(2, "t2", "DEL k1")], ""],
     [[del(2_500, 2), { lock: { holders: 2 } }], ""],
@@ -165,11 +165,11 @@ describe("the cause of an ownership violation", () => {
       BLIND,
       has("the same value"),
     ]));
-  test("a script that sets the TTL after a refused SETNX is named as such", () =>
+  test("an ownership violation's diagnosis says if a script set the TTL after its SETNX was refused", () =>
     expect(cause([victim(), script(1, 2_500, "t1", "SETNX k1 t1", "PEXPIRE k1 1000")])).toContain(
       "its SETNX found the key taken",
     ));
-  test("a token that the lock read back from Redis is named as such", () =>
+  test("an ownership violation's diagnosis says if the lock used another holder's token that it had read with GET", () =>
     expect(cause([first(1, "t1"), victim(), get(2_499), checked(1, "t2", "DEL k1")])).toContain(
       "the other holder's token, after it had read the key with GET",
     ));

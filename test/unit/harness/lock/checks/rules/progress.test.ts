@@ -28,7 +28,7 @@ describe("a refused acquire", () => {
     [[3_200, "worker:3"], "no grant"],
   );
   rule(
-    "a single refusal of a free lock gets a warning only without an error or a concurrent acquire, and if the lock itself decides",
+    "a single refusal of a free lock gets a warning, unless it was an error, raced with another acquire or was not the lock's own decision",
     ([more, how, lock]) => said([refused(2_000, 2_010, how), more], { lock }),
     [[], FREE],
     [[false, { outcome: "failed" }], ""],
@@ -215,7 +215,7 @@ describe("two lock names with one Redis key", () => {
   const SHARED = "one key for two names";
   const says = worker(1, "ready", { worker: 2, detail: { sameKey: { names: ["a", "b".repeat(61)], key: "k1" } } });
   rule(
-    "two lock names that share a Redis key are found from redisKeys, unless the trace is missing or shows a member for each name",
+    "two lock names that redisKeys maps to one key are reported, unless a trace shows no write to that key or a separate hash field per name",
     ([events, trace]) => said([says, events], { plan: { trace } }),
     [[[], false], SHARED],
     [[hold(1, 100, 200), true], SHARED],

@@ -202,7 +202,7 @@ describe("a key that a release leaves", () => {
     [[[200]], ""],
   );
   rule(
-    "a held reply excuses a leftover key only if it was held for long, or a call gave up waiting for it",
+    "a delayed reply excuses a key left after release only if the delay was long, or the release gave up waiting",
     ([untilMs, release]) => {
       const [inject, heal] = during("pause-between", "client:1", 150, untilMs);
       const hit = { ...heal, detail: { ...heal.detail, hits: [{ source: "client:1", atNs: 201e6 }] } };
@@ -452,7 +452,7 @@ describe("a lease that is too long", () => {
     [[1e6 + 1, auto.lock], ""],
   );
   rule(
-    "a renewal must not multiply the first TTL by a thousand, or double it over three increases",
+    "renewals are reported if they set a thousand times the first TTL, or double it over three increases",
     (ttls) => said(leases(ttls)),
     [[1_000, 1e6], "wrong unit"],
     [[1_000, 999_999], ""],
@@ -476,7 +476,7 @@ describe("a lease that is too long", () => {
     ).toMatchSnapshot());
 });
 
-describe("a property that needs traced keys passes", () => {
+describe("a property that depends on the lock's Redis keys", () => {
   const traced = { plan: { trace: true } };
   const untraced = hold(1, 100, 200, { nodes: [] });
   rule(

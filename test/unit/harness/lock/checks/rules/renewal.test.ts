@@ -69,7 +69,7 @@ describe("a lock that does not resume renewing", () => {
   const NOT_RESUMED = "warning: not resumed";
   const outage = (toMs) => during("partition", "worker:1", 2_100, toMs);
   rule(
-    "a lock that does not resume renewing gets a warning if a connection fault left it a third of the TTL",
+    "a lock that does not resume renewing after a connection fault gets a warning if a third of its TTL still remained",
     (toMs) => said([until(4_000), outage(toMs)], silent),
     [2_110, NOT_RESUMED],
     [2_666, NOT_RESUMED],
@@ -370,7 +370,7 @@ describe("a lock's background activity", () => {
     expect([story([until(2_500), reads(16)]), story(until(2_500, { lost: 2_600 }))].join("\n\n")).toMatchSnapshot());
 });
 
-describe("the renewal property passes", () => {
+describe("the lock renewal property", () => {
   const jobOf = (durationUs) => ({
     rounds: [
       {

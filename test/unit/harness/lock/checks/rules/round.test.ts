@@ -75,7 +75,7 @@ describe("matching a holder to its Redis key", () => {
     [[2, [140, 160]], "a"],
   );
   rule(
-    "a SET NX during another job's release is an acquire if earlier holders had that key",
+    "a SET NX sent during another job's release counts as an acquire if earlier holders used the same Redis key",
     (earlier) => claimed([earlier, hold(1, 10, 0, { job: "j0", nodes: [], release: [140, 160] }), set(150)]),
     [hold(2, 3, 5, { job: "j9" }), "a"],
     [[], ""],
@@ -224,7 +224,7 @@ describe("a finding's cause", () => {
   ];
   const DELETED = "ownership: deleted";
   rule(
-    "a finding's cause is proven if it happened earlier to the same job, and only observed if later or merely to the same lock",
+    "a finding's cause is marked as proven only if it happened earlier to the same job, and otherwise as observed if it involves the same lock",
     ([events, setting]) => link([overlap, events], setting),
     [[sent(4, 2_300, "DEL k1")], [DELETED, "proven"]],
     [[sent(4, 2_301, "DEL k1")], [DELETED, "observed"]],

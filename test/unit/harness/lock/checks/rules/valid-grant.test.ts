@@ -247,7 +247,7 @@ describe("a key that the lock does not declare", () => {
 });
 
 rule(
-  "a job's retry is a violation if it follows the deletion of the key, and the worker took no new key",
+  "a lock's retry of a job is a violation if the lock's key was already deleted and the worker did not acquire it again",
   ([afterMs, more = []]) =>
     said([
       answered(hold(1, 100, 210, { release: [200, 500] }), "release", { detail: { retriedAfterNs: afterMs * 1e6 } }),
