@@ -4,7 +4,7 @@ import { UsageError } from "../../../../harness/core/errors.ts";
 import { convergeResult, failedConvergeResult } from "../../../fixtures/results/converge-result.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
-test("a result that shows it passes, one that shows the opposite throws an AssertionError", () => {
+test("assertHolds and assertConverges accept a passing result, and assertConverges throws an AssertionError for a failing one", () => {
   assertHolds(lockResult());
   assertConverges(convergeResult());
   expect(() => assertConverges(failedConvergeResult())).toThrow(expect.objectContaining({ name: "AssertionError" }));
@@ -19,19 +19,19 @@ test.each([
   [Promise.resolve(convergeResult()), /but got a promise: await it\.$/],
   [lockResult(), /but got one of the kind lock\.$/],
   [{ kind: "converge" }, /this one is incomplete: schema: expected "harness.result\/1" \(and \d+ more\)\.$/],
-])("what is no result of converge is refused, with what it is: %o", (value, message) => {
+])("assertConverges rejects a value that is not a converge result, and says what it got: %o", (value, message) => {
   const judge = () => assertConverges(value as never);
   expect(judge).toThrow(UsageError);
   expect(judge).toThrow(message);
 });
 
-test("so is what is no result of runLock or runMatrix", () => {
+test("assertHolds rejects an unawaited promise, and names the results that it accepts", () => {
   expect(() => assertHolds(Promise.resolve(lockResult()) as never)).toThrow(
     "assertHolds expects a result of runLock, runMatrix or explore, but got a promise: await it.",
   );
 });
 
-test("the error keeps its released fields, and asks test runners not to show them as the user's data", () => {
+test("the error from assertConverges keeps its actual, expected and operator fields, but turns off the test runner's diff", () => {
   expect(() => assertConverges(failedConvergeResult())).toThrow(
     expect.objectContaining({ actual: "no", expected: "yes", operator: "assertConverges", showDiff: false }),
   );

@@ -4,14 +4,14 @@ import { convergeResult, failedConvergeResult, zooResult } from "../../../fixtur
 import { lockResult, overlapFinding } from "../../../fixtures/results/lock-result.ts";
 import { matrixResult } from "../../../fixtures/results/matrix-result.ts";
 
-describe("a lock", () => {
-  test("that held, where the control shows that it could have failed", () => {
+describe("asserting on a lock's test result", () => {
+  test("succeeds if the lock passed, and the no-lock baseline shows that it could have failed", () => {
     const { verdict, message } = judgeHold(lockResult());
     expect(verdict).toBe("yes");
     expect(message).toContain("set-nx passed.");
   });
 
-  test("that broke: the finding, its evidence, and the way to see it again", () => {
+  test("fails with the finding, its timeline and a rerun command if the lock failed", () => {
     const { verdict, message } = judgeHold(lockResult({ status: "failed", findings: [overlapFinding()] }));
     expect(verdict).toBe("no");
     expect(message).toMatch(/did not hold/);
@@ -20,7 +20,7 @@ describe("a lock", () => {
     expect(message).toContain("Rerun:   npx harness lock");
   });
 
-  test("one of several is judged by its own findings", () => {
+  test("considers only the named lock's findings if the run tested several locks", () => {
     const finding = { ...overlapFinding(), arm: "my-lock" };
     const result = lockResult({ status: "failed", locks: ["set-nx", "my-lock"], findings: [finding] });
     expect(judgeHold(result, "my-lock").verdict).toBe("no");
@@ -29,7 +29,7 @@ describe("a lock", () => {
     expect(judgeHold(result, "setnx").message).toContain('"setnx" was not under test; the run tested set-nx, my-lock');
   });
 
-  test("a run without faults, without power or cut short shows nothing", () => {
+  test("is inconclusive if the run had no faults, was UNKNOWN or was interrupted", () => {
     expect(judgeHold(lockResult({ faults: false })).message).toContain("measures only performance");
     for (const result of [lockResult({ faults: false }), lockResult({ status: "unknown" })]) {
       expect(judgeHold(result).verdict).toBe("unknown");
@@ -38,13 +38,13 @@ describe("a lock", () => {
     expect(judgeHold(lockResult({ status: "interrupted" })).verdict).toBe("unknown");
   });
 
-  test("duplicates that any lock has do not count against it", () => {
+  test("ignores duplicate jobs that no lock can prevent", () => {
     const inherent = { ...overlapFinding(), check: "duplicates", class: "inherent", inherent: true };
     expect(judgeHold(lockResult({ findings: [inherent] })).verdict).toBe("yes");
   });
 });
 
-test("a matrix: broken cells with their reason, none where it is not known", () => {
+test("asserting on a harness matrix result names the lock and scenario that failed, and is inconclusive if any verdict is unknown", () => {
   const result = matrixResult();
   const bad = result.cells.find(({ verdict }) => verdict === "broke")!;
   expect(judgeHold(result)).toMatchObject({ verdict: "no" });
@@ -56,13 +56,13 @@ test("a matrix: broken cells with their reason, none where it is not known", () 
   expect(judgeHold({ ...held, cells: [] }).verdict).toBe("unknown");
 });
 
-describe("replicas", () => {
-  test("that converged", () => {
+describe("asserting on a CRDT's convergence result", () => {
+  test("succeeds if the replicas converged, and is inconclusive for a CRDT that was not tested", () => {
     expect(judgeConvergence(convergeResult()).verdict).toBe("yes");
     expect(judgeConvergence(convergeResult(), "nothing").verdict).toBe("unknown");
   });
 
-  test("that did not: the shrunk counterexample", () => {
+  test("fails with the counterexample and a replay command if a check failed", () => {
     const result = failedConvergeResult();
     const { verdict, message } = judgeConvergence(result);
     const failure = result.crdts.flatMap(({ failures }) => failures)[0]!;
@@ -72,7 +72,7 @@ describe("replicas", () => {
     expect(message).toContain("Expected: ");
   });
 
-  test("one of several is judged by its own failures", () => {
+  test("considers only the named CRDT's failures if the run tested several CRDTs", () => {
     const failed = failedConvergeResult();
     const result = {
       ...failed,
@@ -83,7 +83,7 @@ describe("replicas", () => {
     expect(judgeConvergence(result).verdict).toBe("no");
   });
 
-  test("a zoo is no proof of convergence", () => {
+  test("is inconclusive for a --zoo run, which tests only deliberately broken CRDTs", () => {
     expect(judgeConvergence(zooResult()).verdict).toBe("unknown");
   });
 });

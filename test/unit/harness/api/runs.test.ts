@@ -11,7 +11,7 @@ import { UsageError } from "../../../../harness/core/errors.ts";
 const resolveLock = (given: LockRunOptions, cwd = "/") =>
   resolveCall("runLock", ["lock"], lockOptionTable, { ...given, cwd });
 
-test("values are those of the command; a number for a duration is in ms", async () => {
+test("runLock accepts the same option values as the command line, and reads a numeric duration as milliseconds", async () => {
   const { options } = await resolveLock({
     ttl: 1_500,
     duration: "4s",
@@ -37,7 +37,7 @@ test("values are those of the command; a number for a duration is in ms", async 
   expect(options.origins.ttl).toEqual({ kind: "code", detail: "runLock: ttl" });
 });
 
-test("a file counts only when it is named; a preset fills what nobody gave", async () => {
+test("runLock reads a configuration file only if the config option names it, and a preset fills in unset options", async () => {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-code-"));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   writeFileSync(join(folder, "harness.config.json"), '{ "lock": { "workers": 7, "ttl": "3s" } }');
@@ -54,7 +54,7 @@ test.each([
   [{ ack: "never" }, 'runLock: ack never: "never" is not a valid choice.'],
   [{ job: () => {} }, "runLock: job is a function: remove it, or give a value."],
   [{ job: null }, "runLock: job is null: remove it, or give a value."],
-])("%j is refused", async (given, message) => {
+])("runLock rejects the invalid options %j", async (given, message) => {
   await expect(resolveLock(given as LockRunOptions)).rejects.toThrow(message);
 });
 
@@ -67,7 +67,7 @@ const functions = {
 };
 
 test.each(Object.entries(functions))(
-  "%s refuses options that are no object, and says what they are",
+  "%s rejects an options argument that is not an object, and says what it got",
   async (name, run) => {
     for (const [given, what] of [
       [null, "null"],
@@ -84,7 +84,7 @@ test.each(Object.entries(functions))(
   },
 );
 
-test("compare and replay say what they were given instead of a result or a counterexample", async () => {
+test("compare() and replay() reject null or an unawaited promise, and say what they got", async () => {
   const pending = Promise.resolve({ kind: "lock" });
   await expect(compare(pending as never, "head")).rejects.toThrow("but got a promise: await it.");
   await expect(compare(null as never, "head")).rejects.toThrow(/^compare takes two results, .*, but got null\.$/);
@@ -140,8 +140,8 @@ beforeAll(() => {
   writeFileSync(join(folder, "renamed.mjs"), type("theirs").replaceAll('"count"', '"stock"'));
 });
 
-describe("replay", () => {
-  test("gives the failure, by content, by path and by URL", async () => {
+describe("replaying a CRDT counterexample with replay()", () => {
+  test("returns the failure, whether the counterexample is given as an object, a path or a URL", async () => {
     const file = join(folder, "found.json");
     writeFileSync(file, JSON.stringify(counterexample));
     for (const given of [counterexample, "found.json", pathToFileURL(file)]) {
@@ -151,19 +151,19 @@ describe("replay", () => {
     }
   });
 
-  test("gives nothing once the schedule passes", async () => {
+  test("returns no failure once the CRDT is fixed", async () => {
     const mended = { ...counterexample, crdt: { name: "mine", argument: "./mended.mjs" } };
     expect(await replay(mended, inline)).toEqual({ failure: undefined });
   });
 
-  test("gives the failure also after a field was added, and from any folder", async () => {
+  test("still returns the failure after a field was added to the CRDT, even from another working directory", async () => {
     const grown = { ...counterexample, crdt: { name: "mine", argument: "./elsewhere.mjs", module: "grown.mjs" } };
     writeFileSync(join(folder, "grown.json"), JSON.stringify(grown));
     const { failure } = await replay(join(folder, "grown.json"), { ...inline, cwd: tmpdir() });
     expect(failure).toMatchObject({ oracle: "LOST-UPDATE", expected: "count is 1" });
   });
 
-  test("fails and says so when the steps do not apply any more", async () => {
+  test("throws STALE_COUNTEREXAMPLE if the CRDT no longer supports the recorded steps", async () => {
     const renamed = { ...counterexample, crdt: { name: "mine", argument: "./renamed.mjs" } };
     await expect(replay(renamed, inline)).rejects.toMatchObject({
       code: "STALE_COUNTEREXAMPLE",
@@ -173,7 +173,7 @@ describe("replay", () => {
     await expect(replay(encoded, inline)).rejects.toMatchObject({ code: "STALE_COUNTEREXAMPLE" });
   });
 
-  test("refuses what is torn, not there, or of a type that is not there", async () => {
+  test("rejects a truncated file, a missing file and a missing CRDT module", async () => {
     writeFileSync(join(folder, "torn.json"), '{"schema": "harness.counter');
     await expect(replay("torn.json", inline)).rejects.toMatchObject({ exitCode: 64, code: "BAD_REPLAY" });
     await expect(replay("none.json", inline)).rejects.toMatchObject({ exitCode: 64, code: "NO_FILE" });
@@ -182,7 +182,7 @@ describe("replay", () => {
   });
 });
 
-test("the list of the options names each one once", async () => {
+test("the error for an unknown runLock option lists the config option only once", async () => {
   const error = await resolveLock({ zzz: 1 } as LockRunOptions).catch(String);
   expect(String(error).match(/\bconfig\b/g)).toHaveLength(1);
 });

@@ -17,7 +17,7 @@ function printed(wantsJson, isTerminal) {
   return text;
 }
 
-test("a terminal gets the plan as a table", () => {
+test("--dry-run prints the plan as a table on a terminal", () => {
   expect(printed(false, true).split("\n").slice(2)).toEqual([
     ...[
       "  seed     7",
@@ -30,6 +30,6 @@ test("a terminal gets the plan as a table", () => {
   ]);
 });
 
-test("a pipe, and a terminal with --json, get the JSON", () => {
+test("--dry-run prints the plan as JSON to a pipe, or with --json", () => {
   expect([printed(false, false), printed(true, true)]).toEqual([json, json]);
 });

@@ -4,23 +4,26 @@ import { complete } from "../../../../harness/cli/complete.ts";
 import { formatHelp } from "../../../../harness/cli/help.ts";
 import { selectCommand } from "../../../../harness/cli/select-command.ts";
 
-describe.each(commandIndex.map((entry) => [entry.name, entry] as const))("the help of %s", (name, entry) => {
-  test("names every option, keeps to the width, and has at least two examples", async () => {
-    const command = await entry.load();
-    expect(command.name).toBe(name);
-    const help = formatHelp(command, entry.summary, 80, true);
-    for (const [key, { group }] of Object.entries(command.options)) {
-      const kebab = key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-      expect(help).toMatch(new RegExp(`--(no-)?${kebab}\\b`));
-      expect(help).toContain(`${group}:`);
-    }
-    expect(command.examples.length).toBeGreaterThanOrEqual(2);
-    // What its last lines speak of is there.
-    if (help.includes("--print-config shows")) expect(Object.keys(command.options)).toContain("printConfig");
-    const body = help.replace(/\nExamples:\n(?: .*\n)+/, "");
-    for (const line of body.split("\n")) expect(line.length, line).toBeLessThanOrEqual(80);
-  });
-});
+describe.each(commandIndex.map((entry) => [entry.name, entry] as const))(
+  "the full help of harness %s",
+  (name, entry) => {
+    test("names every option, fits 80 columns, and has at least two examples", async () => {
+      const command = await entry.load();
+      expect(command.name).toBe(name);
+      const help = formatHelp(command, entry.summary, 80, true);
+      for (const [key, { group }] of Object.entries(command.options)) {
+        const kebab = key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+        expect(help).toMatch(new RegExp(`--(no-)?${kebab}\\b`));
+        expect(help).toContain(`${group}:`);
+      }
+      expect(command.examples.length).toBeGreaterThanOrEqual(2);
+      // What its last lines speak of is there.
+      if (help.includes("--print-config shows")) expect(Object.keys(command.options)).toContain("printConfig");
+      const body = help.replace(/\nExamples:\n(?: .*\n)+/, "");
+      for (const line of body.split("\n")) expect(line.length, line).toBeLessThanOrEqual(80);
+    });
+  },
+);
 
 test.each([
   ["lock", /--no-control.*--dry-run/s],
@@ -33,7 +36,7 @@ test.each([
   expect(help).toContain(`harness ${name} --help-all`);
 });
 
-test("the start page fits 24 lines of 80 columns, and names only commands that exist", async () => {
+test("harness without arguments prints at most 24 lines of 80 columns, and names only commands that exist", async () => {
   const page = await selectCommand([], 80);
   expect(page.split("\n").length).toBeLessThanOrEqual(24);
   expect(page).not.toMatch(/.{81}/);
@@ -43,7 +46,7 @@ test("the start page fits 24 lines of 80 columns, and names only commands that e
   expect(commandIndex.map(({ name }) => name)).toEqual(expect.arrayContaining(names));
 });
 
-test("--help-all shows what to try and every command", async () => {
+test("--help-all suggests a first command to try, and lists every command", async () => {
   const page = await selectCommand(["--help-all"], 80);
   expect(page).toContain("harness lock --dry-run");
   for (const { name } of commandIndex) expect(page).toMatch(new RegExp(`^ {2}harness ${name} `, "m"));
@@ -56,18 +59,18 @@ test.each([
   [["app", "--start", "-h localhost"]],
   [["compare", "--run", "--hold 1s", "--lock set-nx"]],
   [["init", "lock"]],
-])("%j runs its command", async (argv) => {
+])("the arguments %j select a command instead of showing the help", async (argv) => {
   expect(await selectCommand(argv, 80)).toMatchObject({ name: argv[0] });
 });
 
 test.each(["help lock", "lock -h", "lock --ttl 2s --help", "help --help-all lock"])(
-  "%s shows the help",
+  "harness %s shows the lock command's help",
   async (line) => {
     expect(await selectCommand(line.split(" "), 80)).toContain("Usage: harness lock");
   },
 );
 
-describe("what may come next", () => {
+describe("shell completion", () => {
   test.each([
     [[], "lo", ["lock"]],
     [[], "--v", ["--version"]],
@@ -82,7 +85,7 @@ describe("what may come next", () => {
     [["completion"], "", ["bash", "zsh", "fish"]],
     [["nothing"], "", []],
     [["lock", "--ttl"], "", []],
-  ])("%j %s", async (words, current, expected) => {
+  ])("suggests the expected words after %j for the prefix '%s'", async (words, current, expected) => {
     expect(await complete(words, current)).toEqual(expected);
   });
 });

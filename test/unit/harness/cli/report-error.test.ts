@@ -8,12 +8,12 @@ import { UnavailableError, UsageError } from "../../../../harness/core/errors.ts
 const folder = mkdtempSync(join(tmpdir(), "holdfast-report-error-"));
 afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-test("an error that was foreseen says all there is to say", () => {
+test("an expected error is reported with only its own message and exit code", () => {
   expect(reportError(new UsageError("No."), folder)).toEqual({ exitCode: 64, text: "No." });
   expect(reportError(new UnavailableError("Get it."), folder)).toEqual({ exitCode: 69, text: "Get it." });
 });
 
-test("the stack of any other goes into the run folder, with its cause", () => {
+test("an unexpected error's stack trace and cause are written to the run folder instead of the terminal", () => {
   const { exitCode, text } = reportError(new Error("broken", { cause: new TypeError("deeper") }), folder);
   expect(exitCode).toBe(70);
   const [file = ""] = readdirSync(folder);
@@ -25,12 +25,12 @@ test("the stack of any other goes into the run folder, with its cause", () => {
   expect(stored).toContain("Caused by: TypeError: deeper");
 });
 
-test("what a damaged file holds reaches no terminal as it is", () => {
+test("control characters in an error message are escaped before they reach the terminal", () => {
   const quoting = new UsageError("it is no JSON (Unexpected token '\u001b[2J\u0007')\nsecond\tline");
   expect(reportError(quoting, undefined).text).toBe("it is no JSON (Unexpected token '\\x1b[2J\\x07')\nsecond\tline");
 });
 
-test("a step that fails after a signal is an interruption, unless its error is an expected one", () => {
+test("an unexpected error after a signal is reported as an interruption, while an expected error keeps its exit code", () => {
   expect(reportError(new Error("The worker ended (SIGTERM)"), folder, "SIGTERM")).toEqual({
     exitCode: 143,
     text: "Interrupted by SIGTERM: The worker ended (SIGTERM)",

@@ -12,7 +12,7 @@ function watched() {
   return { target, log, watch };
 }
 
-test("the first signal asks for an orderly end", () => {
+test("the first SIGINT starts a graceful shutdown", () => {
   const { target, log, watch } = watched();
   target.emit("SIGINT");
   expect(watch.signal.aborted).toBe(true);
@@ -20,7 +20,7 @@ test("the first signal asks for an orderly end", () => {
   expect(log).toEqual(["SIGINT: shutting down. The results so far are kept. A second signal exits immediately."]);
 });
 
-test("the second ends the process", () => {
+test("a second termination signal exits the process immediately", () => {
   const { target, log, watch } = watched();
   target.emit("SIGTERM");
   target.emit("SIGINT");
@@ -28,7 +28,7 @@ test("the second ends the process", () => {
   expect(watch.interruptedBy()).toBe("SIGTERM");
 });
 
-test("once stopped, signals have their usual effect", () => {
+test("stopping the signal watcher removes its SIGINT handler", () => {
   const { target, watch } = watched();
   watch.stop();
   expect(target.listenerCount("SIGINT")).toBe(0);
@@ -39,15 +39,18 @@ test.each([
   ["by npx", { npm_lifecycle_event: "npx" }, false, true],
   ["by npx, in a group of its own", { npm_lifecycle_event: "npx" }, true, false],
   ["by a shell that may end before it", {}, false, false],
-])("started %s, a command whose parent is gone ends: %s %s %s", (_how, environment, leadsGroup, ends) => {
-  vi.useFakeTimers();
-  onTestFinished(() => void vi.useRealTimers());
-  let parent = 7;
-  const end = vi.fn();
-  endWithNpm({ environment, leadsGroup, parent: () => parent, isOrphaned: () => false, end });
-  vi.advanceTimersByTime(10_000);
-  expect(end).not.toHaveBeenCalled();
-  parent = 1;
-  vi.advanceTimersByTime(10_000);
-  expect(end).toHaveBeenCalledTimes(ends ? 1 : 0);
-});
+])(
+  "a command started %s (environment %s, process group leader: %s) exits when its parent dies: %s",
+  (_how, environment, leadsGroup, ends) => {
+    vi.useFakeTimers();
+    onTestFinished(() => void vi.useRealTimers());
+    let parent = 7;
+    const end = vi.fn();
+    endWithNpm({ environment, leadsGroup, parent: () => parent, isOrphaned: () => false, end });
+    vi.advanceTimersByTime(10_000);
+    expect(end).not.toHaveBeenCalled();
+    parent = 1;
+    vi.advanceTimersByTime(10_000);
+    expect(end).toHaveBeenCalledTimes(ends ? 1 : 0);
+  },
+);

@@ -22,14 +22,17 @@ test.each([
   ],
   [{ "package.json": { engines: { node: "22" } } }, { node: { "node-version-file": "package.json" } }],
   [{ "package.json": [], ".node-version": 22 }, { node: { "node-version-file": ".node-version" } }],
-])("a project with %j", (files, expected) => {
-  expect(projectWith(files)).toMatchObject(expected);
-});
+])(
+  "the generated CI workflow takes its install, build and Node settings from a project with the files %j",
+  (files, expected) => {
+    expect(projectWith(files)).toMatchObject(expected);
+  },
+);
 
 test.each([
   ["pnpm-lock.yaml", "pnpm"],
   ["yarn.lock", "yarn"],
-])("with %s, the workflow installs Corepack only where Node lacks it", async (lockFile, manager) => {
+])("with %s, the generated CI workflow installs Corepack only if Node lacks it", async (lockFile, manager) => {
   const bin = join(folderForTest(), "bin");
   mkdirSync(bin);
   const says = '#!/bin/sh\necho "ran $(/usr/bin/basename "$0") $1"\n';
@@ -43,7 +46,7 @@ test.each([
   expect(await install()).toEqual(withCorepack);
 });
 
-test("each variable of a command gets a secret that GitHub accepts", () => {
+test("the generated CI workflow maps each environment variable in a command to a secret name that GitHub accepts", () => {
   const gate = String.raw`app --env "GITHUB_KEY=$GITHUB_KEY" --header "it's \$5: $TOKEN" --data '{"a":"$set"}'`;
   const { contents, notes } = makeWorkflow(
     [{ id: "app", name: "it", gate, nightly: [], program: "" }],
@@ -64,17 +67,20 @@ test.each([
   ["file:vendor/holdfast.tgz", undefined],
   ["git+https://example.com/holdfast.git", undefined],
   ["~0.7.0", undefined],
-])("the warning about a dependency on %s: %s", async (holdfast, warning) => {
-  const { root } = projectWith({ "package.json": { devDependencies: { holdfast } } });
-  writeFileSync(join(root, ".gitignore"), "ignored");
-  await execa("git", ["init"], { cwd: root });
-  expect(makeWorkflow([lock], readProject(root)).notes).toEqual(warning ? [expect.stringContaining(warning)] : []);
-});
+])(
+  "generating a CI workflow for a project that installs Holdfast from %s gives the warning: %s",
+  async (holdfast, warning) => {
+    const { root } = projectWith({ "package.json": { devDependencies: { holdfast } } });
+    writeFileSync(join(root, ".gitignore"), "ignored");
+    await execa("git", ["init"], { cwd: root });
+    expect(makeWorkflow([lock], readProject(root)).notes).toEqual(warning ? [expect.stringContaining(warning)] : []);
+  },
+);
 
 test.each([
   ["python", "requirements.txt", /setup-python.*pip install -r.*harness lock/],
   ["ruby", "Gemfile", /setup-ruby.*bundle install.*harness lock/],
-])("the workflow installs what a %s lock needs, or says what to add", (language, manifest, steps) => {
+])("the generated CI workflow installs a %s lock's dependencies, or says what to add", (language, manifest, steps) => {
   const subjects = [{ ...lock, languages: [language] }];
   const { gate, compare } = parse(makeWorkflow(subjects, projectWith({ [manifest]: 1 })).contents).jobs;
   for (const job of [gate, compare]) expect(JSON.stringify(job)).toMatch(steps);

@@ -110,7 +110,7 @@ function refuse(): never {
   throw refusal;
 }
 
-test("a run that is refused before it recorded anything leaves no folder", async () => {
+test("a run that is rejected before it recorded anything leaves no result folder", async () => {
   await expect(record(refuse)).rejects.toBe(refusal);
   expect(readdirSync(out)).toEqual([]);
 });
@@ -118,7 +118,7 @@ test("a run that is refused before it recorded anything leaves no folder", async
 test.each<[string, (run: Run<"bench">) => void]>([
   ["saved", (run) => run.save()],
   ["wrote a file", (run) => run.folder.writeFile("history.ndjson", "")],
-])("a run that is refused after it %s keeps its folder", async (_, write) => {
+])("a run that is rejected after it %s keeps its result folder", async (_, write) => {
   await record((run) => {
     write(run);
     refuse();

@@ -17,19 +17,25 @@ const context = {
 const isOnlyInSearch = (name) => SEARCH_FAULTS[name].differs?.startsWith("Not available in fault plans");
 const inLanguage = COMMAND_FAULTS.filter((name) => !isOnlyInSearch(name));
 
-test.each(COMMAND_FAULTS.filter(isOnlyInSearch))("the fault language lacks %s, as the reference says", (name) => {
-  expect(() => readFaultPlan({ name: "test", text: name }, context)).toThrow("there is no fault");
-});
+test.each(COMMAND_FAULTS.filter(isOnlyInSearch))(
+  "a --faults plan rejects %s, which only searches can inject",
+  (name) => {
+    expect(() => readFaultPlan({ name: "test", text: name }, context)).toThrow("there is no fault");
+  },
+);
 
-test.each(listFaultVariants(inLanguage, [1_650]))("the fault language reads the printed form of %j", (variant) => {
-  const plan = readFaultPlan({ name: "test", text: writeFault(variant) }, context);
-  const [{ name, parameters, forMs }] = expandFaults(plan, context, () => randomStream(1, "target"));
-  const { takesKeys } = context.faults.find((fault) => fault.name === name).effects(parameters);
-  expect(takesKeys).toBe(variant.name === "redis-failover" ? "failover" : undefined);
-  if (variant.ms !== undefined) expect([forMs, ...Object.values(parameters)]).toContain(variant.ms);
-});
+test.each(listFaultVariants(inLanguage, [1_650]))(
+  "a search's fault %j is printed in a form that --faults can parse",
+  (variant) => {
+    const plan = readFaultPlan({ name: "test", text: writeFault(variant) }, context);
+    const [{ name, parameters, forMs }] = expandFaults(plan, context, () => randomStream(1, "target"));
+    const { takesKeys } = context.faults.find((fault) => fault.name === name).effects(parameters);
+    expect(takesKeys).toBe(variant.name === "redis-failover" ? "failover" : undefined);
+    if (variant.ms !== undefined) expect([forMs, ...Object.values(parameters)]).toContain(variant.ms);
+  },
+);
 
-test("a fault keeps the search's name if the fault language has another", () => {
+test("a search's fault is printed under its own name, with its --faults equivalent if that differs", () => {
   expect(["worker-kill", "redis-kill", "lose-reply"].map((name) => nameFault({ name }))).toEqual([
     "worker-kill",
     "redis-kill(emptied=no)",

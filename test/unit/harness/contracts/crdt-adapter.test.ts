@@ -26,7 +26,7 @@ class GrowOnly implements Replica<number, string, number> {
   }
 }
 
-test("an adapter with types of its own is a CrdtAdapter, without casts", () => {
+test("an adapter with its own type parameters satisfies CrdtAdapter without casts", () => {
   const adapter: CrdtAdapter<number, string, number> = {
     name: "grow-only",
     style: "immutable",

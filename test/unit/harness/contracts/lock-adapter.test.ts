@@ -21,7 +21,7 @@ function makeLock(taken: "throws" | "returns"): { held: Set<string>; lock: Promi
   return { held, lock: Promise.resolve(module.createLock(context)) };
 }
 
-test("withLock(name, work) is held from the acquire to the release", async () => {
+test("the adapter for a withLock(name, work) function holds the lock from acquire until release", async () => {
   const { held, lock } = makeLock("throws");
   const { acquire, release } = await lock;
   const grant = await acquire("a", 1_000, options);
@@ -34,7 +34,7 @@ test("withLock(name, work) is held from the acquire to the release", async () =>
   expect(await release("a", token)).toEqual({ outcome: "not-owner" });
 });
 
-test("a lock may call the function of a job again only if the job failed", async () => {
+test("a withLock function may call a job's callback a second time only if the job failed", async () => {
   const run = async (_: string, work: () => Promise<void>) => {
     await work().catch(() => {});
     await work().catch(() => {});
@@ -54,7 +54,7 @@ test("a lock may call the function of a job again only if the job failed", async
   });
 });
 
-test("one that comes back without having called its function has refused; the error of a job is none of the lock", async () => {
+test("a withLock function that returns without calling its callback counts as a refusal, and a job's error does not fail the release", async () => {
   const { held, lock } = makeLock("returns");
   const { acquire, release } = await lock;
   const grant = await acquire("a", 1_000, options);
@@ -64,7 +64,7 @@ test("one that comes back without having called its function has refused; the er
   expect(held).toEqual(new Set());
 });
 
-test("a lock tells by the signal of its function that it was lost, until it is released", async () => {
+test("aborting the signal that withLock passes to its callback reports the lock as lost, unless it was already released", async () => {
   const lost = new AbortController();
   const run = async (_: string, work: (signal: AbortSignal) => Promise<void>) => await work(lost.signal);
   const { acquire, release, onLost } = await defineLock({ using: () => ({ run, close: () => {} }) }).createLock(
@@ -79,7 +79,7 @@ test("a lock tells by the signal of its function that it was lost, until it is r
   expect(told).toEqual([{ key: "a", token, reason: "Error: too late" }]);
 });
 
-test("work that was never released ends before the lock is closed, so that the lock can stop its heartbeat", async () => {
+test("an unreleased withLock callback ends before the lock is closed, so that the lock can stop its heartbeat", async () => {
   const steps: string[] = [];
   const run = (_: string, work: () => Promise<void>) => work().finally(() => steps.push("work ended"));
   const lock = await defineLock({ using: () => ({ run, close: () => void steps.push("closed") }) }).createLock(context);

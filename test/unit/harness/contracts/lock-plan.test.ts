@@ -20,14 +20,14 @@ test.each([
     "there is no lock or baseline with index 1",
     { trials: [{ scenario: "s", plan: { ...plan, ...inRound({ round: 2, order: [1] }) } }] },
   ],
-])("a plan that contradicts itself is refused: %s", (message, change) => {
+])("an inconsistent lock plan is rejected: %s", (message, change) => {
   expect(() => parseLockPlan({ ...plan, ...change })).toThrow(message);
 });
 
 test.each([
   ["an older plan without sides", {}],
   ["a plan in which a was edited", { sides: { a: ["client:3"], b: ["node:1"] } }],
-])("a and b give the sides of a partition: %s", (_, stored) => {
+])("a stored partition fault takes its two sides from its parameters a and b: %s", (_, stored) => {
   const partition = { ...kill, name: "partition", parameters: { a: "client:1+client:2", b: "node:1" }, ...stored };
   const { rounds } = parseLockPlan({ ...plan, ...inRound({ faults: [partition] }) });
   expect(rounds[0]?.faults[0]?.sides).toEqual({ a: ["client:1", "client:2"], b: ["node:1"] });

@@ -6,15 +6,15 @@ test.each([
   ["22.1.0", "fine"],
   ["20.18.9", "missing"],
   ["18.20.0", "missing"],
-])("Node %s is %s", (version, state) => {
+])("harness doctor reports Node %s as %s", (version, state) => {
   expect(examineNode(version).state).toBe(state);
 });
 
-test("ports are tried out", async () => {
+test("harness doctor runs a check of the local ports", async () => {
   expect((await examinePorts()).topic).toBe("ports");
 });
 
-test("where 127.0.0.1 is the only loopback address, it says what does not work there", async () => {
+test("harness doctor lists what is unavailable if 127.0.0.1 is the only loopback address", async () => {
   const alone = (host: string) =>
     host === "127.0.0.1" ? Promise.resolve() : Promise.reject(new Error("EADDRNOTAVAIL"));
   expect(await examinePorts(alone)).toMatchObject({
@@ -23,7 +23,7 @@ test("where 127.0.0.1 is the only loopback address, it says what does not work t
   });
 });
 
-test("timers and noise are figures, not verdicts on correctness", async () => {
+test("harness doctor reports timer precision and machine noise as measurements, never as missing requirements", async () => {
   const timers = await examineTimers(5);
   expect(timers.facts?.p99Ms).toBeGreaterThanOrEqual(timers.facts?.p50Ms as number);
   expect(timers.state).not.toBe("missing");

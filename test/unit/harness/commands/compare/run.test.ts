@@ -6,6 +6,9 @@ test.each([
   ["converge --regions 1", "--regions 1: write 2 or more.", "converge --regions 1: write 2 or more."],
   ["--lock a --ttl 1s", "--lock a: no such lock.", "--lock a --ttl 1s: --lock a: no such lock."],
   ["../base", "There is no Redis.", "../base: There is no Redis."],
-])("an error message for the compared argument %j does not repeat its option", (label, said, message) => {
-  expect(labelErrorWithBaseOrHead(label, said)).toBe(message);
-});
+])(
+  "compare --run prefixes an error with the base or head argument %j, unless the message already begins with it",
+  (label, said, message) => {
+    expect(labelErrorWithBaseOrHead(label, said)).toBe(message);
+  },
+);

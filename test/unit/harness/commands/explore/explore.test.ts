@@ -38,7 +38,7 @@ test("an invalid schedule is rejected with the path of the bad field", () => {
   expect(() => parseSchedule({ ...schedule, jobs: [{ key: "k1" }] })).toThrow("jobs.0.atMs");
 });
 
-test("explore() rejects a schedule without its defect, because a changed lock would pass without being tested", async () => {
+test("explore() rejects the schedule option without the defect option, because a changed lock could then pass untested", async () => {
   await expect(explore({ lock: "broken-get-then-del", schedule })).rejects.toThrow("`schedule` and `defect`");
 });
 

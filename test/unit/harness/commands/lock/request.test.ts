@@ -136,7 +136,7 @@ const handlersOfRound = (plan) =>
     .filter(({ round }) => round.round === 1)
     .map(({ arm, plainHandler }) => [arm.name, plainHandler?.arm.name]);
 
-test("runs with and without the already-done check share workers for a built-in lock, but not for a user's lock", async () => {
+test("job handlers with and without a redelivery check share worker processes for a built-in lock, but not for a user's lock", async () => {
   const { plan } = await request();
   expect(handlersOfRound(plan)).toEqual([
     ["none", "none-literal"],
