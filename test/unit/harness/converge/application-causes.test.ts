@@ -8,24 +8,27 @@ const failureOf = (needs, oracle = "SYNC-CHANGED") => ({ oracle, needs, steps: [
 test.each([
   ["sync", "sync"],
   ["receive", "arrive"],
-])("shrinking keeps an action's overlap with %s() only if running them sequentially passes", async (call, event) => {
-  const action = {
-    event: "action",
-    id: 1,
-    region: "fra",
-    name: "add",
-    seed: 0,
-    picks: [],
-    beside: { call, isFirst: false, turns: 40 },
-  };
-  const recording = { regions: 2, cells: [], encodings: [], finish: 0, random: 0, steps: [action] };
-  const shrinkBy = async (fails) =>
-    (await shrink(recording, { fields: [], stillFails: ({ steps }) => fails(steps) })).recording.steps;
-  const overlaps = (steps) => steps.some(({ beside }) => beside);
-  const hasBoth = (steps) => overlaps(steps) || (steps[0]?.event === "action" && steps.at(-1).event === event);
-  expect((await shrinkBy(hasBoth)).map((step) => step.event)).toEqual(["action", event]);
-  expect(await shrinkBy(overlaps)).toEqual([action]);
-});
+])(
+  "shrinking keeps an app action concurrent with %s() only if the failure disappears when they run sequentially",
+  async (call, event) => {
+    const action = {
+      event: "action",
+      id: 1,
+      region: "fra",
+      name: "add",
+      seed: 0,
+      picks: [],
+      beside: { call, isFirst: false, turns: 40 },
+    };
+    const recording = { regions: 2, cells: [], encodings: [], finish: 0, random: 0, steps: [action] };
+    const shrinkBy = async (fails) =>
+      (await shrink(recording, { fields: [], stillFails: ({ steps }) => fails(steps) })).recording.steps;
+    const overlaps = (steps) => steps.some(({ beside }) => beside);
+    const hasBoth = (steps) => overlaps(steps) || (steps[0]?.event === "action" && steps.at(-1).event === event);
+    expect((await shrinkBy(hasBoth)).map((step) => step.event)).toEqual(["action", event]);
+    expect(await shrinkBy(overlaps)).toEqual([action]);
+  },
+);
 
 test("a sync counterexample's diagnosis names every fault that it requires", () => {
   expect(diagnose(failureOf(["add()", "clock", "overlap"])).cause).toBe(

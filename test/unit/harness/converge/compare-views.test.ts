@@ -13,6 +13,9 @@ test.each([
   ["the order of rows with times", [row("b", 3), row("a", 4)], [1, 2].map((at) => [row("a", at), row("b", at)]), false],
   ["a row twice", [row("a", 3), row("a", 4)], [1, 2].map((at) => [row("a", at), row("b", at)]), true],
   ["the order of a plain list", ["b", "a"], [1, 2].map(() => ["a", "b"]), true],
-])("differsFromAll ignores only what also varies between sequential runs: %s", (_, view, samples, expected) => {
-  expect(differsFromAll(view, samples)).toBe(expected);
-});
+])(
+  "comparing a replica's state with sequential runs ignores only what also varies between those runs: %s",
+  (_, view, samples, expected) => {
+    expect(differsFromAll(view, samples)).toBe(expected);
+  },
+);

@@ -16,7 +16,7 @@ test.each([
   ["cairo,cairo", "given twice"],
   ["eu,eu2", '"eu2" could be the id of eu'],
   ["cairo,server", "the server, which comes first"],
-])("--regions %s is refused", (text, why) => {
+])("the invalid value --regions %s is rejected with the reason", (text, why) => {
   expect(() => read(text)).toThrow(why);
 });
 

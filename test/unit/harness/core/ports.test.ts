@@ -5,7 +5,7 @@ import { freePort, reservePort } from "../../../../harness/core/ports.ts";
 // A second copy of the module stands for another run.
 import { reservePort as reserveInOtherRun } from "../../../../harness/core/ports.ts?other";
 
-test("a reserved port can be listened at, and no other run gets it while it is closed", async () => {
+test("a reserved port can be listened on, and no other run gets it even after its server closes", async () => {
   const [kept, released] = [await reservePort(), await reservePort()];
   const server = createServer().listen(kept.port, "127.0.0.1");
   await once(server, "listening");
@@ -17,7 +17,7 @@ test("a reserved port can be listened at, and no other run gets it while it is c
   expect(other.port).toBe(released.port);
 });
 
-test("freePort gives no port twice, and none from the range of outgoing connections", async () => {
+test("freePort never returns the same port twice, or one from the ephemeral range", async () => {
   const ports = await Promise.all(Array.from({ length: 50 }, () => freePort()));
   expect(new Set(ports).size).toBe(50);
   expect(ports.filter((port) => port < 20_000 || port >= 32_000)).toEqual([]);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { processorTimeMs } from "../../../../harness/core/process-state.ts";
 
-test("the processor time of a process grows while it computes", async () => {
+test("processorTimeMs grows while a process computes", async () => {
   const before = await processorTimeMs(process.pid);
   const start = process.cpuUsage();
   while (process.cpuUsage(start).user < 50_000) Math.sqrt(2);

@@ -78,28 +78,34 @@ test.each([
   },
 );
 
-test("accepting a service's finding that has no HTTP route covers only the fault that caused it", () => {
+test("accepting a service's finding that has no HTTP route creates a known finding only for the fault that caused it", () => {
   expect(accept({ ...simulationResult(), isWarm: true }, "app")).toMatchObject([{ faults: ["worker-kill"] }]);
 });
 
 test.each([
   [[DOWN], "passed"],
   [["clock"], "failed"],
-])("a cause that `lock` accepted under the faults %j applies to a search, which has %s", (faults, status) => {
-  const entries = accept(failingOpen(), "lock").map((entry) => ({ ...entry, faults }));
-  expect(applyAcceptedFindings(failingOpen(), entries)).toMatchObject({ status });
-});
+])(
+  "a finding that was accepted for harness lock under the faults %j also applies to harness explore, whose run has %s",
+  (faults, status) => {
+    const entries = accept(failingOpen(), "lock").map((entry) => ({ ...entry, faults }));
+    expect(applyAcceptedFindings(failingOpen(), entries)).toMatchObject({ status });
+  },
+);
 
 test.each([
   ["the accepted cause under another fault", overlap(["worker-pause"]), true],
   ["the accepted cause without a fault", overlap([]), false],
   ["another cause", overlap([DOWN], "ownership: deleted"), false],
-])("the verdict on %s says whether its timeline may show the accepted case", (_, row, mayShow) => {
-  const [{ notes }] = listDefects(applyAcceptedFindings(failingOpen(row), accept(failingOpen())));
-  expect(notes.join().includes("may show the accepted case")).toBe(mayShow);
-});
+])(
+  "the report of a finding with %s notes whether its timeline may show an already accepted failure",
+  (_, row, mayShow) => {
+    const [{ notes }] = listDefects(applyAcceptedFindings(failingOpen(row), accept(failingOpen())));
+    expect(notes.join().includes("may show the accepted case")).toBe(mayShow);
+  },
+);
 
-test("the verdict begins with a new finding that needs no fault", () => {
+test("among findings that are not yet accepted, one that needs no fault is reported first", () => {
   const run = failingOpen(overlap(["worker-exit"], "exclusion: broken promise"), overlap([]));
   const defects = listDefects(applyAcceptedFindings(run, accept(failingOpen())));
   expect(defects).toMatchObject([
@@ -108,7 +114,7 @@ test("the verdict begins with a new finding that needs no fault", () => {
   ]);
 });
 
-test("a defect that both runs accept is no change, even if only one of them shows it", () => {
+test("comparing two runs reports no change for a defect that both accept as known, even if only one run shows it", () => {
   const entries = accept(failingOpen());
   const held = failingOpen().properties.map(({ name, arm }) => ({
     name,
@@ -135,23 +141,29 @@ test.each([
   ["tie", "passed"],
   ["reverted", "passed"],
   ["unsent", "failed"],
-])("after a tie is accepted, a divergence whose value's fate is %j has %s", (fate, status) => {
-  const diverged = (harm) => ({
-    ...failingOpen(),
-    kind: "converge",
-    properties: [violated("convergence", "DIVERGED: they differ")],
-    crdts: [{ name: "a", failures: [{ oracle: "DIVERGED", needs: ["edit()"], harm }] }],
-  });
-  expect(applyAcceptedFindings(diverged({ fate }), accept(diverged({ fate: "tie" }))).status).toBe(status);
-});
+])(
+  "after a divergence caused by a timestamp tie is accepted, a run with a divergence classified as %j has %s",
+  (fate, status) => {
+    const diverged = (harm) => ({
+      ...failingOpen(),
+      kind: "converge",
+      properties: [violated("convergence", "DIVERGED: they differ")],
+      crdts: [{ name: "a", failures: [{ oracle: "DIVERGED", needs: ["edit()"], harm }] }],
+    });
+    expect(applyAcceptedFindings(diverged({ fate }), accept(diverged({ fate: "tie" }))).status).toBe(status);
+  },
+);
 
 test.each([
   [["long-job"], "passed"],
   [["lost-keys", "worker-exit"], "passed"],
   [["job-error"], "failed"],
   [[], "failed"],
-])("a blind release that was accepted by number after a pause recurs with %j: the run has %s", (faults, status) => {
-  const releasing = (kinds) => failingOpen(overlap(kinds, "ownership: deleted"));
-  const entries = accept(releasing(["worker-pause"])).map(generalizeTrigger);
-  expect(applyAcceptedFindings(releasing(faults), entries).status).toBe(status);
-});
+])(
+  "if an unchecked release is accepted after a worker pause and recurs with the faults %j, the run has %s",
+  (faults, status) => {
+    const releasing = (kinds) => failingOpen(overlap(kinds, "ownership: deleted"));
+    const entries = accept(releasing(["worker-pause"])).map(generalizeTrigger);
+    expect(applyAcceptedFindings(releasing(faults), entries).status).toBe(status);
+  },
+);

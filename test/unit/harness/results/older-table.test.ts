@@ -27,7 +27,7 @@ test("migration of old results skips those of converge --zoo and results that al
   for (const result of [passedLock(), zooResult()]) expect(addMissingPropertyResults(result)).toBe(result);
 });
 
-test("a migrated finding fails only its own lock, and others pass only if the baseline had enough duplicates", () => {
+test("migrating an old result fails only the lock with the finding, and passes the others only if the no-lock baseline had enough duplicates", () => {
   const states = (result) =>
     addMissingPropertyResults(result).properties.flatMap(({ arm, name, state }) =>
       name === "exclusion" ? [`${arm} ${state}`] : [],
@@ -55,7 +55,7 @@ test("migrating an old result adds the lease expiry caveat for a lock without fe
   expect(limits({ fenced: true })).toEqual([]);
 });
 
-test("a defect in virtual time migrates to a warning, unless real processes reproduced it", () => {
+test("migrating an old result turns a defect found in virtual time into a warning, unless real processes reproduced it", () => {
   const explored = [{ arm: "set-nx", schedules: 9, mistakes: ["It hung"], command: "npx harness explore" }];
   const warnings = (verdict) => {
     const trials = [{ ...shortLeaseTrial, verdict, defect: { tag: "", title: "It hung" } }];

@@ -147,7 +147,7 @@ describe("checking a stored run again", () => {
     expect(again.result).toEqual(result);
   });
 
-  describe("of a whole run, whose history has been shortened since", () => {
+  describe("when the run was not interrupted", () => {
     const whole = [
       ...execution({ worker: 1, acquire: [0, 10], effect: [20, 30], release: [500] }),
       milestone(600, "drained"),

@@ -14,7 +14,7 @@ function holds(bursts, event) {
   return listHeldSteps(commands, [event]).map(({ name, at }) => `${name} ${at.command} ${at.nth}`);
 }
 
-test("a job is added before each command and before the last reply, but not during a handshake", () => {
+test("the search adds a job while each of a worker's commands or its last reply is delayed, but not during the connection handshake", () => {
   expect(holds(["INFO LLEN DEL"], "add-job")).toEqual([
     "delay-request LLEN 1",
     "delay-request DEL 1",
@@ -22,7 +22,7 @@ test("a job is added before each command and before the last reply, but not duri
   ]);
 });
 
-test("the one poll that found a job is held, however many idle polls came before it", () => {
+test("the search delays the one poll that found a job, however many empty polls came before it", () => {
   const held = holds([...Array(100).fill("LPOP"), "LPOP SADD"], "start-worker");
   expect(held).toEqual(["delay-request LPOP 1", "delay-request SADD 1", "delay-request LPOP 101"]);
 });

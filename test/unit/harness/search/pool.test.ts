@@ -50,7 +50,7 @@ test("a runner that fails to start ends the search with its error", async () => 
   );
 });
 
-test("shrinking drops the faults that are not needed, and shortens the others to a round length", async () => {
+test("shrinking drops unnecessary faults, and shortens the others to a round number of milliseconds", async () => {
   const schedule = [{ id: "a" }, { id: "b", ms: 90_000 }, { id: "c", ms: 5 }];
   const fails = (faults) => faults.some(({ id, ms }) => id === "b" && ms > 1_300);
   const small = await shrinkCounterexample({ schedule }, listFaultShrinkCandidates, async (one) =>

@@ -45,7 +45,7 @@ test.each([
   ['log("assert"); reassert(); assert(a)', "assert(a)"],
   ["  check(a, b, c)", "check(a, b, c)"],
   [`assert(${"a".repeat(200)})`, `assert(${"a".repeat(92)}…`],
-])("an assertion is named by its code, without its message: %j", (code, name) => {
+])("an assertion is named after its source code, without its message argument: %j", (code, name) => {
   const file = join(folder, `${++files}.ts`);
   writeFileSync(file, `${"before();\n".repeat(11)}${code}\nafter();\n`);
   expect(readAssertionSource(`${file}:12`)).toBe(name);
@@ -58,7 +58,7 @@ test("an assertion whose source line is missing is named by its file and line", 
 
 const failed = (message) => new assert.AssertionError({ message });
 
-test("errors of node:assert and of expect are assertions, and nothing else is", () => {
+test("isAssertionError recognises only errors from node:assert and expect", () => {
   expect([failed("no"), Object.assign(new Error(), { matcherResult: {} })].map(isAssertionError)).toEqual([true, true]);
   expect([new Error("no"), { name: "AssertionError" }, undefined].map(isAssertionError)).toEqual([false, false, false]);
 });

@@ -17,7 +17,7 @@ test("a p90 needs 100 values, and a p99 needs 1,000", () => {
   expect([2, 999, 1_000].map((count) => tailQuantile(upTo(count), 0.99))).toEqual([null, null, 990]);
 });
 
-test("a job is late after more than 1 ms, and dropped after more than 1 s or if never enqueued", () => {
+test("the load generator counts a job as late after more than 1 ms, and as dropped after more than 1 s or if it was never enqueued", () => {
   const start = (byMs: number | undefined, inFault = false) => ({
     plannedNs: 1e9,
     ...(byMs === undefined ? {} : { addedNs: 1e9 + byMs * 1e6 }),
@@ -41,7 +41,7 @@ test("a job is late after more than 1 ms, and dropped after more than 1 s or if 
   });
 });
 
-describe("is a lock worth it", () => {
+describe("the advice on whether a workload needs a lock", () => {
   test("lock advice multiplies job time by job rate, in total and for the busiest key", () => {
     const advice = estimateNeedForLock({ jobTimesMs: [40, 60], jobsPerKey: [1, 3], overMs: 40_000 });
     expect(advice.product).toBeCloseTo(0.05 * 0.1, 12);

@@ -62,7 +62,7 @@ describe("the rank-sum test", () => {
 });
 
 describe("the shift between two samples", () => {
-  it("the shift's interval contains exactly the shifts that the rank-sum test does not reject", () => {
+  it("the confidence interval contains exactly the shifts that the rank-sum test does not reject", () => {
     const sample = fc.array(fc.integer({ min: 0, max: 60 }), { minLength: 5, maxLength: 8 });
     fc.assert(
       fc.property(sample, sample, (first, second) => {
@@ -192,7 +192,7 @@ describe("the Hodges-Lehmann estimate", () => {
     );
   });
 
-  it("the shift's interval is unbounded with too few pairs, and a point if all differences are equal", () => {
+  it("the Hodges-Lehmann interval is unbounded with too few pairs, and a single point if all differences are equal", () => {
     expect(hodgesLehmann([1, 2, 3, 4, 5])).toEqual({
       estimate: 3,
       lo: Number.NEGATIVE_INFINITY,

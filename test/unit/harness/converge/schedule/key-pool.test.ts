@@ -8,13 +8,13 @@ const fields: Field[] = [
   { name: "sets", type: "set", conflict: "add-wins", keys: ["tags"], elements: ["x", "y", "é"] },
 ];
 
-test("the first key pool for CRDT schedules has only each field's first key and element", () => {
+test("the first set of keys that CRDT schedules draw from has only each field's first key and element", () => {
   const { groups, cells } = makePool({ fields }, 0);
   expect(groups.map(({ label }) => label)).toEqual(["fields.a", "total", "sets.tags"]);
   expect(cells.map(({ element }) => element)).toEqual(["", "", "x"]);
 });
 
-test("the key pools for CRDT schedules are small, and together cover every key and element", () => {
+test("the sets of keys that CRDT schedules draw from are small, and together cover every key and element", () => {
   const pools = Array.from({ length: POOL_COUNT }, (_, number) => makePool({ fields }, number));
   for (const { groups, cells } of pools) {
     expect(groups.length).toBeLessThanOrEqual(4);
@@ -29,7 +29,7 @@ test("the key pools for CRDT schedules are small, and together cover every key a
   expect(elements).toEqual(new Set(["", "x", "y", "é"]));
 });
 
-test("a key pool marks inherited property names such as __proto__ as not plain keys", () => {
+test("CRDT schedule generation marks inherited property names such as __proto__ as not plain keys", () => {
   const pools = Array.from({ length: POOL_COUNT }, (_, number) => makePool({ fields }, number));
   for (const { groups } of pools) for (const { key, plainKey } of groups) expect(plainKey).toBe(key !== "__proto__");
 });

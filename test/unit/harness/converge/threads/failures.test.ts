@@ -278,7 +278,7 @@ test.each([
   [true, [1, 3]],
   [false, [1]],
 ])(
-  "a failure with a new cause is shrunk past the deadline only if there are accepted findings (%s)",
+  "after the deadline, a CRDT failure with a new cause is still shrunk only if the run has known findings (%s)",
   async (hasKnownFindings, expected) => {
     const needing = (index, fault, lacks) => {
       const describeIt = async () => ({ ...told("A", index), needs: [fault] });

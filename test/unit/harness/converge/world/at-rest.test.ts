@@ -11,7 +11,7 @@ async function search(load, declared, plan = {}) {
   return (await runner.run({ first: 0, stride: 1, count: 150 })).found.counts;
 }
 
-test("a CRDT whose merge deletes conflict losers passes, because it is checked after syncing settles", async () => {
+test("a CRDT whose merge deletes the losing values of a conflict passes, because it is checked only after syncing has settled", async () => {
   function load(saved = [[], []]) {
     const [added, removed] = saved.map((items) => new Set(items));
     const live = () => [...added].filter((item) => !removed.has(item));

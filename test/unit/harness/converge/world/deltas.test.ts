@@ -15,7 +15,7 @@ describe("a correct CRDT passes even if its deltas contain more than the receive
   });
 });
 
-test("a replica may buffer an operation whose dependencies reached its author through an oversized delta", async () => {
+test("a CRDT replica may buffer an operation until it has everything its author had, including changes that the author received unrequested", async () => {
   const change = (region: "fra" | "cai", kind: "add" | "remove"): RecordedStep => ({
     event: "operation",
     region,

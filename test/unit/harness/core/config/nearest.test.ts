@@ -9,7 +9,7 @@ test.each([
   ["Jitter", "jitter"],
   ["redis", "redis-pause"],
   ["worker-stopp", "worker-stop"],
-])("the typo %s suggests %s", (written, meant) => {
+])("for the typo %s, nearestName suggests %s", (written, meant) => {
   expect(nearestName(written, names)).toBe(meant);
 });
 

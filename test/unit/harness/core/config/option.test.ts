@@ -54,7 +54,7 @@ test("a flag overrides the environment, the configuration file and the default, 
   expect(resolved.origins.color).toEqual({ kind: "default", detail: "" });
 });
 
-test("a repeatable option takes comma lists everywhere, unless its values hold commas of their own", () => {
+test("a repeatable option splits its values at commas, unless it is declared with split: false", () => {
   const whole = {
     faults: listOption({ group, summary: "Faults", type: stringParser("PLAN"), split: false }),
     lock: table.lock,

@@ -52,10 +52,10 @@ async function searched(behave = () => {}, options = {}) {
   };
 }
 
-describe("a simulation search that must first try each fault at each kind of command", () => {
+describe("a simulation search with a first pass that tries each fault at each kind of command", () => {
   const faults = ["reset", "lose-reply"];
 
-  test("passes if its time runs out just as that pass completes", async () => {
+  test("succeeds if its time runs out just as the first pass completes", async () => {
     expect(await searched(undefined, { faults, timeMs: 6 })).toMatchObject({
       verdict: "passed",
       schedules: 7,
@@ -65,7 +65,7 @@ describe("a simulation search that must first try each fault at each kind of com
     });
   });
 
-  test("is UNKNOWN if its time runs out one schedule earlier", async () => {
+  test("is UNKNOWN if its time runs out one schedule before the first pass completes", async () => {
     const { verdict, doubts, leftOut } = await searched(undefined, { faults, timeMs: 5 });
     expect([verdict, leftOut]).toEqual(["unknown", []]);
     expect(doubts).toEqual({ [FIRST_PASS]: expect.stringContaining("1 of 3 kinds") });
@@ -75,12 +75,12 @@ describe("a simulation search that must first try each fault at each kind of com
     expect(await searched(undefined, { faults, timeMs: 4, schedules: 6 })).toMatchObject({ verdict: "unknown" });
   });
 
-  test("passes if --schedules cuts that pass short, and lists what was not tested", async () => {
+  test("succeeds if --schedules cuts the first pass short, and lists what was not tested", async () => {
     const { verdict, leftOut } = await searched(undefined, { faults, schedules: 6 });
     expect([verdict, leftOut]).toEqual(["passed", [expect.stringMatching(/6 schedules, 1 of 3 kinds/)]]);
   });
 
-  test("extends the default time limit to finish that pass, up to five minutes", async () => {
+  test("extends the default time limit to finish the first pass, up to five minutes", async () => {
     const options = { faults, timeMs: 1, isTimeGiven: false };
     expect(await searched(() => ({ cpuMs: 59_999 }), options)).toMatchObject({ verdict: "passed", schedules: 7 });
     expect(await searched(() => ({ cpuMs: 60_000 }), options)).toMatchObject({ verdict: "unknown", schedules: 6 });
@@ -267,7 +267,7 @@ describe("a busy loop in a simulation search", () => {
       hasLoopEnded,
     };
 
-  test("is reported once as 'not guaranteed' if it ends with its fault, and is not triggered again", async () => {
+  test("is reported once without failing the search if it stops when the fault is healed, and later schedules avoid it", async () => {
     const { verdict, limits, orders } = await searched(spins(true), { timeMs: 600 });
     expect([verdict, limits]).toEqual([
       "passed",
@@ -281,7 +281,7 @@ describe("a busy loop in a simulation search", () => {
     expect(orders.slice(200).filter(({ schedule }) => spins(true)(schedule))).toEqual([]);
   });
 
-  test("does not hide later findings if it ends with its fault", async () => {
+  test("does not hide later findings if it stops when the fault is healed", async () => {
     const behave = (schedule) => spins(true)(schedule) || (schedule.faults.length > 1 && broken());
     expect((await searched(behave, { timeMs: 600 })).confirmed.violation.property).toBe("paid once");
   });
@@ -310,7 +310,7 @@ describe("a simulated violation that does not reproduce in a fresh process", () 
     expect(doubts).toEqual({ "paid once": expect.stringContaining(reason) });
   });
 
-  test("is discarded if package sharing caused it, and the search restarts without sharing", async () => {
+  test("is discarded if it came from simulated processes sharing loaded packages, and the search restarts without sharing them", async () => {
     const result = await searched((schedule, { isFresh }) => !isFresh && has(schedule, "reset") && broken());
     expect(result).toMatchObject({ verdict: "passed", schedules: 201 });
   });
