@@ -124,8 +124,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     const definition = definitionOf(fault.name);
     const calledNs = now();
     try {
-      // Event-triggered faults can overlap in ways that planning cannot detect. Reject a second one on the same server: healing it
-      // would restore the first fault's settings, which would then stay forever.
+      // Planning cannot detect overlaps between event-triggered faults, so reject a second fault of the same kind on one server here.
+      // It would save the settings that the first fault had changed, and healing it would restore those for good.
       if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
         throw new Error(`another ${fault.name} fault is already active on this server`);
       begun.add(fault);
@@ -347,7 +347,10 @@ async function watchForCommand(
   };
 }
 
-/** Groups a fault's targets by shared counter for the trigger's nth command. Each targeted worker gets a separate counter. */
+/**
+ * Splits a fault's targets into groups, each of which counts commands up to the trigger's `nth`. Each targeted
+ * worker is a group of its own.
+ */
 function countedTogether({ fault, aimsAtWorkers }: Waiting, { nodes, topology }: SystemUnderTest): string[][] {
   if (aimsAtWorkers) return fault.targets.map((target) => [target]);
   // Exclude server-to-server links, which carry no client commands.

@@ -33,7 +33,9 @@ export interface ClockChange {
   speed?: number | undefined;
 }
 
-/** The monotonic time at which a network fault ended and, if the fault selects commands, the first ones that it affected. */
+/**
+ * The monotonic time at which a network fault ended. If the fault selects commands, `hits` lists the first commands that it affected.
+ */
 export interface FaultEnd {
   atNs: bigint;
   hits?: readonly CommandHit[] | undefined;
@@ -50,8 +52,8 @@ export interface FaultNetwork {
    */
   redirect?(node: string, to: string): Promise<void>;
   /**
-   * Calls `onApplied` when the server has carried out the nth command that matches. Gives a function that ends the watch.
-   * Absent: the network does not parse commands.
+   * Calls `onApplied` once the server has executed the nth matching command. Resolves with a function that ends the watch. This method
+   * is absent if the proxy does not parse commands.
    */
   onCommand?(id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>>;
 }
@@ -67,7 +69,7 @@ export interface CommandWatch {
   nth: number;
   /** Only commands on these targets' connections are counted. An empty list means all connections. */
   targets: readonly string[];
-  /** True: from the nth command on, the client gets no replies to such commands until the watch ends. */
+  /** Whether to withhold the replies to the nth and later matching commands from the client, until the watch ends. */
   holdsReplies: boolean;
 }
 
@@ -80,14 +82,17 @@ export interface SystemUnderTest {
   network: FaultNetwork | undefined;
 }
 
-/** An active fault. The checks rely on its times. Give a time only if the default below would be wrong. */
+/** An injected fault. The property checks rely on when it began and ended, so report these times if their defaults would be wrong. */
 export interface Injection {
   /**
    * When the fault took effect, in monotonic ns. Defaults to when `inject` returned, or, for an instantaneous fault, to when it was
    * called.
    */
   injectedAtNs?: bigint;
-  /** Ends the fault. A bigint that it returns is the time of the end, monotonic ns. Otherwise, the fault ended when `heal` returned. */
+  /**
+   * Ends the fault. It may resolve with the monotonic time of the end in ns, as a bigint. Otherwise the time at
+   * which it returned is used.
+   */
   heal?(): Promise<unknown>;
   /** The commands that a network fault affected. Filled in by `heal`, if the fault matches specific commands. */
   hits?: FaultEnd["hits"];

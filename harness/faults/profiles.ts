@@ -2,11 +2,11 @@ import { formatDurationMs } from "../core/config/units.ts";
 
 /** The adjustable magnitudes of a fault profile, in ms. The keys match the command-line options. */
 export interface FaultSizes {
-  /** The P99 of the network's delay. */
+  /** The 99th percentile of the network delay. */
   jitter: number;
   /** How long Redis pauses. */
   pause: number;
-  /** How far the clock of a worker is ahead. */
+  /** How far a worker's clock is ahead. */
   clockOffset: number;
 }
 
@@ -38,9 +38,9 @@ export const extraPauseMs = (pauseMs = DEFAULT_SIZES.pause): number =>
 /** A named, predefined fault plan, which adapts to any round of at least `minRoundMs`. */
 export interface FaultProfile {
   name: string;
-  /** The name in plans and results, if it differs. It keeps results comparable across releases. */
+  /** The profile's name in stored plans and results, if that differs from `name`. It keeps results comparable across releases. */
   storedName?: string;
-  /** One sentence, without a full stop at the end. */
+  /** A one-sentence description of the profile, without a final full stop. */
   summary: string;
   /** The shortest round that the profile fits into, with the default pause length. */
   minRoundMs: number;
@@ -48,7 +48,7 @@ export interface FaultProfile {
   shrinksToMs?: number;
   /** The magnitudes, such as jitter or pause length, that the user can adjust in this profile. */
   sizes?: readonly (keyof FaultSizes)[];
-  /** The plan for a round of this length. See `PlanContext` for `catchUpMs`. */
+  /** Returns the profile's plan for a round of this length, in the plan language. See `PlanContext` for `catchUpMs`. */
   text(roundMs: number, sizes: FaultSizes, catchUpMs?: number): string;
 }
 
@@ -138,7 +138,7 @@ export const faultProfiles: readonly FaultProfile[] = [
 
 /** Divides a round into equal cycles of at least `minMs`. The returned `at` formats a fraction of a cycle as a duration. */
 function cycles(roundMs: number, minMs: number): { cycleMs: number; every: string; at(part: number): string } {
-  // Cycles stay near 5 s, so that long rounds have many fault windows, and never get shorter than what fits.
+  // Keep each cycle near 5 s, so that a long round has many faults. A cycle must still be at least `minMs` long.
   const count = Math.max(1, Math.floor(roundMs / Math.max(CYCLE_MS, minMs)));
   const cycleMs = Math.floor(roundMs / count);
   return { cycleMs, every: formatDurationMs(cycleMs), at: (part) => rounded(cycleMs * part) };

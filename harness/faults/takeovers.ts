@@ -1,7 +1,10 @@
 import { type PlannedFault, parseTargets } from "../contracts/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "./triggers.ts";
 
-/** Ends a fault with `takeoverWaitMs` early, once an untargeted worker acquires the lock, or the targeted worker's acquire fails. */
+/**
+ * Detects when a fault with `takeoverWaitMs` can end early: once another worker has acquired the lock, or, with `endsAtAcquireError`,
+ * once the targeted worker's acquire has failed.
+ */
 export class TakeoverDetector {
   private readonly fault: PlannedFault;
   private readonly triggerId: string;

@@ -38,8 +38,8 @@ export const reportToOrchestrator = (line: string): void => {
 export interface Triggers {
   arm(triggers: readonly ArmedTrigger[]): void;
   /**
-   * Call this at each event, just before the worker continues. In a simulation, the returned promise is pending while the worker is
-   * stopped.
+   * Counts an event, such as a lock grant, and reports it if it triggers a fault. Call this just before the worker continues. In a
+   * simulation, the returned promise stays pending while the fault keeps the worker stopped.
    */
   happened(event: TriggerEvent, atNs: number, key?: string): void | Promise<void>;
 }

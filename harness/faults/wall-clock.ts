@@ -46,7 +46,7 @@ export function installWallClock({ shiftsTimeOrigin = true } = {}): WallClock {
   };
 }
 
-/** A `Date` whose current time is `now`. Dates that are made from a given time do not change. */
+/** Builds a `Date` constructor that takes the current time from `now`. Dates built from an explicit time are unaffected. */
 function dateReading(TrueDate: DateConstructor, now: () => number): DateConstructor {
   return new Proxy(TrueDate, {
     construct(target, args: unknown[], newTarget) {

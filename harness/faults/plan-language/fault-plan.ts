@@ -57,9 +57,15 @@ export interface PlanContext {
   refusesHarmfulFaults?: boolean;
   /** Whether the workers are the user's own program, rather than Holdfast's built-in worker. */
   hasForeignWorkers?: boolean;
-  /** True: a lock runs in a process of another language. Profiles then leave out the faults that act inside a worker. */
+  /**
+   * Whether the lock is written in another language, and runs in a separate process. Profiles then skip the faults
+   * that act inside a worker.
+   */
   hasBridgedLock?: boolean;
-  /** How long workers need to fetch the jobs that arrived in a Redis pause. The default worker pause begins this much later. */
+  /**
+   * How long workers need to fetch the jobs that arrived during a Redis pause. The default profile delays its
+   * worker pause by this time.
+   */
   catchUpMs?: number;
   /** The user's overrides for a fault profile's jitter, pause and clock offset, in ms. 0 disables that fault. */
   sizes?: { readonly [Name in keyof FaultSizes]?: number | undefined };
@@ -78,7 +84,7 @@ interface FaultSpec {
   parameters: FaultParameters;
   sides: Sides | undefined;
   timing: { kind: "at"; atMs: number; everyMs: number | undefined } | EventTrigger;
-  /** Undefined: the fault lasts until the end of the round, or it happens at one instant. */
+  /** The fault's duration. Undefined if the fault is instantaneous, or lasts until the end of the round. */
   forMs: number | undefined;
   terms: readonly TargetTerm[];
   /** The source positions of the entry's timing and target, for error messages. */
@@ -89,9 +95,7 @@ interface FaultSpec {
 
 type EventTrigger = Extract<FaultTrigger, { kind: "on" }>;
 
-/**
- * Reads a plan that is written in the plan language. Names of profiles may stand among the faults. Throws `UsageError`.
- */
+/** Parses a plan in the fault plan language, whose entries may be faults or profile names. Throws `UsageError`. */
 export function readFaultPlan(source: Source, context: PlanContext): FaultPlan {
   return resolveEntries(parseEntries(source), context);
 }
@@ -141,7 +145,7 @@ function refuseUnusedSizes(entries: readonly FaultEntry[], { sizes = {}, hasBrid
   }
 }
 
-/** Why this run cannot have the fault; undefined if it can. */
+/** Returns the reason why this run cannot inject the fault, or undefined if it can. */
 function whyImpossible(
   { name, topologies, needsOwnServer, needsOwnWorker }: FaultDescription,
   context: PlanContext,
@@ -207,7 +211,7 @@ function resolveEntry(entry: FaultEntry, fault: FaultDescription, counts: Target
   for (const { name, value } of entry.arguments) {
     if (given.has(name.text)) throw planError(name, `${name.text} is given twice.`);
     given.set(name.text, value);
-    // A parameter of the fault overrides a common parameter of the same name, such as `nth` of reset-after-apply.
+    // A fault's own parameter takes precedence over a common parameter of the same name, as `nth` does for reset-after-apply.
     if (Object.hasOwn(fault.parameters, name.text)) continue;
     const known = commonParameters.find((candidate) => candidate === name.text);
     if (!known) {
@@ -349,11 +353,9 @@ interface Occurrence extends Omit<FaultSpec, "timing"> {
 }
 
 /**
- * Makes the explicit faults of one round: writes out repetitions, draws `any` targets and random faults, names all
- * targets.
- * @param streamOf the random stream of an entry, by its index in the plan
- * @throws UsageError if a fault does not fit into the round or overlaps another: the same fault on the same target at
- * the same time
+ * Builds the concrete faults of one round. It unrolls repetitions, generates random faults, and resolves every target to a name.
+ * @param streamOf returns the random number generator for a plan entry, given the entry's index
+ * @throws UsageError if a fault does not fit into the round, or if the same fault hits the same target twice at the same time
  */
 export function expandFaults(
   plan: FaultPlan,
@@ -426,7 +428,7 @@ function occurrencesOf(spec: FaultSpec, entry: number, context: PlanContext): Oc
 }
 
 function tooLong({ fault, tokens }: FaultSpec, startMs: number, lastsMs: number, { roundMs, rounds }: PlanContext) {
-  // A fault that starts at the end of the round, or lasts until then, needs at least 1 ms.
+  // The round must last at least 1 ms beyond the fault's start, even if the fault has no duration.
   const neededMs = Math.ceil(Math.max(startMs + Math.max(lastsMs, 0), startMs + 1));
   return planError(
     tokens.timing,
@@ -455,7 +457,7 @@ function drawOccurrence(
       sides: undefined,
       trigger: { kind: "at", atMs },
       forMs,
-      // A fault with its own default target keeps it. For example, not every node can fail over.
+      // Choose a random target only if the fault declares no default target. For example, a failover cannot target just any node.
       terms: fault.defaultTarget === undefined ? terms.map(({ names }) => ({ names, isDrawn: true })) : terms,
       tokens: { timing: spec.name, target: spec.name },
       isRandom: true,
@@ -468,7 +470,7 @@ function drawOccurrence(
   );
 }
 
-/** Knows when each target has each fault, and refuses overlaps. */
+/** Records when each fault is active on each target, and rejects overlapping faults. */
 class TargetSchedule {
   /** The reserved time windows, keyed both by fault name plus target and by fault group plus target. */
   private readonly windows = new Map<string, { fromMs: number; toMs: number }[]>();

@@ -45,15 +45,15 @@ export interface Token {
   end: number;
 }
 
-/** One fault of a plan as written: `name(parameter=value, ...)`. Whether such a fault exists is not known yet. */
+/** One entry of a plan as written: `name(parameter=value, ...)`. Its fault name has not been validated yet. */
 export interface FaultEntry {
   name: Token;
   arguments: readonly { name: Token; value: Token }[];
 }
 
 /**
- * Reads the faults of a plan. They are separated by commas or line breaks, and `#` starts a comment.
- * Throws `UsageError` that points at what is not understood.
+ * Parses a plan's entries, which are separated by commas or line breaks. `#` starts a comment.
+ * Throws a `UsageError` that points at the syntax error.
  */
 export function parseEntries(source: Source): FaultEntry[] {
   const scanner = new Scanner(source);
@@ -100,7 +100,7 @@ function readArgument(scanner: Scanner, fault: string): { name: Token; value: To
   return { name, value };
 }
 
-/** A value ends at a comma or parenthesis, unless that is quoted or belongs to parentheses of its own. */
+/** Reads a parameter's value, up to the next comma or closing parenthesis that is outside quotes and nested parentheses. */
 function readValue(scanner: Scanner): Token {
   const start = scanner.position;
   let depth = 0;
@@ -131,13 +131,13 @@ class Scanner {
     return this.position >= this.source.text.length;
   }
 
-  /** The next character, or the last one at the end. */
+  /** The next character as a token. At the end of the source, this is the last character. */
   get here(): Token {
     const end = this.source.text.length;
     return tokenAt(this.source, Math.min(this.position, Math.max(0, end - 1)), Math.min(this.position + 1, end));
   }
 
-  /** Takes what matches a sticky pattern at the present position. */
+  /** Consumes and returns the text that a sticky pattern matches at the current position. */
   take(pattern: RegExp): Token | undefined {
     pattern.lastIndex = this.position;
     const match = pattern.exec(this.source.text);
@@ -180,7 +180,7 @@ export function planError(token: Token, message: string): UsageError {
   const row = source.text.slice(0, lineStart).split("\n").length;
   const column = start - lineStart;
   const length = Math.max(1, Math.min(end, lineStart + line.length) - start);
-  // A long line is cut so that the token can be seen.
+  // Show only part of a long source line, so that the offending token stays visible.
   const from = column + length > shownColumns ? Math.max(0, column - 30) : 0;
   const shown = line.slice(from, from + shownColumns).replaceAll("\t", " ");
   const place = source.text.includes("\n") ? `${source.name}:${row}:${column + 1}` : source.name;
@@ -330,8 +330,8 @@ function countOf(kind: string, counts: TargetCounts): number {
 }
 
 /**
- * Writes explicit targets so that reading them gives the same ones. Targets that count up are written as a range:
- * `worker:1..3`, `client:1..4-node:1`.
+ * Formats targets in the plan language, so that they parse back unchanged. Consecutive targets become a range, such as `worker:1..3`
+ * or `client:1..4-node:1`.
  */
 function formatTargets(targets: readonly Target[]): string {
   const ranges = targets.map((ends) => ends.flatMap((end) => (end ? { ...end, last: end.number } : [])));
@@ -359,7 +359,7 @@ function joinRanges(targets: readonly Range[][], place: number): Range[][] {
   return joined;
 }
 
-/** The fault with this name or alias. Otherwise an error that points at the name and shows the nearest one. */
+/** Looks up a fault by name or alias. For an unknown name, throws an error that suggests the closest match. */
 export function findFault(
   name: Token,
   faults: readonly FaultDescription[],
@@ -431,7 +431,7 @@ function readNumber(type: Exclude<FaultParameter["type"], "string" | "enum" | "e
   }
 }
 
-/** Writes a value so that `readParameter` reads the same one. */
+/** Formats a parameter's value, so that `readParameter` parses it back unchanged. */
 function formatParameter({ type }: FaultParameter, value: number | string): string {
   if (type === "endpoints") return formatTargets(parseTargets(String(value)).targets);
   if (typeof value === "string") return quoteIfNeeded(value);
@@ -478,7 +478,7 @@ function formatTrigger(trigger: FaultTrigger, description: FaultDescription | un
   const on = `on=${event}${event === "command" ? `(${inner})` : ""}`;
   const parts: string[] = [];
   if (nth === 1) parts.push(on);
-  // Where the fault has a parameter `nth` of its own, the count of the event is written as on=grant#3.
+  // If the fault has its own `nth` parameter, write the trigger's count as `on=grant#3`, so that the two do not clash.
   else if (description?.parameters.nth) parts.push(`${on}#${nth}`);
   else parts.push(on, `nth=${nth}`);
   if (afterMs !== 0) parts.push(`after=${formatDurationMs(afterMs)}`);

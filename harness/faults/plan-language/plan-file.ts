@@ -4,8 +4,8 @@ import { replaceNoBreakSpacesInYaml } from "../../core/text-file.ts";
 import { type FaultEntry, parseEntries, planError, type Source, type Token, tokenAt } from "./parse.ts";
 
 /**
- * Reads the entries of a plan in YAML or JSON: a list, at the top or under `faults`. An element is a text of the plan
- * language, or a map such as `{name: redis-pause, every: 10s, for: 2s}`. Throws `UsageError` that points into the file.
+ * Parses a fault plan in YAML or JSON: a list, either at the top level or under `faults`. Each element is a string in the plan
+ * language, or a map such as `{name: redis-pause, every: 10s, for: 2s}`. Throws a `UsageError` with the position in the file.
  */
 export function parseStructured(source: Source): FaultEntry[] {
   const lines = new LineCounter();
@@ -87,7 +87,7 @@ function mapEntry(map: Node & { items: readonly unknown[] }, source: Source): Fa
 
 const isAbsent = (node: Node | null): node is null => node === null || (isScalar(node) && node.value === null);
 
-/** The value of a parameter. A list of targets becomes a text with +, as in the plan language. */
+/** Converts a parameter's YAML value to a token. A list of targets is joined with `+`, as in the plan language. */
 function valueAt(node: Node, source: Source): Token {
   if (isSeq(node))
     return tokenOf(node, source, node.items.map((item) => (isScalar(item) ? String(item.value) : "")).join("+"));

@@ -4,7 +4,7 @@ import { parseDurationMs, parseInteger, UnitError } from "../../core/config/unit
 import type { RandomStream } from "../../core/random-stream.ts";
 import { defaultOf, type FaultEntry, findFault, planError, readToken, type Token, tokenAt } from "./parse.ts";
 
-/** The entry `random(faults=3, of=redis-pause+worker-stop, longest=1s)`: faults that are drawn from the seed. */
+/** A parsed plan entry such as `random(faults=3, of=redis-pause+worker-stop, longest=1s)`, which generates faults from the seed. */
 export interface RandomFaults {
   kind: "random";
   count: number;
@@ -68,7 +68,7 @@ interface DrawnFault {
   forMs: number | undefined;
 }
 
-/** Draws one fault that fits into the round. Times are multiples of 10 ms, so that they are short to read. */
+/** Generates one random fault that fits into the round. Its times are multiples of 10 ms, for readability. */
 export function drawFault({ of, longestMs }: RandomFaults, roundMs: number, random: RandomStream): DrawnFault {
   const fault = random.pick(of);
   const parameters = drawParameters(fault, random);

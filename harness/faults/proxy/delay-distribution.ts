@@ -27,17 +27,17 @@ export const delayParameters = {
 } as const satisfies Record<string, FaultParameter>;
 
 /**
- * Draws delays in ms, as the parameters base, jitter, p99, distribution and correlation say.
+ * Generates random delays in ms, from the parameters `base`, `jitter`, `p99`, `distribution` and `correlation`.
  *
- * - uniform: from base - jitter to base + jitter (as Toxiproxy); with p99: from base upwards.
- * - normal: mean base, standard deviation jitter.
- * - lognormal: never below base; jitter is the median of what is added, with sigma 1.
- * - pareto: never below base; a Lomax tail with shape 3 and scale jitter.
+ * - uniform: from base - jitter to base + jitter, as in Toxiproxy. With p99, from base upwards.
+ * - normal: the mean is base, and the standard deviation is jitter.
+ * - lognormal: base plus a lognormal value with median jitter and sigma 1.
+ * - pareto: base plus a Lomax value with shape 3 and scale jitter.
  *
- * With p99, the spread is chosen so that 99 % of the delays are at most that. No delay is negative.
+ * If `p99` is set, the spread is chosen to make it the 99th percentile. No delay is negative.
  *
- * The correlation with the delay before is that of a Gaussian copula: an autoregressive series of normal numbers is
- * mapped to the distribution. This keeps the distribution itself unchanged.
+ * Consecutive delays are correlated through a Gaussian copula: an autoregressive series of normal numbers is mapped to the
+ * distribution, which therefore stays unchanged.
  */
 export function randomDelays(parameters: FaultParameters, random: () => number): () => number {
   const baseMs = numberParameter(parameters, "base", 0);

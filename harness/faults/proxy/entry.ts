@@ -9,14 +9,14 @@ import { ProxyCore, type ProxyEvents, realTiming } from "./proxy-core.ts";
 const usualPriority = getPriority();
 const highPriority = -10;
 /**
- * Linux first divides the processor among sessions (`sched_autogroup`), and a priority counts only within its session.
- * This file holds the priority of the session.
+ * The file that holds the CPU priority of this process's session. Linux divides CPU time among sessions first (`sched_autogroup`), so
+ * a process's own priority counts only within its session.
  */
 const sessionPriorityFile = "/proc/self/autogroup";
 let hasHighSessionPriority = false;
 
 process.on("disconnect", () => process.exit(0));
-// Ctrl-C reaches the whole process group. The proxy serves on until its parent is done.
+// Ignore Ctrl-C, which reaches the whole process group. The proxy must keep running until its parent has finished.
 process.on("SIGINT", () => {});
 process.on("SIGHUP", () => {});
 reduceTimerSlack();

@@ -10,9 +10,9 @@ import type { NetworkFault } from "./network-fault.ts";
 import type { Applied, ListenAddress, NodeOptions, ProxyCore, ProxyEvents, ProxyStats } from "./proxy-core.ts";
 
 interface FaultProxyOptions {
-  /** Kills the proxy's process if this one cannot. Even without a supervisor, the proxy exits when its parent does. */
+  /** Kills the proxy's process if its parent cannot. Even without a supervisor, the proxy exits when its parent does. */
   supervisor?: Supervisor | undefined;
-  /** Decides every random choice of the proxy. */
+  /** The seed for all of the proxy's random choices. */
   seed: number;
 }
 
@@ -27,16 +27,17 @@ export async function startFaultProxy({ supervisor, seed }: FaultProxyOptions): 
       outputs: ["inherit"],
     }),
   );
-  // The first answer shows that the process is ready.
+  // Wait for a first RPC reply, which shows that the proxy's process is ready.
   await proxy.stats();
   return proxy;
 }
 
 /**
- * The proxy as its parent process sees it. Every change is confirmed once it has taken effect. When the process of the
- * proxy has ended, every call is rejected, and `died` is emitted unless `close` was called. `connected` reports the
- * source of a new connection, its address as the server sees it, its node, and its monotonic time. `replied` reports requests and
- * their replies, for nodes that were added with `reportsCommands`.
+ * The parent process's handle on the fault proxy. Each method resolves once its change has taken effect, and rejects if the proxy's
+ * process has exited. The events are:
+ * - `died`: the process exited without a call to `close`.
+ * - `connected`: a new connection's source, its address as the server sees it, its node, and its monotonic time.
+ * - `replied`: requests and their replies, for nodes that were added with `reportsCommands`.
  */
 export class FaultProxy
   extends EventEmitter<{
@@ -68,7 +69,7 @@ export class FaultProxy
     return this.child.pid;
   }
 
-  /** Listens for a node. Resolves with the address that clients use in place of the node's own. */
+  /** Opens a proxy port for a node. Resolves with the address that clients use instead of the node's own. */
   addNode(node: NodeOptions): Promise<ListenAddress> {
     return this.channel.call("addNode", node);
   }
@@ -81,7 +82,7 @@ export class FaultProxy
     return this.channel.call("redirect", name, to);
   }
 
-  /** Sets a fault, or replaces the one with this id, on all present and future connections that the targets name. */
+  /** Activates a fault on all current and future connections of its targets. It replaces any fault with the same id. */
   setFault(id: string, fault: NetworkFault): Promise<Applied> {
     return this.channel.call("setFault", id, fault);
   }
@@ -91,7 +92,7 @@ export class FaultProxy
     return this.channel.call("clearFault", id);
   }
 
-  /** Calls back when the nth selected command has been applied. Resolves with the function that ends the watch. */
+  /** Calls back once Redis has executed the nth command that matches `watch`. Resolves with a function that ends the watch. */
   async onCommand(id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>> {
     this.watches.set(id, onApplied);
     await this.channel.call("setWatch", id, watch);

@@ -122,13 +122,13 @@ export function inDirections<Value>(parameters: FaultParameters, make: () => Val
   return Object.fromEntries(directions.map((each) => [each, make()]));
 }
 
-/** A parameter without a default, as a number; `fallback` if it was not given. */
+/** Reads an optional fault parameter as a number, or returns `fallback` if it was not given. */
 export function numberParameter(parameters: FaultParameters, name: string, fallback: number): number {
   const value = parameters[name];
   return value === undefined ? fallback : Number(value);
 }
 
-/** A parameter without a default, as text; `fallback` if it was not given. */
+/** Reads an optional fault parameter as a string, or returns `fallback` if it was not given. */
 export function textParameter<Text extends string = string>(
   parameters: FaultParameters,
   name: string,
@@ -182,8 +182,8 @@ export class ActiveFault {
   }
 
   /**
-   * The target `node:3` is every link to that node, `client:1` every link of that client, `client:1-node:3` one link,
-   * and `node:2-node:1` the link of a replica.
+   * Whether this fault targets a connection. `node:3` matches every connection to that node, and `client:1` every connection of that
+   * client. `client:1-node:3` matches one client's connections to one node, and `node:2-node:1` a replica's link to its primary.
    */
   appliesTo({ source, node }: Pick<Link, "source" | "node">): boolean {
     if (this.appliesToAllOf(node)) return true;

@@ -1,4 +1,4 @@
-// Where the programs of a run share a port, the proxy tells them apart by the process at the other end. Linux shows this in /proc.
+// Identifies which program opened a connection, when several programs share a proxy port. Linux exposes a socket's process in /proc.
 import { readdirSync } from "node:fs";
 import { listOpenFiles, listTcpSockets, readProcFile } from "../../core/open-files.ts";
 

@@ -125,7 +125,7 @@ export class ProxyCore {
     this.onFaultsChanged = onFaultsChanged;
   }
 
-  /** Listens for a node. Resolves with the address that clients connect to. */
+  /** Opens a proxy port for a node. Resolves with the address that clients connect to. */
   async addNode(options: NodeOptions): Promise<ListenAddress> {
     const { name, upstream, listen, source, defaultSource, sharedIn, reportsCommands, unwrap } = options;
     const key = source === undefined ? name : `${name} for ${source}`;
@@ -161,14 +161,14 @@ export class ProxyCore {
     for (const connection of [...this.connections]) if (connection.node === name) connection.close();
   }
 
-  /** Sends new connections for the node `name` to the server of the node `to`, as when a host name gets another address. */
+  /** Routes new connections for the node `name` to the server of the node `to`, like a DNS change. */
   redirect(name: string, to: string): void {
     const target = [...this.nodes.values()].find((node) => node.name === to);
     if (!target) throw new Error(`The proxy has no node named ${to}`);
     for (const node of this.nodes.values()) if (node.name === name) node.target = target.upstream;
   }
 
-  /** Sets a fault, in place of the one with this id if there is one. */
+  /** Activates a fault, replacing any fault with the same id. */
   async setFault(id: string, fault: NetworkFault): Promise<Applied> {
     const behaviour = fault.name === "timeout" ? toxiproxyTimeout : networkFaultNamed(fault.name);
     if (!behaviour) throw new Error(`The proxy has no fault named ${fault.name}`);
@@ -182,7 +182,10 @@ export class ProxyCore {
     );
   }
 
-  /** Hands each request to the function that `recorderFor` gives for its connection, before any fault acts on it. */
+  /**
+   * Records each request before any fault acts on it. `recorderFor` returns a connection's recorder, or undefined
+   * to skip the connection.
+   */
   observe(id: string, recorderFor: (link: Link) => ((words: string[]) => void) | undefined): void {
     const prepare = () => (link: Link) => {
       const record = recorderFor(link);
@@ -271,7 +274,8 @@ export class ProxyCore {
     const ports = { from: client.remotePort ?? 0, to: client.localPort ?? 0 };
     const ofAddress = sourceAt(client.remoteAddress);
     const owner = ofAddress === UNKNOWN_SOURCE ? node.owners?.findSource(ports) : undefined;
-    // Allow unlabelled processes on a listener without a fixed source, because replicas and sentinels connect there too.
+    // If the listener has no fixed `source`, accept processes that lack the run's environment label, because
+    // replicas and sentinels connect there too.
     const ofProcess = owner === FOREIGN_SOURCE && node.source === undefined ? undefined : owner;
     const source =
       ofProcess ?? node.source ?? (ofAddress === UNKNOWN_SOURCE ? node.defaultSource : undefined) ?? ofAddress;
@@ -310,7 +314,7 @@ class NodeListener {
     this.onClient = onClient;
   }
 
-  /** Listens, unless it does already. */
+  /** Opens the port, unless it is already open. */
   async listen(): Promise<void> {
     this.wantsToListen = true;
     const giveUpAtMs = performance.now() + portTimeoutMs;
@@ -330,7 +334,7 @@ class NodeListener {
     }
   }
 
-  /** Takes no more connections: the system refuses them. Open connections stay. */
+  /** Closes the port, so that new connections are refused. Existing connections stay open. */
   refuse(): void {
     this.wantsToListen = false;
     this.server?.close();

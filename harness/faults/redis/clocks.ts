@@ -71,8 +71,7 @@ async function setClock(server: RedisServer, offsetMs: number, speed: number): P
   let correctionMs = 0;
   for (let triesLeft = TRIES; ; triesLeft--) {
     const setAtMs = performance.now();
-    // libfaketime applies the speed from the start of the process. This offset cancels the effect on the time before
-    // now.
+    // libfaketime scales all time since the process started. This offset cancels the scaling of the time that has already passed.
     const startMs = speed === 1 ? 0 : -ageMs(server) * (speed - 1);
     const seconds = (offsetMs + startMs + correctionMs) / 1_000;
     // Write and rename, so that libfaketime never reads a partial file. Always include the speed, or the previous one would persist.
@@ -93,8 +92,7 @@ async function setClock(server: RedisServer, offsetMs: number, speed: number): P
 const TRIES = 5;
 
 /**
- * How far the clock may be from the wanted time, ms. The server reads its clock at an unknown moment during the call of
- * TIME.
+ * The allowed error of a server's faked clock, in ms. It is large because the server reads its clock at an unknown moment during TIME.
  */
 const TOLERANCE_MS = 900;
 

@@ -4,8 +4,8 @@ import { adminsOf, CONFIG, changeConfig, redisFault, whileWritable } from "./ser
 // Faults by which a running server loses keys or scripts.
 
 /**
- * FLUSHALL, as when somebody mistakes this server for another one. A primary passes the command on to its replicas. On a
- * replica the fault deletes the keys of that replica only, which then differs from its primary.
+ * Runs FLUSHALL, as an operator might on the wrong server. A primary replicates the command. On a replica, the fault deletes only that
+ * replica's keys, so that it diverges from its primary.
  */
 export const redisFlush = redisFault({
   name: "redis-flush",
@@ -61,9 +61,9 @@ export const redisEviction = redisFault({
     const admins = adminsOf(system, fault);
     const policy = String(fault.parameters.policy);
     const injectedAtNs = nowNs();
-    // The policy is set first. Under the old policy the memory limit could make the server refuse writes.
+    // Set the eviction policy before the memory limit. Under the old policy, the limit could make the server refuse writes.
     const restore = await changeConfig(admins, { "maxmemory-policy": policy, maxmemory: "1" });
-    // The server evicts keys when a write arrives. It refuses this write if there is nothing to evict, which does no harm.
+    // Send a write, which triggers the eviction. Ignore the error that Redis returns if it has nothing to evict.
     await Promise.all(admins.map((admin) => admin.set("holdfast:eviction", "1", "PX", 1).catch(() => {})));
     return { injectedAtNs, heal: restore };
   },

@@ -51,7 +51,8 @@ export const redisMisconf = redisFault({
   async inject(system, fault) {
     const servers = ownServers(system, fault);
     const admins = servers.map(({ admin }) => admin);
-    // changeConfig sets the first directive first and restores it last: a replica must ignore disk errors all the time.
+    // The order matters: a replica must ignore disk errors throughout, and `changeConfig` sets the first directive
+    // first and restores it last.
     const restore = await changeConfig(admins, {
       ...replicasIgnoreDiskErrors(servers),
       "stop-writes-on-bgsave-error": "yes",
@@ -62,7 +63,8 @@ export const redisMisconf = redisFault({
     return {
       async heal() {
         for (const { unblock } of blocked) unblock();
-        // A server without save points accepts writes even after a failed snapshot.
+        // Restoring the configuration removes the `save` schedule. Redis then accepts writes again, even though
+        // its last snapshot failed.
         await restore();
       },
     };

@@ -26,7 +26,7 @@ export const redisReshard = redisFault({
   lasts: false,
   needsOwnServer: "always",
   onlyByName: true,
-  // Declare the moved keys as lost, because the checks track each key on a single server.
+  // Declare that this fault can lose keys. The lock checks track each key on a single server, so a migrated key looks lost to them.
   effects: () => ({ takesKeys: "failover" }),
   style: { colour: "redis", pattern: "solid" },
   async inject(system, fault) {

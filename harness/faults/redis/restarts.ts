@@ -58,7 +58,7 @@ export const redisKill = redisFault({
   },
 });
 
-/** Kills a server and starts it again at once. Only the clients whose locks are gone may notice. */
+/** Kills a server and restarts it immediately. The outage is so short that clients may notice only that their locks are gone. */
 export const redisRestart = redisFault({
   name: "redis-restart",
   summary: "The server is killed and restarts immediately, without its data unless emptied=no",
@@ -78,8 +78,8 @@ export const redisRestart = redisFault({
 });
 
 /**
- * The power fails, and the server loses its last writes. A kill alone loses nothing, since the operating system still has
- * the bytes. So the fault also cuts the append-only file back to its length before the last writes.
+ * Simulates a power loss, in which the server loses its latest writes. A kill alone loses nothing, because the operating system has
+ * buffered the data. So the fault also truncates the append-only file to its length before those writes.
  */
 export const redisPowerLoss = redisFault({
   name: "redis-power-loss",
@@ -110,7 +110,7 @@ export const redisPowerLoss = redisFault({
   },
 });
 
-/** The newest append-only file and its length now. Redis writes whole commands, so the file ends with a whole command. */
+/** Returns the newest append-only file and its current length. Redis writes whole commands, so that length is a command boundary. */
 function appendOnlyFile({ name, folder }: RedisServer): { path: string; bytes: number } {
   const files = readdirSync(folder, { recursive: true, encoding: "utf8" })
     .filter((file) => /(\.incr\.aof|^appendonly\.aof)$/.test(file))
@@ -194,7 +194,7 @@ async function removeFiller(server: RedisServer, keys: number): Promise<void> {
   await stopPersistence(server);
 }
 
-/** Waits until the server answers -LOADING. Gives a client that can talk to it meanwhile. */
+/** Waits until the server replies with -LOADING. Returns a client that can send commands while the server loads. */
 async function untilLoading({ name, host, port, admin }: RedisServer): Promise<Redis> {
   const client = new Redis({
     host,

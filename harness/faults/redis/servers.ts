@@ -26,8 +26,8 @@ export function adminsOf({ nodes }: SystemUnderTest, fault: PlannedFault): Redis
 }
 
 /**
- * The servers that a fault is aimed at, for a fault that needs their process or their files.
- * @throws Error when this run did not start one of them
+ * Returns a fault's target servers, for faults that need access to a server's process or files.
+ * @throws Error if a target is not a server that this run started
  */
 export function ownServers({ nodes }: SystemUnderTest, fault: PlannedFault): RedisServer[] {
   return targetsIn(nodes, fault).map(({ name, server }) => {
@@ -113,8 +113,8 @@ export async function restartFromDisk(server: RedisServer): Promise<void> {
 }
 
 /**
- * The directive that keeps replicas alive while the disk refuses writes. Since Redis 7.0 a replica ends itself when it
- * cannot write a command of its primary to disk.
+ * Returns the directive that keeps replicas running during a disk error. By default, a Redis 7.0 replica exits if it cannot write a
+ * replicated command to disk.
  */
 export function replicasIgnoreDiskErrors(servers: readonly RedisServer[]): Record<string, string> {
   const isKnown = servers.every(({ version }) => isVersionAtLeast(version, "7.0.0"));

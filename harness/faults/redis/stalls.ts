@@ -1,9 +1,9 @@
 import { nowNs, targetsIn } from "../fault.ts";
 import { adminsOf, CONFIG, changeConfig, redisFault } from "./servers.ts";
 
-// Faults that make a server slow, or silent for a time. It keeps its keys, and their TTLs run on.
+// Faults that make a server slow or unresponsive for a while. Its keys are kept, and their TTLs keep counting down.
 
-/** Stops the server process. Clients wait. Keys whose TTL ends meanwhile are gone when the process goes on. */
+/** Suspends the server's process, so that its clients wait. Keys that expire meanwhile are gone when the process resumes. */
 export const redisPause = redisFault({
   name: "redis-pause",
   summary: "The server process is stopped (SIGSTOP) and resumes later; TTLs keep running meanwhile",
@@ -85,15 +85,15 @@ export const redisSleep = redisFault({
     if (forMs === undefined) throw new Error("redis-sleep needs a duration: for=2s");
     const injectedAtNs = nowNs();
     const sleeps = Promise.all(adminsOf(system, fault).map((admin) => admin.call("DEBUG", "SLEEP", forMs / 1000)));
-    // `heal` awaits the sleeps and reports their errors. Without this line an error before that would end the process.
+    // Prevent an unhandled rejection, which would end the process. `heal` awaits the same promise later, and reports its error.
     sleeps.catch(() => {});
     return { injectedAtNs, heal: () => sleeps };
   },
 });
 
 /**
- * Uses the given processor time of the server, and writes nothing. ARGV: ms. It does not ask for the TIME, because since
- * Redis 7.2 the clock stands still while a script runs.
+ * A Lua script that burns ARGV[1] ms of the server's CPU time, and writes nothing. It cannot use TIME, because since Redis 7.2 the
+ * clock is frozen while a script runs.
  */
 const BUSY_LOOP = `
 local function usedMs()
@@ -104,7 +104,7 @@ local untilMs = usedMs() + ARGV[1]
 while usedMs() < untilMs do end
 return 1`;
 
-/** Runs a script of some milliseconds again and again, as another program with slow commands would. */
+/** Repeatedly runs a script that blocks Redis for a few milliseconds, like another application that sends slow commands. */
 export const redisSlow = redisFault({
   name: "redis-slow",
   summary: "Another client repeatedly sends slow commands, each of which blocks all other clients",

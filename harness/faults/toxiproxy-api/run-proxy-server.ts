@@ -19,7 +19,7 @@ interface ProxyServerOptions {
   seed?: number;
   /** Path of a JSON file with an array of proxies, as for `-config` of Toxiproxy. */
   config?: string | undefined;
-  /** Proxies may listen on other addresses than loopback, as in a container. */
+  /** Whether proxies may listen on non-loopback addresses, as is needed in a container. */
   anyAddress?: boolean;
 }
 

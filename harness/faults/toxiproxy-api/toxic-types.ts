@@ -4,7 +4,7 @@ import { messageOf } from "../../core/errors.ts";
 import { readParameter } from "../plan-language/parse.ts";
 import { networkFaults } from "../proxy/network/registry.ts";
 
-/** An error that the API answers with. Its text and status are those of Toxiproxy. */
+/** An error response of the API, with the same text and HTTP status as Toxiproxy's. */
 export class ApiError extends Error {
   readonly status: number;
 

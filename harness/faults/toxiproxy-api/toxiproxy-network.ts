@@ -57,7 +57,7 @@ export class ToxiproxyNetwork implements FaultNetwork {
     return network;
   }
 
-  /** The address of a node's proxy in the API. */
+  /** Returns the Toxiproxy API's URL for the proxy in front of a node. */
   urlOf(node: string): string {
     return new URL(this.proxyPath(node), this.options.url).href;
   }

@@ -28,7 +28,7 @@ export interface SharedState {
   onClose(connection: Connection): void;
 }
 
-/** What a client asked and what the server answered. */
+/** A client's request and the server's reply to it. */
 export interface Exchange extends ReplySummary {
   source: string;
   node: string;
@@ -50,7 +50,9 @@ interface AttachedFault {
   readonly effect: LinkFault;
 }
 
-/** A client's connection to the proxy and the proxy's own to the node, with the faults between them. */
+/**
+ * One proxied connection: the client's socket, the proxy's socket to the node, and the faults that act on the traffic between them.
+ */
 export class Connection {
   readonly source: string;
   readonly node: string;
@@ -144,8 +146,8 @@ export class Connection {
   }
 
   /**
-   * Called after each chunk from the client. Sends any proxy-generated replies, and switches to whole-frame forwarding if a fault must
-   * alter a reply.
+   * Called after each chunk from the client, to send any proxy-generated replies. If a fault must alter a reply, the proxy also starts
+   * to forward only complete replies.
    */
   requestsPassed(): void {
     this.hasSent = true;
@@ -165,7 +167,7 @@ export class Connection {
     else this.replies.setPassesWholeFrames(hasSpecial);
   }
 
-  /** Reports what the client asked and what the server answered. */
+  /** Reports a request and its reply to the parent process. */
   report(requests: readonly Words[], answer: ReplySummary): void {
     this.shared.onReply({ source: this.source, node: this.node, requests, ...answer });
   }

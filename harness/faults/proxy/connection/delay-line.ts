@@ -88,7 +88,7 @@ export class WriteQueue implements DelayedWriter {
     this.size = 0;
   }
 
-  /** Writes what this fault holds back. With `ignoresDelays`, everything that waits is due now. */
+  /** Releases the writes that this fault is holding back. With `ignoresDelays`, every queued write becomes due immediately. */
   release(fault: ActiveFault, { ignoresDelays = false } = {}): void {
     const nowMs = performance.now();
     // Restart the lateness baseline, so that time spent behind a held write is not recorded as timer error.
@@ -198,18 +198,18 @@ export class DelayLine {
 }
 
 /**
- * Calls back at an exact time. Node's own timers are not enough: they count whole milliseconds and are late.
+ * A timer with sub-millisecond precision. Node's own timers count whole milliseconds, and fire late.
  *
  * ```
- * set          2 ms before             60 us before   time
- * |-- Node timer --|-- turns with naps --|-- turns --|
+ * set          2 ms before                  60 us before   deadline
+ * |-- Node timer --|-- polling with sleeps --|-- polling --|
  * ```
  *
- * For the last 2 ms the event loop keeps turning, so that sockets are read. Between two turns the process naps for at
- * most 50 us, which leaves the processor to others. A nap can end 60 us late, so the last 60 us have none.
+ * For the last 2 ms, the timer polls on every event loop turn, so that sockets are still read. Between turns, the process sleeps for
+ * at most 50 us to free the CPU. A sleep can overshoot by 60 us, so there is none in the last 60 us.
  *
- * Bytes that arrive during a nap are read when it ends. While some are expected at any moment naps are therefore short.
- * They are not left out, since the sender of these bytes may be waiting for this processor.
+ * Bytes that arrive during a sleep are read only afterwards, so sleeps are shorter while a reply is imminent. They are not skipped,
+ * because the reply's sender may be waiting for this CPU.
  */
 export class PreciseTimer implements ExactTimer {
   /** The timer's deadline as a `performance.now()` value, or Infinity if it is not set. */
@@ -278,7 +278,7 @@ export function reduceTimerSlack(): void {
 }
 
 const napCell = new Int32Array(new SharedArrayBuffer(4));
-/** The timer begins to poll this long before its time, ms. A Node timer may be more than a millisecond late. */
+/** How long before its deadline the timer starts polling, in ms. A Node timer may be more than 1 ms late. */
 const turningMs = 2;
 const longNapMs = 0.05;
 const shortNapMs = 0.015;

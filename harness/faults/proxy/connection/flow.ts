@@ -35,8 +35,8 @@ interface FlowOwner {
  * source ─▶ framer ─▶ faults on commands ─▶ shapers ─▶ write queue ─▶ sink
  * ```
  *
- * The framer finds the requests or replies in the bytes. While no fault needs them, the flow is transparent: bytes are
- * written as they come. While a fault looks at commands, only whole frames are passed on.
+ * The framer splits the bytes into frames, which are requests or replies. Normally, bytes are forwarded as they arrive. While a fault
+ * inspects commands, only complete frames are forwarded.
  */
 export abstract class Flow {
   readonly framer: Framer;
@@ -54,7 +54,7 @@ export abstract class Flow {
   private isPassingFrame = false;
   private shapers: readonly Shaper[] = [];
   private heldBy: FaultDelay | undefined;
-  /** The chunk that is being cut into frames, and how much of it has been passed on or dropped. */
+  /** The chunk that is being split into frames. `chunkDone` counts its bytes that have been forwarded or dropped. */
   private chunk: Buffer = noBytes;
   private chunkDone = 0;
   private nowMs = 0;
@@ -95,12 +95,12 @@ export abstract class Flow {
     if (this.queue.size > maxWaitingBytes) this.pauseSource();
   }
 
-  /** True if a chunk is written within the call of `receive`, and not kept for later. */
+  /** Whether `receive` forwards a chunk synchronously, instead of queueing it. */
   get writesAtOnce(): boolean {
     return this.isTransparent;
   }
 
-  /** True if the memory of the last chunk is still needed, for an unfinished frame or an unfinished write. */
+  /** Whether the last chunk's buffer is still in use, by an incomplete frame or a pending write. */
   get needsLastChunk(): boolean {
     return this.framer.isMidFrame || this.sink.writableLength > 0;
   }
@@ -114,7 +114,7 @@ export abstract class Flow {
     this.updateMode();
   }
 
-  /** The source was reset. Waiting bytes are dropped. The reset goes through the queue, like the end of the stream. */
+  /** Handles a reset of the source socket: drops the queued bytes, and queues a reset of the sink. */
   reset(): void {
     this.hasEnded = true;
     this.queue.clear();
@@ -156,7 +156,7 @@ export abstract class Flow {
     this.updateMode();
   }
 
-  /** True while part of a frame has been passed on and the rest has not come. Nothing may be inserted there. */
+  /** Whether a frame has been only partly forwarded. No bytes may be inserted until the rest has followed. */
   get isInsideFrame(): boolean {
     return this.framer.isMidFrame && (this.isPassingFrame || !this.passesWholeFrames);
   }
@@ -236,7 +236,7 @@ export abstract class Flow {
     this.chunkDone = end;
   }
 
-  /** Passes the parts of a frame that came in earlier chunks. */
+  /** Forwards the parts of a frame that arrived in earlier chunks. */
   private passEarlier(frame: Frame): void {
     for (const part of frame.earlierParts) this.shape(part);
   }
@@ -337,7 +337,7 @@ export class RequestFlow extends Flow {
     }
   }
 
-  /** The faults that apply to a request and to its reply. For the request, only the first fault counts. */
+  /** Collects the faults that apply to a request and to its reply. Only the first matching fault acts on the request. */
   private faultsOn(kind: CommandKind, frame: Frame): { onRequest: RequestFault | undefined; onReply: ReplyFault[] } {
     let onRequest: RequestFault | undefined;
     const onReply: ReplyFault[] = [];

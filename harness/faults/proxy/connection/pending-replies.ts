@@ -10,7 +10,7 @@ export interface ReplyFault {
 /** A request: the name of a command and its arguments. */
 export type Words = readonly string[];
 
-/** An expected reply of the server, or an answer that the proxy made and has not sent yet. */
+/** A reply that the client has yet to receive: either one that the server owes, or one that the proxy generated. */
 interface PendingReply {
   readonly kind: CommandKind | "answer";
   readonly faults?: readonly ReplyFault[] | undefined;
@@ -25,13 +25,15 @@ interface PendingReply {
 }
 
 /**
- * The replies that are to come on a connection, in their order. Finds the command that a reply answers.
+ * The queue of replies that a connection is waiting for. It matches each reply to its command.
  *
- * Most commands have one reply. The exceptions: messages of a subscription, RESP3 pushes and lines of MONITOR are no
- * replies; CLIENT REPLY OFF and SKIP suppress replies; SUBSCRIBE is confirmed once per channel.
+ * Most commands have exactly one reply, with these exceptions:
+ * - Pub/sub messages, RESP3 pushes and MONITOR lines answer no command.
+ * - CLIENT REPLY OFF and SKIP suppress replies.
+ * - SUBSCRIBE is confirmed once per channel.
  */
 export class PendingReplies {
-  /** How many pending replies have faults or come from the proxy itself. At 0, replies can be passed on as they come. */
+  /** The number of pending replies that a fault affects or that the proxy generated. At 0, replies can be forwarded as they arrive. */
   special = 0;
   /** Replies can no longer be matched to their commands. */
   isLost = false;
@@ -104,7 +106,7 @@ export class PendingReplies {
     return this.next?.kind === "answer" ? this.takeNext().bytes : undefined;
   }
 
-  /** A frame came from the server. Returns the pending reply that the frame completes, if it completes one. */
+  /** Matches a frame from the server to the queue. Returns the pending reply that the frame completes, if any. */
   match(frame: Frame): PendingReply | undefined {
     const type = (frame.earlierParts[0] ?? frame.chunk)[frame.earlierParts.length > 0 ? 0 : frame.start] as number;
     const { next } = this;
@@ -135,7 +137,7 @@ export class PendingReplies {
     return this.takeNext();
   }
 
-  /** True if CLIENT REPLY suppresses the reply to the request at hand. */
+  /** Whether CLIENT REPLY suppresses the current request's reply. This consumes a pending CLIENT REPLY SKIP. */
   private takeSuppression(): boolean {
     const isSuppressed = this.skipsNextReply || this.isReplyOff;
     this.skipsNextReply = false;
@@ -197,8 +199,7 @@ export class PendingReplies {
       this.add("plain", faults);
       return;
     }
-    // With suppressed replies, Redis still sends confirmations, but no errors. So it is not known whether a reply will
-    // come.
+    // Under CLIENT REPLY OFF or SKIP, Redis still confirms subscriptions, but sends no errors. So a reply may or may not arrive.
     if (isSuppressed) return;
     const words = requestArguments(frame.bytes);
     const name = words[0]?.toString("latin1").toLowerCase() ?? "";
@@ -228,7 +229,7 @@ export class PendingReplies {
     return taken;
   }
 
-  /** One confirmation of a SUBSCRIBE or UNSUBSCRIBE has come. Returns the pending reply if it was the last. */
+  /** Counts one confirmation of a SUBSCRIBE or UNSUBSCRIBE. Returns the command's pending reply once all have arrived. */
   private confirm(next: PendingReply | undefined): PendingReply | undefined {
     if (!next) return undefined;
     if (next.confirmationsLeft === 0) {
@@ -269,7 +270,7 @@ export class PendingReplies {
   }
 }
 
-/** The first two elements of a push or an array, where they are strings: the kind of a message and its channel. */
+/** Reads the first two strings of a push or an array. In a pub/sub message, they are its kind and its channel. */
 function firstTwoElements(frame: Buffer): [kind: string | undefined, channel: string | undefined] {
   const firstLine = frame.indexOf("\r\n");
   if (firstLine === -1) return [undefined, undefined];

@@ -12,7 +12,7 @@ import {
 } from "../network-fault.ts";
 import { includesSource } from "../sources.ts";
 
-/** Delays bytes and keeps their order. Exact to a tenth of a millisecond. */
+/** Delays bytes without reordering them. Delays are accurate to 0.1 ms. */
 export const latency = networkFault({
   name: "latency",
   aliases: ["jitter"],
@@ -48,7 +48,7 @@ function delayed(nextDelayMs: () => number): Shaper {
   };
 }
 
-/** Lets through a number of bytes per second, evenly: large pieces are cut into slices of a few milliseconds. */
+/** Limits the bytes per second. To keep the rate even, large chunks are split into slices that each take a few milliseconds. */
 export const bandwidth = networkFault({
   name: "bandwidth",
   summary: "Limits the bandwidth",
@@ -120,9 +120,7 @@ function sliced(nextSize: () => number, delayMs: number): Shaper {
   };
 }
 
-/**
- * Cuts two sets of processes off from each other. Bytes are kept and arrive after the fault, as TCP sends them again.
- */
+/** Partitions two sets of processes. Their traffic is buffered and delivered when the fault ends, as TCP retransmission would do. */
 export const partition = networkFault({
   name: "partition",
   summary: "Partitions two sets of processes, in one or both directions; buffered traffic arrives when the fault ends",

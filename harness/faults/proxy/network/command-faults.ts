@@ -67,7 +67,7 @@ function commandFault({ name, summary, parameters, pattern, effects, prepareActi
 }
 
 /**
- * The node applies the command, and its reply is lost with the connection. Shows what a client sends again by itself.
+ * Redis executes the command, but the connection is reset before the reply arrives. This exposes clients that resend automatically.
  */
 export const resetAfterApply = commandFault({
   name: "reset-after-apply",
@@ -110,7 +110,7 @@ export const delayReply = lateReplyFault({
   delays: randomDelays,
 });
 
-/** The client does not know that its command has been applied, while others already see the effect. */
+/** Delays a command's reply, so that other clients see the command's effect before its sender knows that it succeeded. */
 export const pauseBetween = lateReplyFault({
   name: "pause-between",
   summary: "Redis executes the command, but its reply is delayed",
@@ -125,7 +125,7 @@ function pauseOf(parameters: FaultParameters): number {
   return numberParameter(parameters, "pause", untilOver);
 }
 
-/** Simulates, for example, a lock's DEL that arrives after the lease has expired. */
+/** Delays a command on its way to Redis. For example, a lock's DEL may then arrive after the lease has expired. */
 export const delayRequest = commandFault({
   name: "delay-request",
   summary: "A command reaches the node late; later commands on the connection wait too",
@@ -137,7 +137,7 @@ export const delayRequest = commandFault({
   prepareAction: (parameters) => () => ({ kind: "delay-request", ms: numberParameter(parameters, "delay", untilOver) }),
 });
 
-/** All later replies are dropped too, because a TCP stream cannot have gaps. */
+/** Drops a command's reply. All later replies on the connection are dropped too, because a TCP stream cannot have gaps. */
 export const loseReply = commandFault({
   name: "lose-reply",
   summary: "The reply to a command and all later replies are lost; its connection is reset when the fault is over",
@@ -154,7 +154,7 @@ export const loseRequest = commandFault({
   prepareAction: () => () => ({ kind: "lose-request" }),
 });
 
-/** In a transaction the EXEC is aborted, as Redis does it after an error. */
+/** Rejects a command with an error reply. Inside MULTI, this also aborts the transaction, as an error from Redis would. */
 export const errorReply = commandFault({
   name: "error-reply",
   summary: "A command is not forwarded; the client gets an error reply instead",
@@ -191,8 +191,8 @@ export const redisErrors: Readonly<Record<string, string>> = {
 };
 
 /**
- * The client gets the first reply. Commands that change the connection itself (SUBSCRIBE, MULTI, CLIENT, HELLO, ...)
- * and commands of a transaction are sent once.
+ * Sends a command to Redis twice, and gives the client only the first reply. Commands in a transaction are never duplicated, nor are
+ * those that change the connection's state, such as SUBSCRIBE, MULTI, CLIENT and HELLO.
  */
 export const duplicate = commandFault({
   name: "duplicate",
@@ -245,7 +245,7 @@ function commandMatcher(parameters: FaultParameters): (command: Command) => bool
  */
 const isReference = (command: Command): boolean => command.name === "PING" && command.hasWord(REFERENCE_WORD);
 
-/** Matches a form such as `SET NX`: a name, and words that must be among the arguments. */
+/** Matches commands against a pattern such as `SET NX`: a command name, followed by words that must be among the arguments. */
 function formMatcher(form: string): (command: Command) => boolean {
   const [name = "", ...words] = form.toUpperCase().split(/\s+/);
   const names = scriptCommands.get(name) ?? [name];
@@ -259,10 +259,10 @@ export const scriptCommands = new Map([
 ]);
 
 /**
- * Notifies the run when the nth selected command has been applied, so that a fault can start at that moment.
+ * Notifies the parent process once Redis has executed the nth matching command, so that a fault can start at that moment.
  *
- * With `holdsReplies`, the client does not get the reply, nor those to its later selected commands, before the watch ends. The
- * fault is then in force before the client goes on.
+ * With `holdsReplies`, the replies to that command and to later matching ones are withheld until the watch ends. The fault is then
+ * active before the client continues.
  */
 export const commandWatchBehaviour = ({
   command = "",
@@ -301,14 +301,13 @@ interface KnownKey {
   node: string;
   /** The arguments sent with this key that may be the lock's owner token. */
   words: Set<string>;
-  /** The client has given the key a time to live. */
+  /** Whether the client has set a TTL on the key. */
   expires: boolean;
 }
 
 /**
- * Recognises the commands that extend a lock. Such a command sets a time to live on a key, together with a token that
- * the same client has sent with this key before. A PEXPIRE without a token counts if the client has given the key a
- * time to live before.
+ * Recognizes the commands that renew a lock. A renewal sets a key's TTL, and carries a token that the same client has sent with that
+ * key before. A PEXPIRE without a token also counts, if the client has set that key's TTL before.
  */
 export function extensionRecognizer(): (link: { source: string; node: string }, command: Command) => boolean {
   const known = new Map<string, KnownKey>();

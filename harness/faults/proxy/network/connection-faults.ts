@@ -150,7 +150,7 @@ export const limitData = networkFault({
   },
 });
 
-/** Lets a number of bytes pass in one direction. Then runs the action, and drops the rest. */
+/** Forwards only the first `limit` bytes in one direction, and runs `action` once they have been written. */
 function afterBytes(link: Link, direction: Direction, limit: number, action: () => void): LinkFault {
   let left = limit;
   if (limit === 0) link.after(direction, action);

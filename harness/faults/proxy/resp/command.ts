@@ -121,8 +121,8 @@ function unquoted(word: string): string {
 }
 
 /**
- * What a request does to the replies on its connection. Almost every command is `plain`: it has one reply. The others
- * change how many replies come, or which frames are replies at all.
+ * Classifies a request by how it affects the replies on its connection. Almost every command is `plain`, and has one reply. The other
+ * kinds change the number of replies, or which frames count as replies.
  */
 export type CommandKind =
   | "plain"

@@ -18,9 +18,9 @@ export class Frame {
 }
 
 /**
- * Finds where frames end in a stream of bytes, which may come in chunks of any size.
+ * Splits a byte stream into RESP frames. The bytes may arrive in chunks of any size.
  *
- * If a frame comes in several chunks, the framer keeps its first 64 KiB, which have the name and the keys.
+ * Of a frame that spans several chunks, the framer keeps the first 64 KiB, which contain the command name and keys.
  */
 export abstract class Framer {
   readonly frame = new Frame();
@@ -83,7 +83,7 @@ export abstract class Framer {
     return at;
   }
 
-  /** Skips the bytes of a string, as far as they have come, and returns where it stopped. */
+  /** Skips the bytes of a string that are in this chunk, and returns the offset after them. */
   protected skipString(chunk: Buffer, from: number): number {
     const length = Math.min(this.bytesLeft, chunk.length - from);
     this.bytesLeft -= length;
@@ -253,7 +253,7 @@ export class ReplyFramer extends Framer {
     }
   }
 
-  /** The length of a string or the number of elements of an aggregate has been read. A negative one stands for null. */
+  /** Handles a header's number, which is a string's length or an aggregate's element count. A negative number means null. */
   private endNumber(at: number): void {
     if (formatOf[this.type] === "string") {
       if (this.isNegative) {
