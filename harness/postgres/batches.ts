@@ -111,9 +111,9 @@ export class ReplySplitter {
   private isWaiting = false;
 
   /**
-   * @param unasked gets notifications, and the error with which the server ends an idle connection
-   * @param options.keepsReplies false: only the reply to the login is kept, so that others may have any size
-   * @param options.onMessage gets each message of a reply. If replies are not kept, it may be cut after `headBytes`
+   * @param unasked receives messages that answer no batch: notifications, and the error with which the server ends an idle connection
+   * @param options.keepsReplies if false, only the reply to the login is buffered, so that other replies may have any size
+   * @param options.onMessage receives each message of a reply. If replies are not buffered, it may be truncated after `headBytes`
    */
   constructor(
     unasked: (message: Buffer) => void,

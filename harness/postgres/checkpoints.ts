@@ -8,7 +8,10 @@ export const JOURNAL_PREFIX = "information_schema.holdfast_";
 /** The digest of a table with more than `LARGE_TABLE_ROWS` rows is only a row count, capped at this value. */
 const MAX_COUNTED_ROWS = 100_000;
 
-/** All journal entries up to now. They add up to a table's current rows, once its initial rows have been copied to checkpoint 0. */
+/**
+ * SQL for all row journal entries up to the current state. Once a table's initial rows have been copied to checkpoint 0, its entries
+ * add up to its current rows.
+ */
 const ENTRIES = `(select * from ${JOURNAL_PREFIX}journal union all
   select t, sign, row_text, row_json from ${JOURNAL_PREFIX}checkpoints where number <= (select number from ${JOURNAL_PREFIX}present))`;
 
@@ -82,8 +85,8 @@ alter event trigger holdfast_after_drop enable always;
 alter event trigger holdfast_triggers enable always;`;
 
 /**
- * A digest of each table's rows, by table name. Null if the table has changed since the restore, for example through a background
- * timer.
+ * A digest of each table's rows, by table name. A digest is null if its table was written after the last checkpoint was restored, for
+ * example by a background timer.
  */
 export type Digest = Readonly<Record<string, string | null>>;
 

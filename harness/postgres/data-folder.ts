@@ -38,7 +38,10 @@ async function run(file: string, args: readonly string[], options: CommandOption
   throw new UnavailableError(`${file} failed: ${stderr.trim().slice(0, 500) || `exit code ${exitCode}`}`);
 }
 
-/** PostgreSQL refuses to run as root. So root runs it as `nobody`, from a copy if that user cannot read the programs. */
+/**
+ * Chooses the user and the binaries with which to run PostgreSQL, which refuses to run as root. Under root, the server runs as
+ * `nobody`, from a copy of the binaries if that user cannot read the originals.
+ */
 export async function preparePostgresRuntime(
   found: PostgresInstallation,
   supervisor: Supervisor,

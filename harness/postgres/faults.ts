@@ -6,7 +6,7 @@ import type { Batch } from "./batches.ts";
 import { ERRORS } from "./errors.ts";
 import { asksForEncryption, encode, encodeError, type SqlError } from "./protocol.ts";
 
-/** This fault is not in the registry, because it exists only in runs with a PostgreSQL. */
+/** The fault that restarts PostgreSQL. It is not in the fault registry, because it exists only in runs that use PostgreSQL. */
 export const POSTGRES_RESTART: Omit<ProcessFaultDefinition, "inject"> = {
   name: "postgres-restart",
   group: "postgres",
@@ -46,8 +46,9 @@ export const refuseLogin = (client: ByteConnection): ByteConnection => ({
 const isCommit = (kind: string): boolean => kind === "COMMIT" || kind === "END";
 
 /**
- * Whether a timeout or a serialization conflict can be injected into a batch. It must commit, or its kind must name a table, as
- * `UPDATE accounts #3fa2` does. A batch that ends with Flush reads from a cursor, and cannot be replaced by a failing Query.
+ * Whether a timeout or a serialization failure can be injected into a batch of messages. The batch must be a COMMIT, or a statement
+ * whose `kind` names a table, as `UPDATE accounts #3fa2` does. A batch that ends with Flush is excluded, because it reads from a
+ * cursor, and a failing Query cannot replace it.
  */
 export const canFail = (kind: string, { type }: Batch): boolean =>
   (type === "Q" || type === "S") && (isCommit(kind) || /^\w+ \S+ #/.test(kind));

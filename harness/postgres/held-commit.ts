@@ -34,7 +34,7 @@ export class TransactionStatus {
       this.status = String.fromCharCode(bytes[at + 5]!);
   }
 
-  /** True if the batch that is sent next may be outside a transaction. */
+  /** Whether the connection may be outside a transaction when its next batch is sent. */
   get mayBeIdle(): boolean {
     return this.status === undefined || this.status === "I";
   }
@@ -65,7 +65,9 @@ export interface HeldCommitEnds {
 export class HeldCommit {
   private readonly ends: HeldCommitEnds;
   private readonly framer = new Framer("server");
-  /** In a simple Query, these are the replies to BEGIN, to the statement and to COMMIT. */
+  /**
+   * The server's replies, one per request. A paused simple Query has three: to the hidden BEGIN, the statement and the hidden COMMIT.
+   */
   private readonly replies: Buffer[][] = [[]];
   private batch: Batch | undefined;
   private isReleased = false;

@@ -83,9 +83,9 @@ begin
 end $$;`;
 
 /**
- * Defines the function that restores a checkpoint, without firing triggers or foreign keys. Sequences are not reset, because a reused
- * id could hit a stale entry in the service's cache. With `goes_on`, it skips and returns the tables whose old rows no longer match
- * their schema.
+ * Defines the function that restores a checkpoint, without firing triggers or checking foreign keys. Sequences are not reset, because
+ * a reused id could hit a stale entry in the service's cache. If its argument `goes_on` is true, the function skips the tables whose
+ * old rows no longer match their schema, and returns their names.
  */
 const restore = (own: string): string => `
 create function ${own}restore(present int, wanted int, goes_on boolean = false) returns text[] language plpgsql ${FIXED_FORMATS}

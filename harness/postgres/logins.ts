@@ -7,8 +7,8 @@ import { quoteName, quoteString } from "./sql-text.ts";
 export const TEMPLATE_COPY_PREFIX = "holdfast_kept_";
 
 /**
- * Marks the roles that Holdfast created for an unknown login. They still count as missing from the setup when row-level security is
- * checked.
+ * Marks a role that Holdfast created because a client logged in with an unknown user name. The row-level security check still treats
+ * such a role as missing from the user's setup.
  */
 const IMPLICIT_ROLE = "created by Holdfast for a login";
 

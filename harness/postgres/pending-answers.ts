@@ -27,7 +27,7 @@ export class PendingAnswers {
   private readonly pending: string[] = [];
   /** True while the server discards messages until the next Sync, as it does after an error. */
   private skips = false;
-  /** The message that began the COPY whose rows the server is reading. */
+  /** The type of the client message that started the current COPY FROM STDIN, if one is in progress. */
   private copyBegunBy: string | undefined;
 
   /** Records messages as sent to the server. Returns false if they cause no reply for which the client could wait. */

@@ -21,7 +21,10 @@ const MAX_TURN_MS = 500;
 const POLL_INTERVAL_MS = 2;
 
 export interface PlainOptions {
-  /** The password that clients must give. If absent, a TLS request that no gateway handled is simply acknowledged, as in a simulation. */
+  /**
+   * The password that clients must give. If there is none, a TLS request that no gateway has handled is acknowledged without starting
+   * encryption, as in a simulation.
+   */
   password?: string | undefined;
   /** True to forward statements immediately, so that those of different connections run concurrently. */
   isParallel?: boolean;
@@ -108,7 +111,7 @@ export class PlainServer {
     };
   }
 
-  /** Ends these connections as a fast shutdown does: by SIGTERM to their backends. */
+  /** Terminates the matching processes' connections like a PostgreSQL fast shutdown, by sending SIGTERM to their backends. */
   shutDown(isHit: (process: string) => boolean): void {
     this.inTurn(async () => {
       const pids = [...this.connections].flatMap(({ name, pid }) => (pid && isHit(name) ? [pid] : []));
@@ -183,7 +186,8 @@ export class PlainServer {
         this.substitutedRoles.set(login.database, user);
         await this.refuseSubstitutedRole(login.database);
       }
-      // A simulation logs in as the superuser, so its setup and its replays must do the same.
+      // Log in as the newly created role only with `isParallel`. A simulation logs in as the superuser, so its
+      // setup and replays must too.
       if (user !== login.user && (await createImplicitRole(this.observer, user)) && this.options.isParallel)
         login.user = user;
       first = wire.encodeStartup(new Map([...startup, ...Object.entries(login)]), message.readInt32BE(4));

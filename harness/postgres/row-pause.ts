@@ -7,7 +7,10 @@ import { WRITE_TAG } from "./sql-text.ts";
 
 /** The first key of Holdfast's advisory locks: "Hold" in ASCII. */
 const LOCK_CLASS = 0x486f6c64;
-/** Holdfast holds this lock from before the statement until the end of the pause. */
+/**
+ * The advisory lock on which a paused statement waits. Holdfast takes it before the statement starts, and releases
+ * it to end the pause.
+ */
 const PAUSE_LOCK = `${LOCK_CLASS}, 1`;
 /** The paused transaction takes this lock, so that no other transaction is paused. */
 const CLAIM_LOCK = `${LOCK_CLASS}, 2`;
@@ -16,8 +19,9 @@ const CLAIM_LOCK = `${LOCK_CLASS}, 2`;
 export const IS_ROW_PAUSE_LOCK = `(locktype = 'advisory' and classid = ${LOCK_CLASS})`;
 
 /**
- * When a BEFORE trigger fires, an UPDATE or DELETE has already locked its row, but an INSERT has not. An upsert fires the trigger for both
- * operations, so an UPDATE right after an INSERT on the same table counts as the same row.
+ * Defines the trigger function that pauses a transaction once it has written or locked `afterRows` rows. When a BEFORE trigger fires,
+ * an UPDATE or DELETE has already locked its row, but an INSERT has not. An upsert fires the trigger for both operations, so an UPDATE
+ * right after an INSERT on the same table counts as the same row.
  */
 const defineFunction = (afterRows: number): string => `
 create or replace function ${JOURNAL_PREFIX}pause_at_row() returns trigger language plpgsql set lock_timeout = 0 as $$
@@ -43,10 +47,13 @@ const ADD_TRIGGERS = `do $$ declare t regclass; begin
   end loop;
 end $$`;
 
-/** SQL that prepares a pause after this many rows. It locks the tables, so it must run before the request starts. */
+/**
+ * SQL that installs the triggers that pause a transaction after it has written `afterRows` rows. It locks the tables, so it must run
+ * before the request under test starts.
+ */
 export const prepareRowPause = (afterRows: number): string => defineFunction(afterRows) + ADD_TRIGGERS;
 
-/** From now on, the first transaction that writes the prepared number of rows is paused. */
+/** Enables the triggers from `prepareRowPause`, so that they pause the first transaction that writes enough rows. */
 export const beginRowPause = (client: pg.ClientBase): Promise<unknown> =>
   client.query(`select pg_advisory_lock(${PAUSE_LOCK})`);
 

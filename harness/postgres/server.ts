@@ -34,7 +34,7 @@ export interface PostgresServer {
   folder: string;
   /** Ends the server, and removes the folder. */
   end(): void;
-  /** Shuts the server down, and leaves the folder until the run ends. Other servers can start from its data. */
+  /** Shuts the server down, but keeps its folder until the run ends, so that other servers can start from its data. */
   stop(): Promise<void>;
 }
 

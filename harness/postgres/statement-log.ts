@@ -18,9 +18,12 @@ const MAX_CACHED_CHARACTERS = 2_000_000;
 const kinds = new Map<string, string>();
 let cachedCharacters = 0;
 
-/** What a statement does, without its values: `UPDATE accounts #3fa2`. The hash tells two statements on one table apart. */
+/**
+ * Identifies a statement by its verb and table, ignoring values: `UPDATE accounts #3fa2`. The hash distinguishes
+ * different statements on the same table.
+ */
 export function classifyStatement(whole: string): string {
-  // A slice would keep the whole text alive in the cache, so the start is copied.
+  // Copy the start of a long statement instead of slicing it, because a slice would keep the whole text alive in the cache.
   const sql = whole.length > READ_CHARACTERS ? Buffer.from(whole.slice(0, READ_CHARACTERS)).toString() : whole;
   if (cachedCharacters > MAX_CACHED_CHARACTERS) {
     kinds.clear();

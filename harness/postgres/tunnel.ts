@@ -1,6 +1,6 @@
-// Tunnels PostgreSQL traffic through the fault proxy, which understands only RESP. Each batch of client messages becomes one command,
-// and its reply one reply. Large ones are split, and only the last piece is matched by faults, which therefore hit the end of a
-// statement or reply.
+// Tunnels PostgreSQL traffic through the fault proxy, which understands only RESP. Each batch of client messages is wrapped in one
+// RESP command, and the server's response in one RESP reply. A large batch or response is split into pieces. Faults match only the
+// last piece, so they hit its end.
 
 import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
 import { requestArguments } from "../faults/proxy/resp/command.ts";
