@@ -23,7 +23,7 @@ for _, key in ipairs(redis.call("KEYS", "*")) do
 end
 return due`;
 
-/** A key or field that must expire gets a TTL of 1 ms. After this delay, reading it makes the server remove it. */
+/** How long to wait for a key or hash field whose TTL was cut to 1 ms. Reading it afterwards makes the server remove it. */
 const UNTIL_EXPIRED_MS = 3;
 
 /**

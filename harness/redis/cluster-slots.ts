@@ -23,8 +23,8 @@ export interface CrossSlot {
 }
 
 /**
- * Whether a cluster would answer CROSSSLOT. Keys that a script uses without declaring them are not seen.
- * @param requests one request, or all requests of a transaction; each is a name and its arguments
+ * Finds two keys for which Redis Cluster would reply CROSSSLOT, if any. Keys that a script uses without declaring them are not seen.
+ * @param requests one request, or all requests of a transaction. Each is a command name and its arguments
  */
 export function crossSlot(requests: readonly (readonly string[])[]): CrossSlot | undefined {
   const [first, ...others] = requests.flatMap(keysOf);
@@ -35,7 +35,7 @@ export function crossSlot(requests: readonly (readonly string[])[]): CrossSlot |
   return { command: requests.length > 1 ? "MULTI" : (requests[0]?.[0] ?? "").toUpperCase(), keys: [first, other] };
 }
 
-/** The keys among the arguments of a request. None for a command that Redis does not have. */
+/** Returns the keys among a request's arguments. An unknown command has none. */
 export function keysOf([name = "", ...args]: readonly string[]): string[] {
   return exists(name.toLowerCase()) ? findKeys(name.toUpperCase(), args) : [];
 }

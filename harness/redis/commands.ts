@@ -38,7 +38,7 @@ export function findKeys<Word extends string | Buffer>(command: string, args: re
 
 export interface Expiry {
   ms: number;
-  /** True: `ms` is a time since the epoch, as after PXAT. False: it is a TTL. */
+  /** Whether `ms` is a time since the epoch, as with PXAT, rather than a TTL. */
   isAbsolute: boolean;
 }
 
@@ -66,7 +66,7 @@ const UNIT_BY_COMMAND = new Map([
 
 export const isExpiryOption = (option: string): boolean => UNITS.has(option);
 
-/** The expiry that a command asks for. Undefined: it asks for none, or for one that Redis refuses. */
+/** Returns the expiry that a command sets. Returns undefined if the command sets none, or if Redis would reject the value. */
 export function readExpiry(command: string, args: readonly string[]): Expiry | undefined {
   if (command !== "SET" && command !== "GETEX" && command !== "HSETEX") {
     const unit = UNIT_BY_COMMAND.get(command);

@@ -56,8 +56,8 @@ export async function faketimeEnvironment(
 }
 
 /**
- * Makes a program's LD_PRELOAD. libfaketime and jemalloc deadlock at start-up, because each calls the other. So the program gets the
- * allocator of libc instead, whether it preloads jemalloc, as Rails images do, or links it, as Debian's redis-cli does.
+ * Builds LD_PRELOAD for the user's program. libfaketime and jemalloc call each other at start-up, and deadlock. So the program gets
+ * libc's allocator, even if it preloads jemalloc, as Rails images do, or links it, as Debian's redis-cli does.
  */
 export function preloadInProgram(library: string, ownPreload = ""): string {
   const others = ownPreload.split(/[: ]/).filter((file) => file !== "" && !basename(file).includes("jemalloc"));
@@ -87,7 +87,10 @@ export const followClockFile = (preload: string, file: string): Record<string, s
   FAKETIME_NO_CACHE: "1",
 });
 
-/** Python 3.11 sleeps until a monotonic deadline, which a defective libfaketime breaks. Without Python, only a plain sleep is checked. */
+/**
+ * A command that checks whether sleeping works under libfaketime. It prefers Python, because a defective libfaketime breaks Python
+ * 3.11's sleep until a monotonic deadline. Without Python, it checks only a plain `sleep`.
+ */
 const SLEEP_CHECK =
   "sleep 0.001 && { [ ! -x /usr/bin/python3 ] || /usr/bin/python3 -ISc 'import time; time.sleep(0.001)'; }";
 let hasPassedSleepCheck = false;
@@ -118,8 +121,9 @@ export async function prepareFaketime(options: FindFaketimeOptions): Promise<str
 }
 
 /**
- * Makes libfaketime fake only the wall clock. A faked monotonic clock hangs Python's timed waits, and its "monotonic fix" makes Ruby's
- * spin. File times stay real, because faking them works only with some glibc versions.
+ * The settings that make libfaketime fake only the wall clock. A faked monotonic clock hangs Python's timed waits,
+ * and libfaketime's FORCE_MONOTONIC_FIX option makes Ruby's timed waits spin. File times stay real, because faking
+ * them works only with some glibc versions.
  */
 export const WALL_CLOCK_ONLY = {
   FAKETIME_DONT_FAKE_MONOTONIC: "1",
@@ -129,7 +133,7 @@ export const WALL_CLOCK_ONLY = {
   FAKETIME_DISABLE_SHM: "1",
 } as const;
 
-/** Switches off a defect that libfaketime fixed in 0.9.11, by renaming a string in the binary. */
+/** A string replacement in the libfaketime binary. It works around a defect that was fixed in 0.9.11. */
 type Patch = readonly [name: string, replacement: string];
 /**
  * Disables libfaketime's `clock_nanosleep`. It shifts monotonic deadlines even if that clock is real, so Python 3.11's `time.sleep`

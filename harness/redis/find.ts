@@ -123,7 +123,7 @@ async function findOnPath(system: FindSystem, tried: string[]): Promise<RedisIns
   return undefined;
 }
 
-/** Every way to get a Redis, one line each, ready to paste. */
+/** The ways to install Redis that an error message suggests, one per line. */
 const WAYS_TO_GET_REDIS = [
   "Debian, Ubuntu:  sudo apt-get install redis-server",
   "Fedora, RHEL:    sudo dnf install redis    (or: sudo dnf install valkey)",

@@ -5,7 +5,7 @@ import type { RedisNodeAddress } from "../core/redis-url.ts";
 import { readInfoField, roleOf } from "./admin-client.ts";
 import type { RedisServer } from "./server.ts";
 
-/** A Redis server of the lock under test, or a replica of one. Faults act on it. */
+/** A handle through which faults control one Redis server of the run, which may be a replica. */
 export interface RedisNodeHandle {
   /** The node's name in the fault language, such as `node:1`. */
   readonly name: string;
@@ -104,8 +104,8 @@ export async function waitForReplicaSync(
 }
 
 /**
- * True if the replica is connected, has the replication id of the primary, and has all its data. A restarted primary has a
- * new id.
+ * Whether a replica is connected and has all of its primary's data. The replication ids must match too, because a
+ * restarted primary gets a new one.
  */
 function isInStep(replica: string, primary: string): boolean {
   return (

@@ -202,7 +202,8 @@ async function findOffer(
 }
 
 /**
- * Old package lists name files that are no longer there. So if the first download fails, it is tried again with new lists.
+ * Downloads Debian packages. On failure, it updates the package lists and retries, because stale lists name files
+ * that no longer exist.
  */
 async function fetchPackages(apt: Apt, names: readonly string[], folder: string, first: boolean): Promise<void> {
   const files = join(folder, "packages");
@@ -265,8 +266,8 @@ export function missingLibraries(lddOutput: string): string[] {
 }
 
 /**
- * Names that the Debian package of a shared library may have, by Debian's policy (8.1): the library's name and version,
- * with a hyphen between two digits. `t64` marks packages rebuilt for 64-bit times.
+ * Lists the possible Debian package names for a shared library. By Debian policy 8.1, the name is the library's name plus its version,
+ * with a hyphen if the name ends in a digit. The suffix `t64` marks packages rebuilt for 64-bit time.
  */
 export function packagesOfLibrary(soname: string): string[] {
   const [, stem, , version = ""] = /^(.+?)\.so(\.(.+))?$/.exec(soname) ?? [];

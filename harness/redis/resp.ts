@@ -107,7 +107,7 @@ export class PairsReply {
   }
 }
 
-/** Text for people, as `INFO` answers; a plain string in RESP 2. */
+/** A verbatim string, such as the reply to `INFO`. In RESP 2, it is a plain string. */
 export class Verbatim {
   readonly text: string;
   constructor(text: string) {

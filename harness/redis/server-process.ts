@@ -121,7 +121,7 @@ function exitOf(child: ResultPromise): Promise<ServerExit> {
   return exited;
 }
 
-/** Directives of a redis.conf by name, with values as they stand in the file. Several values repeat the directive. */
+/** The directives of a redis.conf by name, with their values as written in the file. A list of values repeats the directive. */
 export type Directives = Readonly<Record<string, string | readonly string[]>>;
 
 export interface ServerConfigOptions {

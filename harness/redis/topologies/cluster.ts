@@ -38,8 +38,8 @@ interface Member extends RedisNodeHandle {
 }
 
 /**
- * A Redis Cluster: `node:1` to `node:3` are primaries, and `node:4` to `node:6` their replicas. Each node announces its address at
- * the proxy, so that redirections and replication pass the proxy. The cluster bus does not.
+ * Starts a Redis Cluster, with `node:1` to `node:3` as primaries and `node:4` to `node:6` as their replicas. Each node announces its
+ * proxy address, so that redirections and replication go through the fault proxy. The cluster bus bypasses the proxy.
  */
 export async function startCluster(context: TopologyContext): Promise<RunningTopology> {
   const members = await startMembers(context);

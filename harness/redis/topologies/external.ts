@@ -101,7 +101,7 @@ function refuseRepeated(addresses: readonly RedisNodeAddress[]): void {
   });
 }
 
-/** Logs in and checks whether the server can be used. Gives its version, or UNKNOWN_VERSION if INFO is not allowed. */
+/** Logs in, and checks that the server is usable. Resolves with its version, or with UNKNOWN_VERSION if INFO is not allowed. */
 async function inspect(address: RedisNodeAddress, timeoutMs: number): Promise<string> {
   const unusable = (why: string) =>
     new UnavailableError(

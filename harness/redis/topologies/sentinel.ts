@@ -150,13 +150,15 @@ async function watchFailovers(
 
 /** The event after which the leading sentinel gives clients the new primary's address. `+switch-master` may follow seconds later. */
 const PROMOTED = "+promoted-slave";
-/** Every sentinel sends this message, once it knows of the failover. */
+/** The event that each sentinel publishes once it has learned of a failover. */
 const SWITCHED = "+switch-master";
 
 /**
- * The new primary: `slave <name> <ip> <port>
- * @ ...` in `+promoted-slave`, `<name> <old ip> <old port> <new ip> <new port>` in `+switch-master`. Source: redis.io,
- * "High availability with Redis Sentinel", Pub/Sub messages.
+ * Reads the new primary's address from a Sentinel event. The formats are:
+ * - `+promoted-slave`: `slave <name> <ip> <port> @ ...`
+ * - `+switch-master`: `<name> <old ip> <old port> <new ip> <new port>`
+ *
+ * Source: redis.io, "High availability with Redis Sentinel", Pub/Sub messages.
  */
 function promotedIn(channel: string, message: string): { ip: string; port: string } {
   const words = message.split(" ");

@@ -37,7 +37,7 @@ export interface Failover {
   former: string;
 }
 
-/** The nodes of a Redis Cluster, in shards of two. */
+/** The nodes of a Redis Cluster. Each shard has one primary and one replica. */
 export interface ClusterGroup {
   /** The nodes that have the slots at the start. */
   primaries: readonly RedisNodeHandle[];
