@@ -2,11 +2,14 @@ import type { ScheduleRunResult } from "../../search/observed.ts";
 import type { EventBudget } from "../../search/strategy.ts";
 
 /**
- * The base of a process's event budget, which detects busy loops. Ten times the fault-free run's event count is added, so that a
- * process can work off a backlog.
+ * A process counts as stuck in a busy loop once it exceeds its event budget. The budget is this number plus ten times the fault-free
+ * run's event count, which leaves room to work off a backlog.
  */
 const MIN_EVENTS = 10_000;
-/** The minimum refill rate of the event budget: the rate at which a 1 ms timer fires. A loop that sleeps longer never counts as busy. */
+/**
+ * The event budget refills at least this fast. A 1 ms timer fires at this rate, because timers are 1 ms late. So a loop that sleeps
+ * longer never counts as busy.
+ */
 const MIN_EVENTS_PER_SECOND = 500;
 
 /** Derives the per-process event budget, which detects busy loops, from the event count and duration of the fault-free run. */

@@ -20,7 +20,7 @@ export interface RealCheckOptions extends ProcessOwner {
   tell(text: string): void;
 }
 
-/** Later crashes are not confirmed on real processes, because a real run would have to wait that long. */
+/** A crash after this much virtual time is not rechecked on real processes, because the real run would have to wait that long. */
 const LATEST_CRASH_MS = 60_000;
 const SIMULATOR_BUG_MESSAGE =
   "The simulation is probably at fault, because the program works when it is started as a real process. Please report this, and test the program without virtual time meanwhile.";
@@ -76,7 +76,7 @@ const blameSimulation = (name: string, why: string, what: string): FaultSearchRe
 /** The outcome of the run on real processes. Both fields are undefined if the program could not be run. */
 type Answer = Pick<ScheduleRunResult, "works" | "gap">;
 
-/** Runs the schedule without faults under the guards of `replay --real`. */
+/** Reruns the fault-free schedule on real processes, with the same restrictions as `replay --real`. */
 async function checkOnRealProcesses(
   question: RealCheckOptions,
   describe: (virtual: VirtualRun) => StartupCheck,

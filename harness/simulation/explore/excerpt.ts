@@ -49,7 +49,7 @@ const WEIGHT: Record<RecordedTimelineEntry["kind"], number> = {
   command: 1.5,
 };
 
-/** The entries next to a fault or the violation, and the first ones of a process after its fault. */
+/** Finds the timeline entry just before each fault or violation, and each process's first entries after a fault has hit it. */
 function findDecisive(entries: readonly RecordedTimelineEntry[]): Set<RecordedTimelineEntry | undefined> {
   const decisive = new Set<RecordedTimelineEntry | undefined>();
   const rowsLeft = new Map<string, number>();
@@ -66,7 +66,7 @@ function findDecisive(entries: readonly RecordedTimelineEntry[]): Set<RecordedTi
   return decisive;
 }
 
-/** The keys, tables and hosts that the faults and the violation are about. */
+/** Finds the keys, tables and hosts that the faults and the violation involve. */
 function findSubjects(entries: readonly RecordedTimelineEntry[]): Set<string> {
   const commands = entries.filter(({ kind }) => kind === "command");
   const ofProcesses = commands.filter(({ process }) => process !== TEST);
@@ -124,7 +124,10 @@ function findSurplus(entries: readonly RecordedTimelineEntry[], most: number): R
   );
 }
 
-/** Score bonuses for a timeline entry that names the failed job, and for a log line unlike any before the first fault. */
+/**
+ * Score bonuses for choosing timeline entries. `OWN_JOB` is for an entry that names the failed job, and `NEW_LINE` for a log line
+ * unlike any that was printed before the first fault.
+ */
 const OWN_JOB = 12;
 const NEW_LINE = 10;
 

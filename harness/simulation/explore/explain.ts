@@ -14,7 +14,7 @@ import { findRacingCommands } from "./racing-commands.ts";
 export const listEntries = ({ entries }: RecordedTimeline, cwd: string): TimelineEntry[] =>
   skipHelperStackFrames(mergeRelatedTimelineEntries(entries)).map((entry) => toStored(entry, cwd));
 
-/** What a report says about the run of a violation: its faults, an excerpt of its timeline, and the code of both. */
+/** Builds a report's explanation of a violation: the injected faults, a timeline excerpt, and the source code behind them. */
 export function explainViolation(
   { property, message, place, jobs, span, subjects }: Violation,
   timeline: RecordedTimeline,
@@ -25,7 +25,8 @@ export function explainViolation(
     span,
     subjects,
   });
-  // Scenario findings (those with `subjects`) already show the competing request's commands, so they need no `overtakers`.
+  // List the commands that raced with a delayed command, except for scenario findings (those with `subjects`). Their excerpts already
+  // show the competing request's commands.
   const faults = timeline.faults.map((struck) => ({
     ...struck,
     overtakers: subjects ? [] : findRacingCommands(struck, timeline.entries),

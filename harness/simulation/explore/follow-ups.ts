@@ -161,8 +161,8 @@ export class FollowUps {
 }
 
 /**
- * Counts a schedule's fault injections, including repetitions. Delays that only make room for a normal event (`meanwhile`) do not
- * count.
+ * Counts a schedule's fault injections, including repetitions. A delay with `meanwhile` does not count, because it only gives a normal
+ * event time to happen.
  */
 export const countInjections = ({ faults }: FaultSchedule): number =>
   faults.reduce((sum, { times = 1, meanwhile }) => sum + (meanwhile ? 0 : times), 0);

@@ -17,8 +17,8 @@ export function chooseRaceEntries(
 ): Set<RecordedTimelineEntry> {
   const isFault = ({ kind, fault }: RecordedTimelineEntry) => kind === "fault" || fault !== undefined;
   const central = [...harmed, ...entries.filter(isFault).flatMap(({ touches = [] }) => touches)];
-  // An empty name is a wildcard for whatever a script or trigger touches. Drop it when the corrupted data is known, or it would match
-  // unrelated queue traffic.
+  // An empty table or key name is a wildcard for whatever a script or trigger touches. Drop such wildcards if the corrupted data is
+  // known, because they would match unrelated queue traffic.
   const further = harmed.length > 0 ? written.filter(Boolean) : written;
   const isAbout = ({ touches = [] }: RecordedTimelineEntry, names: readonly string[]) =>
     touches.some((touched) =>
@@ -57,7 +57,7 @@ export function chooseRaceEntries(
       counts.set(`${rank} ${entry.process}`, turn);
       return { entry, rank, turn };
     })
-    // Processes alternate, so that the first worker's statements do not push out those of the second.
+    // Within a rank, take entries from the processes in turn, so that one worker's statements do not crowd out another's.
     .sort((a, b) => a.rank - b.rank || a.turn - b.turn);
   const chosen =
     ranked.length > 0 ? ranked.map(({ entry }) => entry) : entries.filter(({ kind }) => kind === "command");

@@ -48,7 +48,7 @@ import { asShard } from "./shard.ts";
 import { type SimulationProcess, startSimulationProcess } from "./virtual-process.ts";
 
 export interface SimulationSearchOptions extends SearchOptions, ProcessOwner {
-  /** A default time limit is extended to reach this many schedules, and a search that ends with fewer says so. */
+  /** The search extends its default time limit until it has run this many schedules. If it still runs fewer, its result says so. */
   minSchedules?: number | undefined;
   /** Replaces the fault search if the first run shows that the simulation defines scenarios. */
   searchScenarios?(
@@ -181,7 +181,7 @@ class Search {
     return shard ? { ...explored, ...asShard(explored, shard, plain, this.strategy?.left) } : explored;
   }
 
-  /** One schedule may not take longer than the whole search. */
+  /** The CPU time limit for one schedule. With `--time`, one schedule may use the whole search's time, but no more. */
   private get mostCpuMs(): number | undefined {
     const { timeMs, isTimeGiven } = this.options;
     return isTimeGiven ? Math.max(MIN_SCHEDULE_CPU_MS, timeMs) : this.budget && LONGEST_SCHEDULE_MS;
@@ -311,8 +311,8 @@ class Search {
   }
 
   /**
-   * Reruns a schedule if its violation was reported while it was running in parallel. Otherwise the result would depend on the number
-   * of cores.
+   * Reruns a schedule that stopped at a violation which the search has meanwhile reported for an earlier schedule. The rerun continues
+   * past that violation, as it would on one core. Otherwise the result would depend on the number of cores.
    */
   private async rerunIfOutdated(schedule: FaultSchedule, run: VirtualRun): Promise<VirtualRun> {
     const isOutdated = this.options.goesOn && this.known.isOutdated(run);
@@ -357,7 +357,10 @@ class Search {
     return await this.findViolation(struck, (await known.replay(struck)).run, hasLimits);
   }
 
-  /** One runner for each core. All but the first start when `addCores` is called, and take part when they have loaded the code. */
+  /**
+   * Creates one schedule runner per core. All but the first start only when `addCores` is called, and join once
+   * they have loaded the code.
+   */
   private runners(faultFree: FaultSchedule) {
     const runnerOf = (process: SimulationProcess) => (schedule: FaultSchedule) =>
       this.runIn(process, schedule, findOrder(schedule));

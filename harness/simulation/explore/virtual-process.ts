@@ -106,7 +106,9 @@ function learnSecretsOfRun(run: VirtualRun): VirtualRun {
   return run;
 }
 
-/** A loop may fill the heap before it is noticed. V8 then aborts. */
+/**
+ * Whether the child process ran out of memory. An endless loop may fill the heap before the watchdog notices it, and V8 then aborts.
+ */
 const isOutOfMemory = (error: unknown): boolean => error instanceof Error && error.message.endsWith("ended (SIGABRT)");
 
 async function readExitReport(child: WatchedProcess<typeof virtualRunner>): Promise<VirtualRun | undefined> {

@@ -24,7 +24,7 @@ export class VirtualNetwork extends Opaque {
   readonly portsOfPaths = new Map<string, number>();
   /** The local port of the last connection that a client made. */
   lastClientPort = 40_000;
-  /** The last remote port that was made up for an accepted client with no `localPort`. */
+  /** The last port number that was invented for an accepted client, because that client had no `localPort`. */
   lastUnnamedPort = 50_000;
   watcher: SocketWatcher | undefined;
   private lastPort = 20_000;
@@ -62,7 +62,10 @@ export class VirtualNetwork extends Opaque {
     this.time.at(way.lastNs, arrive, to);
   }
 
-  /** Calls `answer` in another process, and sends the result back. A process does not answer while it is stopped, or after its end. */
+  /**
+   * Calls `answer` in another simulated process, and sends the result back, both with a packet delay. A stopped or
+   * exited process does not answer.
+   */
   ask<Value>(other: VirtualProcess, answer: () => Value | Promise<Value>): Promise<Value> {
     const asking = this.time.current;
     return new Promise((resolve, reject) => {

@@ -6,7 +6,7 @@ import type { VirtualProcess } from "../time/virtual-time.ts";
 import { Handle } from "./handle.ts";
 import type { PacketOrder, VirtualEndpoint, VirtualNetwork } from "./network.ts";
 
-// A socket of a simulation is Node's own `net.Socket`. Only its handle, which is native in Node, is ours. See `replace-net.ts`.
+// A simulated socket is Node's own `net.Socket`, with its native handle replaced by a `SocketHandle`. See `replace-net.ts`.
 
 /** Finds a member that Node keeps under a private symbol. */
 export function findSymbol(owner: object, description: string): symbol {
@@ -17,7 +17,9 @@ export function findSymbol(owner: object, description: string): symbol {
 }
 
 const sample = new net.Socket();
-/** The option `onread`: data go into a buffer of the caller, instead of a new buffer for each packet. */
+/**
+ * The private symbols behind the socket option `onread`, which reads into the caller's buffer instead of allocating one per packet.
+ */
 const ONREAD = {
   buffer: findSymbol(sample, "kBuffer"),
   callback: findSymbol(sample, "kBufferCb"),

@@ -44,8 +44,8 @@ let usualAdvice = "Run it on real processes: without --virtual";
 export const DNS_QUERIES = /^(lookup|resolve|reverse)/;
 
 /**
- * The functions that cannot be simulated, by their module. New primes come from a source of randomness that cannot be
- * replaced, and so do the keys that `seeded-keys.ts` cannot make.
+ * The Node functions that cannot be simulated, by module. They include the `crypto` functions that generate primes, or keys that
+ * `seeded-keys.ts` does not support, because OpenSSL's random source cannot be seeded.
  */
 const REFUSED: Readonly<Record<string, RegExp>> = {
   globalThis: /^fetch$/,
@@ -88,7 +88,7 @@ function refuse(path: string, pattern: RegExp, allowed: RegExp | undefined): voi
 function refuseWaits(): void {
   for (const name of ["wait", "waitAsync"]) {
     replace(Atomics, name, (_, real) => {
-      // The first two frames are this function and the proxy of `replace`.
+      // Find the caller in the stack. Skip the first two frames, which are this function and the proxy that `replace` created.
       const caller = new Error().stack?.split("\n")[3] ?? "node:";
       return caller.includes("node:") ? real() : onlyForHarness(`Atomics.${name}`, real);
     });
@@ -111,7 +111,7 @@ export function refuseCall(called: string, advice = usualAdvice): never {
   throw error;
 }
 
-/** Names the first caller outside this file, by its package or its path. Node's own modules are passed over. */
+/** Returns the package or path of a stack's first caller outside this file, skipping Node's own modules. */
 export function callerIn(stack: string): string {
   const frames = [...stack.matchAll(/^ +at (?:.*? \()?((?:file:|\/).*?)(?:\?.*)?:\d+:\d+\)?$/gm)];
   const files = frames.map(([, place = ""]) => (place.startsWith("file:") ? fileURLToPath(place) : place));
@@ -173,7 +173,7 @@ export function useSynchronousVariants(appliesToCaller = (): boolean => true): v
   };
   for (const [path, owner] of Object.entries({ fs, zlib, crypto })) {
     for (const name of Object.keys(owner)) {
-      // The callback of `exists` has no parameter for an error. Node answers it with `fs.access`.
+      // Skip `fs.exists`, whose callback has no error parameter. Node implements it with `fs.access`, which is replaced here.
       if (hasSyncVariant(owner, name) && name !== "exists" && !isRefused(path, name))
         use(owner, name, (...args) => syncVariantOf(owner, name)(...args));
     }

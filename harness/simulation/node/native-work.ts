@@ -10,7 +10,7 @@ interface ZlibHandle {
   writeSync: Call;
   close(): void;
   isClosed?: boolean;
-  /** What Node calls when the thread pool has done a `write`. */
+  /** The callback that Node expects once the thread pool has finished a zlib `write`. */
   written?: () => void;
 }
 

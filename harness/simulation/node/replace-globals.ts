@@ -15,8 +15,8 @@ import { speedUpNodeRedis } from "./node-redis.ts";
 const virtualTime = () => currentSimulation().time;
 
 /**
- * Replaces all functions of this thread that tell the time, draw random numbers or use the network. Call it before
- * any library loads, since libraries keep the functions that they find.
+ * Replaces every function on this thread that reads the clock, generates random numbers or uses the network. Call it before any
+ * library loads, because libraries keep references to the functions that they find.
  */
 function replaceGlobals(escapes: EscapeOptions | undefined): void {
   replaceDate();
@@ -70,7 +70,7 @@ export function makeHrtime(readNs: () => number): NodeJS.HRTime {
   return Object.assign(hrtime, { bigint: () => BigInt(readNs()) });
 }
 
-/** Makes `process.exit` in a lock end only its simulated process, and not the whole thread. */
+/** Makes `process.exit` end only the simulated process that calls it, rather than the real one. */
 function replaceExit(): void {
   const realExit = process.exit.bind(process);
   process.exit = (code) => {
@@ -108,7 +108,8 @@ export function replaceRandomNumbers(): void {
     return word;
   };
   const fill = <Bytes extends NodeJS.ArrayBufferView>(view: Bytes, offset = 0, size?: number): Bytes => {
-    // Reading `buffer` makes V8 move a small array off its heap, which is slow. Libraries such as Yjs fill a new one for each number.
+    // Fill a Uint32Array directly, because reading its `buffer` makes V8 move a small array off the heap, which is slow. Libraries
+    // such as Yjs fill a new array for each random number.
     if (view instanceof Uint32Array && offset === 0 && size === undefined) {
       for (let index = 0; index < view.length; index += 1) view[index] = randomWord();
       return view;

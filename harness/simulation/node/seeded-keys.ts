@@ -56,7 +56,7 @@ function makeCurveKey({ namedCurve }: PairOptions): crypto.JsonWebKey | undefine
   const curve = findCurve(namedCurve);
   if (!curve) return undefined;
   const [name, [crv, size]] = curve;
-  // With a first byte of zero, the number is below the order of each curve.
+  // Zero the first byte, so that the private key is below the order of every supported curve.
   const secret = crypto.randomBytes(size).fill(0, 0, 1);
   const ecdh = crypto.createECDH(name);
   ecdh.setPrivateKey(secret);
@@ -75,13 +75,13 @@ function makeRsaKey({ modulusLength: bits = 0, publicExponent = 65_537 }: PairOp
 }
 
 function findPrime(bits: number, exponent: bigint): bigint {
-  // With its two highest bits set, the product of two such primes has twice as many bits.
+  // Set the two highest bits, so that the product of two such primes has exactly twice as many bits.
   let candidate = BigInt(`0x${crypto.randomBytes(bits / 8).toString("hex")}`) | (3n << BigInt(bits - 2)) | 1n;
   while (!crypto.checkPrimeSync(candidate) || invert(exponent, candidate - 1n) === undefined) candidate += 2n;
   return candidate;
 }
 
-/** The inverse in modular arithmetic, by Euclid's algorithm: `invert(3n, 7n)` is 5n. Undefined: there is none. */
+/** Computes a modular inverse by Euclid's algorithm: `invert(3n, 7n)` is 5n. Returns undefined if there is none. */
 function invert(value: bigint, modulus: bigint): bigint | undefined {
   let [remainder, nextRemainder, factor, nextFactor] = [modulus, value % modulus, 0n, 1n];
   while (nextRemainder !== 0n) {

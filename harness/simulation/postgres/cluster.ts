@@ -30,7 +30,7 @@ export class Cluster {
   readonly observer: Backend;
   /** The databases and the roles as they are now. */
   directory: DatabasesAndRoles;
-  /** The databases that a reset must make anew, because a statement has changed their statistics or their files. */
+  /** The databases that a reset must recreate, because a statement has changed their statistics or rewritten their files. */
   readonly reorganised = new Set<string>();
   /**
    * The databases whose tables a program has ever listed from the catalog. A reset recreates them, because the usual TRUNCATE moves
@@ -107,7 +107,7 @@ export class Cluster {
     if (this.idle.push(backend) > MAX_IDLE) await this.idle.shift()!.close();
   }
 
-  /** Holdfast's own connection to a database. */
+  /** Returns Holdfast's maintenance connection to a database, and opens it on first use. */
   async reach(database: string): Promise<Backend> {
     let keeper = this.keepers.get(database);
     if (!keeper) {

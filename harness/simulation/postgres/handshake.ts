@@ -15,8 +15,8 @@ import type { Session } from "./session.ts";
 import { formatTimeout, isTimeoutName, parseTimeoutMs } from "./timeouts.ts";
 
 /**
- * Gives a session its backend, and returns the server's answer to the StartupMessage. Any password will do.
- * @param seed decides the random numbers of the connection
+ * Assigns a PostgreSQL backend to a session, and returns the server's reply to the StartupMessage. Any password is accepted.
+ * @param seed the seed for the connection's random numbers
  */
 export async function logIn(
   session: Session,

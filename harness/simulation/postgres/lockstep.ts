@@ -19,7 +19,7 @@ import { NOTICES } from "./shadows.ts";
 import { parseTimeoutMs, type TimeoutName } from "./timeouts.ts";
 
 const CLOSE: Batch = { messages: [], type: "X" };
-/** Above every real process id, so that none can be taken for a simulated one. */
+/** The first simulated backend process id. It exceeds every real process id, so that the two kinds cannot be confused. */
 const FIRST_PID = 5_000_001;
 const NAMES_A_DATABASE = /\b(create|drop|alter)\s+database\b/i;
 const CHANGES_DIRECTORY = /^(DO|(CREATE|ALTER|DROP) (DATABASE|ROLE))$/;
@@ -87,7 +87,7 @@ export class Lockstep {
     return {
       process: this.options.process,
       receive: (bytes) => take(session.batcher.push(bytes)),
-      // As on a real server, a statement that waits for a lock outlives its client.
+      // Queue the close behind the running statement. As on a real server, a statement that waits for a lock outlives its client.
       finished: () => take([CLOSE]),
       lost: () => take([CLOSE]),
     };
@@ -204,7 +204,9 @@ export class Lockstep {
     this.cluster.clock.set(format(transactionNs), format(statementNs), now, pid, this.listSessions());
   }
 
-  /** For `pg_locks` and `pg_stat_activity`: the real and the simulated id of each backend, and its times in µs since the epoch. */
+  /**
+   * Lists each backend's real and simulated process id, and its times in µs since the epoch, for `pg_locks` and `pg_stat_activity`.
+   */
   private listSessions(): string {
     const { epochMs } = this.options.process.time;
     const toUs = (ns: number) => Math.floor(epochMs * 1e3 + ns / 1e3);

@@ -36,7 +36,7 @@ export function rewriteForVirtualTime(sql: string, context: RewriteContext, isBo
   return applyEdits(sql, edits);
 }
 
-/** Gives the token at a distance from the present one. */
+/** Returns the SQL token at an offset from the current token. */
 type Near = (distance: number) => Token | undefined;
 
 const readWords = (near: Near, ...distances: number[]): string => distances.map((at) => near(at)?.word).join(" ");
@@ -63,7 +63,7 @@ function editBody(near: Near, context: RewriteContext): Edit | undefined {
   };
 }
 
-/** Replaces or refuses a string such as `'now'`. */
+/** Replaces a relative date literal such as `'now'` with virtual time, or reports that it cannot be simulated. */
 function editSpecialTime(
   near: Near,
   context: RewriteContext,

@@ -31,7 +31,7 @@ export class Session {
   sql = "";
   /** The transaction status from ReadyForQuery: I (idle), T (in a transaction) or E (in a failed transaction). */
   status = "I";
-  /** True: the last reply had no ReadyForQuery. */
+  /** Whether the session is in the middle of a request, because its last reply did not end with ReadyForQuery. */
   isMidway = false;
   /** Set after an error, while the server discards all messages until the next Sync. */
   private skips = false;

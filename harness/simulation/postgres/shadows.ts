@@ -1,7 +1,7 @@
 // SQL that replaces PostgreSQL's time and random functions with versions that use virtual time and the seed.
 import { ANY_TIMEOUT } from "./timeouts.ts";
 
-/** The file in the data folder that tells the running backend its time, its process id and those of the others. */
+/** The file in the data folder from which the running backend reads the virtual time and the simulated process ids. */
 export const CLOCK_FILE = "holdfast-clock";
 
 /** The SQLSTATE codes of the notices that Holdfast's SQL functions raise to notify the simulation. They are never forwarded to clients. */
@@ -31,7 +31,7 @@ const tell = (code: string, text: string): string => `raise info using errcode =
 const refuse = (what: string): string =>
   `${tell(NOTICES.refusal, `'${what}'`)}; raise feature_not_supported using message = 'A simulation cannot run ${what}'`;
 
-/** `random()` is seeded for each connection. */
+/** SQL for 32 random hex digits. They are deterministic, because `random()` is seeded for each connection. */
 const RANDOM_HEX = "md5(random()::text)";
 const toUuid = (hex: string, version: number): string =>
   `overlay(overlay(${hex} placing '${version}' from 13) placing '8' from 17)::uuid`;
@@ -189,7 +189,10 @@ const bodies = Object.entries(OF_EXTENSIONS).map(([name, body]) => `('${name}', 
  */
 export const SCHEMA_CHANGED_SENTINEL = 1_000_000_000;
 
-/** Counts the statements that may have changed the schema, also those within functions, and replaces the functions of a new extension. */
+/**
+ * Defines an event trigger that counts DDL statements, even those within functions, to detect schema changes. After CREATE EXTENSION,
+ * it also replaces the extension's nondeterministic functions.
+ */
 const AFTER_DDL = `
 create function holdfast.after_ddl() returns event_trigger security definer language plpgsql as $do$ declare f record; begin
   perform nextval('holdfast.ddl');

@@ -9,7 +9,8 @@ import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { EXIT_REPORT_FD } from "./exit-report.ts";
 import type { ParentListener } from "./serve.ts";
 
-// Simulations run in a process, and not in a thread: nobody can end a thread that waits in a synchronous call.
+// Simulations run in a child process rather than a thread, because a thread that is blocked in a synchronous call
+// cannot be terminated.
 
 /** The CPU time without a heartbeat after which the child counts as stuck in the code under test. It allows for slow module loading. */
 const SILENT_MS = 20_000;
@@ -30,7 +31,10 @@ export const SHORT_RUN_V8_FLAGS = [
   "--no-allocation-site-pretenuring",
 ];
 
-/** A brief search runs beside real workers. A large young generation would double its memory, and save it no time. */
+/**
+ * V8 flags for a search of only a few hundred schedules, such as the one that `harness lock` runs alongside its real workers. A large
+ * young generation would double such a search's memory use, and save no time.
+ */
 const BRIEF_SEARCH_V8_FLAGS = [...SHORT_RUN_V8_FLAGS, "--min-semi-space-size=8", "--max-semi-space-size=8"];
 
 export interface ProcessOwner {
@@ -39,7 +43,7 @@ export interface ProcessOwner {
   signal: AbortSignal;
   /** Set if no other process competes for the CPU, so V8 may use background threads to compile and collect garbage. */
   isAlone?: boolean;
-  /** True: the process runs only a few hundred schedules. */
+  /** Set if the process will run only a few hundred schedules, so that it gets V8 flags that save memory. */
   isBrief?: boolean | undefined;
   /** Disables the watchdog, because a debugger may pause the process indefinitely. */
   isDebugged?: boolean;

@@ -24,7 +24,7 @@ export class RealProcess implements StagedProcess {
       stdio: ["pipe", "pipe", "pipe", "pipe", "pipe", "ipc"],
       serialization: "json",
     });
-    // execa would discard what the process prints before `launch` reads it.
+    // Pause the child's output until `launch` attaches its listeners. Otherwise execa would discard it.
     for (const output of [this.child.stdout, this.child.stderr]) output!.pause();
     serveFiles(this.child.stdio[FILE_CALLS_FD] as Duplex);
     this.ready = new Promise((resolve) => {

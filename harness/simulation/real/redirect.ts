@@ -30,7 +30,9 @@ export function addressIn(args: readonly unknown[]): { host: string; port: numbe
   return { host: typeof host === "string" ? host : "localhost", port: Number(port) || 0, listeners };
 }
 
-/** Leads every TCP connection of this process to the gateway of the run, so that none reaches the servers that the user's configuration names. */
+/**
+ * Redirects every TCP connection of this process to the run's gateway, so that none reaches a server from the user's configuration.
+ */
 export function redirectSockets({ gatewayPort, name, isDirect, listens }: Redirection): void {
   interceptConnect(net.Socket.prototype, (socket, destination) => {
     const { host, port } = addressIn([destination]);

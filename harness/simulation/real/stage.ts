@@ -189,7 +189,7 @@ class RealStage implements SimulationStage {
   private readonly nextProcess: () => RealProcess;
   private readonly hasAddresses: boolean;
 
-  /** @param hasAddresses true: the fault proxy can tell the processes apart by their addresses */
+  /** @param hasAddresses whether each process has its own loopback address, by which the fault proxy can identify it */
   constructor(layout: RedisLayout, target: InjectionTarget, nextProcess: () => RealProcess, hasAddresses: boolean) {
     this.layout = layout;
     this.target = target;

@@ -1,6 +1,6 @@
 import type { Scene } from "../scene/scene.ts";
 
-/** What the program must achieve on real processes for its fault-free failure in virtual time to be blamed on the simulator. */
+/** What the program must achieve on real processes to show that its fault-free failure in virtual time is the simulator's fault. */
 export type StartupCheck =
   /** No process may crash. In virtual time, one crashed at `crashMs`, after `commands` commands. */
   | { shows: "no crash"; crashMs: number; commands: number }

@@ -4,7 +4,7 @@ import type { Wait } from "./commands/command.ts";
 /** The state that the server keeps for one connection. */
 export class Client {
   readonly id: number;
-  /** The name of the client in calls of `onCommand`. */
+  /** The name under which this client's commands are reported to `onCommand`. */
   readonly name: string;
   /** The name from `CLIENT SETNAME`. */
   givenName = "";
@@ -35,7 +35,7 @@ export class Client {
   isDemoted = false;
   /** True: the client has sent MONITOR, and gets a line for every command. */
   isMonitor = false;
-  /** How many of the next commands get no reply, as CLIENT REPLY has asked. */
+  /** The number of upcoming commands whose replies are suppressed by CLIENT REPLY. */
   silentFor = 0;
   /** The name of its latest command. */
   lastCommand = "NULL";

@@ -16,9 +16,9 @@ import {
 } from "../../redis/resp.ts";
 import { NotSimulatedError } from "./gaps.ts";
 
-// The interpreter is the WebAssembly of the package lua-redis-wasm: Lua 5.1 with cjson, cmsgpack, struct and bit. It is called
-// through its binary interface, which is why package.json names an exact version. The package's own loader is asynchronous,
-// takes 200 ms, copies every value several times, and cannot recover from a trap.
+// The Lua interpreter is the WebAssembly module of the package lua-redis-wasm: Lua 5.1 with cjson, cmsgpack, struct and bit. This file
+// calls its binary interface directly, so package.json pins an exact version. The package's own loader is not used, because it is
+// asynchronous, takes 200 ms, copies every value several times, and cannot recover from a trap.
 
 /** A value that the Lua interpreter returns, decoded to JavaScript. */
 export type LuaValue = null | number | bigint | string | LuaValue[];
@@ -180,7 +180,7 @@ export class LuaEngine {
     return at;
   }
 
-  /** Returns bytes to the interpreter, which frees them. */
+  /** Copies bytes into the interpreter's memory, and stores their address and length at `result`. The interpreter frees them. */
   #give(result: number, bytes: string): void {
     this.#heap.writeUInt32LE(this.#copy(bytes), result);
     this.#heap.writeUInt32LE(bytes.length, result + 4);

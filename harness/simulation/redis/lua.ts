@@ -57,7 +57,10 @@ function freeSlot(): number {
 const RETURNED_CALL =
   /(?:--)?\[(=*)\[.*?\]\1\]|--[^\n]*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\b(return)(?=\s+(?:redis\.|server\.|r)call\b)/gs;
 
-/** The code without its `#!` line. `nil or` prevents a tail call, after which an error could not name its line. */
+/**
+ * Prepares a script for compilation, by removing its `#!` line and inserting `nil or` into `return redis.call(…)`. That prevents a
+ * tail call, which would lose the line number for error messages.
+ */
 const sourceOf = (code: string) =>
   code.replace(/^#![^\n]*/, "").replace(RETURNED_CALL, (token, _, isReturn) => (isReturn ? "return nil or" : token));
 
@@ -133,7 +136,10 @@ export function runFunction(
   return resultOf(invoke(`call(${slot}, ${place + 1})`, keys, argv, host), () => library.functions[place]!.name);
 }
 
-/** An error that ended a script names the script and the line; one that a script returned is passed on as it is. */
+/**
+ * Converts a script's result to a reply. An error that aborted the script gets the script's name and line, while an error that the
+ * script returned is passed on unchanged.
+ */
 function resultOf(value: LuaValue, name: () => string): Reply {
   if (!Array.isArray(value) || value[0] !== "!") return replyOf(value);
   return new ErrorReply(value[2] ? `${value[1]} script: ${name()}, on @${value[2]}.` : `${value[1]} script: ${name()}`);

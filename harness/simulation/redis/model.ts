@@ -32,7 +32,7 @@ export interface RedisModelOptions {
    * instead.
    */
   onGap?: (gap: NotSimulatedError) => void;
-  /** True: `start` can restore the keys of an earlier moment. For this, the server copies each value that changes. */
+  /** Whether to keep an undo log of changed values, so that `start` can roll the keys back to an earlier time. */
   remembers?: boolean;
   /** The credentials that clients must authenticate with, if any. */
   login?: Login | undefined;
@@ -111,7 +111,9 @@ export class RedisModel {
   refusal: (command: string, isQueued?: boolean) => string | undefined = () => undefined;
   /** Commands that extend or override the standard command table on this server, as replicas and sentinels need. */
   serverCommands: CommandTable = {};
-  /** For replication. Called within a command, for each key that it really changes. Not called for an expiry. */
+  /**
+   * The replication hook. It is called during a command, for each key that the command actually changes, but not when a key expires.
+   */
   onChange: ((change: Change) => void) | undefined;
   readonly #past: { atMs: number; db: number; key: string; before: StoredEntry | undefined }[] = [];
   readonly #present = new Map<string, StoredEntry | undefined>();
@@ -311,7 +313,7 @@ export class RedisModel {
     return this.#commandMs ?? Math.floor(this.#options.nowMs());
   }
 
-  /** Marsaglia's xorshift. */
+  /** Returns a pseudo-random integer below `limit`, using Marsaglia's xorshift. */
   #random(limit: number): number {
     let state = this.#randomState;
     state ^= state << 13;
@@ -544,7 +546,7 @@ export class RedisModel {
     return new ErrorReply(gap.reply);
   }
 
-  /** The error for a command that this client may not send in its state. */
+  /** Returns the error for a command that the client may not send in its current state, such as before AUTH. */
   #refusalFor(client: Client, name: string): string | undefined {
     if (this.#server.login && client.user === undefined && !BEFORE_LOGIN.has(name))
       return "NOAUTH Authentication required.";

@@ -11,11 +11,11 @@ export interface StreamEntry {
   id: StreamId;
   /** A flat list: name, value, name, value, ... */
   fields: readonly string[];
-  /** Redis keeps entries in blocks, and `MAXLEN ~` removes only whole ones. */
+  /** The number of the block that holds this entry. Redis stores entries in blocks, and `MAXLEN ~` removes only whole blocks. */
   block: number;
 }
 
-/** An entry that a consumer has got and not acknowledged. */
+/** A stream entry that was delivered to a consumer, but not yet acknowledged. */
 export interface PendingEntry {
   id: StreamId;
   consumer: string;
@@ -25,7 +25,7 @@ export interface PendingEntry {
 
 export interface ConsumerGroup {
   lastDelivered: StreamId;
-  /** How many entries were added up to `lastDelivered`. Undefined: it is not known. */
+  /** How many entries were added to the stream up to `lastDelivered`, or undefined if that is unknown. */
   entriesRead: number | undefined;
   /** The entries that were delivered but not acknowledged, sorted by id. */
   pending: PendingEntry[];

@@ -20,7 +20,7 @@ export interface ActorOptions {
   restarts: boolean;
   /** Marks a helper process of the test. It gets no faults, and its exit is never a violation. */
   isSpared?: boolean | undefined;
-  /** How long the search waits between SIGTERM and SIGKILL. */
+  /** The grace period between SIGTERM and SIGKILL when the fault search terminates this process. */
   graceMs?: number | undefined;
 }
 
@@ -42,7 +42,7 @@ export class Actor implements InjectedWorker {
   /** Called on each restart of the process. */
   onStart: (() => void) | undefined;
   onEnd: ((exit: ProcessExit) => void) | undefined;
-  /** Is called before each signal of `terminate`. */
+  /** Called before each signal that `terminate` sends. */
   onTerminate: ((signal: "SIGTERM" | "SIGKILL") => void) | undefined;
   /** Whether the process has been sent a signal since it last started. */
   wasSignalled = false;

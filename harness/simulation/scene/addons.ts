@@ -27,7 +27,7 @@ const OPTIONAL = matchPackages(
  */
 const WITHOUT_FALLBACK = /query_engine[^/\\]*$/;
 
-/** The files of the addons without which a process has failed. */
+/** The native addons that must be allowed to load, because a process failed when they were blocked. */
 export const neededAddons = new Set<string>();
 let leftOut: string | undefined;
 

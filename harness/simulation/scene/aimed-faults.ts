@@ -11,7 +11,10 @@ import type { SimulationStage } from "./stage.ts";
 import type { Switchboard } from "./switchboard.ts";
 import { TEST } from "./traffic.ts";
 
-/** When a command's reply is delayed to make room for a concurrent event, this wait lets the command reach its server first. */
+/**
+ * A schedule can delay a command's reply so that another event happens meanwhile. That event waits this long, so that the command
+ * reaches its server first.
+ */
 const EVENT_DELAY_MS = 1;
 
 interface FaultEvents {
@@ -25,7 +28,10 @@ interface FaultEvents {
  * does that. Redis outages affect only the processes under test, so that the test's own connections stay open.
  */
 export class AimedFaults {
-  /** Causes an ordinary event while a step is held, and resolves once it has happened. Set by the workload that offers the event. */
+  /**
+   * Causes a normal event, rather than a fault, while a command is delayed. It resolves once the event has happened. The workload that
+   * offers such events sets this callback.
+   */
   onEvent: ((event: OrdinaryEvent) => Promise<void>) | undefined;
   isHoldingStep = false;
   private readonly heals = new Set<() => void>();
@@ -73,7 +79,8 @@ export class AimedFaults {
         actor.changeClock({ stepMs: ms });
         this.heals.add(() => actor.changeClock({ offsetMs: 0 }));
       },
-      // For a pause between rows, the statement waits only until the scenario has set up that pause in PostgreSQL.
+      // With `afterRows`, delay the statement only briefly, while the scenario installs the PostgreSQL trigger
+      // that pauses it between rows.
       "delay-request": () => this.until(afterRows ? SHORT_FAULT_MS : ms, isInside ? link.holdCommit() : link.up.hold()),
       "delay-reply": () => this.until(ms, link.down.hold()),
       "lose-reply"() {},
@@ -190,7 +197,7 @@ export class AimedFaults {
       if (!isHit(link) || left-- <= 0) return;
       link.onFirstBytes = () => {
         this.note(actor, `a new connection was ${how} in its handshake`);
-        // A client hears of a reset by an error, and of an orderly close only by the end of the stream.
+        // Clients handle these differently: a reset raises an error, while an orderly close only ends the stream.
         if (how === "reset") link.cut();
         else link.hangUp();
       };

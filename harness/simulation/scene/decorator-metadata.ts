@@ -152,7 +152,7 @@ export const decoratorMetadataPlugin =
         byValue = path.scope.generateUid("typeByValue");
         common = path.scope.generateUid("commonType");
         path.traverse({ ClassDeclaration: describeClass });
-        // Without a type checker, only the value shows whether a name is a class, an enum, or nothing but a type.
+        // There is no type checker, so emit a helper that inspects a name's runtime value to tell classes, enums and pure types apart.
         path.node.body.push(
           template.statement.ast`function ${byValue}(read) {
             let value;

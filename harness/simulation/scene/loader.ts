@@ -34,7 +34,9 @@ export interface LoaderHost {
   outside<Value>(work: () => Value): Value;
   /** Substitute modules by import name: `holdfast`, and the replaced Node built-ins. */
   provided: Readonly<Record<string, unknown>>;
-  /** The `globalThis` of the user's own files. If `isLasting` is defined, packages for which it returns false get this object too. */
+  /**
+   * The `globalThis` that the user's own files see. If `isLasting` is defined, packages that it does not mark as reusable see it too.
+   */
   global: object;
   /** Whether later processes may reuse this module, and the packages that it imports, without evaluating them again. */
   isLasting?(file: string): boolean;
@@ -42,14 +44,14 @@ export interface LoaderHost {
   willLoad?(file: string): void;
   /** Returns an object that identifies the current simulated process, if several share this thread. */
   findProcess?(): object | undefined;
-  /** Leads an import to another file, or gives its exports. Undefined: it resolves as usual. */
+  /** Redirects an import to another file, or supplies its exports. Returns undefined to resolve the import as usual. */
   redirect?(name: string, from: string, way: "import" | "require"): Found | undefined;
   findRewrite?(file: string): Rewrite | undefined;
 }
 
 type Found = { file: string } | { exports: unknown };
 
-/** Changes a file's translated code. The result is compiled once for each such function and file. */
+/** Rewrites a file's transpiled code. The result is compiled once per rewrite function and file. */
 export type Rewrite = (code: string, isAsync: boolean) => string;
 
 interface LoadedModule {
@@ -181,7 +183,10 @@ function markAsEsModule(namespace: Record<PropertyKey, unknown>): object {
   return Object.freeze(marked);
 }
 
-/** What `import` gives for the exports of a CommonJS module. Only TypeScript takes its default from `exports.default`, as `tsc` does. */
+/**
+ * Converts a CommonJS module's exports to the namespace that `import` returns. Only a TypeScript importer gets `exports.default` as
+ * the default export, as with `tsc`.
+ */
 function namespaceOf(exports: unknown, importer: string): unknown {
   if (Object(exports) !== exports) return { __esModule: true, default: exports };
   const object = exports as Record<PropertyKey, unknown>;
@@ -212,8 +217,8 @@ function namespaceOf(exports: unknown, importer: string): unknown {
 }
 
 /**
- * During a search, all processes share these packages and what they import. They take long to evaluate, and keep their state in the objects
- * that they make. Every other package is evaluated anew for each process.
+ * The packages that all simulated processes share during a search, along with their imports. They are slow to evaluate, and keep their
+ * state in the objects that they create. Every other package is evaluated again for each process.
  */
 export const SLOW_TO_LOAD = new RegExp(
   String.raw`[/\\]node_modules[/\\](${[
@@ -296,7 +301,7 @@ export class Loader {
     return run(preloads);
   }
 
-  /** Gives the exports of a file. Unless it is the main file, what it does under `require.main === module` does not run. */
+  /** Loads a file and returns its exports. Code under `require.main === module` runs only if this is the process's main file. */
   async load(file: string): Promise<unknown> {
     const module = this.modules.get(file) ?? this.evaluate(file, true, []);
     await module.evaluated;
@@ -323,7 +328,7 @@ export class Loader {
     if (isBuiltin(file)) return this.withoutFile(file);
     if (this.isNodes(file)) return this.fromNode(file);
     const { exports, isEsm } = this.modules.get(file) ?? this.evaluate(file, false, [], this.modules.get(from));
-    // With an export of this name, an ES module chooses what `require` gives.
+    // As in Node, an ES module can choose what `require` returns, with an export named "module.exports".
     return isEsm && "module.exports" in Object(exports) ? Object(exports)["module.exports"] : exports;
   }
 
@@ -382,7 +387,7 @@ export class Loader {
     if (name === "server-only") return {};
     if (bare !== "module") return isBuiltin(name) ? threadProcess.getBuiltinModule(name) : undefined;
     const ownRequire = (path: string | URL) => {
-      // This throws Node's error for a wrong path.
+      // Call Node's `createRequire` only to validate the path, so that an invalid one throws Node's own error.
       createRequire(path);
       return this.requireOf(/^file:/.test(`${path}`) ? fileURLToPath(path) : `${path}`);
     };

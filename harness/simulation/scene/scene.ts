@@ -199,7 +199,7 @@ export class Scene {
     } else if (!wasSignalled) {
       const isTelling = ({ process, text }: OutputLine) => process === name && !/^\s*(at .*|\W*)$/.test(text);
       const lines = exit.error === undefined ? this.output.entries.filter(isTelling).slice(-LAST_LINES) : [];
-      // An error is often printed with its fields, so its message is not the last line.
+      // Prefer the last output line that looks like an error. The very last line is often just one of the error's printed fields.
       const last = lines.findLast(({ text }) => looksLikeError(text)) ?? lines.at(-1);
       const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${redactAndTruncate(stripVTControlCharacters(last.text), 300)}` : ""}`;
       this.violate(
@@ -262,7 +262,7 @@ export class Scene {
     return this.violation !== undefined || this.hasNoResult;
   }
 
-  /** True: the run was refused, because the program does no work even without faults. */
+  /** Whether the run was rejected because the program does no work, even without faults. */
   get didNoWork(): boolean {
     return this.error instanceof HarnessError && this.error.code === "NO_EFFECT";
   }

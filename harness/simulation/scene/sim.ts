@@ -200,12 +200,12 @@ export async function fetchFrom(
   path: string,
   init?: RequestInit,
 ): Promise<Response> {
-  // A real process takes a while to listen. The request must wait for it, to go where it went in virtual time.
+  // In a real replay, wait for a process that is still starting, so that the request reaches the same process as in virtual time.
   const first = () => actors.find(({ ports, isStarting }) => ports.size > 0 || (scene.steering && isStarting));
   const listening = () => (first()?.ports.size ? first() : undefined);
   if (!listening())
     await waitUntil(scene, LISTENS_WITHIN_MS, () => !!listening() || !actors.some(({ isExpected }) => isExpected));
-  // Processes that start together listen one after the other. The fastest must not get all the first requests.
+  // Processes that start together do not listen at the same moment. Wait briefly, so that the fastest does not get all early requests.
   const isNextReady = () => !actors.find(({ ports, isStarting }) => ports.size > 0 || isStarting)?.isStarting;
   const ready = listening();
   const leftMs = ready ? ready.readyAtMs + STARTS_TOGETHER_MS - scene.stage.nowMs() : 0;

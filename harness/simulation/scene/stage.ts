@@ -107,7 +107,7 @@ export interface SimulationStage {
   trouble(server: number, trouble: RedisErrorState, ms: number): Promise<() => unknown>;
   /** Makes a replica fall behind. Returns the function that lets it catch up. */
   lag(server: number): Promise<() => unknown>;
-  /** Copies all keys. Returns a function that brings them back. */
+  /** Snapshots all keys of a Redis server. Resolves with a function that restores them. */
   snapshot(server: number): Promise<() => Promise<void>>;
   /** Injects faults that are written in the fault language. Returns a function that heals them. */
   inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>>;

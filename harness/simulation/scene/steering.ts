@@ -47,7 +47,7 @@ export class Steering {
       this.next = Math.max(this.next, number + 1);
       this.reach(this.order[number]!.atMs);
       go();
-      // Redis must read this command before the next one, which may take another connection.
+      // Wait 1 ms before releasing the next command. It may use another connection, and Redis must read this command first.
       stage.after(1, () => waiting.get(this.next)?.());
     });
     if (number === this.next) waiting.get(number)!();

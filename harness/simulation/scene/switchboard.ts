@@ -173,7 +173,8 @@ export class Switchboard {
     const address = remote ?? (port ? `localhost:${port}` : "a Unix socket");
     let server: ByteConnection | undefined;
     const refuse = (bytes?: Buffer) => {
-      // With a simulated protocol, the server is merely down, as after a kill. Anything else is an unsupported destination.
+      // If the client speaks a protocol that is simulated, its server is just down, as after a kill. Otherwise the
+      // destination is unsupported.
       const isDown = bytes && (isResp(bytes) || isPostgres(bytes) || (isHttp(bytes) && remote === undefined));
       if (!isDown)
         this.escaped(

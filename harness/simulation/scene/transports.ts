@@ -7,7 +7,8 @@ import workerThreads from "node:worker_threads";
 import { replace } from "../node/escapes.ts";
 import { Loader, type LoaderHost } from "./loader.ts";
 
-// pino runs its transports in a worker thread, through the package thread-stream. Here the same transports run on the thread of their process.
+// pino normally runs its transports in a worker thread, through the package thread-stream. This file runs them
+// within the simulated process instead.
 
 const PACKAGE = "thread-stream";
 let host: LoaderHost | undefined;

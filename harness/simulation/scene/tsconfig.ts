@@ -89,7 +89,7 @@ const findTypeScriptVersion = (file: string): number =>
 
 /** The tsconfig.json settings that affect the JavaScript that tsc emits for a file. */
 export interface Emit {
-  /** True: the fields of a class are assigned in its constructor, and those without a value do not exist. */
+  /** Whether class fields are assigned in the constructor, so that fields without an initializer are never defined. */
   assignsFields: boolean;
   isCommonJs: boolean;
   esModuleInterop: boolean;

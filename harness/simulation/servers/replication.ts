@@ -100,7 +100,7 @@ export class ReplicatingNode {
     }
   }
 
-  /** Runs a function in the server, after the present command or script has ended. */
+  /** Runs a function in the server's process, after the current command or script has finished. */
   private soon(run: () => void): void {
     const { process } = this.server;
     process.time.at(process.time.nowNs, run, process);

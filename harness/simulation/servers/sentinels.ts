@@ -13,7 +13,7 @@ import { ownedServer, type SimulatedServer } from "./servers.ts";
 /** A node or a sentinel, with the port at which the others find it. */
 type MonitoredServer = Pick<ReplicatingNode, "server" | "port">;
 
-/** Who is the primary. Each failover has a higher epoch. */
+/** A sentinel's view of which node is the primary. Each failover increases the epoch. */
 interface Configuration {
   epoch: number;
   primary: ReplicatingNode;
@@ -38,7 +38,7 @@ const DOWN_AFTER_MS = PING_EVERY_MS + Number(SETTINGS["down-after-milliseconds"]
 /** Real sentinels watch a former primary for this time before they make it a replica. */
 const DEMOTE_AFTER_MS = 8_000;
 
-/** Lets these servers watch the nodes. The first node is the primary. */
+/** Starts a sentinel on each of `members`, to monitor `nodes`. The first node is the primary. */
 export function startSentinels(members: readonly MonitoredServer[], nodes: readonly ReplicatingNode[]): SentinelGroup {
   const { time } = nodes[0]!.server.process;
   const orchestrator = time.current;

@@ -157,7 +157,9 @@ function canSimulate(name: string): boolean {
 const injectionOf = ({ name }: FaultDefinition) =>
   name in injections ? injections[name as ServerFaultName] : undefined;
 
-/** Names a part of the plan that cannot be simulated: `The fault worker-slow`. Undefined: there is none. */
+/**
+ * Describes the first part of a plan that cannot be simulated, such as `The fault worker-slow`. Returns undefined if there is none.
+ */
 export function notSimulated({ rounds, topology, load, arms }: LockPlan): string | undefined {
   if (arms.some(({ lock }) => isBridged(lock))) return "A lock in another language";
   const fault = rounds.flatMap(({ faults }) => faults).find(({ name }) => !canSimulate(name));

@@ -11,7 +11,7 @@ const SIMULATED_VERSION = "7.0";
 
 interface ServerOptions {
   port?: number;
-  /** True: the server can restart with the keys of an earlier moment. This costs processor time. */
+  /** Whether to keep an undo log, so that the server can restart with the keys of an earlier time. This costs CPU time. */
   remembers?: boolean;
   /** The source IP address of the server's outgoing connections, by which the fault proxy identifies it. */
   address?: string;
@@ -37,7 +37,7 @@ export class SimulatedServer implements Listener {
   refusal: RedisModel["refusal"] = () => undefined;
   /** False: new connections get an error. */
   takesConnections = true;
-  /** The earliest arrival of the replies to the current commands, ns. */
+  /** The earliest virtual time at which the current commands' replies may arrive, in ns. */
   private repliesFromNs = 0;
   private readonly time: VirtualTime;
   private readonly network: VirtualNetwork;
@@ -90,8 +90,8 @@ export class SimulatedServer implements Listener {
       finish();
       return { process, receive() {}, finished() {}, lost() {} };
     }
-    // The trace recognises the orchestrator's commands by this name. Each other connection has its address as its name, as on a
-    // real server.
+    // Name each connection by its address, as a real server does. Holdfast's own connection gets a fixed name, so that the command
+    // trace can recognize it.
     const name = client.process.name === ORCHESTRATOR ? ORCHESTRATOR : `${client.process.address}:${client.localPort}`;
     const connection = this.model.connect(send, finish, name, isSpared);
     return {

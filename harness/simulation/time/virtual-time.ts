@@ -74,7 +74,7 @@ export class VirtualTime {
   private readonly later = new TinyQueue<VirtualEvent>([], inOrder);
   private lastOrder = 0;
   private turns = { atNs: 0, count: 0 };
-  /** Some locks use the process id in their token, and the checks ignore very short tokens. So ids have six digits. */
+  /** Simulated process ids have six digits, because some locks use the id as their token, and the checks ignore very short tokens. */
   private lastPid = 100_000;
   private failure: { error: unknown } | undefined;
   /** Set while virtual time is frozen for real asynchronous work. Settles when events may resume. */
@@ -167,8 +167,8 @@ export class VirtualTime {
   }
 
   /**
-   * Runs events until `isOver` returns true, or until no event is left. In the second case it waits for some real time,
-   * because a library may still be compiling WebAssembly.
+   * Runs events until `isOver` returns true, or until no event is left. Before it concludes that none is left, it waits briefly in
+   * real time, because a library may still be compiling WebAssembly.
    * @throws the error that was given to `fail`
    */
   async run(isOver?: () => boolean): Promise<void> {
@@ -239,7 +239,7 @@ export class VirtualTime {
     });
   }
 
-  /** Carries out the next event. False: there is none. */
+  /** Runs the next event. Returns false if there is none. */
   private step(): boolean {
     for (;;) {
       const event = this.next();
@@ -266,9 +266,8 @@ export class VirtualTime {
 }
 
 /**
- * Empties the queues of `nextTick` and of promise jobs. Node does not document this function, but it is the same in
- * Node 20 to 26. Where it is missing, each event runs in an immediate of its own: Node empties the queues between two
- * immediates.
+ * Node's undocumented function that drains the `nextTick` and promise queues. It is the same in Node 20 to 26. Where it is missing,
+ * each event runs in a separate `setImmediate`, because Node drains both queues between immediates.
  */
 let drainQueues = (process as { _tickCallback?: () => void })._tickCallback;
 const realSetImmediate = setImmediate;

@@ -15,7 +15,7 @@ export function simulateInnerClocks(): void {
   tickHrtime();
 }
 
-/** Code takes no virtual time, so each sample of the event loop's delay is just the time between two samples. */
+/** Simulates `monitorEventLoopDelay`. Code takes no virtual time, so every sample equals the sampling interval. */
 function simulateLoopDelay(): void {
   replace(perfHooks, "monitorEventLoopDelay", ([options]) => {
     const { resolution: everyMs = 10 } = Object(options);

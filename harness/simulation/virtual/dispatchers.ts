@@ -1,4 +1,6 @@
-/** Under these names, each copy of undici finds the pool of connections that `fetch` uses. The second is that of undici 8. */
+/**
+ * The global symbols under which every copy of undici finds the connection pool that `fetch` uses. undici 8 uses the second symbol.
+ */
 export const DISPATCHERS = [1, 2].map((version) => Symbol.for(`undici.globalDispatcher.${version}`));
 const [FIRST, SECOND] = DISPATCHERS as [symbol, symbol];
 

@@ -9,8 +9,8 @@ import { confinement } from "../node/confinement.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
 import { Overlay, TRUE_CWD } from "./overlay.ts";
 
-// Each schedule reads the real disk and writes into memory. The asynchronous functions and the streams of `node:fs` call the synchronous
-// ones (see `escapes.ts`), so only those are replaced.
+// The simulated file system: each schedule reads from the real disk, and writes to memory. Only the synchronous functions of `node:fs`
+// are replaced, because its asynchronous functions and streams are redirected to them (see `escapes.ts`).
 
 const words = (text: string): ReadonlySet<string> => new Set(text.split(" "));
 const READS = words("access exists lstat stat readFile readdir opendir readlink realpath read readv fstat");
@@ -173,7 +173,7 @@ function inMemory(name: string, args: unknown[]): unknown {
   );
 }
 
-/** Node takes the default for an option such as `{ mode: undefined }`, and memfs throws. */
+/** Removes undefined options such as `{ mode: undefined }`. Node would use their defaults, but memfs throws. */
 function withoutUnsetOptions(argument: unknown): unknown {
   if (argument?.constructor !== Object) return argument;
   return Object.fromEntries(Object.entries(argument).filter(([, value]) => value !== undefined));

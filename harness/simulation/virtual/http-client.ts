@@ -7,9 +7,10 @@ import { replace } from "../node/escapes.ts";
 import { DISPATCHERS } from "./dispatchers.ts";
 import { currentProgram } from "./process-globals.ts";
 
-// `fetch` and `node:http` are Node's own, on simulated sockets. Node has one pool of connections for a thread. Here each process has its own.
+// Simulated programs use Node's own `fetch` and `node:http`, on simulated sockets. Node has one connection pool per thread, so this
+// file gives each simulated process its own.
 
-/** Without a byte from the server for this long, `fetch` gives up. */
+/** `fetch` times out if the server sends nothing for this long. */
 const FETCH_TIMEOUT_MS = 300_000;
 
 let keepsAlive = true;

@@ -5,7 +5,7 @@ import { currentProgram } from "./process-globals.ts";
 let subscriptions: { to: Channel; given: ChannelListener; own: ChannelListener }[] = [];
 let unwrap: (() => void) | undefined;
 
-/** A subscriber of a diagnostics channel hears only what its own process publishes. */
+/** Isolates diagnostics channels, so that a subscriber receives only what its own simulated process publishes. */
 export function separateChannels(): void {
   // Node switches a channel's prototype on its first subscription. Subscribe to a dummy channel to get that prototype for patching.
   const sample = channel("holdfast:sample");

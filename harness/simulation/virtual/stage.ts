@@ -141,7 +141,7 @@ export class VirtualStage implements SimulationStage {
     const scene = new Scene(this, order);
     this.scene = scene;
     this.counter = new EventCounter(scene, time);
-    // In its handshake, node-redis looks up the host that it has connected to.
+    // Let `dns.lookup` resolve the Redis hosts, because node-redis looks up its server's host name during its handshake.
     simulation.localNames = scene.switchboard.redisHosts;
     simulation.stubHosts = scene.switchboard.stubHosts;
     this.servers = redis.servers.map((_, index) => {

@@ -29,5 +29,5 @@ export type Notice =
 
 export const NOTICES_FD = 3;
 
-/** The descriptor for the calls of `node:fs`. See `shared-files.ts`. */
+/** The file descriptor over which a program forwards its `node:fs` calls to the parent. See `shared-files.ts`. */
 export const FILE_CALLS_FD = 4;

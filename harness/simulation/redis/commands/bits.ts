@@ -55,13 +55,13 @@ function setBit({ db, key, args }: Call): Reply {
   return bitAt(old, offset);
 }
 
-/** Reads `[start [end [BYTE|BIT]]]`. */
+/** Parses the arguments `[start [end [BYTE|BIT]]]` of BITCOUNT and BITPOS into a range of bits. */
 function parseBitRange(value: string, words: readonly string[], isSearch: boolean): [from: number, to: number] {
   if (words.length > 3) failSyntax();
   const start = parseInteger(words[0] ?? "0");
   const bits = parseChoice(words[2] ?? "BYTE", "BYTE", "BIT") === "BIT" ? 1 : 8;
   const length = (8 * value.length) / bits;
-  // BITPOS moves a start before the string to the first byte, and only then compares it with the end.
+  // BITPOS first clamps an offset that is too negative to the string's first byte, and only then compares the start with the end.
   const clamp = (place: number) => (isSearch ? Math.max(place, -length) : place);
   const [from, to] = stringSlice(length, clamp(start), clamp(parseInteger(words[1] ?? "-1")));
   return [from * bits, to * bits];

@@ -32,7 +32,7 @@ export class Wait {
   readonly keys: readonly string[];
   /** How long the command blocks. 0 means forever. */
   readonly timeoutMs: number;
-  /** Called after each change of one of the keys. Undefined: the command goes on waiting. */
+  /** Called after each change to one of the keys. Returns undefined if the command must keep waiting. */
   readonly retry: (nowMs: number, key: string) => Reply | undefined;
   /** The reply when the blocking command times out. */
   otherwise: Reply;
@@ -114,7 +114,7 @@ export function failArity(args: readonly string[]): never {
 }
 
 /**
- * Reads the options from `args[from]` on, in any order and case. Of an option that comes twice, the last one counts.
+ * Parses the options from `args[from]` on, in any order and letter case. If an option is repeated, the last one wins.
  * @param lengths the name of each option, and how many values follow it
  */
 export function parseOptions<Name extends string>(
@@ -141,7 +141,7 @@ export function parseChoice<Word extends string>(text: string | undefined, ...ch
 
 const NOT_AN_INTEGER = "value is not an integer or out of range";
 
-/** A whole number of 64 bits, exactly as Redis reads one: no plus sign, no zero in front, no spaces. */
+/** Parses a 64-bit integer as strictly as Redis does: no plus sign, no leading zero and no spaces. */
 export function parseBigInteger(text: string | undefined, error = NOT_AN_INTEGER): bigint {
   if (text === undefined) failSyntax();
   if (!/^(0|-?[1-9]\d{0,18})$/.test(text)) fail(error);
@@ -175,7 +175,7 @@ export function parseFloatOf(text: string): number | undefined {
   return Number.isFinite(value) ? value : undefined;
 }
 
-/** Reads `numkeys key… LEFT|RIGHT [COUNT count]` of LMPOP and its like, from `args[from]` on. */
+/** Parses `numkeys key… LEFT|RIGHT [COUNT count]` for LMPOP and similar commands, starting at `args[from]`. */
 export function parseMultiPop<End extends string>(args: readonly string[], from: number, ...ends: End[]) {
   const next = from + 1 + parseAtLeast(1, args[from], "numkeys should be greater than 0");
   const end = parseChoice(args[next], ...ends);

@@ -17,7 +17,7 @@ export function sample<Item>({ server }: Call, items: readonly Item[], count: nu
   });
 }
 
-/** Reads `[count [WITHVALUES]]` of HRANDFIELD and its like. */
+/** Parses `[count [WITHVALUES]]` for HRANDFIELD and similar commands. */
 export function parseSample(args: readonly string[], option: string): { count: number | undefined; isPaired: boolean } {
   const count = args[2] === undefined ? undefined : parseSigned(args[2]);
   const isPaired = args.length > 3;
@@ -63,7 +63,7 @@ export function scanPage<Name extends string>(
   return { cursor: end >= 2 ** 32 ? "0" : String(end), page, options };
 }
 
-/** FNV-1a, and a last step that spreads similar names. */
+/** Hashes a name with FNV-1a, plus a final mixing step that spreads similar names apart. */
 function hashOf(name: string): number {
   let hash = 0x811c9dc5;
   for (let at = 0; at < name.length; at++) hash = Math.imul(hash ^ name.charCodeAt(at), 0x01000193);

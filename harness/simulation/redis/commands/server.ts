@@ -26,7 +26,7 @@ export class Statistics {
   readonly commands = new Map<string, { calls: number; rejected: number; failed: number }>();
 }
 
-/** A state in which a server refuses commands, by the name of its fault. */
+/** An error state in which a server refuses commands. Each is named after the fault that causes it. */
 export type RedisErrorState = "redis-oom" | "redis-loading" | "redis-read-only";
 
 /** The only user of a server that asks for a password. */

@@ -22,7 +22,7 @@ import {
 } from "./command.ts";
 import { entryReply, ID, parseEnd, parseId, parseRangeId, parseRead, parseStart, readOrWait } from "./streams.ts";
 
-/** A subcommand, whose key is its second argument. */
+/** Defines a subcommand such as XGROUP CREATE, whose key follows the subcommand's name. */
 const onKey = (arity: number, run: (call: Call) => Reply): Command => ({
   arity,
   run: (call) => run({ ...call, key: call.args[2]! }),
@@ -286,7 +286,7 @@ function claimIdle(call: Call): Reply {
   const claimed: Reply[] = [];
   const deleted: string[] = [];
   for (const [scanned, { id }] of pending.slice(placeOf(pending, from)).entries()) {
-    // Redis gives up after ten times as many entries as were asked for.
+    // Like Redis, XAUTOCLAIM stops after scanning ten times as many pending entries as its COUNT.
     if (scanned === 10 * count || claimed.length + deleted.length === count) return [formatId(id), claimed, deleted];
     const reply = claimEntry(call, id, { minIdleMs, justId: !!JUSTID, deliveredAtMs: nowMs, retryCount: -1 });
     if (reply === "deleted") deleted.push(formatId(id));
