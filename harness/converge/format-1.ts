@@ -65,7 +65,8 @@ export function* recordIntegers(adapter: PreparedAdapter, file: Integers, heartb
   const options = { regions, encodings, heartbeat, maxEvents: Math.max(1, events), allOracles: all };
   const runner = new Runner(adapter, { ...options, arguments: file.arguments });
   const operations = new Operations(runner.world, file.arguments === "unit");
-  // Start with placeholder steps, each decoded just before it runs. They are operations, so that the runner allocates enough capacity.
+  // Fill the recording with placeholders, which are replaced by decoded steps just before they run. The placeholders are operations,
+  // so that the runner allocates enough capacity.
   const steps = Array<RecordedStep>(events).fill({ event: "operation", region: "", kind: "", field: "" });
   const recording = { regions, deep, all, cells, encodings, finish, random, steps };
   let decided = 0;

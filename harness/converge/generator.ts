@@ -19,14 +19,14 @@ const FIRST_GENERATOR_BY_RULE = {
   hasSequentialBaseline: 5,
   /** An application's short timers can stay pending from one step to the next. */
   leavesTimersPending: 6,
-  /** A replica can stay offline for months, and the repetitions of its timers are skipped. */
+  /** A replica can stay offline for months. Most ticks of repeating timers are skipped during that time. */
   hasAbsences: 7,
   /**
    * An exception counts as a deliberate rejection of clock drift if the call succeeds once clocks agree. Earlier versions matched the
    * error's text, and always redelivered the message.
    */
   hasDriftExperiment: 7,
-  /** A pending timer excuses an action's missing effect only if the effect is also delayed in a fault-free run. */
+  /** If an action shows no effect while a timer is pending, the effect counts as deferred only if a fault-free run defers it too. */
   hasDeferralControl: 7,
   /** A search begins with systematic schedules (see replicas/opening.ts). */
   hasOpening: 8,
@@ -50,7 +50,10 @@ const FIRST_GENERATOR_BY_RULE = {
   rulesOutMissingApis: 9,
   /** An edit during a sync is compared with the same edit just before and just after that sync. */
   checksEditsDuringSync: 9,
-  /** Timers unrelated to syncing, such as a UI tick, neither excuse an action's missing effect nor end the wait for a sync. */
+  /**
+   * Timers unrelated to syncing, such as a UI tick, are ignored when deciding whether an action's effect is deferred, and when waiting
+   * for a sync to start.
+   */
   ignoresIdleTimers: 9,
 } as const;
 

@@ -22,12 +22,12 @@ export interface ShardRun {
 
 /** The settings of the whole distributed search. Its limits are used to detect shards that stopped early. */
 interface MergedCampaign {
-  /** The data types, in the order in which they ran. */
+  /** The names of the tested CRDTs, in the order in which they ran. */
   names: readonly string[];
-  /** The number of schedules for each data type, in all shards together. */
+  /** The number of schedules for each CRDT, summed over all shards. */
   schedules?: number | undefined;
   timeMs?: number | undefined;
-  /** True: shards are missing, because the run was interrupted. */
+  /** True if the search was interrupted, so that some shards have no result. */
   missing?: boolean;
 }
 
@@ -108,6 +108,6 @@ function mergeModuleControls(pieces: readonly ConvergeCrdt[]): ConvergeCrdt["wit
   return failing.every((piece) => piece.withSeparateModules) ? "passed" : undefined;
 }
 
-/** How many of the schedules 0 to `schedules` - 1 are this shard's: those whose index is `index` modulo `count`. */
+/** Returns a shard's share of `schedules`. A shard runs the schedules whose number, modulo `count`, equals its `index`. */
 export const countShardSchedules = (schedules: number, { index, count }: Shard): number =>
   Math.max(0, Math.ceil((schedules - index) / count));

@@ -16,7 +16,9 @@ const crdtRefSchema = z.object({
   path: z.string(),
   /** The CRDT as the user specified it, used to print the command that reproduces a failure. Default: `name`. */
   argument: z.string().optional(),
-  /** Versions of the npm package, one for each region: `yjs@13.5.0`. Default: all regions use the installed version. */
+  /**
+   * The version of the CRDT's npm package for each region, such as `yjs@13.5.0`. By default, all regions use the installed version.
+   */
   packages: z.array(z.string()).optional(),
   /** Options of the adapter, from `--crdt-args`. */
   options: z.record(z.string(), z.unknown()).optional(),
@@ -56,7 +58,7 @@ export const convergePlanSchema = z.object({
   /** The timeout for one step. A step that exceeds it counts as hung, and is reported as CRASH. */
   stepDeadlineMs: z.number().positive().optional(),
   seed: whole,
-  /** The version of the generator that makes schedules of the seed. Absent: the current one. */
+  /** The version of the generator that derives schedules from the seed. Defaults to the current version. */
   generator: z.int().positive().optional(),
   /** How many threads run. 0: everything runs in the main thread, and steps have no deadline. Default: one for each core. */
   threads: within(convergeBounds.threads).optional(),
@@ -64,7 +66,7 @@ export const convergePlanSchema = z.object({
   exhaustive: z
     .object({
       depth: within(convergeBounds.depth),
-      /** True: if schedules differ only in the names of the regions, only one of them runs. Default: true. */
+      /** Whether to run only one of the schedules that differ just in their region names (symmetry reduction). Default: true. */
       symmetry: z.boolean().optional(),
       alphabet: z.enum(["standard", "full"]).optional(),
     })

@@ -217,7 +217,8 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
         ? undefined
         : "Every schedule stopped at another failure before this check could run. Fix that failure first.");
     if (message !== undefined) return { name, arm, state: "not tested", message };
-    // Late joining cannot pass if convergence failed: the schedules most likely to break it stopped before the new replica joined.
+    // If convergence failed, do not pass the property that a new replica catches up. The schedules most likely to violate it stopped
+    // before the new replica joined.
     if (name === LATE_JOINER && violations.some((each) => each.name === "convergence"))
       return {
         name,

@@ -30,8 +30,9 @@ import { listRegionIds } from "./world/region.ts";
 
 export interface ConvergeOptions extends PartialConvergePlan {
   /**
-   * Where the replicas run with `threads: 0`. `caller` (default): in the caller's thread, which handles no signal until a step returns.
-   * `worker`: in a worker thread, so that a signal works even if a step never returns.
+   * Which thread runs the replicas with `threads: 0`.
+   * - `caller` (default): the caller's thread, which cannot handle a signal until the current step returns.
+   * - `worker`: a worker thread, so that a signal is handled even if a step never returns.
    */
   unguarded?: "caller" | "worker";
   /** Stops the run early. The failures found so far are still reported. */

@@ -84,7 +84,10 @@ function sameBytes(a: ArrayBufferView, b: ArrayBufferView): boolean {
   return true;
 }
 
-/** Most values are a Uint8Array already, and making a view takes longer than comparing a few bytes. */
+/**
+ * Returns binary data as a Uint8Array. An existing Uint8Array is reused, because creating a view takes longer than comparing a few
+ * bytes.
+ */
 const bytesOf = (view: ArrayBufferView): Uint8Array =>
   view instanceof Uint8Array ? view : new Uint8Array(view.buffer, view.byteOffset, view.byteLength);
 
@@ -142,7 +145,7 @@ function writeObject(value: object, above: readonly object[]): string {
 
 export const writeKey = (key: string): string => (/^[A-Za-z_$][\w$]*$/.test(key) ? key : JSON.stringify(key));
 
-/** A hash of a value. It changes if anything in the value changes, also the order of keys. Nested values are read down to level 100. */
+/** Hashes a value, down to 100 levels of nesting. The order of keys affects the hash. */
 export function fingerprint(value: unknown): number {
   return mixValue(0x811c9dc5, value, 0) >>> 0;
 }
@@ -228,7 +231,10 @@ function mixBytes(hash: number, view: ArrayBufferView): number {
 const LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 const FIRST_CJK_CODE = 0x4e00;
 
-/** The n-th new value that a schedule writes to a field. Items of a list are single characters, since a list may be shown as a string. */
+/**
+ * Returns the nth unique value that a schedule writes to a field. List items are single characters, because a CRDT may show a list as
+ * a string.
+ */
 export function nthUniqueValue(field: Field, number: number): unknown {
   if (field.type === "tree") return `n${number}`;
   if ("fresh" in field && field.fresh !== undefined) return field.fresh(number);

@@ -19,7 +19,7 @@ import {
 
 type Outcome = Pick<ConvergeRun, "status" | "statusReason" | "properties" | "leftOut" | "limits" | "assumptions">;
 
-/** The verdict on a whole run, and why. */
+/** Decides the verdict of a whole run, and gives the reason. */
 export function judgeOutcome(
   runs: readonly CrdtRun[],
   {

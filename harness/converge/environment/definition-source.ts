@@ -78,7 +78,10 @@ export class DefinitionSource {
     this.environment = readEnvironment(definition)!;
   }
 
-  /** True if the server has to evaluate top-level code that may be a client's, and so needs a browser's globals. */
+  /**
+   * True if the file has top-level code that both sides run and that may need a browser. The simulated server then needs browser
+   * globals too.
+   */
   get sharesClientCode(): boolean {
     const skipped = [...this.listSkippedStatements("client"), ...this.listSkippedStatements("server")];
     const { start, end } = this.definition;
@@ -129,7 +132,10 @@ export class DefinitionSource {
     return candidates.filter((statement) => !needed.includes(statement));
   }
 
-  /** The top-level declarations that these nodes use, directly or indirectly, in source order. The definition's own statement is never among them. */
+  /**
+   * Lists the top-level declarations that `nodes` use, directly or indirectly, in source order. Excludes the statement that contains
+   * the `defineReplicas` call.
+   */
   private listUsedStatements(nodes: readonly AnyNode[], skipped?: readonly AnyNode[]): AnyNode[] {
     const { start, end } = this.definition;
     const outside = this.statements.filter((statement) => statement.end <= start || statement.start >= end);

@@ -128,7 +128,10 @@ function createProcess({ project, isBrowser }: DeviceSandbox): object {
   return Object.setPrototypeOf(own, threadProcess);
 }
 
-/** A `console` that reports logged exceptions, because sync code often catches and logs the error that shows a missing global. */
+/**
+ * Creates a device's `console`, which notes every error that is logged. Sync code often catches and logs the error that reveals a
+ * missing global.
+ */
 function createConsole({ project, uplink }: DeviceSandbox): object {
   const wrap =
     (print: (...args: unknown[]) => void) =>

@@ -32,7 +32,10 @@ export class Disk {
     );
   }
 
-  /** @param http false for `document.cookie`, which cannot access `HttpOnly` cookies */
+  /**
+   * Returns the cookies that apply to `url`, in the format of a `Cookie` header.
+   * @param http false for `document.cookie`, which cannot access `HttpOnly` cookies
+   */
   readCookies(url: string, http = true): string {
     return this.jar?.getCookieStringSync(url, { http }) ?? "";
   }

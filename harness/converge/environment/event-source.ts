@@ -31,7 +31,10 @@ class SimulatedEventSource extends BrowserEventTarget {
     this.#controller.abort();
   }
 
-  /** A network error or the stream's end leads to a reconnect, but any other response, such as a 503, closes the source for good. */
+  /**
+   * Opens the event stream, and reconnects after a network error or the end of the stream. A response that is not an event stream,
+   * such as a 503, closes the `EventSource` permanently.
+   */
   async #connect(): Promise<void> {
     const wasRefused = await this.#readStream().then(
       (wasAccepted) => !wasAccepted,

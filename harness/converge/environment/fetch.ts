@@ -47,7 +47,8 @@ export async function fetchFromServer(client: HttpClient, input: RequestInput, i
   const target = input instanceof NodeRequest ? input : resolveUrl(client, input);
   if (/^(data|blob):/.test(String(target))) return await nodeFetch(target);
   const signal = init?.signal ?? (input instanceof NodeRequest ? input.signal : undefined);
-  // A text body is sent without an `await`, which keeps the caller's line on the stack, and avoids a slow stream.
+  // Pass a string body on directly. Reading it from the `Request` would need a slow stream, and an `await` that drops the caller's
+  // line from the stack trace.
   const text = typeof init?.body === "string" ? init.body : undefined;
   const given = new NodeRequest(target, { ...init, signal: null, ...(text !== undefined && { body: null }) });
   if (text !== undefined && isRead(given)) throw new TypeError("Request with GET/HEAD method cannot have body.");
@@ -100,7 +101,7 @@ function withDefaultHeaders(client: HttpClient, request: HttpRequest): HttpReque
   return { ...request, headers: Object.entries({ ...defaults, ...Object.fromEntries(request.headers) }) };
 }
 
-/** Sends one request, with a browser's cookies and cache. */
+/** Sends one HTTP request. On a simulated browser, it also applies the device's cookies and HTTP cache. */
 async function exchange(
   client: HttpClient,
   bare: HttpRequest,

@@ -101,7 +101,8 @@ const GLOBAL_HANDLER: ProxyHandler<Record<PropertyKey, unknown>> = {
     if (!isFixed(name)) separate(name);
     return Reflect.defineProperty(variables, name, descriptor);
   },
-  // Dexie saves the descriptor of `Promise`, and restores it after each transaction.
+  // Report inherited globals as own properties, because the Dexie library saves the descriptor of `Promise`, and restores it after
+  // each transaction.
   getOwnPropertyDescriptor(variables, name) {
     const holder = findHolder(variables, name);
     if (!(name in holder)) return Reflect.getOwnPropertyDescriptor(variables, name);

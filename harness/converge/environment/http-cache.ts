@@ -33,7 +33,7 @@ export class HttpCache {
     return matches && ageMs >= 0 && ageMs < entry.lifetimeMs ? entry.response : undefined;
   }
 
-  /** Stores a response to a GET. A successful write to the same URL removes it. */
+  /** Caches the response to a GET if it is cacheable. A response to any other method evicts the URL's cached entry. */
   update(request: HttpRequest, response: HttpResponse, mode: string): void {
     const isGet = request.method === "GET";
     if (isGet && mode === "no-store") return;

@@ -36,13 +36,13 @@ export async function findDeclaration(files: readonly string[]): Promise<Declara
   return undefined;
 }
 
-/** Loads one copy of a file for all replicas, with TypeScript and path aliases. */
+/** Loads a definition file once, so that all replicas share its modules. Supports TypeScript and path aliases. */
 export async function loadSharedCopy(file: string): Promise<unknown> {
   await prepareLoader();
   const loader = new Loader({
     isShared: (path) => IN_PACKAGE.test(path),
-    // Node's failed import of the definition leaves its packages half loaded. `require` rejects those, but `import` completes them.
-    // Any other error is thrown again by the `require` that follows.
+    // An earlier failed import of the definition file leaves its packages half loaded. `require` rejects such packages, so finish
+    // loading them with `import` first. Errors can be ignored here, because the `require` that follows throws them again.
     prepareShared: (path) => import(pathToFileURL(path).href).catch(() => {}),
     outside: (work) => work(),
     provided: PROVIDED_MODULES,

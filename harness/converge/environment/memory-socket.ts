@@ -24,7 +24,7 @@ export class MemorySocket extends Duplex {
     this._final(() => done(error));
   }
 
-  /** A server may end a long poll through `response.setTimeout()`. */
+  /** Simulates a socket's idle timeout, because a server may use `response.setTimeout()` to end a long poll. */
   setTimeout(ms: number, onTimeout?: () => void): this {
     clearTimeout(this.idleTimer);
     this.idleTimer = ms > 0 ? setTimeout(() => this.emit("timeout"), ms) : undefined;

@@ -89,8 +89,9 @@ function findUndefinedMember(message: string, stack: string): string | undefined
 }
 
 /**
- * Lists the browser APIs that devices failed to use during `work`. Sync code often treats every exception as "offline", so only a debugger
- * sees them. A `typeof` check throws nothing, and is not listed. The debugger is too slow to stay on during a search.
+ * Lists the missing browser APIs that devices tried to use during `work`. It observes exceptions through the debugger, because sync
+ * code often catches them all and assumes that it is offline. A `typeof` check throws nothing, and is not listed. The debugger is too
+ * slow to stay on during a search.
  */
 export async function listMissingApis(work: () => Promise<unknown>): Promise<MissingApi[]> {
   const stacks = new Set<string>();

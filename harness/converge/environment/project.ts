@@ -19,17 +19,20 @@ import { type DefinitionSource, listTopLevelNames, type Role } from "./definitio
  */
 const SHARED_PACKAGES =
   /[/\\]node_modules[/\\](yjs|@automerge[/\\]automerge|loro-crdt|sql\.js|better-sqlite3|pg-mem|happy-dom|jsdom|linkedom|hono|body-parser)[/\\](?!.*node_modules)/;
-/** These packages of SLOW_TO_LOAD have module-level state, such as an id counter, a task queue or a registry. Each device needs its own copy. */
+/**
+ * Packages that SLOW_TO_LOAD lists, but that each device must still load separately. They have module-level state, such as an id
+ * counter, a task queue or a registry.
+ */
 const STATEFUL_PACKAGES =
   /[/\\]node_modules[/\\](lodash|rxjs|zod|luxon|date-fns|bson|mongodb|typeorm|core-js-pure)[/\\](?!.*node_modules)/;
 /** Files that a bundler turns into a URL or a style sheet. */
 const ASSET = /\.(css|s[ac]ss|less|svg|png|jpe?g|gif|webp|avif|ico|woff2?|mp3|wav)(\?.*)?$|\?url$/;
 
-/** Where an import leads: to a file or one of Node's modules, to the exports in `mocks` under this key, or to an empty module. */
+/** The result of resolving an import: a file or Node built-in module, an entry of the `mocks` option, or an empty module. */
 export type ImportTarget = { file: string } | { mock: string } | "empty";
 export type Mocks = Readonly<Record<string, unknown>>;
 
-/** The file that has the `environment` member, which is the definition's file or one that it imports. */
+/** The source file that declares the `environment` option: either the user's definition file, or a file that it imports. */
 export interface Declaration {
   file: string;
   source: DefinitionSource;
@@ -37,7 +40,7 @@ export interface Declaration {
 
 export class Project {
   readonly path: string;
-  /** Undefined for a definition without `environment`. */
+  /** Where the `environment` option is declared. Undefined if the definition has none. */
   readonly declaration: Declaration | undefined;
   /** Whether the devices' `console` prints. A search would repeat the same lines thousands of times. */
   printsLogs: boolean;

@@ -3,7 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { getOrCompute } from "../../core/remembered.ts";
 
-/** The members that better-sqlite3 and `node:sqlite` have in common, and the option by which each returns integers as BigInt. */
+/** The part of the database API that better-sqlite3 and `node:sqlite` have in common. */
 export interface NativeDatabase {
   /** Absent in `node:sqlite` before Node 22.13. */
   function?(name: string, options: object, implementation: (...args: unknown[]) => unknown): unknown;
@@ -12,6 +12,7 @@ export interface NativeDatabase {
 
 interface Statement {
   get(...values: unknown[]): { value: unknown };
+  /** Makes the statement return integers as BigInt: `safeIntegers` in better-sqlite3, and `setReadBigInts` in `node:sqlite`. */
   safeIntegers?(isOn: boolean): unknown;
   setReadBigInts?(isOn: boolean): unknown;
 }

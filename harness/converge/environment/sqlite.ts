@@ -21,7 +21,7 @@ export function wrapNativeSqlite(Database: NativeDatabaseClass, { sqliteDatabase
   });
 }
 
-/** Wraps `initSqlJs`, and ignores its options, which usually name a CDN for the WebAssembly file. */
+/** Wraps sql.js's `initSqlJs`. The caller's options are ignored, because they usually point to a CDN for the WebAssembly file. */
 export const wrapSqlJs =
   (init: InitSqlJs): InitSqlJs =>
   async () => {

@@ -79,7 +79,10 @@ interface StartedResponse extends Omit<HttpResponse, "body" | "rest"> {
   content: BodyStream;
 }
 
-/** Waits for the whole body. With `mayStream`, it waits only for what the server writes at this instant, and returns the rest as a stream. */
+/**
+ * Collects the body of the server's response. With `mayStream`, it collects only the chunks that are written immediately, and returns
+ * the rest as a stream.
+ */
 function collectResponse({ content, ...head }: StartedResponse, mayStream: boolean): Promise<HttpResponse> {
   const { time } = runningReplica()!;
   const chunks: Uint8Array[] = [];

@@ -175,7 +175,10 @@ function copyData(data: unknown, isBinary: boolean | undefined): string | Uint8A
   return isBinary === false ? bytes.toString() : new Uint8Array(bytes);
 }
 
-/** @param flavor whether the class is the global one, or that of the `ws` package */
+/**
+ * Creates a device's `WebSocket` class.
+ * @param flavor `standard` for the global class, or `ws` for the class of the `ws` package
+ */
 export function createWebSocketClass(owner: SocketOwner, flavor: "standard" | "ws"): object {
   class WebSocket extends SocketEnd {
     constructor(address: unknown, ...rest: unknown[]) {

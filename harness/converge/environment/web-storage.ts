@@ -35,7 +35,10 @@ class SharedStorageMethods {
   }
 }
 
-/** Each device has its own class, because some applications wrap `Storage.prototype.setItem` to notice their own writes. */
+/**
+ * Creates a separate `Storage` class for one device, because some applications patch `Storage.prototype.setItem` to observe their own
+ * writes.
+ */
 export const createStorageClass = (): (new () => object) => class Storage extends SharedStorageMethods {};
 
 /** Implements Web Storage on `items`, including access by property, as in `localStorage.token`. */

@@ -245,8 +245,8 @@ function diagnoseApplication(failure: ConvergeFailure, regionIds: readonly strin
   if (!harm || about === TEMPORARY_REVERT) return joinCauses([byNeeds, byMessages]);
   const traced = describeHarm(harm, regionIds);
   if (byMessages && harm.fate === "upload lost") return joinCauses([byNeeds, byMessages]);
-  // If the failure needs no fault, prefer the diagnosis from tracing the affected value. The generic advice, to declare that the
-  // server removes data, would only hide a resurrected value.
+  // If the failure needs no fault, prefer the diagnosis that traces the lost or resurrected value. The generic advice is to declare
+  // that the server removes data, which would only hide a resurrected value.
   const isReplaced =
     (traced.fix !== undefined || harm.fate === "resurrected") && needs.every((need) => need.endsWith("()"));
   return { ...joinCauses([isReplaced ? undefined : byNeeds, traced, byMessages])!, title: traced.title };

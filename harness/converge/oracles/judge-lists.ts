@@ -191,7 +191,7 @@ function judgeCell(world: World, cell: Cell, alsoBackwards: boolean): boolean {
   const byItem = new Map(typed.map((each) => [each.item, each]));
   const behind = counts(typed.map(({ left }) => left));
   const before = counts(typed.map(({ right }) => right));
-  // An item that was erased and then restored by an undo may have another position.
+  // Check only items that were never erased or moved, because an item that an undo restored may have another position.
   const standsStill = ({ item, insert }: ListInsert) => places.has(item) && !world.truth.isEverDominated(insert);
   for (const own of typed) {
     if (!own.isSure || !standsStill(own)) continue;

@@ -142,7 +142,7 @@ function isExplainedByUncertainOperations(world: World, region: number, group: C
   const { truth } = world;
   const known = truth.openOperations(region, group.cells);
   if (known.length > MAX_UNCERTAIN_OPERATIONS) return true;
-  // Without resets, no operation removes the effect of an increment.
+  // A counter without resets is a plain sum: no operation can cancel an increment, so no effect is uncertain.
   const isSum = group.field.type === "counter" && group.field.resets !== true;
   const effects = isSum ? [] : truth.openEffects(region, group.cells);
   const count = known.length + effects.length;
@@ -392,8 +392,8 @@ class KnownTree {
   }
 
   /**
-   * The allowed parents of a node. If its parent was erased concurrently, the node may have moved up. If concurrent moves would make a cycle,
-   * the cycle may be broken at any node.
+   * Lists the parents that a tree node may correctly have. If its parent was erased concurrently, the node may have moved to an
+   * ancestor. If concurrent moves would make a cycle, the CRDT may break the cycle at any node.
    */
   placesOf(node: string): readonly string[] {
     const live = this.live.get(node) ?? [];

@@ -109,7 +109,7 @@ export interface EndFacts {
 export interface EndReplica {
   id: string;
   value: unknown;
-  /** The replica's value before the second round of the final exchange, which should change nothing. */
+  /** The replica's value before the second round of the final exchange. That round must not change the value. */
   valueBefore: unknown;
   state: unknown;
   stateBefore: unknown;

@@ -96,7 +96,7 @@ export class ReplicaCopies {
     return (yield* wait(replica.receive(message))) === undefined ? replica : undefined;
   }
 
-  /** Returns a copy for reuse. The copy must be unchanged, or must have received only this message. */
+  /** Puts a replica copy back into the pool for reuse. The copy must be unchanged, or must have received only `message`. */
   giveBack(region: number, replica: PreparedReplica, message?: unknown): void {
     // Do not pool copies of a replica that implements `fork()`, because forking a new one is cheap.
     if (this.world.regions[region]!.replica.fork !== undefined) return;

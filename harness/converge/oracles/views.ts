@@ -9,7 +9,7 @@ export function readView(view: unknown, group: CellGroup): unknown {
   return readGroup(view, (view as Record<string, unknown>)[group.field.name], group);
 }
 
-/** Like `readView`, for a field that was already read from the view. */
+/** Like `readView`, but the caller has already read the field's value from `view`, and passes it as `field`. */
 export function readGroup(view: object, field: unknown, group: CellGroup): unknown {
   if (!group.keyed) {
     return field !== undefined || Object.hasOwn(view, group.field.name) ? field : ABSENT;

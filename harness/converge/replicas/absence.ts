@@ -1,4 +1,5 @@
-// Lets hours, days or months pass, so that retention periods end. An absent replica is suspended meanwhile, like a laptop in a drawer.
+// Simulates offline periods of hours, days or months, so that data retention periods end. The offline replica is suspended meanwhile,
+// like a laptop in a drawer.
 
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import { DAY_MS, formatAbsence, HOUR_MS, roundAbsenceDown, SHORTEST_ABSENCE_MS } from "./absence-length.ts";
@@ -17,7 +18,9 @@ const TIME_TO_CATCH_UP_MS = HOUR_MS;
  * on a server, or each minute on a replica.
  */
 const MAX_PUNCTUAL_TIMERS = { server: 200_000, replica: 3_000 };
-/** A message is slower to simulate, so it counts as this many timers of its sender and its receiver. */
+/**
+ * The cost of one message, charged to the timer budgets of its sender and its receiver. A message is slower to simulate than a timer.
+ */
 const MESSAGE_WEIGHT = 100;
 /** A long period passes in at most this many jumps. A repeating timer fires once per jump, however short its interval is. */
 const MAX_TIME_JUMPS = 32;
@@ -66,7 +69,7 @@ function limitAbsence({ devices, world, clockSpanMs }: ScheduleExecution, wanted
   return Math.floor(Math.min(wantedMs, Math.max(shareMs, maxOfflineMs - TIME_TO_CATCH_UP_MS) - clockSpanMs));
 }
 
-/** Lets a long time pass. The replicas that are online sync at its start, in its middle and at its end. */
+/** Advances virtual time by a long period. The replicas that are online sync at the start, middle and end of the period. */
 export async function passTime(execution: ScheduleExecution, ms: number): Promise<void> {
   const { time } = execution.devices;
   const endNs = time.nowNs + ms * 1e6;

@@ -49,7 +49,10 @@ export interface ObservedAppBehavior {
   initialData: { view: unknown } | undefined;
   /** True if the application's data can change merely because time passes, for example when rows have a TTL. */
   hasExpiringData: boolean;
-  /** True if a device keeps the effect of its actions in storage. A restart would otherwise lose unsent changes by design. */
+  /**
+   * True if a device saves the effects of its actions to local storage. If it does not, losing unsent changes in a restart is by
+   * design.
+   */
   persistsData: boolean;
   /** The number of requests, responses and other messages in a typical sync. 0 if Holdfast transfers the state itself. */
   messagesPerSync: number;

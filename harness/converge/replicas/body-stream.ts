@@ -2,7 +2,10 @@
 
 export interface BodySink {
   write(chunk: Uint8Array): void;
-  /** @param isComplete false if the connection broke before the body's end */
+  /**
+   * Ends the response body.
+   * @param isComplete false if the connection broke before the whole body was sent
+   */
   end(isComplete: boolean): void;
 }
 

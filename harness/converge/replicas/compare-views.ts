@@ -61,7 +61,10 @@ const isRecord = (value: unknown): value is object =>
 const toMap = (record: object): FieldMap =>
   new Map(record instanceof Map ? Array.from(record, ([key, value]) => [show(key), value]) : Object.entries(record));
 
-/** Splits a value into parts that can be compared separately: an object by key, an array of rows by index. Arrays of primitives have no stable index, so no parts. */
+/**
+ * Splits a value into parts that can be compared separately: an object by key, and an array of rows by index. An array of primitives
+ * is not split, because its indexes are not stable.
+ */
 export function splitByKeyOrIndex(value: unknown): FieldMap {
   if (isRecord(value)) return toMap(value);
   if (!Array.isArray(value) || !value.every((item) => isRecord(item) || isList(item))) return new Map();

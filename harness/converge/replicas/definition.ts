@@ -175,7 +175,11 @@ export function checkSetup(setup: object, path: string): void {
   if (problem) throw definitionError(path, ...problem);
 }
 
-/** @param isOnDevice whether the file was evaluated on a device. @throws UsageError if the definition is invalid */
+/**
+ * Validates the argument of `defineReplicas`.
+ * @param isOnDevice whether the definition's file was evaluated on a simulated device
+ * @throws UsageError if the definition is invalid
+ */
 export function checkDefinition(given: unknown, path: string, isOnDevice: boolean): void {
   const definition = given as ReplicasDefinition;
   const problem = findSchemaProblem(given) ?? findSyncOptionProblem(definition) ?? findUnknownAction(definition);

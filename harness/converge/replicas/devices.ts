@@ -207,7 +207,10 @@ export class DeviceCluster implements DeviceObserver {
     this.onConnectionFault?.();
   }
 
-  /** Ends the run with a usage error if the exception shows that the device lacks a global or a module, which is no bug of the application. */
+  /**
+   * Records an exception that the application caught. If it shows that the simulated device lacks a global or a module, the run ends
+   * with a usage error, because the application is not at fault.
+   */
   noteCaughtError(error: unknown): void {
     const { environment, path } = this.application;
     const advice = environment?.adviseOn(error);
@@ -357,7 +360,8 @@ export class DeviceCluster implements DeviceObserver {
   private isReactionToFault(device: Device, error: unknown, call: ApplicationCall | undefined): boolean {
     const { environment } = this.application.definition;
     if (!environment || device.index === 0 || (isProgrammingError(error) && !device.hadGatewayError)) return false;
-    // An application that has started a sync by itself may refuse a second one.
+    // Without a fault, only `sync()` may throw, and only while a request is pending: the application may refuse to run two syncs
+    // concurrently.
     if (!device.hadConnectionFault) return call?.role === "sync" && device.requests.length > 0;
     return call?.role === "action" || call?.role === "sync" || (environment === "browser" && call?.role !== "member");
   }

@@ -1,5 +1,6 @@
-// The LOST-DURING-SYNC check: an edit that survives both just before and just after a sync must also survive during it. Reruns of the schedule
-// decide this, so a design in which the server wins a conflict passes: it also drops the edit that comes just before the sync.
+// The LOST-DURING-SYNC check: an edit that survives when made just before or just after a sync must also survive when made during the
+// sync. The check reruns the schedule with each of the three timings. A design in which the server wins conflicts therefore passes,
+// because it also drops the edit made just before the sync.
 import { same, showBeside } from "../values.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
@@ -14,8 +15,8 @@ import { type ActionStep, DELIVER_ALL_MESSAGES } from "./steps.ts";
 /** Schedules with more actions skip the check for edits lost during a sync, because it reruns the whole schedule several times. */
 const MAX_ACTIONS = 6;
 /**
- * How many reruns, each with different random numbers and clocks, must all lose an edit before it is reported. If random ids or times
- * decide a conflict, one rerun in four shows such a loss by chance.
+ * How many reruns must all lose an edit before the loss is reported. Each rerun uses different random numbers and clocks. If random
+ * ids or times decide a conflict, one rerun in four loses the edit by chance.
  */
 const TRIALS = { plain: 2, withTimeOrRandom: 10 };
 /** The step id of the syncs appended to each rerun. It is too large to collide with a generated step's id. */
@@ -72,7 +73,8 @@ async function findLossOnlyDuringSync(edit: ActionRecord, run: (timing: Timing) 
   const after = await run("after");
   if (!after) return undefined;
   if (isTraceable) return showsWrittenValue(after.view, edit) ? after : undefined;
-  // An edit without a unique value, such as a deletion, is lost if the result is the same as without it.
+  // Some edits, such as deletions, write no unique value to look for. Such an edit is lost if the final view equals that of a run
+  // without the edit.
   const never = same(before.view, after.view) ? await run("never") : undefined;
   return never && same(never.view, during.view) ? after : undefined;
 }

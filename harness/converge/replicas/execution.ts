@@ -44,13 +44,13 @@ export class ScheduleExecution {
   readonly history = new ActionHistory();
   /** The names of the actions and faults that have occurred so far in this schedule. */
   readonly used = new Set<string>();
-  /** The regions that have run an action, and whether any action began during another call. */
+  /** The regions that have run an action (`writers`), and whether any action began during another call (`hasActedWhileBusy`). */
   readonly writers = new Set<number>();
   hasActedWhileBusy = false;
   /** The step that is being executed, in the form that is stored for replay. */
   step: RecordedStep | undefined;
   actions = 0;
-  /** The steps that have done something, each with the replicas that were in the middle of a sync when it began. */
+  /** The steps so far that were not no-ops. Each lists the replicas that were in the middle of a sync when the step began. */
   readonly trail: { step: RecordedStep; syncing: readonly Device[] }[] = [];
   /** The total time that replicas have spent in long offline periods during this schedule. */
   absenceMs = 0;
@@ -63,8 +63,8 @@ export class ScheduleExecution {
   /** True while the final state is checked, after all replicas have synced. A failure at that point is not attributed to any step. */
   isIdle = false;
   /**
-   * The `performance.now()` time at which to abandon this schedule, which then does not count as tested. Its reference reruns share
-   * this object.
+   * The `performance.now()` time at which to abandon this schedule. An abandoned schedule does not count as tested. The schedule's
+   * baseline reruns share this object.
    */
   deadline: { atMs: number; wasMissed: boolean } | undefined;
   private readonly role: "judged" | "baseline";
@@ -134,9 +134,10 @@ export class ScheduleExecution {
   }
 
   /**
-   * Whether an action that changed nothing is really a no-op, and not a write deferred to a pending timer. The same action must have
-   * taken effect immediately elsewhere, and this call must have started no timer. Holdfast must also control the syncs, or a timer
-   * could still upload an invisible change.
+   * Whether an action that changed nothing is really a no-op, and not a write deferred to a pending timer. That requires:
+   * - Another call of the same action has taken effect immediately.
+   * - This call has started no timer.
+   * - Holdfast starts the syncs. Otherwise a timer could still upload a change that the view does not show.
    */
   private isSettledNoOp({ step, hasStartedTimer }: ActionRecord): boolean {
     const { definition, transfer } = this.devices.application;
@@ -150,7 +151,8 @@ export class ScheduleExecution {
   }
 
   /**
-   * Performs any step except a full sync and an absence (see `performStep`). Returns false if the step had nothing to do.
+   * Performs one step. Full syncs and long offline periods are handled by `performStep` instead. Returns false if the step was a
+   * no-op.
    * @throws StaleStep if the step uses an action or option that the application no longer has
    */
   perform(step: RecordedStep): boolean | Promise<boolean> {
@@ -585,7 +587,10 @@ export class ScheduleExecution {
     return await this.reboot(device, await this.save(device, saver), isServer ? "loadServer" : "load");
   }
 
-  /** Closes a device's page or program. Its requests stay in flight, so a sync is interrupted, and a pending action may or may not have its effect. */
+  /**
+   * Closes a device's page or program for a restart. Requests that it has sent stay in flight, so an unfinished action may or may not
+   * take effect, and a running sync is interrupted.
+   */
   private async unload(device: Device): Promise<void> {
     const { time } = this.devices;
     const { process } = device;

@@ -47,7 +47,7 @@ export function joinRoundTrips<Line extends RequestLine>(lines: readonly Line[])
   });
 }
 
-/** A request is idle if it succeeds, changes no view, and carries nothing that an action wrote. */
+/** Whether a request is irrelevant to the report: it succeeded, changed no view, and carried no value that an action wrote. */
 const isIdleRequest = ({ step, request, hadEffect, values = [] }: RequestLine): boolean =>
   request !== undefined &&
   !request.wasRejected &&

@@ -11,7 +11,10 @@ import type { HttpMessage } from "./sandbox.ts";
 
 /** Replicas seed their random numbers with the current step's id. The sync at the end of a test is not a step, so it uses this fixed id. */
 const FINAL_SYNC_STEP_ID = 2 ** 20;
-/** Replicas that disagree but send nothing new are synced this many more times before they fail. The pause quadruples each time, to outlast a retry backoff. */
+/**
+ * How many more syncs to try when replicas disagree but send nothing new, before the schedule fails. The wait between syncs quadruples
+ * each time, to outlast the application's retry backoff.
+ */
 const MAX_SYNC_RETRIES = 6;
 const FIRST_BACKOFF_MS = 60_000;
 /** How many timers to fire, and how far ahead, while waiting for replicas to converge. Replicas that still differ get more, as a late retry may repair them. */
@@ -19,7 +22,10 @@ const TIMER_LIMITS_WHEN_CONVERGED = { withinNs: 60e9, timers: 1_000 };
 const TIMER_LIMITS_WHEN_DIVERGED = { withinNs: 86_400e9, timers: 200_000 };
 /** Waiting for convergence fires a limited number of timers. A timer that sends a message is slower to simulate, so it counts as this many. */
 const MESSAGE_SENDING_TIMER_WEIGHT = 16;
-/** After the pending timers have fired, up to this many timers that they started fire too, because a retry often chains several timers. */
+/**
+ * The limit on follow-up timers, which are started by other timers during a full sync. They must fire too, because a retry often
+ * chains several timers.
+ */
 const MAX_CHAINED_TIMERS = 8;
 /**
  * After this many timers have fired, time jumps straight to the awaited timer. Otherwise a 1 s interval would fire 86,400 times before
@@ -92,7 +98,10 @@ async function runUserFinalCheck({ devices, world, history }: ScheduleExecution)
   else if (world.hasChanged) world.coverage.count("checks at rest");
 }
 
-/** After a sync has reverted the only writer's view, syncs fully to learn whether the loss is permanent. If not, the schedule continues. */
+/**
+ * Runs a full sync to learn whether a reverted write is lost permanently, and aborts the schedule if so. Used when a sync has reverted
+ * a write of the only replica that has written.
+ */
 export async function syncAfterRevert(execution: ScheduleExecution, nextStep: RecordedStep): Promise<void> {
   const { stepLog } = execution.devices;
   execution.beginStep(nextStep);
@@ -143,7 +152,8 @@ export async function deliverPendingMessages(execution: ScheduleExecution): Prom
 
 /**
  * Syncs only until all replicas show the same data, so that little virtual time passes.
- * @param writer the replica that has just acted. Its change may not be visible yet, so agreement on the old data (`viewBefore`) does not count
+ * @param writer the replica that has just acted
+ * @param viewBefore the writer's view before its action. Agreement on this view does not count, because the change may show late
  */
 export async function syncUntilViewsAgree(
   execution: ScheduleExecution,
@@ -343,8 +353,8 @@ class FullSync {
   }
 
   /**
-   * Whether virtual time may advance by hours to reach a distant timer. If Holdfast starts the syncs, that is like taking the replicas
-   * offline, so it first requires two sync rounds without a change.
+   * Whether virtual time may advance by hours to reach a distant timer. If Holdfast starts the application's syncs, no sync runs
+   * during such a wait, so two sync rounds without a change must come first.
    */
   private mayWaitLong(): boolean {
     const { world, devices, changes } = this.execution;
@@ -354,7 +364,10 @@ class FullSync {
     return this.changesAtRoundStart.at(-2) === changes;
   }
 
-  /** Lets time pass between rounds. If timers are pending, only wall clocks advance, because a short interval would fire millions of times. */
+  /**
+   * Lets time pass between sync rounds. If timers are pending, only the wall clocks advance, because a short `setInterval` would
+   * otherwise fire millions of times.
+   */
   private async pause(ms: number): Promise<void> {
     const { devices, world } = this.execution;
     if (devices.time.listTimers().length === 0) await devices.time.advanceTo(devices.time.nowNs + ms * 1e6);

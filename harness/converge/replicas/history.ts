@@ -104,7 +104,10 @@ export class ActionHistory {
     this.awaitingView = this.awaitingView.filter(({ after }) => after === undefined);
   }
 
-  /** After a message loss or a restart, marks as indeterminate every action that neither its replica's view nor the server had confirmed. */
+  /**
+   * Marks the outcome of each unconfirmed action as unknown, after a message loss or a restart. An action is confirmed if it changed
+   * its replica's view, or returned after a server response.
+   */
   noteLoss(): void {
     for (const act of this.unsynced)
       act.isIndeterminate ||= !hasChangedLocalView(act) && !(act.outcome === "returned" && act.isAnswered);

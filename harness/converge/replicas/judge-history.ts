@@ -65,8 +65,9 @@ function mayLackLastAction({ history, world }: ScheduleExecution, { runs }: Sequ
 }
 
 /**
- * Whether an action had the same local effect as in the baseline. A correct replica can act differently, for example after a restart has cleared its undo
- * history. The final views are then not comparable, so bugs that first show in such an action are missed.
+ * Whether an action had the same effect on its own replica as in the sequential baseline. A correct replica can act differently, for
+ * example after a restart has cleared its undo history. The final views then cannot be compared, so a bug that first shows in such an
+ * action is missed.
  */
 function hadSameEffectAsInBaseline(act: ActionRecord, turn: number, { runs }: SequentialBaseline): boolean {
   const { beganFullySynced, device, choices, viewBefore, after } = act;

@@ -1,5 +1,6 @@
-// Code takes no virtual time, so a whole sync and the next edit would get the same timestamp, which cannot happen on real devices. So on devices, wall
-// clocks advance by 1 ms between a cause and its effect. Independent events, such as edits on two devices, can still have the same timestamp.
+// Simulates network latency. Code takes no virtual time, so a whole sync and the next edit would get the same timestamp, which cannot
+// happen on real devices. Wall clocks therefore advance by 1 ms between a cause and its effect. Independent events, such as edits on
+// two devices, can still have the same timestamp.
 import type { World } from "../world/world.ts";
 
 /** Advances `Date.now()` on every replica without firing any timer. */
@@ -10,7 +11,7 @@ export function moveWallClocks(world: World, ms: number): void {
 
 export class Latency {
   private readonly world: World;
-  /** The first message that was sent in the current millisecond, and the devices that have been active in it. */
+  /** The number of the first message sent in the current millisecond, and the devices that have been active in that millisecond. */
   private firstMessage = 0;
   private readonly activeDevices = new Set<number>();
 

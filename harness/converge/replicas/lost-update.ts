@@ -51,7 +51,8 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
     if (lost.length === 0) return world.coverage.count("concurrent pairs");
   } while (!serial.every(({ isComplete }) => isComplete));
   world.coverage.count("concurrent pairs");
-  // If the server rejected either action, nothing is reported: when both have the same effect, we cannot tell which one is missing.
+  // Report no lost update if the server rejected either action. If the two actions have the same effect, the missing one may be the
+  // rejected one.
   if (!pair.some((act, side) => wasRejectedByServer(act, alone[side]!)))
     reportLostUpdate(execution, lost, serial, lostField);
 }

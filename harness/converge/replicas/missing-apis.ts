@@ -4,9 +4,10 @@ import { definitionError } from "./definition.ts";
 import type { MissingApi } from "./sandbox.ts";
 
 /**
- * Runs a schedule, and returns the missing APIs that it used. An API is harmless if the fault-free run used it and passed.
- * @param play returns true if the schedule failed
- * @throws UsageError if the schedule failed after it had used any other missing API
+ * Runs a schedule, and returns the browser APIs that it used but the simulation lacks. Such an API is harmless if the fault-free run
+ * also used it and passed.
+ * @param play runs the schedule, and returns true if it failed
+ * @throws UsageError if the schedule failed after using a missing API that is not known to be harmless
  */
 export async function ruleOutMissingApis(
   application: Application | undefined,

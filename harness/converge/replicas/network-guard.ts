@@ -1,4 +1,5 @@
-// Keeps an application off the real network. Applications have their production address built in, so a call is refused before it sends anything.
+// Blocks the tested application's access to the real network. Applications often hard-code their production address, so each call is
+// refused before it sends anything.
 
 import childProcess from "node:child_process";
 import dgram from "node:dgram";

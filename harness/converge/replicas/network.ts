@@ -33,7 +33,7 @@ export interface MessagePayload {
   kind: "state" | "message" | "request" | "answer" | "error" | "frame";
   body: unknown;
   request?: ApiRequest | undefined;
-  /** For a frame: its connection, and the file and line that sent it. */
+  /** For a WebSocket frame or a response chunk: its connection, and the source file and line that sent it. */
   connection?: Connection | undefined;
   place?: string | undefined;
   /** The value that failure reports show in place of `body`, if `body` is binary. */
@@ -65,7 +65,9 @@ function decodeText(data: string | Uint8Array): string | undefined {
 export const shortenUuids = (text: string): string =>
   text.replaceAll(/\b([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}\b/gi, "$1…");
 
-/** Formats an HTTP body or a frame. A long one is cut to the row with the last value that an action wrote. */
+/**
+ * Formats an HTTP body or a WebSocket frame for the report. Long text is truncated around the last test value ("v1", "v2", ...) in it.
+ */
 function formatBytes(data: string | Uint8Array): string {
   const decoded = decodeText(data);
   if (decoded === undefined) return `${data.length} bytes`;
@@ -200,7 +202,10 @@ export class Network {
     return this.listInFlight().find(isOnLink);
   }
 
-  /** Describes what happens to a message in a counterexample. @param fate how it arrives, or "lost" */
+  /**
+   * Describes the delivery or loss of a message, as a step of a counterexample.
+   * @param fate whether the message arrives normally (""), as a duplicate or late, or is lost
+   */
   describeStep(message: number, from: string, to: string, fate: "" | " again" | " late" | "lost"): string {
     const { kind, body, request, connection, place = request?.place } = this.open(message);
     const where = place ? ` (${place})` : "";

@@ -145,7 +145,8 @@ export class OpeningPlanner {
     const { network, application } = this.execution.devices;
     const { actions } = application;
     const drawAction = (): string => actions[random.below(actions.length)]!;
-    // One repetition in three makes its edits offline, because many applications queue an edit only after its request fails.
+    // In every third repetition of this scenario, edit while offline, because many applications queue an edit only after its request
+    // fails.
     const edit = (name: string): RecordedStep[] =>
       repetition % 3 === 1 && canGoOffline(application) ? this.actOffline([name]) : [this.act(subject, name)];
     // In one repetition in three, another replica edits first, so that the interrupted sync also has changes to pull.
@@ -274,7 +275,7 @@ export class OpeningPlanner {
     return { event: "action", id: ++this.lastId, region: REGION_IDS[index]!, name, seed: this.seed, picks: [] };
   }
 
-  /** Starts a sync, or waits for the application to start one, and delivers this many of its messages. */
+  /** Starts a sync, or waits for the application to start one, and delivers up to `deliveries` of the sync's messages. */
   private *sync(device: Device, deliveries: number): Generator<RecordedStep, void> {
     const { time, world, application } = this.execution.devices;
     const syncsItself = !application.definition.sync && !application.transfer;
@@ -302,8 +303,8 @@ export class OpeningPlanner {
 }
 
 /**
- * Repeats an action's random arguments, but changes the last one, which is usually the written value. Rewriting the same value would
- * hide a lost write. A sole argument may instead select the item, so only every other repetition changes it.
+ * Returns an earlier action's random arguments with the last one changed. That is usually the written value, and rewriting the same
+ * value would hide a lost write. A sole argument may select the item instead, so it changes only in every other repetition.
  */
 function pickAnotherValue(choices: ArgumentPicker | undefined, repetition: number): RecordedChoice[] {
   if (!choices || choices.fresh.length > 0 || choices.made.length <= repetition % 2) return [];

@@ -63,7 +63,10 @@ export class ArgumentPicker {
     return value;
   }
 
-  /** When a rerun cannot find the item that was originally picked, tells whether it was deleted. If no item matches, the rerun merely has other random ids. */
+  /**
+   * Whether the item that an action originally picked has been deleted in this rerun. If no item at all matches the original list, and
+   * the list is no shorter, the rerun merely has different random ids.
+   */
   private isGone(names: readonly (string | undefined)[]): boolean {
     const before = this.original?.lists[this.made.length];
     return before !== undefined && (names.length < before.length || before.some((name) => names.includes(name)));
@@ -101,7 +104,8 @@ export class ArgumentPicker {
   }
 
   private pickFresh(): string {
-    // Unique values are "v" plus the step id. A replay adds a suffix to new values, so that they cannot collide with its stored, renumbered values.
+    // A unique value is "v" plus the step id. Further values of one step, and new values in a replay, get a suffix to avoid collisions
+    // with the recorded values.
     const isFirst = this.made.every((choice) => choice.fresh === undefined);
     const fresh =
       this.recorded?.fresh ??

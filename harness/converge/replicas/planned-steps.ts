@@ -7,12 +7,15 @@ import type { DeviceCluster } from "./devices.ts";
 import { type AppStep, DELIVER_ALL_MESSAGES, makeFullSyncStep } from "./steps.ts";
 
 /**
- * Which side writes while one replica is offline. Most choices limit concurrency, so that the result can be compared with a sequential
- * run. Only that comparison detects a deleted row that reappears on all replicas.
+ * Who writes while one replica is offline: an online replica, the offline one, or both. Most choices limit concurrency, so that the
+ * result can be compared with the sequential baseline. Only that comparison detects a deleted row that reappears on all replicas.
  */
 const WRITER_CHOICES = ["online", "online", "absent", "each once", "both", "both"] as const;
 
-/** One replica stays offline for a long time. Shared data is written and synced, and then the two sides write at the start and at the end of the absence. */
+/**
+ * Scripts a schedule in which one replica stays offline for a long time. Shared data is written and synced first. Further writes
+ * follow at the start and at the end of the offline period.
+ */
 export function planAbsence({ replicas, application, world }: DeviceCluster, random: Random): AppStep[] {
   const draw = <Item>(items: readonly Item[]): Item => items[random.below(items.length)]!;
   const regions = replicas.map(({ index }) => REGION_IDS[index]!);
@@ -54,7 +57,10 @@ export function planAbsence({ replicas, application, world }: DeviceCluster, ran
 
 export const CLOCK_LAG_CHOICES_MS = [50, 1_000, 30_000, 3_600_000];
 
-/** A replica whose clock is behind receives a write, and then repeats that action with the same picks, so that it changes the same item. */
+/**
+ * Scripts a schedule in which a replica with a lagging clock receives a write, and then overwrites the same item. It runs the same
+ * action with the same random arguments.
+ */
 export function planLaggingOverwrite({ replicas, application }: DeviceCluster, random: Random): RecordedStep[] {
   const draw = <Item>(items: readonly Item[]): Item => items[random.below(items.length)]!;
   const first = random.below(replicas.length);

@@ -76,8 +76,8 @@ export async function profileApplication(
   let persistsData = false;
   const { environment, restarts } = devices.application.definition;
   if (environment && restarts === undefined) {
-    // Assume persistence until the probe finishes. If its restart throws, the search then also tests restarts, and reports the
-    // exception.
+    // Assume that data is persisted until the probe finishes. If the probe's restart throws, the search then tests restarts too, and
+    // reports the exception.
     persistsData = true;
     await play(async (execution) => {
       persistsData = await keepsDataInStorage(execution);
@@ -144,7 +144,10 @@ async function countMessagesPerSync(execution: ScheduleExecution): Promise<numbe
 /** How long to wait for a debounced save to reach the device's storage. */
 const SAVE_WAIT_MS = 10_000;
 
-/** Whether a device writes to its storage, and shows any of its data after a restart. Storage may hold only a cursor, while an in-memory mock holds the data. */
+/**
+ * Whether a device writes to its storage and still shows some of its data after a restart. Writing alone proves nothing: the storage
+ * may hold only a sync cursor, while an in-memory mock holds the data.
+ */
 async function keepsDataInStorage(execution: ScheduleExecution): Promise<boolean> {
   const { all, application } = execution.devices;
   const { disk } = all[1]!.process.sandbox!;

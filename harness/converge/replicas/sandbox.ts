@@ -80,12 +80,15 @@ export interface MissingApi {
 }
 
 export interface Environment {
-  /** @param previous the sandbox before a restart, whose storage the new one takes over */
+  /**
+   * Creates the sandbox for a replica or server that starts.
+   * @param previous after a restart, the old sandbox, whose storage the new one inherits
+   */
   createSandbox(role: "client" | "server", uplink: Uplink, previous: Sandbox | undefined): Sandbox;
   /** Returns the line to add to the definition, if an exception shows that a global or a module is missing. */
   adviseOn(error: unknown): string | undefined;
   listMissingApis(work: () => Promise<unknown>): Promise<MissingApi[]>;
-  /** For a definition without `environment`: the packages whose state its replicas share. */
+  /** The npm packages whose module state all replicas share, if the definition has no `environment` option. */
   readonly sharedPackages: ReadonlySet<string>;
   /** Silences the devices' `console` from now on. */
   hideLogs(): void;
@@ -110,5 +113,8 @@ export const GATEWAY_ERROR: HttpResponse = {
   body: Buffer.from("Service Unavailable"),
 };
 
-/** Stands for a connection that the server closed instead of responding. The Fetch standard also gives a network error the status 0. */
+/**
+ * A placeholder response for a request whose connection the server closed without responding. Its status is 0, like a network error's
+ * in the Fetch standard.
+ */
 export const HANG_UP: HttpResponse = { status: 0, headers: [], body: new Uint8Array() };

@@ -1,4 +1,5 @@
-// Chooses the lines of a counterexample's timeline. Actions and faults all stay, but a full sync can have hundreds of messages.
+// Chooses which lines of a counterexample's timeline the report shows. All actions and faults are shown, but only some messages,
+// because a full sync can have hundreds.
 import { TEMPORARY_REVERT } from "../oracles/registry.ts";
 import type { Failure } from "../world/world.ts";
 import type { RequestLine } from "./fold-requests.ts";
@@ -63,7 +64,10 @@ export function selectLines(
   return lines.filter((line) => kept.has(line) || (line.request?.http && requests.has(line.request)));
 }
 
-/** The messages that first bring each written value to the server. They change no view, because a server has none, but often cause the failure. */
+/**
+ * Finds the first message that brought each written value to the server. These uploads often cause the failure, but change no view,
+ * because a server has none.
+ */
 function findFirstUploads(lines: readonly TimelineLine[]): TimelineLine[] {
   const uploaded = new Set<string>();
   return lines.filter(({ step, values = [] }) => {

@@ -35,7 +35,10 @@ const CLOCK_START_OFFSET_MS = ((400 * 24 + 13) * 3_600 + 17 * 60 + 23) * 1_000 +
 const SHORT_ACTION_GAP_MS = 10;
 /** Some reruns wait at least this long between actions, to reveal fields that depend on elapsed time, such as an age in seconds. */
 const LONG_ACTION_GAP_MS = 1_000;
-/** The number of reruns needed to find all fields that vary by themselves. Two random ids sort the same way in 24 runs with a chance of 1 in 8 million. */
+/**
+ * The number of reruns needed to find all fields that vary between runs, such as timestamps and random ids. The chance that two random
+ * ids sort the same way in 24 runs is 1 in 8 million.
+ */
 const BASELINE_RUNS_NEEDED = { plain: 2, withTime: 6, withRandom: 24 };
 
 /** The runs that compute expected results use their own simulation state (`World`), so that they do not inflate the reported coverage. */
@@ -173,11 +176,12 @@ async function runSequentially(
   return { view: readView(), turns };
 }
 
-/** Lets time pass on the wall clocks too, even in a run that otherwise stops them. */
+/** Like `passTime`, but also advances the wall clocks in a run that normally freezes them. */
 async function passTimeWithRunningClocks(execution: ScheduleExecution, ms: number): Promise<void> {
   const { time } = execution.devices;
   if (!time.stopsWallClocks) return await passTime(execution, ms);
-  // A running wall clock includes the virtual time so far, and a stopped one does not. Compensate for that at each switch.
+  // A running wall clock includes the elapsed virtual time, and a frozen one does not. Offset the clocks when switching, so that they
+  // do not jump.
   execution.moveClocks(-time.nowMs);
   time.stopsWallClocks = false;
   await passTime(execution, ms);

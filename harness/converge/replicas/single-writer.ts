@@ -26,9 +26,12 @@ export class SingleWriterCheck {
   private expected: unknown;
   /** Earlier views of the one replica that writes, to detect a sync that reverts to one of them. */
   private readonly earlier: unknown[] = [];
-  /** The view that the last action produced, kept once a sync has changed it. If that view returns later, the change was a glitch. */
+  /** The view that the last action produced. Set only if a later sync changed that view without reverting a write. */
   private replaced: { view: unknown } | undefined;
-  /** The actions that have been seen to change the view without a server response. If one of them changes nothing, no later sync will apply it. */
+  /**
+   * The names of the actions that are known to change the view without waiting for the server. If such an action changes nothing, it
+   * is a no-op, and no later sync will apply it.
+   */
   private readonly localActions = new Set<string>();
   private last: ActionRecord | undefined;
   private firstWallMs = 0;

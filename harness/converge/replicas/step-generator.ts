@@ -62,8 +62,7 @@ const CONCURRENCY_PATTERNS: readonly ConcurrencyPattern[] = ["free", "free", "se
  */
 const ASYNC_CONCURRENCY_PATTERNS: readonly ConcurrencyPattern[] = ["free", "free", "free", "pair"];
 /**
- * A schedule draws its number of actions from one of these lists: `sequential` if no actions are concurrent, `pair` if the last two
- * are.
+ * The action counts from which a constrained schedule chooses: `sequential` if no actions are concurrent, `pair` if the last two are.
  */
 const ACTION_COUNT_CHOICES = { sequential: [1, 2, 2, 2, 3, 3, 4, 6], pair: [2, 2, 3, 3, 3, 4, 5, 7] };
 /** One schedule in N deliberately races two message handlers (see race.ts). N depends on the kind of schedule. */

@@ -16,7 +16,7 @@ import { listDifferences } from "./view-differences.ts";
 interface StepLogLine extends TimelineLine, TracedLine {
   /** Produces the text lazily, because an action's arguments are known only after it has run. */
   write(): string;
-  /** The frames that were in flight when this step broke their connection. */
+  /** The WebSocket frames and response chunks that were lost in flight when this step broke their connection. */
   dropped?: StepLogLine[];
 }
 

@@ -33,7 +33,10 @@ const callDuringDeliverySchema = concurrentCallSchema.extend({
 /** Identifies a message for replay: by sender, receiver, the step that sent it, and its position among that step's messages on the link. */
 const messageIdFields = { region, to: region, sentIn: wholeNumber, nth: wholeNumber };
 
-/** The number of short timers that a step fires; by default, all. Calls that wait for the other timers stay pending, and race with later steps. */
+/**
+ * How many short timers a step fires. Default: all of them. A call that waits for an unfired timer stays pending, and races with later
+ * steps.
+ */
 const maxTimers = wholeNumber.max(100).optional();
 
 export const appStepSchemas = [
@@ -148,7 +151,8 @@ export function listSequentialVariants(step: AppStep, regions: readonly string[]
   if (alone.event === "arrive" && second.call === "repeat") return [[alone, { ...alone, event: "repeat" }]];
   const own = step.event === "arrive" ? step.to : step.region;
   const peers = regions.filter((peer) => peer !== own);
-  // Build the second call as a step of its own. Its message id matches nothing on purpose, so a replay delivers the oldest pending message.
+  // Turn the second of the racing calls into its own step. For a delivery, the message id deliberately matches nothing, so that a
+  // replay delivers the oldest pending message.
   const others = peers.map(
     (peer): AppStep =>
       second.call === "sync"

@@ -89,7 +89,7 @@ export class ReplicaVirtualTime extends VirtualTime {
     await this.advanceTo(atNs);
   }
 
-  /** Runs no code of `process` until `work` has ended. */
+  /** Suspends `process` while `work` runs. */
   async whileSuspended(process: VirtualProcess, work: () => Promise<void>): Promise<void> {
     this.suspended.add(process);
     process.stop();

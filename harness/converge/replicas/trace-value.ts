@@ -94,7 +94,10 @@ function findAwaitedReply(lines: readonly TracedLine[], action: TracedLine): Tra
   return after(lines, action).find((line) => reaches(action.step.region)(line) && requests.includes(line.request!));
 }
 
-/** Lists the server's messages to `reader` after `upload`, up to the first that is not just a response to the reader's own upload. */
+/**
+ * Lists the server's messages to `reader` after `upload`. The list ends with the first message that is not merely a response to one of
+ * the reader's own uploads.
+ */
 function listRepliesAfter(lines: readonly TracedLine[], upload: TracedLine, reader: number): TracedLine[] {
   const later = after(lines, upload);
   const findRequest = ({ request }: TracedLine) =>

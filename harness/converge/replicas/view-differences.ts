@@ -6,7 +6,10 @@ import { differsFromAll, splitByKeyOrIndex } from "./compare-views.ts";
 const MAX_DIFFERENCES = 8;
 const ID_FIELDS = ["id", "_id", "uuid", "key"];
 
-/** Splits a value into its fields or rows. Each key continues the value's path, as in `.title` or `[id="v1"]`. Undefined for any other value. */
+/**
+ * Splits an object into its fields, or an array into its rows. The map's keys are path segments, such as `.title` or `[id="v1"]`.
+ * Returns undefined for other values, and for rows without unique ids.
+ */
 function splitIntoParts(value: unknown): ReadonlyMap<string, unknown> | undefined {
   if (!Array.isArray(value)) {
     const fields = [...splitByKeyOrIndex(value)];
@@ -44,8 +47,8 @@ export function listDifferences(samples: readonly unknown[], after: unknown, pat
 }
 
 /**
- * Returns the path of a field that a row of `view` has lost: the row had it in `before`, and has it in each of the `sequential` views that has the row.
- * The usual cause is an edit that recreates a deleted row from the edited fields alone.
+ * Returns the path of a field that is wrongly missing from a row of `view`. The row had the field in `before`, and keeps it in every
+ * `sequential` view that contains the row. The usual cause is an edit that recreates a deleted row from the edited fields alone.
  */
 export function findLostField(
   view: unknown,

@@ -35,7 +35,7 @@ interface Cluster {
 export class WebTraffic {
   /** The latest response with an error status, as in `POST /sync → 404`. */
   lastErrorResponse: string | undefined;
-  /** True once the server has accepted a request other than a GET, or a socket. */
+  /** True once the server has accepted a WebSocket connection, or an HTTP request other than a GET. */
   hasAcceptedUpload = false;
   private readonly cluster: Cluster;
   private readonly connections = new Set<Connection>();
@@ -60,7 +60,7 @@ export class WebTraffic {
       sendFrame: (connection, body) => {
         if (!connections.has(connection)) return;
         if (body.type === "open" && !device.isConnected && cluster.world.capabilities.survivesLoss) {
-          // An offline device cannot connect. Without the delay, an immediate retry would loop forever.
+          // Fail an offline device's connection attempt after a timer. Without that delay, an immediate retry would loop forever.
           connections.delete(connection);
           setTimeout(() => device.process.sandbox!.receiveFrame(connection, ABNORMAL_CLOSE));
           return;
@@ -162,7 +162,7 @@ export class WebTraffic {
 
   private async failOffline(device: Device, http: HttpRequest): Promise<never> {
     this.cluster.stepLog?.addStep("send", device.index, `${device.id}: ${describeRequestLine(http)} fails offline`);
-    // Without a delay, an immediate retry would loop forever.
+    // Fail the offline request only after a timer. Otherwise an application that retries immediately would loop forever.
     await new Promise((resolve) => setTimeout(resolve));
     this.cluster.noteConnectionFault(device);
     throw new NetworkError("the device is offline");

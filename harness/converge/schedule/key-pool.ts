@@ -50,7 +50,10 @@ export interface FieldGroups {
   readonly groups: readonly CellGroup[];
 }
 
-/** The keys and elements of one schedule. Mostly there are only a few, because most bugs need two operations on the same key. */
+/**
+ * The keys and set elements that one schedule operates on. Most pools are small, because most bugs need two operations on the same
+ * key.
+ */
 export interface KeyPool {
   readonly groups: readonly CellGroup[];
   readonly cells: readonly Cell[];
@@ -66,7 +69,10 @@ export interface KeyPool {
 
 type Fields = Pick<CrdtAdapter, "fields" | "operations">;
 
-/** Builds the key subset and operation mix with this number. It does not depend on the run's seed. */
+/**
+ * Builds key pool `number`: a subset of the CRDT's keys, and the operations to draw from. The result does not depend on the run's
+ * seed.
+ */
 export function makePool(adapter: Fields, number: number): KeyPool {
   const random = new Random().seed(0x9e37, number);
   const pool = buildPool(adapter, (field) =>

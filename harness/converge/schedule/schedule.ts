@@ -19,7 +19,10 @@ export const HEAD = {
   pool: 0,
   /** Random bits that select the message encoding and delivery order of the final exchange. */
   finish: 1,
-  /** If this number is divisible by `DEEP_EVERY`, the schedule runs the slow checks. See also `readOpeningNumber`. */
+  /**
+   * The schedule runs the slow checks if this header field is divisible by `DEEP_EVERY`. Applications reuse the field (see
+   * `readOpeningNumber`).
+   */
   deep: 2,
   /** The seed of the random numbers that replicas get from `context.random`. */
   random: 3,
@@ -123,9 +126,10 @@ export interface GeneratorOptions {
   /** True if the server persists writes asynchronously, so that a restart can lose them. */
   writesLate?: boolean;
   /**
-   * Settings for extra-long schedules, which mostly write to one field to find bugs that need hundreds of items. One schedule in
-   * `everyAtFirst` is long early on, so that short searches include some, and one in `every` later. Half of them have
-   * `lateDuplicateEvents` events, and redeliver their first message near the end.
+   * Settings for extra-long schedules, which mostly write to one field to find bugs that need hundreds of items.
+   * - `everyAtFirst`: one in this many schedules is long early in a search, so that short searches include some.
+   * - `every`: one in this many is long later in the search.
+   * - `lateDuplicateEvents`: the length of half of the long schedules. These redeliver their first message near the end.
    */
   long?: { everyAtFirst: number; every: number; events: number; lateDuplicateEvents: number } | undefined;
 }
@@ -137,11 +141,13 @@ export interface GeneratorOptions {
 const SWARM_TABLE_COUNT = 32;
 const WEIGHT_FACTORS: readonly number[] = [0, 0, 0.3, 1, 1, 3];
 const EARLY_SCHEDULES = 2_000;
-/** One schedule in this many stays random during a search's initial systematic phase, so that even a very short search has random ones. */
+/**
+ * A search starts with systematic schedules, but every Nth schedule is random even then, so that a very short search has both kinds.
+ */
 const RANDOM_IN_OPENING_EVERY = 4;
-/** One schedule in this many draws from all declared keys and arguments, instead of a small subset. */
+/** On average, one in N schedules uses all of the CRDT's declared keys and arguments, instead of a small subset. */
 const WIDE_EVERY = 12;
-/** The events per declared key in a schedule that fills a field. This many often suffice to write every key. */
+/** A schedule that fills one field has this many events per declared key, which is often enough to write every key. */
 const EVENTS_PER_KEY = 8;
 /** The event kinds that are never disabled, because nothing replicates without them. */
 const REQUIRED_KINDS: ReadonlySet<EventKind> = new Set(["operation", "send", "deliver"]);
@@ -286,8 +292,9 @@ export class Generator {
   }
 
   /**
-   * Makes one region read-only, and restores it from an early backup. A writing region can rarely be restored, because peers already
-   * have its newer operations. A peer is restored at the end, and a server midway, so that its clients keep using it.
+   * Makes one region read-only, and restores it from an early backup. A region that writes can rarely be restored, because its peers
+   * already have its newer operations. A peer is restored at the end of the schedule. A server is restored midway, so that its clients
+   * keep using it afterwards.
    */
   private makeOneRegionReadOnly(choice: number, end: number): void {
     const { buffer } = this;
@@ -309,8 +316,8 @@ export class Generator {
   }
 
   /**
-   * Redelivers the first message after hundreds of operations, to catch CRDTs that keep only recent tombstones or message ids. Unless
-   * the receiver is a server, it performs those operations itself.
+   * Redelivers the schedule's first message after hundreds of operations, to catch CRDTs that keep only recent tombstones or message
+   * ids. The message's receiver performs those operations, unless it is a server.
    */
   private repeatFirstMessage(end: number): void {
     const { buffer } = this;
@@ -324,8 +331,8 @@ export class Generator {
   }
 
   /**
-   * At the end, a region sends its state to a peer, and is restored from an older backup before the answer arrives. Random events seldom do
-   * this late enough: a later write usually hides what is missing.
+   * Ends the schedule by restoring `reader` from a backup while a peer's delta is in flight to it, so that it lacks the delta's base.
+   * Random events rarely do this so late, and a later write usually hides the missing data.
    */
   private rollBackBeforeDelivery(reader: number, end: number): void {
     const { buffer } = this;
@@ -357,12 +364,12 @@ export class Generator {
 export const NEWEST_MESSAGE = -1;
 /** A special argument of an `operation` event that repeats the previous operation on another region. */
 export const SAME_OPERATION = -1;
-/** One schedule in this many repeats some operations on a second region. */
+/** One in N schedules repeats some operations on a second region. */
 const REPEATS_EVERY = 3;
 const RESTART_AFTER_ANSWER_EVERY = 4;
-/** One schedule in this many has a read-only region, which can therefore be restored from a backup. */
+/** One in N schedules makes one region read-only, so that the region can be restored from a backup. */
 const READER_EVERY = 4;
-/** One schedule in this many delivers a delta to a region that has lost the delta's base in a restore from backup. */
+/** One in N schedules delivers a delta to a region that has lost the delta's base by being restored from a backup. */
 const ROLLBACK_EVERY = 8;
 
 /** The number of events between redeliveries of a long schedule's first message. */

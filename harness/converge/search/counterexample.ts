@@ -55,8 +55,8 @@ export function* shrinkAndDescribe(
   const { application } = runner.world.adapter;
   if (found.oracle !== oracle || recording === undefined) return found;
   const events = eventCount(schedule);
-  // A failure that was detected at a specific step must remain so while shrinking. A shorter schedule might fail in the final exchange
-  // instead, but would explain less.
+  // If the failure was detected at a specific step, shrinking accepts only schedules that also fail at a step. A shorter schedule
+  // might fail in the final exchange instead, but would explain less.
   const atEvent = application ? runner.world.event < events : found.eventsBefore < events || found.failedAt < events;
   const isLaw = LAW_ORACLES.some(({ name }) => name === oracle);
   const hooks = { skipsFinish: atEvent, skipsExchange: isLaw };
@@ -352,10 +352,10 @@ function throwIfOperationsAreRefused({ steps }: Recording, replayed: Counterexam
 
 interface Trace {
   steps: ConvergeStep[];
-  /** The steps that did something, for the replay file. Undefined: a step has a value that cannot be stored. */
+  /** The steps to store in the replay file, without no-ops. Undefined if a step has a value that cannot be serialized. */
   recorded: RecordedStep[] | undefined;
   failure: Failure | undefined;
-  /** The index of the step that failed. For a failure at the end: the number of steps. */
+  /** The index of the step that failed, or the number of steps if the failure came after the last one. */
   failedAt: number;
   /** Each replica's formatted value at the failure, or at the end of the schedule. */
   values: string[];
@@ -423,11 +423,14 @@ const REPLICA_FACTORIES: ReadonlySet<string> = new Set(["create", "load", "fork"
 /** The adapter's nested objects, whose methods must be wrapped too to see their exceptions. */
 const NESTED_OBJECTS: ReadonlySet<string> = new Set(["codec", "hlc"]);
 
-/** Wraps an adapter. `thrower` then gives the name of the function that threw first, such as `apply` or `codec.decode`. */
+/**
+ * Wraps an adapter to track its exceptions. The returned `thrower()` names the first method that threw, such as `apply` or
+ * `codec.decode`.
+ */
 function trackThrowingMethod(watched: PreparedAdapter): { adapter: PreparedAdapter; thrower(): string | undefined } {
   let thrower: string | undefined;
   const watch = <Watched extends object>(object: Watched, prefix = ""): Watched =>
-    // The target is empty, because a proxy must return frozen properties of its target unchanged.
+    // Use an empty proxy target, because a Proxy cannot wrap the methods of a frozen target.
     new Proxy({} as Watched, {
       get(_, key) {
         const value: unknown = object[key as keyof Watched];

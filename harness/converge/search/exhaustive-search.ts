@@ -31,7 +31,7 @@ export interface ExhaustiveOptions {
   regions: number;
   /** The search runs every schedule of up to this many events. */
   depth: number;
-  /** True: if schedules differ only in the names of regions, only one of them runs. */
+  /** Whether to run only one of the schedules that differ just in their region names (symmetry reduction). */
   symmetry: boolean;
   alphabet: AlphabetSize;
   /** Whether even the slow checks run after every step (`--oracles all`). */
@@ -46,11 +46,14 @@ export interface ExhaustivePart extends ExhaustiveOptions {
 }
 
 export interface ExhaustiveReport {
-  /** The number of possible first events. Later, each message adds more events: delivery, repetition, forwarding. */
+  /**
+   * The number of events with which a schedule can begin. Later positions have more choices, because each sent message can be
+   * delivered, duplicated or forwarded.
+   */
   rootEvents: number;
   /** The number of schedules that ran, excluding those skipped as equivalent to another. */
   schedules: number;
-  /** How many branches were skipped because an equivalent branch runs, with another order of events or other names of regions. */
+  /** How many branches were skipped because they only reorder events (`prunedOrders`) or rename regions (`prunedNames`). */
   prunedOrders: number;
   prunedNames: number;
   coverage: CoverageNumbers;
@@ -110,7 +113,8 @@ export class ExhaustiveSearch {
     this.views = Array.from({ length: depth + 1 }, (_, events) => this.buffer.subarray(0, HEADER + events * STRIDE));
     this.hooks = {
       before: (event) => {
-        // A schedule of full depth has no branches, so it needs no snapshot.
+        // Snapshot the network to list the possible next events. A schedule at the maximum depth is never extended, so it needs no
+        // snapshot.
         if (event === this.events && event < depth) this.snapshot = snapshotOf(world);
       },
     };
@@ -137,8 +141,8 @@ export class ExhaustiveSearch {
   }
 
   /**
-   * Continues the search. Returns true when it is complete.
-   * @param isOver called after every schedule. True pauses the search
+   * Continues the exhaustive search. Returns true when the search is complete.
+   * @param isOver called after every schedule. If it returns true, the search pauses
    */
   advance(isOver: () => boolean = () => false): Awaitable<boolean> {
     return runTask(this.walk(isOver));
@@ -282,8 +286,8 @@ const PROBES = 400;
 const LONGEST_MS = 2_000;
 
 /**
- * Estimates the size of a search from random paths. Their seed is fixed.
- * @param longestMs the time limit
+ * Estimates the number of schedules in an exhaustive search, by sampling random paths with a fixed seed.
+ * @param longestMs the time limit for sampling
  */
 export async function estimateSearch(
   adapter: PreparedAdapter,
@@ -388,7 +392,7 @@ export function isLeast(past: readonly PathEvent[], named: number): boolean {
 /** An event, in a form that does not depend on the order of independent events. */
 interface CanonicalEvent {
   readonly candidate: CandidateEvent;
-  /** The index of the event that sent this event's message. -1: it uses no message. */
+  /** The index of the send event whose message this event uses, or -1 if it uses none. */
   readonly maker: number;
   /** The event's position among the events of its own region. */
   readonly number: number;

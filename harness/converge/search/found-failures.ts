@@ -55,9 +55,9 @@ export function addFailures(parts: readonly FailureCounts[]): FailureCounts {
 const byLength = (a: FoundFailure, b: FoundFailure): number => a.eventsBefore - b.eventsBefore || a.index - b.index;
 
 /**
- * Keeps the shortest failures of each cause, where `rank` 0 is the shortest. It can be applied again to merged partial results. For
- * each of an application's actions and faults, it also keeps the shortest failure that occurred without it, which may be a different
- * bug.
+ * Keeps the shortest few failures of each cause, with `rank` 0 for the shortest. For each of an application's actions and faults, it
+ * also keeps the shortest failure that occurred without that action or fault, which may be a different bug. The function can be
+ * applied again to merged partial results.
  */
 export function bestOfEachCause<Failure extends FoundFailure>(
   failures: readonly Failure[],

@@ -34,19 +34,19 @@ interface ShrinkOptions {
   isOver?: IsOver | undefined;
 }
 
-/** Called before each attempt, with the number of attempts so far. True ends the shrinking. */
+/** Called before each shrinking attempt, with the number of attempts so far. Returning true stops the shrinker. */
 export type IsOver = (runs: number) => boolean;
 
 interface ShrinkResult {
   recording: Recording;
-  /** Shrinking stopped early, because the time or the number of runs was used up. */
+  /** True if shrinking stopped early, because its time or step budget was used up. */
   wasCutShort: boolean;
 }
 
 /**
- * Shrinks a failing schedule to a locally minimal one: no step (and no pair of steps) can be left out or made simpler
- * without losing the failure. Deterministic, unless it is ended early. Steps name their messages, so that leaving one out
- * does not change what the others mean. Delta debugging after Zeller and Hildebrandt, 2002.
+ * Shrinks a failing schedule until no step or pair of steps can be removed or simplified without losing the failure. The result is
+ * deterministic, unless shrinking stops early. Steps refer to messages by number, so removing one step does not change the meaning of
+ * the others. The algorithm is delta debugging (Zeller and Hildebrandt, 2002).
  */
 export const shrink = (recording: Recording, options: ShrinkOptions): Awaitable<ShrinkResult> =>
   runTask(runPasses(recording, options));
@@ -83,7 +83,7 @@ class Attempts {
     this.hasServer = options.hasServer ?? false;
   }
 
-  /** Gives the first candidate that still fails, or `current` if none does. */
+  /** Returns the first candidate that still fails, or `current` if none does. */
   *first(current: Recording, candidates: Iterable<Recording>): Task<Recording> {
     for (const candidate of candidates) if (yield* this.fails(candidate)) return candidate;
     return current;
@@ -124,7 +124,7 @@ function withSteps(recording: Recording, steps: readonly RecordedStep[]): Record
 function* removeChunks(recording: Recording, attempts: Attempts): Task<Recording> {
   let current = recording;
   for (let size = Math.ceil(current.steps.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    // Removes steps from the end first, because later steps depend on earlier ones.
+    // Remove steps from the end first, because later steps depend on earlier ones.
     for (let end = current.steps.length; end > 0; ) {
       const start = Math.max(0, end - size);
       const candidate = withSteps(current, current.steps.toSpliced(start, end - start));
@@ -214,7 +214,10 @@ function* simplifyAllAtOnce(recording: Recording, attempts: Attempts): Task<Reco
   return yield* gatherOperations(simplest, attempts);
 }
 
-/** Tries to renumber the unique strings that an application's actions wrote to v1, v2 and so on, for readability. */
+/**
+ * Tries to make a counterexample more readable, by renaming the unique strings that its actions wrote. The new names are v1, v2 and so
+ * on.
+ */
 function* renumberFresh(recording: Recording, attempts: Attempts): Task<Recording> {
   const fresh = recording.steps.flatMap((step) =>
     step.event === "action" ? step.picks.flatMap((choice) => choice.fresh ?? []) : [],
@@ -338,7 +341,7 @@ function* simplifyNames(recording: Recording, attempts: Attempts): Task<Recordin
   return current;
 }
 
-/** The shrinker renames a key or set element only to one of this many names at the start of its field's declaration. */
+/** The shrinker tries only the first N names that a field declares as replacements for a key or set element. */
 const SIMPLE_NAMES = 16;
 
 /**

@@ -48,8 +48,8 @@ export function stateOf(world: World, region: number): Pick<ConvergeStep, "clock
 }
 
 /**
- * Marks the server responses that acted as acknowledgements: they answered a client's write, before the server lost data in a restart.
- * If such a response survived shrinking, the client relied on it.
+ * Marks the server responses that acknowledged a client's write, before a restart or restore made the server lose data. Shrinking
+ * removes unnecessary steps, so if such a response remains, the client relied on it.
  */
 export function withAcknowledgements(steps: readonly ConvergeStep[], hasServer: boolean): ConvergeStep[] {
   const sentAt = (number: number) => steps.findIndex(({ sent }) => sent?.some((each) => each.number === number));

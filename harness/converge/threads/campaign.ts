@@ -199,7 +199,7 @@ export class Campaign {
     const waiting = this.waiting.shift();
     if (waiting !== undefined) return { ...waiting, untilMs, stopAt };
     const perChunk = this.speed === 0 ? this.firstChunk : Math.ceil(this.speed * CHUNK_MS);
-    // Chunks get smaller towards the end, so that the threads finish together.
+    // Make the batches smaller towards the end of the search, so that the threads finish together.
     const rest = schedules - this.handedOut;
     const count = Math.min(
       perChunk,

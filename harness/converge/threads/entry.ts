@@ -19,7 +19,7 @@ Date.now = () => {
 heartbeat[HEARTBEAT.threadId] = threadId();
 setChildPidCell(heartbeat, HEARTBEAT.childPid);
 
-/** The id of this thread in the operating system. 0: unknown. */
+/** Returns this thread's operating system id, or 0 if it is unknown. */
 function threadId(): number {
   return tryOr(() => Number(basename(readlinkSync("/proc/thread-self"))), 0);
 }

@@ -18,7 +18,10 @@ export interface ReportedFailure {
 type FailureWithCause = ReportedFailure & { cause: string };
 
 interface ReportOptions {
-  /** The deadline for shrinking, as a time of `absoluteNowMs`. Without it, only applications have a time limit. */
+  /**
+   * The deadline for shrinking, on the `absoluteNowMs` clock. Without it, only the shrinking of an application's failures has a time
+   * limit.
+   */
   untilMs?: number | undefined;
   /**
    * Aborts shrinking, after which the remaining failures are reported unshrunk. If it is already aborted at the start, the shortest
@@ -35,7 +38,10 @@ interface ReportOptions {
 }
 
 const AFTER_SIGNAL_MS = 1_000;
-/** After the deadline, failures are still described for this long, without shrinking. The first failure of each cause is always described. */
+/**
+ * For this long after the shrinking deadline, remaining failures are still described, unshrunk. The first failure of each cause is
+ * described regardless of time.
+ */
 const DESCRIBING_MS = 500;
 /**
  * The shortest failure of each cause gets this many shrinking attempts, even after the deadline. That is enough to reduce a hundred
@@ -44,8 +50,8 @@ const DESCRIBING_MS = 500;
 const MIN_SHRINK_ATTEMPTS = 400;
 
 /**
- * Shrinks and describes failures on the threads of a pool. The shortest failure of each cause comes first, then the second of each cause,
- * and so on. The result does not depend on which thread did what.
+ * Shrinks and describes failures on a thread pool. It handles the shortest failure of each cause first, then the second shortest of
+ * each, and so on. The result does not depend on which thread handles which failure.
  */
 export async function reportFailures(
   pool: ThreadPool,
@@ -86,7 +92,7 @@ export async function reportFailures(
     clearInterval(ticker);
     signal?.removeEventListener("abort", onAbort);
   }
-  // If a failure cannot be repeated, the other failures of the same cause are not reliable.
+  // If a failure was not reproducible, drop the other failures of the same cause, because they are unreliable too.
   const isUnrepeatable = ({ counterexample }: ReportedFailure) => counterexample.oracle === NOT_REPEATABLE;
   const unreliable = new Set(reported.filter(isUnrepeatable).map(({ cause }) => cause));
   const kept = reported.filter((each) => isUnrepeatable(each) || !unreliable.has(each.cause));
@@ -234,8 +240,8 @@ const MIN_SHRINK_MS = 2_000;
 const MAX_SHRINK_MS = 10_000;
 
 /**
- * Returns the shrinking time after a time-limited search: a quarter of the limit, between 2 s and 10 s. Other searches shrink a CRDT
- * without a deadline, so that their output is deterministic.
+ * Returns the time allowed for shrinking after a search with a time limit: a quarter of that limit, between 2 s and 10 s. After other
+ * searches, a CRDT's failures are shrunk without a deadline, so that the output is deterministic.
  */
 export function shrinkTimeMs(timeMs: number): number {
   return Math.min(MAX_SHRINK_MS, Math.max(MIN_SHRINK_MS, timeMs * SHRINK_TIME_SHARE));

@@ -40,8 +40,8 @@ export const longerDeadlineMs = (stepDeadlineMs: number): number => Math.max(2 *
 /** The deadline for loading a module, which may take longer than a step. `createAdapter` has the same limit. */
 const LOAD_DEADLINE_MS = 20_000;
 /**
- * After `stop`, a thread is terminated once it has used this much CPU time, or stalled this long. On a busy machine, waiting is faster
- * than reloading the application in a new thread to describe its failures.
+ * After `stop`, a thread is terminated once it has used this much CPU time, or stalled this long. A thread that is only short of CPU
+ * keeps running, because a replacement would have to reload the application before it could describe the failures.
  */
 const STOP_GRACE_MS = 1_500;
 
@@ -151,7 +151,7 @@ export async function startInCallersThread(): Promise<ReplicaThread> {
   };
 }
 
-/** Padding around the shared words, in words of 4 bytes. A cache line has 64 or 128 bytes. */
+/** The padding on each side of a shared array, in 4-byte words. It covers a cache line of 64 or 128 bytes. */
 const PADDING_WORDS = 32;
 
 /** Allocates shared words on separate cache lines, to avoid false sharing: a thread writes some of them at every event. */
@@ -279,7 +279,7 @@ export class ThreadPool {
   private isClosed = false;
 
   /**
-   * @param prepare gives a new thread its adapter
+   * @param prepare loads the adapter in a new thread
    * @param signal ends the running calls early, and closes a pool that is still starting
    */
   constructor(startThread: StartThread, prepare: (thread: ReplicaThread) => Promise<void>, signal?: AbortSignal) {
@@ -313,7 +313,7 @@ export class ThreadPool {
   readonly callOnNewThread: CallWorker = (name, ...args) =>
     this.startAgain(true).then((thread) => thread.call(name, ...args).finally(() => this.end(thread)));
 
-  /** Ends every thread, those that are just starting too. */
+  /** Terminates all threads of the pool, including those that are still starting. */
   async close(): Promise<void> {
     this.isClosed = true;
     this.signal?.removeEventListener("abort", this.onAbort);

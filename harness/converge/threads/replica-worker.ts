@@ -95,7 +95,7 @@ export class ReplicaWorker {
   private chunks: ChunkRunner | undefined;
   private journal: Journal | undefined;
   private search: ExhaustiveSearch | undefined;
-  /** When this thread stops shrinking an application's failures, as a time of `nowWithoutCpuWaitMs`. */
+  /** The deadline for shrinking an application's failures in this thread, on the `nowWithoutCpuWaitMs` clock. */
   private shrinkBudgetEndsMs: number | undefined;
   private shrinkGraceEndsMs: number | undefined;
 
@@ -107,8 +107,8 @@ export class ReplicaWorker {
   }
 
   /**
-   * Loads an adapter and makes its first replicas.
-   * @throws HarnessError when it cannot be used
+   * Loads an adapter, and creates its first replicas.
+   * @throws HarnessError if the adapter cannot be used
    */
   async open(ref: CrdtRef, plan: PlanWithDefaults, probed = NOTHING_PROBED): Promise<AdapterFacts> {
     this.close();
@@ -281,7 +281,8 @@ export class ReplicaWorker {
     return (runs) => {
       if (!this.isOver(untilMs) && !this.hasSpentShrinkBudget()) return false;
       if (runs >= minRuns || this.heartbeat[HEARTBEAT.stop] === 1) return true;
-      // With `--time`, one grace period covers the shrinking of all of an application's failures, to bound the overrun.
+      // With `--time`, all of an application's failures share one grace period for shrinking, which limits how far the run exceeds
+      // `--time`.
       if (this.graceMs !== undefined && this.isOver(untilMs)) {
         this.shrinkGraceEndsMs ??= nowWithoutCpuWaitMs() + this.graceMs;
         if (nowWithoutCpuWaitMs() >= this.shrinkGraceEndsMs) return true;
@@ -346,7 +347,7 @@ export interface Chunk {
 }
 
 export interface ChunkReport {
-  /** How many schedules ran; fewer than asked when it stopped early. */
+  /** The number of schedules that ran. It is below the requested count if the batch stopped early. */
   ran: number;
   elapsedMs: number;
   coverage: CoverageNumbers;
@@ -570,7 +571,10 @@ const MAX_SCHEDULE_EVENTS = 1_600;
 /** The minimum time that an extra-long schedule may run before it is abandoned. */
 const MIN_LONG_MS = 1_000;
 
-/** `--ops N` gives schedules of two to four thirds of N events: longer ones show rare faults, shorter ones are quicker. */
+/**
+ * Returns the range of schedule lengths for `--ops N`: from 2N/3 to 4N/3 events. Longer schedules find rarer bugs, and shorter ones
+ * run faster.
+ */
 function eventRange(ops: number): { minEvents: number; maxEvents: number } {
   return { minEvents: Math.max(1, Math.round((ops * 2) / 3)), maxEvents: Math.max(1, Math.round((ops * 4) / 3)) };
 }
@@ -578,9 +582,9 @@ function eventRange(ops: number): { minEvents: number; maxEvents: number } {
 const JOURNAL_PATH_ADVICE = "another file with --journal";
 
 /**
- * A journal for crashes that end the whole process, as in native code. Each schedule and each step is written before it runs. So the last
- * lines show what crashed.
- * @throws StorageError where it cannot be written
+ * Logs each schedule and step to a file before it runs (`--journal`). If the whole process crashes, as it can in native code, the last
+ * lines show the cause.
+ * @throws StorageError if the file cannot be written
  */
 export class Journal implements RunHooks {
   private readonly path: string;

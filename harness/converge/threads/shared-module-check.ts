@@ -31,7 +31,10 @@ export interface ModuleControl {
 
 const ADVICE = 'Add `environment: "node"` or "browser" to give each replica its own copy.';
 
-/** Repeats a few schedules with separate copies of the user's modules. If failed schedules still fail, it separates the packages too. */
+/**
+ * Reruns a few schedules with a separate instance of the user's modules for each replica. If the failed schedules still fail, it
+ * reruns them with separate instances of the npm packages too.
+ */
 export async function runModuleControl(
   thread: PooledThread,
   ref: CrdtRef,

@@ -21,9 +21,9 @@ export class Capabilities {
   readonly stateEncodings: readonly number[];
   readonly sendsState: boolean;
   readonly immutable: boolean;
-  /** `underGaps` is `buffered`: an operation waits until its causal predecessors have arrived. */
+  /** True if the adapter declares `underGaps: "buffered"`: an operation waits until its causal predecessors have arrived. */
   readonly buffered: boolean;
-  /** `underGaps` is `partial`: a replica's value is unspecified while causal predecessors are missing. */
+  /** True if the adapter declares `underGaps: "partial"`: a replica's value is unspecified while causal predecessors are missing. */
   readonly partial: boolean;
   /** A message can arrive before its causal predecessors. */
   readonly hasGaps: boolean;

@@ -223,7 +223,7 @@ function deliverAgain(world: World): Awaitable<boolean> {
     : completeDelivery(answer, world, region, -1);
 }
 
-/** Chooses a message that has arrived, and a third region to which its receiver forwards it. */
+/** Selects an already delivered message for its receiver to forward, and a third region as the destination. */
 function chooseForwarded(world: World, a: number, b: number): boolean {
   const { mail, regions, action } = world;
   const { pastCount } = mail;
@@ -307,7 +307,7 @@ function heal(world: World): boolean {
   return setLink(world, 0);
 }
 
-/** Breaks (1) or heals (0) a link, in both directions. */
+/** Cuts (`state` 1) or heals (`state` 0) the selected network link, in both directions. */
 function setLink(world: World, state: 0 | 1): boolean {
   const { region, peer } = world.action;
   const count = world.regions.length;

@@ -20,9 +20,9 @@ import { assertSynchronous } from "./replica.ts";
 import { MAX_LATE_ROUNDS, maxPaginatedRounds, SERVER_ROUNDS, type World } from "./world.ts";
 
 /**
- * A schedule whose random `finishBits` are below this repeats its final exchange, to check that nothing changes. That is one random
- * schedule in 16, and every exhaustive one. Schedules with the slow checks always do. It is sampled because it takes a fifth of the
- * time, and rarely finds anything.
+ * A schedule runs a second round of the final exchange if its random `finishBits` are below this value. That round must change
+ * nothing. It runs in one in 16 random schedules, in all exhaustive ones, and in all that run the slow checks. It is sampled because
+ * it takes a fifth of the time, and rarely finds a bug.
  */
 const SECOND_ROUND_BELOW = 2 ** 12;
 
@@ -347,7 +347,10 @@ function* exchange(world: World, round: 1 | 2): Task<void> {
   yield* deliverAllInFlight(world);
 }
 
-/** Whether the regions must remember the versions of their peers: for deltas in the second round, or for a garbage collection. */
+/**
+ * Whether this round of the final exchange must track each peer's version. Deltas in the second round and garbage collection need
+ * those versions.
+ */
 function needsVersions({ capabilities, checks }: World, round: 1 | 2): boolean {
   const { encodings, stateEncodings, collects } = capabilities;
   const { deep } = checks;
@@ -355,7 +358,7 @@ function needsVersions({ capabilities, checks }: World, round: 1 | 2): boolean {
   return (round === 1 && isDelta) || (collects && deep);
 }
 
-/** Makes the messages of the final exchange: one for each pair, or one for all peers if the encoding does not depend on the peer. */
+/** Exports the messages of the final exchange: one per pair of regions, or one per sender if all peers can share its full state. */
 function* makeFinalMessages(world: World, encoding: number): Task<void> {
   const { regions } = world;
   const { messages: finalMessages } = world.finalExchange;

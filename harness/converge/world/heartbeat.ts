@@ -9,7 +9,7 @@ export const HEARTBEAT = {
    */
   progress: 0,
   event: 1,
-  /** Index of the schedule that runs, low and high 32 bits. */
+  /** The index of the running schedule, split into its low and high 32 bits. */
   indexLow: 2,
   indexHigh: 3,
   /** The pid of the external process that hosts the replicas, or 0 if there is none. */
@@ -38,12 +38,12 @@ type ThreadPosition = Pick<BrokenThread, "index" | "event" | "schedule">;
 
 /** Thrown when a worker thread hangs or crashes during a call. The thread cannot be used again. */
 export class BrokenThread extends Error {
-  /** Index of the schedule that ran, and the event in it. */
+  /** The index of the schedule that was running, and the index of its current event. */
   readonly index: number;
   readonly event: number;
   /** The encoded schedule that was running. Meaningful only in an exhaustive search, where no seed can regenerate it. */
   readonly schedule: readonly number[];
-  /** True: the thread was terminated because it did not react to `stop`. This is not a failure of the schedule. */
+  /** True if the thread was terminated for ignoring a `stop` request. The schedule then does not count as failed. */
   readonly wasStopped: boolean;
 
   /** @param reason completes the sentence "it ...", such as `did not return within 5000 ms` */

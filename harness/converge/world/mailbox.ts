@@ -18,9 +18,9 @@ export class Mailbox {
   sequence: Int32Array;
   /** How many times each message has been delivered. */
   arrivals: Int32Array;
-  /** How many messages had reached the receiver before this one arrived for the first time. */
+  /** For each message, how many other messages its receiver had received before this one was first delivered. */
   firstArrivalAfter: Int32Array;
-  /** The message that this one is a forwarded copy of, else -1. */
+  /** For each forwarded message, the number of its original. -1 for all other messages. */
   copyOf: Int32Array;
   /** A hash of each payload when it was sent, to detect later mutation. Set only in schedules that run the slow checks. */
   fingerprint: Float64Array;
@@ -31,7 +31,7 @@ export class Mailbox {
   carried: Int32Array;
   needs: Int32Array;
   knowledge: Int32Array;
-  /** Numbers of the messages in flight, and of the past ones (delivered or lost), in order. */
+  /** The numbers of the undelivered messages (`inFlight`), and of the delivered or lost ones (`past`), each in order. */
   inFlight: Int32Array;
   inFlightCount = 0;
   past: Int32Array;

@@ -14,10 +14,10 @@ import { assertSynchronous, type PreparedAdapter } from "./replica.ts";
 import type { World } from "./world.ts";
 
 /**
- * Exports a message of a region for a peer, puts it in flight, and notes which operations it carries. Returns its number, or -1 if there was
- * nothing to send.
- * @param encoding index into the adapter's encodings
- * @param throughCodec encode and decode it on the way
+ * Exports a region's message for a peer, puts it in flight, and records which operations it carries. Returns the message's number, or
+ * -1 if there was nothing to send.
+ * @param encoding an index into the adapter's encodings
+ * @param throughCodec whether to round-trip the message through the adapter's codec
  */
 export function sendMessage(
   world: World,
@@ -76,7 +76,10 @@ function ownOperations({ words }: ReferenceModel, { own, ownCount }: Region): In
   return mask;
 }
 
-/** Exports a region's own operations from `first` to before `end`. Puts one message in flight for each other region, and returns their count. */
+/**
+ * Broadcasts a region's own operations from index `first` up to, but excluding, `end`. Puts one message in flight for each other
+ * region, and returns the number of messages.
+ */
 export function* broadcast(
   world: World,
   from: Region,
@@ -129,7 +132,7 @@ function put(world: World, from: Region, to: number, encoding: number, payload: 
   return message;
 }
 
-/** Encodes a message and decodes it again. Undefined: there is no message, or no codec. */
+/** Encodes a message with the adapter's codec, and decodes it again. Returns undefined if there is no message or no codec. */
 export function* roundTripThroughCodec({ codec }: PreparedAdapter, exported: Awaitable<unknown>): Task<unknown> {
   const message = yield* wait(exported);
   if (message === undefined || codec === undefined) return undefined;
@@ -244,8 +247,8 @@ function learn(world: World, region: Region, message: number): void {
   const { buffered, hasGaps } = world.capabilities;
   const offset = message * truth.words;
   if (world.hasServer && region.index > 0) {
-    // A client may follow the server back to an older state after a server restore. It may also do so on a stale duplicate if the CRDT
-    // assumes FIFO delivery, and so need not detect old messages.
+    // A client may correctly revert to an older server state in two cases: the server was restored from a backup, or the CRDT assumes
+    // FIFO delivery and so need not detect a stale duplicate.
     const mayForget = regions[0]!.session > 0 || world.capabilities.fifo;
     const sure = ownOperations(truth, region);
     if (!hasUncertainContent(world, region, message)) addMask(sure, mail.carried, offset);

@@ -276,7 +276,9 @@ function replacedBy(
   return [placed.find((each) => world.truth.region[each] === region.index) ?? placed[0]!];
 }
 
-/** Notes that this kind of operation was accepted. A removal counts only if it removed something. */
+/**
+ * Records in the coverage statistics that a replica accepted this kind of operation. A removal counts only if it removed something.
+ */
 function noteAccepted({ truth, coverage }: World, kind: OperationKind, number: number): void {
   if ((kind !== "remove" && kind !== "delete") || truth.dominatesAny(number)) {
     coverage.accepted |= 1 << OPERATION_KINDS.indexOf(kind);
@@ -346,7 +348,8 @@ const LARGE_INCREMENTS: readonly number[] = [2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 
 const SMALL_DELTAS_TOTAL = 2 ** 33;
 
 /**
- * Makes an operation from a template and the integer `choice`, for the present state of the region. Undefined if it cannot be done now.
+ * Builds an operation from a template and the random integer `choice`. Returns undefined if the region's current state does not allow
+ * the operation.
  */
 function makeOperation(
   world: World,
@@ -424,7 +427,10 @@ function makeOperation(
 const shownItems = (region: Region, cell: Cell): readonly unknown[] =>
   asItems(readView(region.view ?? region.replica.value(), cell.group)) ?? [];
 
-/** People mostly continue where they typed last. So half of the items go directly after or before the last item that this region typed. */
+/**
+ * Chooses the index for a list insert. Half of the inserts go directly before or after the region's previous one, because people
+ * mostly continue typing in the same place.
+ */
 function chooseIndex(world: World, region: Region, cell: Cell, choice: number): number {
   const items = shownItems(region, cell);
   const way = choice >>> 6;
@@ -486,8 +492,8 @@ function chooseValue(world: World, region: Region, cell: Cell, choice: number): 
   const { field } = cell.group;
   const special = (field.type === "register" || field.type === "map" ? field.values : undefined) ?? DEFAULT_VALUES;
   if (world.options.arguments === "unit" || choice % 4 !== 3) return freshValue(world, cell);
-  // With undo, rewrite the current value instead of an edge-case value. All other writes are unique, so that a restored value
-  // identifies its write.
+  // When undo is tested, rewrite the register's current value instead of writing an edge-case value. All other writes are unique, so
+  // that a value restored by an undo identifies its write.
   if (world.pool.hasUndo) return findCurrentValue(world, region, cell) ?? freshValue(world, cell);
   const value = special.length === 0 ? NEW_VALUE : special[world.choose(choice >>> 2, special.length)];
   return value === NEW_VALUE ? freshValue(world, cell) : value;

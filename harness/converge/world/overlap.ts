@@ -96,7 +96,10 @@ export function* performOverlapped(
   }
 }
 
-/** Starts two calls `turns` apart, and waits for both even if one fails, so that neither runs into the next event. */
+/**
+ * Runs two calls concurrently, with a delay of `turns` between their starts (see `Overlap`). Waits for both even if one fails, so that
+ * neither is still running during the next event.
+ */
 function runBoth<Own, Other>(own: () => Promise<Own>, other: () => Promise<Other>, { isFirst, turns }: Overlap) {
   const later = async <Answer>(call: () => Promise<Answer>): Promise<Answer> => {
     if (turns > MICROTASKS) for (let turn = MICROTASKS; turn < turns; turn++) await setImmediate();

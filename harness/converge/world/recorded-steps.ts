@@ -181,7 +181,10 @@ function recordOperation(
   };
 }
 
-/** A step is no longer possible, because the adapter has changed. So the replay cannot show whether the bug is fixed. */
+/**
+ * Thrown if a recorded step is no longer possible, because the adapter has changed. The replay then cannot show whether the bug is
+ * fixed.
+ */
 export class StaleStep extends UsageError {
   constructor(number: number, why: string) {
     super(

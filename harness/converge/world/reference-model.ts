@@ -48,7 +48,10 @@ export class ReferenceModel {
   readonly known: Int32Array;
   readonly dominated: Int32Array;
   readonly received: Int32Array;
-  /** A bit set per client of the operations that the server has confirmed, by having them when it sent a response that arrived. */
+  /**
+   * A bit set per client of the operations that the server has confirmed. A delivered response confirms all operations that the server
+   * had when it responded.
+   */
   private readonly confirmed: Int32Array;
   /** A bit set per region of the operations that it may have received, because messages can carry more than required. */
   readonly possible: Int32Array;
@@ -166,8 +169,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Records that an operation supersedes those of its causal predecessors that are in the cell's bit set in `masks`, as a write does
-   * earlier writes.
+   * Records that an operation supersedes earlier operations on `cell`, as a write supersedes the writes that it has seen. It
+   * supersedes those of its causal predecessors that are in the cell's bit set in `masks`.
    */
   noteDominatesSeen(operation: number, masks: Int32Array, cell: number): void {
     const { words } = this;
@@ -627,7 +630,10 @@ export class ListOrder {
     this.before.fill(0, 0, operations * words);
   }
 
-  /** Notes the order of these inserts. If two of them had the opposite order before, returns them in that earlier order. */
+  /**
+   * Records the order in which a replica shows these inserted list items. Returns a pair that was previously seen in the opposite
+   * order, if any, in that earlier order.
+   */
   note(inserts: readonly number[]): readonly [number, number] | undefined {
     const { words, before } = this;
     for (let later = 1; later < inserts.length; later++) {

@@ -226,7 +226,10 @@ export class Region {
     return context;
   }
 
-  /** A context for copies of the replica. They have the same id, but random numbers of their own, so the original is not disturbed. */
+  /**
+   * Creates a context for temporary copies of this replica. They keep its id, but get their own random numbers, so that they do not
+   * affect the original's.
+   */
   contextForCopies(environment: ScheduleEnvironment): ReplicaContext {
     return new Context(this, this.id, this.context.number, -this.context.number, environment);
   }
@@ -242,7 +245,7 @@ export function sampleContext(genesis: unknown, ids = REGION_IDS): ReplicaContex
 /** The change that one operation made to a region's value of a field, or of one key of a field. */
 export interface UndoableChange {
   readonly group: CellGroup;
-  /** The value, item or element that was removed (`gone`) or added (`came`). ABSENT: none. */
+  /** The value, item or element that the operation removed (`gone`) and added (`came`). Each is ABSENT if there is none. */
   readonly gone: unknown;
   readonly came: unknown;
   /** The amount by which the operation changed a counter. */

@@ -23,7 +23,10 @@ export class Links {
 
 /** The newest version of each peer that each region has received. messages.ts exports deltas relative to it. */
 export class PeerVersions {
-  /** By pair of region and peer: the version, the sequence number of the message that carried it, and the bit set of its operations. */
+  /**
+   * Indexed by region and peer: the peer's version, the sequence number of the message that carried it, and a bit set of the
+   * operations that it covers.
+   */
   readonly version: unknown[];
   readonly sequence: Int32Array;
   readonly known: Int32Array;
@@ -150,7 +153,7 @@ export class FinalExchange {
   /** Each replica's value and state before the second sync round, to check that this round changes nothing. */
   readonly valuesBefore: unknown[];
   readonly statesBefore: unknown[];
-  /** By pair of sender and receiver: the number of the pending message, or -1, and why it was last rejected. */
+  /** Indexed by sender and receiver: the pending message's number (-1 if none), and the error code with which it was last rejected. */
   readonly messages: Int32Array;
   readonly refusals: string[] = [];
 

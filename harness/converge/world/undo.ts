@@ -128,7 +128,10 @@ function popUndoneChange(world: World, region: Region, changes: readonly Undoabl
   return undefined;
 }
 
-/** The text for `expected` of a wrong undo. `newest` is the newest operation that the replica must be able to undo. */
+/**
+ * Describes what a wrong undo should have done, for the failure's `expected` text.
+ * @param newest the newest change that the replica must be able to undo
+ */
 function expectedOf({ id, undoable }: Region, newest: UndoableChange | undefined): string {
   if (undoable.length === 0) return "an undo changes nothing";
   if (newest !== undefined && newest === undoable.at(-1)) return `an undo takes back: ${describe([newest])}`;
@@ -157,8 +160,9 @@ export function judgeRestoredPosition(world: World, region: Region, erase: Undoa
 }
 
 /**
- * Whether an undo removes a write of another replica. Values alone do not show this, because two replicas can write the same value. After the
- * undo, a register must show a write that no other replica has replaced, and a set must keep an element that others have added.
+ * Whether an undo wrongly removes another replica's write. Values alone do not show this, because two replicas can write the same
+ * value. After the undo, a register must show a write that no other replica has replaced. A set must keep each element that another
+ * replica has added.
  */
 function removesForeignWrite(world: World, region: Region, { group, gone, came }: UndoableChange): boolean {
   const { truth } = world;
@@ -205,8 +209,8 @@ function isInverse(world: World, region: Region, own: UndoableChange, change: Un
 }
 
 /**
- * Whether an undo must revert this change. It must if the replica remembers it, and no other replica can have removed
- * or replaced it.
+ * Whether a correct undo must revert this change: it is still in the replica's undo history, and no other replica can have removed or
+ * replaced it.
  */
 function mustBeUndone(world: World, region: Region, { group, gone, came, isRemembered }: UndoableChange): boolean {
   if (!isRemembered || (world.capabilities.partial && !world.truth.isCertain(region.index))) return false;
@@ -215,8 +219,8 @@ function mustBeUndone(world: World, region: Region, { group, gone, came, isRemem
 }
 
 /**
- * Whether no other replica has erased, moved or restored an item of a list, as far as the region may know. Any undo by the item's author
- * counts too: it may have undone the insert while the item was erased, which is not visible.
+ * Whether the region cannot have received another replica's erase, move or restore of this list item. Any undo by the item's author
+ * also counts as touching it, because undoing the insert of an erased item has no visible effect.
  */
 function isUntouched({ truth, operationLog }: World, region: Region, { cells }: CellGroup, item: unknown): boolean {
   const { written, operations } = operationLog;

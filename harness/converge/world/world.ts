@@ -47,7 +47,10 @@ export interface ScheduleSetup {
   finishBits: number;
   /** The seed of the random numbers that replicas get from `context.random`. */
   randomSeed: number;
-  /** Set for schedules that draw from all keys and arguments. It supplies those choices instead of each event's 8-bit integers. */
+  /**
+   * The random generator of a schedule that uses all declared keys and arguments. An event's own 8-bit integers are too small for
+   * those choices.
+   */
   wide?: Random | undefined;
   /** The initial time of every region's wall clock. */
   startMs: number;
@@ -94,7 +97,7 @@ export class World implements ScheduleEnvironment {
   // The schedule's progress and outcome.
   event = 0;
   readonly action = new Action();
-  /** The argument of `export`. Each call reuses this object, because an adapter must not keep it. */
+  /** The argument object for a replica's `export()`. All calls reuse it, which is safe because adapters must not keep it. */
   readonly request: { peer: string; since: unknown; from: number; to: number } = {
     peer: "",
     since: undefined,
@@ -137,7 +140,7 @@ export class World implements ScheduleEnvironment {
     this.capabilities = new Capabilities(adapter, sample, options.encodings, options.traits);
   }
 
-  /** Makes a replica to see which optional functions it has. */
+  /** Creates a sample replica, to detect which optional methods it implements. */
   private probe(): AsyncReplica {
     const region = this.regions[0]!;
     region.begin(START_MS);
@@ -194,7 +197,7 @@ export class World implements ScheduleEnvironment {
     return this.wide === undefined ? bits % count : this.wide.below(count);
   }
 
-  /** Makes an empty replica for a region, with its present id. */
+  /** Creates an empty replica for a region, with the region's current replica id. */
   create(region: Region): Awaitable<void> {
     const replica = this.adapter.create(this.renew(region));
     return isPromise(replica) ? resume(replica, created, this, region) : created(replica, this, region);
@@ -286,7 +289,7 @@ function undeclaredField(view: unknown, field: string, { fields }: PreparedAdapt
 export interface Failure {
   /** The name of the failed check: one of ORACLE_NAMES, or an adapter's custom check. */
   oracle: string;
-  /** The index of the event that failed. For a failure at the end: the number of events. */
+  /** The index of the event that failed, or the number of events if the failure came after the last one. */
   event: number;
   /** The index of the region in which the failure was detected. */
   region: number;
@@ -311,7 +314,10 @@ export interface Failure {
   expectedViews?: readonly unknown[];
 }
 
-/** The arguments and the outcome of the running event. All events reuse this object. Each kind reads only its own properties. */
+/**
+ * The arguments and the outcome of the running event. All events reuse this object, and each kind of event reads only the properties
+ * that apply to it.
+ */
 class Action {
   /** The index of the region in which the event happens. */
   region = 0;
