@@ -7,11 +7,11 @@ import type { NeededPackage } from "../harness/contracts/module-ref.ts";
 
 /** A package, or one file of it. */
 export interface WantedPackage extends NeededPackage {
-  /** A file inside the package, for what its main module does not export: `/dist/als.js`. */
+  /** A file inside the package, such as `/dist/als.js`, to load something that the main module does not export. */
   file?: string;
 }
 
-/** A package is not installed, or only in another major version. The message says which to install. */
+/** Thrown if a package is not installed, or has the wrong major version. The message says which version to install. */
 export class MissingPackageError extends Error {
   readonly code = "MISSING_PACKAGE";
   override readonly name = "MissingPackageError";

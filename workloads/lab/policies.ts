@@ -19,7 +19,7 @@ export interface MugRow {
 export interface PolicyOutcome {
   readonly policy: string;
   readonly rows: Readonly<Record<LabRegion, MugRow>>;
-  /** Writes that were accepted and are not there any more. */
+  /** The writes that a region accepted, but that are missing from the final row. */
   readonly lost: readonly string[];
   /** Writes that were refused while the link was down, each with the reason. */
   readonly refused: readonly string[];
@@ -38,7 +38,10 @@ export interface PlayedPolicies {
 
 const KEY = "mug";
 const REGIONS = ["fra", "cai", "iad"] as const;
-/** The four writes while the link is down. The two sales differ in size, so that one can tell which of them is missing. */
+/**
+ * The four writes that the two regions make while the link between them is down. The two stock decrements differ in size, so that the
+ * final stock shows which one was lost.
+ */
 const WRITES = [
   { region: "fra", name: "Frankfurt's price", operation: rowOperation("set", KEY, { value: 120 }) },
   { region: "fra", name: "Frankfurt's sale", operation: rowOperation("increment", KEY, { amount: -1 }) },
@@ -132,7 +135,7 @@ function mugRow(replica: Replica): MugRow {
   return { price: fields.get(KEY) ?? 0, stock: counters.get(KEY) ?? 0, tags: sets.get(KEY) ?? [] };
 }
 
-/** An operation on one part of the mug's row: its price, its stock or its tags. */
+/** Builds an operation on the lesson's example product row: `set` for its price, `increment` for its stock, or `add` for its tags. */
 function rowOperation(
   kind: "set" | "increment" | "add",
   key: string,

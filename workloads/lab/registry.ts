@@ -26,7 +26,7 @@ export const labScenes: readonly LabScene[] = [
   { id: "6", title: "One story, six policies", play: playPolicies },
 ];
 
-/** Scenes by id, or by the number of a group: `5` is `5a` to `5e`. Empty if there is none of that name. */
+/** Finds the lesson's scenes by id or by group number: `5` selects `5a` to `5e`. Returns an empty list if none matches. */
 export function findScenes(id: string): readonly LabScene[] {
   const exact = labScenes.filter((scene) => scene.id === id);
   return exact.length > 0

@@ -38,7 +38,7 @@ interface SceneStep<State> {
 export interface Line {
   readonly label: string;
   readonly value: string;
-  /** The internal representation of the value. */
+  /** The CRDT's internal representation of the value on this line. */
   readonly inside?: string;
 }
 
@@ -85,7 +85,7 @@ export interface PlayedScene {
   readonly moral: string;
 }
 
-/** Plays a scene: its steps, each with what both regions show after it. The first is the start. */
+/** Runs a scene, and returns what both regions show after each step. Step 0 is the initial state. */
 export function playScene<State>(scene: Scene<State>): PlayedScene {
   const steps: PlayedStep[] = [];
   let stage = scene.start;
@@ -185,7 +185,7 @@ export function linkHeals<State>(): SceneStep<State> {
   return step("The link heals.", undefined, (stage) => ({ ...stage, link: "up" }));
 }
 
-/** A step in which time passes, or one wall clock steps. */
+/** Builds a step that moves one region's wall clock by `byMs`, or both clocks to let time pass. */
 export function clockMoves<State>(region: LabRegion | "both", byMs: number, say: string): SceneStep<State> {
   const moved = (stage: RegionStage<State>) => ({ ...stage, wallMs: stage.wallMs + byMs });
   return step(say, undefined, (stage) => ({

@@ -115,14 +115,14 @@ export default {
 
   // Locks with bugs in their renewal
 
-  /** Renews on a timer, ignores whether that worked, and never tells its holder of a loss. */
+  /** Deliberate bug: renews on a timer but ignores the result, so the holder is never told that it lost the lock. */
   "broken-never-tells": broken({
     capabilities: { renewal: "auto" },
     wrong: ({ client, redisKey, setNx }) =>
       renewed(setNx, (key, token, ttlMs) => client.extendIfOwner(redisKey(key), token, ttlMs)),
   }),
 
-  /** Takes the key for the TTL in milliseconds, and renews it in whole seconds, rounded down. */
+  /** Deliberate bug: acquires with a TTL in milliseconds, but renews with that TTL rounded down to whole seconds. */
   "broken-renews-in-seconds": broken({
     capabilities: { renewal: "auto" },
     scripts: {
@@ -171,10 +171,10 @@ export default {
 
   // Locks with bugs in their owner or fencing tokens
 
-  /** One token for a whole process, so that the jobs of a process do not exclude one another. */
+  /** Deliberate bug: all jobs of a process share one owner token, so they do not exclude each other. */
   "broken-reentrant-by-process": broken({
     scripts: {
-      /** Grants a key that is free, and a key that the caller's own process has. ARGV: token, TTL in ms. */
+      /** Acquires the key if it is free, or already holds the caller's token. ARGV: token, TTL in ms. */
       acquireOrEnterAgain: {
         lua: `
 local holder = redis.call("get", KEYS[1])
@@ -343,7 +343,9 @@ function broken<Names extends string = never>(mistake: Broken<Names>): LockModul
   };
 }
 
-/** Renews each hold every third of its TTL, until its release. The result of a renewal is ignored. */
+/**
+ * Adds renewal to a lock: each held key is renewed every third of its TTL until it is released. The results of renewals are ignored.
+ */
 function renewed(
   setNx: Lock,
   renew: (key: string, token: string, ttlMs: number) => Promise<unknown>,
@@ -376,7 +378,7 @@ function thirdOf(ttlMs: number): number {
   return Math.max(1, Math.floor(ttlMs / 3));
 }
 
-/** A Redlock that counts the majority, but does not subtract the time of the acquire from the lease. */
+/** Deliberate bug: a Redlock that requires a majority, but does not subtract the acquire's duration from the lease. */
 function redlockWithoutValidity(): LockModule {
   const capabilities: LockCapabilities = { renewal: "none", fencing: "none", nodes: 5, client: "ioredis 6" };
   /** A per-node timeout longer than any lease, so that a slow acquire can succeed after its lease has expired. */

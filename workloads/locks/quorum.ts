@@ -2,8 +2,8 @@ import type { LockNode } from "../../harness/contracts/lock-adapter.ts";
 import { connectNode, EXTEND_IF_OWNER, isServerRefusal, RELEASE_IF_OWNER, type WithScripts } from "./support.ts";
 
 /**
- * The answer of one node of a quorum lock: `yes`, `no`, an `error`, none within the time limit (`silent`), or none yet when
- * the others had decided (`pending`).
+ * One node's answer to a quorum lock's command. `silent` means that the node timed out. `pending` means that the other nodes decided
+ * the outcome before this one answered.
  */
 export type Vote = { node: number } & (
   | { vote: "yes" | "no" | "pending" }
@@ -24,7 +24,7 @@ export function outcomeOf(votes: readonly Vote[]): "yes" | "no" | "open" {
 }
 
 /**
- * Gathers votes until a majority agreed, or until none can any more.
+ * Collects the nodes' votes until a majority has agreed, or a majority is no longer possible.
  * @returns one vote per node, in the order of the nodes
  */
 export function gatherVotes(pending: readonly Promise<Vote>[]): Promise<Vote[]> {

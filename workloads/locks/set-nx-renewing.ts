@@ -80,9 +80,9 @@ interface Renewed extends RenewedHold {
 }
 
 /**
- * Renews holds on a timer, and reports a lost hold: its key has another owner, or its lease ended before a renewal was
+ * Renews held locks on a timer. It reports a lock as lost if its key has another owner, or if its lease ends before a renewal is
  * confirmed. After an error, the renewal is retried until the lease ends.
- * @param renew gives whether the key was still the holder's; rejects when that is not known
+ * @param renew resolves to whether the holder still owned the key, and rejects if that is unknown
  */
 export function createRenewals({
   nowMs,

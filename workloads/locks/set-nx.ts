@@ -26,7 +26,7 @@ const setNx: LockModule = {
 
 type OwnerScripts = "extendIfOwner" | "releaseIfOwner";
 
-/** The lock `set-nx` with its client and helpers. Other locks of one server replace some of its functions. */
+/** The `set-nx` lock with its client and helpers. Other single-server locks build on it by overriding some methods. */
 export interface SetNx<Names extends string = never> {
   client: WithScripts<Names | OwnerScripts>;
   /** Maps a lock's name to its prefixed Redis key. */
@@ -73,9 +73,9 @@ export function createSetNx<Names extends string = never>(
 const fencedCapabilities: LockCapabilities = { ...capabilities, fencing: "atomic" };
 
 /**
- * KEYS: lock, counter. ARGV: token, TTL in ms. Gives the fencing token, or 0 when another holds the lock. Only a new
- * acquisition gets a new fencing token: a client that sends the same acquire again after a lost reply finds its own token,
- * and gets the fencing token that it got before. The counter has no TTL: it must outlive every hold.
+ * Acquires a lock, and returns its fencing token, or 0 if another client holds the lock. KEYS: lock, counter. ARGV: owner token, TTL
+ * in ms. A client that retries after a lost reply finds its own owner token, and gets the same fencing token again. The counter has no
+ * TTL, because it must outlive every lease.
  */
 const ACQUIRE_FENCED = `
 local holder = redis.call("GET", KEYS[1])
@@ -140,12 +140,12 @@ if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) 
 return 0`;
 
 /**
- * `set-nx` that remembers finished jobs. A release with `done` frees the lock and sets a mark in one step. For
- * `horizonMs`, every acquire of the key is then refused with the reason `done`. So a redelivery after the release is
- * refused, whatever the order of acknowledgement.
+ * A `set-nx` lock that remembers finished jobs. A release with `done` atomically frees the lock and sets a done marker. For
+ * `horizonMs`, every acquire of the key is then refused with the reason `done`. So a redelivery after the release is refused, whether
+ * the job was acknowledged before or after the release.
  *
- * Only the release sets the mark. A holder that dies, or never learns that its acknowledgement arrived, leaves no mark.
- * Each job needs its own key.
+ * Only the release sets the marker. A holder that dies, or never learns that its acknowledgement arrived, leaves none. Each job needs
+ * its own key.
  */
 const setNxDoneMarker: LockModule = {
   capabilities: doneMarkerCapabilities,

@@ -18,8 +18,8 @@ export type WithScripts<Names extends string> = Redis &
   Record<Names, (...args: (string | number)[]) => Promise<unknown>>;
 
 /**
- * The one node of a lock that works with a single Redis server.
- * @throws Error when the context names none
+ * Returns the Redis node of a single-server lock.
+ * @throws Error if the context has no node
  */
 export function onlyNode({ nodes }: Pick<LockContext, "nodes">, lock: string): LockNode {
   const [node] = nodes;
@@ -27,7 +27,7 @@ export function onlyNode({ nodes }: Pick<LockContext, "nodes">, lock: string): L
   return node;
 }
 
-/** Connects a lock of a single server, with the scripts that it calls by name. */
+/** Connects a single-server lock's ioredis client, and defines its Lua scripts as methods. */
 export function connectSingle<Names extends string>(
   context: LockContext,
   lock: string,
@@ -39,8 +39,8 @@ export function connectSingle<Names extends string>(
 }
 
 /**
- * A client with ioredis's defaults (resends after a reconnect, no time limit for a command), except for what the
- * context sets. Errors of the connection reach the caller through its commands.
+ * Connects an ioredis client. Unless the context overrides them, ioredis's defaults apply: commands are resent after a reconnect, and
+ * never time out. Connection errors reach the caller as failed commands.
  */
 export function connectNode(
   node: LockNode,

@@ -15,10 +15,16 @@ interface Durations {
   holdMs: number;
 }
 
-/** The fault hits the first renewal. The job outlasts the TTL, so a lock that then stops renewing loses its key. */
+/**
+ * The timing for a short fault, which hits the first renewal. The job outlasts the TTL, so a lock that stops renewing after the fault
+ * loses its key.
+ */
 const BRIEF: Durations = { faultMs: 1_500, ttlMs: 3_000, holdMs: 3_700 };
 
-/** The fault outlasts client timeouts and retries of up to 10 s, while the first holder's lease is still valid. */
+/**
+ * The timing for a long fault, which outlasts client timeouts and retries of up to 10 s, but ends before the first holder's lease
+ * does.
+ */
 const LONG: Durations = { faultMs: 11_000, ttlMs: 13_000, holdMs: 11_500 };
 
 const RIVALS_EVERY_MS = 400;
@@ -122,7 +128,7 @@ const renewalAfterOutage: Scenario = {
     ttlMs: BRIEF.ttlMs,
     visibilityMs: 2 * BRIEF.ttlMs,
     ownTimerMs: CLIENT_READ_TIMEOUT_MS,
-    // The second job begins more than a TTL after the outage, so that no renewal can still be waiting.
+    // The second job begins more than a TTL after the outage, so that no renewal of the first job can still be pending.
     load: {
       jobs: jobsOfOneKey([
         { atMs: 0, forMs: 2_000 },
@@ -173,8 +179,9 @@ const renewalAfterTakeover: Scenario = {
 };
 
 /**
- * Builds a trial whose outage outlasts the client's retries, so that the lock must handle a connection error. The first job reveals
- * the lock's key. The second acquires during the outage, which ends once that job has been refused, has failed or has run.
+ * Builds a lock scenario whose outage outlasts the Redis client's retries, so that the lock must handle a connection error. The first
+ * job reveals the lock's Redis key. The second job acquires during the outage, and the outage ends once that job has been refused, has
+ * failed or has run.
  */
 const untilClientGivesUp = (name: string, outage: string, fault: string, target: string): Scenario => ({
   name,
@@ -203,7 +210,7 @@ const untilClientGivesUp = (name: string, outage: string, fault: string, target:
 /** A fault filter that matches every command with a key. Connection handshakes are unaffected, so retries reach the fault too. */
 const LOCK_COMMANDS = "key='*'";
 
-/** The long trials come first, so that the others run while they wait. */
+/** The lock scenarios that break connections. The long ones come first, so that the short ones can run during their waits. */
 export const connectionTrials: readonly Scenario[] = [
   untilClientGivesUp("long-silence", "Redis does not answer", "partition", "a=client:1, b=node:1"),
   untilClientGivesUp("long-outage", "Redis refuses connections", "refuse", "target=client:1"),
@@ -215,8 +222,8 @@ export const connectionTrials: readonly Scenario[] = [
     "pause-between",
     LOCK_COMMANDS,
   ),
-  // Use `reset-handshake`, because `reset` would take the trigger's `after` as its own parameter, and let each new connection work for
-  // that long.
+  // Use the fault `reset-handshake` instead of `reset`. `reset` would read the trigger's `after` as its own parameter, and let each
+  // new connection work for that long.
   connectionTrial(
     "connection-reset",
     "Connections are reset before commands reach Redis",

@@ -7,16 +7,22 @@ type Operation = "acquire" | "release";
 
 const TTL_MS = 3_000;
 /**
- * Step n delays the reply to an operation's nth command. Three steps cover the longest case, a release with WATCH, GET and a
- * transaction.
+ * The scenario repeats its race once per step, and step n delays the reply to the nth command of the acquire or release. Three steps
+ * cover the longest case, a release with WATCH, GET and a transaction.
  */
 const STEPS = [1, 2, 3];
 const STEP_MS = 2_500;
-/** When the proxy holds a reply within each step. The first job's call starts in this window, and the second job outlasts both. */
+/**
+ * The window in which the proxy withholds a reply, relative to the start of each step. The first job's acquire or release starts in
+ * this window. The second job keeps running until after the window has ended.
+ */
 const HOLD = { atMs: 400, forMs: 750 };
 const FIRST_JOB = { acquire: { atMs: 550, forMs: 50 }, release: { atMs: 0, forMs: 550 } };
 const SECOND_JOB = { atMs: 850, forMs: 700 };
-/** The third job must be refused if the second holds the lock. The fourth shows whether a key was left behind. */
+/**
+ * Two more jobs on the same key in each step. The first must be refused if SECOND_JOB holds the lock. The last shows whether a key was
+ * left behind.
+ */
 const LATER_JOBS = [
   { atMs: 1_350, forMs: 20 },
   { atMs: 2_100, forMs: 20 },

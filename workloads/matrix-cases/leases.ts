@@ -14,7 +14,7 @@ import {
 } from "./reach.ts";
 import { ACQUIRE, firstHolderOfTwo, jobsOfOneKey, quick, takeoverWaitMs, worker1First } from "./timing.ts";
 
-/** The example of Martin Kleppmann, "How to do distributed locking": a pause between the grant and the write. */
+/** Martin Kleppmann's example from "How to do distributed locking": a worker is paused between acquiring a lock and writing. */
 export const pauseAfterGrant: Scenario = {
   name: "pause-after-grant",
   summary: "A worker gets a lock with a TTL of 1 s, is paused 50 ms later for 1.6 s, and then writes",
@@ -119,7 +119,8 @@ export const overrunRelease: Scenario = {
         { key: "k1", atMs: 0, forMs: 1_500 },
         { key: "k1", atMs: 1_150, forMs: 900 },
         { key: "k1", atMs: 1_750, forMs: 100 },
-        // One of these jobs goes to the worker whose release was too late. This worker must get the lock again.
+        // Send enough short jobs that one reaches the first job's worker. They test that this worker can acquire the lock again after
+        // releasing an expired one.
         ...Array.from({ length: 8 }, (_, index) => ({ key: "k1", atMs: 2_150 + index * 70, forMs: 10 })),
       ],
     },
@@ -178,8 +179,8 @@ export const blockedLoop: Scenario = {
 const SHORT_LEASE_KEYS = 4;
 
 /**
- * Four jobs start at once, one on each worker. For each of their keys two more jobs come when the lease is over. They are long,
- * so that one of them holds the key when the stopped worker goes on.
+ * The jobs of the scenario `short-lease`. Four jobs start concurrently, one on each worker and key. Two more jobs request each key
+ * after its lease has expired. They are long, so that one of them still holds the key when the paused worker resumes.
  */
 const shortLeaseJobs: readonly ScenarioJob[] = Array.from(
   { length: SHORT_LEASE_KEYS },
@@ -211,8 +212,8 @@ export const shortLease: Scenario = {
     ...quick,
     workers: 4,
     ttlMs: 1_000,
-    // Normal 300 ms jobs end before this first renewal. Only the paused worker renews, on resuming, and it must not extend the next
-    // holder's lock.
+    // The 300 ms jobs normally end before their first renewal. Only the paused worker renews, when it resumes, and it must not extend
+    // the next holder's lock.
     renewEveryMs: 400,
     load: { jobs: shortLeaseJobs },
     faults: [

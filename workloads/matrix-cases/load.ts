@@ -43,12 +43,12 @@ export const contention: Scenario = {
   plan: (lock) => ({
     workers: 4,
     concurrency: 4,
-    // Not a whole number of seconds, so that a lock that rounds its TTL is found.
+    // The TTL is not a whole number of seconds, to detect a lock that rounds it.
     ttlMs: 2_900,
     renewEveryMs: 40,
     visibilityMs: 500,
     claimIntervalMs: 50,
-    // Refused jobs are dropped. On a slow machine they would fill the queue without end.
+    // Drop jobs that are refused the lock. On a slow machine, retrying them would make the queue grow without bound.
     onSkip: "drop",
     load: { perMinute: 5_400, keys: KEYS, time: { kind: "lognormal", p50Ms: 15, p99Ms: 80, maxMs: 150 } },
     faults: [

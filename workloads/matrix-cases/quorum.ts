@@ -50,8 +50,8 @@ interface SplitView {
 }
 
 /**
- * Two clients reach different majorities: the first nodes 1 to 3, the second nodes 3 to 5. Only node 3 can tell the second
- * client that the first one holds the lock. If node 3 loses the key, both get the lock.
+ * Builds a scenario in which two clients reach different majorities of five nodes. The first client reaches nodes 1 to 3, and the
+ * second reaches nodes 3 to 5. Only node 3 can refuse the second client, so if it loses the key, both clients get the lock.
  */
 function splitView({ name, summary, correctLock, fault, faultName }: SplitView): Scenario {
   return {

@@ -81,7 +81,7 @@ export const othersAsked: ReachCondition = {
   },
 };
 
-/** Another job asked for a key after the TTL of its holder had ended, and before the holder stopped using it. */
+/** Requires that a job requested a key while the key's holder was still using it past its TTL. */
 export const othersAskedTooLate: ReachCondition = {
   name: "another job requested a key after its holder had outlived the TTL",
   reached(round, { ttlMs }) {
@@ -121,7 +121,10 @@ function wasContested(round: ArmRound, hold: HoldWindow, fromNs: number): boolea
   return fromNs <= hold.endNs && rivals.some((call) => overlap(call, { ...hold, startNs: fromNs }));
 }
 
-/** Whether a living worker that got the key after `own` still held it at this time, within its TTL. */
+/**
+ * Whether another worker held the same key at `atNs`. That worker must have acquired it after `own` began, and must be alive and
+ * within its TTL.
+ */
 export const isHeldByRival = (holds: readonly HoldWindow[], own: HoldWindow, atNs: number, ttlMs: number): boolean =>
   holds.some(
     ({ key, worker, startNs, endNs }) =>
@@ -193,7 +196,10 @@ export function windowsOf({ events }: ArmRound, name: string): FaultWindow[] {
   return [...windows.values()];
 }
 
-/** The time in which a worker believes that it holds a lock: from its grant until it releases, hears of the loss, or ends. */
+/**
+ * The period in which a worker believes that it holds a lock: from the acquire until the worker releases it, learns that it is lost,
+ * or exits.
+ */
 interface HoldWindow extends Window {
   worker: number;
   key: string;

@@ -69,7 +69,7 @@ export const slowNetwork: Scenario = {
     ...quick,
     workers: 2,
     renewEveryMs: 600,
-    // Not a whole number of seconds, so that a lock that rounds its TTL is found.
+    // The TTL is not a whole number of seconds, to detect a lock that rounds it.
     ttlMs: 1_900,
     load: {
       jobs: jobsOfOneKey([
@@ -83,10 +83,13 @@ export const slowNetwork: Scenario = {
   reach: [othersAskedAfterTtl],
 };
 
-/** The load for single-server and five-node locks. The latter send five times as many commands, so they get fewer cycles. */
+/**
+ * The number of acquire and release cycles, and how many run concurrently. Five-node locks get fewer, because they send five times as
+ * many commands.
+ */
 const onOneServer = { cycles: 2_000, inFlight: 100 };
 const onSeveral = { cycles: 600, inFlight: 25 };
-/** The share of the planned locks that must have been released. */
+/** The scenario counts as tested only if at least this fraction of the planned cycles reached their release. */
 const RELEASED_SHARE = 0.9;
 
 export const releaseRacesRenewal: Scenario = {

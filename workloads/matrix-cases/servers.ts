@@ -41,7 +41,7 @@ const promotedWasAsked: ReachCondition = {
   },
 };
 
-/** The worker that cannot reach the old primary any more. */
+/** The number of the worker that a partition cuts off from the old Redis primary. */
 const CUT_OFF = 2;
 
 export const failoverLostWrite: Scenario = {

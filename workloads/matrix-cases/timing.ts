@@ -20,7 +20,7 @@ function worker1FirstOfTwo({ capabilities }: ScenarioLock): { faults: string; fr
     : { faults: worker1First(1), fromMs: 0 };
 }
 
-/** The plan of a scenario about one holder: two workers get one job each, both with the same key, and worker 1 is first. */
+/** Builds a scenario plan in which two workers each get one job with the same key, and worker 1 acquires the lock first. */
 export function firstHolderOfTwo(
   lock: ScenarioLock,
   { ttlMs, forMs, faults, roundMs }: { ttlMs: number; forMs: number; faults: string; roundMs: number },
@@ -41,7 +41,7 @@ export function jobsOfOneKey(times: readonly { atMs: number; forMs: number }[]):
   return times.map((time) => ({ key: "k1", ...time }));
 }
 
-/** One job every `everyMs`, each with a key of its own. */
+/** Lists jobs that start every `everyMs`, each with its own lock key. */
 export function steadyJobs(times: { everyMs: number; untilMs: number; forMs: number }): ScenarioJob[] {
   const { everyMs, untilMs, forMs } = times;
   const jobs: ScenarioJob[] = [];

@@ -51,9 +51,9 @@ const bullmqChanges: readonly ChangedDefault[] = [
 ];
 
 /**
- * BullMQ 6 with real Workers. They lock a job while its processor runs, renew this lock, and redeliver stalled jobs. A
- * job is acknowledged when its processor returns, so never inside another lock. If the handler does not acknowledge a
- * job, the processor postpones it by the visibility timeout.
+ * The queue adapter for BullMQ 6 with its own Workers. A Worker locks a job while the processor runs, renews that lock, and redelivers
+ * stalled jobs. A job is acknowledged only when its processor returns, so never while the lock under test is held. If the handler does
+ * not acknowledge a job, the processor postpones it by the visibility timeout.
  */
 const bullmq: QueueModule = {
   createConsumer: createWorker,
@@ -148,10 +148,9 @@ function completionOf(job: BullmqJob): Promise<void> {
 }
 
 /**
- * BullMQ 6, with jobs that are fetched and completed by hand, as its guide describes: `getNextJob`, then
- * `moveToCompleted`, which can be called inside a lock. BullMQ does not renew the locks of such jobs. So this program
- * renews them, each time when half of the lock's duration has passed. It does not give up jobs that stalled too
- * often, and neither does the program in the guide.
+ * The queue adapter for BullMQ 6 with manual processing, as BullMQ's guide describes: `getNextJob`, then `moveToCompleted`. A job can
+ * therefore be acknowledged while the lock under test is held. BullMQ does not renew the job locks in this mode, so the adapter renews
+ * them every half lock duration. Like the guide's example, it never gives up on a job that stalls repeatedly.
  */
 const bullmqManual: QueueModule = {
   createConsumer: createManualConsumer,
@@ -324,7 +323,8 @@ function toDelivery(
 }
 
 /**
- * Turns a refusal of BullMQ (no lock, wrong token, job not active) into DELIVERY_GONE. A refusal has a numeric code.
+ * Converts BullMQ's refusal to update a job (no lock, wrong token, job not active) into a DELIVERY_GONE error. Refusals are recognized
+ * by their numeric code, and other errors are returned unchanged.
  */
 function goneOr(error: unknown): unknown {
   if (!(error instanceof Error) || typeof (error as { code?: unknown }).code !== "number") return error;

@@ -16,7 +16,7 @@ const GROUP = "workers";
  * worker gets the next job.
  */
 const BLOCK_MS = 30_000;
-/** The warm-up of a producer: how many batches it sends, and how many jobs a batch has. */
+/** A producer warms up its connection by sending `WARM_UP_TURNS` batches of `WARM_UP_JOBS` dummy jobs. */
 const WARM_UP_TURNS = 20;
 const WARM_UP_JOBS = 10;
 
@@ -134,7 +134,7 @@ function createConsumer(context: QueueContext): QueueConsumer {
     }, context.claimIntervalMs);
   }
 
-  /** Disconnects only once. For a connection that is already closed, ioredis would keep a timer of two seconds. */
+  /** Disconnects the stream reader, at most once. Disconnecting a closed connection would leave a 2 s ioredis timer running. */
   function endReader(): void {
     if (reading) reader.disconnect();
     reading = false;

@@ -16,7 +16,7 @@ import { brokenCrdts } from "./broken-crdts.ts";
 
 export const crdts = brokenCrdts(
   {
-    /** This type declares no hybrid logical clock, so only its values are checked. */
+    /** Remove the adapter's `hlc` declaration, so that only this CRDT's values are checked, and not its clock. */
     "wall-clock-lww": (broken) => {
       const { hlc: _, ...adapter } = documentAdapter({ ...broken, fields: WRITES_ONLY, replica: WallClockLww });
       return adapter;

@@ -80,7 +80,10 @@ function collectStable(set: CollectedSet, regions: readonly string[]): Collected
   return collectTombstones(set, stableCut(set, regions));
 }
 
-/** Returns `set` plus each of `other`'s adds for which it has no tombstone, even adds that it has already garbage-collected. */
+/**
+ * Copies the live adds of `other` into `set`, except those for which `set` has a tombstone. This resurrects adds whose tombstones
+ * `set` has already garbage-collected.
+ */
 function withAdds(set: CollectedSet, other: CollectedSet): CollectedSet {
   let { elements } = set;
   for (const [at, element] of other.elements.keys.entries()) {
@@ -95,7 +98,10 @@ function withAdds(set: CollectedSet, other: CollectedSet): CollectedSet {
 
 interface AgeingSet {
   readonly set: CollectedSet;
-  /** Region -> the last of its operations that was seen here, and when that was, in ms. */
+  /**
+   * For each region, the sequence number of its latest operation that this replica has seen, and the time at which it first saw that
+   * operation.
+   */
   readonly seenAtMs: SortedMap<{ readonly sequence: number; readonly ms: number }>;
 }
 

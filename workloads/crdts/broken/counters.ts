@@ -141,7 +141,7 @@ interface PurseAndCounter {
   readonly purse: number;
 }
 
-/** Returns the quota that the counter's grants leave to this region, ignoring what it has used. */
+/** Returns a region's quota of a bounded counter after all transfers, without subtracting what the region has consumed. */
 function received({ granted }: BoundedCounter, { id }: PureContext): number {
   return rightsOf({ granted, used: { keys: [], values: [] } }, id);
 }

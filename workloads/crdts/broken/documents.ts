@@ -29,7 +29,7 @@ export const crdts = brokenCrdts({
 /** The row schema, extended to require that special values such as `NaN`, `-0` and `undefined` are preserved. */
 const EVERY_VALUE = ROW_FIELDS.map((field) => (field.type === "map" ? { ...field, values: DEFAULT_VALUES } : field));
 
-/** `{ ...ours, ...theirs }`: merges only the top level of nested maps, and replaces the deeper levels. */
+/** Deliberate bug: merges counters shallowly, like `{ ...ours, ...theirs }`, so an incoming counter replaces the local one. */
 class ShallowMerge extends DocumentReplica {
   protected override merge(theirs: Document): Document {
     return mergeDocuments(this.document, theirs, {

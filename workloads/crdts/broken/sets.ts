@@ -104,7 +104,7 @@ const twoPhaseSet: Unnamed<PureType<TwoPhaseSet>> = {
   show: ({ added, removed }) => ({ elements: added.filter((element) => !removed.includes(element)) }),
 };
 
-/** The existing key that equals the element in this locale, or else the element itself. */
+/** Returns the set's existing element that `locale` considers equal to `element`, or else `element` itself. */
 function found(set: OrSet, element: string, locale: string): string {
   return set.keys.find((key) => key.localeCompare(element, locale) === 0) ?? element;
 }

@@ -310,8 +310,8 @@ export function createAdapter(
 const PEER_ACTOR = "e".repeat(32);
 
 /**
- * All messages that a document sends in one run of the sync protocol, to a peer with the heads `since`. A document with
- * their common changes simulates the peer.
+ * Runs Automerge's sync protocol against a peer with the heads `since`, and returns the messages that `document` sends. The peer is
+ * simulated by a document that has only the changes common to both.
  */
 function syncMessages<Content>(automerge: Automerge, document: Doc<Content>, since: Heads): SyncMessage[] {
   const apart = { actor: PEER_ACTOR };
@@ -334,14 +334,17 @@ function syncMessages<Content>(automerge: Automerge, document: Doc<Content>, sin
   }
 }
 
-/** Whether the protocol found it cheaper to send the whole document than what the peer lacks. */
+/** Whether Automerge's sync protocol sent the whole document, which it does if that is cheaper than sending the missing changes. */
 function bringsWholeDocument(automerge: Automerge, messages: readonly SyncMessage[]): boolean {
   return messages.some((message) =>
     automerge.decodeSyncMessage(message).changes.some((chunk) => chunk[CHUNK_TYPE_AT] === DOCUMENT_CHUNK),
   );
 }
 
-/** After the magic bytes and the checksum, see https://automerge.org/automerge-binary-format-spec/#chunk-container-layout */
+/**
+ * The byte offset of an Automerge chunk's type, after the magic bytes and the checksum.
+ * See https://automerge.org/automerge-binary-format-spec/#chunk-container-layout
+ */
 const CHUNK_TYPE_AT = 8;
 const DOCUMENT_CHUNK = 0;
 

@@ -13,7 +13,7 @@ export function mapField(keys: readonly string[] = DEFAULT_KEYS): MapField {
 
 export const LIST_FIELD: ListField = { name: "list", type: "list" };
 
-/** A text, one distinct character per insert. */
+/** Declares a collaborative text field, in which each insert adds a unique character. */
 export const TEXT_FIELD: ListField = { name: "text", type: "list", fresh: (n) => String.fromCharCode(0x4e00 + n) };
 
 export const COUNTER_FIELD: Field = { name: "count", type: "counter" };

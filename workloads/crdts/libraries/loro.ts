@@ -77,7 +77,7 @@ class LoroReplica implements Replica<LoroMessage, LoroSaved, LoroVersion> {
     this.document.commit({ origin, timestamp: Math.floor(this.context.clock.now() / 1000) });
     this.forgetViews();
     const end = this.ownCount();
-    // loro makes no operation when the same value is written again, or when something is deleted that is not there.
+    // Loro records no operation for rewriting the same value, or for deleting something that is absent.
     if (end === (this.ends.at(-1) ?? 0)) return "NO_CHANGE";
     this.ends.push(end);
     return undefined;

@@ -27,7 +27,10 @@ interface YjsSaved {
   readonly own: readonly (Uint8Array | undefined)[];
 }
 
-/** A state vector does not cover deletions, so documents with equal vectors can differ. `seen` has the deletions. */
+/**
+ * A Yjs document's version: its state vector, and its delete set (`seen`). The vector alone is not enough, because it does not cover
+ * deletions.
+ */
 interface YjsVersion {
   readonly vector: Uint8Array;
   readonly seen: string;
@@ -159,7 +162,7 @@ class YjsReplica implements Replica<YjsMessage, YjsSaved, YjsVersion> {
     return shown;
   }
 
-  /** The delete set, as text. */
+  /** Serializes the Yjs document's delete set, which lists its deleted items. */
   private describeSeen(): string {
     const { clients } = this.yjs.createDeleteSetFromStructStore(this.document.store);
     return clients.size === 0 ? "[]" : JSON.stringify([...clients].sort(([a], [b]) => a - b));

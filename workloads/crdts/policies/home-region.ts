@@ -3,8 +3,8 @@ import { emptyMap, mapGet, mapWith, mergeMaps, type SortedMap } from "../types/s
 import { changeRow, emptyRow, type PlainRow, ROW_FIELDS, showRow } from "./row.ts";
 
 /**
- * A row whose writes all go through one region, its home. So there is nothing to merge: the greater version is the later one. But
- * each write from another region needs a round trip, and nobody can write while the home is out of reach.
+ * A row that only one region, its home region, may write. There are no conflicts to merge: the greater version is the later one. The
+ * cost is that a write from another region needs a round trip, and that nobody can write while the home region is unreachable.
  */
 interface HomeRow {
   readonly home: string;
@@ -15,7 +15,7 @@ interface HomeRow {
 
 type HomeRows = SortedMap<HomeRow>;
 
-/** Each key is a row with a home region. Other regions refuse writes to this row. */
+/** The home-region policy: each key is a row with one home region, and all other regions refuse writes to that row. */
 const homeRegionType: PureType<HomeRows> = {
   name: "home-region",
   fields: ROW_FIELDS,
@@ -63,9 +63,8 @@ export class NotHomeError extends Error {
 }
 
 /**
- * The home of a key. All regions compute the same one, and the keys are spread over the regions (FNV-1a, 32
- * bit).
- * @param regions at least one, the same list in the same order everywhere
+ * Returns a key's home region. An FNV-1a hash spreads the keys over the regions, and gives the same result in every region.
+ * @param regions a non-empty list, in the same order in every region
  */
 export function homeOfKey(key: string, regions: readonly string[]): string {
   let hash = 0x811c9dc5;

@@ -21,10 +21,10 @@ interface VersionedRow {
 }
 
 /**
- * A conflict handler that a user writes, as BDR allows (`bdr.bdr_create_conflict_handler`). Both regions call it,
- * with the two rows swapped. If it is not commutative, the regions differ for ever. If it is, two regions agree;
- * three agree only if it is associative, too. They may still agree on a wrong value: two rows do not tell the handler
- * what was done to them.
+ * Builds a policy that resolves concurrent writes with a user-defined handler, like BDR's `bdr.bdr_create_conflict_handler`. Each of
+ * the two regions calls the handler with its own row first. Two regions converge only if the handler is commutative, and three only if
+ * it is also associative. They may still converge on a wrong value, because the handler sees only the two rows, and not the operations
+ * that produced them.
  */
 function rowHandlerType(name: string, handler: ConflictHandler): PureType<VersionedRow, VersionedRow, VersionVector> {
   return {
@@ -56,7 +56,7 @@ const carefulHandler: ConflictHandler = (local, remote) => ({
   sets: mergeMaps(local.sets, remote.sets, (a, b) => [...new Set([...a, ...b])].sort()),
 });
 
-/** Assumes that the incoming row is newer. This is not commutative: each region takes the values of the other. */
+/** A conflict handler that assumes that the incoming row is newer. It is not commutative: two regions swap their values. */
 const remoteFirstHandler: ConflictHandler = (local, remote) => {
   const remoteFirst = <Value>(ours: SortedMap<Value>, theirs: SortedMap<Value>) => mergeMaps(ours, theirs, (_, b) => b);
   return {

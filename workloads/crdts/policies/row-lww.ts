@@ -3,9 +3,9 @@ import { changeRow, emptyRow, type PlainRow, ROW_FIELDS, showRow } from "./row.t
 
 export interface StampedRow {
   readonly row: PlainRow;
-  /** Wall clock of the last write, in ms; -1 before the first. */
+  /** The wall clock time of the row's last write, in ms, or -1 if it was never written. */
   readonly updatedAt: number;
-  /** The region of the last write. It decides a tie. */
+  /** The region that made the last write. It breaks ties between equal `updatedAt` times. */
   readonly region: string;
 }
 
@@ -16,9 +16,9 @@ export function laterRow(a: StampedRow, b: StampedRow): StampedRow {
 }
 
 /**
- * The simplest replica: it sends whole rows, and the greater `updatedAt` wins. If two regions edit different fields,
- * one edit is lost. A region whose clock runs ahead wins over a region that wrote later.
- * It is the default of BDR and pgactive (`last_update_wins`) and of DynamoDB global tables ("last writer wins").
+ * Last-writer-wins per row: replicas send whole rows, and the greater `updatedAt` wins. If two regions edit different fields, one edit
+ * is lost. A region whose clock runs ahead wins over a region that wrote later. This is the default policy of BDR and pgactive
+ * (`last_update_wins`), and of DynamoDB global tables.
  */
 const rowLwwType: PureType<StampedRow> = {
   name: "row-lww",

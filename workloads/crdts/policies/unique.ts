@@ -34,7 +34,7 @@ export function emptyDirectory(): Directory {
 }
 
 /**
- * Claims an address that is free in this state. Another region can give it away at the same time.
+ * Claims an email address that is free in the local directory. Another region can concurrently assign it to someone else.
  * @throws TakenError
  */
 export function claimLocally(directory: Directory, address: string, owner: string, tag: Tag): Directory {
@@ -60,7 +60,7 @@ export function claimAtHome(
   return claimLocally(directory, address, owner, tag);
 }
 
-/** Everyone who was told that the address is theirs. More than one: uniqueness is broken. */
+/** Lists the owners whose claim of an email address was accepted. More than one owner violates uniqueness. */
 export function ownersOf(directory: Directory, address: string): string[] {
   return (mapGet(directory, address) ?? []).map(({ owner }) => owner);
 }
@@ -83,7 +83,7 @@ interface ClaimingDirectory {
 
 const ADDRESSES = ["ada@example.com", "adel@example.com"] as const;
 
-/** Every region accepts a claim of an address that is free in its own state. */
+/** A policy in which any region accepts a claim of an email address that is free in its local directory. */
 export const uniqueLocalType: PureType<ClaimingDirectory, Directory> = {
   name: "unique-local",
   fields: [{ name: "accounts", type: "unique", keys: ADDRESSES }],
@@ -99,7 +99,7 @@ export const uniqueLocalType: PureType<ClaimingDirectory, Directory> = {
   essence: ({ directory }) => directory,
 };
 
-/** Only the home of an address accepts a claim. Other regions refuse it. */
+/** A policy in which only an email address's home region accepts a claim of that address. */
 export const uniqueHomeType: PureType<ClaimingDirectory, Directory> = {
   ...uniqueLocalType,
   name: "unique-home",

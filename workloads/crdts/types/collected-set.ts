@@ -30,23 +30,21 @@ interface CollectedMembership {
 }
 
 /**
- * An add-wins set that removes its old tombstones. The version vector counts adds and removes. The matrix holds, for
- * each region, the version that this region is known to have reached. A tombstone and its add are removed when every
- * region has surely seen the remove. The list of regions must never change. An element that was removed so never
- * comes back, because of two rules:
+ * An add-wins set that garbage-collects its tombstones. `version` counts adds and removes, and `matrix` holds the version that each
+ * region is known to have reached. A tombstone and its add are dropped once every region is known to have seen the remove. The list of
+ * regions must never change. Two merge rules keep a collected element from being resurrected:
  *
- * - A state is ignored if the receiver already knows everything in it.
- * - An unknown tag is dead if the receiver's version covers it. The first rule is not enough: an old snapshot may bring
- *   the removed add together with something new.
+ * - An incoming state is ignored if the receiver already knows everything in it.
+ * - An incoming add counts as removed if the receiver lacks its tag, but the receiver's version covers it. The first rule alone is not
+ *   enough, because an old snapshot may contain the removed add together with something new.
  *
- * Sources: G. T. J. Wuu, A. J. Bernstein: Efficient Solutions to the Replicated Log and Dictionary Problems (PODC
- * 1984) for the matrix; A. Bieniusa et al.: An optimized conflict-free replicated set (INRIA RR-8083, 2012) for the
- * dead tags.
+ * Sources: G. T. J. Wuu, A. J. Bernstein: Efficient Solutions to the Replicated Log and Dictionary Problems (PODC 1984) for the
+ * matrix; A. Bieniusa et al.: An optimized conflict-free replicated set (INRIA RR-8083, 2012) for the second rule.
  */
 export interface CollectedSet {
   readonly elements: SortedMap<CollectedMembership>;
   readonly version: VersionVector;
-  /** For each region: the version that it is known to have. No entry is above `version`. */
+  /** The version that each region is known to have reached. No entry exceeds this replica's own `version`. */
   readonly matrix: SortedMap<VersionVector>;
 }
 

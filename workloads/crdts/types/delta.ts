@@ -27,11 +27,10 @@ export interface Delta<Change> {
 }
 
 /**
- * A delta-state CRDT: each operation gives a small change, and only changes are sent. A replica takes a change only
- * if it knows everything before it. Otherwise its version would cover changes that it never had, and nobody would
- * send them again.
- * Source: P. S. Almeida, A. Shoker, C. Baquero: Delta State Replicated Data Types (JPDC 111, 2018), algorithm 2. Here
- * version vectors take the place of the sequence numbers of its acknowledgements.
+ * A delta-state CRDT: each operation produces a small change (a delta), and only deltas are sent. A replica accepts a delta only if it
+ * has all earlier ones. Otherwise its version would cover changes that it never received, and no peer would resend them.
+ * Source: P. S. Almeida, A. Shoker, C. Baquero: Delta State Replicated Data Types (JPDC 111, 2018), algorithm 2. Here version vectors
+ * replace the paper's acknowledged sequence numbers.
  */
 export interface DeltaState<State, Change> {
   readonly state: State;
@@ -98,7 +97,7 @@ export function ownDelta<State, Change>(
   return joined(type, own, after, last.upTo);
 }
 
-/** Joins a delta. Returns "GAP" and changes nothing if an earlier change is missing. */
+/** Merges a received delta into `ours`. Returns "GAP" and changes nothing if an earlier change is missing. */
 export function receiveDelta<State, Change>(
   type: DeltaType<State, Change>,
   ours: DeltaState<State, Change>,
@@ -198,7 +197,10 @@ export const deltaCounter: DeltaType<PnCounter, PnCounter> = {
   joinStates: (ours, _ourVersion, theirs) => mergeCounters(ours, theirs),
 };
 
-/** The change that adding `delta` makes. @throws TypeError if it is no integer */
+/**
+ * Returns the change that adds `delta` to a counter.
+ * @throws TypeError if `delta` is not an integer
+ */
 export function counterChange(counter: PnCounter, region: string, delta: number): PnCounter {
   const { p, n } = addToCounter(counter, region, delta);
   const slot = (side: PnCounter["p"]) => mapOf([[region, mapGet(side, region) ?? 0]]);
@@ -224,10 +226,10 @@ export interface SetChange {
 }
 
 /**
- * An add-wins set that sends only changes, and has no tombstones. If the version vector covers an add, and the add is
- * not in the set, it was removed. This is only right if no change is missing.
- * Sources: A. Bieniusa et al.: An optimized conflict-free replicated set (INRIA RR-8083, 2012); Almeida et al. 2018,
- * figure 4 (add-wins set on a causal context).
+ * A delta-state add-wins set without tombstones. An add counts as removed if the version vector covers it, but the set does not
+ * contain it. That inference holds only if no delta is missing.
+ * Sources: A. Bieniusa et al.: An optimized conflict-free replicated set (INRIA RR-8083, 2012); Almeida et al. 2018, figure 4
+ * (add-wins set on a causal context).
  */
 export const deltaSet: DeltaType<LiveAdds, SetChange> = {
   empty: emptyMap(),
@@ -246,14 +248,14 @@ export const deltaSet: DeltaType<LiveAdds, SetChange> = {
 };
 
 /**
- * The change for an add: the new add replaces the adds that it has seen.
- * @param tag the tag of this operation
+ * Returns the delta for adding an element. The new add replaces all adds of that element that this replica has seen.
+ * @param tag the unique id of the new add
  */
 export function addChange(live: LiveAdds, element: string, tag: Tag): SetChange {
   return { live: mapOf([[element, [tag]]]), context: unionTags(mapGet(live, element) ?? NO_TAGS, [tag]) };
 }
 
-/** The change for a remove: it drops the adds that it has seen. */
+/** Returns the delta for removing an element. It cancels all adds of that element that this replica has seen. */
 export function removeChange(live: LiveAdds, element: string): SetChange {
   return { live: emptyMap(), context: mapGet(live, element) ?? NO_TAGS };
 }

@@ -78,9 +78,8 @@ export const DOCUMENT_MERGES: DocumentMerges = {
 };
 
 /**
- * Merges two rows key by key. A key that only one side has stays. The merge is commutative, associative and
- * idempotent, because that of each part is. Returns `a` itself when `b` brings nothing new, and `b` itself when `a`
- * has nothing to add.
+ * Merges two documents key by key, keeping the keys that only one of them has. The merge is commutative, associative and idempotent,
+ * because each part's merge is. Returns `a` itself if `b` adds nothing, and `b` itself if `a` adds nothing.
  */
 export function mergeDocuments(a: Document, b: Document, merges: DocumentMerges = DOCUMENT_MERGES): Document {
   if (a === b) return a;

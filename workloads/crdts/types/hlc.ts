@@ -1,6 +1,6 @@
 import type { Clock } from "../../../harness/contracts/clock.ts";
 
-/** A remote timestamp further ahead of the own wall clock than this is refused, in ms. */
+/** By default, a remote timestamp is rejected if it is more than this far ahead of the local wall clock. */
 export const DEFAULT_MAX_DRIFT_MS = 60_000;
 
 /**
@@ -13,8 +13,8 @@ export function tickHlc(last: Timestamp, wallMs: number): Timestamp {
 }
 
 /**
- * The clock after a message with the timestamp `remote` has arrived. It is greater than both clocks, and not below
- * the wall clock. The caller first checks with `driftMs` whether `remote` is too far ahead.
+ * Advances a hybrid logical clock for a received timestamp. The result is greater than `last` and `remote`, and not below the wall
+ * clock. The caller must first check with `driftMs` that `remote` is not too far ahead.
  * Source: Kulkarni et al. 2014, figure 5, "receive event of message m".
  */
 export function joinHlc(last: Timestamp, remote: Timestamp, wallMs: number): Timestamp {
@@ -31,7 +31,7 @@ export function driftMs(remote: Timestamp, wallMs: number): number {
   return remote.l - wallMs;
 }
 
-/** The clock of a region that has seen nothing yet. */
+/** Returns the hybrid logical clock's state for a region that has had no events yet. */
 export function initialHlc(node: string): Timestamp {
   return { l: 0, c: 0, node };
 }
@@ -80,8 +80,8 @@ export class HybridLogicalClock {
   }
 
   /**
-   * Takes note of a timestamp that arrived, so that everything issued from now on is greater.
-   * @throws ClockDriftError with code `CLOCK_DRIFT`, the clock being untouched
+   * Advances the clock past a received timestamp, so that all timestamps issued afterwards are greater.
+   * @throws ClockDriftError with code `CLOCK_DRIFT` if `remote` is too far ahead. The clock is then unchanged
    */
   receive(remote: Timestamp): Timestamp {
     const wallMs = this.clock.now();
@@ -97,7 +97,7 @@ export class HybridLogicalClock {
  * Source: S. Kulkarni, M. Demirbas, D. Madappa, B. Avva, M. Leone: Logical Physical Clocks (OPODIS 2014).
  */
 export interface Timestamp {
-  /** Greatest wall clock seen, in ms since the epoch. */
+  /** The greatest wall clock time that the issuing region had seen, in ms since the epoch. */
   readonly l: number;
   /** The logical counter, which orders events with the same wall time `l`. */
   readonly c: number;

@@ -36,7 +36,7 @@ export function laterRegister<Value>(a: Register<Value>, b: Register<Value>): Re
   return compareTimestamps(a.timestamp, b.timestamp) >= 0 ? a : b;
 }
 
-/** The side with the greater timestamp; a missing side yields the other. */
+/** Merges two registers by keeping the one with the greater timestamp. If one is undefined, returns the other. */
 export function mergeRegisters<Value>(
   a: Register<Value> | undefined,
   b: Register<Value> | undefined,

@@ -28,11 +28,11 @@ export interface LoggedOperation<Payload> {
 }
 
 /**
- * A CRDT that sends operations instead of states. Each operation is applied once, and after those that it depends on.
- * An operation that arrives too early waits. One that arrives again is known by its tag. A replica also saves the
- * waiting operations, because nobody sends them again.
- * Sources: Shapiro et al. 2011 (RR-7506), 2.3 (op-based CRDTs and their need for causal, exactly-once delivery); K.
- * Birman, A. Schiper, P. Stephenson: Lightweight Causal and Atomic Group Multicast (ACM TOCS, 1991) for the buffer.
+ * An operation-based CRDT, which sends operations instead of states. Each operation is applied once, after its causal dependencies. An
+ * operation that arrives too early is buffered, and a duplicate is recognized by its tag. A replica also saves its buffered
+ * operations, because no peer resends them.
+ * Sources: Shapiro et al. 2011 (RR-7506), 2.3 (op-based CRDTs and their need for causal, exactly-once delivery); K. Birman, A.
+ * Schiper, P. Stephenson: Lightweight Causal and Atomic Group Multicast (ACM TOCS, 1991) for the buffer.
  */
 export interface OperationState<State, Payload> {
   readonly state: State;
@@ -190,7 +190,7 @@ export function byOperation<State, Payload>({
   };
 }
 
-/** A reset cancelled the first `sequence` operations of a region. `total` is the sum of their increments. */
+/** Records that a counter reset cancelled a region's first `sequence` operations. `total` is the sum of their increments. */
 interface TakenBack {
   readonly sequence: number;
   readonly total: number;
@@ -198,7 +198,7 @@ interface TakenBack {
 
 /** An operation-based counter whose reset cancels only the increments that it has observed, and not concurrent ones. */
 export interface OpCounter {
-  /** Region -> sum of its increments. */
+  /** The sum of each region's increments. */
   readonly totals: SortedMap<number>;
   readonly takenBack: SortedMap<TakenBack>;
 }
@@ -211,7 +211,7 @@ export function emptyOpCounter(): OpCounter {
   return { totals: emptyMap(), takenBack: emptyMap() };
 }
 
-/** @throws TypeError if `amount` is no integer */
+/** @throws TypeError if `amount` is not an integer */
 export function incrementOperation(amount: number): CounterOperation {
   assertInteger(amount);
   return { kind: "increment", amount };
@@ -255,7 +255,7 @@ export const opCounterType = byOperation<OpCounter, CounterOperation>({
   show: (counter) => ({ count: opCounterValue(counter) }),
 });
 
-/** An op-based add-wins set: element -> the adds that keep it in. The tag of the operation is the tag of the add. */
+/** An operation-based add-wins set. It maps each element to the tags of its live adds, where an add's tag is that of its operation. */
 export type OpSet = SortedMap<Tags>;
 
 export type SetOperation =

@@ -4,9 +4,9 @@ import { NO_TAGS, type Tag, type Tags, unionTags, withoutTags } from "./version-
 
 /** One element's state in an observed-remove set: the tags of its live and removed adds. */
 export interface Membership {
-  /** Adds that no known remove took away. The element is in the set as long as there is one. */
+  /** The tags of the element's adds that have not been removed. The element is in the set while at least one remains. */
   readonly live: Tags;
-  /** Tombstones: adds that a remove took away. Kept, so that an old message cannot bring one of them back. */
+  /** Tombstones: the tags of the element's removed adds. They keep an old message from resurrecting those adds. */
   readonly removed: Tags;
 }
 

@@ -15,7 +15,7 @@ export interface Entry {
   readonly replaces: string;
 }
 
-/** A position in the list. It has the id of the insert or the move that made it. */
+/** A position in the list, identified by the id of the insert or move that created it. */
 interface Place {
   readonly id: string;
   readonly item: unknown;
@@ -28,7 +28,7 @@ export interface Outline {
 
 /** The conflict rules for undo, list moves and tree moves. Deliberately broken variants override one of them. */
 export interface OutlineRules {
-  /** The operation that the next undo of this region takes back. */
+  /** Returns the operation that this region's next undo reverts. */
   toUndo(log: readonly Entry[], region: string): Entry | undefined;
   /** Returns the ids of the occupied list positions, given the inserts and moves that have not been undone. */
   takenPlaces(placed: readonly Entry[]): Iterable<string>;
@@ -40,7 +40,7 @@ export const idOf = ({ counter, region }: Entry): string => `${counter}/${region
 
 const compare = (a: Entry, b: Entry): number => a.counter - b.counter || (a.region < b.region ? -1 : 1);
 
-/** The parent of erased nodes. */
+/** The placeholder parent under which erased tree nodes are moved. */
 const TRASH = "(erased)";
 
 export const outlineRules: OutlineRules = {

@@ -2,9 +2,9 @@ import { type PureType, pureAdapter } from "./pure-adapter.ts";
 import { emptyMap, mapGet, mapWith, mergeMaps, type SortedMap } from "./sorted-map.ts";
 
 /**
- * A counter that every region may raise and lower. Each region writes only its own entry, which holds sums that only
- * grow. So the greater of two entries is the later one, and a message that arrives twice counts once.
- * The counter can go below zero: two regions that both sell the last piece leave -1. See `bounded-counter.ts`.
+ * A counter that every region may increment and decrement. Each region writes only its own entries, which are sums that only grow. The
+ * greater of two entries is therefore the later one, and a duplicate message counts once. The counter can go below zero: if two
+ * regions both sell the last item, it ends at -1. `bounded-counter.ts` prevents that.
  * Source: Shapiro et al. 2011 (RR-7506), 3.1.3.
  */
 export interface PnCounter {
@@ -21,8 +21,8 @@ export function emptyCounter(): PnCounter {
 }
 
 /**
- * @param delta an integer, positive or negative
- * @throws TypeError if it is no integer, or if the region's sum would leave the safe integers
+ * Adds `delta`, a positive or negative integer, to a region's entry in the counter.
+ * @throws TypeError if `delta` is not an integer, or if the region's sum would no longer be a safe integer
  */
 export function addToCounter(counter: PnCounter, region: string, delta: number): PnCounter {
   assertInteger(delta);

@@ -14,9 +14,8 @@ import type { Field, Operation } from "../../../harness/contracts/crdt-fields.ts
 import { decodeState, encodeState } from "./codec.ts";
 
 /**
- * An immutable data type, as functions from one state to the next. `pureAdapter` makes replicas of it. A function
- * that refuses an operation returns an error code instead of a state. To break a type on purpose, replace one of its
- * functions.
+ * A CRDT defined by pure functions from one immutable state to the next. `pureAdapter` turns it into an adapter with replicas. A
+ * function refuses an operation by returning an error code instead of a state. Deliberately broken variants replace one function.
  */
 export interface PureType<State extends object, Message = State, Version = unknown> {
   name: string;

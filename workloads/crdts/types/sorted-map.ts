@@ -1,7 +1,7 @@
 /**
- * An immutable map from strings to values, sorted by key (UTF-16 code unit). The states of CRDTs are made of it. A
- * merge walks once over two sorted lists, and two equal maps have equal lists. `__proto__`, `constructor`, "" and "1"
- * are keys like any other. Each write copies the map, so it is meant for few keys, as one row or one counter has.
+ * An immutable map from strings to values, sorted by key (UTF-16 code unit), from which the CRDTs' states are built. Sorting lets a
+ * merge run in one pass, and gives equal maps equal arrays. `__proto__`, `constructor`, "" and "1" are ordinary keys. Each write
+ * copies the map, so it suits only a few keys, as in one row or one counter.
  */
 export interface SortedMap<Value> {
   readonly keys: readonly string[];

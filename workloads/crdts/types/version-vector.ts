@@ -55,9 +55,8 @@ export function commonVersion(versions: readonly VersionVector[]): VersionVector
 }
 
 /**
- * The unique name of one operation, also called a dot: the region, and the number of the operation in this region. It
- * is unique only if the region still knows its last number after a restart. A region that has lost this number must
- * come back under a new id.
+ * The unique id of one operation, also called a dot: its region, and its sequence number within that region. It stays unique only if
+ * the region remembers its last sequence number after a restart. A region that has lost that number must rejoin under a new id.
  */
 export interface Tag {
   readonly region: string;

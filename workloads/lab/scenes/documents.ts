@@ -33,7 +33,7 @@ export interface Mug {
   readonly sequence: number;
 }
 
-/** The drift limit in the scenes. It allows for Cairo's clock, which is 120 s behind. */
+/** The clock drift limit in the lesson's scenes. It is large enough for the Cairo region, whose clock is 120 s behind. */
 export const LAB_GUARD_MS = 300_000;
 
 type At = RegionStage<Mug>;

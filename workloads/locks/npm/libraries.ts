@@ -37,7 +37,8 @@ export interface NodeTape {
 }
 
 /**
- * The outcome of a failed extend or release. After the error of a node, it is not known whether the call had an effect.
+ * Classifies a failed extend or release: `unknown` if any node had an error, because the call may have taken effect, and otherwise
+ * `not-owner`.
  */
 export function failureOf(
   tape: NodeTape,
@@ -60,8 +61,8 @@ export interface NodeLog {
 const current = new AsyncLocalStorage<NodeCall[]>();
 
 /**
- * Records what each node of a library answered. Many libraries hide it: they say "no quorum" without the reason, or do not
- * say whether a release deleted the key. The asynchronous context tells which calls belong to an operation.
+ * Creates a log of each Redis node's replies to a lock library. Many libraries hide these replies: they report "no quorum" without a
+ * reason, or do not say whether a release deleted the key. Async context attributes each Redis call to its lock operation.
  */
 export function createNodeLog(): NodeLog {
   return {
@@ -185,7 +186,7 @@ export const nodeRedisOptions = ({
   password,
 });
 
-/** How long createLock waits for a server, ms. After that the client goes on trying by itself. */
+/** How long `createLock` waits for a Redis server to connect. After that, the client keeps retrying in the background. */
 const CONNECT_LIMIT_MS = 2_000;
 
 /**
@@ -237,7 +238,7 @@ export async function endRoutine({ end, ended }: RoutineHold, thrown?: unknown):
 
 const textOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
 
-/** How long the libraries' releases may take when the lock closes, ms. */
+/** How long closing a lock adapter waits for the library to release the locks that are still held. */
 const CLOSE_LIMIT_MS = 1_000;
 
 /** Releases all callback-style locks that are still held, waiting at most `CLOSE_LIMIT_MS`. */

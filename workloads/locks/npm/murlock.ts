@@ -38,7 +38,7 @@ const changedDefaults: readonly ChangedDefault[] = [
   { option: "logLevel", libraryDefault: null, used: "error", why: "with `none` it logs everything" },
 ];
 
-/** How long createLock waits for the server, ms. After that the library goes on trying by itself. */
+/** How long `createLock` waits for Redis to connect. After that, murlock keeps retrying in the background. */
 const CONNECT_LIMIT_MS = 2_000;
 const CLOSE_LIMIT_MS = 1_000;
 
@@ -133,7 +133,7 @@ function refusal(error: Error, name: string): AcquireOutcome {
   return acquireError(new Error(reason(new Error(why), `Unexpected error when trying to obtain lock for key ${name}`)));
 }
 
-/** The message of an error without the sentence that the library puts before it, sometimes twice. */
+/** Returns an error's message without the prefix `sentence`, which murlock adds once or twice. */
 function reason({ message }: Error, sentence: string): string {
   let left = message;
   while (left.startsWith(sentence)) left = left.slice(sentence.length).replace(/^: /, "");

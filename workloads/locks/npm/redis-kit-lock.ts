@@ -36,7 +36,7 @@ const DEFAULT_RETRIES = 3;
 
 const redisKitChanges: readonly ChangedDefault[] = [singleAttemptSetting("maxRetryAttempts", DEFAULT_RETRIES, 0)];
 
-/** The library's threshold for automatic extension, ms: how long before the end of the lease it renews. */
+/** How long before the end of a lease @redis-kit/lock renews it automatically. */
 const EXTENSION_THRESHOLD_MS = 1_000;
 
 const redisKitAutoChanges: readonly ChangedDefault[] = [
@@ -82,8 +82,9 @@ function redisKitLock(
 }
 
 /**
- * @redis-kit/lock 0.1.0-3: Redlock on node-redis clients. It hides the errors of its nodes, so they are taken from its
- * clients. When its automatic extension fails, it stops and prints a warning. The holder is not told.
+ * The adapter for @redis-kit/lock 0.1.0-3, a Redlock on node-redis clients. The library hides its nodes' errors, so the adapter
+ * records them on the Redis clients. If an automatic renewal fails, the library stops renewing and prints a warning, but does not tell
+ * the holder.
  */
 async function createRedisKitLock(
   context: LockContext,

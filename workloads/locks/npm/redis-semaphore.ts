@@ -37,7 +37,7 @@ const semaphoreChanges: readonly ChangedDefault[] = [
 const capabilities: LockCapabilities = { renewal: "auto", fencing: "none", nodes: 1, client: "ioredis 6" };
 const redlockCapabilities: LockCapabilities = { ...capabilities, nodes: 5 };
 
-/** redis-semaphore 5.8.0, Mutex: one server. */
+/** The adapter for the single-server `Mutex` of redis-semaphore 5.8.0. */
 const redisSemaphore: LockModule = {
   capabilities,
   changedDefaults: semaphoreChanges,
@@ -55,8 +55,8 @@ const redisSemaphore: LockModule = {
 };
 
 /**
- * redis-semaphore 5.8.0, RedlockMutex: independent nodes. It counts nodes that failed as refusals, waits for every node,
- * and does not look at how long the majority took.
+ * The adapter for `RedlockMutex` of redis-semaphore 5.8.0, on independent nodes. The library counts a failed node as a refusal, waits
+ * for every node, and ignores how long reaching a majority took.
  */
 const redisSemaphoreRedlock: LockModule = {
   capabilities: redlockCapabilities,
@@ -90,8 +90,9 @@ interface Made {
 }
 
 /**
- * redis-semaphore renews every 0.8 x TTL by itself, and says when a renewal found the lock gone. It waits its retryInterval
- * of 10 ms even after the last attempt. A release does not say whether it succeeded, so the answers of the nodes are used.
+ * The shared adapter for redis-semaphore's mutexes. The library renews every 0.8 x TTL, and reports a lock that a renewal finds lost.
+ * It waits its `retryInterval` of 10 ms even after the last attempt. Its release returns no result, so the adapter infers one from the
+ * nodes' replies.
  */
 function createSemaphoreLock({ context, name, capabilities, makeMutex, refusal }: Made): Lock {
   const attempts = readRetries(name, context, Number.POSITIVE_INFINITY) + 1;

@@ -29,7 +29,7 @@ export interface Redlock5Lock {
   expiration: number;
 }
 
-/** The part of redlock 5's interface that is driven here; @sesamecare-oss/redlock has the same. */
+/** The part of redlock 5's API that the adapters call. @sesamecare-oss/redlock has the same methods. */
 interface Redlock5 {
   acquire(resources: string[], durationMs: number, settings?: Redlock5Settings): Promise<Redlock5Lock>;
   extend(lock: Redlock5Lock, durationMs: number): Promise<Redlock5Lock>;
@@ -46,7 +46,9 @@ type Redlock5Settings = Partial<Settings>;
 
 type Redlock5Class = new (clients: readonly Redis[], settings?: Redlock5Settings) => Redlock5;
 
-/** The library's threshold for automatic extension, and the margin by which the TTL must exceed it, ms. */
+/**
+ * By default, redlock 5 renews a lock this long before it expires. The TTL must exceed that threshold by `ROOM_ABOVE_THRESHOLD_MS`.
+ */
 const EXTENSION_THRESHOLD_MS = 500;
 const ROOM_ABOVE_THRESHOLD_MS = 100;
 
@@ -85,8 +87,8 @@ export default {
   "redlock-5-using": using("redlock-5-using", npmPackages.redlock5, makeRedlock5),
   "sesamecare-redlock": manual("sesamecare-redlock", npmPackages.sesamecareRedlock, makeSesamecareRedlock),
   /**
-   * Unlike redlock 5, this library uses the settings of the acquire for its extensions too. So an extension has one
-   * attempt, and is tried again while the lease lasts.
+   * Unlike redlock 5, @sesamecare-oss/redlock applies the acquire's retry settings to renewals too. So each renewal makes one attempt,
+   * and is repeated while the lease lasts.
    */
   "sesamecare-redlock-using": using("sesamecare-redlock-using", npmPackages.sesamecareRedlock, makeSesamecareRedlock),
 };
@@ -210,7 +212,10 @@ function threshold(ttlMs: number): Redlock5Settings {
   return { automaticExtensionThreshold: Math.min(Math.floor(ttlMs / 2), ttlMs - ROOM_ABOVE_THRESHOLD_MS) };
 }
 
-/** An ExecutionError means that the nodes did not agree. Any other error is a misuse, and no node was asked. */
+/**
+ * Classifies an error from redlock's acquire. An `ExecutionError` means that the nodes reached no quorum. Any other error is a misuse
+ * of the API, thrown before any node was contacted.
+ */
 function refusal(error: unknown, { clients }: IoredisNodes, tape: NodeTape): AcquireOutcome {
   if (!(error instanceof Error) || error.name !== "ExecutionError") return { outcome: "failed", error };
   return notGranted(error, { nodes: clients.length, nodeErrors: tape.errors() });
@@ -222,9 +227,8 @@ function makeRedlock5(): (clients: readonly Redis[]) => Redlock5 {
 }
 
 /**
- * @sesamecare-oss/redlock needs the number of the database, since its scripts SELECT one, by default 0. It accepts 0 to 15,
- * and uses 0 for any other number.
- * @throws Error for a database that it would replace with 0
+ * Loads @sesamecare-oss/redlock, and passes it the Redis database number, which its scripts SELECT (default: 0).
+ * @throws Error for a database above 15, which the library would silently replace with 0
  */
 function makeSesamecareRedlock({ nodes }: LockContext): (clients: readonly Redis[]) => Redlock5 {
   const { Redlock } = loadPackage<{ Redlock: Redlock5Class }>(npmPackages.sesamecareRedlock);

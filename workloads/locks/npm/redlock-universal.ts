@@ -42,7 +42,7 @@ interface Shape {
   using: boolean;
 }
 
-/** redlock-universal 0.8.5, in its four forms. */
+/** The adapters for redlock-universal 0.8.5: on one server or a quorum, each with manual or automatic renewal. */
 export default {
   "redlock-universal": universal("redlock-universal", { quorum: false, using: false }),
   "redlock-universal-using": universal("redlock-universal-using", { quorum: false, using: true }),
@@ -168,8 +168,8 @@ function createUniversal(context: LockContext, name: string, shape: Shape): Lock
 }
 
 /**
- * `using()`: the library renews by itself and aborts its signal when that fails. It does not say whether its release
- * succeeded, so the answers of the nodes are used.
+ * Adapts redlock-universal's `using()`, which renews automatically and aborts a signal if that fails. Its release returns no result,
+ * so the adapter infers one from the nodes' replies.
  */
 function createUniversalUsing(context: LockContext, name: string, shape: Shape): Lock {
   const opened = open(context, name, shape);

@@ -33,13 +33,15 @@ const changedDefaults: readonly ChangedDefault[] = [
 const LOCK_PREFIX = "@simple-redis-mutex:lock-";
 const COUNTER = "@simple-redis-mutex:fencing-tokens";
 
-/** Time for the library to close its subscriber after its client, ms. */
+/** How long simple-redis-mutex gets to close its pub/sub connection after the main client has closed. */
 const SUBSCRIBER_GRACE_MS = 1_000;
 
 /**
- * simple-redis-mutex 3.0.0, `tryLock`, or `lock` where it may wait. Its fencing tokens come from one counter for all locks, by an INCR after the SET.
- * `refreshTimeout` always renews for the TTL of the acquire. The release does not report its result. The library does
- * not return the token, so the token is taken from its SET.
+ * The adapter for simple-redis-mutex 3.0.0. It calls `lock` if an acquire may wait, and otherwise `tryLock`.
+ * - Fencing tokens come from one counter for all locks, by an INCR after the SET.
+ * - `refreshTimeout` always renews for the acquire's TTL.
+ * - The release does not report its result.
+ * - The library does not return the owner token, so the adapter reads it from the SET command.
  */
 const simpleRedisMutex: LockModule = {
   capabilities,
@@ -109,7 +111,7 @@ const simpleRedisMutex: LockModule = {
       ],
       async close() {
         client.destroy();
-        // The library closes its subscriber by itself when its client ended.
+        // Wait for the library to close its pub/sub connection, which it does once the main client has closed.
         for (let waitedMs = 0; waitedMs < SUBSCRIBER_GRACE_MS && subscribers.some(isOpen); waitedMs += 10) {
           await new Promise((resolve) => setTimeout(resolve, 10));
         }
@@ -123,7 +125,7 @@ export default simpleRedisMutex;
 
 const isOpen = (client: NodeRedisClient) => client.isOpen;
 
-/** The clients that the library makes by duplicating the one that it was given. */
+/** Tracks the clients that the library creates with `client.duplicate()`. The returned array grows with each call. */
 function watchDuplicates(client: NodeRedisClient): NodeRedisClient[] {
   const duplicates: NodeRedisClient[] = [];
   const duplicate = client.duplicate.bind(client);

@@ -5,7 +5,7 @@ const CLAIM_MS = 2_000;
 const redis = new Redis(process.env.REDIS_URL!).on("error", () => {});
 
 async function pay(key: string): Promise<number> {
-  // The claim expires, or a server that dies would block the payment for ever.
+  // Claim the idempotency key with a TTL. Without one, a server that dies would block the payment forever.
   const state = await redis.set(`payment:${key}`, "pending", "PX", CLAIM_MS, "NX", "GET");
   if (state !== null) return state === "paid" ? 200 : 409;
   // Once the claim expires, a retry can get here after a successful charge. Only the provider's idempotency key stops a second one.
