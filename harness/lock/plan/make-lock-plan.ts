@@ -97,10 +97,10 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
 }
 
 /**
- * How often BullMQ lets a job stall: practically without limit. Its default fails a job that stalls twice, which two injected pauses
- * can cause.
+ * How often BullMQ lets a job stall. Its default of 1 fails a job that both injected pauses hit. The rest is room for a busy
+ * machine's own stalls, because the job's lock is much shorter here than in production.
  */
-const MAX_STALLED_COUNT = 1_000;
+const MAX_STALLED_COUNT = 10;
 
 /** BullMQ must redeliver a job while its worker is still paused. Otherwise no two executions overlap, and the lock is not tested. */
 const withQuickRedelivery = (
