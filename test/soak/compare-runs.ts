@@ -11,6 +11,9 @@ const LOCKS = {
   python: ["--lock", './workloads/bridges/python/redis-py-lock.py(interpreter="/usr/bin/python3")'],
 };
 
+/** A changed lock must fail by a metric, and these tests feed none. Unchanged runs keep them, because they could fail falsely. */
+const ONLY_METRICS = ["--skip-tests", "plain-handler,trials,search"];
+
 export interface PlannedRun {
   lock: keyof typeof LOCKS;
   seed: number;
@@ -36,6 +39,7 @@ export async function storeRun(planned: PlannedRun, folder: string, bin: string,
   const load = keepLoaded(machine === "busy" ? changingLoad : 0);
   const launcher = machine === "one-core" ? ["taskset", "-c", String(seed % availableParallelism())] : [];
   const [file, ...args] = [...launcher, process.execPath, bin, "lock", ...LOCKS[lock], "--duration", duration];
+  if (change !== "none") args.push(...ONLY_METRICS);
   const options = { env: { LOCK_CHANGE: change }, reject: false };
   const { exitCode } = await execa(file, [...args, "--seed", String(seed), "--out", out], options).finally(load.stop);
   const report = realpathSync(join(out, "latest", "report.html"));
