@@ -22,8 +22,8 @@ const FIRST_GENERATOR_BY_RULE = {
   /** A replica can stay offline for months. Most ticks of repeating timers are skipped during that time. */
   hasAbsences: 7,
   /**
-   * An exception counts as a deliberate rejection of clock drift if the call succeeds once clocks agree. Earlier versions matched the
-   * error's text, and always redelivered the message.
+   * An exception counts as a deliberate rejection of clock drift if the call succeeds once clocks agree. Older generators decide
+   * by the error's text, and always redeliver a sync message that was rejected.
    */
   hasDriftExperiment: 7,
   /** If an action shows no effect while a timer is pending, the effect counts as deferred only if a fault-free run defers it too. */

@@ -58,7 +58,7 @@ async function searchLock(options) {
   return JSON.parse(stdout);
 }
 
-test("a lock whose release clears the token of the worker's next job fails without a fault, and passes with the suggested local variable", async () => {
+test("a lock that keeps its token in a shared field fails without any fault, and passes once it keeps the token in a local variable, as advised", async () => {
   const { defects, properties, findings } = await searchLock("{}");
   expect(defects[0].steps.at(-1)).toContain("another of its jobs ran before the reply came");
   expect(properties.find(({ name }) => name === "release").incidents[0].faults).toEqual([]);

@@ -65,7 +65,7 @@ export class DeviceModules implements LoaderHost {
     return file !== this.script && this.project.isShared(file);
   }
 
-  /** Always false: modules are reloaded for each device, so even npm packages can be bound to that device's `globalThis`. */
+  /** Whether a loaded module outlives its device. None does, so even npm packages can be bound to one device's `globalThis`. */
   isLasting(): boolean {
     return false;
   }

@@ -447,7 +447,10 @@ export class DeviceCluster implements DeviceObserver {
     });
   }
 
-  /** Whether an error could be a deliberate rejection of clock drift. An error outside any call is not, because it would crash Node, except in a browser. */
+  /**
+   * Whether an error could be a deliberate rejection of clock drift. An uncaught error in background work qualifies only in a
+   * browser, because in Node it would crash the process.
+   */
   private mayBeDriftGuard(error: unknown, call: ApplicationCall | undefined): boolean {
     const { regions, latestMs, rules } = this.world;
     const doClocksAgree = regions.every(({ clock }) => clock.ms >= latestMs);

@@ -231,7 +231,10 @@ export class StepGenerator {
     return { event: kind === "again" ? "repeat" : "drop", id, ...name };
   }
 
-  /** Whether this kind of step may come next in a constrained schedule, whose result must stay comparable with a sequential run. */
+  /**
+   * Whether this kind of step may come next in a schedule that limits concurrency. Its final view is checked against a run of the same
+   * actions in sequence, which works only for few actions that barely overlap.
+   */
   private allows(kind: EventKind, event: number): boolean {
     const { records, isSequential } = this.history;
     if (!this.isEnding && (records.length >= this.maxActions || !isSequential)) {

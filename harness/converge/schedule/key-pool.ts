@@ -122,7 +122,10 @@ export function makeWidePool(adapter: Fields, width: number, random: Random): Ke
   return { ...pool, hasUndo: false, templates: random.below(2) === 0 ? all : ofWide };
 }
 
-/** Whether this key pool uses only each field's first two keys and elements, which avoids edge-case names. One pool in four does. */
+/**
+ * Whether the subset of keys with this number has only ordinary names, as one subset in four does. It then takes the first two keys
+ * and elements of each field, because the edge-case names come later.
+ */
 const isOrdinary = (number: number): boolean => number % 4 === 1;
 
 const UNDO: OperationTemplate = { kind: "undo", cell: undefined, own: undefined };

@@ -98,7 +98,10 @@ export function listUnconditionalEvents(
   return candidates;
 }
 
-/** Encodes a send event's second argument, so that it selects both this peer and a round trip through the codec. */
+/**
+ * Returns the number by which a send event names this peer and asks for the message to be encoded and decoded. The peer is that
+ * number modulo `peers`, and its high bits are the delivery mode.
+ */
 function throughCodec(peer: number, peers: number): number {
   const first = THROUGH_CODEC << 5;
   return first + ((peer - (first % peers) + peers) % peers);

@@ -174,8 +174,8 @@ function applyTo(world: World, region: Region, operation: Operation): Awaitable<
 }
 
 /**
- * Refreshes every replica's cached async reads if the operation accessed other replicas directly (`context.learned`), because it may
- * have changed them.
+ * Reads every replica's value again if the operation contacted other replicas, which an adapter reports with `context.learned`. Such
+ * an operation can change those replicas, so their cached values may be stale.
  */
 async function readOthersAgain(refusal: string | undefined, { regions, coordination }: World) {
   const { learnedPairs } = coordination;

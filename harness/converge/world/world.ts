@@ -351,7 +351,7 @@ class Action {
 
 /** A message delivery that runs concurrently with another call on the same replica (`--overlap`). */
 export interface Overlap {
-  /** The number of the message that is delivered concurrently. */
+  /** The number of the message whose `receive()` overlaps the replica's other call. */
   message: number;
   /** True if the message's `receive()` starts before the other call. */
   isFirst: boolean;

@@ -184,8 +184,8 @@ const OF_EXTENSIONS: Readonly<Record<string, string>> = {
 const bodies = Object.entries(OF_EXTENSIONS).map(([name, body]) => `('${name}', $body$${body}$body$)`);
 
 /**
- * A sentinel value of the DDL counter, which makes a reset treat the schema as changed without comparing catalogs. REFRESH
- * MATERIALIZED VIEW CONCURRENTLY leaves no trace in them.
+ * REFRESH MATERIALIZED VIEW sets the count of DDL statements to this value, because its CONCURRENTLY form leaves no trace in the
+ * system catalogs. When the database is reset between schedules, this value means that the schema has changed.
  */
 export const SCHEMA_CHANGED_SENTINEL = 1_000_000_000;
 

@@ -19,8 +19,8 @@ export const commonJsImportsPlugin =
   (wrapsNamespaces: boolean) =>
   ({ types }: Babel): object => {
     /**
-     * Maps each import's source location to a placeholder at its original position. The compiled import has the same location, so it
-     * can be moved back.
+     * Babel hoists imports when it compiles them to `require`. A placeholder statement marks where each import stood, so that the
+     * `require` can be moved back there. The key is the source location, which both the import and its `require` have.
      */
     const places = new Map<unknown, Node>();
 

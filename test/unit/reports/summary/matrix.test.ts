@@ -76,7 +76,7 @@ describe("a matrix's summary", () => {
     );
   });
 
-  it("a matrix summary counts a deliberate defect as detected if it caused the warning that --self-test expects", () => {
+  it("the summary of harness matrix --self-test counts a deliberately broken lock as detected even if it caused only an expected warning", () => {
     const result = matrixOf({ "broken/x": ["held"] });
     const { lock, scenario } = result.cells[0]!;
     const said = (verdict) =>

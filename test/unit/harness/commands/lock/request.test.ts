@@ -82,7 +82,7 @@ test.each([
   },
 );
 
-test("a long --pause lengthens the rounds, and the worker pause still follows the Redis pause", async () => {
+test("--pause 20s lengthens the rounds, so that the default faults can pause a worker after Redis has resumed", async () => {
   const { plan } = await request({ pause: ["20s"] });
   expect(plan.roundMs).toBe(23_000);
   expect(plan.rounds[0]!.faults.slice(2)).toMatchObject([

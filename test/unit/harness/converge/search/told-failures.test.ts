@@ -101,7 +101,7 @@ test("a message that is still rejected in the final sync fails as REFUSED, with 
   expect(steps[failedAt]).toMatchObject({ kind: "exchange", region: 1 });
 });
 
-test("a wrong counter is classified as one double-counted increment rather than two lost ones", () => {
+test("a counter that shows 0 after +1 and -2 is reported as counting +1 twice, not as losing both updates", () => {
   const counting = log((correct, id) => ({
     value: () => (id === "cai" ? { stock: 0 } : correct.value()),
   }));

@@ -67,7 +67,7 @@ test("sync clients pass if they upload only their own changes and get the others
   expect(run(engine(false, true)).found.counts).toEqual({});
 });
 
-test("a sync client that never resends changes fails, and shrinking moves no operation to the server", () => {
+test("a sync client that never resends changes fails, and in the shrunk counterexample only clients make edits", () => {
   const { found, chunks } = run(engine(true));
   const [first] = found.best;
   const shrunk = chunks.shrinkAndDescribe(first!);

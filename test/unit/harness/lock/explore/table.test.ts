@@ -44,7 +44,7 @@ test("a violation that was not rerun in a fresh process counts only if another d
 });
 
 test.each([{ inherent: true }, { kind: "warning" }])(
-  "a search finding with %j does not mark any property as violated",
+  "a warning, or a finding that no lock could prevent, marks no property as violated (%j)",
   (harmless) => {
     const table = tableOf([{ findings: [{ ...stuck, ...harmless }] }]);
     expect(states(table.result([defect(twoHolders, { ...stuck, ...harmless })]))).toEqual([

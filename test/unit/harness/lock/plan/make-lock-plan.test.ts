@@ -182,7 +182,7 @@ describe("the plan of a lock experiment", () => {
     expect(makeLockPlan(experiment()).proxied).toBe(true);
   });
 
-  test("a lock run's plan has no baseline, jobs or proxy with --rate max", () => {
+  test("--rate max plans only acquire-release loops, without a no-lock baseline, a job queue or a fault proxy", () => {
     const plan = makeLockPlan(experiment({ values: { rate: "max" }, faultText: "none" }));
     expect(plan.arms.map(({ name }) => name)).toEqual(["set-nx"]);
     expect(plan.rounds.every(({ arrivals }) => arrivals.length === 0)).toBe(true);

@@ -167,7 +167,7 @@ test("a job whose lock is refused stays in the queue, or is dropped with --on-sk
   expect(await steps({ grant, plan: { onSkip: "drop" } })).toEqual([...refused, "skip info dropped"]);
 });
 
-test("a job that the lock reports as done is always acknowledged, but counts as dropped only with --on-skip drop", async () => {
+test("if a lock refuses a job because that job has already run, the worker acknowledges it, and records a drop only with --on-skip drop", async () => {
   const grant = { outcome: "refused", reason: "done" } as const;
   const done = [...asked, "acquire fail refused", "skip info done"];
   expect(await steps({ grant })).toEqual(done);
