@@ -5,6 +5,7 @@ import { findHeader, type HttpRequest, type HttpResponse } from "../replicas/san
 /** Without an explicit lifetime, a response stays fresh for this share of the time since its `Last-Modified`. */
 const HEURISTIC_SHARE = 0.1;
 const CACHED_STATUSES = [200, 203];
+const WRITING_METHODS = ["POST", "PUT", "PATCH", "DELETE"];
 /** Conditional and range requests bypass the cache, because the application handles those responses itself. */
 const BYPASSING_HEADER = /^(if-|range$)/;
 
@@ -33,10 +34,11 @@ export class HttpCache {
     return matches && ageMs >= 0 && ageMs < entry.lifetimeMs ? entry.response : undefined;
   }
 
-  /** Caches the response to a GET if it is cacheable. A response to any other method evicts the URL's cached entry. */
+  /** Caches the response to a GET if it is cacheable. A successful write evicts the URL's entry, but a refused one leaves it stale. */
   update(request: HttpRequest, response: HttpResponse, mode: string): void {
     const isGet = request.method === "GET";
-    if (isGet && mode === "no-store") return;
+    const isAcceptedWrite = WRITING_METHODS.includes(request.method) && response.status < 400;
+    if (isGet ? mode === "no-store" : !isAcceptedWrite) return;
     this.entries.delete(request.url);
     const lifetimeMs =
       isGet && !response.rest && CACHED_STATUSES.includes(response.status) ? readLifetimeMs(response) : 0;
