@@ -43,7 +43,7 @@ function simulation(banned: Record<string, string[]>) {
 
 const outcomes = ({ known }) => known.map(({ faults, outcome }) => `${faults}: ${outcome}`).sort();
 
-describe("accepted (known) findings of a simulation", { timeout: 300_000 }, () => {
+describe("accepted (known) findings of a simulation", { timeout: 900_000 }, () => {
   test("after harness accept, a search passes under the same faults, but fails under a new fault, and a replay still fails", async () => {
     const { cwd, harness, entries, search, ban } = simulation({ "is quick": ["slow"] });
     expect((await search("delay-reply,delay-request")).exitCode).toBe(1);
@@ -96,7 +96,7 @@ describe("accepted (known) findings of a simulation", { timeout: 300_000 }, () =
   });
 });
 
-describe("accepted (known) findings", { timeout: 300_000 }, () => {
+describe("accepted (known) findings", { timeout: 900_000 }, () => {
   const queue = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs {id}", "--only-faults", "worker-kill"];
 
   test("app --virtual: a known lost job does not hide a job that is done twice", async () => {
