@@ -12,6 +12,7 @@ import { compareOptionTable, makeCompareRequest, makeInterleavedCompareRequest }
 import { compareStoredResults, runInterleavedComparison } from "../commands/compare/run.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "../commands/config/command-options.ts";
 import { commonOptions, type knownFindingsOptions } from "../commands/config/common-options.ts";
+import { recognizeAdapter } from "../commands/converge/recognize-adapter.ts";
 import { convergeOptionTable, makeConvergeRequest } from "../commands/converge/request.ts";
 import { recordConvergeRun } from "../commands/converge/run.ts";
 import { exploreOptionTable, makeExploreRequest, recordExploreRun } from "../commands/explore/explore.ts";
@@ -321,7 +322,8 @@ export async function replay(
   const { cwd } = givenOptions(given, "replay");
   const { cwd: _, ...options } = given;
   const { stored, path } = read(counterexample, cwd);
-  const outcome = await runReplay(crdtOfCounterexample(stored.crdt, path, cwd), stored, options);
+  const crdt = await recognizeAdapter(crdtOfCounterexample(stored.crdt, path, cwd));
+  const outcome = await runReplay(crdt, stored, options);
   return outcome.oracle === ""
     ? { failure: undefined }
     : { failure: outcome, message: describeFailingStep(outcome, listRegionIds(stored.crdt)) };

@@ -14,11 +14,13 @@ const LIMITS = { processorS: 15, waitMs: 60_000 };
 const BLOCKED_MS = 600_000;
 /** The maximum number of child processes that test-load users' modules concurrently. */
 const LANES = 2;
-/** A message from the process that test-loads a module: loading has started, ended or timed out, or the details of the loaded lock. */
-export type ModuleProbeMessage = "begins" | "came back" | "still waits" | LockFacts;
+/** A message from the process that test-loads a module: loading has started, ended or timed out, or what it has learned. */
+export type ModuleProbeMessage = "begins" | "came back" | "still waits" | ModuleFacts;
 
-type LockFacts = LockProbeResult &
-  Pick<ModuleProbe, "description" | "advice"> & {
+type ModuleFacts = LockProbeResult &
+  Pick<ModuleProbe, "description" | "advice" | "isAdapter"> & {
+    /** The message of the first network call that the guard refused. It explains a module that then exits or hangs. */
+    networkRefusal?: string;
     /** True once the lock's first acquire has started. The probe ignores a later hang, because the actual run will report it. */
     isAcquiring?: boolean;
   };
@@ -44,6 +46,8 @@ export interface ModuleProbe {
   description?: LockDescription | undefined;
   /** A suggested `--call` command or wrapper. Set only if `commandToAdvise` was given. */
   advice?: string | undefined;
+  /** True if a module of `--crdt` ran under the I/O guards, and exported a CRDT adapter. */
+  isAdapter?: boolean | undefined;
 }
 
 interface ProbeOptions {
@@ -91,9 +95,12 @@ export function probeModule(
   let probe = probes.get(key);
   if (!probe) {
     const lane = probes.size % LANES;
-    probe = (lanes[lane] as Promise<unknown>).then(() =>
-      startProbe(path, limits, lockOptions, isolation, commandToAdvise),
-    );
+    probe = (lanes[lane] as Promise<unknown>).then(async () => {
+      const result = await startProbe(path, limits, lockOptions, isolation, commandToAdvise);
+      // Never reuse a result that lifts the I/O guards, because the file may change before the caller's next run.
+      if (result.isAdapter) probes.delete(key);
+      return result;
+    });
     lanes[lane] = probe;
     probes.set(key, probe);
   }
@@ -135,7 +142,7 @@ function startProbe(
     });
     let begins = false;
     let cameBack = false;
-    let made: LockFacts = {};
+    let made: ModuleFacts = {};
     let waitedS: number | undefined;
     let timer: NodeJS.Timeout | undefined;
     const interrupt = (signal: NodeJS.Signals) => {
@@ -168,12 +175,12 @@ function startProbe(
       settle(() => {
         const loop = `it has used ${processorS} s of CPU time and is still running. Look for an infinite loop`;
         if (begins && !cameBack) {
-          resolve({ cannotLoad: `${path} ${howLoadingEnds(exitCode, loop, waitedS)}.` });
+          resolve({ cannotLoad: made.networkRefusal ?? `${path} ${howLoadingEnds(exitCode, loop, waitedS)}.` });
         } else if (exitCode === TIME_USED_UP && !made.isAcquiring) {
           resolve({ noLock: `createLock of ${path} does not return: ${loop}` });
         } else {
-          const { flaw: noLock, capabilities, description, advice } = made;
-          resolve({ noLock, capabilities, description, advice });
+          const { flaw: noLock, capabilities, description, advice, isAdapter } = made;
+          resolve({ noLock, capabilities, description, advice, isAdapter });
         }
       }),
     );

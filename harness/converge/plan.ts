@@ -78,7 +78,10 @@ export const convergePlanSchema = z.object({
 });
 
 export type ConvergePlan = z.infer<typeof convergePlanSchema>;
-export type CrdtRef = ConvergePlan["crdts"][number];
+export type CrdtRef = ConvergePlan["crdts"][number] & {
+  /** True if the module exported a CRDT adapter in a guarded load, so it may use real I/O. A stored or received plan cannot set this. */
+  isAdapter?: boolean;
+};
 
 /** Validates a stored or received plan. @throws ZodError if it is invalid */
 export const parseConvergePlan = (value: unknown): ConvergePlan => convergePlanSchema.parse(value);

@@ -2,6 +2,7 @@ import { availableParallelism } from "node:os";
 import { defaultAgentName, runAgent } from "../../agents/agent.ts";
 import { agentOptions } from "../../agents/options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
+import { recognizeAdapter } from "../../commands/converge/recognize-adapter.ts";
 import { findCrdtOnRemoteAgent, openRemoteAgentQueue } from "../../commands/other-machines.ts";
 import { isSimulationShardTask, parseSimulationShardTask } from "../../commands/simulation/agent.ts";
 import { holdfastBuildId } from "../../commands/version.ts";
@@ -63,9 +64,10 @@ export const command = defineCommand({
     // A user's adapter can start processes. They end with their shard, or with the agent if it is killed.
     const supervisor = await startSupervisor({ runId: `agent-${process.pid}-${Date.now().toString(36)}` });
     const threads = values.threads ?? availableParallelism();
-    const run = (options: ConvergeOptions) => {
+    const run = async (options: ConvergeOptions) => {
+      const crdts = await Promise.all(options.crdts.map(recognizeAdapter));
       const stopMarking = startTaggingChildProcesses(supervisor.runId);
-      return runConverge(options).finally(() => {
+      return await runConverge({ ...options, crdts }).finally(() => {
         stopMarking();
         killUserPrograms(supervisor);
       });

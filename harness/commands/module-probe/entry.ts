@@ -1,9 +1,9 @@
 // Loads one module, and reports when loading has ended, even with an error. For the module of a lock, it also reports
-// what the module declares, and what createLock returns.
+// what the module declares, and what createLock returns. For a module of `--crdt`, it reports whether that is an adapter.
 
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { type ConfiguredModule, isBridged } from "../../contracts/module-ref.ts";
-import { HarnessError, messageOf } from "../../core/errors.ts";
+import { messageOf } from "../../core/errors.ts";
 import { loadModule } from "../../core/load-module.ts";
 import { startTaggingChildProcesses } from "../../core/supervisor/process-identity.ts";
 import { awaitWithIdleTimeout, TIMED_OUT } from "../../core/waiting.ts";
@@ -27,11 +27,18 @@ const call = options && readCallOption(options);
 const say = (message: ModuleProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
 
 async function loadCrdt(): Promise<undefined> {
-  // A guard may refuse a call that nobody awaits. The search reports that refusal, so it must not look like a crash here.
-  process.on("uncaughtException", (error) => {
-    if (!(error instanceof HarnessError)) process.exit(1);
+  const { evaluateTopLevel } = await import("../../converge/adapter/load-adapter.ts");
+  const { failLikeOfflineNetwork } = await import("../../converge/replicas/network-guard.ts");
+  let hasRefused = false;
+  failLikeOfflineNetwork(({ message }) => {
+    if (!hasRefused) void say({ networkRefusal: message });
+    hasRefused = true;
   });
-  await (await import("../../converge/adapter/load-adapter.ts")).evaluateTopLevel(path);
+  // Nobody may await a refused call. Its error is the guard's doing, so it must not look like a crash.
+  process.on("uncaughtException", () => {
+    if (!hasRefused) process.exit(1);
+  });
+  await say({ isAdapter: await evaluateTopLevel(path) });
 }
 
 startTaggingChildProcesses(mark);

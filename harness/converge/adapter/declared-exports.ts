@@ -1,7 +1,7 @@
-// Tells from a module's export declarations, without running it, whether it is a CRDT adapter. Only an adapter's top-level code may use real I/O,
-// so every doubt means "no".
+// Tells from a module's export declarations, without running it, whether it is a CRDT adapter. A guarded load cannot show the exports of an
+// adapter that waits for a real server at its top level. Every doubt means "no", which leaves the decision to that guarded load.
 import { readFileSync } from "node:fs";
-import { type AnyNode, parse } from "acorn";
+import { type AnyNode, parse, type Token } from "acorn";
 import { typeScriptLoader } from "../../core/load-module.ts";
 
 /** @param importers the files that re-export this one, to end a cycle */
@@ -12,12 +12,15 @@ export async function declaresAdapter(path: string, importers: readonly string[]
     const code = /\.[cm]?js$/.test(path)
       ? source
       : (await typeScriptLoader()).transform({ source, filename: path, ts: true, async: true });
-    const { body } = parse(code, { ecmaVersion: "latest", sourceType: "module" });
+    const tokens: Token[] = [];
+    const { body } = parse(code, { ecmaVersion: "latest", sourceType: "module", onToken: tokens });
+    // A file that also uses `defineReplicas` could replace its declared exports at run time.
+    if (tokens.some((token) => Object(token).value === "defineReplicas")) return false;
     const exports = body.flatMap(listExports);
     // A default export takes precedence, so it decides unless it merely repeats `createAdapter`.
     const main = exports.findLast(({ name }) => name === "default");
     const declares = async ({ value }: DeclaredExport): Promise<boolean> => {
-      const resolved = resolveVariable(value, body);
+      const resolved = resolveValue(value, body);
       const specifier = readSpecifier(resolved);
       if (specifier === undefined) return isAdapterModule(resolved);
       const { resolveFile } = await import("../../simulation/scene/resolve.ts");
@@ -42,17 +45,24 @@ function lastNameOf(node: AnyNode): unknown {
   return nameOf(node.type === "MemberExpression" ? node.property : node);
 }
 
-/** Follows `export default crdt` to the value in `const crdt = ...`. */
-function resolveVariable(node: AnyNode, statements: readonly AnyNode[]): AnyNode {
+/** Follows `export default crdt` to the value in `const crdt = ...`, or to the import whose default export it is. */
+function resolveValue(node: AnyNode, statements: readonly AnyNode[]): AnyNode {
+  if (node.type === "MemberExpression" && nameOf(node.property) === "default")
+    return resolveValue(node.object, statements);
+  const importsIt = (each: AnyNode): boolean =>
+    each.type === "ImportDeclaration" &&
+    each.specifiers.some(({ type, local }) => type === "ImportDefaultSpecifier" && local.name === nameOf(node));
   const variables = statements.flatMap((each) => (each.type === "VariableDeclaration" ? each.declarations : []));
-  return (node.type === "Identifier" && variables.find(({ id }) => nameOf(id) === node.name)?.init) || node;
+  if (node.type !== "Identifier") return node;
+  return variables.find(({ id }) => nameOf(id) === node.name)?.init ?? statements.find(importsIt) ?? node;
 }
 
 /** The module that an `export … from`, a `require` or a translated import refers to. */
 function readSpecifier(node: AnyNode): string | undefined {
   if (node.type === "AwaitExpression") return readSpecifier(node.argument);
-  if (node.type === "ExportAllDeclaration" || node.type === "ExportNamedDeclaration")
-    return String(nameOf(node.source));
+  if ("source" in node) return String(nameOf(node.source));
+  if (node.type === "CallExpression" && nameOf(node.callee) === "_interopRequireDefault")
+    return readSpecifier(node.arguments[0]!);
   const isImport = node.type === "CallExpression" && /^(require|jitiImport)$/.test(String(nameOf(node.callee)));
   return isImport ? String(nameOf(node.arguments[0])) : undefined;
 }
@@ -60,6 +70,12 @@ function readSpecifier(node: AnyNode): string | undefined {
 function isAdapterModule(value: AnyNode): boolean {
   if (value.type === "CallExpression") return lastNameOf(value.callee) === "defineCrdt";
   return value.type === "ObjectExpression" && value.properties.some((member) => isAdapterName(Object(member).key));
+}
+
+/** The `value` in the property descriptor `{ get: function () { return value; } }`. */
+function findGetterResult(descriptor: AnyNode | undefined): AnyNode | undefined {
+  const members = descriptor?.type === "ObjectExpression" ? descriptor.properties : [];
+  return Object(members.find((member) => nameOf(Object(member).key) === "get")).value?.body?.body?.[0]?.argument;
 }
 
 interface DeclaredExport {
@@ -86,10 +102,10 @@ function listExports(node: AnyNode): DeclaredExport[] {
       // TypeScript's `export *` becomes `Object.keys(_module).forEach(…)`, and a named re-export becomes a getter on `exports`.
       const {
         callee,
-        arguments: [target, name],
+        arguments: [target, name, descriptor],
       } = node;
       if (lastNameOf(callee) === "defineProperty" && nameOf(target) === "exports")
-        return [{ name: nameOf(name), value: node }];
+        return [{ name: nameOf(name), value: findGetterResult(descriptor) ?? node }];
       const keys = callee.type === "MemberExpression" ? callee.object : callee;
       return keys.type === "CallExpression" && lastNameOf(keys.callee) === "keys"
         ? keys.arguments.map((value) => ({ name: "*", value }))

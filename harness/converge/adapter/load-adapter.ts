@@ -46,39 +46,38 @@ const CREATE_ADAPTER_TIMEOUT_MS = 20_000;
 export async function loadAdapter(ref: CrdtRef, ownsThread = false, printsLogs = false): Promise<LoadedAdapter> {
   const load = async (): Promise<LoadedAdapter> =>
     (await loadIfDevices(ref, printsLogs)) ?? (await loadWithoutEnvironment(ref, ownsThread));
-  return withRegionNames(await loadGuarded(ref.path, load, ownsThread), ref);
+  return withRegionNames(await loadGuarded(ref, load, ownsThread), ref);
 }
 
 /**
- * Runs only a module's top-level code, so that a child process can check whether it exits or hangs. A definition with `environment` is
- * skipped, because it runs in a sandbox.
+ * Runs only a module's top-level code, so that a child process can check whether it exits or hangs. Returns true if the code ran under
+ * the guards and exported a CRDT adapter. A definition with `environment` is skipped, because it runs in a sandbox.
  */
-export function evaluateTopLevel(path: string): Promise<unknown> {
-  return loadGuarded(path, async () => (await findEnvironment(path)) ?? (await loadWithAliases(path)), true);
+export function evaluateTopLevel(path: string): Promise<boolean> {
+  const load = async (): Promise<boolean> => {
+    if (await findEnvironment(path)) return false;
+    const module = await loadWithAliases(path);
+    const crdts = [module, ...Object.values(module.crdts ?? {})];
+    const exports = (name: string): boolean => crdts.some((crdt) => name in Object(crdt));
+    return isGuardedCode() && exports("createAdapter") && !exports("definedReplicas");
+  };
+  return loadGuarded({ path }, load, true);
 }
 
 const isBuiltIn = (path: string): boolean => path.startsWith(resolveDistFile("workloads"));
 
-/**
- * Loads a user's module with the network blocked and file writes kept in memory. Declared CRDT adapters are exempt, because they may
- * need real I/O.
- */
-async function loadGuarded<Value>(path: string, load: () => Promise<Value>, ownsThread: boolean): Promise<Value> {
+/** Loads a user's module with the network blocked and file writes kept in memory, unless it is known to be a CRDT adapter. */
+async function loadGuarded<Value>(
+  { path, isAdapter }: Pick<CrdtRef, "path" | "isAdapter">,
+  load: () => Promise<Value>,
+  ownsThread: boolean,
+): Promise<Value> {
   // Reset the I/O guards of the previous module, because `--zoo` loads several modules in one thread.
   liftGuards();
-  if (isBuiltIn(path) || (await (await import("./declared-exports.ts")).declaresAdapter(path))) return await load();
+  if (isAdapter || isBuiltIn(path) || (await (await import("./declared-exports.ts")).declaresAdapter(path)))
+    return await load();
   (await importFileGuard()).installFileGuard();
   return await runAsGuardedCode(() => loadWithoutNetwork(load), ownsThread);
-}
-
-/** Allows real I/O for a module that was recognized as a CRDT adapter only after loading, because its exports are computed at run time. */
-async function admitUndeclaredAdapter({ path }: CrdtRef): Promise<void> {
-  liftGuards();
-  const file = (await importFileGuard()).findFileInMemory();
-  if (file !== undefined)
-    throw new UsageError(`${path} writes ${file} while it loads. Nothing was written. ${ADVICE_FOR_ADAPTER}`, {
-      code: "BAD_ADAPTER",
-    });
 }
 
 const importFileGuard = (): Promise<typeof import("../replicas/file-guard.ts")> => import("../replicas/file-guard.ts");
@@ -132,7 +131,7 @@ async function loadWithoutEnvironment(ref: CrdtRef, ownsThread: boolean): Promis
   if (ownsThread && !isBuiltIn(ref.path)) await installVirtualGlobals();
   const { create, takes, isApplication } = await loadAdapterFactory(ref);
   if (isApplication) await installVirtualGlobals();
-  else if (isGuardedCode()) await admitUndeclaredAdapter(ref);
+  else liftGuards();
   refuseUnknownOptions(ref, takes);
   const createFrom = async (source?: PackageSource) => {
     try {
@@ -196,7 +195,11 @@ async function loadAdapterFactory(ref: CrdtRef): Promise<AdapterFactory> {
       typeof adapterOptions === "object" && adapterOptions !== null ? Object.keys(adapterOptions) : undefined;
     return { create, takes: declared ?? (hasNoParameter(create) ? [] : undefined) };
   } catch (error) {
-    throw failure(ref, error, "it could not be loaded");
+    const problem = failure(ref, error, "it could not be loaded");
+    // A native module or a child process cannot see files in memory, so the guard may be the cause.
+    const file = isGuardedCode() ? (await importFileGuard()).findFileInMemory() : undefined;
+    if (file !== undefined) problem.message += `\nIts write to ${file} was kept in memory. ${ADVICE_FOR_ADAPTER}`;
+    throw problem;
   }
 }
 

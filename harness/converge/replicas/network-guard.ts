@@ -19,10 +19,12 @@ const ADVICE_WITHOUT_ENVIRONMENT =
 const ADVICE_FOR_DEVICE =
   'Only `fetch` and `WebSocket` reach your `server`. Replace the module that makes this call: `mocks: { "MODULE": "./stub.js" }`.';
 export const ADVICE_FOR_ADAPTER =
-  "A CRDT adapter may use real I/O while it loads if its file exports `createAdapter` by name.";
+  "If the file is a CRDT adapter, this line gives it real I/O: export default defineCrdt({ createAdapter })";
 
 let isInstalled = false;
 let refusalOutsideReplicas: UsageError | undefined;
+/** Set by `failLikeOfflineNetwork`. */
+let onRefusal: ((error: UsageError) => void) | undefined;
 
 /** Ends the run with a usage error that names the caller's line, even if the application catches the exception. */
 export function refuseRun(problem: string): never {
@@ -30,6 +32,7 @@ export function refuseRun(problem: string): never {
   const error = new UsageError(place ? `${place}: ${problem}` : problem, { code: "BAD_ADAPTER" });
   const replica = runningReplica();
   if (replica) replica.time.fail(error);
+  else if (onRefusal) onRefusal(error);
   else refusalOutsideReplicas ??= error;
   throw error;
 }
@@ -53,6 +56,17 @@ export async function loadWithoutNetwork<Value>(load: () => Promise<Value>): Pro
 }
 
 /**
+ * Makes refused requests and connections fail asynchronously, and reports them to `listener` instead of failing the load. A module that
+ * does not wait for the network then finishes loading, so its exports can be inspected. Only a disposable process may call this, because
+ * nobody may handle those errors.
+ */
+export function failLikeOfflineNetwork(listener: (error: UsageError) => void): void {
+  onRefusal = listener;
+  installNetworkGuard();
+  replace(globalThis, "fetch", async (_, guardedFetch) => guardedFetch());
+}
+
+/**
  * Patches Node's network APIs to block the tested code. Call it before loading the application, because libraries capture `fetch` at
  * import time.
  */
@@ -66,8 +80,13 @@ export function installNetworkGuard(): void {
       refuseNetwork(`calls fetch()${URL.canParse(url) ? ` for ${new URL(url).origin}` : ""}`);
   });
   interceptConnect(net.Socket.prototype, (_, { host, port, path }) => {
-    refuseNetwork(`opens a socket to ${path ?? `${host ?? "localhost"}:${port}`}`);
-    return undefined;
+    try {
+      refuseNetwork(`opens a socket to ${path ?? `${host ?? "localhost"}:${port}`}`);
+      return undefined;
+    } catch (error) {
+      if (!onRefusal) throw error;
+      return { refuse: () => error as Error };
+    }
   });
   guard(dgram.Socket.prototype, /^(bind|connect|send)$/, () => refuseNetwork("opens a UDP socket"));
   for (const owner of [dns, dns.promises, dns.Resolver.prototype, dns.promises.Resolver.prototype])

@@ -67,6 +67,13 @@ test.each([
     },
   ],
   [
+    "also exports createAdapter",
+    {
+      "replicas.mjs": `import { defineReplicas } from "holdfast"; ${ESCAPE}
+        export default { createAdapter() {}, ...defineReplicas({}) };`,
+    },
+  ],
+  [
     "is two imports away",
     {
       "replicas.mjs": 'export { default } from "./one.mjs";',
@@ -108,6 +115,57 @@ test("a low-level CRDT adapter's top-level code can still use the real network a
   const { harness } = await createProject({ "replicas.mjs": `${ESCAPE} export function createAdapter() {}` });
   expect(await harness(`${SEARCH} --dry-run`)).toMatchObject({ connections: 1, data: "b" });
 });
+
+/** A module whose export statement does not show that it is an adapter. Its counter is wrong, so a search fails. */
+const computeAdapter = (head: string, exported = "make()") => `${head}
+  import { defineCrdt } from "holdfast";
+  const load = () => ({ apply() {}, receive() {}, export() {}, save() {}, value: () => ({ likes: 0 }) });
+  const fields = [{ name: "likes", type: "counter" }];
+  const make = () => ({ createAdapter: () => ({ name: "likes", fields, load, create: load }) });
+  export default ${exported};`;
+
+test("an adapter with computed exports has real I/O in a search, a replay and a generated test", async () => {
+  const { cwd, node, harness } = await createProject({
+    "replicas.mjs": computeAdapter(`${WRITE} import net from "node:net"; net.connect(PORT, "127.0.0.1").unref();
+      await ${PUT}.catch(() => {});`),
+  });
+  let connections = 0;
+  const expectRealIo = (outcome) => {
+    expect(outcome).toMatchObject({ exitCode: 1, output: expect.stringContaining("likes"), data: "b" });
+    expect(outcome.connections).toBeGreaterThan(connections);
+    ({ connections } = outcome);
+    writeFileSync(join(cwd, "data.json"), "mine");
+  };
+  expectRealIo(await harness(`${SEARCH} --emit-test emitted.test.mjs`));
+  const [file] = readdirSync(join(latestRun(cwd), "counterexamples"));
+  expectRealIo(await harness(`replay harness-results/latest/counterexamples/${file}`));
+  expectRealIo(await node("emitted.test.mjs"));
+}, 120_000);
+
+test.each([
+  ["throws without the network", `await ${PUT};`],
+  ["exits without the network", `await ${PUT}.catch(() => process.exit(1));`],
+  [
+    "gives its file to another process",
+    `import fs from "node:fs"; import { execFileSync } from "node:child_process";
+    fs.writeFileSync("new.json", ""); execFileSync("cat", ["new.json"], { stdio: "ignore" });`,
+  ],
+])(
+  "an adapter with computed exports that %s is told to use defineCrdt, which works",
+  async (_, head) => {
+    const { harness } = await createProject({
+      "replicas.mjs": computeAdapter(head),
+      "declared.mjs": computeAdapter(head, "defineCrdt(make())"),
+    });
+    expect(await harness(SEARCH)).toEqual({
+      exitCode: 64,
+      output: expect.stringContaining("export default defineCrdt("),
+      ...UNTOUCHED,
+    });
+    expect(await harness(SEARCH.replace("replicas", "declared"))).toMatchObject({ exitCode: 1 });
+  },
+  120_000,
+);
 
 test.each([
   "explore ./escape.sim.mjs --schedules 1 --threads 1",
