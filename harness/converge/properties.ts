@@ -158,6 +158,9 @@ const DEFAULT_PROPERTY_NAMES = PROPERTIES.filter(
 export const classOfOracle = (oracle: string): string =>
   ORACLES.find(({ name }) => name === oracle)?.title ?? "an oracle of its own objects";
 
+/** Returns the `kind` by which known findings refer to a failed check. */
+export const findingTagOfOracle = (check: string): string => findingTag({ check, class: classOfOracle(check) });
+
 /** True if no action was visible on its own replica before a sync. Only the sequential baseline can then check the writes. */
 export const showsWritesLate = ({ evidence = {}, offers = [] }: ConvergeCrdt): boolean =>
   offers.includes(OWN_WRITES) && "calm runs" in evidence && !("synced changes of an only writer" in evidence);
@@ -183,7 +186,9 @@ export const listUnchallengedProperties = ({
     return isMissing && offers.includes(name) && Object.keys(failed).length === 0 ? name : [];
   });
 
-const isAcknowledged = ({ steps }: ConvergeFailure) => steps.some(({ acknowledges }) => acknowledges !== undefined);
+/** Returns the name of the property that a counterexample violates. */
+export const propertyOfFailure = ({ oracle, steps }: ConvergeFailure): string =>
+  steps.some(({ acknowledges }) => acknowledges !== undefined) ? CONFIRMED_WRITES : propertyOfOracle(oracle);
 
 /**
  * Decides for each property of one CRDT whether it passed, was violated or was not tested.
@@ -195,7 +200,7 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
   const offers = (crdt.offers ?? DEFAULT_PROPERTY_NAMES).filter((name) => !untestable.includes(name));
   const violations = Object.keys(failed).flatMap((oracle) => {
     const own = failures.filter((failure) => failure.oracle === oracle);
-    const names = own.map((each) => (isAcknowledged(each) ? CONFIRMED_WRITES : propertyOfOracle(oracle)));
+    const names = own.map(propertyOfFailure);
     return [...new Set(own.length === 0 ? [propertyOfOracle(oracle)] : names)].map((name) => ({ name, oracle }));
   });
   // Count only passing schedules as evidence, because a failing one stops before its remaining checks.
@@ -208,7 +213,7 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
       );
       const message =
         name === CONFIRMED_WRITES ? "the server lost a write that it had acknowledged" : titles.join("; ");
-      const findings = oracles.map((check) => findingTag({ check, class: classOfOracle(check) }));
+      const findings = oracles.map(findingTagOfOracle);
       return { name, arm, state: "violated", message: toSentence(message), findings };
     }
     const message =

@@ -59,7 +59,7 @@ export async function recordConvergeRun(
     const begin = () => {
       if (!run.hasBegun) beginConvergeRun(request, run, io, done);
     };
-    const announce = makeDefectAnnouncer(io);
+    const announce = makeDefectAnnouncer(io, request.accepted);
     const found = await runConverge({
       ...plan,
       crdts,
@@ -68,9 +68,7 @@ export async function recordConvergeRun(
       hasKnownFindings: (crdt) => run.hasKnownFindings(crdt),
       onProgress(progress) {
         begin();
-        // Whether a defect is an accepted one is decided only after the search.
-        if (progress.found && !plan.zoo && !run.hasKnownFindings(progress.crdt))
-          announce(progress.crdt, progress.found);
+        if (progress.found && !plan.zoo) announce(progress.crdt, progress.found);
         run.showAndSave(progressOf(progress, performance.now() - startedMs));
       },
       onDone(one) {
