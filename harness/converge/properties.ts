@@ -168,6 +168,7 @@ export const showsWritesLate = ({ evidence = {}, offers = [] }: ConvergeCrdt): b
 /** For each property, the situations of which at least one must occur for it to pass. */
 const BREAKING_SITUATIONS = [
   [RIGHT_VALUES, [SITUATION_LABELS.concurrentWrites, SITUATION_LABELS.concurrentRemove]],
+  [CONFIRMED_WRITES, [SITUATION_LABELS.restartAfterAnswer]],
   ["clock", [SITUATION_LABELS.clockBack]],
 ] as const;
 
@@ -175,34 +176,37 @@ const BREAKING_SITUATIONS = [
  * Lists the properties that went untested because no situation that could violate them occurred, such as concurrent writes. Situations
  * that are impossible for this CRDT are ignored.
  */
-export const listUnchallengedProperties = ({
-  sometimes,
-  failed,
-  offers = DEFAULT_PROPERTY_NAMES,
-}: ConvergeCrdt): (keyof typeof MISSING_SITUATIONS)[] =>
-  BREAKING_SITUATIONS.flatMap(([name, situations]) => {
+export function listUnchallengedProperties(crdt: ConvergeCrdt): (keyof typeof MISSING_SITUATIONS)[] {
+  const { sometimes, offers = DEFAULT_PROPERTY_NAMES } = crdt;
+  const violated = listViolations(crdt).map(({ name }) => name);
+  return BREAKING_SITUATIONS.flatMap(([name, situations]) => {
     const counts = situations.flatMap((situation) => sometimes[situation] ?? []);
     const isMissing = counts.length > 0 && counts.every((count) => count === 0);
-    return isMissing && offers.includes(name) && Object.keys(failed).length === 0 ? name : [];
+    return isMissing && offers.includes(name) && !violated.includes(name) ? name : [];
   });
+}
 
 /** Returns the name of the property that a counterexample violates. */
 export const propertyOfFailure = ({ oracle, steps }: ConvergeFailure): string =>
   steps.some(({ acknowledges }) => acknowledges !== undefined) ? CONFIRMED_WRITES : propertyOfOracle(oracle);
+
+/** Pairs each failed check with the properties that it violates. */
+const listViolations = ({ failed, failures }: ConvergeCrdt): { name: string; oracle: string }[] =>
+  Object.keys(failed).flatMap((oracle) => {
+    const own = failures.filter((failure) => failure.oracle === oracle);
+    const names = own.length === 0 ? [propertyOfOracle(oracle)] : own.map(propertyOfFailure);
+    return [...new Set(names)].map((name) => ({ name, oracle }));
+  });
 
 /**
  * Decides for each property of one CRDT whether it passed, was violated or was not tested.
  * @param whyNotTested returns a reason if the run is insufficient to pass the property
  */
 export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string) => string | undefined): Property[] {
-  const { name: arm, failed, failures, schedules } = crdt;
+  const { name: arm, failed, schedules } = crdt;
   const untestable: string[] = [...listUnchallengedProperties(crdt), ...(showsWritesLate(crdt) ? [OWN_WRITES] : [])];
   const offers = (crdt.offers ?? DEFAULT_PROPERTY_NAMES).filter((name) => !untestable.includes(name));
-  const violations = Object.keys(failed).flatMap((oracle) => {
-    const own = failures.filter((failure) => failure.oracle === oracle);
-    const names = own.map(propertyOfFailure);
-    return [...new Set(own.length === 0 ? [propertyOfOracle(oracle)] : names)].map((name) => ({ name, oracle }));
-  });
+  const violations = listViolations(crdt);
   // Count only passing schedules as evidence, because a failing one stops before its remaining checks.
   const passed = schedules - sum(Object.values(failed), (count) => count);
   return [...new Set([...offers, ...violations.map(({ name }) => name)])].map((name): Property => {

@@ -11,6 +11,7 @@ export const MISSING_SITUATIONS = {
   ownership: "no worker released a lock while another holder had its key",
   fencing: "no key was granted twice",
   "right values": "no two replicas wrote the same data concurrently",
+  "confirmed writes": "the server never restarted after it had answered a write",
   clock: "no clock stepped back behind a timestamp",
 } as const;
 

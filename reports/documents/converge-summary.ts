@@ -6,7 +6,7 @@ import { describeExhaustiveCoverage } from "../summary/converge.ts";
 import { propertyTableOf } from "../summary/properties.ts";
 
 const MAX_ROWS = 6;
-/** A list of caveats is cut after about this many characters. The report has all of them. */
+/** A list of caveats is cut after about this many characters, so that it takes at most three lines. The report has all of them. */
 const MAX_NOTE_LENGTH = 160;
 
 /**
@@ -24,8 +24,10 @@ export function summariseConvergence(result: ConvergeResult): TerminalSummary | 
     notes: [
       ...(result.crdts.length === 1 ? describeExhaustiveCoverage(result) : []),
       ...listBriefly("Not guaranteed", limits),
-      ...listBriefly("Not tested", result.leftOut ?? []),
-      ...listBriefly("Never occurred", [...neverOccurred]),
+      ...listBriefly("Not tested", [
+        ...(result.leftOut ?? []),
+        ...[...neverOccurred].map((situation) => `a schedule in which ${situation}`),
+      ]),
     ],
   };
 }

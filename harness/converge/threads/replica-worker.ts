@@ -648,6 +648,7 @@ export function listPossibleSituations(world: World): SituationKey[] {
     collectedInPartition: collects,
     collectedSome: collects,
     forwardedAgain: !causal && !fifo && !world.hasServer && regions.length > 2,
+    restartAfterAnswer: world.hasServer,
   };
   return SITUATION_KEYS.filter((key) => possible[key]);
 }

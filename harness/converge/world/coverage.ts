@@ -28,6 +28,7 @@ export const SITUATION_LABELS = {
   collectedInPartition: "a collection ran during a partition",
   collectedSome: "a collection dropped tombstones",
   forwardedAgain: "a message reached a replica over two ways",
+  restartAfterAnswer: "the server restarted after it had answered a write",
 } as const;
 
 export type SituationKey = keyof typeof SITUATION_LABELS;

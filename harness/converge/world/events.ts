@@ -362,6 +362,8 @@ function* restart(world: World): Task<boolean> {
   region.restartedAt = truth.count;
   region.mayForgetUndo();
   region.invalidateChecks();
+  if (world.hasServer && region.index === 0 && hasAnsweredWrite(world))
+    coverage.countSituation(SITUATION.restartAfterAnswer);
   if (world.capabilities.writesLate && region.index === 0) {
     region.view = undefined;
     region.stampL = -1;
@@ -378,6 +380,14 @@ function* restart(world: World): Task<boolean> {
   if (checkClock(world, region, "load", false, undefined, undefined)) judge(world, region);
   return true;
 }
+
+/** Whether a client has received a response that the server sent after one of that client's writes had reached it. */
+const hasAnsweredWrite = ({ regions, truth }: World): boolean =>
+  regions.some(({ index, own, ownCount }) =>
+    own
+      .subarray(0, ownCount)
+      .some((operation) => truth.confirmedWord(index, operation >>> 5) & (1 << (operation & 31))),
+  );
 
 /** Saves a backup of a region's replica and of its reference model state, for a later `restore` event. */
 function* backUp(world: World): Task<boolean> {

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { ORACLES } from "../../../../harness/converge/oracles/registry.ts";
 import { propertyOfOracle } from "../../../../harness/converge/properties.ts";
 import { findingsOf, judgeOutcome } from "../../../../harness/converge/verdict.ts";
+import { SITUATION_LABELS } from "../../../../harness/converge/world/coverage.ts";
 import { convergeResult, failedConvergeResult, zooResult } from "../../../fixtures/results/converge-result.ts";
 
 const crdts = (failed: Record<string, number>) => failedConvergeResult().crdts.map((crdt) => ({ ...crdt, failed }));
@@ -76,6 +77,23 @@ test("losing an acknowledged write violates the 'confirmed writes' property rath
   const outcome = outcomeOf({ offers: ["convergence", "confirmed writes"], failed: { DIVERGED: 1 }, failures });
   expect(statesOf(outcome)).toEqual({ convergence: "held", "confirmed writes": "violated" });
 });
+
+test.each([{}, { DIVERGED: 1 }])(
+  "confirmed writes pass only if the server restarted after it had answered a write, with the failures %j",
+  (failed) => {
+    const outcomeAfter = (restarts: number) =>
+      outcomeOf({
+        offers: ["convergence", "confirmed writes"],
+        failed,
+        sometimes: { [SITUATION_LABELS.restartAfterAnswer]: restarts },
+      });
+    expect(statesOf(outcomeAfter(1))["confirmed writes"]).toBe("held");
+    expect(Object.keys(statesOf(outcomeAfter(0)))).toEqual(["convergence"]);
+    expect(outcomeAfter(0).leftOut).toEqual([
+      "confirmed writes: the server never restarted after it had answered a write",
+    ]);
+  },
+);
 
 test("every CRDT check maps to a reported property", () => {
   for (const { name } of ORACLES) expect(propertyOfOracle(name)).not.toBe(name);

@@ -1,6 +1,6 @@
 import { expect, it } from "vitest";
 import { reported } from "../../../fixtures/results/context.ts";
-import { failedConvergeResult, lostUpdate } from "../../../fixtures/results/converge-result.ts";
+import { convergeResult, failedConvergeResult, lostUpdate } from "../../../fixtures/results/converge-result.ts";
 
 function reportOf(failures: ReturnType<typeof lostUpdate>[]): string {
   const result = failedConvergeResult();
@@ -23,4 +23,14 @@ it("harness converge prints the last steps of a long counterexample, including t
   const text = reportOf([{ ...failure, steps: [...before, ...steps], failedAt: 100 + failedAt }]);
   expect(text).toContain("97 more steps in the report");
   expect(text).toMatch(/107 +cai +receives the state of fra/);
+});
+
+it.each([80, 100])("a passing harness converge names what it did not test in three lines of %i columns", (width) => {
+  const result = convergeResult();
+  const leftOut = Array.from({ length: 6 }, (_, at) => `restarts of server ${at} (add saveServer and loadServer)`);
+  const sometimes = Object.fromEntries(leftOut.map((_, at) => [`message ${at} overtook an earlier one`, 0]));
+  const text = reported("terminal", { ...result, leftOut, crdts: [{ ...result.crdts[0]!, sometimes }] }, { width });
+  const lines = text.slice(text.indexOf("Not tested: "), text.indexOf("\nRerun: ")).split("\n");
+  expect(lines.length).toBeLessThanOrEqual(3);
+  expect(lines.map((line) => line.trim()).join(" ")).toMatch(/^Not tested: restarts .*\(9 more in the report\)\.$/);
 });

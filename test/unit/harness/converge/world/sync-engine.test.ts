@@ -5,8 +5,10 @@ import type {
   Replica,
   ReplicaContext,
 } from "../../../../../harness/contracts/crdt-adapter.ts";
+import { EVENT_KINDS } from "../../../../../harness/converge/schedule/schedule.ts";
 import { replayRecording } from "../../../../../harness/converge/search/counterexample.ts";
 import { ChunkRunner } from "../../../../../harness/converge/threads/replica-worker.ts";
+import { SITUATION } from "../../../../../harness/converge/world/coverage.ts";
 import type { RecordedStep } from "../../../../../harness/converge/world/recorded-steps.ts";
 
 type Log = readonly { id: string; amount: number }[];
@@ -65,6 +67,19 @@ test("in a client-server topology, clients exchange messages only with the serve
 
 test("sync clients pass if they upload only their own changes and get the others from the server", () => {
   expect(run(engine(false, true)).found.counts).toEqual({});
+});
+
+test("a server restart tests confirmed writes only if a client has received the response to its write", () => {
+  const countRestarts = (ops: number) => {
+    const chunks = new ChunkRunner(engine(false) as CrdtAdapter, { seed: 1, regions: 2, ops, mode: "fuzz" });
+    const { events, sometimes } = chunks.run({ first: 2_001, stride: 2, count: 200 }).coverage;
+    return { all: events[EVENT_KINDS.indexOf("restart")], afterAnswer: sometimes[SITUATION.restartAfterAnswer] };
+  };
+  // A write, its request and its response take five events, which leaves no room for a restart.
+  const short = countRestarts(4);
+  expect(short.all).toBeGreaterThan(0);
+  expect(short.afterAnswer).toBe(0);
+  expect(countRestarts(40).afterAnswer).toBeGreaterThan(0);
 });
 
 test("a sync client that never resends changes fails, and in the shrunk counterexample only clients make edits", () => {
