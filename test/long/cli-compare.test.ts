@@ -109,7 +109,7 @@ describe("harness compare on two stored results", () => {
     expect(exitCode).toBe(1);
     expect(result).toMatchObject({ verdict: "broke", findings: [{ check: "exclusion" }] });
     const folder = join(cwd, "harness-results", result?.id ?? "");
-    expect(readFileSync(join(folder, "report.md"), "utf8")).toContain("exclusion");
+    expect(readFileSync(join(folder, "report.md"), "utf8")).toContain("**1) Two workers held the same lock");
     expect(readdirSync(folder)).toContain("junit.xml");
     // With base and head swapped, the violation is reported as vanished and the comparison passes.
     const mended = await compare(cwd, "head", "base");
