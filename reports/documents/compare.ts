@@ -54,7 +54,6 @@ export function buildCompareReport(result: CompareResult): ReportDocument {
       {
         id: "failures",
         title: "Failures",
-        lead: "A new correctness failure always fails the comparison.",
         blocks: [{ defects: listComparedDefects(result) }, ...findingsOf(base), ...findingsOf(head)],
       },
       {
