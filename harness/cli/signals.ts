@@ -15,6 +15,12 @@ export interface SignalWatch {
   stop(): void;
 }
 
+/** One interruption can arrive twice: `timeout` signals its child and then its group, and npm forwards a Ctrl-C that the terminal has also sent. */
+const SAME_INTERRUPTION_MS = 1_000;
+
+/** Whether a signal has begun this process's shutdown. */
+let isShuttingDown = false;
+
 /**
  * The first signal asks the command to shut down gracefully. The second ends the process at once, and the supervisor
  * cleans up.
@@ -25,15 +31,18 @@ export function watchSignals(
 ): SignalWatch {
   const controller = new AbortController();
   let first: InterruptSignal | undefined;
+  let firstAtMs = 0;
   const listeners = (Object.keys(signalExitCodes) as InterruptSignal[]).map((name) => {
     const listener = () => {
       if (first === undefined) {
         first = name;
+        firstAtMs = performance.now();
+        isShuttingDown = true;
         tell(`${name}: shutting down. The results so far are kept. A second signal exits immediately.`);
         controller.abort(new Error(`interrupted by ${name}`));
         return;
       }
-      exit(signalExitCodes[name]);
+      if (performance.now() - firstAtMs >= SAME_INTERRUPTION_MS) exit(signalExitCodes[name]);
     };
     target.on(name, listener);
     return [name, listener] as const;
@@ -42,6 +51,7 @@ export function watchSignals(
     signal: controller.signal,
     interruptedBy: () => first,
     stop() {
+      isShuttingDown = false;
       for (const [name, listener] of listeners) target.off(name, listener);
     },
   };
@@ -68,7 +78,8 @@ export function endWithNpm({
   const timer = setInterval(() => {
     if (!wasGone && parent() === first) return;
     clearInterval(timer);
-    end();
+    // A signal to the whole group ends the shell too. Another signal would discard the results.
+    if (!isShuttingDown) end();
   }, POLL_INTERVAL_MS);
   timer.unref();
 }

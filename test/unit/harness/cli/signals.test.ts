@@ -3,12 +3,15 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { endWithNpm, watchSignals } from "../../../../harness/cli/signals.ts";
 
 function watched() {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
   const target = new EventEmitter();
   const log: string[] = [];
   const watch = watchSignals(target as unknown as NodeJS.Process, {
     tell: (text) => log.push(text),
     exit: (code) => log.push(`exit ${code}`),
   });
+  onTestFinished(() => watch.stop());
   return { target, log, watch };
 }
 
@@ -23,9 +26,30 @@ test("the first SIGINT starts a graceful shutdown", () => {
 test("a second termination signal exits the process immediately", () => {
   const { target, log, watch } = watched();
   target.emit("SIGTERM");
+  vi.advanceTimersByTime(1_000);
   target.emit("SIGINT");
   expect(log.slice(1)).toEqual(["exit 130"]);
   expect(watch.interruptedBy()).toBe("SIGTERM");
+});
+
+test("a signal that a wrapper such as timeout or npm repeats immediately counts once", () => {
+  const { target, log } = watched();
+  target.emit("SIGTERM");
+  vi.advanceTimersByTime(999);
+  target.emit("SIGTERM");
+  expect(log).toHaveLength(1);
+});
+
+test("the end of npm's shell does not cut short a shutdown that has begun", () => {
+  const { target } = watched();
+  let parent = 7;
+  const end = vi.fn();
+  const environment = { npm_lifecycle_event: "npx" };
+  endWithNpm({ environment, leadsGroup: false, parent: () => parent, isOrphaned: () => false, end });
+  target.emit("SIGTERM");
+  parent = 1;
+  vi.advanceTimersByTime(10_000);
+  expect(end).not.toHaveBeenCalled();
 });
 
 test("stopping the signal watcher removes its SIGINT handler", () => {
