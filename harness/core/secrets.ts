@@ -14,6 +14,8 @@ import { redactObservedSecrets } from "./seen-secrets.ts";
 interface Secret {
   /** The environment variable that supplies the secret in a replay. */
   variable: string;
+  /** Other variables can have the same value. For each of their names, the variable that supplies it in a replay. */
+  aliases: Map<string, string>;
   /** The labels, such as flag or field names, that preceded the secret in the input. */
   labels: Set<string>;
   /** Matches the secret, including its JSON-escaped and URL-encoded forms. */
@@ -65,16 +67,26 @@ export function registerEnvSecrets(variables: Readonly<Record<string, string | u
   }
 }
 
+const VARIABLE_NAME = /^[A-Z][A-Z\d_]*$/;
+
 /** Registers a secret for redaction. @param label the word that preceded it in the input */
 export function registerSecret(value: string | undefined, name = "password", label = name): void {
   if (value === undefined || value === "") return;
   const known = knownSecrets();
-  const { variable, labels } = known.get(value) ?? { variable: freeVariable(name, value), labels: new Set<string>() };
+  const { variable, aliases, labels } = known.get(value) ?? {
+    variable: freeVariable(name, value),
+    aliases: new Map<string, string>(),
+    labels: new Set<string>(),
+  };
   if (labels.has(label)) return;
+  // `--env KEY=$MINE` keeps the variable MINE, because a rerun then needs nothing new.
+  const isCopy = inherited[variable] === value && inherited[name] !== value;
+  if (labels.size > 0 && name !== variable && VARIABLE_NAME.test(name) && !isCopy)
+    aliases.set(name, freeVariable(name, value));
   labels.add(label);
   const spelled = [...value].map(spellings).join("");
   const pattern = new RegExp(ORDINARY.test(value) ? asCredential(spelled, labels) : spelled, "gu");
-  importRegisteredSecrets(new Map([[value, { variable, labels, pattern }]]));
+  importRegisteredSecrets(new Map([[value, { variable, aliases, labels, pattern }]]));
   // Also register a webhook's path tokens, because reports show request paths without the rest of the URL.
   for (const token of findWebhookTokens(name, value)) registerSecret(token, `${name} token`);
   // Also register each cookie's value, because a program may print cookies individually.
@@ -88,7 +100,9 @@ function freeVariable(name: string, value: string): string {
     .replace(/(?<=[a-z])(?=[A-Z])|\W+/g, "_")
     .replace(/^[_\d]+/, "")
     .toUpperCase();
-  const taken = new Set([...knownSecrets().values()].map(({ variable }) => variable));
+  const taken = new Set(
+    [...knownSecrets().values()].flatMap(({ variable, aliases }) => [variable, ...aliases.values()]),
+  );
   for (let number = 1; ; number += 1) {
     const variable = number === 1 ? wanted : `${wanted}_${number}`;
     if (!taken.has(variable) && (inherited[variable] ?? value) === value) return variable;
@@ -130,10 +144,11 @@ function asCredential(word: string, labels: ReadonlySet<string>): string {
   return `(?<=:|%3[Aa])${word}(?=@|%40)|${afterLabel}(?<!-)${word}(?![\\w-]|:\\/\\/)`;
 }
 
-type Replace = (secret: Secret) => string;
+/** @param name the field or variable whose value the secret is */
+type Replace = (secret: Secret, name?: string) => string;
 const BLANK = "***";
 const blank: Replace = () => BLANK;
-const mark: Replace = ({ variable }) => `{secret:${variable}}`;
+const mark: Replace = ({ variable, aliases }, name = "") => `{secret:${aliases.get(name) ?? variable}}`;
 /** Matches a secret's placeholder in a stored file, and captures its environment variable. */
 export const SECRET_PLACEHOLDER_PATTERN = /\{secret:(\w+)\}/g;
 
@@ -144,11 +159,19 @@ export const SECRET_PLACEHOLDER_PATTERN = /\{secret:(\w+)\}/g;
 function replaceKnown(text: string, replace: Replace, label?: string): string {
   const known = knownSecrets();
   const whole = label !== undefined && known.get(text);
-  if (whole && isSecretName(label)) return replace(whole);
+  if (whole && isSecretName(label)) return replace(whole, label);
   let hidden = text;
-  for (const secret of known.values()) hidden = hidden.replace(secret.pattern, () => replace(secret));
+  for (const secret of known.values()) hidden = replaceSecret(hidden, secret, replace);
   return hidden;
 }
+
+const replaceSecret = (text: string, secret: Secret, replace: Replace): string =>
+  text.replace(secret.pattern, (_, at: number) =>
+    replace(
+      secret,
+      [...secret.aliases.keys()].find((name) => new RegExp(`\\b${name}=["']?$`).test(text.slice(0, at))),
+    ),
+  );
 
 /** Redacts anything that matches a secret pattern, without consulting the registered secrets. */
 export function redactSecretPatterns(text: string): string {
@@ -187,8 +210,7 @@ export const withSecretPlaceholders = <Value>(value: Value): Value =>
 /** Replaces secrets in a file's text with `{secret:NAME}`. Skips all-digit secrets, which could match part of any number. */
 export function withSecretPlaceholdersInText(text: string): string {
   let marked = text;
-  for (const [value, secret] of knownSecrets())
-    if (/\D/.test(value)) marked = marked.replace(secret.pattern, () => mark(secret));
+  for (const [value, secret] of knownSecrets()) if (/\D/.test(value)) marked = replaceSecret(marked, secret, mark);
   return marked;
 }
 
