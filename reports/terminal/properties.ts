@@ -9,6 +9,7 @@ import {
 import { terminalWidthOf, wrapParagraph } from "./text.ts";
 
 const maxEvidenceLines = 12;
+const MAX_LEFT_OUT_LINES = 3;
 
 /**
  * Prints the passed properties on a shared line, and each other property on its own line with the reason.
@@ -52,11 +53,23 @@ export function renderPropertyResults(
   };
   return [
     ...joinAlike(table.groups).flatMap(renderGroup),
-    ...(table.leftOut === undefined ? [] : [paint.quiet(wrapParagraph(table.leftOut, width, "  ", ""))]),
+    ...(table.leftOut === undefined ? [] : [paint.quiet(renderLeftOut(table.leftOut, width))]),
     ...table.limits.map((limit) => wrapParagraph(`Not guaranteed: ${limit}`, width, "  ", "")),
     ...table.assumptions.map((line) => wrapParagraph(`Assumed: ${line}`, width, "  ", "")),
     ...table.known.map(({ label, text }) => wrapParagraph(`${label}: ${text}`, width, "  ", "")),
   ].join("\n");
+}
+
+/** Shows as many of the untested items as fit in three lines. The report has all of them. */
+function renderLeftOut(sentence: string, width: number): string {
+  const items = sentence.split("; ");
+  const render = (count: number) => {
+    const more = count < items.length ? ` (${items.length - count} more in the report).` : "";
+    return wrapParagraph(items.slice(0, count).join("; ") + more, width, "  ", "");
+  };
+  let count = items.length;
+  while (count > 1 && render(count).split("\n").length > MAX_LEFT_OUT_LINES) count -= 1;
+  return render(count);
 }
 
 export const unbreakable = (text: string): string => (text.length > 30 ? text : text.replaceAll(" ", "\u00a0"));
