@@ -2,6 +2,9 @@ import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun, formatNanoseconds } from "../../core/words.ts";
 import type { AppRecord, Effect, Failure, InvariantResult, JobRecord, Trial } from "./record.ts";
 
+export const LOGGED_LATE_MESSAGE =
+  "The --effect line is printed after the job's acknowledgement, so it cannot show whether a crash loses or repeats the work. Print it inside the handler, or count the work itself with --effect-command or --effect-sql.";
+
 export const lacksEffect = ({ owesEffect, effects }: JobRecord): boolean => owesEffect && effects.length === 0;
 
 /** Whether an accepted job never produced its side effect, although the test waited long enough. */
@@ -23,7 +26,11 @@ export function checkDeliveryGuarantee(record: AppRecord, guarantee: string): In
     const units = ledger.filter((unit) => unit.trial === trial.id);
     const { healing, isComplete } = trials.find(({ id }) => id === trial.sharesWith) ?? trial;
     const mistake = trial.fault === null ? detectWrongEffectPattern(units) : undefined;
-    const [repeats, undone] = [mistake ? [] : units.filter(isRepeated), isComplete ? units.filter(isMissing) : []];
+    const [repeats, missing] = [mistake ? [] : units.filter(isRepeated), isComplete ? units.filter(isMissing) : []];
+    const mayLackOnlyLines =
+      missing.length <= (trial.unloggedJobs ?? 0) && missing.some((unit) => !whyLossIsAllowed(unit, trial, guarantee));
+    if (mayLackOnlyLines) inconclusiveReasons.push(LOGGED_LATE_MESSAGE);
+    const undone = mayLackOnlyLines ? [] : missing;
     const stalled = repeats.filter((unit) => mayBeCausedByStall(unit, trial));
     const mayCome = !record.hasOwnBound && healing?.longTimeoutMs && healing.attempts.at(-1)?.waiting.length;
     const add = (

@@ -97,6 +97,8 @@ export interface Trial extends TrialKind {
   missed?: string | undefined;
   /** How many of the trial's faults are known to have hit a running job. */
   faultsInJob?: number | undefined;
+  /** How many jobs their queue completed, but whose log line, which follows the acknowledgement, a fault may have prevented. */
+  unloggedJobs?: number | undefined;
   /** For the fault-free run only: why its result is inconclusive, if unfinished jobs were still stored at the end and may run later. */
   stillStored?: string | undefined;
   /** If several faults were injected together, recovery is checked only once. This is the id of the trial that holds the result. */

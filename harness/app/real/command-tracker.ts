@@ -13,6 +13,7 @@ import { type PeriodicCommands, trackPeriodicCommands } from "../infer/periodic-
 import { PersistentKeys } from "../infer/persistent-keys.ts";
 import type { Profile, Profiler } from "../infer/profile.ts";
 import { needsQueueMismatchCheck, QueueMismatchDetector } from "../infer/shared-keys.ts";
+import { Acknowledgements } from "../record/acknowledgements.ts";
 import { type Command, isBlocking, kindOf, onlyReads, type Request, readCommands } from "../record/redis-commands.ts";
 import type { SentStatement } from "../record/statements.ts";
 import { hasMatchedRows, isStatement } from "../record/statements.ts";
@@ -47,6 +48,7 @@ export interface ObservationOptions {
 
 /** Tracks what a round's Redis commands and SQL statements reveal: which workers poll for jobs, receive them, or get errors. */
 export class CommandTracker {
+  readonly acknowledgements = new Acknowledgements<string>();
   readonly trail: ReturnType<typeof createJobCommandLog>;
   readonly lastCommands: ReturnType<typeof trackLastCommands>;
   readonly periodicCommands: PeriodicCommands;

@@ -1,7 +1,7 @@
 import type { Journal } from "../../history/journal.ts";
 import { type EffectObserver, type SeenEffect, watchEffects } from "../../program/effects.ts";
 import type { LockStep } from "../../program/record/activity.ts";
-import { listAnswers, listEffects } from "../../program/record/events.ts";
+import { listAnswers, listEffects, processOf } from "../../program/record/events.ts";
 import { ARM } from "../../program/record/recorder.ts";
 import { quotable } from "../../program/shell.ts";
 import type { PeriodicCommands } from "../infer/periodic-commands.ts";
@@ -142,7 +142,7 @@ function recordEffect(
 
 /** Follows Redis's MONITOR output, which also shows the commands inside scripts and those of the producer. */
 function monitorRedis(
-  { servers, journal, recorder, activity, moments }: ObservationOptions,
+  { plan, servers, journal, recorder, activity, moments }: ObservationOptions,
   tracker: CommandTracker,
 ): ReturnType<typeof monitorRedisCommands> {
   const { incarnationOf } = recorder;
@@ -155,6 +155,11 @@ function monitorRedis(
     },
     onExecuted(command, atNs) {
       tracker.persistentKeys.note(command, incarnationOf(command.worker), atNs);
+      if (plan.effects?.in === "output")
+        tracker.acknowledgements.note(
+          command.words,
+          processOf({ ...command, incarnation: incarnationOf(command.worker) }),
+        );
       if (tracker.isAdding) tracker.payloads.note(command.words);
     },
     onCommand: (words, sender) => tracker.noteMonitoredCommand(words, sender),
@@ -208,9 +213,11 @@ function listServingPids(
 
 async function recordRemains(
   { servers, recorder }: ObservationOptions,
-  { lastCommands, persistentKeys }: CommandTracker,
+  { lastCommands, persistentKeys, acknowledgements }: CommandTracker,
 ): Promise<void> {
   lastCommands.record();
+  const counts = acknowledgements.listSenders().map((one) => [one, acknowledgements.count((sender) => sender === one)]);
+  if (counts.length > 0) recorder.mark("acknowledged", { byProcess: Object.fromEntries(counts) });
   const listed = persistentKeys.list().slice(0, MAX_RECORDED_KEYS_WITHOUT_TTL);
   const confirmed = await servers.stored.withoutTtl(listed.map(({ key }) => key)).catch((): string[] => []);
   const keys = listed.filter(({ key }) => confirmed.includes(key));

@@ -1,6 +1,14 @@
 import { faultAffectsWorker, overlapsInterval } from "../../history/fault-windows.ts";
 import { type AppPlan, GIVEN_STEP } from "../../program/plan.ts";
-import { type AppEvent, isWork, listAnswers, listMarks, processOf, sentNs } from "../../program/record/events.ts";
+import {
+  type AppEvent,
+  isWork,
+  listAnswers,
+  listEffects,
+  listMarks,
+  processOf,
+  sentNs,
+} from "../../program/record/events.ts";
 import { listStops } from "../../program/stops.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { capitalizeFirstWord } from "../../results/causes.ts";
@@ -138,6 +146,7 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobIdFormat, firs
     ({ offeredNs, effects: [first] }) => offeredNs < deadlineNs && first && first.atNs > deadlineNs,
   );
 
+  const unloggedJobs = countUnloggedJobs(round);
   const trials = planned.map((kind, index): RecordedTrial => {
     const strikes = round.marks("strike");
     const isOwnStrike = (id: string) => strikes.some(({ detail }) => detail.trial === index && detail.fault === id);
@@ -160,6 +169,7 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobIdFormat, firs
       ...common,
       graceful: kind.graceful && !wasKilled,
       id: firstId + index,
+      unloggedJobs,
       wasStarved: starved !== undefined,
       faults,
       // Writes can also be lost in a failover that Sentinel started by itself.
@@ -177,6 +187,14 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobIdFormat, firs
   for (const trial of trials) if (trial.aimed) trial.faultsInJob = countFaultsInJob(trial, units);
   const silentLocks = round.marks("attempt").flatMap(({ detail }) => detail.probe?.silentLocks ?? []);
   return { trials, units, guesses: [guess, stallGuess, starved, ...silentLocks.map(makePeriodicLockAssumption)] };
+}
+
+/** Counts the jobs that a killed process had acknowledged, but not logged. A line inside the handler would have come first. */
+function countUnloggedJobs({ events, faults, marks }: IndexedRound): number {
+  const { byProcess = {} } = marks("acknowledged")[0]?.detail ?? {};
+  const killed = new Set(faults.flatMap(({ name, process }) => (name === "worker-kill" && process) || []));
+  const countLines = (process: string) => listEffects(events).filter((line) => processOf(line) === process).length;
+  return [...killed].reduce((sum, process) => sum + Math.max(0, (byProcess[process] ?? 0) - countLines(process)), 0);
 }
 
 /** Counts the trial's faults that hit a worker during a job or request. A lost or duplicated job proves that at least one did. */

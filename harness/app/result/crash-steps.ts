@@ -1,4 +1,5 @@
 // Turns the results of killing a worker at each step of a job into findings, properties and a report row.
+
 import { groupBy } from "../../core/collections.ts";
 import { formatNanoseconds } from "../../core/words.ts";
 import type { AppPlan } from "../../program/plan.ts";
@@ -13,6 +14,7 @@ import {
 } from "../../results/app-schema.ts";
 import { decidePassedOrUntested } from "../../verdict/evidence.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
+import { LOGGED_LATE_MESSAGE } from "../judge/guarantee.ts";
 
 const MAX_SHOWN_DIFFERENCES = 4;
 const KILL_FAULT = "worker-kill";
@@ -90,8 +92,7 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
 }
 
 function explainUnknownStep({ after, isLoggedLate }: CrashStep, fixedClockReason: string | undefined): string {
-  if (isLoggedLate)
-    return "The --effect line is printed after the job's acknowledgement, so it cannot show whether a crash loses or repeats the work. Print it inside the handler, or count the work itself with --effect-command or --effect-sql.";
+  if (isLoggedLate) return LOGGED_LATE_MESSAGE;
   return fixedClockReason
     ? `After a kill that followed ${after}, the job was still stored, and may be redelivered later. Holdfast could not advance the clocks to check, because ${fixedClockReason}. Set a deadline with --recover-within.`
     : `After a kill that followed ${after}, the job was still stored at the end of the wait, and a run on a fast clock was inconclusive. To wait longer in real time, set --recover-within 15m.`;

@@ -2,7 +2,7 @@
 
 import { getOrCompute } from "../../core/remembered.ts";
 import type { AppPlan } from "../../program/plan.ts";
-import { listAnswers, listMarks } from "../../program/record/events.ts";
+import { listAnswers, listEffects, listMarks } from "../../program/record/events.ts";
 import { describeStrays } from "../../program/virtual/inventory.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import { checkNameOfViolationKind } from "../../results/tested.ts";
@@ -11,6 +11,7 @@ import { coversFinding } from "../../verdict/finding-key.ts";
 import { appliedEffects } from "../judge/guarantee.ts";
 import { computeVerdict } from "../judge/judge.ts";
 import type { Failure, JobRecord, Trial } from "../judge/record.ts";
+import { Acknowledgements } from "../record/acknowledgements.ts";
 import { findViolations, type ViolationReport } from "../record/incidents.ts";
 import { readJobs } from "../record/ledger.ts";
 import { readRecovery } from "../record/read-record.ts";
@@ -94,9 +95,20 @@ function readTrial(service: Service): Trial {
     ...(struck.length > 0 && {
       fault: struck.map(({ name }) => name).join(", "),
       startNs: struckAtMs[0]! * 1e6,
+      unloggedJobs: countUnloggedJobs(service),
       graceful: !wasKilled && struck.every(({ name }) => name === "worker-terminate"),
     }),
   };
+}
+
+/** If the first job was logged only after its acknowledgement, counts the jobs that were acknowledged and never logged. */
+function countUnloggedJobs({ plan, executed, recorder }: Service): number {
+  const lines = listEffects(recorder.events);
+  if (plan.effects?.in !== "output" || !lines[0]) return 0;
+  const acknowledgements = new Acknowledgements<number>();
+  for (const { command, atNs } of executed) acknowledgements.note(command.words, atNs);
+  const isLoggedLate = acknowledgements.count((atNs) => atNs < lines[0]!.atNs) > 0;
+  return isLoggedLate ? acknowledgements.count() - new Set(lines.map(({ job }) => job)).size : 0;
 }
 
 /** Disables user checks that the test itself would break: `--check` after time was skipped, and `--answer-within` during a deliberate burst of requests. */

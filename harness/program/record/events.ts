@@ -129,6 +129,8 @@ const MARKS = {
   healed: nothing,
   /** The flags and counters that have no TTL at the end. `temporary` has the patterns of those that the program removes or lets expire. */
   "lasting-keys": z.object({ keys: z.array(lastingKeySchema), temporary: texts }),
+  /** How many Bull jobs each process has completed. Only a run whose effects are output lines records this. */
+  acknowledged: z.object({ byProcess: z.record(z.string(), z.number()) }),
   /** The round is complete. `givenUp` has the keys with jobs that the queue has given up. */
   drained: z.object({ givenUp: texts }),
   /** The command of `--check` has ended. `wasEnded`: not by itself. */

@@ -45,7 +45,7 @@ const commands = new Map<string, NodeCommand>();
 
 /** The user's program in a simulation, with all that gives it work and writes down what it does. */
 export class Service {
-  /** The first commands that Redis has executed, kept to explain a duplicate. */
+  /** The first commands that Redis has executed, kept to explain a duplicate or a missing log line. */
   readonly executed: { command: CommandLine; worker: number; atNs: number }[] = [];
   readonly plan: AppPlan;
   readonly place: AppPlace;

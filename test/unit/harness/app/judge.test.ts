@@ -81,6 +81,14 @@ test("if no cron job was due after a fault, the recovery message says so instead
   expect(recovery.message).toBe("The run ended before it had tested a cron tick after a fault.");
 });
 
+test.each([
+  [1, "not tested"],
+  [2, "violated"],
+])("with one acknowledged job that was not logged, %i missing lines leave the guarantee %s", (missing, state) => {
+  const units = Array.from({ length: missing }, () => unit(50, []));
+  expect(judge({ units, trial: { unloggedJobs: 1 } }).guarantee.state).toBe(state);
+});
+
 test("each property of a passing app run counts the jobs, faults or checks that tested it", () => {
   const units = [unit(50, [60]), unit(50, [], refused)];
   const judgement = judge({

@@ -65,6 +65,18 @@ test.each([
 );
 
 test.each([
+  [{ "1.1": 2 }, 1],
+  [{ "1.1": 1, "1.2": 1, "2.1": 1 }, 0],
+])("with the acknowledgements %j and one line, the killed process has %i unlogged jobs", (byProcess, expected) => {
+  const story = [
+    planned({ fault: "worker-kill" }),
+    "50 0 adds 7;; 90 1 does 7;; 100 0 fault worker-kill worker:1",
+    `200 0 mark acknowledged ${JSON.stringify({ byProcess })}`,
+  ];
+  expect(read([story.join(";;")]).trials[1].unloggedJobs).toBe(expected);
+});
+
+test.each([
   [false, 0],
   [true, 2],
 ])(
