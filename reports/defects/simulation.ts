@@ -34,10 +34,12 @@ function describeCounterexample(counterexample: SimulationCounterexample, result
   const faulted = timeline.find(({ kind, fault, place }) => (fault || kind === "fault") && isUserCode(place));
   const named = located.findLast(({ text }) => summary.includes(text.split(" → ")[0]!));
   const thrown = timeline.findLast(({ stack, place }) => stack && isUserCode(place));
+  // A job's last step, such as an unlock, says nothing about what the job repeated.
+  const last = property === IDEMPOTENT ? undefined : located.at(-1);
   return {
     title: result.isApp ? summary + describeOnlyFault(counterexample, result) : `"${property}" is violated`,
     subject: result.simulation,
-    place: counterexample.place ?? (thrown ?? faulted ?? named ?? located.at(-1))?.place,
+    place: counterexample.place ?? (thrown ?? faulted ?? named ?? last)?.place,
     sources,
     steps,
     notes: result.isApp ? [rest, ...lines.slice(1)].filter((line) => line !== "" && !findEffect(steps, line)) : [],

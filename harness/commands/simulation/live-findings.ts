@@ -1,6 +1,7 @@
 // Prints findings as they occur, because a search can take many minutes.
 import { relative } from "node:path";
 import { escapeAndTruncate } from "../../../reports/format.ts";
+import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import type { ConfirmedViolation } from "../../search/explored.ts";
 import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import type { CommandIo } from "../io.ts";
@@ -22,10 +23,10 @@ export class LiveFindings {
       if (this.printed.has(summary)) continue;
       this.printed.add(summary);
       const commands = skipHelperStackFrames(timeline.entries).filter(({ kind, place }) => kind === "command" && place);
-      const { place } =
+      const likely =
         commands.find(({ fault }) => fault) ??
-        commands.findLast(({ touches }) => touches?.some((name) => violation.subjects?.written.includes(name))) ??
-        {};
+        commands.findLast(({ touches }) => touches?.some((name) => violation.subjects?.written.includes(name)));
+      const { place } = violation.property === IDEMPOTENT ? violation : (likely ?? {});
       this.io.progress.announce(
         escapeAndTruncate(`Found${place ? ` at ${relative(this.io.cwd, place)}` : ""}: ${summary}`, 1_000),
       );

@@ -2,7 +2,9 @@
 import { findKeys, keyPattern } from "../../redis/commands.ts";
 import { isMailCall } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import { MAIL_COMMAND } from "../../traffic/link.ts";
+import { findPackageOfFile } from "../../traffic/places/places.ts";
 import { withLuaScriptTitles } from "../../traffic/timeline.ts";
 import type { Deployment } from "../real/deployment.ts";
 import type { ProxiedCommand } from "../real/traffic.ts";
@@ -12,8 +14,8 @@ export const PROVIDER = "provider";
 
 export class JobTimeline {
   private readonly deployment: Deployment;
-  /** The source line of each kind of command, from the recorded job. Later workers are killed before they could report theirs. */
-  private readonly places = new Map<string, string>();
+  /** The source line of each kind of command that only one line of the recorded job sent. Later workers are killed before they could report theirs. */
+  private readonly places = new Map<string, string | undefined>();
   private writtenPatterns: string[] = [];
   private isQueueData: (name: string) => boolean = () => false;
 
@@ -27,8 +29,13 @@ export class JobTimeline {
     this.writtenPatterns = written.map(keyPattern);
     this.isQueueData = isQueueData;
     await places.finish(traffic.log.commands, options.cwd);
-    for (const { plainKind, entries } of traffic.log.commands)
-      if (entries[0]?.place) this.places.set(plainKind, entries[0].place);
+    const sent = traffic.log.commands.filter(({ entries }) => entries.length > 0);
+    const located = skipHelperStackFrames(sent.map(({ entries }) => entries[0]!));
+    for (const [index, { plainKind }] of sent.entries()) {
+      const { place } = located[index]!;
+      const isOnlyLine = !this.places.has(plainKind) || this.places.get(plainKind) === place;
+      this.places.set(plainKind, isOnlyLine && place && !findPackageOfFile(place) ? place : undefined);
+    }
   }
 
   /** Lists what the workers have done since they started. Calls have the kind `output`. */

@@ -32,14 +32,15 @@ export class SourceLineFinder {
     await this.ask("begin");
   }
 
-  /** Attaches to each command the source line that sent it. A killed process cannot report its lines, so those of the same command in another process are used. */
+  /** Attaches to each command the source line that sent it. A killed process cannot report its lines, so those of the same command in another process are used if they agree. */
   async finish(commands: readonly ProxiedCommand[], cwd: string): Promise<void> {
     const all = await this.ask("finish");
     const unused = new Set(all);
     for (const { sender, plainKind, sql, entries } of commands) {
       const alike = all.filter(({ kind }) => kind === plainKind);
       const own = alike.find((command) => command.sender === sender && unused.delete(command));
-      const { place = readSourceLineFromSql(sql, cwd), caller } = own ?? alike[0] ?? {};
+      const isUnambiguous = alike.every(({ place }) => place === alike[0]!.place);
+      const { place = readSourceLineFromSql(sql, cwd), caller } = own ?? (isUnambiguous ? alike[0] : undefined) ?? {};
       for (const entry of entries) Object.assign(entry, { place, caller });
     }
   }

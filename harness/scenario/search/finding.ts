@@ -13,7 +13,7 @@ import { describeReusedKey } from "../play/idempotency-keys.ts";
 import { formatJobLabel, formatTestCaseName, isRedelivered, type ScenarioTrial } from "../trial.ts";
 import { shareAnyResource, toTableId } from "./access.ts";
 import { describeDeadlock } from "./deadlock.ts";
-import { explainDuplicateJob } from "./job-findings.ts";
+import { explainDuplicateJob, findDuplicatedLine } from "./job-findings.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 
@@ -74,6 +74,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
       .filter(Boolean)
       .join("\n"),
     fix: duplicate?.fix ?? Object.values(RACE_FIX_BY_SQL_VERB).find((fix) => pattern?.endsWith(fix)),
+    ...(duplicate && { place: findDuplicatedLine(entries, ruling) }),
     atMs: run.endMs,
     rank: ruling.grade === "wrong answers" ? 1 : 0,
     causes: causes.length > 0 ? [...new Set(causes)] : [kind],

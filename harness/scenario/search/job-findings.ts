@@ -1,9 +1,13 @@
 // Explains why a redelivered job did its work twice, and decides which such failures are tolerated.
 
+import { isReadOnly } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
+import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
 import { MAIL_COMMAND } from "../../traffic/link.ts";
-import { withLuaScriptTitles } from "../../traffic/timeline.ts";
+import { findPackageOfFile } from "../../traffic/places/places.ts";
+import { type RecordedTimelineEntry, withLuaScriptTitles } from "../../traffic/timeline.ts";
 import type { RunVerdict } from "../judge/judge.ts";
+import { toKeyTableName } from "../outcome.ts";
 import { LONG_PAUSE, type Schedule } from "../trial.ts";
 import { findLock } from "./job.ts";
 import type { JudgedRun } from "./judge-run.ts";
@@ -69,6 +73,25 @@ export function explainDuplicateJob(
     cause: `The first worker held ${lock.name}, and that did not keep the second out.`,
     fix: "Check that both use the same lock name, and what the job does if it cannot acquire the lock.",
   };
+}
+
+/** The line of the user's code that wrote what a redelivery harmed. Undefined unless exactly one line did. */
+export function findDuplicatedLine(
+  entries: readonly RecordedTimelineEntry[],
+  { nearest }: RunVerdict,
+): string | undefined {
+  const harmed = nearest.data.map(({ table, host }) => host ?? table);
+  const isHarmed = (name: string) =>
+    [name, toKeyTableName(name), name.split(".").at(-1)!].some((one) => harmed.includes(one));
+  const isRead = (verb: string) => /^(SELECT|HEAD)$/i.test(verb) || isReadOnly(verb);
+  const hasCalls = nearest.data.some(({ source }) => source === "calls");
+  const writes = skipHelperStackFrames(entries).filter(
+    ({ kind, text, touches = [] }) =>
+      kind === "command" &&
+      (text === MAIL_COMMAND ? hasCalls : touches.some(isHarmed) && !isRead(text.split(" ", 1)[0]!)),
+  );
+  const [place, ...others] = new Set(writes.map((entry) => entry.place));
+  return place && others.length === 0 && !findPackageOfFile(place) ? place : undefined;
 }
 
 export interface ToleratedFailure {

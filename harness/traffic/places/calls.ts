@@ -53,7 +53,7 @@ type OnPacket = (socket: object, packet: Buffer) => void;
 export class CallSiteTracker implements SocketWatcher {
   /** Called with each packet that a socket receives. */
   onReply: OnPacket | undefined;
-  private readonly reader = new CallOriginReader();
+  private readonly reader: CallOriginReader;
   private readonly time: Events;
   private readonly onPacket: OnPacket | undefined;
   private readonly requests: SentRequest[] = [];
@@ -70,7 +70,13 @@ export class CallSiteTracker implements SocketWatcher {
   private tick = 0;
   private captureCount = 0;
 
-  constructor(time: Events, network: { watcher?: SocketWatcher | undefined }, onPacket?: OnPacket) {
+  constructor(
+    time: Events,
+    network: { watcher?: SocketWatcher | undefined },
+    onPacket?: OnPacket,
+    reader = new CallOriginReader(),
+  ) {
+    this.reader = reader;
     this.time = time;
     this.onPacket = onPacket;
     network.watcher = this;

@@ -51,9 +51,17 @@ function takeCallSites(): NodeJS.CallSite[] {
   return sites;
 }
 
+/** Maps a position in executed code to its original `file:line`, if it has one. */
+type LocateCode = (file: string, line: number, column: number) => string | undefined;
+
 /** Derives call sites from stack traces, and caches the resolved frames. */
 export class CallOriginReader {
-  private readonly frames = new Map<string, Map<number, Frame> | undefined>();
+  private readonly frames = new Map<string, Map<number, Frame | undefined> | undefined>();
+  private readonly locate: LocateCode;
+
+  constructor(locate: LocateCode = mapToOriginalSourceLocation) {
+    this.locate = locate;
+  }
 
   /** Finds the call site of the running code. @param before the call site of the promise whose continuation is running */
   read(event: number, before: CallOrigin | undefined): CallOrigin {
@@ -106,8 +114,8 @@ export class CallOriginReader {
       ofFile &&
       getOrCompute(ofFile, site.getPosition(), () => {
         const position = { file: toFilePath(file), line: site.getLineNumber()!, column: site.getColumnNumber()! };
-        const place = mapToOriginalSourceLocation(position.file, position.line, position.column);
-        return { place, position, package: findPackageOfFile(place) };
+        const place = this.locate(position.file, position.line, position.column);
+        return place === undefined ? undefined : { place, position, package: findPackageOfFile(place) };
       })
     );
   }

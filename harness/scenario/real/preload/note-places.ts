@@ -6,7 +6,8 @@ import type { ByteConnection } from "../../../core/wire.ts";
 import { isPostgres } from "../../../postgres/protocol.ts";
 import { isHttp, isResp, Link, MAIL_COMMAND, type ProxiedConnectionHooks } from "../../../traffic/link.ts";
 import { CallSiteTracker } from "../../../traffic/places/calls.ts";
-import { findUserCodeLocation } from "../../../traffic/places/places.ts";
+import { CallOriginReader } from "../../../traffic/places/origins.ts";
+import { keepSourceMapsOfLoader, locateExecutedCode } from "./compiled-in-memory.ts";
 import type { CommandSourceLine } from "./settings.ts";
 
 const NO_OP_CONNECTION: ByteConnection = { receive() {}, finished() {}, lost() {} };
@@ -14,6 +15,8 @@ const NO_OP_CONNECTION: ByteConnection = { receive() {}, finished() {}, lost() {
 type SocketWriteChunk = { chunk: Buffer | string; encoding: BufferEncoding };
 
 export function recordSourceLines(port: number): void {
+  keepSourceMapsOfLoader();
+  const reader = new CallOriginReader(locateExecutedCode);
   const time = { eventsRun: 0, current: { name: "service" } };
   /** A protocol parser for each socket. Undefined for sockets that are not Redis, PostgreSQL or HTTP clients. */
   const links = new WeakMap<object, Link | undefined>();
@@ -39,7 +42,7 @@ export function recordSourceLines(port: number): void {
     calls?.finish();
     control!.write(`${JSON.stringify(placed)}\n`);
     placed = [];
-    calls = line === "begin" ? new CallSiteTracker(time, {}) : undefined;
+    calls = line === "begin" ? new CallSiteTracker(time, {}, undefined, reader) : undefined;
   }
 
   function openLink(first: Buffer): Link | undefined {
@@ -60,7 +63,7 @@ export function recordSourceLines(port: number): void {
     return new Link(NO_OP_CONNECTION, () => NO_OP_CONNECTION, { ...ends, actor: undefined }, watcher);
   }
 
-  watchNodemailer(() => calls && placed.push({ kind: MAIL_COMMAND, place: findUserCodeLocation(new Error().stack) }));
+  watchNodemailer(() => calls && placed.push({ kind: MAIL_COMMAND, place: reader.read(0, undefined).call }));
 
   const { prototype } = net.Socket;
   const write = Reflect.get(prototype, "_writeGeneric");
