@@ -8,4 +8,4 @@ async function sendReceipt({ data }) {
 }
 
 const worker = new Worker("receipts", sendReceipt, { connection: { url: process.env.REDIS_URL } });
-process.once("SIGTERM", () => worker.close());
+process.once("SIGTERM", () => worker.close().then(() => process.exit()));

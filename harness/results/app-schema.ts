@@ -81,6 +81,8 @@ const crashStepSchema = z.object({
   /** For a failure of the worker test: what the job did, and the user's code at the step that was hit. */
   timeline: z.array(timelineEntrySchema).optional(),
   source: sourceExcerptSchema.optional(),
+  /** True if the job stayed in a Bull or BullMQ queue that no process checks for stalled jobs. */
+  lacksStalledCheck: z.boolean().optional(),
   /** How a Bull or BullMQ job ended. `retried`: it was completed after a failed attempt. */
   ending: z.object({ state: z.enum(["completed", "retried", "failed"]), error: z.string().optional() }).optional(),
 });

@@ -5,23 +5,23 @@ import { appFindingKey } from "../../harness/results/tested.ts";
 import type { Defect } from "./defect.ts";
 import { describeTimelineSteps } from "./timeline-steps.ts";
 
-/** Findings with the same outcome and the same fix are one defect, which shows the most common of their faults. */
+/** Findings with the same outcome and the same fix, or else the same explanation, are one defect, which shows the most common of their faults. */
 export function listWorkerDefects({ findings }: AppResult, subject: string): Defect[] {
-  return [...groupBy(findings, ({ check, story, message }) => `${check} ${story?.fix ?? message}`).values()].map(
-    (same) => {
-      const { message, story, replay } = same[0]!;
-      const { timeline = [], source, notes = [], fix } = story ?? {};
-      const consequences = same.slice(1).map((other) => other.message.replace(/^A job/, "Likewise, a job"));
-      return {
-        title: message.replace(/\.$/, ""),
-        place: source?.place,
-        sources: source && [source],
-        steps: describeTimelineSteps(timeline),
-        notes: [notes.join(" "), ...consequences].filter(Boolean),
-        fix,
-        replay,
-        findings: same.map((finding) => ({ ...appFindingKey(finding), subject, message: finding.message })),
-      };
-    },
-  );
+  const identify = ({ check, story, message }: AppResult["findings"][number]) =>
+    `${check} ${story?.fix ?? (story?.notes.join() || message)}`;
+  return [...groupBy(findings, identify).values()].map((same) => {
+    const { message, story, replay } = same[0]!;
+    const { timeline = [], source, notes = [], fix } = story ?? {};
+    const consequences = same.slice(1).map((other) => other.message.replace(/^A job/, "Likewise, a job"));
+    return {
+      title: message.replace(/\.$/, ""),
+      place: source?.place,
+      sources: source && [source],
+      steps: describeTimelineSteps(timeline),
+      notes: [notes.join(" "), ...consequences].filter(Boolean),
+      fix,
+      replay,
+      findings: same.map((finding) => ({ ...appFindingKey(finding), subject, message: finding.message })),
+    };
+  });
 }

@@ -31,6 +31,7 @@ function showOutcome({ state, outcome }: WorkerTest["rows"][number]): TableCell 
   const text = escapeAndTruncate(outcome);
   if (state === "passed") return { text: `✓ ${text}`, tone: "good" };
   if (state === "failed") return { text: `✗ ${text}`, tone: "bad" };
+  if (state === "not guaranteed") return `${text} (once is not guaranteed)`;
   return text === "" ? state : `${state}: ${text}`;
 }
 
@@ -77,5 +78,10 @@ export function workerHeadline({ rows }: WorkerTest): string {
   const count = (state: string) => rows.filter((row) => row.state === state).length;
   const all = plural(count("passed") + count("failed") + count("not guaranteed"), "situation");
   if (count("failed") > 0) return `The job went wrong in ${count("failed")} of ${all}.`;
-  return `The job took effect once in ${count("passed")} of ${all}.`;
+  const tolerated = rows.filter(({ state }) => state === "not guaranteed");
+  if (tolerated.length === 0) return `The job took effect once in ${count("passed")} of ${all}.`;
+  const outcomes = [
+    ...new Set(tolerated.map(({ outcome }) => escapeAndTruncate(outcome.replace(/ at step \d+$/, "")))),
+  ];
+  return `The job was ${outcomes.join(" or ")} in ${tolerated.length} of ${all}, but only where once is not guaranteed.`;
 }

@@ -1,6 +1,6 @@
 // test/gate/promises.test.ts runs the whole worker test on the example. test/long/worker-test.test.ts has each defect with its fix.
 import { expect, test } from "vitest";
-import { runMailer } from "../support/run-worker-test.ts";
+import { runMailer, runWorkerTest } from "../support/run-worker-test.ts";
 
 const QUICK = ["--background-within", "500ms"];
 
@@ -28,7 +28,15 @@ test("a duplicate mail after a lost SMTP reply is reported as 'not guaranteed', 
     ...QUICK,
   );
   expect([exitCode, rows], text).toEqual([0, ["passed: once", "not guaranteed: repeated"]]);
+  expect(text).toContain("reply is lost repeated (once is not guaranteed)");
+  expect(text).toContain("PASSED The job was repeated in 1 of 2 situations, but only where once is not guaranteed.");
   expect(text).toContain("SMTP has no idempotency key");
+});
+
+test("a finding marks the line of the TypeScript source if a loader compiles it in memory", async () => {
+  const options = ["--bullmq", "mail", "--only-faults", "provider-error", ...QUICK];
+  const { text } = await runWorkerTest(options, "node typescript-loader.cjs typed-mailer.ts");
+  expect(text).toContain("503 once typed-mailer.ts:9 ");
 });
 
 test.each([

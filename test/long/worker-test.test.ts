@@ -30,7 +30,7 @@ test.each([
   ["claim http", "worker-kill", "lost", "Mark the job as done after its call"],
   ["claim http", "provider-error", "lost", "Mark the job as done after its call"],
   ["detached key", "worker-kill", "lost", "Await the call"],
-  ["postpones smtp abrupt", "worker-terminate", "repeated", "worker.close()"],
+  ["postpones smtp abrupt", "worker-terminate", "repeated", "worker.close().then(() => process.exit())"],
   ["postpones two", "provider-error", "repeated", "Give each call its own idempotency key"],
   ["plain count", "worker-kill", "repeated", "one MULTI or Lua script"],
 ])(
@@ -91,6 +91,54 @@ test.each([
   },
 );
 
+test("a worker that finishes its job after SIGTERM passes, even if an open connection keeps it alive", async () => {
+  const { rows, text } = await runMailer("postpones smtp lingers", "--only-faults", "worker-terminate");
+  expect(rows, text).toEqual([ONCE]);
+});
+
+test("the crash test records the steps of a job that sleeps after its call", async () => {
+  const { rows, text } = await runMailer("plain slow", "--only-faults", "worker-kill");
+  expect(rows, text).toEqual(["failed: repeated"]);
+  expect(text).toContain("total");
+});
+
+test("a job in a queue that nobody checks for stalled jobs is lost, without a wait for a sweeper", async () => {
+  const { rows, result, text } = await runMailer("plain key unguarded", "--only-faults", "worker-kill");
+  expect(rows, text).toEqual(["failed: lost"]);
+  expect(text).toContain("no process checked for stalled jobs");
+  expect(result.crashSteps.steps.filter(({ waitedMs }) => waitedMs !== undefined)).toEqual([]);
+});
+
+test("a finding marks no line if two lines make the same call", async () => {
+  const { result, text } = await runMailer("plain twice", "--only-faults", "provider-error");
+  expect(
+    result.findings.map(({ story }) => story.source),
+    text,
+  ).toEqual([undefined]);
+});
+
+test.each([
+  ["plain http", "redeliver,worker-kill", /Found.*Redelivered/, "1) Redelivered after it finished"],
+  ["claim http", "worker-kill,provider-error", /Found: A job is lost/, "1) A job is lost if its worker crashes"],
+])(
+  "the interrupted test of the worker '%s' reports the defect that it announced",
+  async (traits, faults, at, title) => {
+    const options = ["--bullmq", "mail", "--only-faults", `${faults},worker-terminate`];
+    const { exitCode, text } = await runWorkerTest(options, `node mailer.mjs ${traits}`, at);
+    expect(exitCode, text).toBe(143);
+    for (const part of [title, "INTERRUPTED 1 defect so far.", "report.html"]) expect(text).toContain(part);
+  },
+);
+
+test.each([["in virtual time", ["--virtual", "--only-faults", "worker-kill"]]])(
+  "a log line after the acknowledgement cannot show a loss %s",
+  async (_, options) => {
+    const { result, text } = await runMailer("plain nothing", "--effect", "completed (.+)", ...options);
+    expect(result.status, text).toBe("unknown");
+    expect(text).toContain("after the job's acknowledgement");
+  },
+);
+
 test("a scenario file's stub for an external service overrides the default stub", async () => {
   const stubs = saveScenario('export default { services: { "mail.example": () => Response.json({ message: {} }) } };');
   const { rows, text } = await runMailer("plain picky", "--only-faults", "provider-error", ...stubs);
@@ -133,5 +181,7 @@ test.runIf(findSidekiq())(
   async () => {
     const { rows, text } = await runWorkerTest(["--start", "ruby mail_job.rb {id}"], "sidekiq -r ./mail_job.rb");
     expect(rows, text).toEqual([ONCE, ONCE, "failed: lost", ONCE, ONCE, ONCE]);
+    expect(text).toContain("default fetch removes a job from Redis before it runs");
+    expect(text).not.toContain("Fix:");
   },
 );

@@ -12,6 +12,13 @@ const MARK_AFTERWARDS =
   "Mark the job as done after its call, not before. To keep a second worker out, send an idempotency key, or take a lock that expires, as in holdfast/examples/bullmq-handler.";
 const POSTPONE =
   "If the job's lock is busy, call job.moveToDelayed and throw DelayedError, which uses no attempt. See holdfast/examples/bullmq-handler.";
+/** `close` alone leaves the process running if it has another connection or a server. */
+const CLOSE_THEN_EXIT =
+  'Close every worker, which finishes its job, and then exit: process.once("SIGTERM", () => worker.close().then(() => process.exit())). In NestJS, call app.enableShutdownHooks().';
+const NO_STALLED_CHECK =
+  "The job stayed in its queue, and no process checked for stalled jobs. BullMQ 1 needs a QueueScheduler for that and for delayed retries, and later versions have the option skipStalledCheck. If another process does this check, start both with --role.";
+const SIDEKIQ_FETCH =
+  "Sidekiq's default fetch removes a job from Redis before it runs, so no job code can prevent this.";
 
 function describeCause(fault: StagedFault, { after, kind }: FailedStep): string {
   if (fault === "worker-terminate") return "its worker gets SIGTERM";
@@ -36,28 +43,25 @@ function adviseOnRetries({ ending, timeline = [] }: FailedStep, library = ""): s
   return "Throw when the call fails, so that the queue retries the job. fetch and some SDKs only return the error.";
 }
 
+const isRedelivered = ({ timeline = [] }: FailedStep): boolean =>
+  timeline.some(({ process }) => process !== timeline[0]!.process);
+
 function adviseOnLoss(step: FailedStep, library = ""): string | undefined {
-  const { ending, timeline = [] } = step;
-  const isRedelivered = timeline.some(({ process }) => process !== timeline[0]!.process);
-  if (isRedelivered && ending?.state === "failed") return POSTPONE;
-  if (isRedelivered) return MARK_AFTERWARDS;
+  const { ending } = step;
+  if (isRedelivered(step) && ending?.state === "failed") return POSTPONE;
+  if (isRedelivered(step)) return MARK_AFTERWARDS;
   if (library === "Celery") return "Set task_acks_late and task_reject_on_worker_lost.";
   if (library.startsWith("Bull"))
     return ending?.state !== "failed" && !step.storedIn?.some((key) => key.endsWith(":active"))
       ? "Await the call before the handler returns."
       : undefined;
-  if (library === "Sidekiq")
-    return "Sidekiq's default fetch removes a job before it runs, so no job code can prevent this. Use a reliable fetch, or accept this defect.";
   return undefined;
 }
 
 function chooseFix(fault: StagedFault, step: FailedStep, library: string | undefined): string | undefined {
   const { outcome, affected = [], after, kind } = step;
   const isMissing = outcome === "lost" || outcome === "half-done";
-  if (fault === "worker-terminate")
-    return library?.startsWith("Bull")
-      ? 'Finish the job before you exit: process.once("SIGTERM", () => worker.close()). In NestJS, call app.enableShutdownHooks().'
-      : undefined;
+  if (fault === "worker-terminate") return library?.startsWith("Bull") ? CLOSE_THEN_EXIT : undefined;
   if (fault !== "worker-kill" && isMissing) return adviseOnRetries(step, library);
   if (fault !== "worker-kill" && (fault === "provider-error" || !affected.join().includes(after)))
     return 'Give each call its own idempotency key or "done" marker, so that a retry skips the calls that succeeded.';
@@ -69,6 +73,13 @@ function chooseFix(fault: StagedFault, step: FailedStep, library: string | undef
   return affected.join().includes('"mail to ')
     ? "SMTP has no idempotency key, so no worker can prevent this. Leave out --guarantee, or use a mail API that has one."
     : "Send an Idempotency-Key header that names the work, such as the order.";
+}
+
+/** States why the queue never returned the job, if no change to the job's code would help. */
+function blameQueue(fault: StagedFault, step: FailedStep, library: string | undefined): string | undefined {
+  if (fault === "worker-terminate" || step.outcome === "repeated") return undefined;
+  if (step.lacksStalledCheck) return NO_STALLED_CHECK;
+  return library === "Sidekiq" && fault === "worker-kill" && !isRedelivered(step) ? SIDEKIQ_FETCH : undefined;
 }
 
 function describeEnding({ ending }: FailedStep): string[] {
@@ -85,16 +96,23 @@ export function explainWorkerFailure(
   const { outcome, affected = [], timeline = [], source } = step;
   const { text, ...kind } = FINDING_BY_OUTCOME[outcome as keyof typeof FINDING_BY_OUTCOME];
   const effects = affected.flatMap((subject) => /^the effect "(.*)"$/.exec(subject)?.[1] ?? []).join(", ");
+  const ofQueue = blameQueue(fault, step, library);
   const notes = [
     ...(effects ? [`${outcome === "repeated" ? "Repeated" : "Missing"}: ${effects}.`] : []),
     ...(outcome === "repeated" ? [] : describeEnding(step)),
     ...(outcome === "lost" ? [] : showValues(step)),
     ...(outcome === "blocks the queue" ? [`The dead worker left ${step.storedIn?.join(", ")} behind.`] : []),
+    ...(ofQueue ? [ofQueue] : []),
     ...suggestIgnoring(step),
   ];
   return {
     ...kind,
     message: `A job ${text} if ${describeCause(fault, step)}.`,
-    story: { timeline: timeline.slice(0, MAX_STEPS), source, notes, fix: chooseFix(fault, step, library) },
+    story: {
+      timeline: timeline.slice(0, MAX_STEPS),
+      source,
+      notes,
+      fix: ofQueue ? undefined : chooseFix(fault, step, library),
+    },
   };
 }

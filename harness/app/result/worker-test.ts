@@ -42,6 +42,10 @@ const STAGED_FAULTS: readonly StagedFault[] = [
   "provider-reply-lost",
   "worker-kill",
 ];
+const REPEATED_MAIL =
+  "A mail is sent twice if the server's reply is lost, or the worker dies before it records the mail. SMTP has no idempotency key, so no worker can prevent that.";
+const REPEATED_CALL =
+  "A call is repeated if its reply is lost, or the worker dies before it records the call. An idempotency key prevents that.";
 const NOT_TESTED = { state: "not tested", outcome: "" } as const;
 const ONCE = { state: "passed", outcome: "once" } as const;
 
@@ -90,13 +94,14 @@ function explainUntested(seen: WorkerObservations, { fault, situation }: Row): s
 
 function listLimits(seen: WorkerObservations, plan: AppPlan, property: string): Limit[] {
   const excused = STAGED_FAULTS.flatMap((fault) => listSteps(seen, fault)).filter(({ excuse }) => excuse);
-  const advice = seen.job?.calls.every(isMailCall)
-    ? "SMTP has no idempotency key to prevent that."
-    : "An idempotency key prevents that.";
-  const messages = excused.map(({ excuse, outcome }) => {
+  const messages = excused.flatMap(({ excuse, outcome, affected = [] }) => {
     if (excuse === "guarantee") return `A job can be ${outcome}, as --guarantee ${plan.guarantee} allows.`;
     if (excuse === "library") return `A crash inside ${seen.library} can lose a job.`;
-    return `A call is repeated if its reply is lost, or the worker dies before it records the call. ${advice}`;
+    return affected.map((subject) => {
+      // An effect whose name varies between runs has no name in `subject`.
+      const calls = /"(.*)"/.exec(subject)?.slice(1) ?? seen.job!.calls;
+      return calls.every(isMailCall) ? REPEATED_MAIL : REPEATED_CALL;
+    });
   });
   return [...[...new Set(messages)].map((message) => ({ property, message })), ...(seen.redelivery?.limits ?? [])];
 }

@@ -20,11 +20,11 @@ import { Deployment } from "../../scenario/real/deployment.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { type AppTestEnvironmentOptions, openAppTestEnvironment } from "./surroundings.ts";
+import { keepProgressTicking } from "./ticking-progress.ts";
 import { STUBS_UNSUPPORTED_MESSAGE } from "./warm.ts";
 
 /** A job counts as finished once it has produced its side effect and its worker has then been idle for this long. */
 const JOB_END_IDLE_MS = 2_000;
-const REDRAW_INTERVAL_MS = 1_000;
 
 /**
  * Tests crash recovery by killing the worker at each step of one job. If that is impossible, `leftOut` gives the reason, and the run
@@ -40,7 +40,7 @@ export async function testCrashAtEachJobStep(
   if ((await JobSource.open(request.plan, io.cwd)).hosts.length > 0)
     throw invalidOptionsError(STUBS_UNSUPPORTED_MESSAGE);
   const outcome = await withRecordedJob(request, redis, run, io, (prepared, show) =>
-    killAtEachStep(prepared, (activity) => show(`worker-kill: ${activity}`), save),
+    killAtEachStep(prepared, (activity) => show(`worker-kill: ${activity}`), { save }),
   );
   if (!(outcome instanceof HarnessError)) return outcome;
   if (outcome instanceof FailingJob) return { leftOut: [], jobFailure: outcome.message };
@@ -79,15 +79,8 @@ export async function withRecordedJob<Outcome>(
     scenario,
   );
   const testbed = new CrashTestbed(deployment, surroundings.database, request.job);
-  const startMs = performance.now();
-  let phase = "worker-kill";
-  const draw = () => progress.update({ phase, elapsedMs: performance.now() - startMs });
-  // Redraw periodically: one step can take minutes, and a frozen progress line looks like a hang.
-  const redrawing = setInterval(draw, REDRAW_INTERVAL_MS);
-  function show(activity: string): void {
-    phase = activity;
-    draw();
-  }
+  const ticking = keepProgressTicking(progress);
+  const show = (phase: string) => ticking.update({ phase, elapsedMs: Date.now() - run.startedAt.getTime() });
   try {
     return await deployment.runUntilAborted(async () =>
       test(await prepareJob(testbed, scenario.ignore ?? [], show), show),
@@ -96,7 +89,7 @@ export async function withRecordedJob<Outcome>(
     if (!(error instanceof HarnessError) || surroundings.stopped.aborted) throw error;
     return error;
   } finally {
-    clearInterval(redrawing);
+    ticking.end();
     await testbed.close();
     // Kill any daemons that the workers started, or they would consume the jobs of the later trials.
     killUserPrograms(deployment.options.supervisor);

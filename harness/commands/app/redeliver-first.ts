@@ -10,6 +10,7 @@ import type { CommandIo } from "../io.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 import { recordSimulationRun } from "../simulation/run.ts";
 import { REDELIVER_FAULT } from "./redelivery-plan.ts";
+import { keepProgressTicking } from "./ticking-progress.ts";
 import { STUBS_UNSUPPORTED_MESSAGE } from "./warm.ts";
 
 /**
@@ -28,7 +29,7 @@ export async function runRedeliveryTest(
   const leaveOut = (reason: string) => ({ leftOut: [`${REDELIVER_FAULT} (${reason.split(/\.( |\n|$)/, 1)[0]})`] });
   const { result, error } = await recordSimulationRun(
     { ...request, warm: { ...request.warm, onFirstRun } },
-    { ...io, setRunFolder() {} },
+    { ...io, progress: keepProgressTicking(io.progress), setRunFolder() {} },
     makeRunSubfolder(folder, REDELIVER_FAULT),
   );
   if (error !== undefined) {

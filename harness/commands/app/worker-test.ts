@@ -1,15 +1,17 @@
 // The worker test: what `harness app` does if it is given jobs but no effect option. It stubs all outside hosts, learns one job's effects
 // in the redelivery test, and then gives that job a crash at each step, SIGTERM, and faults of its providers.
-import { relative } from "node:path";
+import { relative, resolve } from "node:path";
 import { assembleAppResult } from "../../app/result/assemble-result.ts";
+import type { StagedFault } from "../../app/result/worker-findings.ts";
 import { addWorkerTest, type WorkerObservations } from "../../app/result/worker-test.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import type { AppResult, CrashStep } from "../../results/app-schema.ts";
-import { listCrashes } from "../../results/app-schema.ts";
+import { isCrashFailure, listCrashes } from "../../results/app-schema.ts";
 import { matchesKnownFinding, selectAcceptedFindings } from "../../results/known.ts";
 import { formatProgramName, readFindingsAndCoverage } from "../../results/tested.ts";
 import { failEachCall, MAX_FAULTED_CALLS, terminateDuringJob } from "../../scenario/crash/live-faults.ts";
+import type { Obstacle } from "../../scenario/crash/other-crashes.ts";
 import { killAtEachStep, type PreparedJob, type ShowActivity } from "../../scenario/crash/search.ts";
 import { describeMissingEffect } from "../../scenario/jobs/source.ts";
 import { quoteSource } from "../../traffic/places/quote-source.ts";
@@ -26,6 +28,9 @@ const LIVE_FAULTS = {
   "provider-reply-lost": (job: PreparedJob, show: ShowActivity) => failEachCall(job, "lost reply", show),
 };
 
+const CONTINUES_AFTER_FAILURE =
+  "The test has failed, and continues with the other faults. Ctrl-C reports the defects so far, and --bail stops at the first.";
+
 export async function recordWorkerTest(request: AppRequest, io: CommandIo): Promise<RecordedRun<AppResult>> {
   return await recordRun({ kind: "app", request, io }, async (run) => {
     const { plan, config, replay, replayAll } = request;
@@ -35,9 +40,24 @@ export async function recordWorkerTest(request: AppRequest, io: CommandIo): Prom
       return addWorkerTest(assembleAppResult({ plan, armRounds: [], meta }), plan, seen);
     };
     const known = selectAcceptedFindings(request.accepted ?? [], "app", [formatProgramName(plan.command, config.role)]);
-    const shouldBail = () =>
-      request.bail && readFindingsAndCoverage(resultOf())!.found.some((found) => !matchesKnownFinding(known, found));
+    const listNewFindings = () =>
+      readFindingsAndCoverage(resultOf())!.found.filter((found) => !matchesKnownFinding(known, found));
+    const shouldBail = () => request.bail && listNewFindings().length > 0;
     const laterFaults = plan.workerFaults!.filter((fault) => fault !== "redeliver");
+
+    const announced = new Set<string>();
+    function announce(text: string): void {
+      if (!announced.has(text)) io.progress.announce(text);
+      announced.add(text);
+    }
+
+    /** Stores and announces a fault's outcome, so that an interruption keeps it. */
+    function noteOutcome(fault: StagedFault, outcome: CrashStep[] | Obstacle): void {
+      if (Array.isArray(outcome)) for (const step of outcome) addSource(step, io.cwd);
+      seen.outcomes[fault] = outcome;
+      if (listNewFindings().length > 0) for (const { message } of resultOf().findings) announce(`Found: ${message}`);
+      run.save("the run ended before it had tested every fault");
+    }
 
     async function injectFaults(prepared: PreparedJob, show: ShowActivity): Promise<void> {
       const { effects } = prepared.job.recording.finished;
@@ -48,17 +68,18 @@ export async function recordWorkerTest(request: AppRequest, io: CommandIo): Prom
       for (const fault of laterFaults) {
         if (shouldBail() || (fault.startsWith("provider") && seen.job!.calls.length === 0)) continue;
         const showFault = (activity: string) => show(`${fault}: ${activity}`);
+        if (listNewFindings().length > 0) announce(CONTINUES_AFTER_FAILURE);
         showFault("running the job");
         if (fault === "worker-kill") {
-          const { crashSteps, leftOut } = await killAtEachStep(prepared, showFault, () => {});
+          const saveConfirmed = (steps: CrashStep[]) => steps.some(isCrashFailure) && noteOutcome(fault, steps);
+          const { crashSteps, leftOut } = await killAtEachStep(prepared, showFault, { saveConfirmed });
           seen.crashSteps = crashSteps;
           seen.leftOut.push(...leftOut);
         }
-        const outcome =
-          fault === "worker-kill" ? listCrashes(seen.crashSteps) : await LIVE_FAULTS[fault](prepared, showFault);
-        if (Array.isArray(outcome)) for (const step of outcome) addSource(step, io.cwd);
-        seen.outcomes[fault] = outcome;
-        run.save("the run ended before it had tested every fault");
+        noteOutcome(
+          fault,
+          fault === "worker-kill" ? listCrashes(seen.crashSteps) : await LIVE_FAULTS[fault](prepared, showFault),
+        );
       }
     }
 
@@ -102,11 +123,11 @@ export async function recordWorkerTest(request: AppRequest, io: CommandIo): Prom
 const readReason = (redelivery: AppResult["redelivery"]): string | undefined =>
   redelivery?.properties?.find((property) => property.state === "not tested")?.message;
 
-/** Quotes the user's code at the last step before the fault, or else at the call that failed. */
+/** Quotes the user's code at the call that failed, or else at the last step before the fault. No other step may stand in for it. */
 function addSource(step: CrashStep, cwd: string): void {
   const { timeline = [] } = step;
   const faultAt = timeline.findIndex(({ kind, fault }) => kind === "fault" || fault);
-  const marked = timeline.slice(0, faultAt + 1).findLast(({ place }) => place);
-  [step.source] = quoteSource([{ place: marked?.place }], cwd);
-  for (const entry of timeline) entry.place &&= relative(cwd, entry.place);
+  const marked = timeline[timeline[faultAt]?.fault ? faultAt : faultAt - 1];
+  [step.source] = quoteSource([{ place: marked?.place && resolve(cwd, marked.place) }], cwd);
+  for (const entry of timeline) entry.place &&= relative(cwd, resolve(cwd, entry.place));
 }

@@ -11,6 +11,7 @@ import type { Snapshot } from "./snapshot.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
 const IDLE_TIMEOUT_MARGIN_MS = 400;
+const toIdleLimitMs = (...gapsMs: number[]): number => 1.2 * Math.max(...gapsMs) + IDLE_TIMEOUT_MARGIN_MS;
 /** Two or three control runs can underestimate the spread of a random value, so an outlier gets this many more. */
 const RERUNS_PER_OUTLIER = 3;
 
@@ -20,14 +21,23 @@ export async function rerunJob(
   recording: JobRecording,
   judge: RecoveryChecker,
 ): Promise<TimedJob> {
-  const { queued, finished, longestIdleMs } = recording;
+  const { queued, finished, longestIdleMs, longestRestMs } = recording;
   const survivingEffects = await testbed.restartAt(queued.timeMs + JUMPS_MS[0]!, { snapshot: queued });
   if (survivingEffects.length > 0)
     throw new UntestableJob("The job's effects are stored outside this run's Redis and PostgreSQL.");
   const isDone = ({ effects }: Snapshot) => effects.length >= finished.effects.length;
-  const run = await runWorkers({ testbed, recording, idleLimitMs: longestIdleMs + DEQUEUE_TIMEOUT_MS }, { isDone });
-  const idleLimitMs = 1.2 * Math.max(longestIdleMs, run.longestIdleMs) + IDLE_TIMEOUT_MARGIN_MS;
-  const job = { testbed, recording, idleLimitMs, jobMs: run.elapsedMs };
+  const firstLimitMs = longestIdleMs + DEQUEUE_TIMEOUT_MS;
+  const run = await runWorkers(
+    { testbed, recording, idleLimitMs: firstLimitMs, restLimitMs: firstLimitMs },
+    { isDone },
+  );
+  const job = {
+    testbed,
+    recording,
+    idleLimitMs: toIdleLimitMs(longestIdleMs, run.longestIdleMs),
+    restLimitMs: toIdleLimitMs(longestRestMs, run.longestRestMs),
+    jobMs: run.elapsedMs,
+  };
   // A producer without {id} may have added further jobs, which would later look like duplicates.
   const mayContinue = judge.comparesWrites || testbed.deployment.options.plan.work.from === "command";
   const { snapshot } = mayContinue ? await runWorkers(job) : run;

@@ -102,6 +102,7 @@ export class CrashPointTester {
       return {
         ...step,
         timeline: this.tell(state, newEffects, recovery),
+        lacksStalledCheck: recovery.lacksStalledCheck,
         ending: readBullEnding(recovery.snapshots.at(-1)!),
       };
     });

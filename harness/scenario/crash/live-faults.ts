@@ -5,7 +5,7 @@ import { measureSlowdown } from "../../program/clock.ts";
 import { hasRole } from "../../program/queues.ts";
 import { STOP_GRACE_MS } from "../../program/stops.ts";
 import { type CrashStep, isCrashFailure } from "../../results/app-schema.ts";
-import { hasJobIn, listBullQueues, OPEN_STATES, READY_STATES } from "../jobs/bull-keys.ts";
+import { hasJobIn, listBullQueues, OPEN_STATES } from "../jobs/bull-keys.ts";
 import type { ProviderFault } from "../play/stubs.ts";
 import { CrashPointTester } from "./crash-point.ts";
 import { hasResent } from "./judge.ts";
@@ -101,10 +101,10 @@ export async function terminateDuringJob(
   if (!isSignalled) return NOT_REACHED;
   // Many workers finish their job but never exit, because a connection stays open. The rest of their grace period would change nothing.
   const endMs = performance.now() + STOP_GRACE_MS;
-  await runWorkers(job, {
-    isDone: () => hasExited,
-    mustWait: (now) => !hasEnded(job, now) && performance.now() < endMs,
-  });
+  // A closed Bull worker takes no further job, such as a follow-up, and a process without a connection cannot finish one.
+  const mayFinish = (now: Snapshot) =>
+    usesBull(job) ? testbed.isRunningJob(now) && traffic.connectionCount > 0 : !hasEnded(job, now);
+  await runWorkers(job, { isDone: () => hasExited, mustWait: (now) => mayFinish(now) && performance.now() < endMs });
   return await judgeOutcome(job, new CrashPointTester(job, judge, () => false), "SIGTERM", show);
 }
 
@@ -141,7 +141,7 @@ async function failCall(
     [...keys.values()].some(({ key }) => hasRole("open", String(key)) && !hasRole("running", String(key)));
   const mayRetry = (now: Snapshot) =>
     usesBull(job)
-      ? hasOpenJob(job, now) && (hasJobIn(["active", ...READY_STATES], now.keys) || isRetryingInBull(now))
+      ? testbed.isRunningJob(now) || isRetryingInBull(now)
       : calls.length <= recording.finished.effects.length && !isScheduled(now);
   if (hit) await runWorkers(job, { mustWait: (now) => mayRetry(now) && performance.now() < endMs });
   testbed.onCall = undefined;

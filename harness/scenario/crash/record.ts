@@ -43,6 +43,8 @@ export interface JobRecording {
   sampledCommands: string[];
   /** The longest gap between two of the job's commands or side effects, used to tell a finished job from one that is sleeping. */
   longestIdleMs: number;
+  /** The longest of those gaps in which Bull showed no running job. */
+  longestRestMs: number;
   /** How long the job ran between its last write without a side effect and its first side effect. */
   workMs: number;
   /** Whether a worker had a child process that may have run the job. */
@@ -75,13 +77,15 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   if (testbed.job) await deployment.places.begin();
   const passCommands = createCommandStepper(deployment);
   const measureIdleMs = testbed.createIdleMeter();
-  let [idleMs, longestIdleMs] = [0, 0];
+  let [idleMs, longestIdleMs, longestRestMs] = [0, 0, 0];
   let [workMs, hasChildren] = [0, false];
   const hasEffect = () => recorder.latest.effects.length > 0;
   const hasAllEffects = () => hasEffect() && recorder.latest.effects.length >= new Set(testbed.job?.calls).size;
-  while (idleMs < (hasAllEffects() ? backgroundWindowMs : Math.max(EFFECT_TIMEOUT_MS, backgroundWindowMs))) {
+  const mayHaveEnded = () => hasAllEffects() && !testbed.isRunningJob(recorder.latest);
+  while (idleMs < (mayHaveEnded() ? backgroundWindowMs : Math.max(EFFECT_TIMEOUT_MS, backgroundWindowMs))) {
     idleMs += await measureIdleMs(10);
     const knownEffects = recorder.latest.effects.length;
+    const wasRunning = testbed.isRunningJob(recorder.latest);
     const step = await passCommands();
     recorder.noteEffects(step.effects);
     const hasNewState = recorder.noteData(
@@ -94,7 +98,10 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
       hasChildren ||= listJobChildren(deployment).length > 0;
     }
     const hasNewEffect = recorder.latest.effects.length > knownEffects;
-    if (hasNewEffect || hasNewState) [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
+    if (hasNewEffect || hasNewState) {
+      if (!wasRunning) longestRestMs = Math.max(longestRestMs, idleMs);
+      [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
+    }
     if (recorder.states.length + step.effects.length > MAX_CRASH_STATES)
       throw new UntestableJob(`The job has more than ${MAX_CRASH_STATES} steps.`);
     if (
@@ -122,6 +129,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     finished,
     states,
     longestIdleMs,
+    longestRestMs,
     workMs,
     hasChildren,
     library: library && { ...library, owns: (place) => library.owns(place) && !followUps.includes(place) },

@@ -43,6 +43,8 @@ export interface Recovery extends Aftermath {
   hasHadFullWait?: boolean;
   /** True if the job did not return within the real wait, although the fast clock or its queue library suggests that it will. */
   isUnconfirmed?: boolean;
+  /** True if the job stayed in Bull's queue, and no process ever checked that queue for stalled jobs. */
+  lacksStalledCheck?: boolean;
   /** An upper bound on the time from the crash until a new worker finished the job. Absent if none did. */
   backAfterMs?: number | undefined;
   /** The last commands of the new worker that did the job. */
@@ -142,6 +144,7 @@ export class CrashRecovery {
         recovery.timeline.push(
           ...testbed.timeline.read("worker-2", Math.max(0, elapsedMs() - testbed.deployment.traffic.nowMs())),
         );
+      recovery.lacksStalledCheck = recovery.lacksStalledCheck !== false && this.lacksStalledCheck(end);
       recovery.redeliveryCommands ??= listCommandsUpToEffect(testbed.deployment);
     };
     const play = async (period: RecoveryPeriod, stopsWaiting = hasReturned) => {
@@ -149,7 +152,7 @@ export class CrashRecovery {
         snapshot: recovery.snapshots.length === 0 ? crash : undefined,
       });
       const run = await runWorkers(job, {
-        idleLimitMs: job.idleLimitMs * (earlier ? 2 : 1),
+        patience: earlier ? 2 : 1,
         mustWait: (now) =>
           (elapsedMs() < period.untilMs ||
             (isRetryingInBull(now) && testbed.deployment.traffic.nowMs() < MAX_RETRY_WAIT_MS)) &&
@@ -162,12 +165,15 @@ export class CrashRecovery {
     };
 
     const isOverdue = (before: Snapshot, now: Snapshot) =>
-      !wasComplete && !this.isPickedUp(state, before, now) && isHeldByRedeliveringLibrary(this.recording, crash, now);
+      !wasComplete &&
+      !recovery.lacksStalledCheck &&
+      !this.isPickedUp(state, before, now) &&
+      isHeldByRedeliveringLibrary(this.recording, crash, now);
     /** Resolves with false if the fast clock proved nothing, so that the real wait is needed. */
     const waitOnFastClock = async () => {
       const [before, fromMs] = [recovery.snapshots.at(-1)!, elapsedMs()];
       // Once a full wait has found no sweeper, another step gets one only to confirm its failure.
-      const isFull = earlier ? !earlier.hasHadFullWait : this.hasSweeper !== false;
+      const isFull = !job.hasConfirmedLoss && (earlier ? !earlier.hasHadFullWait : this.hasSweeper !== false);
       const waitMs = Math.max(
         isFull ? FULL_FAST_WAIT_MS : FAST_WAIT_MS,
         (plan.recoverWithinMs ?? 0) * (earlier ? 2 : 1),
@@ -209,12 +215,28 @@ export class CrashRecovery {
     };
 
     for (const period of this.planPeriods(state, earlier)) if (!isSettled()) await play(period);
-    if (!isSettled() && this.isPending(state, recovery) && !this.hasLeftQueue(state, recovery, options)) {
+    // If only Bull knows of the job, then only its check for stalled jobs could return it.
+    const isAbandoned = recovery.lacksStalledCheck && !hasOwnData(this.recording, recovery.snapshots.at(-1)!);
+    if (
+      !isSettled() &&
+      !isAbandoned &&
+      this.isPending(state, recovery) &&
+      !this.hasLeftQueue(state, recovery, options)
+    ) {
       const isDecided = !testbed.fixedClockReason && !fastAttempt && (await waitOnFastClock());
       if (!isDecided) await waitInRealTime();
     }
     if (recovery.backAfterMs === undefined) recovery.blocksQueue = await this.blocksQueue(crash);
     return recovery;
+  }
+
+  /** Whether Bull holds an open job, but no process has checked for stalled jobs. A process that does so starts with a check. */
+  private lacksStalledCheck({ keys }: Snapshot): boolean {
+    const names = [
+      ...[...this.recording.empty.keys.values(), ...keys.values()].map(({ key }) => String(key)),
+      ...this.testbed.deployment.traffic.log.commands.flatMap(({ words = [] }) => words),
+    ];
+    return hasJobIn(["active", "delayed"], keys) && !names.some((name) => name.endsWith(":stalled-check"));
   }
 
   /** Whether the workers did some of the job's work between two snapshots, or touched what the crash had left. */

@@ -9,14 +9,21 @@ const POLL_INTERVAL_MS = { min: 40, max: 1_000 };
 /** How long idle workers get to take a job that is ready. */
 export const DEQUEUE_TIMEOUT_MS = 15_000;
 
+/** A job that its queue shows as running may sleep longer than it did in the control runs, for example for a random time. */
+const RUNNING_JOB_IDLE_FACTOR = 3;
+
 /** A recorded job, with its timing in a run without a crash. */
 export interface TimedJob {
   testbed: CrashTestbed;
   recording: JobRecording;
   /** Workers that have been idle for this long have nothing left to do. */
   idleLimitMs: number;
+  /** The same while Bull shows that no job is running, so that the job's own sleeps do not count. For other queues, it equals `idleLimitMs`. */
+  restLimitMs: number;
   /** How long new workers take to start and to do a job that is ready. */
   jobMs: number;
+  /** True once the full waits have confirmed a loss. The run has then failed, so further situations get only the short waits. */
+  hasConfirmedLoss?: boolean;
 }
 
 /** Lets the workers run until `isDone`, or until they are idle and `mustWait` is false. */
@@ -24,18 +31,23 @@ export async function runWorkers(
   job: Omit<TimedJob, "jobMs">,
   until: {
     idleLimitMs?: number;
+    /** Multiplies the job's own idle limits. */
+    patience?: number;
     isDone?(now: Snapshot): boolean;
     mustWait?(now: Snapshot): boolean;
   } = {},
-): Promise<{ snapshot: Snapshot; elapsedMs: number; longestIdleMs: number }> {
+): Promise<{ snapshot: Snapshot; elapsedMs: number; longestIdleMs: number; longestRestMs: number }> {
   const { testbed, recording } = job;
-  const { idleLimitMs = job.idleLimitMs, isDone, mustWait } = until;
+  const { patience = 1, isDone, mustWait } = until;
+  const findIdleLimitMs = (now: Snapshot) =>
+    until.idleLimitMs ??
+    patience * (testbed.isRunningJob(now) ? RUNNING_JOB_IDLE_FACTOR * job.idleLimitMs : job.restLimitMs);
   const startMs = performance.now();
   const measureIdleMs = testbed.createIdleMeter();
   const countChange = createCounter();
-  let [idleMs, longestIdleMs] = [0, 0];
+  let [idleMs, longestIdleMs, longestRestMs] = [0, 0, 0];
   let snapshot = await testbed.takeSnapshot();
-  while (!isDone?.(snapshot) && (idleMs < idleLimitMs || mustWait?.(snapshot))) {
+  while (!isDone?.(snapshot) && (idleMs < findIdleLimitMs(snapshot) || mustWait?.(snapshot))) {
     idleMs += await measureIdleMs(Math.min(Math.max(POLL_INTERVAL_MS.min, idleMs / 10), POLL_INTERVAL_MS.max));
     const before = snapshot;
     snapshot = await testbed.takeSnapshot();
@@ -45,7 +57,9 @@ export async function runWorkers(
     ];
     // Ignore keys and tables that change more often than the job has steps. They hold heartbeats, which are not progress.
     const progress = changes.filter((place) => countChange(keyPattern(place)) <= recording.states.length);
-    if (progress.length > 0) [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
+    if (progress.length === 0) continue;
+    if (!testbed.isRunningJob(before)) longestRestMs = Math.max(longestRestMs, idleMs);
+    [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
   }
-  return { snapshot, longestIdleMs, elapsedMs: performance.now() - startMs };
+  return { snapshot, longestIdleMs, longestRestMs, elapsedMs: performance.now() - startMs };
 }

@@ -17,6 +17,12 @@ export type ShowActivity = (activity: string) => void;
 /** Receives the steps that have been tested so far. */
 export type SaveSteps = (steps: CrashStep[]) => void;
 
+interface StepListeners {
+  save?: SaveSteps;
+  /** Receives only the steps whose outcome is final, whenever there is a new one. */
+  saveConfirmed?: SaveSteps;
+}
+
 const OTHER_CRASHES = [
   { kind: "child process", name: "of only the job's child process", stage: killJobChild },
   { kind: "several jobs", name: "with several jobs in progress", stage: holdSeveralJobs },
@@ -48,13 +54,13 @@ export async function prepareJob(
 export async function killAtEachStep(
   { job, judge }: PreparedJob,
   show: ShowActivity,
-  save: SaveSteps,
+  listeners: StepListeners,
 ): Promise<{ crashSteps: CrashSteps; leftOut: string[] }> {
   const { testbed, recording } = job;
   const tester = new CrashPointTester(job, judge);
   await tester.controls.anticipateDates();
-  const steps = await testSteps(job, tester, show, save);
-  save(steps);
+  const steps = await testSteps(job, tester, show, listeners);
+  listeners.save?.(steps);
 
   const { library, sampledCommands } = recording;
   const leftOut = sampledCommands.map((command) => `worker-kill after later repetitions of ${command}`);
@@ -112,11 +118,12 @@ async function testUntilFailure(
 }
 
 async function testSteps(
-  { testbed, recording }: TimedJob,
+  job: TimedJob,
   tester: CrashPointTester,
   show: ShowActivity,
-  save: SaveSteps,
+  { save, saveConfirmed }: StepListeners,
 ): Promise<CrashStep[]> {
+  const { testbed, recording } = job;
   const { states, library } = recording;
 
   /** Whether only the queue library's bookkeeping follows this state. */
@@ -142,27 +149,37 @@ async function testSteps(
   }
 
   const results: CrashStep[][] = [];
-  for (const state of states) {
-    results.push(await test(state, "snapshot"));
-    save(results.flat());
-  }
   function listWithExcuses(index: number): CrashStep[] {
     const isLost = results.map(([first]) => first?.outcome === "lost");
     const isGap = isLost[index] && isLossCausedByQueueLibrary(recording, index, isLost);
     return results[index]!.map((step) => (isGap ? { excuse: "library", ...step } : step));
   }
-  // Rerun one failing step for each kind of failure. The rerun waits longer, so its result replaces the first one.
+  const listUpTo = (end: number) => states.slice(0, end).flatMap((_, index) => listWithExcuses(index));
+
   const confirmed = new Set<string>();
-  for (const [index, state] of states.entries()) {
+  /** Reruns one failing step for each kind of failure. The rerun waits longer, so its result replaces the first one. */
+  async function confirm(index: number): Promise<void> {
+    const state = states[index]!;
     const listFailures = () =>
       listWithExcuses(index)
         .filter(isCrashFailure)
         .map(({ outcome }) => outcome);
     const isCertain = (outcome: string) =>
       confirmed.has(outcome) || (outcome === "repeated" && !hasOwnData(recording, state.snapshot));
-    if (listFailures().every(isCertain)) continue;
-    results[index] = await test(state, "confirming snapshot");
-    for (const outcome of listFailures()) confirmed.add(outcome);
+    if (!listFailures().every(isCertain)) {
+      results[index] = await test(state, "confirming snapshot");
+      for (const outcome of listFailures()) confirmed.add(outcome);
+      job.hasConfirmedLoss = confirmed.has("lost") || confirmed.has("half-done");
+    }
+    saveConfirmed?.(listUpTo(index + 1));
   }
-  return states.flatMap((_, index) => listWithExcuses(index));
+
+  for (const [index, state] of states.entries()) {
+    results.push(await test(state, "snapshot"));
+    save?.(results.flat());
+    // A step is confirmed after its successor, which tells whether a loss is a gap inside the queue library.
+    if (index > 0) await confirm(index - 1);
+  }
+  await confirm(states.length - 1);
+  return listUpTo(states.length);
 }

@@ -4,7 +4,7 @@ import { hasRole } from "../../program/queues.ts";
 import { quotable } from "../../program/shell.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import type { CrashStep } from "../../results/app-schema.ts";
-import { hasJobIn, listBullQueues, OPEN_STATES } from "../jobs/bull-keys.ts";
+import { hasJobIn, listBullQueues, OPEN_STATES, READY_STATES } from "../jobs/bull-keys.ts";
 import { toKeyTableName } from "../outcome.ts";
 import { diffFields, listRemoved } from "./fields.ts";
 import { findDequeue, type JobRecording } from "./record.ts";
@@ -17,7 +17,9 @@ export function listJobLocations({ empty, finished, library, heartbeatPlaces }: 
     (library?.owns(place) && (hasRole("noJobs", place) || isSameItem(id, now, finished)));
   const stored = [...now.items].filter(([id, { place }]) => !isSameItem(id, now, empty) && !isBookkeeping(id, place));
   const places = [...new Set(stored.map(([, { place }]) => place))];
-  return isCompletedInBull(now) && places.every((place) => library?.owns(place)) ? [] : places;
+  // No sweeper can find a completed job if it left no data of its own, or exactly the data of a successful job.
+  const hasNoTrace = [places, listChangedData(finished, now)].some((all) => all.every((place) => library?.owns(place)));
+  return isCompletedInBull(now) && hasNoTrace ? [] : places;
 }
 
 /** Whether the program uses Bull or BullMQ, and all of its jobs there are completed or removed. */
@@ -65,6 +67,7 @@ export function listCrashLeftovers(
 
 /** Whether the crashed worker's job lies untouched in the data of a library that is documented to redeliver jobs. */
 export const isHeldByRedeliveringLibrary = (recording: JobRecording, crash: Snapshot, now: Snapshot): boolean =>
+  (listBullQueues(now.keys).length === 0 || hasJobIn(OPEN_STATES, now.keys)) &&
   listCrashLeftovers(recording, crash, now).some(
     (place) => hasRole("deliversAgain", place) && !hasRole("noJobs", place),
   );
@@ -99,13 +102,23 @@ function listBullJobs({ keys, tables }: Snapshot): Record<string, unknown>[] {
 /** A backoff up to this long is waited out, because a clock jump could carry the retry past a lock's expiry, which would hide a loss. */
 const MAX_AWAITED_BACKOFF_MS = 10_000;
 
+/** A retry that is this late has nobody to start it. Bull's slowest timer for delayed jobs fires every 5 s. */
+const MAX_RETRY_LATENESS_MS = 6_000;
+/** Bull shifts a delayed job's time by 12 bits for its score. */
+const SCORE_PER_MS = 4_096;
+
+function hasDelayedJobDueSoon({ tables, timeMs }: Snapshot): boolean {
+  const sets = Object.values(tables).flatMap(({ rows }) => rows.filter(({ key }) => String(key).endsWith(":delayed")));
+  const scores = sets.flatMap(({ value }) => [value].flat().filter((_, index) => index % 2 === 1));
+  return scores
+    .map((score) => Number(score) / SCORE_PER_MS - timeMs)
+    .some((dueInMs) => dueInMs <= MAX_AWAITED_BACKOFF_MS && dueInMs > -MAX_RETRY_LATENESS_MS);
+}
+
 /** Whether a Bull job has failed an attempt, and its next attempt is running or due soon. */
 export const isRetryingInBull = (now: Snapshot): boolean =>
-  hasJobIn(OPEN_STATES, now.keys) &&
-  listBullJobs(now).some(
-    ({ failedReason, finishedOn, delay }) =>
-      failedReason !== undefined && !finishedOn && Number(delay ?? 0) <= MAX_AWAITED_BACKOFF_MS,
-  );
+  (hasJobIn(["active", ...READY_STATES], now.keys) || hasDelayedJobDueSoon(now)) &&
+  listBullJobs(now).some(({ failedReason, finishedOn }) => failedReason !== undefined && !finishedOn);
 
 /** How the Bull job ended. Undefined if it is still open, has been removed, or belongs to another queue library. */
 export function readBullEnding(now: Snapshot): CrashStep["ending"] {

@@ -9,6 +9,7 @@ import type { MovedClock } from "../../program/moved-clock.ts";
 import { isReadFromData } from "../../program/plan.ts";
 import { listKeyCopies } from "../../redis/key-copies.ts";
 import { isMailCall } from "../../results/app-schema.ts";
+import { hasJobIn, listLockTokens } from "../jobs/bull-keys.ts";
 import { UntestableJob } from "../jobs/first-run.ts";
 import type { JobSummary } from "../jobs/source.ts";
 import { subtractMultiset } from "../judge/compare.ts";
@@ -59,6 +60,7 @@ export class CrashTestbed {
   private initialEffectLines: { text: string }[] = [];
   private initialKeys: Tables = {};
   private keptEffects: JobEffect[] = [];
+  private deadLockTokens: string[] = [];
   private usualKeywordsPerLine = Number.POSITIVE_INFINITY;
   private checkpoint!: Checkpoint;
 
@@ -103,6 +105,11 @@ export class CrashTestbed {
 
   get clock(): MovedClock | undefined {
     return this.fixedClockReason ? undefined : this.deployment.options.clock;
+  }
+
+  /** Whether one of the current workers has taken a Bull job, and has not finished it. Always false for other queues. */
+  isRunningJob({ keys }: Snapshot): boolean {
+    return hasJobIn(["active"], keys) && listLockTokens(keys).some((token) => !this.deadLockTokens.includes(token));
   }
 
   nowMs(): number {
@@ -194,7 +201,7 @@ export class CrashTestbed {
     { snapshot, keepsEffects, speed = 1, isPaused }: RestartOptions = {},
   ): Promise<JobEffect[]> {
     let effects: JobEffect[] = [];
-    const { processes, traffic, signal } = this.deployment;
+    const { processes, traffic, data, signal } = this.deployment;
     await processes.crashAll(async () => {
       // Wait until the killed workers' connections have closed, because a leftover blocking read could take the restored job.
       for (let ms = 0; traffic.connectionCount > 0 && ms < DISCONNECT_TIMEOUT_MS; ms += 5)
@@ -205,6 +212,7 @@ export class CrashTestbed {
         await this.restore(snapshot);
         this.keptEffects = keepsEffects ? snapshot.effects : [];
       }
+      this.deadLockTokens = listLockTokens(snapshot?.keys ?? (await listKeyCopies(data.redis)));
       if (this.clock) this.clock.programSpeed = speed;
       effects = await this.listEffects();
       if (timeMs > this.nowMs()) this.clock?.set(timeMs);

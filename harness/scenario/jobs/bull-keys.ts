@@ -34,6 +34,13 @@ export function hasJobIn(states: readonly string[], keys: KeyCopies, queues = li
   return queues.some(({ keyStart }) => states.some((state) => names.includes(keyStart + state)));
 }
 
+/** Lists the tokens with which workers have locked the jobs that they run. */
+export function listLockTokens(keys: KeyCopies): string[] {
+  const queues = listBullQueues(keys);
+  const isLock = (name: string) => name.endsWith(":lock") && queues.some(({ keyStart }) => name.startsWith(keyStart));
+  return [...keys.values()].flatMap(({ key, dump }) => (isLock(String(key)) ? dump.toString("latin1") : []));
+}
+
 /**
  * Reads the error of a job in this queue whose last attempt failed.
  * @param sent the workers' commands, which show a final failure even if the job was then removed
