@@ -37,10 +37,12 @@ export function listHeldSteps(commands: readonly SeenCommand[], events: readonly
 function listSteps(commands: readonly SeenCommand[]): Step[] {
   const relevant = commands.filter(({ at, traits }) => !(traits?.includes("redis") && HANDSHAKE.test(at.command)));
   return [...groupBy(relevant, ({ at }) => at.process).values()].flatMap((own) =>
-    own.map((command, index): Step => {
+    own.flatMap((command, index): Step | [] => {
+      // A producer has no gap before its first commands, and does not wait for a notification after its last one.
+      if (command.isOfProducer && command.atMs === own[0]!.atMs) return [];
       const next = own[index + 1];
-      const isLast = next === undefined || next.atMs! - command.atMs! > WAITING_MS;
-      return { ...command, context: `${command.branch} before ${isLast ? "a wait" : next.kind}`, isLast };
+      const isLast = !command.isOfProducer && (next === undefined || next.atMs! - command.atMs! > WAITING_MS);
+      return { ...command, context: `${command.branch} before ${isLast ? "a wait" : next?.kind}`, isLast };
     }),
   );
 }

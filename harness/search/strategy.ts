@@ -32,6 +32,8 @@ export interface SeenCommand extends ZonedRunTime {
   kind: string;
   /** Approximates a code branch, for coverage guidance: the command's kind, the preceding command, and what its Lua script did. */
   branch: string;
+  /** True if the command's process only adds jobs. Such a command may be held for an ordinary event, but no fault hits it. */
+  isOfProducer?: boolean | undefined;
   traits?: readonly CommandTrait[] | undefined;
   /**
    * The text of an SQL statement. For a Redis command, `words` has the arguments instead. Both are recorded only for race condition

@@ -65,6 +65,8 @@ export interface ClientProcess {
 /** A connection's client process and destination. `host` identifies an HTTP server, and `server` is a Redis server's index. */
 export interface ConnectionEndpoints<From extends ClientProcess = ClientProcess> {
   actor: From | undefined;
+  /** The client process, in place of `actor`, if faults must not hit it. */
+  sparedActor?: From | undefined;
   host?: string;
   server?: number;
   isToPostgres?: boolean;
@@ -110,6 +112,8 @@ export const isResp = (bytes: Buffer): boolean => bytes[0] === 0x2a;
 export class Link<From extends ClientProcess = ClientProcess> implements ByteConnection {
   /** The client process. Undefined if the simulation's own code opened the connection. */
   readonly actor: From | undefined;
+  /** The client process, in place of `actor`, if faults must not hit it. */
+  readonly sparedActor: From | undefined;
   /** The index of the Redis server that the connection leads to. 0 for other connections. */
   readonly redisServer: number;
   /** True if the process talks to its own port, with no network between. */
@@ -155,6 +159,7 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
     watcher: ProxiedConnectionHooks<From>,
   ) {
     this.actor = to.actor;
+    this.sparedActor = to.sparedActor;
     this.start = to.actor?.starts;
     this.host = to.host;
     this.isToMail = to.isToMail === true;

@@ -18,13 +18,21 @@ const ROUNDING_TOLERANCE_MS = 0.001;
 export function findCauses(service: Service, { kind, property, trial }: Failure): string[] {
   const { scene } = service.place;
   const { struck } = scene.traffic;
-  const events = struck.flatMap(({ meanwhile }) => meanwhile ?? []);
+  const events = listOrdinaryEvents(service);
   if (property === "no crash" && scene.firstCrash?.line) return [scene.firstCrash.line];
   if (events.length > 0) return events;
   if (kind === "twice" && trial.fault === "worker-terminate") return ["SIGTERM"];
   if (kind === "lost" || kind === "twice")
     return [...new Set(struck.map(({ name }) => (name === "worker-terminate" ? "SIGTERM" : "failure")))];
   return listFaultedServers(service);
+}
+
+/** Lists the events that raced with a held step. A half-added job is one cause, whichever event gave a worker the time to take it. */
+export function listOrdinaryEvents({ place: { scene }, workers }: Service): string[] {
+  return scene.traffic.struck.flatMap(({ meanwhile, at }) => {
+    if (!meanwhile) return [];
+    return workers.some(({ name }) => name === at.process) ? meanwhile : "producer";
+  });
 }
 
 export function listFaultedServers({ place: { scene } }: Service): string[] {

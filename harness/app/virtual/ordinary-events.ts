@@ -1,6 +1,7 @@
 // The workload for races that need no fault. A single worker starts, does two jobs and then idles, so that neither a second worker nor
-// a later job can cover up its mistake. A schedule holds one of its steps, and meanwhile adds a job or starts the other workers.
-// The same workload without a held step is the control run, from whose commands `search/held-steps.ts` chooses the steps.
+// a later job can cover up its mistake. A schedule holds one step of the worker or of the `--start` command, and meanwhile adds a job or
+// starts the other workers. The same workload without a held step is the control run, from whose commands `search/held-steps.ts` chooses
+// the steps.
 
 import type { OrdinaryEvent } from "../../contracts/command-fault.ts";
 import { formatNanoseconds } from "../../core/words.ts";
@@ -12,6 +13,7 @@ import type { Actor } from "../../simulation/scene/actor.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { createsOwnJobs, msToNs, type TrialTestbed } from "../trial/testbed.ts";
+import { listOrdinaryEvents } from "./causes.ts";
 import { NO_PROGRESS_TIMEOUT_MS, startWorkers, stopWorkers } from "./testbed.ts";
 
 export const SINGLE_WORKER_WORKLOAD = "single worker";
@@ -47,6 +49,7 @@ export async function runSingleWorker(service: Service, testbed: TrialTestbed): 
   const isIdle = (): boolean => load.pending() === 0 && !testbed.ledger().some(lacksEffect);
   const jobTimeoutMs = Math.max(plan.recoverWithinMs ?? NO_PROGRESS_TIMEOUT_MS, 4 * service.paceMs);
   faults.onEvent = (event) => causeEvent(service, event, spares);
+  traffic.targetsSpared = true;
 
   await stopWorkers(service, listWorkers(plan), "so that a single worker can be tested");
   await sim.run(async () => {
@@ -104,19 +107,23 @@ async function causeEvent(service: Service, event: OrdinaryEvent, spares: readon
 async function checkForMissedWakeUp(service: Service, { ledger }: TrialTestbed, waitedMs: number): Promise<void> {
   const { clock, load, paceMs } = service;
   const { scene } = service.place;
-  const waiting = ledger().filter(lacksEffect);
-  const findWoken = (): JobRecord | undefined =>
-    ledger().find((job) => !lacksEffect(job) && waiting.some(({ name }) => name !== undefined && name === job.name));
+  const before = ledger();
+  // Identify a job by its position in the ledger. It may have no name, and it takes the name of its effect once it has run.
+  function findWoken(): JobRecord | undefined {
+    const now = ledger();
+    return before.find((job, index) => lacksEffect(job) && !lacksEffect(now[index]!));
+  }
   await load.add(1);
   await waitUntil(clock, () => findWoken() !== undefined, 1_000 + 2 * paceMs);
   const woken = findWoken();
   if (!woken) return;
+  const label = woken.name === undefined ? "A job" : `Job ${woken.name}`;
   scene.violateUnlessKnown({
     property: "recovery",
-    message: `Job ${woken.name} waited in the queue for over ${formatNanoseconds(msToNs(waitedMs))}, and ran only when the next job arrived.\n${SINGLE_WORKER_NOTE}`,
+    message: `${label} waited in the queue for over ${formatNanoseconds(msToNs(waitedMs))}, and ran only when the next job arrived.\n${SINGLE_WORKER_NOTE}`,
     atMs: clock.nowMs(),
     span: { fromMs: service.startedMs, untilMs: clock.nowMs() },
-    causes: scene.traffic.struck.flatMap(({ meanwhile }) => meanwhile ?? []),
+    causes: listOrdinaryEvents(service),
   });
 }
 

@@ -151,7 +151,8 @@ export class Switchboard {
   }
 
   private link(client: ByteConnection, accept: ConnectionAcceptor, to: ConnectionEndpoints<Actor>): Link<Actor> {
-    const link = new Link(client, accept, to.actor?.isSpared ? { ...to, actor: undefined } : to, this.watcher);
+    const endpoints = to.actor?.isSpared ? { ...to, actor: undefined, sparedActor: to.actor } : to;
+    const link = new Link(client, accept, endpoints, this.watcher);
     if (link.actor) {
       this.links.add(link);
       this.onLink(link);

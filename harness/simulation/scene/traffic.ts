@@ -77,6 +77,8 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
   readonly uses = new Map<Link<Actor>, ConnectionUse>();
   readonly requests = new RequestLog();
   shape = 0;
+  /** True if the commands of spared processes, such as a producer, may be held for an ordinary event. No fault ever hits them. */
+  targetsSpared = false;
   /** Called with the connection of every request, including the test code's own requests. */
   onRequest: ((link: Link<Actor>) => void) | undefined;
   /** Is called with each command that Redis carries out, and the process that sent it, if that is known. */
@@ -112,14 +114,15 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
 
   sending(link: Link<Actor>, command: string, name?: string): CommandFault | undefined {
     this.onRequest?.(link);
-    const { actor } = link;
+    const actor = link.actor ?? (this.targetsSpared ? link.sparedActor : undefined);
     if (!actor) return undefined;
     const { faults, timeline, isOpen, nowMs } = this.options;
     const nth = (this.counts.get(`${actor.name} ${command}`) ?? 0) + 1;
     this.counts.set(`${actor.name} ${command}`, nth);
     const at = { process: actor.name, command, nth };
     this.shape = (Math.imul(this.shape, 31) + Math.round(nowMs() * 1e3) + actor.number + command.length) | 0;
-    if (timeline && this.order.length < MAX_TIMELINE_ENTRIES) this.order.push({ atMs: nowMs(), ...at });
+    if (timeline && !actor.isSpared && this.order.length < MAX_TIMELINE_ENTRIES)
+      this.order.push({ atMs: nowMs(), ...at });
     const use = this.noteUse(link);
     use.kinds.add(command);
     if (command !== "ROLLBACK") use.last = { kind: command, wasStruck: false };
@@ -144,6 +147,7 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
     );
     // Skip a fault that does not apply to a request to the effect receiver. The shrinker substitutes faults without checking that.
     if (!fault || (link.isToReceiver && !faultAppliesTo(fault, { traits: OF_AN_EFFECT }))) return undefined;
+    if (actor.isSpared && !fault.meanwhile) return undefined;
     use.last = { kind: command, wasStruck: true };
     this.strike(fault, link, actor);
     return fault;
@@ -157,7 +161,7 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
     const nowMs = this.options.nowMs();
     const use = this.uses.get(link) ?? { openedMs: nowMs, activeMs: nowMs, last: undefined, kinds: new Set() };
     use.activeMs = nowMs;
-    if (this.uses.size < MAX_COMMANDS) this.uses.set(link, use);
+    if (link.actor && this.uses.size < MAX_COMMANDS) this.uses.set(link, use);
     return use;
   }
 
@@ -242,6 +246,7 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
         traits,
         atMs,
         timeZone: actor.timeZone,
+        ...(actor.isSpared && { isOfProducer: true }),
         ...(all && withTexts && { sql: batch?.sql, rowCount: batch?.rowCount, words, autocommit: findAutocommit?.() }),
       });
     }
