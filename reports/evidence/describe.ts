@@ -284,6 +284,7 @@ const HIT_EFFECTS = new Map([
   ["reset-after-apply", "runs, but its connection is reset before the reply"],
   ["delay-request", "is delayed"],
   ["delay-reply", "runs, but its reply is delayed"],
+  ["pause-between", "runs, and its reply is held"],
 ]);
 
 const faultWords = new Map([

@@ -27,6 +27,7 @@ test.each([
   ["RACE=cleanup EVERY_MS=50000", "add-job", /had no effect/, /DEL jobs.*a job was added before the command/],
   ["RACE=wakeUp", "add-job", /ran only when the next job arrived/, /LPOP jobs.*a job was added before the reply/],
   ["RACE=requeue", "start-worker", /twice/, /LREM running.*another worker started before the command/],
+  ["RACE=lateData", "start-worker", /had no effect/, /SET data.*another worker started before the command/],
 ])(
   "the queue race %s is found and replayed without a fault, using only the normal event %s, and its fix passes",
   async (race, event, harm, step) => {
@@ -51,17 +52,31 @@ test("a sharded queue that needs all its workers passes, and the single-worker t
   expect(result.leftOut).toContainEqual(expect.stringContaining("a single worker did not do each job once"));
 });
 
-async function searchLock(options) {
-  const lock = ["--lock", resolve("test/fixtures/locks/shares-its-token.mjs")];
+async function searchLock(file, options) {
+  const lock = ["--lock", resolve("test/fixtures/locks", file)];
   const call = ["--call", `withLock(name, ttlMs, work, ${options})`];
   const { stdout } = await startHarness(["explore", ...lock, ...call, "--time", "1ms", "--json"], folderForTest());
   return JSON.parse(stdout);
 }
 
 test("a lock that keeps its token in a shared field fails without any fault, and passes once it keeps the token in a local variable, as advised", async () => {
-  const { defects, properties, findings } = await searchLock("{}");
+  const { defects, properties, findings } = await searchLock("shares-its-token.mjs", "{}");
   expect(defects[0].steps.at(-1)).toContain("another of its jobs ran before the reply came");
   expect(properties.find(({ name }) => name === "release").incidents[0].faults).toEqual([]);
   expect(findings[0].diagnosis.fix).toContain("in a local variable");
-  expect((await searchLock("{ hasLocalToken: true }")).status).toBe("passed");
+  expect((await searchLock("shares-its-token.mjs", "{ hasLocalToken: true }")).status).toBe("passed");
 });
+
+test.each([
+  ["takeOver", "mutual exclusion", [/SET, and the holder released/, /PTTL after .*, and another worker asked/], /NX/],
+  ["wakeUp", "progress", [/SET, and the holder released/], /even if no release notification arrives/],
+])(
+  "the lock race %s at a hand-over violates %s without any fault, and passes once it follows the advice",
+  async (race, property, steps, advice) => {
+    const { defects, properties, findings } = await searchLock("races-at-hand-over.mjs", `{ race: "${race}" }`);
+    expect(defects[0].steps).toEqual(steps.map((step) => expect.stringMatching(step)));
+    expect(properties.find(({ name }) => name === property).incidents[0].faults).toEqual([]);
+    expect(findings[0].diagnosis.fix).toMatch(advice);
+    expect((await searchLock("races-at-hand-over.mjs", `{ race: "${race}", isFixed: true }`)).status).toBe("passed");
+  },
+);

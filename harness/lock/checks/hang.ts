@@ -1,5 +1,6 @@
 import { formatNanoseconds } from "../../core/words.ts";
 import { type FaultWindow, type TimeSpan, totalOverlapNs, workerPauses } from "../../history/fault-windows.ts";
+import type { KeyLifetime } from "../../history/keys.ts";
 import type { JobExecution, RecordedCall } from "../../history/round-index.ts";
 import { type CommandEvent, isDirectClientCommand } from "../../history/trace-events.ts";
 import { type Anomaly, provenCause, workerName } from "./checker.ts";
@@ -50,9 +51,7 @@ export function detectHang(
   const excuse = isHarmless
     ? ` Holdfast injected ${shortFaults} Redis or network faults during the call or shortly before it, and extends the time limit for each.`
     : "";
-  const before = round
-    .holdsNamed(execution.key ?? "")
-    .findLast((hold) => hold.startNs < pending.endNs && hold.execution !== execution);
+  const missedEnd = invoke.op === "acquire" ? findMissedKeyEnd(round, execution, pending) : undefined;
   const attempts = invoke.op === "acquire" ? 0 : listRequests(round, execution, pending).length;
   const breaking = end ? undefined : findFaultBeforeSilence(round, execution, pending);
   const diagnosis = () => {
@@ -71,15 +70,10 @@ export function detectHang(
         `The call was waiting during the fault ${breaking.name}. The Redis client never sent a command for it again, and the call did not fail either.`,
         TIMEOUT_ADVICE,
       );
-    if (invoke.op !== "acquire" || !before || before.endedBy === "release") return undefined;
-    const key = round.decidingKeyOf(before);
-    const free = { startNs: key?.endNs ?? 0, endNs: (key?.endNs ?? 0) + budgetNs };
-    if (key?.end?.how !== "expired" || key.endNs < pending.startNs || listRequests(round, execution, free).length > 0)
-      return undefined;
-    // The waiter's silence proves nothing if the call or the round ended soon after the key's expiry.
-    if (pending.endNs - key.endNs < round.ttlMs * 1e6) return undefined;
+    if (!missedEnd) return undefined;
+    const ended = missedEnd.how === "expired" ? "expired without a release" : "was deleted during the call";
     return provenCause(
-      "The previous holder's key expired without a release, and the waiter did not try again.",
+      `The previous holder's key ${ended}, and the waiter did not try again.`,
       "Retry after the key's TTL, even if no release notification arrives.",
     );
   };
@@ -97,6 +91,7 @@ export function detectHang(
     notes: () => [
       [(fault ?? breaking)?.injected, "a fault begins"],
       [invoke, `the call of ${invoke.op}`],
+      [missedEnd?.how === "deleted" ? missedEnd.event : undefined, "the lock is free from here"],
       end
         ? [end, "the call returns only now"]
         : [
@@ -105,6 +100,21 @@ export function detectHang(
           ],
     ],
   };
+}
+
+/** Finds the expiry or deletion of the previous holder's key during an acquire, if the waiter then stayed silent for its time limit. */
+function findMissedKeyEnd(round: LockRound, execution: JobExecution, pending: TimeSpan): KeyLifetime["end"] {
+  const holds = round
+    .holdsNamed(execution.key ?? "")
+    .filter((hold) => hold.startNs < pending.endNs && hold.execution !== execution);
+  return holds
+    .flatMap((hold) => round.decidingKeyOf(hold) ?? [])
+    .findLast(({ end, endNs }) => {
+      if ((end?.how !== "expired" && end?.how !== "deleted") || endNs < pending.startNs) return false;
+      const free = { startNs: endNs, endNs: endNs + lockCallTimeLimitNs(round) };
+      // The waiter's silence proves nothing if the call or the round ended soon after the key did.
+      return pending.endNs - endNs >= round.ttlMs * 1e6 && listRequests(round, execution, free).length === 0;
+    })?.end;
 }
 
 const TIMEOUT_ADVICE = "Give each Redis command and the whole call a timeout, and return an error when it expires.";

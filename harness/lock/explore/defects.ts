@@ -4,6 +4,7 @@ import { findingTag, groupByCause } from "../../results/causes.ts";
 import type { FaultTimeSpan } from "../../results/matrix-schema.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { schedulesForWarning } from "./aimed-at-warnings.ts";
+import { isRealFault } from "./faults.ts";
 import type { FaultedCallSite } from "./lock-calls.ts";
 import type { ScheduleOutcome } from "./observe.ts";
 import { followUpSchedules } from "./random-schedules.ts";
@@ -375,6 +376,6 @@ const isBetter = (one: Defect, other: Defect): boolean =>
  * may be inconclusive.
  */
 const rankOf = ({ schedule }: FindingGroup): number =>
-  (isFaultFree({ schedule }) ? 0 : 1) +
+  Number(schedule.faults.some(isRealFault)) +
   describeScheduleSteps(schedule).length +
   (schedule.faults.some(({ name }) => name === "worker-stop") ? 0.5 : 0);

@@ -16,6 +16,8 @@ export interface FirstLockHolder {
   longestTtlMs: number;
   /** True if an acquire was seen to take several steps, with different commands or different keys. */
   acquiresInSteps?: boolean | undefined;
+  /** The first worker that asks for the lock while it is held, and the commands that it sends before it gives up or waits. */
+  rival?: Pick<FirstLockHolder, "worker" | "commands"> | undefined;
 }
 
 /** Commands that are closer than this belong to one call of the lock. */

@@ -38,8 +38,11 @@ export type Fault =
   | { name: (typeof PROXY_FAULTS)[number]; worker: number; command: FaultTargetCommand; forMs: number }
   | { name: "redis-pause" | "redis-oom" | "redis-kill"; when: FaultStart; forMs: number; servers?: ServerRange }
   | { name: "redis-restart"; when: FaultStart; keepsKeys: boolean; servers?: ServerRange }
-  /** Holds one reply until `forMs` after `command.fromMs`. This is too brief to be a fault, and only orders two jobs. */
-  | { name: "pause-between"; worker: number; command: FaultTargetCommand; forMs: number }
+  /**
+   * Holds one reply until `forMs` after `command.fromMs`. This is too brief to be a fault, and only orders two jobs. `meanwhile` is a
+   * clause that says what the other job does.
+   */
+  | { name: "pause-between"; worker: number; command: FaultTargetCommand; forMs: number; meanwhile: string }
   | { name: "redis-script-flush"; when: FaultStart }
   /** The replica misses the writes of the first `lagMs`. Then it takes the place of the primary. */
   | { name: "redis-failover"; when: FaultStart; lagMs: number }
@@ -127,7 +130,7 @@ function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: stri
     case "delay-reply":
       return [[`base=${forMs}ms`], `got the reply ${seconds} late`];
     case "pause-between":
-      return [[], "another of its jobs ran before the reply came, which needs no fault"];
+      return [[], `${fault.meanwhile} before the reply came, which needs no fault`];
     case "delay-request":
       return [[`delay=${forMs}ms`], `it reached Redis ${seconds} late`];
     case "error-reply":

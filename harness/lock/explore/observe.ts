@@ -14,7 +14,7 @@ import { acquiresDuring } from "../checks/trace.ts";
 import { selectTimelineFaults } from "../matrix/judge-cell.ts";
 import type { SuspiciousRequest } from "./aimed-at-warnings.ts";
 import { contentionSchedule } from "./aimed-schedules.ts";
-import type { FirstLockHolder } from "./faults-at-commands.ts";
+import { type FirstLockHolder, MAX_GAP_WITHIN_CALL_MS } from "./faults-at-commands.ts";
 import { type LingeringLockState, listLingeringLockState } from "./leftovers.ts";
 import { type LockTimings, observeLockTimings } from "./own-times.ts";
 import type { ExecutedSchedule, SchedulePlayer } from "./play.ts";
@@ -124,19 +124,25 @@ export function findFirstHolder(round: LockRound): FirstLockHolder | undefined {
   if (!grant) return undefined;
   const { worker, execution = "" } = grant;
   const releasedNs = index.executions.get(execution)?.releases[0]?.end?.atNs ?? Number.POSITIVE_INFINITY;
-  const own = commandsOf(round).filter((event) => event.detail.worker === worker && event.atNs <= releasedNs);
-  const commands = own.map((event) => ({
-    name: nameOfCommand(event),
-    atMs: Math.floor((event.atNs - loadStartNs(index)) / 1e6),
-  }));
+  const listCommands = (sender: number, untilNs: number): FirstLockHolder["commands"] =>
+    commandsOf(round)
+      .filter(({ detail, atNs }) => detail.worker === sender && atNs <= untilNs)
+      .map((event) => ({ name: nameOfCommand(event), atMs: Math.floor((event.atNs - loadStartNs(index)) / 1e6) }));
+  const contest = index.armRound.events.find(
+    (event) => event.op === "acquire" && event.worker !== worker && event.atNs < releasedNs,
+  );
   const ttlsMs = index.trace
     .filter(isCommandEvent)
     .map(({ detail: { command, args, serverMs } }) => readTtlMs(command, args, serverMs) ?? 0);
   return {
     worker,
-    commands,
+    commands: listCommands(worker, releasedNs),
     longestTtlMs: Math.ceil(Math.max(0, ...ttlsMs)),
     acquiresInSteps: acquiresInSteps(round) || undefined,
+    rival: contest && {
+      worker: contest.worker,
+      commands: listCommands(contest.worker, contest.atNs + MAX_GAP_WITHIN_CALL_MS * 1e6),
+    },
   };
 }
 

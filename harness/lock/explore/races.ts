@@ -1,7 +1,7 @@
 // Schedules for race conditions that need no fault: a lock call interleaves with a call of another worker, or of another job in its process.
-import { type Fault, nthCommand } from "./faults.ts";
+import { type Fault, type FaultTargetCommand, nthCommand } from "./faults.ts";
 import { type FirstLockHolder, MAX_GAP_WITHIN_CALL_MS, numberCommandOccurrences } from "./faults-at-commands.ts";
-import { jobAt, MAX_WORKERS, type Schedule, sortJobsByArrival } from "./schedule.ts";
+import { jobAt, MAX_WORKERS, ROUND_MS, type Schedule, sortJobsByArrival } from "./schedule.ts";
 
 const HOLD_MS = 20;
 /**
@@ -40,6 +40,7 @@ export function* sameProcessSchedules(holder: FirstLockHolder, usual: Schedule):
       worker: 1,
       command: nthCommand(nth - missed, command, fromMs),
       forMs: replyMs - fromMs,
+      meanwhile: "another of its jobs ran",
     };
     for (const key of [first.key, "k2"]) {
       // The later jobs show whether the second job still excludes others, and whether either job left its key behind.
@@ -47,5 +48,39 @@ export function* sameProcessSchedules(holder: FirstLockHolder, usual: Schedule):
       const jobs = [first, jobAt(atMs + OVERTAKE_MS, first.forMs, key), jobAt(replyMs + 100, HOLD_MS, key), ...later];
       yield { ...usual, workers: 1, concurrency: 3, jobs: sortJobsByArrival(jobs), faults: [hold] };
     }
+  }
+}
+
+/** The time between two events of a hand-over. It is long enough to keep their order on real processes. */
+const HAND_OVER_STEP_MS = 50;
+/** A lock that retries without a pause sends many commands, but they repeat. */
+const MAX_RIVAL_STEPS = 4;
+/** A redelivered job would wake a waiter that missed the release, so redelivery waits for longer than an acquire may take. */
+const LATE_REDELIVERY_MS = 10_000;
+
+/**
+ * Holds each reply to a worker that finds the lock taken, while the holder releases it. This exposes a missed notification. A second
+ * schedule also holds the next reply while a third worker acquires, which exposes a decision that rests on the lock being free.
+ */
+export function* handOverSchedules({ rival }: FirstLockHolder, usual: Schedule): Generator<Schedule> {
+  if (!rival) return;
+  const hold = (command: FaultTargetCommand, forMs: number, meanwhile: string): Fault => ({
+    name: "pause-between",
+    worker: rival.worker,
+    command,
+    forMs,
+    meanwhile,
+  });
+  // The rival asks at step 1, and the holder releases at step 2. The rival continues at step 3, and the third worker asks at step 4.
+  const jobs = [jobAt(0, 2 * HAND_OVER_STEP_MS), jobAt(HAND_OVER_STEP_MS, HOLD_MS)];
+  const continuesMs = 3 * HAND_OVER_STEP_MS;
+  const third = jobAt(4 * HAND_OVER_STEP_MS, 4 * HAND_OVER_STEP_MS);
+  const lateRedelivery = { visibilityMs: LATE_REDELIVERY_MS, roundMs: LATE_REDELIVERY_MS + ROUND_MS };
+  for (const { command, nth, next } of numberCommandOccurrences(rival).slice(0, MAX_RIVAL_STEPS)) {
+    const release = hold(nthCommand(nth, command), continuesMs, "the holder released the lock");
+    yield { ...usual, ...lateRedelivery, jobs, faults: [release] };
+    if (next === undefined) return;
+    const acquire = hold(nthCommand(1, next, continuesMs), 2 * HAND_OVER_STEP_MS, "another worker asked for the lock");
+    yield { ...usual, jobs: [...jobs, third], faults: [release, acquire] };
   }
 }

@@ -19,7 +19,7 @@ import type { FirstLockHolder } from "./faults-at-commands.ts";
 import type { ScheduleOutcome } from "./observe.ts";
 import { LongTimerTestPlanner } from "./own-timers.ts";
 import { extendForJobRetry, type LockTimings, listUntestedWaits, schedulesForLockTimings } from "./own-times.ts";
-import { raceSchedules, sameProcessSchedules } from "./races.ts";
+import { handOverSchedules, raceSchedules, sameProcessSchedules } from "./races.ts";
 import { drawRandomSchedule, mutateSchedule } from "./random-schedules.ts";
 import { recoverySchedules } from "./recovery.ts";
 import { LeftoverStateTestPlanner } from "./reuse.ts";
@@ -94,7 +94,7 @@ export async function searchForLockDefects(
   const aimed = [
     faultFree,
     ...(holder ? [...targetedSchedules(holder, faultFree, lock), ...raceSchedules(holder, faultFree)] : []),
-    ...(holder ? sameProcessSchedules(holder, faultFree) : []),
+    ...(holder ? [...sameProcessSchedules(holder, faultFree), ...handOverSchedules(holder, faultFree)] : []),
     ...long,
     ...(options.hasKnownFindings ? recoverySchedules(holder, faultFree) : []),
   ]

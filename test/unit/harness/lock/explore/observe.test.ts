@@ -42,7 +42,8 @@ test("findFirstHolder returns the first worker to acquire the lock, with the com
     { name: "EXPIRE", atMs: 31 },
     { name: "DEL", atMs: 202 },
   ];
-  expect(findFirstHolder(round)).toEqual({ worker: 2, commands, longestTtlMs: 60_000 });
+  const rival = { worker: 1, commands: [{ name: "GET", atMs: 20 }] };
+  expect(findFirstHolder(round)).toEqual({ worker: 2, commands, rival, longestTtlMs: 60_000 });
   expect(findFirstHolder(roundOf(second, sent(900, "PEXPIRE k1 9000", { worker: 1 })))).toMatchObject({
     commands: [{ atMs: 800 }],
     longestTtlMs: 9_000,
