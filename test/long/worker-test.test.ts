@@ -109,6 +109,12 @@ test("a job in a queue that nobody checks for stalled jobs is lost, without a wa
   expect(result.crashSteps.steps.filter(({ waitedMs }) => waitedMs !== undefined)).toEqual([]);
 });
 
+test("a finding about a repeated follow-up job marks the line that adds it", async () => {
+  const { result, text } = await runMailer("enqueues nothing", "--only-faults", "worker-kill");
+  const { place, firstLine, lines } = result.findings[0].story.source;
+  expect(lines[Number(place.split(":")[1]) - firstLine], text).toContain('new Queue("elsewhere"');
+});
+
 test("a finding marks no line if two lines make the same call", async () => {
   const { result, text } = await runMailer("plain twice", "--only-faults", "provider-error");
   expect(

@@ -121,6 +121,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const written = states
     .flatMap(({ changed }) => changed)
     .filter((place) => !queues.includes(place) || testbed.job?.data.includes(toKeyTableName(place)));
+  testbed.timeline.followUpQueues = followUps;
   if (testbed.job) await testbed.timeline.learn(written, library?.owns);
   return {
     timeline: testbed.job && testbed.timeline.read("worker-1"),

@@ -1,5 +1,5 @@
 // Tells a job's own steps for a finding: its commands and outside calls with their source lines, without polls or the queue's bookkeeping.
-import { findKeys, keyPattern } from "../../redis/commands.ts";
+import { findKeys, isScript, keyPattern } from "../../redis/commands.ts";
 import { isMailCall } from "../../results/app-schema.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { skipHelperStackFrames } from "../../traffic/helper-lines.ts";
@@ -16,6 +16,8 @@ export class JobTimeline {
   private readonly deployment: Deployment;
   /** The source line of each kind of command that only one line of the recorded job sent. Later workers are killed before they could report theirs. */
   private readonly places = new Map<string, string | undefined>();
+  /** The lists to which the job adds jobs that no worker of this run takes. */
+  followUpQueues: readonly string[] = [];
   private writtenPatterns: string[] = [];
   private isQueueData: (name: string) => boolean = () => false;
 
@@ -65,6 +67,9 @@ export class JobTimeline {
     const names = words
       ? findKeys(words[0]!.toUpperCase(), words.slice(1))
       : (sql.replaceAll('"', "").match(/[\w.]+/g) ?? []);
+    // Adding a follow-up job is the job's own work, although the queue library sends the command.
+    if (words && isScript(words[0]!.toUpperCase()) && names.some((key) => this.followUpQueues.includes(key)))
+      return !this.deployment.traffic.isBackgroundKind(kind);
     if (words && !names.some((key) => this.writtenPatterns.includes(keyPattern(key)))) return false;
     return names.length > 0 && !names.some(this.isQueueData) && !this.deployment.traffic.isBackgroundKind(kind);
   }
