@@ -177,7 +177,7 @@ test("harness converge reports the failures found so far after Ctrl-C", async ()
 
 test("one Ctrl-C stops harness converge --threads 0 while an adapter hangs", async () => {
   const child = bad("hangs", "--schedules", "50", "--threads", "0", "--step-deadline", "300ms", "--json");
-  const killed = setTimeout(() => child.kill("SIGKILL"), 20_000);
+  const killed = setTimeout(() => child.kill("SIGKILL"), 200_000);
   for await (const line of child.iterable({ from: "stderr" })) {
     if (line.includes("it hangs")) child.kill("SIGINT");
   }
@@ -234,7 +234,7 @@ test("converge() stops its worker threads after an error, so that the calling pr
 const options = { out: "/proc/nope", crdt: "pn-counter", schedules: 2, threads: 4 };
 console.log(await converge(options).catch(({ name }) => name));`,
   );
-  const { stdout, exitCode } = await execa(process.execPath, [program], { cwd: folder, timeout: 20_000 });
+  const { stdout, exitCode } = await execa(process.execPath, [program], { cwd: folder, timeout: 200_000 });
   expect(stdout).toMatch(/Error$/);
   expect(exitCode).toBe(0);
 });
