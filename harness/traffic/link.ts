@@ -107,6 +107,7 @@ const MAIL_START = /^(MAIL FROM:|STARTTLS\r)/i;
 export const MAIL_COMMAND = "MAIL over SMTP";
 export const isHttp = (bytes: Buffer): boolean => HTTP_REQUEST.test(bytes.toString("latin1", 0, 2_000));
 export const isResp = (bytes: Buffer): boolean => bytes[0] === 0x2a;
+export const isTlsHandshake = (bytes: Buffer): boolean => bytes[0] === 0x16;
 
 /** A proxied client-server connection. It splits the client's byte stream into requests, so that a fault can be injected at each one. */
 export class Link<From extends ClientProcess = ClientProcess> implements ByteConnection {

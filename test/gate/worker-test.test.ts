@@ -53,6 +53,18 @@ test.each([
   },
 );
 
+test("a worker that connects to Redis with TLS is told to turn it off", async () => {
+  const { exitCode, text } = await runMailer("plain http tls");
+  expect(text).toMatch(/worker-1 connects to Redis with TLS.*Turn TLS off/);
+  expect(exitCode).toBe(64);
+});
+
+test("workers that listen on no port may share a fixed PORT", async () => {
+  const { result, text } = await runMailer("plain picky", "--env", "PORT=6379", ...QUICK);
+  expect(result?.status, text).toBe("unknown");
+  expect(text).toContain("failed without any fault");
+});
+
 test.each([
   [["--network", "host"], "could reach your real providers"],
   [["--only-faults", "provider-error", "--effect", "sent (.)"], "works only in the worker test"],

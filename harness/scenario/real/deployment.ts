@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { chmodSync } from "node:fs";
 import type { Socket } from "node:net";
+import { UsageError } from "../../core/errors.ts";
 import { resolveDistFile } from "../../core/folders.ts";
 import { isPackageInstalled } from "../../core/installed.ts";
 import type { ConnectionGuard } from "../../core/own-servers/guard.ts";
@@ -23,6 +24,7 @@ import { type AppPlan, listRoles, roleOf } from "../../program/plan.ts";
 import type { Environment } from "../../program/shell.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../../redis/server.ts";
+import { isTlsHandshake } from "../../traffic/link.ts";
 import { type LoadedScenario, toScenarioError } from "../load.ts";
 import { ScenarioExecutor } from "../play/player.ts";
 import { Databases } from "./data.ts";
@@ -62,6 +64,11 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
 export type TestConnectionHandler = (connect: (logins: LoginResolver) => ByteConnection) => ByteConnection;
 
 const DEFAULT_REDIS_PORT = 6_379;
+
+const refuseRedisTls = (process: string): UsageError =>
+  new UsageError(
+    `${process} connects to Redis with TLS, which this run's Redis does not offer. Turn TLS off for the test, for example by setting the client's \`tls\` option only if REDIS_URL begins with rediss://.`,
+  );
 
 export class Deployment {
   readonly traffic = new TrafficProxy();
@@ -241,6 +248,9 @@ export class Deployment {
     const port = await this.ports.listen((socket) => {
       const sender = findSender(socket);
       relay(socket, sender ? this.traffic.intercept(sender, server, {}) : server);
+      // Redis never answers a TLS handshake, so the worker would look busy until its startup timed out.
+      if (sender && !this.options.plan.http)
+        socket.once("data", (first: Buffer) => isTlsHandshake(first) && this.stop.abort(refuseRedisTls(sender.name)));
     }, wantedPort);
     this.surroundings.guard.allow({ host: LOOPBACK, port });
     return port;

@@ -142,11 +142,13 @@ export class Processes {
   }
 
   private launch(member: ServiceProcess, launch: LaunchOptions): void {
-    const { supervisor, cwd, outputFolder, traffic, onLine, fail, signal } = this.options;
+    const { plan, supervisor, cwd, outputFolder, traffic, onLine, fail, signal } = this.options;
     const { name } = member;
     signal.throwIfAborted();
     member.port = Number(launch.env.PORT);
-    if (this.members.some((other) => other !== member && other.group === member.group && other.port === member.port))
+    // A queue worker need not listen, so its PORT may mean something else, such as the port of Redis.
+    const peers = plan.http ? this.members.filter((other) => other !== member && other.group === member.group) : [];
+    if (peers.some(({ port }) => port === member.port))
       throw new UsageError(`Two processes cannot listen on port ${member.port}. With a fixed PORT, add --workers 1.`);
     member.runner = startWorkers({
       ...{ supervisor, cwd, workers: 1 },

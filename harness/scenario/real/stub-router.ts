@@ -10,6 +10,7 @@ import { type TlsTermination, terminateTls } from "../../core/tls/terminate.ts";
 import { pipe, wrapSocketAsByteConnection } from "../../core/wire.ts";
 import type { Environment } from "../../program/shell.ts";
 import { toRequestListener } from "../../search/stub-listener.ts";
+import { isTlsHandshake } from "../../traffic/link.ts";
 import { ANY_MAIL_HOST, ANY_WEB_HOST } from "../play/default-stub.ts";
 import type { Stubs } from "../play/stubs.ts";
 import { MAIL_PORTS, TLS_MAIL_PORTS, UNSEEN_STORES, WEB_PORTS } from "./known-ports.ts";
@@ -34,7 +35,6 @@ export interface StubRouterOptions {
   fail(error: unknown): void;
 }
 
-const TLS_HANDSHAKE_FIRST_BYTE = 0x16;
 const HTTP2_PREFACE_METHOD = "PRI";
 /** The environment variables from which OpenSSL, Go, Python's requests, curl, AWS clients and Node read CA certificates. */
 const CERTIFICATE_VARIABLES = [
@@ -169,7 +169,7 @@ export class StubRouter {
     // Relay SMTP immediately, because its client sends nothing until the server has greeted it.
     if (place !== undefined && stubs.isMailHost(place)) return void relay(socket, link(place));
     socket.once("data", (first: Buffer) => {
-      if (first[0] === TLS_HANDSHAKE_FIRST_BYTE) {
+      if (isTlsHandshake(first)) {
         socket.pause().unshift(first);
         return this.accept(this.decrypt(socket), sender, place);
       }
