@@ -85,7 +85,9 @@ function repeats(failure: ConvergeFailure, other: ConvergeFailure): boolean {
   if (failure.oracle === other.oracle && (failure.oracle === "CRASH" || !failure.needs || failure.shrinkingCutShort))
     return true;
   const [stage, otherStage] = [findStage(failure), findStage(other)];
-  if (stage && otherStage) return stage === otherStage && needsAllOf(failure, other);
+  // A race between two calls on one device can erase a value at any stage, so the stage cannot tell two such races apart.
+  const areBothRaces = [failure, other].every((one) => listNeeds(one).includes("overlap"));
+  if (stage && otherStage && !areBothRaces) return stage === otherStage && needsAllOf(failure, other);
   return needsAllOf(failure, other) && (failure.oracle === other.oracle || needsAllOf(other, failure));
 }
 
