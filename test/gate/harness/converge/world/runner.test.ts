@@ -47,6 +47,7 @@ describe("150 random schedules on a correct document CRDT", () => {
       "a local operation was refused",
       "a collection ran during a partition",
       "a collection dropped tombstones",
+      "the server restarted after it had answered a write",
     ]);
   });
 });
