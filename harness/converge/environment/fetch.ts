@@ -88,17 +88,18 @@ const failFetch = ({ isBrowser }: HttpClient, reason: string): TypeError =>
 function withDefaultHeaders(client: HttpClient, request: HttpRequest): HttpRequest {
   if (!client.uplink.rules.sendsBrowserHeaders) return request;
   const { host, origin } = new URL(request.url);
-  const defaults: Record<string, string> = {
-    host,
-    accept: "*/*",
-    "user-agent": client.isBrowser ? USER_AGENT : "node",
-  };
+  const headers = new Map([
+    ["host", host],
+    ["accept", "*/*"],
+    ["user-agent", client.isBrowser ? USER_AGENT : "node"],
+  ]);
   if (client.isBrowser) {
     const page = resolveUrl(client, "");
-    defaults.referer = origin === page.origin ? page.href : `${page.origin}/`;
-    if (!isRead(request) || origin !== page.origin) defaults.origin = page.origin;
+    headers.set("referer", origin === page.origin ? page.href : `${page.origin}/`);
+    if (!isRead(request) || origin !== page.origin) headers.set("origin", page.origin);
   }
-  return { ...request, headers: Object.entries({ ...defaults, ...Object.fromEntries(request.headers) }) };
+  for (const [name, value] of request.headers) headers.set(name, value);
+  return { ...request, headers: [...headers] };
 }
 
 /** Sends one HTTP request. On a simulated browser, it also applies the device's cookies and HTTP cache. */

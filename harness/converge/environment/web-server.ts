@@ -11,6 +11,7 @@ import { refuseRun } from "../replicas/network-guard.ts";
 import { findHeader, HANG_UP, type HttpRequest, type HttpResponse } from "../replicas/sandbox.ts";
 import { runningReplica } from "../replicas/time.ts";
 import { MemorySocket } from "./memory-socket.ts";
+import { ServerRequest } from "./server-request.ts";
 import type { SocketEnd } from "./web-socket.ts";
 import { chooseProtocol, emitUpgrade } from "./ws-package.ts";
 
@@ -61,7 +62,7 @@ export class WebServer {
   accept(socket: SocketEnd, request: HttpRequest): void {
     const { websocket } = Object(this.app);
     if (typeof websocket === "function") {
-      const handshake = toWebRequest(request);
+      const handshake = new ServerRequest(request);
       socket.acceptHandshake(chooseProtocol(handshake.headers.get("sec-websocket-protocol")));
       websocket.call(this.app, socket, handshake);
     } else emitUpgrade(this.findNodeServer("upgrade", request) ?? refuseRun(NO_SOCKET_HANDLER), socket, request);
@@ -116,18 +117,15 @@ const DECODERS: Readonly<Record<string, (body: Buffer) => Buffer>> = {
 
 /** Calls a handler that takes a `Request` and returns a `Response`. */
 async function callWebHandler(handle: (request: Request) => unknown, request: HttpRequest): Promise<StartedResponse> {
-  const disconnect = new AbortController();
-  // Attach the abort signal through a getter, because passing it to the `Request` constructor costs more than the rest of the request.
-  const response = await handle(
-    Object.defineProperty(toWebRequest(request), "signal", { get: () => disconnect.signal }),
-  );
+  const received = new ServerRequest(request);
+  const response = await handle(received);
   if (!(response instanceof Response)) {
     const route = `${request.method} ${new URL(request.url).pathname}`;
     refuseRun(`The server's fetch() must return a Response, but returned ${messageOf(response)} for ${route}.`);
   }
   const reader = response.body?.getReader();
   const content = new BodyStream(() => {
-    disconnect.abort();
+    ServerRequest.abort(received);
     reader?.cancel().catch(() => {});
   });
   const copyBody = async (): Promise<void> => {
@@ -138,9 +136,6 @@ async function callWebHandler(handle: (request: Request) => unknown, request: Ht
   copyBody().catch(() => content.end(false));
   return { status: response.status, headers: [...response.headers], content };
 }
-
-const toWebRequest = ({ url, method, headers, body }: HttpRequest): Request =>
-  new Request(url, { method, headers, body: body.length > 0 ? body : null });
 
 /** Uses Node's own HTTP client and server, so that frameworks get real request and response objects. Returns undefined if the server hangs up. */
 function callNodeServer(
