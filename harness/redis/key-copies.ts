@@ -24,6 +24,26 @@ export async function listKeyCopies(redis: Redis): Promise<KeyCopies> {
   return new Map(rows.map(([db, key, ttlMs, dump]) => [`${db} ${key.toString("latin1")}`, { db, key, ttlMs, dump }]));
 }
 
+/** A client that never stops writing must not keep a reader waiting. */
+const MAX_READS = 4;
+
+const isSameData = (one: KeyCopies, other: KeyCopies): boolean =>
+  one.size === other.size && [...one].every(([id, { dump }]) => other.get(id)?.dump.equals(dump));
+
+/** Copies the keys, and runs `read` on the same data. `read` may take several round trips, so it is repeated if a client wrote meanwhile. */
+export async function readWithKeyCopies<Values>(
+  redis: Redis,
+  read: () => Promise<Values>,
+): Promise<{ keys: KeyCopies; values: Values }> {
+  let keys = await listKeyCopies(redis);
+  for (let reads = 1; ; reads++) {
+    const values = await read();
+    const after = await listKeyCopies(redis);
+    if (reads === MAX_READS || isSameData(keys, after)) return { keys, values };
+    keys = after;
+  }
+}
+
 /**
  * Restores a snapshot. Only changed keys are written, so that clients blocked on other keys are not woken.
  * @param elapsedMs the time to subtract from each TTL

@@ -155,7 +155,8 @@ export class CrashRecovery {
         patience: earlier ? 2 : 1,
         mustWait: (now) =>
           (elapsedMs() < period.untilMs ||
-            (isRetryingInBull(now) && testbed.deployment.traffic.nowMs() < MAX_RETRY_WAIT_MS)) &&
+            (isRetryingInBull(now, testbed.isRunningJob(now)) &&
+              testbed.deployment.traffic.nowMs() < MAX_RETRY_WAIT_MS)) &&
           !stopsWaiting(now),
         isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once" && !judge.comparesWrites,
       });

@@ -115,9 +115,12 @@ function hasDelayedJobDueSoon({ tables, timeMs }: Snapshot): boolean {
     .some((dueInMs) => dueInMs <= MAX_AWAITED_BACKOFF_MS && dueInMs > -MAX_RETRY_LATENESS_MS);
 }
 
-/** Whether a Bull job has failed an attempt, and its next attempt is running or due soon. */
-export const isRetryingInBull = (now: Snapshot): boolean =>
-  (hasJobIn(["active", ...READY_STATES], now.keys) || hasDelayedJobDueSoon(now)) &&
+/**
+ * Whether a Bull job has failed an attempt, and its next attempt is running or due soon.
+ * @param isRunning whether a live worker has the job. Bull lists a dead worker's job as active, too
+ */
+export const isRetryingInBull = (now: Snapshot, isRunning = false): boolean =>
+  (isRunning || hasJobIn(READY_STATES, now.keys) || hasDelayedJobDueSoon(now)) &&
   listBullJobs(now).some(({ failedReason, finishedOn }) => failedReason !== undefined && !finishedOn);
 
 /** How the Bull job ended. Undefined if it is still open, has been removed, or belongs to another queue library. */

@@ -7,7 +7,7 @@ import { jobIn } from "../../program/effects.ts";
 import { explainFixedProcesses } from "../../program/fixed-clock.ts";
 import type { MovedClock } from "../../program/moved-clock.ts";
 import { isReadFromData } from "../../program/plan.ts";
-import { listKeyCopies } from "../../redis/key-copies.ts";
+import { listKeyCopies, readWithKeyCopies } from "../../redis/key-copies.ts";
 import { isMailCall } from "../../results/app-schema.ts";
 import { hasJobIn, listLockTokens } from "../jobs/bull-keys.ts";
 import { UntestableJob } from "../jobs/first-run.ts";
@@ -152,12 +152,13 @@ export class CrashTestbed {
     if (this.deployment.effects.maxKeywordsPerLine > this.usualKeywordsPerLine) throw new MixedOutputError();
     // Read the job's side effects before the data, so that the snapshot never has a side effect without the writes that preceded it.
     const effects = await this.listEffects();
-    const keys = await listKeyCopies(data.redis);
+    // A job that moves between the two reads would seem to be neither scheduled nor running.
+    const { keys, values } = await readWithKeyCopies(data.redis, () => this.readKeyTables());
     const journals = new Map(
       await data.inEachDatabase(async (database) => [database, await database.listJournal()] as const),
     );
     const items = indexKeysAndRows(keys, [...journals.values()].flat());
-    const tables = { ...(await this.readKeyTables()), ...(await data.readChanges()) };
+    const tables = { ...values, ...(await data.readChanges()) };
     return {
       timeMs: this.nowMs(),
       keys,

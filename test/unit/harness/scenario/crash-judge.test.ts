@@ -7,6 +7,7 @@ import { findDequeue } from "../../../../harness/scenario/crash/record.ts";
 import {
   isHeldByRedeliveringLibrary,
   isLossCausedByQueueLibrary,
+  isRetryingInBull,
   listCrashLeftovers,
   listJobHolders,
   listJobLocations,
@@ -311,4 +312,14 @@ test("popping BullMQ's marker key is not mistaken for dequeuing the job", () => 
   const steps = keys.map((key) => ({ changed: [key] }));
   const produced = snapshot({ [keys[0]]: [], [keys[1]]: [] });
   expect(findDequeue({ empty, queued: produced, states: steps, library: findLibrary(keys) })).toBe(steps[1]);
+});
+
+test("a Bull job that failed an attempt and is listed as active is retrying only if a live worker has it", () => {
+  const now = {
+    keys: new Map(["id", "active"].map((name) => [name, { db: 0, key: Buffer.from(`bull:mail:${name}`) }])),
+    tables: {
+      jobs: { source: "reads", rows: [{ key: "bull:mail:1", value: { processedOn: 1, failedReason: "503" } }] },
+    },
+  };
+  expect([true, false].map((isRunning) => isRetryingInBull(now, isRunning))).toEqual([true, false]);
 });

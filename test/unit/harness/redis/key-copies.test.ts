@@ -1,0 +1,31 @@
+import { Redis } from "ioredis";
+import { afterAll, beforeAll, expect } from "vitest";
+import { readWithKeyCopies } from "../../../../harness/redis/key-copies.ts";
+import { startTestRedis, type TestRedis } from "../../../fixtures/workloads/redis-server.ts";
+import { test } from "../../../needs-redis.ts";
+
+let server: TestRedis;
+let redis: Redis;
+
+beforeAll(async () => {
+  server = await startTestRedis();
+  redis = new Redis(server.port, "127.0.0.1");
+});
+afterAll(async () => {
+  redis.disconnect();
+  await server.stop();
+});
+
+test("the keys and the values agree if a job moves to another key while they are read", async () => {
+  await redis.multi().flushall().rpush("delayed", "job").exec();
+  const { keys, values } = await readWithKeyCopies(redis, async () => {
+    await redis.rpoplpush("delayed", "active");
+    return await redis.keys("*");
+  });
+  expect([[...keys.keys()], values]).toEqual([["0 active"], ["active"]]);
+});
+
+test("reading the keys and values ends even if a client never stops writing", async () => {
+  const { values } = await readWithKeyCopies(redis, () => redis.incr("heartbeat"));
+  expect(values).toBe(4);
+});
