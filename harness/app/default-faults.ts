@@ -1,4 +1,4 @@
-import type { CommandFaultName } from "../contracts/command-fault.ts";
+import type { CommandFaultName } from "../contracts/search-faults.ts";
 
 export interface FaultSettings {
   /** The simulated faults that implement this fault under `--virtual`. Absent if it can be injected only into real processes. */

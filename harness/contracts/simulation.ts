@@ -1,4 +1,4 @@
-import type { CommandFaultName } from "./command-fault.ts";
+import type { CommandFaultName } from "./search-faults.ts";
 
 /** A length of time: `"250ms"`, `"30s"`, `"7d"`, or a number of ms. */
 export type SimDuration = string | number;

@@ -1,5 +1,5 @@
 // The options and result types shared by all searches of fault schedules.
-import type { CommandFaultName } from "../contracts/command-fault.ts";
+import type { CommandFaultName } from "../contracts/search-faults.ts";
 import type { Shard } from "../results/shards.ts";
 import type { HttpRouteOutcome, ShardProgress } from "../results/simulation-schema.ts";
 import type { FindingKey } from "../verdict/finding-key.ts";

@@ -1,4 +1,5 @@
-import type { CommandFault, CommandPlace, CommandTrait } from "../contracts/command-fault.ts";
+import type { CommandFault, CommandPlace } from "../contracts/command-fault.ts";
+import type { CommandTrait } from "../contracts/search-faults.ts";
 import type { RandomStream } from "../core/random-stream.ts";
 
 interface ReorderableCommand {

@@ -1,4 +1,5 @@
-import { type CommandFault, type CommandFaultName, SEARCH_FAULTS } from "../contracts/command-fault.ts";
+import type { CommandFault } from "../contracts/command-fault.ts";
+import { type CommandFaultName, SEARCH_FAULTS } from "../contracts/search-faults.ts";
 
 const DELAYS = ["delay-request", "delay-reply"] as const;
 

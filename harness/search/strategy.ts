@@ -1,12 +1,6 @@
 import type { z } from "zod";
-import {
-  type CommandFaultName,
-  type CommandPlace,
-  type CommandTrait,
-  type FaultVariant,
-  SEARCH_FAULTS,
-  writeFault,
-} from "../contracts/command-fault.ts";
+import { type CommandPlace, type FaultVariant, writeFault } from "../contracts/command-fault.ts";
+import { type CommandFaultName, type CommandTrait, SEARCH_FAULTS } from "../contracts/search-faults.ts";
 import { type RandomStream, randomStream } from "../core/random-stream.ts";
 import { getOrCompute } from "../core/remembered.ts";
 import type { Autocommit } from "../postgres/held-commit.ts";

@@ -1,4 +1,5 @@
-import { type CommandFault, fateOfCommand } from "../contracts/command-fault.ts";
+import type { CommandFault } from "../contracts/command-fault.ts";
+import { fateOfCommand } from "../contracts/search-faults.ts";
 import { isTelemetryHost } from "../core/host-names.ts";
 import { redactAndTruncate, redactSecretPatterns } from "../core/secrets.ts";
 import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";

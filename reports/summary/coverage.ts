@@ -1,5 +1,6 @@
 // Describes a simulation search's coverage, so that a reader can judge what a pass is worth.
-import { COMMAND_FAULTS, nameFault, SEARCH_FAULTS } from "../../harness/contracts/command-fault.ts";
+import { nameFault } from "../../harness/contracts/command-fault.ts";
+import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../harness/contracts/search-faults.ts";
 import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
 import type { ReportSection } from "../document.ts";
 import { escapeAndTruncate, formatNumber, joinWithAnd, plural } from "../format.ts";

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { findSimulation } from "../../harness/commands/simulation/find.ts";
-import { COMMAND_FAULTS } from "../../harness/contracts/command-fault.ts";
+import { COMMAND_FAULTS } from "../../harness/contracts/search-faults.ts";
 import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { MAIN_DATABASE } from "../../harness/postgres/address.ts";
 import { Backend } from "../../harness/postgres/backend.ts";

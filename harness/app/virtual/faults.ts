@@ -1,4 +1,4 @@
-import type { CommandFaultName } from "../../contracts/command-fault.ts";
+import type { CommandFaultName } from "../../contracts/search-faults.ts";
 import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../default-faults.ts";
 
 export const REAL_RUN_ONLY_FAULTS = [

@@ -1,11 +1,6 @@
 // The simulated faults that are injected at fixed times around a cron job's scheduled run (tick), in addition to those at its database commands.
-import {
-  type CommandFault,
-  DOWN_MS,
-  type FaultVariant,
-  type Moment,
-  SEARCH_FAULTS,
-} from "../../contracts/command-fault.ts";
+import type { CommandFault, FaultVariant, Moment } from "../../contracts/command-fault.ts";
+import { DOWN_MS, SEARCH_FAULTS } from "../../contracts/search-faults.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import type { AppPlan, Timetable } from "../../program/plan.ts";
 import { listEffects, listWorkerEvents } from "../../program/record/events.ts";

@@ -3,7 +3,7 @@
 import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../../app/default-faults.ts";
 import type { appOptions } from "../../app/options.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
-import type { CommandFaultName } from "../../contracts/command-fault.ts";
+import type { CommandFaultName } from "../../contracts/search-faults.ts";
 import { listScenarioFaults } from "../../scenario/search/faults.ts";
 
 export type AppOptionKey = keyof typeof appOptions | keyof typeof virtualOptions;

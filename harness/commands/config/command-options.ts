@@ -1,5 +1,6 @@
 import { agentOptions } from "../../agents/options.ts";
-import { COMMAND_FAULTS, LOCK_SEARCH_FAULTS } from "../../contracts/command-fault.ts";
+import { LOCK_SEARCH_FAULTS } from "../../contracts/command-fault.ts";
+import { COMMAND_FAULTS } from "../../contracts/search-faults.ts";
 import {
   durationParser,
   flag,

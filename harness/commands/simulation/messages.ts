@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { signatureSchema } from "../../agents/messages.ts";
-import { COMMAND_FAULTS } from "../../contracts/command-fault.ts";
+import { COMMAND_FAULTS } from "../../contracts/search-faults.ts";
 import { shardSchema } from "../../results/shards.ts";
 import { simulationResultSchema } from "../../results/simulation-schema.ts";
 import { findingKeySchema } from "../../verdict/finding-key.ts";

@@ -1,7 +1,8 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { type CommandFault, NO_BUSY_LOOP, SEARCH_FAULTS } from "../../contracts/command-fault.ts";
+import { type CommandFault, NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import { SEARCH_FAULTS } from "../../contracts/search-faults.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { invalidOptionsError } from "../../core/errors.ts";
 import type { FindRedisOptions } from "../../redis/find.ts";

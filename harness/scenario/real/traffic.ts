@@ -1,7 +1,8 @@
 // Intercepts the commands that real processes send to their servers, to record them, pause them or inject faults.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { type CommandFault, type CommandTrait, effectOf } from "../../contracts/command-fault.ts";
+import { type CommandFault, effectOf } from "../../contracts/command-fault.ts";
+import type { CommandTrait } from "../../contracts/search-faults.ts";
 import type { ConnectionAcceptor } from "../../core/wire.ts";
 import { readBoundValues, readTexts, readType, SERVER } from "../../postgres/protocol.ts";
 import { isSqlWrite } from "../../postgres/sql-text.ts";

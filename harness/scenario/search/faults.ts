@@ -1,5 +1,6 @@
 // The faults that can be injected while testing a scenario. `harness app` also validates its options against this list.
-import type { CommandFaultName, FaultVariant } from "../../contracts/command-fault.ts";
+import type { FaultVariant } from "../../contracts/command-fault.ts";
+import type { CommandFaultName } from "../../contracts/search-faults.ts";
 import { SHORT_FAULT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE } from "../trial.ts";
 

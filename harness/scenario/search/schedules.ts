@@ -1,5 +1,6 @@
 // Generates a scenario's schedules: test cases that name the requests to send and where to pause them or inject a fault. Likely bugs come first.
-import type { CommandFault, CommandFaultName } from "../../contracts/command-fault.ts";
+import type { CommandFault } from "../../contracts/command-fault.ts";
+import type { CommandFaultName } from "../../contracts/search-faults.ts";
 import { groupBy } from "../../core/collections.ts";
 import { faultAppliesTo, groupByOccurrence, type SeenCommand, SHORT_FAULT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../trial.ts";

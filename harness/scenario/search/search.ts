@@ -2,7 +2,8 @@
 
 import { createHash } from "node:crypto";
 import { ATOMIC } from "../../contracts/app-scenario.ts";
-import { COMMAND_FAULTS, type CommandFaultName, describeFault } from "../../contracts/command-fault.ts";
+import { describeFault } from "../../contracts/command-fault.ts";
+import { COMMAND_FAULTS, type CommandFaultName } from "../../contracts/search-faults.ts";
 import { groupBy } from "../../core/collections.ts";
 import { formatCountWithNoun } from "../../core/words.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";

@@ -3,11 +3,11 @@
 
 import {
   type CommandFault,
-  type CommandFaultName,
   type FaultVariant,
   ORDINARY_EVENTS_TEST,
   type OrdinaryEvent,
 } from "../../contracts/command-fault.ts";
+import type { CommandFaultName } from "../../contracts/search-faults.ts";
 import { groupBy } from "../../core/collections.ts";
 import type { Shard } from "../../results/shards.ts";
 import { listHeldSteps } from "../../search/held-steps.ts";

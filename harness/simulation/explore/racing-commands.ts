@@ -1,4 +1,4 @@
-import type { CommandFaultName } from "../../contracts/command-fault.ts";
+import type { CommandFaultName } from "../../contracts/search-faults.ts";
 import { groupBy } from "../../core/collections.ts";
 import type { InjectedRequestFault } from "../../traffic/request-log.ts";
 import type { RecordedTimelineEntry } from "../../traffic/timeline.ts";

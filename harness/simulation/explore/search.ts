@@ -3,14 +3,8 @@
 // deterministic. For speed, simulated processes share loaded packages. If that changes a result, the search restarts without sharing.
 
 import { availableParallelism } from "node:os";
-import {
-  COMMAND_FAULTS,
-  type CommandFault,
-  type CommandFaultName,
-  describeFault,
-  NO_BUSY_LOOP,
-  SEARCH_FAULTS,
-} from "../../contracts/command-fault.ts";
+import { type CommandFault, describeFault, NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import { COMMAND_FAULTS, type CommandFaultName, SEARCH_FAULTS } from "../../contracts/search-faults.ts";
 import { deferred } from "../../core/deferred.ts";
 import type { ConfirmedViolation, FaultSearchResult, SearchOptions } from "../../search/explored.ts";
 import {

@@ -1,4 +1,4 @@
-import { GRACE_MS } from "../../contracts/command-fault.ts";
+import { GRACE_MS } from "../../contracts/search-faults.ts";
 import type { ProcessExit } from "../../contracts/simulation.ts";
 import type { ConnectionAcceptor } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";

@@ -1,4 +1,5 @@
-import { type CommandFault, DOWN_MS, type OrdinaryEvent } from "../../contracts/command-fault.ts";
+import type { CommandFault, OrdinaryEvent } from "../../contracts/command-fault.ts";
+import { DOWN_MS } from "../../contracts/search-faults.ts";
 import { ERRORS } from "../../postgres/errors.ts";
 import { canFail, makeFailingQuery } from "../../postgres/faults.ts";
 import { encodeError, type SqlError } from "../../postgres/protocol.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert";
 import { z } from "zod";
 import { defineScenario } from "../../contracts/app-scenario.ts";
-import { COMMAND_FAULTS } from "../../contracts/command-fault.ts";
+import { COMMAND_FAULTS } from "../../contracts/search-faults.ts";
 import { defineSimulation, type Sim, type SimulationDefinition } from "../../contracts/simulation.ts";
 import { HarnessError, messageOf, UsageError } from "../../core/errors.ts";
 import { postgresSetupSchema } from "../../postgres/setup.ts";

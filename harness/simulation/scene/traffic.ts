@@ -1,10 +1,5 @@
-import {
-  type CommandFault,
-  type CommandPlace,
-  type CommandTrait,
-  effectOf,
-  nameFault,
-} from "../../contracts/command-fault.ts";
+import { type CommandFault, type CommandPlace, effectOf, nameFault } from "../../contracts/command-fault.ts";
+import type { CommandTrait } from "../../contracts/search-faults.ts";
 import { getOrCompute } from "../../core/remembered.ts";
 import { redactSecretPatterns } from "../../core/secrets.ts";
 import { replaceIdsWithWildcards } from "../../core/words.ts";

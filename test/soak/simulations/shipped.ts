@@ -2,7 +2,7 @@ import { fork } from "node:child_process";
 import { createHash } from "node:crypto";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { COMMAND_FAULTS } from "../../../harness/contracts/command-fault.ts";
+import { COMMAND_FAULTS } from "../../../harness/contracts/search-faults.ts";
 import { childProcessRpcPort, RpcChannel } from "../../../harness/core/channel.ts";
 import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
 import { chooseFaultDurationsMs, FaultSearchStrategy, listFaultVariants } from "../../../harness/search/strategy.ts";

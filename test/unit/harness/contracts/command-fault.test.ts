@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { COMMAND_FAULTS, nameFault, SEARCH_FAULTS, writeFault } from "../../../../harness/contracts/command-fault.ts";
+import { nameFault, writeFault } from "../../../../harness/contracts/command-fault.ts";
+import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../../../harness/contracts/search-faults.ts";
 import { randomStream } from "../../../../harness/core/random-stream.ts";
 import { expandFaults, readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../../../harness/faults/registry.ts";

@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 import { prepareLockForSearch } from "../../../../../harness/commands/explore/explore.ts";
 import { findMatrixLocks } from "../../../../../harness/commands/workloads.ts";
-import { COMMAND_FAULTS, LOCK_SEARCH_FAULTS, SEARCH_FAULTS } from "../../../../../harness/contracts/command-fault.ts";
+import { LOCK_SEARCH_FAULTS } from "../../../../../harness/contracts/command-fault.ts";
+import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../../../../harness/contracts/search-faults.ts";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
 import { faultNamed } from "../../../../../harness/faults/registry.ts";
 import { contentionSchedule, targetedSchedules } from "../../../../../harness/lock/explore/aimed-schedules.ts";
