@@ -177,8 +177,19 @@ export function excerptOf(
   const indexes = all.flatMap((entry, index) => (shown.has(entry) ? [index] : []));
   return indexes.map((index, at) => {
     const skipped = index - (indexes[at - 1] ?? -1) - 1;
-    return skipped > 0 ? { ...all[index]!, skipped } : all[index]!;
+    const entry = subjects ? withSlowReply(all[index]!, all.slice(index + 1, indexes[at + 1])) : all[index]!;
+    return skipped > 0 ? { ...entry, skipped } : entry;
   });
+}
+
+/**
+ * Gives a command its reply, which a busy machine delays into an entry of its own.
+ * @param omitted the entries between the command and the next one that is shown
+ */
+function withSlowReply(entry: RecordedTimelineEntry, omitted: readonly RecordedTimelineEntry[]): RecordedTimelineEntry {
+  if (entry.kind !== "command" || entry.reply !== undefined || isFault(entry)) return entry;
+  const next = omitted.find(({ process, text }) => process === entry.process && text === entry.text);
+  return next?.kind === "reply" ? { ...entry, reply: next.reply } : entry;
 }
 
 function chooseEntries(entries: readonly RecordedTimelineEntry[], jobs: Violation["jobs"]): Set<RecordedTimelineEntry> {

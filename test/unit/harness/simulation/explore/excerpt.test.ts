@@ -159,3 +159,14 @@ test.each([
 ])("a timeline does not move a faulted command ahead of an earlier event (%s)", (_, earlier) => {
   expect(terminated(earlier)).toEqual([earlier.text, "INCR n"]);
 });
+
+test("a scenario's excerpt shows a slow reply with its request, unless a shown step came in between", () => {
+  const post = "POST mail.example/send";
+  const request = (atMs, process) => ({ ...sent(atMs, post, process), touches: ["mail.example"] });
+  const subjects = { harmed: ["mail.example"], written: [] };
+  const replies = (...entries) =>
+    excerptOf(mergeRelatedTimelineEntries(entries), { subjects }).map(({ reply }) => reply);
+  const [first, second] = [answer(300, post, "200"), answer(900, post, "201", "a-2")];
+  expect(replies(request(0, "a-1"), first, request(600, "a-2"), second)).toEqual(["200", "201"]);
+  expect(replies(request(0, "a-1"), request(100, "a-2"), first, second)).toEqual([undefined, "201"]);
+});
