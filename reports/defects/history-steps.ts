@@ -119,7 +119,8 @@ export function describeHistorySteps(all: readonly Evidence[], shorten: (text: s
       atMs,
       actor: op === "fault" ? "" : op === "trace" ? (sender ?? server) || "producer" : nameActor(event),
       text: shorten(text.filter(Boolean).join("")),
-      isFault: op === "fault",
+      // A briefly held reply only orders two jobs.
+      isFault: op === "fault" && detail?.name !== "pause-between",
       note: shorten(note) || undefined,
       place: typeof detail?.place === "string" ? detail.place : undefined,
       isContext: note === "" && (command ? detail?.reply === "nil" : op === "acquire" && phase === "invoke"),
