@@ -169,6 +169,8 @@ export class JobSource implements ActionSource {
 
   /** A worker that cannot reach its store often exits or takes no job. The store is then the better explanation. */
   explainError(deployment: Deployment, error: UsageError): UsageError {
+    // TLS alone is no error, because the job may not need that connection.
+    if (deployment.tlsClient) error.message = `${adviseOnRedisTls(deployment.tlsClient)}\n${error.message}`;
     const refusal = !(error instanceof FailingJob) && error.code !== "OWN_SERVER" && explainRefusals(deployment);
     return refusal ? new FailingJob(refusal) : error;
   }
@@ -218,6 +220,9 @@ interface WrittenData {
 export const describeMissingEffect = (plan: AppPlan): string =>
   `The job changed no row and no key, and called no stub, so a duplicate run cannot be detected.${adviseOnJobName(plan)} ` +
   "If it writes to PostgreSQL, add --postgres; for a file or another store, add --effect-command; for a log line, add --effect. If it sleeps before its work, add --background-within.";
+
+const adviseOnRedisTls = (process: string): string =>
+  `${process} connects to Redis with TLS, which this run's Redis does not offer. Turn TLS off for the test, for example by setting the client's \`tls\` option only if REDIS_URL begins with rediss://.`;
 
 function describeServedQueues(keys: KeyCopies): string {
   const names = listBullQueues(keys).map(({ name }) => name);

@@ -4,7 +4,6 @@ import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { chmodSync } from "node:fs";
 import type { Socket } from "node:net";
-import { UsageError } from "../../core/errors.ts";
 import { resolveDistFile } from "../../core/folders.ts";
 import { isPackageInstalled } from "../../core/installed.ts";
 import type { ConnectionGuard } from "../../core/own-servers/guard.ts";
@@ -65,11 +64,6 @@ export type TestConnectionHandler = (connect: (logins: LoginResolver) => ByteCon
 
 const DEFAULT_REDIS_PORT = 6_379;
 
-const refuseRedisTls = (process: string): UsageError =>
-  new UsageError(
-    `${process} connects to Redis with TLS, which this run's Redis does not offer. Turn TLS off for the test, for example by setting the client's \`tls\` option only if REDIS_URL begins with rediss://.`,
-  );
-
 export class Deployment {
   readonly traffic = new TrafficProxy();
   readonly places = new SourceLineFinder();
@@ -88,6 +82,8 @@ export class Deployment {
   readonly options: DeploymentOptions;
   /** Receives each line that the service prints. */
   onOutput: ((line: string) => void) | undefined;
+  /** The name of a process that tried to connect to Redis with TLS. */
+  tlsClient: string | undefined;
   private readonly id = randomUUID();
   private readonly owners = new ConnectionOwners(this.id);
   private readonly stop = new AbortController();
@@ -249,8 +245,11 @@ export class Deployment {
       const sender = findSender(socket);
       relay(socket, sender ? this.traffic.intercept(sender, server, {}) : server);
       // Redis never answers a TLS handshake, so the worker would look busy until its startup timed out.
-      if (sender && !this.options.plan.http)
-        socket.once("data", (first: Buffer) => isTlsHandshake(first) && this.stop.abort(refuseRedisTls(sender.name)));
+      socket.once("data", (first: Buffer) => {
+        if (!sender || this.options.plan.http || !isTlsHandshake(first)) return;
+        this.tlsClient ??= sender.name;
+        socket.destroy(new Error("Redis offers no TLS"));
+      });
     }, wantedPort);
     this.surroundings.guard.allow({ host: LOOPBACK, port });
     return port;
