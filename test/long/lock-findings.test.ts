@@ -22,18 +22,18 @@ async function explore(call) {
 test.each([
   [
     "renewing",
-    /EVAL → READONLY, at \S+from-applications.mjs:\d+.* is expired.*✗ renewal.*stopped renewing.*Fix: Catch errors/,
+    /stopped renewing .* \S+from-applications.mjs:\d+.*EVAL gets an error → READONLY.*k1 expires.*Fix: Catch errors.*✗ renewal/,
   ],
-  ["twoKeys", /without any fault.*NX → OK.*NX → nil.*deadlock.*blocked all workers for.*Fix: Take all keys/],
+  ["twoKeys", /NX → OK.*NX → nil.*deadlock.*blocked all workers for.*No fault is needed\. Fix: Take all keys/],
   [
     "timestamp",
-    /without any fault.*GETSET \S+ \d+ → nil.*FAILED.*kept waiting.*The key stayed for.*Fix: Take the key in one step/,
+    /GETSET \S+ \d+ → nil.*kept waiting.*The key stayed for.*No fault is needed\. Fix: Take the key in one step.*FAILED/,
   ],
   ["timesOut", /A self-renewing lock expired/],
-  ["catching", /Redis went down for 75 s.*granted during the fault redis-kill/],
+  ["catching", /granted during the fault redis-kill.*Redis went down for 75 s/],
   [
     "counting",
-    /does not support PFADD.*trials on real processes instead.*FAILED.*After an error or a timeout, skip the job/,
+    /After an error or a timeout, skip the job.*FAILED.*does not support PFADD.*trials on real processes instead/,
   ],
 ])("harness explore fails the buggy lock '%s' and explains the cause", async (name, finding) => {
   expect(await explore(`${name}(name, ttlMs, work, true)`)).toEqual({
