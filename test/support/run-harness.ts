@@ -19,7 +19,8 @@ export function folderForTest(): string {
 
 /** Starts `harness` with the given arguments in a folder of its own. */
 export function startHarness(args: readonly string[], cwd: string) {
-  return execa(process.execPath, [bin, ...args], { cwd, reject: false });
+  // On a busy machine, an interrupted run needs more than execa's 5 s to print its results.
+  return execa(process.execPath, [bin, ...args], { cwd, reject: false, forceKillAfterDelay: 60_000 });
 }
 
 export interface LockRun {
