@@ -169,7 +169,7 @@ export class JobSource implements ActionSource {
 
   /** A worker that cannot reach its store often exits or takes no job. The store is then the better explanation. */
   explainError(deployment: Deployment, error: UsageError): UsageError {
-    // TLS alone is no error, because the job may not need that connection.
+    // Mention TLS only after a failure, because the job may not need the connection that uses it.
     if (deployment.tlsClient) error.message = `${adviseOnRedisTls(deployment.tlsClient)}\n${error.message}`;
     const refusal = !(error instanceof FailingJob) && error.code !== "OWN_SERVER" && explainRefusals(deployment);
     return refusal ? new FailingJob(refusal) : error;
