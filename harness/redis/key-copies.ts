@@ -30,7 +30,10 @@ const MAX_READS = 4;
 const isSameData = (one: KeyCopies, other: KeyCopies): boolean =>
   one.size === other.size && [...one].every(([id, { dump }]) => other.get(id)?.dump.equals(dump));
 
-/** Copies the keys, and runs `read` on the same data. `read` may take several round trips, so it is repeated if a client wrote meanwhile. */
+/**
+ * Copies the keys, and runs `read`. `read` may take several round trips, so it is repeated if a client wrote meanwhile. If the writes
+ * never stop, the last attempt is returned, and its keys and values may disagree.
+ */
 export async function readWithKeyCopies<Values>(
   redis: Redis,
   read: () => Promise<Values>,
