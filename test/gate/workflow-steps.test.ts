@@ -77,3 +77,14 @@ test("the CI workflow runs composer install in the base checkout when it compare
     `install in ${cwd}/base`,
   );
 });
+
+test("harness init --ci says that speed is not compared until the lock has also run with harness lock", async () => {
+  const cwd = folderForTest();
+  const init = async () => (await startHarness(["init", "--ci", "--force"], cwd)).stdout;
+  await startHarness(["explore", "--lock", "set-nx", "--schedules", "5", "--threads", "1"], cwd);
+  expect(await init()).toContain("cannot detect a slower lock");
+  await startHarness(["lock", "--virtual", "--faults", "none", "--duration", "2s"], cwd);
+  const withBoth = await init();
+  expect(withBoth).toContain("tests the lock and the lock under faults");
+  expect(withBoth).not.toContain("cannot detect a slower lock");
+});

@@ -46,6 +46,9 @@ export interface Subject {
 
 const NAMES = { lock: "the lock", explore: "the lock under faults", converge: "the replicas" } as const;
 
+const SPEED_NOT_COMPARED =
+  "The workflow cannot detect a slower lock, because explore does not measure speed. To add that, run harness lock with the same lock, and then harness init --ci --force.";
+
 /** The latest run of each command. One of a shipped lock or data type was only a first try, unless there is no other. */
 export async function findSubjects(cwd: string): Promise<Subject[]> {
   const out = resolve(cwd, commonOptions.out.read(undefined));
@@ -60,7 +63,10 @@ export async function findSubjects(cwd: string): Promise<Subject[]> {
     ({ result: { config } }) =>
       /\.[cm]?[jt]s\b/.test(`${config.lock ?? config.crdt}`) || listLanguages(config).length > 0,
   );
-  return [...(app ? [app] : []), ...(app || own.length > 0 ? own : runs).map((run) => describeRun(run, cwd))];
+  const subjects = (app || own.length > 0 ? own : runs).map((run) => describeRun(run, cwd));
+  const search = subjects.find(({ id }) => id === "explore");
+  if (search && !subjects.some(({ id }) => id === "lock")) search.note = SPEED_NOT_COMPARED;
+  return [...(app ? [app] : []), ...subjects];
 }
 
 const listLanguages = ({ lock }: Result["config"]): BridgedLanguage["name"][] =>
