@@ -42,15 +42,22 @@ const LEASE_FAULTS = ["long-job", "worker-pause", "lost-keys", "clock", "redis-u
 export const followsFault = ({ faults = [] }: FindingKey, name: string): boolean =>
   faults.some((fault) => fault === name || (name === LOST_LEASE && LEASE_FAULTS.includes(fault)));
 
+const hasSameSymptomOrCause = (known: FindingKey, found: FindingKey): boolean =>
+  (known.cause === undefined
+    ? known.property === found.property
+    : [found.cause, ...(found.causes ?? [])].includes(known.cause)) &&
+  (known.kind === undefined || known.kind === found.kind);
+
+/** Whether replicas differ because a value never left its device. It is one defect, whether an old or a new replica misses the value. */
+const isMissingUpload = ({ kind = "", stage }: FindingKey): boolean =>
+  stage === "upload" && /^(DIVERGED|LATE-JOINER)\b/.test(kind);
+
 /**
  * True if an accepted finding covers a new violation. The violation may need additional faults, since it still would not happen
  * without the accepted ones.
  */
 export const coversFinding = (known: FindingKey, found: FindingKey): boolean =>
-  (known.cause === undefined
-    ? known.property === found.property
-    : [found.cause, ...(found.causes ?? [])].includes(known.cause)) &&
-  (known.kind === undefined || known.kind === found.kind) &&
+  (hasSameSymptomOrCause(known, found) || [known, found].every(isMissingUpload)) &&
   (known.stage ?? found.stage) === (found.stage ?? known.stage) &&
   (known.faults ?? []).every((name) => followsFault(found, name)) &&
   (known.causes ?? []).every((cause) => found.causes?.includes(cause));

@@ -23,6 +23,17 @@ test.each([
   expect(coversFinding({ property: "p", ...known }, { property: "p", ...found })).toBe(expected);
 });
 
+test.each([
+  ["DIVERGED", "LATE-JOINER", "upload", true],
+  ["LATE-JOINER", "DIVERGED", "upload", true],
+  ["DIVERGED", "LATE-JOINER", "download", false],
+  ["DIVERGED", "LATE-JOINER", undefined, false],
+  ["CONCURRENT-LOSS", "DIVERGED", "upload", false],
+])("an accepted %s covers a %s whose value also got stuck at the stage %s: %s", (known, found, stage, expected) => {
+  const keyOf = (oracle) => ({ property: oracle, kind: `${oracle}: title`, stage, causes: ["add()"], faults: [] });
+  expect(coversFinding(keyOf(known), keyOf(found))).toBe(expected);
+});
+
 test("fault names are sorted and deduplicated", () => {
   expect(uniqueFaultNames([{ name: "b" }, { name: "a" }, { name: "b" }])).toEqual(["a", "b"]);
 });
