@@ -10,6 +10,7 @@ import {
   isSecretVariable,
 } from "./secret-shapes.ts";
 import { redactObservedSecrets } from "./seen-secrets.ts";
+import { replaceIdsWithWildcards } from "./words.ts";
 
 interface Secret {
   /** The environment variable that supplies the secret in a replay. */
@@ -188,6 +189,17 @@ const blankAll = (text: string, label?: string): string =>
 export function redactAndTruncate(whole: string, most: number): string {
   const text = redactSecrets(whole);
   return text.length > most ? `${text.slice(0, most - 1)}…` : text;
+}
+
+/**
+ * Replaces the ids and registered secrets in a URL's path with wildcards. A secret that spans several segments, such as `123:abc`,
+ * is masked first, because it could not be recognized once its other segments are wildcards.
+ */
+export function normalizeUrlPath(path: string): string {
+  let masked = path;
+  for (const { pattern } of knownSecrets().values())
+    masked = masked.replace(pattern, (secret) => secret.replace(/[^:/.]+/g, "0"));
+  return replaceIdsWithWildcards(masked);
 }
 
 /** Redacts secrets from every string in a JSON value. */

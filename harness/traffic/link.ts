@@ -1,9 +1,8 @@
 import type { CommandFault } from "../contracts/command-fault.ts";
 import { fateOfCommand } from "../contracts/search-faults.ts";
 import { isTelemetryHost } from "../core/host-names.ts";
-import { redactAndTruncate, redactSecretPatterns } from "../core/secrets.ts";
+import { normalizeUrlPath, redactAndTruncate, redactSecretPatterns } from "../core/secrets.ts";
 import type { ByteConnection, ConnectionAcceptor } from "../core/wire.ts";
-import { replaceIdsWithWildcards } from "../core/words.ts";
 import { ReplyFramer } from "../faults/proxy/resp/framers.ts";
 import { type Batch, Batcher } from "../postgres/batches.ts";
 import { type Autocommit, findAutocommit, HeldCommit, TransactionStatus } from "../postgres/held-commit.ts";
@@ -309,7 +308,7 @@ export class Link<From extends ClientProcess = ClientProcess> implements ByteCon
 
   private httpRequestIn(bytes: Buffer): ProxiedRequest {
     const [, method, path = ""] = HTTP_REQUEST.exec(bytes.toString("latin1", 0, 2_000)) ?? [];
-    return { bytes, kind: method && `${method} ${this.host}${redactSecretPatterns(replaceIdsWithWildcards(path))}` };
+    return { bytes, kind: method && `${method} ${this.host}${redactSecretPatterns(normalizeUrlPath(path))}` };
   }
 
   private shownRequest(bytes: Buffer): string {

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { ReceivedCall, StubOptions } from "../../contracts/app-scenario.ts";
 import { readIdempotencyKey } from "../../core/idempotency.ts";
-import { replaceIdsWithWildcards } from "../../core/words.ts";
+import { normalizeUrlPath } from "../../core/secrets.ts";
 import type { Assumption } from "../../verdict/property.ts";
 import { parseBody } from "../outcome.ts";
 
@@ -31,7 +31,7 @@ async function hasBegunExecution(response: Response): Promise<boolean> {
 export const isReadOnly = ({ method }: ReceivedCall): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
 
 export const formatRoute = ({ method, url }: ReceivedCall): string =>
-  `${method} ${new URL(url).host}${replaceIdsWithWildcards(new URL(url).pathname)}`;
+  `${method} ${new URL(url).host}${normalizeUrlPath(new URL(url).pathname)}`;
 
 export function findIdempotencyKey(call: ReceivedCall, stub: StubOptions): IdempotencyKey | undefined {
   if (isReadOnly(call)) return undefined;

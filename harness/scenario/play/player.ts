@@ -1,7 +1,6 @@
 import type { ScenarioTools } from "../../contracts/app-scenario.ts";
-import { redactAndTruncate } from "../../core/secrets.ts";
+import { normalizeUrlPath, redactAndTruncate } from "../../core/secrets.ts";
 import { registerBodySecrets } from "../../core/seen-secrets.ts";
-import { replaceIdsWithWildcards } from "../../core/words.ts";
 import { scenarioError } from "../file.ts";
 import { type LoadedScenario, toScenarioError } from "../load.ts";
 import { type Answer, type Outcome, parseBody, type Tables } from "../outcome.ts";
@@ -65,7 +64,7 @@ export class ScenarioExecutor {
       const response = await this.testbed.send(path, { signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS), ...init });
       const text = await response.clone().text();
       registerBodySecrets(parseBody(text));
-      this.routes.set(response, `${init.method ?? "GET"} ${replaceIdsWithWildcards(path.split("?", 1)[0]!)}`);
+      this.routes.set(response, `${init.method ?? "GET"} ${normalizeUrlPath(path.split("?", 1)[0]!)}`);
       if (this.isInSetup && response.status >= 400)
         this.refusals.push(
           `In the setup, ${init.method ?? "GET"} ${redactAndTruncate(path, 80)} got ${response.status}: ${redactAndTruncate(text, 300).replace(/\s+/g, " ")}`,
@@ -139,7 +138,7 @@ const redirectPath = (headers: Headers): string | undefined =>
   headers
     .get("location")
     ?.replace(/^\w+:\/\/[^/]*/, "")
-    .replace(/[^?&=]+/g, replaceIdsWithWildcards);
+    .replace(/[^?&=]+/g, normalizeUrlPath);
 
 /** Recognises a Response without `instanceof`, because a framework such as Hono may replace the global class in virtual time. */
 const isResponse = (value: unknown): value is Response => Object.prototype.toString.call(value) === "[object Response]";

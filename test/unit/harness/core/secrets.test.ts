@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { messageOf } from "../../../../harness/core/errors.ts";
 import { parseRedisUrl } from "../../../../harness/core/redis-url.ts";
-import { redactSecrets, registerSecret } from "../../../../harness/core/secrets.ts";
+import { normalizeUrlPath, redactSecrets, registerSecret } from "../../../../harness/core/secrets.ts";
 
 test.each([
   ["as it was given", (password: string) => password],
@@ -19,6 +19,11 @@ test.each([
   parseRedisUrl(`redis://ann:${encodeURIComponent(password)}@127.0.0.1:6379`);
   const message = messageOf(new Error(`connecting to redis://ann:${spelled(password)}@127.0.0.1:6379 failed`));
   expect(message).toMatch(/^connecting to redis:\/\/ann:"?\*\*\*"?@127\.0\.0\.1:6379 failed$/);
+});
+
+test("a normalized URL path shows no part of a secret that spans several segments", () => {
+  registerSecret("4711:onlyLetters", "BOT_TOKEN");
+  expect(normalizeUrlPath("/bot4711:onlyLetters/chats/7/send")).toBe("/*:*/chats/*/send");
 });
 
 test("an absent or empty password is not registered as a secret", () => {
