@@ -233,18 +233,22 @@ async function freezeRedisPrimary(
   return await hanging;
 }
 
-/** Fails over a cluster, and hits the nodes on which the program has subscribed. Killed replicas stay down until `release` aborts. */
+/** Fails over a cluster, and hits the nodes on which the program has subscribed. Those nodes stay down until `release` aborts. */
 async function failOverCluster(
   testbed: ProfiledTestbed,
   cluster: ClusterGroup,
   release: AbortSignal,
 ): Promise<InjectedFault[]> {
   const failing = untilJobsRun(testbed).then(async () => {
-    const { kills, failovers } = await listFaultsOnSubscribers(cluster);
-    for (const text of failovers) await inject(testbed, parseFault(testbed, text)).over;
-    const killed = kills.map((text) => inject(testbed, parseFault(testbed, text), release));
-    await Promise.all(killed.map(({ begun }) => begun));
-    return killed;
+    const { brief, lasting } = await listFaultsOnSubscribers(cluster);
+    for (const text of brief) await inject(testbed, parseFault(testbed, text)).over;
+    const injected: InjectedFault[] = [];
+    for (const text of lasting) {
+      const fault = inject(testbed, parseFault(testbed, text), release);
+      injected.push(fault);
+      await fault.begun;
+    }
+    return injected;
   });
   await addJobsUntil(testbed, failing);
   return await failing;

@@ -5,11 +5,10 @@ import type { ClusterGroup } from "../../redis/topologies/topology.ts";
 
 /**
  * Lists the faults that take down, in each shard, the node with the most subscribers. The shard's other node keeps serving its slots.
- * At least one primary fails over, even without subscribers.
+ * These `lasting` faults keep the node down, because a subscriber that only waits for its own node would recover with it.
+ * If no primary is among them, one fails over in a `brief` fault.
  */
-export async function listFaultsOnSubscribers(
-  cluster: ClusterGroup,
-): Promise<{ kills: string[]; failovers: string[] }> {
+export async function listFaultsOnSubscribers(cluster: ClusterGroup): Promise<{ brief: string[]; lasting: string[] }> {
   const shards = await Promise.all(
     cluster.primaries.map(async (primary) => {
       const replica = cluster.partnerOf(primary.name);
@@ -22,11 +21,14 @@ export async function listFaultsOnSubscribers(
     }),
   );
   const failing = shards.filter(({ onPrimary, onReplica }) => onPrimary > 0 && onPrimary >= onReplica);
-  if (failing.length === 0) failing.push(shards.toSorted((a, b) => a.onReplica - b.onReplica)[0]!);
-  const others = shards.filter((shard) => shard.onReplica > 0 && !failing.includes(shard));
+  const spare = failing.length === 0 ? shards.toSorted((a, b) => a.onReplica - b.onReplica).slice(0, 1) : [];
+  const others = shards.filter((shard) => shard.onReplica > 0 && ![...failing, ...spare].includes(shard));
   return {
-    failovers: failing.map(({ primary }) => `redis-failover(for=5s, target=${primary.name})`),
-    kills: others.map(({ replica }) => `redis-kill(for=1h, target=${replica.name})`),
+    brief: spare.map(({ primary }) => `redis-failover(for=5s, target=${primary.name})`),
+    lasting: [
+      ...failing.map(({ primary }) => `redis-failover(for=1h, target=${primary.name})`),
+      ...others.map(({ replica }) => `redis-kill(for=1h, target=${replica.name})`),
+    ],
   };
 }
 
