@@ -185,7 +185,7 @@ function survivorOf({ name, mutant, schedules }: ConvergeRun["crdts"][number]): 
 function listOracleFindings({ name, failed, failures }: ConvergeRun["crdts"][number]): Findings {
   return Object.entries(failed).map(([oracle, count]) => {
     const first = failures.find((failure) => failure.oracle === oracle);
-    const shown = first ? ` Expected ${first.expected}; it shows ${first.actual}.` : "";
+    const shown = first ? ` Expected: ${first.expected}. Shown: ${first.actual}.` : "";
     return {
       check: oracle,
       class: classOfOracle(oracle),

@@ -216,7 +216,7 @@ const isOfOracle = ({ property, kind = property }: IdentifiedFinding, { oracle }
 const withFailure = (found: IdentifiedFinding, failure: ConvergeFailure): IdentifiedFinding => ({
   ...found,
   ...findingKeyOfFailure(failure),
-  message: `Expected ${failure.expected}; it shows ${failure.actual}.`,
+  message: `Expected: ${failure.expected}. Shown: ${failure.actual}.`,
 });
 
 export const identifyFailure = (result: ConvergeResult, crdt: string, failure: ConvergeFailure): IdentifiedFinding[] =>
