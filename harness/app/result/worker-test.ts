@@ -111,7 +111,7 @@ function listAssumptions({ job, redelivery, keyedCalls }: WorkerObservations, pl
   const ofKeys = keyedCalls.map((call) => ({
     name: `idempotency of ${call}`,
     message: `${call} is idempotent for one key. Many providers ignore keys.`,
-    override: "give the stub an idempotencyKey(call) function",
+    override: "give its stub in --scenario an idempotencyKey(call) function",
   }));
   // The redelivery test states this assumption only if it saw a repeated call.
   return [...(retries ? [retries] : []), ...(redelivery?.assumptions ?? ofKeys)];

@@ -86,5 +86,5 @@ export const describeReusedKey = (endpoint: string): string =>
 export const assumeIdempotent = (host: string): Assumption => ({
   name: `idempotency keys of ${host}`,
   message: `${host} honours idempotency keys, so a repeated call counted once. Many providers ignore them.`,
-  override: "give the stub an idempotencyKey(call) function, which returns undefined if the provider ignores keys",
+  override: "give its stub in --scenario an idempotencyKey(call) that returns undefined if the provider ignores keys",
 });
