@@ -25,6 +25,8 @@ interface KnownQueue {
   noJobs?: RegExp;
   /** A key whose TTL is the time between two searches for the jobs of dead workers. */
   recheck?: RegExp;
+  /** A key whose TTL keeps all workers from taking further jobs. */
+  rateLimit?: RegExp;
   /** A key that exists only while a worker has a job. */
   running?: RegExp;
   /** The keys and tables in which it keeps its own books. */
@@ -45,6 +47,7 @@ export const QUEUES: readonly KnownQueue[] = [
     givenUp: /:failed$/,
     noJobs: /:(stalled|marker|completed|logs)$/,
     recheck: /:stalled-check$/,
+    rateLimit: /:limiter$/,
     running: /(^|[:{])bull}?:.+:active$/,
     owns: /(^|[:{])bull}?:/,
     deliversAgain: /(^|[:{])bull}?:|:stalled-check$/,

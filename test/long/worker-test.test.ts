@@ -65,6 +65,7 @@ test.each([
   ["plain smtp", ["--only-faults", "provider-reply-lost", "--guarantee", "exactly-once"], "no worker can prevent this"],
   ["plain count", ["--only-faults", "redeliver", "--env", "REDIS_URL=localhost"], "total"],
   ["relay http", ["--only-faults", "redeliver"], "mail.example/send"],
+  ["plain http limited", ["--only-faults", "redeliver"], "mail.example/send once too often"],
 ])("harness app fails the mail worker '%s' with the options %j, and explains why", async (traits, options, shown) => {
   const { exitCode, text } = await runMailer(traits, ...options);
   expect(exitCode, text).toBe(1);

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MovableSessions } from "../../postgres/movable-sessions.ts";
+import { hasRole } from "../../program/queues.ts";
 import type { Answer, Catalog, DequeuedJob, Tables } from "../outcome.ts";
 import type { SendRequest } from "../play/client.ts";
 import { DEFAULT_RECOVERY_TIMEOUT_MS, type Testbed, type TimedAction } from "../play/testbed.ts";
@@ -176,7 +177,9 @@ export class RealTimeTestbed implements Testbed {
 
   /** Keeps the Redis locks taken in this run from expiring. Resolves with a function that restores their TTLs. */
   freezeLeases(): Promise<() => Promise<void>> {
-    return this.parts.data.freeze(this.checkpoint!, this.findLeases());
+    const isLease = this.findLeases();
+    // Let a queue's rate limit expire, or no worker could take the redelivered job.
+    return this.parts.data.freeze(this.checkpoint!, (key) => isLease(key) && !hasRole("rateLimit", key));
   }
 
   private findLeases(job?: DequeuedJob): (key: string) => boolean {
