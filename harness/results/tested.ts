@@ -191,6 +191,14 @@ function keyByClass({ properties = [], findings }: Result): IdentifiedFinding[] 
 
 const listArms = ({ properties = [] }: Result): string[] => [...new Set(properties.flatMap(({ arm }) => arm ?? []))];
 
+/** Whether the trials or the search aimed faults at a lock. The timed faults of the rounds miss most defects. */
+function hasAimedFaults(result: LockResult | ExploreResult, subject: string): boolean {
+  if (result.kind === "explore" || !result.tests) return true;
+  return result.tests.some(
+    ({ name, arm, skipped }) => arm === subject && !skipped && ["trials", "search"].includes(name),
+  );
+}
+
 function readLock(result: LockResult | ExploreResult): FindingsAndCoverage {
   const hadFaults = result.kind === "explore" || result.faults.some(({ injectedAtMs }) => injectedAtMs !== null);
   const hadAll = [result.config.skipFaults ?? []].flat().length === 0;
@@ -198,7 +206,7 @@ function readLock(result: LockResult | ExploreResult): FindingsAndCoverage {
     command: result.kind,
     subjects: listArms(result),
     found: keyByClass(result).map((found) => (result.kind === "lock" ? withSize(found, result) : found)),
-    hasTried: (finding) => hadFaults && hadAll && isJudged(result, finding),
+    hasTried: (finding) => hadFaults && hadAll && hasAimedFaults(result, finding.subject) && isJudged(result, finding),
   };
 }
 

@@ -14,6 +14,7 @@ import { findReporter } from "../../../../reports/registry.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
 import { benchResult } from "../../../fixtures/results/bench-result.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
+import { lockResult } from "../../../fixtures/results/lock-result.ts";
 import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
 
 const entry = {
@@ -59,6 +60,25 @@ test("a known finding counts as no longer seen only if its fault was injected", 
   expect(judge({ property: "recovery", kind: undefined }).known).toMatchObject([{ outcome: "no harm" }]);
   expect(judge({ faults: ["reset"] }).known).toMatchObject([{ outcome: "not tested" }]);
 });
+
+test.each([
+  [undefined, "no harm"],
+  ["--skip-tests", "not tested"],
+])(
+  "a lock's known finding that did not recur, with the search skipped by %s, has the outcome %s",
+  (skipped, outcome) => {
+    const [arm, property] = ["set-nx", "ownership"];
+    const result = {
+      ...lockResult(),
+      properties: [{ name: property, arm, state: "held" }],
+      tests: [
+        { name: "trials", arm, skipped: "--redis" },
+        { name: "search", arm, skipped },
+      ],
+    };
+    expect(judge({ command: "lock", subject: arm, property }, result as never).known).toMatchObject([{ outcome }]);
+  },
+);
 
 test.each([
   ["terminal", /! exactly.once: known violation/],
