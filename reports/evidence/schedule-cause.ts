@@ -33,7 +33,9 @@ export function rootCauseOfSchedule(findings: readonly Finding[]): FailureCause 
     const text = textOfFinding(finding);
     return text && isOneWorker ? { ...text, ...ONE_WORKER[findingTag(finding)] } : text;
   };
-  const cause = groupByCause(isOneWorker ? withDiagnosesOfOneWorker(findings) : findings, wording)[0]!;
+  const grouped = groupByCause(isOneWorker ? withDiagnosesOfOneWorker(findings) : findings, wording)[0]!;
+  const overlap = findOverlapOfOtherJobs(grouped, findings);
+  const cause = overlap ? { ...grouped, told: overlap, title: overlap.title ?? wording(overlap)!.title } : grouped;
   const { root, told, explanation } = cause;
   const mistake = wording(root)?.title;
   if (mistake === undefined || root.check === "exclusion") return cause;
@@ -54,6 +56,16 @@ export function rootCauseOfSchedule(findings: readonly Finding[]): FailureCause 
 }
 
 const isGrant = ({ op, phase }: Evidence): boolean => op === "acquire" && phase === "ok";
+
+/** Finds the overlap that a defect's steps show, if its holders ran different jobs. A title about one job would contradict those steps. */
+function findOverlapOfOtherJobs(
+  { told, findings: [shown] }: FailureCause,
+  all: readonly Finding[],
+): Finding | undefined {
+  if (findingTag(told) !== "duplicates: concurrent" || shown.check !== "exclusion") return undefined;
+  const overlap = all.find(({ evidence }) => evidence === shown.evidence);
+  return new Set(overlap?.evidence.filter(isGrant).map(({ job }) => job)).size > 1 ? overlap : undefined;
+}
 
 /** Whether a finding involves only one worker: the lock's holder also sent every Redis command in the evidence. */
 function hasOneWorker(evidence: readonly Evidence[]): boolean {

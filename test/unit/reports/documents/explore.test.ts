@@ -104,6 +104,18 @@ test.each([
   },
 );
 
+test.each([
+  ["j1", "The same job ran twice at the same time"],
+  ["j2", "Two workers held the same lock at the same time"],
+])(
+  "if the steps show the jobs j1 and %s holding the lock, a defect with a duplicate has the title: %s",
+  (job, title) => {
+    const grants = ["j1", job].map((job, index) => ({ op: "acquire", phase: "ok", worker: index + 1, job }));
+    const findings = [finding("exclusion", "broken promise", grants), finding("duplicates", "concurrent")];
+    expect(rootCauseOfSchedule(findings).title).toBe(title);
+  },
+);
+
 test("a finding about two jobs of one worker does not speak of another worker", () => {
   const { evidence } = heldBy(2, 2);
   for (const findings of [
