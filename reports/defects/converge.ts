@@ -42,8 +42,13 @@ export function listConvergeDefects(result: ConvergeResult): Defect[] {
   });
 }
 
+/** Headlines for oracles whose titles do not fit every failure, such as a duplicate. The titles stay, because known findings store them. */
+const HEADLINES: Readonly<Record<string, string>> = {
+  "SYNC-CHANGED": "The only writer's data changed without an edit",
+};
+
 export const nameFailure = (failure: ConvergeFailure): string =>
-  diagnose(failure)?.title ?? capitalizeFirstWord(oracleTitle(failure.oracle));
+  diagnose(failure)?.title ?? HEADLINES[failure.oracle] ?? capitalizeFirstWord(oracleTitle(failure.oracle));
 
 export function describeCounterexample({ crdt, failure }: CrdtCounterexample): Defect {
   const { oracle, index, seed, replay, sources } = failure;
