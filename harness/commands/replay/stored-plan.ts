@@ -34,14 +34,14 @@ export async function readLockPlan(path: string, servers: ServerValues): Promise
 type ServerValues = Pick<OptionValues<typeof lockOptions>, "redis" | "redisBin" | "allowFaultsOnExternal" | "virtual">;
 
 /**
- * Resolves a plan file or run folder (default: the latest run) to the plan's path. For a lock search, returns the first defect's
- * plan.
+ * Resolves a plan file or run folder (default: the latest run) to the plan's path. A lock search has no plan of its own, so its
+ * first defect's plan is returned.
  */
 export function planPath(named: string | undefined, cwd: string): string {
   if (named !== undefined && isJsonFilePath(named)) return resolve(cwd, resolveStablePath(named, cwd));
   const folder = findRunFolder(named, { cwd });
-  const defect = join(folder, defectPlanFileName(1));
-  return existsSync(defect) ? defect : join(folder, PLAN_FILE);
+  const [plan, defect] = [join(folder, PLAN_FILE), join(folder, defectPlanFileName(1))];
+  return !existsSync(plan) && existsSync(defect) ? defect : plan;
 }
 
 /**
