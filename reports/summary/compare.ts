@@ -41,7 +41,7 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
       return `Better: ${inBrief(of("improved"))}.`;
     case "unchanged":
       if (listExcludedSlowdowns(result).length > 0)
-        return `No new failure. The best-case cost rose by at most ${joinWithAnd(listExcludedSlowdowns(result))}.`;
+        return `No new failure. Any rise in the best-case cost is at most ${joinWithAnd(listExcludedSlowdowns(result))}.`;
       return of("unchanged").length > 0
         ? `No new failure, and no regression beyond the threshold in ${plural(of("unchanged").length, "metric")}.`
         : "No new failure.";

@@ -16,7 +16,7 @@ const regressed = ({ metrics }) =>
 test("comparing an unchanged lock on a busy machine passes, and the verdict states the largest slowdown that is still possible", () => {
   const result = judge(run(), run({}, BUSY));
   expect([result.status, result.verdict]).toEqual(["passed", "unchanged"]);
-  expect(compareHeadline(result)).toMatch(/rose by at most 60 µs \(p50\) and 0\.45 ms \(p99\)/);
+  expect(compareHeadline(result)).toMatch(/Any rise in the best-case cost is at most 60 µs \(p50\) and 0\.45 ms \(p99\)/);
 });
 
 test.each([
