@@ -13,8 +13,10 @@ const CALLS_PER_PASS = 200;
 const CALLS_PER_SHORT_PASS = 10;
 const MIN_PASSES = 4;
 const MAX_PASSES = 20;
-/** After this time, a pass starts only to reach `MIN_PASSES`. */
+/** After this time, a pass starts only to reach `MIN_PASSES`, or to remove noise. */
 const BUDGET_MS = 6_000;
+/** The longer budget while noise remains. A very busy machine needs about ten passes, and each takes over a second there. */
+const NOISY_BUDGET_MS = 20_000;
 /** After this time, even an unfinished pass is abandoned. */
 export const BEST_CASE_LIMIT_MS = 30_000;
 /** The number of untimed calls in which a new lock connects and loads its scripts. */
@@ -58,7 +60,7 @@ export async function measureBestCase(
   const passes: TimedPass[] = [];
   let hasFreshCopies = true;
   let measuredMs = 0;
-  while (passes.length < (measuredMs < BUDGET_MS ? MAX_PASSES : MIN_PASSES)) {
+  while (needsAnotherPass(passes, measuredMs)) {
     const fresh: BenchmarkCaller["lock"] | undefined = hasFreshCopies ? await createFreshLock() : undefined;
     const caller = { ...worker, lock: fresh ?? worker.lock };
     hasFreshCopies = fresh !== undefined;
@@ -70,6 +72,13 @@ export async function measureBestCase(
     measuredMs += elapsedMs() - passStartMs;
   }
   return { ...summarisePasses(passes), hasFreshCopies };
+}
+
+/** Whether to time one more pass, after `passes` took `measuredMs` in all. */
+export function needsAnotherPass(passes: readonly TimedPass[], measuredMs: number): boolean {
+  if (passes.length < MIN_PASSES) return true;
+  const { p50Ms, noiseMs = 0 } = summarisePasses(passes);
+  return passes.length < MAX_PASSES && measuredMs < (noiseMs > p50Ms ? NOISY_BUDGET_MS : BUDGET_MS);
 }
 
 /** @throws Error if too few passes or calls succeeded */

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { randomStream } from "../../../../harness/core/random-stream.ts";
-import { summarisePasses } from "../../../../harness/lock/benchmark/best-case.ts";
+import { needsAnotherPass, summarisePasses } from "../../../../harness/lock/benchmark/best-case.ts";
 
 /** Passes in which the machine delays `noisyShare` of all calls by 4 ms. */
 function passesOf(costMs, { noisyShare = 0, passes = 20, calls = 200 } = {}) {
@@ -45,4 +45,13 @@ test("calls that always fail are not timed, and a lock that mostly fails has no 
   expect(summarisePasses(failing((call) => call % 5 === 0)).p99Ms).toBe(1);
   expect(() => summarisePasses(failing((call) => call > 50))).toThrow("most of its calls failed");
   expect(() => summarisePasses(passesOf(() => 1, { passes: 3 }))).toThrow("fewer than 4 passes");
+});
+
+test("passes continue beyond the usual budget only while noise remains, and not for ever", () => {
+  const noisy = passesOf(() => 1, { noisyShare: 0.5, passes: 4 });
+  const quiet = passesOf((call) => (call % 25 === 0 ? 6 : 1), { passes: 4 });
+  expect([5_000, 7_000, 21_000].map((measuredMs) => needsAnotherPass(noisy, measuredMs))).toEqual([true, true, false]);
+  expect([5_000, 7_000].map((measuredMs) => needsAnotherPass(quiet, measuredMs))).toEqual([true, false]);
+  expect(needsAnotherPass(quiet.slice(1), 21_000)).toBe(true);
+  expect(needsAnotherPass(Array(5).fill(noisy).flat(), 1_000)).toBe(false);
 });
