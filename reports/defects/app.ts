@@ -15,7 +15,7 @@ export const nameOfTrial = ({ fault, role }: FaultTrialOutcome): string =>
 
 /** Each kind of violation is one defect. It shows its first occurrence, and names all faults that caused it. */
 export function listAppDefects(result: AppResult): Defect[] {
-  const { findings, trials = [], redelivery, help, status, statusReason, known } = result;
+  const { findings, properties = [], trials = [], redelivery, help, status, statusReason, known } = result;
   const subject = formatProgramName(result.program, result.config.role);
   const ofRedelivery = redelivery ? listSimulationDefects({ ...redelivery, simulation: subject }, "redeliver") : [];
   if (result.worker) return [...ofRedelivery, ...listWorkerDefects(result, subject)];
@@ -32,6 +32,8 @@ export function listAppDefects(result: AppResult): Defect[] {
       ...defect,
       title: faults.length === 0 ? defect.title : `${defect.title} (${[...new Set(faults)].join("; ")})`,
       notes: isExplainedByStatus ? [statusReason] : defect.notes,
+      // A property stores the output that goes with its first finding, such as that of a failed --check or a crash.
+      output: properties.find((property) => property.findings?.[0] === findingTag(same[0]!))?.evidence,
       fix: (index === 0 && help) || defect.fix,
       replay: same[0]!.replay,
       findings: same.map((finding) => ({ ...appFindingKey(finding), subject, message: finding.message })),
