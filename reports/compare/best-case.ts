@@ -1,5 +1,6 @@
 // Compares the best-case costs of two lock runs. Unlike raw timings, they give a clear answer on a busy machine.
 
+import { isStillNoisy } from "../../harness/results/best-case-noise.ts";
 import { type BestCaseMetric, lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { BestCaseCost } from "../../harness/results/lock-schema.ts";
 import type { RegressionThresholds } from "./judge.ts";
@@ -26,7 +27,9 @@ export function compareBestCases(
 ): ComparedLockMetric[] {
   const [base, head] = sides.map(({ latency }) => latency?.bestCase);
   if (!base || !head) return [];
-  const margin = ranOnSameMachineType(sides) ? 1 : THRESHOLD_WIDENING_FACTORS.otherMachine;
+  // Remaining noise raises a lock's ratio to a PING, as another processor can. In the base, that cannot cause a false failure.
+  const isLikeForLike = ranOnSameMachineType(sides) && !isStillNoisy(head);
+  const margin = isLikeForLike ? 1 : THRESHOLD_WIDENING_FACTORS.otherMachine;
 
   const judge = (metric: BestCaseMetric, acceptedBy: readonly string[]): ComparedLockMetric[] => {
     const { name, label, unit, read } = metric;

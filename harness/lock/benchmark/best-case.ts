@@ -4,6 +4,7 @@
 // time, and hits different calls in each pass. A lock's own slow calls recur at the same position, so they remain.
 
 import { Random } from "../../core/random-stream.ts";
+import { isStillNoisy } from "../../results/best-case-noise.ts";
 import type { BestCaseCost } from "../../results/lock-schema.ts";
 import { quantile, sorted } from "../../statistics/quantiles.ts";
 import { type BenchmarkCaller, timeSingleCycleMs } from "./time-calls.ts";
@@ -77,8 +78,8 @@ export async function measureBestCase(
 /** Whether to time one more pass, after `passes` took `measuredMs` in all. */
 export function needsAnotherPass(passes: readonly TimedPass[], measuredMs: number): boolean {
   if (passes.length < MIN_PASSES) return true;
-  const { p50Ms, noiseMs = 0 } = summarisePasses(passes);
-  return passes.length < MAX_PASSES && measuredMs < (noiseMs > p50Ms ? NOISY_BUDGET_MS : BUDGET_MS);
+  const budgetMs = isStillNoisy(summarisePasses(passes)) ? NOISY_BUDGET_MS : BUDGET_MS;
+  return passes.length < MAX_PASSES && measuredMs < budgetMs;
 }
 
 /** @throws Error if too few passes or calls succeeded */

@@ -16,7 +16,9 @@ const regressed = ({ metrics }) =>
 test("comparing an unchanged lock on a busy machine passes, and the verdict states the largest slowdown that is still possible", () => {
   const result = judge(run(), run({}, BUSY));
   expect([result.status, result.verdict]).toEqual(["passed", "unchanged"]);
-  expect(compareHeadline(result)).toMatch(/Any rise in the best-case cost is at most 60 µs \(p50\) and 0\.45 ms \(p99\)/);
+  expect(compareHeadline(result)).toMatch(
+    /Any rise in the best-case cost is at most 60 µs \(p50\) and 0\.45 ms \(p99\)/,
+  );
 });
 
 test.each([
@@ -74,4 +76,11 @@ test.each([
 test("if either run has no best-case latency, a comparison uses the latencies measured under load", () => {
   expect(judge(meteredResult(), run({}, { disturbedShare: 0.9 })).verdict).toBe("inconclusive");
   expect(judge(run(), meteredResult()).verdict).toBe("unchanged");
+});
+
+test("a best case that stayed noisy overstates its median too, so it needs a larger rise to fail", () => {
+  const idle = run({ p50Ms: 0.17, p99Ms: 0.2, referenceMs: 0.112 });
+  const noisy = (p50Ms) => run({ passes: 4, p50Ms, p99Ms: 3.78, noiseMs: 5, referenceMs: 0.31 }, BUSY);
+  expect(judge(idle, noisy(0.65))).toMatchObject({ status: "passed", verdict: "inconclusive" });
+  expect(regressed(judge(idle, noisy(1)))).toEqual(["bestCase.p50"]);
 });
