@@ -19,6 +19,7 @@ export function listAppDefects(result: AppResult): Defect[] {
   const subject = formatProgramName(result.program, result.config.role);
   const ofRedelivery = redelivery ? listSimulationDefects({ ...redelivery, simulation: subject }, "redeliver") : [];
   if (result.worker) return [...ofRedelivery, ...listWorkerDefects(result, subject)];
+  const violated = properties.filter((property) => property.state === "violated");
   const ofTrials = [...groupBy(findings, findingTag).values()].map((same, index): Defect => {
     const [defect] = describeFindings(same.slice(0, 1)) as [Defect];
     const faults = trials.flatMap((row) =>
@@ -33,7 +34,7 @@ export function listAppDefects(result: AppResult): Defect[] {
       title: faults.length === 0 ? defect.title : `${defect.title} (${[...new Set(faults)].join("; ")})`,
       notes: isExplainedByStatus ? [statusReason] : defect.notes,
       // A property stores the output that goes with its first finding, such as that of a failed --check or a crash.
-      output: properties.find((property) => property.findings?.[0] === findingTag(same[0]!))?.evidence,
+      output: violated.find((property) => property.findings?.[0] === findingTag(same[0]!))?.evidence,
       fix: (index === 0 && help) || defect.fix,
       replay: same[0]!.replay,
       findings: same.map((finding) => ({ ...appFindingKey(finding), subject, message: finding.message })),

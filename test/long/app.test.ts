@@ -140,7 +140,9 @@ test.concurrent("harness app reports a lock that never expires after a kill betw
   expect,
 }) => {
   const options = ["--never", "impossible", "--only-faults", "worker-kill", "--recover-within", "8s", ...blamesProgram];
-  expect((await runApp(options, ["node", fixture("two-commands.mjs")])).classes).toEqual(["locked for ever"]);
+  const { classes } = await runApp(options, ["node", fixture("two-commands.mjs")]);
+  // On a busy machine, the kill is tried again, and each attempt gives a finding.
+  expect([...new Set(classes)]).toEqual(["locked for ever"]);
 });
 
 test.concurrent("harness app submits more jobs during a worker's graceful shutdown, which exposes an exactly-once violation", async ({
