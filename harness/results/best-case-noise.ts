@@ -1,5 +1,7 @@
+// Shared by the lock worker and `harness compare`. It is not in lock-metrics.ts, so that a worker need not load that module.
+
 import type { BestCaseCost } from "./lock-schema.ts";
 
-/** Whether a best-case cost has too few passes for its machine's noise. Its median is then overstated as well as its tail. */
+/** Whether the noise that a best-case cost's passes left exceeds its median. The median itself may then be too high. */
 export const isStillNoisy = ({ p50Ms, noiseMs = 0 }: Pick<BestCaseCost, "p50Ms" | "noiseMs">): boolean =>
   noiseMs > p50Ms;

@@ -27,7 +27,8 @@ export function compareBestCases(
 ): ComparedLockMetric[] {
   const [base, head] = sides.map(({ latency }) => latency?.bestCase);
   if (!base || !head) return [];
-  // Remaining noise raises a lock's ratio to a PING, as another processor can. In the base, that cannot cause a false failure.
+  // Noise in the head's best case can make an unchanged lock look slower, so it widens the limits as another machine does.
+  // Noise in the base only makes the head look faster.
   const isLikeForLike = ranOnSameMachineType(sides) && !isStillNoisy(head);
   const margin = isLikeForLike ? 1 : THRESHOLD_WIDENING_FACTORS.otherMachine;
 

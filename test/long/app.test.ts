@@ -141,7 +141,7 @@ test.concurrent("harness app reports a lock that never expires after a kill betw
 }) => {
   const options = ["--never", "impossible", "--only-faults", "worker-kill", "--recover-within", "8s", ...blamesProgram];
   const { classes } = await runApp(options, ["node", fixture("two-commands.mjs")]);
-  // On a busy machine, the kill is tried again, and each attempt gives a finding.
+  // A kill that hits no running job is tried again, and each attempt gives a finding.
   expect([...new Set(classes)]).toEqual(["locked for ever"]);
 });
 
