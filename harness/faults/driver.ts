@@ -54,6 +54,11 @@ interface FaultDriverOptions {
   roundMs: number;
   /** Set for the control run, which uses no lock. It is then no error if a fault's triggering lock command never arrives. */
   isControl?: boolean;
+  /**
+   * If a timed fault ends late, as on a busy machine, those planned after it are delayed as well. A worker that is paused
+   * directly after a Redis pause has had no time to take a job, so its pause would test nothing.
+   */
+  keepsGaps?: boolean;
   /** A signal that is aborted when an active fault has served its purpose. The fault is then healed early. */
   fulfilled?(fault: PlannedFault): AbortSignal | undefined;
   signal: AbortSignal;
@@ -69,6 +74,8 @@ interface Waiting {
 
 /** How long the load waits for the initial faults to be injected. An injection can block if another fault has paused its server. */
 const INITIAL_LIMIT_MS = 1_000;
+/** The share of a planned gap between faults that `keepsGaps` preserves. The rest absorbs delays, so that they do not add up. */
+const KEPT_GAP_SHARE = 0.75;
 
 export function driveFaults(options: FaultDriverOptions): FaultDriver {
   const { faults, system, journal, startNs = 0n, roundMs, fulfilled, signal } = options;
@@ -78,7 +85,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   const begun = new Set<PlannedFault>();
   const injections = new Map<PlannedFault, Promise<void>>();
   const healings = new Map<PlannedFault, Promise<void>>();
-  const running: Promise<void>[] = [];
+  /** Each fault's whole course. It resolves with the time at which it ended, in ms since the load began. */
+  const running = new Map<PlannedFault, Promise<number>>();
   const onEvents = faults.filter(({ trigger }) => trigger.kind === "on").map((fault) => waitingFor(fault, system));
   const waiting = new Map(onEvents.map((entry) => [entry.fault.id, entry]));
   const watches = new Map<PlannedFault, CommandTrigger>();
@@ -170,7 +178,16 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
 
   async function atTime(fault: PlannedFault, atMs: number): Promise<void> {
     await sleepUnlessAborted(atMs - sinceLoadStartMs(), signal);
+    if (options.keepsGaps) await awaitPlannedGaps(atMs);
     if (!signal.aborted) await injectAndHeal(fault);
+  }
+
+  /** Waits until every fault that was planned to end before `atMs` has been over for most of the planned gap. */
+  async function awaitPlannedGaps(atMs: number): Promise<void> {
+    for (const [{ trigger, forMs }, ended] of running) {
+      const gapMs = trigger.kind === "at" && forMs !== undefined ? atMs - trigger.atMs - forMs : 0;
+      if (gapMs > 0) await sleepUnlessAborted((await ended) + KEPT_GAP_SHARE * gapMs - sinceLoadStartMs(), signal);
+    }
   }
 
   /** Waits for a fault's trigger event, and then runs the fault. If the load ends first, the injection counts as failed. */
@@ -212,7 +229,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       loadStart = loadStartNs;
       for (const fault of faults) {
         const { trigger } = fault;
-        running.push(trigger.kind === "at" ? atTime(fault, trigger.atMs) : afterEvent(fault, trigger.afterMs));
+        const course = trigger.kind === "at" ? atTime(fault, trigger.atMs) : afterEvent(fault, trigger.afterMs);
+        running.set(fault, course.then(sinceLoadStartMs));
       }
     },
     triggersFor(worker, isReplacement = false) {
@@ -231,7 +249,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       return true;
     },
     async allOver() {
-      await Promise.all(running);
+      await Promise.all(running.values());
     },
     async healAll() {
       over = true;

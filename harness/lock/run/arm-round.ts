@@ -114,6 +114,8 @@ async function runLoad(options: ArmRoundOptions, journal: Journal): Promise<Serv
     signal,
     fulfilled: ({ takeoverWaitMs }) => (takeoverWaitMs ? takeoversOver.signal : undefined),
     isControl: options.arm.role === "control",
+    // Faults that the user timed stay at their times, and virtual time is never late.
+    keepsGaps: plan.profile === "article" && !waitUntil,
   });
   workers.onTrigger(driver.triggered);
   const stopRecordingFailovers = await recordFailovers(system.topology, journal, startNs);

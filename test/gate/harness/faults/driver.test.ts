@@ -35,6 +35,7 @@ function driver(
     injectFails?: Error;
     healFails?: Error;
     isControl?: boolean;
+    keepsGaps?: boolean;
     network?: FaultNetwork;
     group?: FaultDefinition["group"];
     definition?: Partial<FaultDefinition>;
@@ -92,6 +93,7 @@ function driver(
       network: more.network,
     },
     isControl: more.isControl,
+    keepsGaps: more.keepsGaps,
   });
   return { driven, log, events, abort };
 }
@@ -105,6 +107,22 @@ test("a scheduled fault is injected at its time and healed after its duration", 
   const [inject, heal] = events;
   expect(inject!.atNs! - loadStart).toBeGreaterThanOrEqual(3e6);
   expect(heal!.atNs! - inject!.atNs!).toBeGreaterThanOrEqual(8e6);
+});
+
+test("a fault that starts late delays the one planned after it, but not one planned to overlap it", async () => {
+  const faults = [
+    planned({ id: "late", trigger: { kind: "at", atMs: 5 }, forMs: 10 }),
+    planned({ id: "overlapping", trigger: { kind: "at", atMs: 10 }, forMs: 1 }),
+    planned({ id: "next", trigger: { kind: "at", atMs: 45 }, forMs: 1 }),
+  ];
+  const before = async ({ id }) => {
+    if (id === "late") await vi.waitUntil(() => log.includes("heal overlapping"), { timeout: 20_000, interval: 60 });
+  };
+  const { driven, log, events } = driver(faults, { before, keepsGaps: true });
+  driven.start();
+  await driven.allOver();
+  expect(log).toEqual(["overlapping", "late", "next"].flatMap((id) => [`inject ${id}`, `heal ${id}`]));
+  expect(events[4].atNs - events[3].atNs).toBeGreaterThanOrEqual(20e6);
 });
 
 test.each([
