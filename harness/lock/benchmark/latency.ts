@@ -3,7 +3,7 @@ import { driveFaults } from "../../faults/driver.ts";
 import type { SystemUnderTest } from "../../faults/fault.ts";
 import type { Latency, LatencyBenchmark } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
-import { quantile, quantileConfidenceBounds, sorted } from "../../statistics/quantiles.ts";
+import { sorted } from "../../statistics/quantiles.ts";
 import { summariseCpu } from "./cpu-time.ts";
 import { findUnrecoveredFailure } from "./failures.ts";
 import type { ResourceLeakCounts } from "./leaks.ts";
@@ -32,8 +32,6 @@ const WARM_UP_MS = 1_000;
 const SETTLE_MS = 2_000;
 /** The target number of latency samples, excluding those taken during machine stalls. A time limit may end the measurement sooner. */
 const WANTED_SAMPLES = 1_400;
-/** The measurement also continues while the ends of the p99's 95% interval differ by more than this factor. */
-const MAX_P99_SPREAD = 1.45;
 const BLOCK_MS = 1_250;
 const MAX_MEASURE_MS = 12_500;
 /** The minimum sample count for a p99, which even a short run collects. */
@@ -193,7 +191,7 @@ async function collectSamples(
     pings.push(...block.pings);
     stalledCalls.failures += countLockCyclesHitByStalls(failed, stalls);
     measuredMs += BLOCK_MS;
-  } while (needsMoreSamples(undisturbed, measuredMs, scale));
+  } while (needsMoreSamples(undisturbed.length, measuredMs, scale));
   return {
     all,
     summary: { ...summariseLockLatencies(all, measuredMs, undisturbed), stalledCalls, cpu: summariseCpu(all, pings) },
@@ -212,18 +210,10 @@ const attachPings = ({ cycles, pings }: Block): TimedLockCycle[] =>
   });
 
 /** Whether the latency benchmark should continue. On a machine that is too busy for a p99 of undisturbed calls, it ends early. */
-export function needsMoreSamples(undisturbed: readonly TimedLockCycle[], measuredMs: number, scale: number): boolean {
-  const count = undisturbed.length;
-  const hasTimeLeft = measuredMs < MAX_MEASURE_MS * scale;
-  if (count >= Math.max(P99_SAMPLES, WANTED_SAMPLES * scale)) return hasTimeLeft && isP99Uncertain(undisturbed);
-  if (measuredMs >= MAX_MEASURE_MS) return false;
-  return measuredMs < (1_000 * P99_SAMPLES) / CALLS_PER_SECOND || (count * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
-}
-
-function isP99Uncertain(cycles: readonly TimedLockCycle[]): boolean {
-  const acquiresNs = sorted(cycles.flatMap(({ acquireNs }) => acquireNs ?? []));
-  const [lower, upper] = quantileConfidenceBounds(acquiresNs.length, 0.99);
-  return (quantile(acquiresNs, upper) ?? 0) > MAX_P99_SPREAD * (quantile(acquiresNs, lower) ?? 0);
+export function needsMoreSamples(undisturbedCount: number, measuredMs: number, scale: number): boolean {
+  if (undisturbedCount >= Math.max(P99_SAMPLES, WANTED_SAMPLES * scale) || measuredMs >= MAX_MEASURE_MS) return false;
+  const isTooEarlyToTell = measuredMs < (1_000 * P99_SAMPLES) / CALLS_PER_SECOND;
+  return isTooEarlyToTell || (undisturbedCount * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
 }
 
 /** Selects the latency faults that span the whole round, and removes their time limit. */

@@ -16,8 +16,6 @@ const cycleAt = (atMs, tookMs = 1, cpuMs = 0.5) => ({
   ...(cpuMs !== null && { cpuNs: cpuMs * 1e6 }),
 });
 const usual = Array.from({ length: 1_200 }, (_, index) => cycleAt(3 * index));
-const withTail = (length, every = 1, tailMs = 1) =>
-  Array.from({ length }, (_, index) => cycleAt(3 * index, index % every === 0 ? tailMs : 1));
 const stallAt = (atMs, forMs = 4) => ({ startNs: atMs * 1e6, endNs: (atMs + forMs) * 1e6 });
 
 test.each([
@@ -46,7 +44,7 @@ test.each([
 ])(
   "with %d samples free of machine stalls after %d ms, the latency benchmark continues: %s",
   (samples, ms, expected) => {
-    expect(needsMoreSamples(withTail(samples), ms, 1)).toBe(expected);
+    expect(needsMoreSamples(samples, ms, 1)).toBe(expected);
   },
 );
 
@@ -56,21 +54,7 @@ test.each([
 ])(
   "a short latency benchmark with %d samples free of machine stalls continues only if it can reach enough for a p99: %s",
   (samples, expected) => {
-    expect(needsMoreSamples(withTail(samples), 5_000, 0.1)).toBe(expected);
-  },
-);
-
-test.each([
-  { every: 100, tailMs: 5.5, ms: 5_000, scale: 1, continues: true },
-  { every: 100, tailMs: 1.045, ms: 5_000, scale: 1, continues: false },
-  { every: 10, tailMs: 5.5, ms: 5_000, scale: 1, continues: false },
-  { every: 1_000, tailMs: 5.5, ms: 5_000, scale: 1, continues: false },
-  { every: 100, tailMs: 5.5, ms: 12_500, scale: 1, continues: false },
-  { every: 100, tailMs: 5.5, ms: 5_000, scale: 1 / 3, continues: false },
-])(
-  "if one call in $every takes $tailMs ms, the latency benchmark continues after $ms ms at scale $scale: $continues",
-  ({ every, tailMs, ms, scale, continues }) => {
-    expect(needsMoreSamples(withTail(1_500, every, tailMs), ms, scale)).toBe(continues);
+    expect(needsMoreSamples(samples, 5_000, 0.1)).toBe(expected);
   },
 );
 
