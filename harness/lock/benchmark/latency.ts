@@ -30,11 +30,9 @@ const CAPACITY_SHARE = 0.5;
 const WARM_UP_MS = 1_000;
 /** How long V8 gets after the warm-up to finish background compilation, and to optimize the code that waits for timers. */
 const SETTLE_MS = 2_000;
-/** The target number of latency samples, excluding those taken during machine stalls. A time limit may end the measurement sooner. */
-const WANTED_SAMPLES = 1_400;
 const BLOCK_MS = 1_250;
 const MAX_MEASURE_MS = 12_500;
-/** The minimum sample count for a p99, which even a short run collects. */
+/** The minimum sample count for a p99. The measurement ends once it has this many samples outside machine stalls. */
 const P99_SAMPLES = 1_000;
 /**
  * For a lock too slow to reach `P99_SAMPLES`, samples taken during machine stalls are dropped only if this fraction of all samples
@@ -174,7 +172,7 @@ async function underFaults<Measured>(
 }
 
 async function collectSamples(
-  { scale, nowNs }: BenchmarkPhase,
+  { nowNs }: BenchmarkPhase,
   sendBlock: () => Promise<Block>,
 ): Promise<{ all: TimedLockCycle[]; summary: MeasuredLatency }> {
   const all: TimedLockCycle[] = [];
@@ -191,7 +189,7 @@ async function collectSamples(
     pings.push(...block.pings);
     stalledCalls.failures += countLockCyclesHitByStalls(failed, stalls);
     measuredMs += BLOCK_MS;
-  } while (needsMoreSamples(undisturbed.length, measuredMs, scale));
+  } while (needsMoreSamples(undisturbed.length, measuredMs));
   return {
     all,
     summary: { ...summariseLockLatencies(all, measuredMs, undisturbed), stalledCalls, cpu: summariseCpu(all, pings) },
@@ -210,8 +208,8 @@ const attachPings = ({ cycles, pings }: Block): TimedLockCycle[] =>
   });
 
 /** Whether the latency benchmark should continue. On a machine that is too busy for a p99 of undisturbed calls, it ends early. */
-export function needsMoreSamples(undisturbedCount: number, measuredMs: number, scale: number): boolean {
-  if (undisturbedCount >= Math.max(P99_SAMPLES, WANTED_SAMPLES * scale) || measuredMs >= MAX_MEASURE_MS) return false;
+export function needsMoreSamples(undisturbedCount: number, measuredMs: number): boolean {
+  if (undisturbedCount >= P99_SAMPLES || measuredMs >= MAX_MEASURE_MS) return false;
   const isTooEarlyToTell = measuredMs < (1_000 * P99_SAMPLES) / CALLS_PER_SECOND;
   return isTooEarlyToTell || (undisturbedCount * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
 }

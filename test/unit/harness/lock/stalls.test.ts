@@ -36,7 +36,8 @@ test.each([
 
 test.each([
   [0, 1_250, true],
-  [1_500, 5_000, false],
+  [999, 3_750, true],
+  [1_000, 3_750, false],
   [700, 5_000, true],
   [70, 5_000, false],
   [70, 12_500, false],
@@ -44,17 +45,7 @@ test.each([
 ])(
   "with %d samples free of machine stalls after %d ms, the latency benchmark continues: %s",
   (samples, ms, expected) => {
-    expect(needsMoreSamples(samples, ms, 1)).toBe(expected);
-  },
-);
-
-test.each([
-  [70, false],
-  [700, true],
-])(
-  "a short latency benchmark with %d samples free of machine stalls continues only if it can reach enough for a p99: %s",
-  (samples, expected) => {
-    expect(needsMoreSamples(samples, 5_000, 0.1)).toBe(expected);
+    expect(needsMoreSamples(samples, ms)).toBe(expected);
   },
 );
 
