@@ -28,7 +28,7 @@ export function makeEnvironment(
 }
 
 /**
- * The PostgreSQL environment variables of a simulation and its processes. The scheme stays `postgres`, so that stored schedules
- * replay.
+ * The PostgreSQL environment variables of a simulation and its processes. The URL scheme is `postgres` rather than the default, so
+ * that stored schedules still replay.
  */
 export const POSTGRES_ENVIRONMENT = makeEnvironment("localhost", POSTGRES_PORT, "postgres", "postgres");

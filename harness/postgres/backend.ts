@@ -20,7 +20,7 @@ import { real } from "./real.ts";
 /** A statement's timeout in real time. It is below the 30 s after which the watchdog ends an idle simulation process. */
 export const STATEMENT_TIMEOUT_MS = 25_000;
 
-/** The processor time of all PostgreSQL backends that this process has used. */
+/** The CPU time of all PostgreSQL backends that this process has used. */
 export const backendCpu = new CpuMeter();
 
 /** Thrown if PostgreSQL refuses a login. */

@@ -9,15 +9,15 @@ export const JOURNAL_PREFIX = "information_schema.holdfast_";
 const MAX_COUNTED_ROWS = 100_000;
 
 /**
- * SQL for all row journal entries up to the current state. Once a table's initial rows have been copied to checkpoint 0, its entries
- * add up to its current rows.
+ * A subquery for the row journal's entries: those since the current checkpoint, and those stored with it or an earlier one. Once a
+ * table's initial rows have been copied to checkpoint 0, its entries add up to its current rows.
  */
 const ENTRIES = `(select * from ${JOURNAL_PREFIX}journal union all
   select t, sign, row_text, row_json from ${JOURNAL_PREFIX}checkpoints where number <= (select number from ${JOURNAL_PREFIX}present))`;
 
 /**
- * Journals dropped tables. No trigger sees their rows, and an event trigger learns the table's name only after the drop. The first
- * DROP therefore copies every table's initial rows into the journal.
+ * SQL that records a dropped table's rows as deleted in the row journal. DROP fires no row trigger, and an event trigger learns the
+ * table's name only after the rows are gone. The first DROP therefore copies every table's initial rows into the journal.
  */
 const FOLLOW_DROPS = `
 create table ${JOURNAL_PREFIX}copied (t text primary key);
@@ -90,7 +90,10 @@ alter event trigger holdfast_triggers enable always;`;
  */
 export type Digest = Readonly<Record<string, string | null>>;
 
-/** SQL that creates checkpoint $1, whose number must exceed all earlier ones. It returns the tables' `digest`, or null. */
+/**
+ * SQL that creates checkpoint $1, whose number must exceed all earlier ones. It returns a `digest` of each table's rows, or null if a
+ * table was locked or has just been dropped.
+ */
 export const MAKE_CHECKPOINT = `with entries as (delete from ${JOURNAL_PREFIX}journal returning *),
   moved as (insert into ${JOURNAL_PREFIX}checkpoints select *, $1 from entries), noted as (update ${JOURNAL_PREFIX}present set number = $1)
   select ${JOURNAL_PREFIX}digest(false) as digest`;

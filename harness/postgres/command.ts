@@ -28,7 +28,7 @@ export function findProject(file: string): string {
 export interface CommandOptions {
   /** The path of the simulation file. */
   file: string;
-  /** Where the command runs. Default: the project of `file`. */
+  /** The setup command's working directory. Defaults to the nearest folder with a package.json, searching upwards from `file`. */
   cwd?: string | undefined;
   /** The folder with the server's Unix socket. */
   folder: string;

@@ -27,7 +27,7 @@ export interface ServerVariant {
   settings: readonly string[];
   /** SQL that runs in the template databases, so that it applies to every database. */
   templateSql: string;
-  /** The name of an empty file to make in the data folder. */
+  /** The name of an empty file to create in the data folder. A simulation later writes the virtual time into this file. */
   emptyFile: string;
 }
 

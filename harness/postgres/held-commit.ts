@@ -11,7 +11,9 @@ export type Autocommit = "pausable" | "unpausable";
 const NOT_CODE = new RegExp(`${COMMENT}|${QUOTED_NAME}|${STRING}`, "g");
 const COMMITS_OR_COPIES = /(^|;)\s*(commit|end|rollback|abort|prepare\s+transaction|copy)\b/i;
 const BEGINS = /(^|;)\s*(begin|start\s+transaction)\b/i;
-/** Only this much of a statement is scanned, because the regular expressions overflow the stack on megabytes. */
+/**
+ * How many characters of a statement are scanned for transaction keywords. Megabytes of SQL would overflow the regex engine's stack.
+ */
 const MAX_READ_TEXT = 100_000;
 /** The SQLSTATE codes of statements that cannot run inside a transaction, such as VACUUM or a procedure that commits. */
 const NEEDS_NO_TRANSACTION = ["2D000", "25001"];
@@ -45,7 +47,10 @@ export class TransactionStatus {
   }
 }
 
-/** Classifies a batch that was sent outside a transaction. Returns undefined if it commits nothing. */
+/**
+ * Returns whether a batch of messages that was sent outside a transaction can be paused before it commits. Returns undefined if the
+ * batch commits nothing.
+ */
 export function findAutocommit({ sql, type }: Batch, isInStep: boolean): Autocommit | undefined {
   if (sql === undefined) return undefined;
   const code = sql.slice(0, MAX_READ_TEXT).replace(NOT_CODE, " ");

@@ -22,8 +22,8 @@ const POLL_INTERVAL_MS = 2;
 
 export interface PlainOptions {
   /**
-   * The password that clients must give. If there is none, a TLS request that no gateway has handled is acknowledged without starting
-   * encryption, as in a simulation.
+   * The password that clients must give. Without a password, the relay also answers yes to a TLS request that reaches it, but stays in
+   * plain text, as simulated TLS does.
    */
   password?: string | undefined;
   /** True to forward statements immediately, so that those of different connections run concurrently. */
@@ -186,8 +186,8 @@ export class PlainServer {
         this.substitutedRoles.set(login.database, user);
         await this.refuseSubstitutedRole(login.database);
       }
-      // Log in as the newly created role only with `isParallel`. A simulation logs in as the superuser, so its
-      // setup and replays must too.
+      // Create a role for an unknown user name, but log in as that role only with `isParallel`. In a simulation such a client runs as
+      // the superuser, so it must do the same during the simulation's setup and its replays on real processes.
       if (user !== login.user && (await createImplicitRole(this.observer, user)) && this.options.isParallel)
         login.user = user;
       first = wire.encodeStartup(new Map([...startup, ...Object.entries(login)]), message.readInt32BE(4));

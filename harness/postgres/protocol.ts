@@ -126,7 +126,7 @@ export function readBoundName(bind: Buffer): string {
   return bind.toString("utf8", from, bind.indexOf(0, from));
 }
 
-/** The offset of the count of a Bind's values. */
+/** Returns the offset of the field in a Bind message that holds the number of parameter values. */
 function findBoundValues(bind: Buffer): number {
   const formats = skipTwoTexts(bind);
   return formats + 2 + 2 * bind.readUInt16BE(formats);
@@ -222,7 +222,7 @@ export class Framer {
 
   private readLength(chunk: Buffer, at: number): number | undefined {
     if (this.seenBytes + chunk.length - at < HEADER_BYTES) return undefined;
-    // A partial message always continues at the start of a chunk, so `at` is 0 in that case.
+    // If the header began in an earlier chunk, `at` is 0, so it is also the right offset into the joined buffer.
     const header = this.isMidMessage ? Buffer.concat([...this.parts, chunk], HEADER_BYTES) : chunk;
     return Math.max(HEADER_BYTES, this.isOpening ? header.readUInt32BE(at) : header.readUInt32BE(at + 1) + 1);
   }

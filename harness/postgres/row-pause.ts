@@ -40,7 +40,10 @@ begin
   return new;
 end $$;`;
 
-/** The triggers are never dropped, because that would have to wait for every open transaction that has read the table. */
+/**
+ * SQL that adds the pause trigger to every user table that lacks it. The triggers are never dropped, because DROP TRIGGER would wait
+ * for every open transaction that has read the table.
+ */
 const ADD_TRIGGERS = `do $$ declare t regclass; begin
   for t in select c.oid from ${USER_TABLES} and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_pause') loop
     execute format('create trigger holdfast_pause before insert or update or delete on %s for each row execute function ${JOURNAL_PREFIX}pause_at_row()', t);
@@ -68,7 +71,10 @@ export async function isPausedAtRow(client: pg.ClientBase | pg.Pool): Promise<bo
 const FINAL_WRITE_TAG = new RegExp(`${WRITE_TAG}\0(?:Z.{5})?$`, "s");
 const TAG_BYTES = 40;
 
-/** How many rows a statement wrote, if this packet ends with its command tag. It reads only the end, because it runs for every reply. */
+/**
+ * Returns how many rows a statement wrote, if this packet ends with its command tag. This runs for every reply, so for speed it reads
+ * only the packet's last bytes.
+ */
 export function readRowCount(bytes: Buffer): number | undefined {
   const count = FINAL_WRITE_TAG.exec(bytes.toString("latin1", Math.max(0, bytes.length - TAG_BYTES)))?.[1];
   return count === undefined ? undefined : Number(count);

@@ -86,7 +86,8 @@ export async function runSqlFiles(
 ): Promise<string[]> {
   const leftOut = new LeftOut();
   const files = paths.flatMap((path) => listFiles(path, leftOut)).map((file) => readSqlFile(file, leftOut));
-  // Retarget a dump only if it is the sole file, because other files may refer to its database by name.
+  // Load a `pg_dump --create` file into the DATABASE_URL database only if it is the sole file. Other files may refer
+  // to the dumped database by name.
   const moved = files.length === 1 && files[0]!.text.match(/^CREATE DATABASE /gm)?.length === 1 && files[0]!.dumped;
   if (moved) leftOut.add("CREATE DATABASE, and loads the dump into the DATABASE_URL database", moved);
   for (const { file, text } of files) {

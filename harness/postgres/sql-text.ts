@@ -17,14 +17,14 @@ const NOT_CODE = new RegExp(`(${COMMENT})|${QUOTED_NAME}|${STRING}`, "g");
 export const withoutComments = (sql: string): string =>
   sql.replace(NOT_CODE, (whole, comment?: string) => (comment ? " " : whole));
 
-/** Only the start of a longer statement is read, because regular expressions overflow on megabytes. */
+/** How many characters of a statement are scanned. Megabytes of SQL would overflow the regex engine's stack. */
 export const READ_CHARACTERS = 100_000;
 const WRITE_VERB =
   /\b(?:(?:insert|merge)(?=\s+into\b)|delete(?=\s+from\b)|update(?<!\b(?:for|key)\s+update)(?=\s)|truncate(?=\s)|call(?<=(?:^|;)\s*call)\b)/gi;
 
 /**
- * Lists the verbs by which SQL may change rows, such as `UPDATE`, including those in a WITH clause or a DO block.
- * The text does not show what a function writes.
+ * Lists the verbs by which SQL may change rows, such as `UPDATE`, including those in a WITH clause or a DO block. Writes inside a
+ * called function are not detected, because they do not appear in the text.
  */
 export function listWriteVerbs(sql: string): string[] {
   const code = sql.slice(0, READ_CHARACTERS).replace(NOT_CODE, (whole) => (whole.startsWith("$") ? whole : " "));

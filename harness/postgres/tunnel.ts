@@ -10,14 +10,14 @@ import { Batcher, HEAD_BYTES, ReplySplitter } from "./batches.ts";
 import { Framer } from "./protocol.ts";
 import { classifyStatement } from "./statement-log.ts";
 
-/** The name of a command that carries no statement, such as the login. */
+/** The RESP command name for tunnelled PostgreSQL messages that carry no SQL statement, such as the login. */
 const NO_STATEMENT = "PROTOCOL";
 const PIECE_BYTES = 32 * 1024;
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
 /**
- * The tunnel's client end. Each RESP command has the statement's verb and table, by which faults select it, followed by the process
- * name and the original bytes.
+ * Wraps a PostgreSQL client's messages in RESP commands for the fault proxy, and unwraps the replies. Each command has the statement's
+ * verb and table, by which faults select it, followed by the process name and the original bytes.
  * @param process the name of the client's process
  */
 export function enterTunnel(client: ByteConnection, process: string, dialProxy: ConnectionAcceptor): ByteConnection {
@@ -42,7 +42,10 @@ export function enterTunnel(client: ByteConnection, process: string, dialProxy: 
   });
 }
 
-/** The tunnel's server end. It buffers nothing: an incomplete reply is sent as a RESP push, which the proxy does not count as a reply. */
+/**
+ * Unwraps the fault proxy's RESP commands for PostgreSQL, and wraps the replies. Nothing is buffered: an incomplete reply is sent as a
+ * RESP push, which the proxy does not count as a reply.
+ */
 export function leaveTunnel(
   proxy: ByteConnection,
   accept: (client: ByteConnection, process: string) => ByteConnection,
