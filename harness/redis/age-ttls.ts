@@ -55,7 +55,10 @@ export async function ageTtls(admin: Redis, elapsedMs: number, isShared = false)
 export const listDatabases = async (client: Redis): Promise<string[]> =>
   (await client.info("keyspace")).match(/(?<=^db)\d+(?=:)/gm) ?? [];
 
-/** Like `ageTtls`, but on each primary and for hash fields too. Keys expire with their keyspace event, which takes a few ms. */
+/**
+ * Subtracts `ms` from the TTLs of keys and hash fields on each primary. Unlike `ageTtls`, it lets Redis expire the keys instead of
+ * deleting them, so that they cause `expired` notifications. That takes a few ms.
+ */
 export async function ageTtlsWithEvents({ nodes }: RunningTopology, ms: number): Promise<void> {
   for (const { admin, server } of nodes) {
     // Skip replicas, which get the changes from their primary.

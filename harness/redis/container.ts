@@ -100,7 +100,7 @@ function writeWrappers(system: FindSystem, container: RedisContainer, cache: str
   return { server: write("redis-server"), cli: write("redis-cli"), benchmark: write("redis-benchmark") };
 }
 
-/** `uid:gid` that a container's files should belong to. */
+/** Returns the `uid:gid` that should own a container's files: the current user on Linux, and undefined elsewhere. */
 export function userOf({ platform, uid, gid }: Pick<FindSystem, "platform" | "uid" | "gid">): string | undefined {
   return platform === "linux" && uid !== undefined ? `${uid}:${gid}` : undefined;
 }

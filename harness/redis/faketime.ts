@@ -65,7 +65,8 @@ export function preloadInProgram(library: string, ownPreload = ""): string {
 }
 
 /**
- * Resolves with a function that makes the server's LD_PRELOAD. It names libc for the same reason as `preloadInProgram`.
+ * Resolves with a function that builds a Redis server's LD_PRELOAD from libfaketime's path. The list includes libc, whose allocator
+ * then replaces jemalloc, because jemalloc and libfaketime deadlock at start-up.
  * @throws Error with the reason why this server cannot load libfaketime
  */
 export async function preloadInRedis(
@@ -196,7 +197,7 @@ async function privateCopy({
     }
     await apt.unpack(join(fresh, "packages", file), join(fresh, "root"));
     for (const used of ["apt", "packages"]) rmSync(join(fresh, used), { recursive: true, force: true });
-    // Another run may have made the copy in the meantime. Then that copy is used.
+    // If a concurrent run has cached libfaketime in the meantime, keep its copy.
     if (libraryIn(folder) === undefined) renameSync(fresh, folder);
   } finally {
     rmSync(fresh, { recursive: true, force: true });

@@ -24,7 +24,10 @@ export async function listKeyCopies(redis: Redis): Promise<KeyCopies> {
   return new Map(rows.map(([db, key, ttlMs, dump]) => [`${db} ${key.toString("latin1")}`, { db, key, ttlMs, dump }]));
 }
 
-/** A client that never stops writing must not keep a reader waiting. */
+/**
+ * The maximum number of attempts at a consistent snapshot. Without a limit, a client that never stops writing would
+ * cause endless retries.
+ */
 const MAX_READS = 4;
 
 const isSameData = (one: KeyCopies, other: KeyCopies): boolean =>

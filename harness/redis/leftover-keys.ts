@@ -14,7 +14,7 @@ interface LeftoverRun {
 
 export interface LeftoverSearch {
   runs: readonly LeftoverRun[];
-  /** False: the time limit ended the search before every key was seen. */
+  /** Whether the scan saw every key. False if it reached its time limit first. */
   isWhole: boolean;
 }
 

@@ -1,5 +1,5 @@
 export interface MonitorLine {
-  /** The server's time, ms since the epoch with its fraction. */
+  /** When the command ran by the server's clock, in fractional ms since the epoch. */
   serverMs: number;
   db: number;
   /** Address of the client; `lua` for a command that a script called. */
@@ -11,8 +11,8 @@ export interface MonitorLine {
 const HEAD = /^\+?(\d+\.\d+) \[(\d+) (.+?)\] (?=")/;
 
 /**
- * Reads one line of MONITOR, without its line end: `1700000000.123456 [0 127.0.0.1:5000] "set" "k" "v"`. Undefined: the
- * line is no command, such as the `OK` at the start.
+ * Parses one line of MONITOR output, without its line ending: `1700000000.123456 [0 127.0.0.1:5000] "set" "k" "v"`. Returns undefined
+ * if the line is not a command, such as the initial `OK`.
  */
 export function parseMonitorLine(line: string): MonitorLine | undefined {
   const head = HEAD.exec(line);
@@ -55,7 +55,7 @@ function closingQuote(text: string, from: number): number {
 
 const SHORT: Readonly<Record<string, number>> = { n: 10, r: 13, t: 9, a: 7, b: 8 };
 
-/** Reverses `sdscatrepr` of Redis, which writes everything but printable ASCII byte by byte. */
+/** Decodes an argument in MONITOR output. Redis (`sdscatrepr`) escapes each byte that is not printable ASCII, as in `\x00`. */
 function unescaped(raw: string): string {
   const bytes: number[] = [];
   for (let at = 0; at < raw.length; at += 1) {

@@ -47,7 +47,8 @@ export async function externalNode(
 ): Promise<RedisNodeHandle> {
   const { name, direct } = node;
   const upstream = direct.path === undefined ? { host: direct.host, port: direct.port } : { path: direct.path };
-  // Credentials and database are kept. The socket's path is dropped, since the proxy listens on a port.
+  // The address behind the proxy keeps the credentials and database, but not a Unix socket's path, because the proxy
+  // listens on a port.
   const { path: _, ...without } = direct;
   // Verify TLS against the server's host name instead of the proxy's. An IP address is not allowed as a TLS server name.
   const certified = direct.tls && !isIP(direct.host) ? { tlsServerName: direct.host } : {};

@@ -18,7 +18,7 @@ export type Reply =
   | PairsReply
   | Verbatim;
 
-/** A status, as in `+OK`. */
+/** A RESP simple string reply, such as `+OK`. */
 export class Status {
   readonly text: string;
   constructor(text: string) {
@@ -45,7 +45,7 @@ export class Double {
   }
 }
 
-/** True or false; 1 or 0 in RESP 2. */
+/** A boolean reply. RESP 2 encodes it as 1 or 0. */
 export class BooleanReply {
   readonly value: boolean;
   constructor(value: boolean) {

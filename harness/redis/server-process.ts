@@ -13,7 +13,7 @@ export interface ServerExit {
   signal: NodeJS.Signals | null;
 }
 
-/** A running server: a process, or a container. After a restart there is a new one. */
+/** A running Redis server, as a child process or a container. Each restart creates a new `ServerProcess`. */
 export interface ServerProcess {
   /** The server's pid. Undefined for a container, whose process is not our child. */
   readonly pid: number | undefined;
@@ -26,7 +26,7 @@ export interface ServerProcess {
 interface ServerStart {
   redis: RedisInstallation;
   supervisor: Supervisor;
-  /** Arguments of the server: its configuration file, `--sentinel`. */
+  /** The server's command-line arguments, such as its configuration file and `--sentinel`. */
   args: readonly string[];
   folder: string;
   port: number;
@@ -129,7 +129,7 @@ export interface ServerConfigOptions {
   version: string;
   port: number;
   folder: string;
-  /** `aof`: append-only file, synced every second; survives a kill of the process. */
+  /** With `aof`, the server syncs an append-only file every second, so its data survives a kill of the process. */
   persistence: "none" | "aof";
   /** The source address of the server's outgoing connections, such as those to its primary: `127.0.2.1`. */
   sourceAddress?: string | undefined;

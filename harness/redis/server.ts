@@ -22,7 +22,7 @@ import {
 } from "./server-process.ts";
 
 interface RestartOptions extends RestartChanges {
-  /** True: the server's data on disk is deleted before the start. */
+  /** Whether to delete the server's data on disk before restarting it. */
   emptied?: boolean;
 }
 

@@ -29,7 +29,7 @@ const CLUSTER_CONFIG = {
 } as const;
 
 const AGREE_TIMEOUT_MS = 30_000;
-/** Before Redis 7.0, the port of the cluster bus is always this far above that of the server. */
+/** Before Redis 7.0, a node's cluster bus port is always its client port plus this offset. */
 const BUS_PORT_OFFSET = 10_000;
 
 interface Member extends RedisNodeHandle {

@@ -12,7 +12,7 @@ import type { RunningTopology } from "./topology.ts";
 const UNKNOWN_VERSION = "unknown";
 const CONNECT_TIMEOUT_MS = 5_000;
 
-/** A harmless form of a command that the run requires, with which the server's permissions are checked. */
+/** A Redis command that the run needs, with harmless arguments. It is sent in advance, to check that the user's server allows it. */
 export interface NeededCommand {
   /** The option that requires the command, such as `--trace on`. */
   by: string;
@@ -26,7 +26,7 @@ interface ExternalOptions {
   keyPrefix: string;
   network?: NodeNetwork | undefined;
   needs?: readonly NeededCommand[];
-  /** Time to connect and log in, ms. */
+  /** The timeout for connecting and logging in, in ms. */
   connectTimeoutMs?: number;
 }
 
@@ -78,7 +78,7 @@ export async function withExternalServer<Value>(
   }
 }
 
-/** Options of ioredis for an address. */
+/** Converts a node's address to ioredis connection options. */
 export function clientOptions({ path, ...node }: RedisNodeAddress) {
   const { host, port, username, password, db } = node;
   const { tls } = ioredisOptions(node);

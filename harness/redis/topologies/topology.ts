@@ -6,7 +6,7 @@ import { type RedisServer, startRedisServer, type UnplannedExit } from "../serve
 
 export interface TopologyContext
   extends Pick<RedisServerOptions, "redis" | "supervisor" | "folder" | "config" | "env"> {
-  /** Absent: there is no proxy, and clients connect to the nodes themselves. */
+  /** The fault proxy to put the nodes behind. Without it, clients connect to the nodes directly. */
   network?: NodeNetwork | undefined;
   /** The number of Redis nodes, for topologies that allow a choice. */
   nodes?: number;
