@@ -7,8 +7,8 @@ import type { EventBudget } from "../../search/strategy.ts";
  */
 const MIN_EVENTS = 10_000;
 /**
- * The event budget refills at least this fast. A 1 ms timer fires at this rate, because timers are 1 ms late. So a loop that sleeps
- * longer never counts as busy.
+ * The minimum rate at which a process's event budget, which detects busy loops, refills. A loop on a 1 ms timer runs 500 times a
+ * second, because simulated timers fire 1 ms late. So a loop that sleeps longer never counts as busy.
  */
 const MIN_EVENTS_PER_SECOND = 500;
 

@@ -183,7 +183,7 @@ export function excerptOf(
 }
 
 /**
- * Gives a command its reply, which a busy machine delays into an entry of its own.
+ * Attaches a slow reply to its command's timeline entry. A slow reply is recorded as a separate entry, which the excerpt may omit.
  * @param omitted the entries between the command and the next one that is shown
  */
 function withSlowReply(entry: RecordedTimelineEntry, omitted: readonly RecordedTimelineEntry[]): RecordedTimelineEntry {
@@ -225,7 +225,8 @@ function chooseEntries(entries: readonly RecordedTimelineEntry[], jobs: Violatio
     const isBookkeeping = ofJob.size > 0 && !ofJob.has(entry) && isLibraryEntry(entry) && /^EVAL "/.test(entry.text);
     if (isBookkeeping && !struck.has(entry.text)) return undefined;
     const isOnSubject = entry.touches?.some((key) => subjects.has(key)) && !isLibraryEntry(entry);
-    // BullMQ finishes a job and asks for the next one in one script, whose reply then looks like that of an idle poll.
+    // Keep the entry that finishes the failed job. BullMQ's script for that also asks for the next job, so its empty
+    // reply looks like idle polling.
     const isFinish = ofJob.get(entry) === "own" && entry.text.startsWith('EVAL "Move job from active');
     if (idle.has(entry) && !isFinish && !(isOnSubject && decisive.has(entry))) return undefined;
     if (index < setUpRows && entry.reply !== undefined && !isOnSubject) return undefined;

@@ -1,4 +1,4 @@
-// Extra schedules beyond those of the search strategy: faults under a simulation's alternative loads, and one fault injected
+// Extra fault schedules beyond those of the search strategy: faults under a simulation's alternative workloads, and one fault injected
 // repeatedly to expose a resource leak.
 
 import {
@@ -19,7 +19,7 @@ import { type FaultSchedule, faultAppliesTo, type SeenCommand } from "../../sear
 export const MAX_FAULT_REPEATS = 25;
 /** Many different faults can cause the same leak. At most this many of them are tested with repeated injection. */
 const MAX_REPEATED_FAULTS_PER_LEAK = 2;
-/** Schedules under an alternative load are expensive, so faults target at most this many kinds of command there. */
+/** Schedules with a non-default workload are expensive, so their faults target at most this many kinds of command. */
 const MAX_KINDS = 12;
 /** The faults that abort a command, its connection or its process, rather than delay it. */
 const ABORTING_FAULTS: readonly CommandFaultName[] = [
@@ -41,7 +41,7 @@ export class FollowUps {
   private readonly drawn = new WeakSet<FaultSchedule>();
   /** Follow-up schedules that run before the search strategy's next schedule. */
   private readonly urgent: FaultSchedule[] = [];
-  /** Follow-up schedules that wait until the search strategy has finished its first pass. */
+  /** Follow-up schedules that wait until the search has injected each fault at one command of each kind. */
   private readonly later: FaultSchedule[] = [];
   private readonly found = new Map<string, LeakedResource & { repeats: number }>();
   private readonly plain: ScheduleRunResult;
@@ -49,7 +49,7 @@ export class FollowUps {
   private readonly shard: Shard;
   /** The number of follow-up schedules that have not run yet. */
   left = 0;
-  /** The tests that cannot run, each with its reason. */
+  /** The kinds of follow-up schedule that were skipped, each described with its reason, for the report. */
   readonly skipped: string[] = [];
 
   /** @param plain the run without faults */
@@ -91,7 +91,7 @@ export class FollowUps {
     return this.urgent.shift() ?? (isFirstPassOver ? this.later.shift() : undefined);
   }
 
-  /** Examines a finished schedule, and queues follow-ups for any new load or leaked resource that it reveals. */
+  /** Examines a finished schedule, and queues follow-up schedules for any new workload or leaked resource that it reveals. */
   learn(schedule: FaultSchedule, run: ScheduleRunResult): void {
     if (this.drawn.has(schedule)) this.left -= 1;
     const isSound = !run.violation && !run.passedOver && run.gap === undefined;
@@ -161,8 +161,8 @@ export class FollowUps {
 }
 
 /**
- * Counts a schedule's fault injections, including repetitions. A delay with `meanwhile` does not count, because it only gives a normal
- * event time to happen.
+ * Counts a schedule's fault injections, including repetitions. A delay with `meanwhile` does not count, because it only lets an
+ * ordinary event, such as adding a job, race with the delayed command.
  */
 export const countInjections = ({ faults }: FaultSchedule): number =>
   faults.reduce((sum, { times = 1, meanwhile }) => sum + (meanwhile ? 0 : times), 0);

@@ -57,7 +57,7 @@ export function chooseRaceEntries(
       counts.set(`${rank} ${entry.process}`, turn);
       return { entry, rank, turn };
     })
-    // Within a rank, take entries from the processes in turn, so that one worker's statements do not crowd out another's.
+    // Interleave the processes' entries of equal rank, so that one worker's statements do not crowd out another's.
     .sort((a, b) => a.rank - b.rank || a.turn - b.turn);
   const chosen =
     ranked.length > 0 ? ranked.map(({ entry }) => entry) : entries.filter(({ kind }) => kind === "command");

@@ -57,8 +57,8 @@ export async function runDebugged(
   const stopsAt = breaksAtFaults ? first.run.timeline?.faults.flatMap(({ stop }) => stop ?? []) : undefined;
   if (stopsAt?.length === 0)
     tell("No fault is injected in this run, so --break has nowhere to stop. Set a breakpoint.");
-  // Copy the reference, so that the simulation is not recognized as one that stalled earlier. Stall detection would count and time the
-  // steps being debugged.
+  // Pass a copy of `simulation`, because simulations that have stalled before are remembered by object identity. They run with a step
+  // and CPU limit, which would interfere with debugging.
   const process = startSimulationProcess({ ...simulation }, { ...owner, isDebugged: true });
   try {
     await process.awaitDebugger(port, (url) =>

@@ -60,7 +60,7 @@ interface BegunSearch {
   tally: SearchResultAggregator;
 }
 
-/** Without `--time`, the first pass may take this much processor time. */
+/** The CPU time limit, unless `--time` is given, for the search's first pass, which injects each fault at one command of each kind. */
 const LONGEST_FIRST_PASS_MS = 300_000;
 /** The CPU time limit for one schedule with faults, unless `--time` is given. */
 const LONGEST_SCHEDULE_MS = 120_000;
@@ -517,7 +517,10 @@ const noPlaceFor = (names: readonly CommandFaultName[]): string =>
 const KEEPS_STATE =
   "The code keeps state from one schedule to the next, for example in a Node core module or a built-in object.";
 
-/** Asks an alternative load's fault-free run to record its commands, so that later schedules can target faults at them. */
+/**
+ * Returns the request options that make an alternative workload's fault-free run record its commands, so that later schedules can
+ * target faults at them. Returns undefined for any other schedule.
+ */
 const findOrder = ({ trial, faults }: FaultSchedule): Pick<ScheduleRunRequest, "keeps"> | undefined =>
   trial && faults.length === 0 ? { keeps: "commands" } : undefined;
 

@@ -51,7 +51,7 @@ function replaceConnect(): void {
     if (!isNew && !findHandle(socket)) refuseCall("connect of a real socket");
     const handle = findHandle(socket) ?? new SocketHandle();
     if (isNew) Reflect.get(socket, SET_HANDLE).call(socket, handle);
-    // Keep an option that has the wrong type, so that Node throws its own error.
+    // Override `lookup` and `autoSelectFamily`, but pass on a value of the wrong type, so that Node throws its usual error.
     const to = {
       path,
       lookup: lookup == null || typeof lookup === "function" ? lookUpAnything : lookup,
@@ -84,7 +84,7 @@ function replaceWrite(): void {
     if (!handle || this.connecting) return write.call(this, isList, data, encoding, done);
     this._pendingData = null;
     this._unrefTimer();
-    // The sender may use the memory of these bytes again at once, so they are copied.
+    // Copy the bytes, because the sender may reuse its buffer before they are delivered.
     const bytes = isList
       ? Buffer.concat((data as Chunk[]).map((one) => Buffer.from(one.chunk, one.encoding)))
       : Buffer.from(data as string, encoding);

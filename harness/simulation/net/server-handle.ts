@@ -15,7 +15,7 @@ export class ServerHandle extends Handle implements Listener {
   readonly process: VirtualProcess;
   /** The callback that `net.Server` assigns. It wraps an accepted handle in a socket, and emits `connection`. */
   onconnection!: (status: number, client: SocketHandle) => void;
-  /** Undefined for a Unix socket, which makes `server.address()` return the path. */
+  /** Fills in the server's address and port. Undefined for a Unix socket, which makes `server.address()` return the path. */
   readonly getsockname: ((result: object) => number) | undefined;
   private readonly network: VirtualNetwork;
   private readonly context = new AsyncResource("TCPSERVERWRAP");

@@ -39,7 +39,7 @@ export const findErrno = (code: string): number => errnos.get(code)!;
  */
 const SEND_BUFFER_BYTES = 2 ** 21;
 
-/** How much Node asks for in one read. */
+/** The buffer size of one socket read in Node. */
 const READ_BYTES = 2 ** 16;
 
 /** The request object that `net.Socket` passes to its handle's `connect`. */

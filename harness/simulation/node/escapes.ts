@@ -161,8 +161,8 @@ function transfer(name: string, [fd, data, ...rest]: unknown[]): unknown[] {
 }
 
 /**
- * Replaces asynchronous functions by their synchronous forms, such as `fs.stat` by `fs.statSync`. File streams use them, too.
- * The synchronous form is looked up at each call, because a stage may replace it later.
+ * Replaces asynchronous functions by their synchronous forms, such as `fs.stat` by `fs.statSync`. This also covers file streams. The
+ * synchronous form is looked up at each call, because the simulated file system may patch it later.
  */
 export function useSynchronousVariants(appliesToCaller = (): boolean => true): void {
   const use = (owner: object, name: string, twin: Call) => {
@@ -205,7 +205,7 @@ function fileHandle(fd: number): object {
     if (handle.fd === fd) fs.closeSync(fd);
     handle.fd = -1;
   };
-  // A stream closes its file through the handle. Closing the descriptor twice could close another file.
+  // Make streams close the file through the handle, which closes it only once. A second close could hit a reused descriptor.
   const ofStream = { fd, fs: { ...fs, close: (_: number, done: Call) => close().then(done, done) } };
   const handle: Record<PropertyKey, unknown> = {
     fd,

@@ -28,7 +28,7 @@ class CacheOfClasses {
   }
 }
 
-/** The options that the classes are made from: see `attachConfig` of node-redis. */
+/** The client options from which node-redis builds its client classes, in its `attachConfig` function. */
 interface ClientOptions {
   RESP?: number;
   unstableResp3?: boolean;

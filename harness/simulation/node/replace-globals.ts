@@ -78,7 +78,7 @@ function replaceExit(): void {
     if (current.name === ORCHESTRATOR) return realExit(code);
     const error = new Error(`process.exit(${code ?? ""}) was called`);
     current.crash(error);
-    // The code after `process.exit` must not run.
+    // Throw, so that the code after the `process.exit` call does not run.
     throw error;
   };
 }

@@ -298,8 +298,8 @@ export class Lockstep {
       const detail = `Process ${session.pid} waits for a lock; blocked by process ${holder?.pid}.`;
       return await this.cancel(session, { detail, ...ERRORS.deadlock });
     }
-    // This wait cycle exists only because of a lock queue's order. If other sessions are in a hard deadlock, their own deadlock check
-    // will break it.
+    // This session's wait cycle exists only because of the order of a lock's wait queue. PostgreSQL would reorder the queue, which is
+    // not simulated. Give up, unless other sessions are in a true deadlock, which their own deadlock check will break.
     if (![...holders.keys()].some((other) => isInCycle(other, holders)))
       this.refuse(session, "a cycle of lock waits that PostgreSQL would resolve by reordering its wait queue");
   }

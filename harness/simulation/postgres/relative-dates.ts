@@ -47,7 +47,7 @@ export async function findTimeWords(sql: string, values: Row, reach: () => Promi
   };
 }
 
-/** The OIDs of the types of a statement's parameters. Undefined: the server cannot tell. */
+/** Asks the server for the type OIDs of a statement's parameters. Returns undefined if the server cannot infer them. */
 async function askParameterTypes(text: string, backend: Backend): Promise<number[] | undefined> {
   // Use a 1 ms lock timeout, because a suspended backend may hold a table lock that would block the Parse forever.
   const question = [

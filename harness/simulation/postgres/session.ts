@@ -61,7 +61,7 @@ export class Session {
 
   begin(sql: string, nowNs: number): void {
     this.sql = sql;
-    // Statements that come in one packet must not have the same time.
+    // Give each statement a later timestamp than the previous one, even if both arrive at the same virtual time.
     this.statementNs = Math.max(nowNs, this.statementNs + TICK_NS);
     if (this.isIdle) this.transactionNs = this.statementNs;
     this.timeouts.read(sql, this.status === "E");

@@ -23,7 +23,7 @@ export const isTimeoutName = (name: string): name is TimeoutName => TIMEOUT_NAME
 const UNITS_MS: Readonly<Record<string, number>> = { d: 864e5, h: 36e5, min: 6e4, s: 1e3, ms: 1, us: 1e-3 };
 const LONGEST_MS = 2 ** 31 - 1;
 
-/** Reads a value such as `1.5s`. Undefined: the server would refuse it. */
+/** Parses a timeout setting such as `1.5s`. Returns undefined if PostgreSQL would reject the value. */
 export function parseTimeoutMs(value: string): number | undefined {
   const [, number, unit = "ms"] = /^\s*(\S+?)\s*(us|ms|s|min|h|d)?\s*$/.exec(value) ?? [];
   const ms = Math.round(Number(number) * UNITS_MS[unit]!);

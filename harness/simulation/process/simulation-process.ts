@@ -146,7 +146,10 @@ export const isStuck = (error: unknown): error is HarnessError =>
   error instanceof HarnessError && error.code === "NEVER_YIELDS";
 const BLOCKS = `blocked the simulation for ${BLOCKED_MS / 1_000} s. Look for a synchronous call that waits, such as a read from a pipe or a call into native code`;
 
-/** Builds the watchdog's error, which gives no verdict: a loop that polls the clock would end in real time, so the lock may be correct. */
+/**
+ * Builds the error for a lock or job that blocks the simulation. It is not a failed verdict: a loop that polls the clock never ends in
+ * virtual time, but would end in real time, so the lock may be correct.
+ */
 const stuck = (what: string, place: string): HarnessError =>
   new HarnessError(
     `The lock or the job ${what}. Virtual time cannot advance during such a ${place}, so there is no verdict. Test it with \`harness lock\`, without --virtual.`,

@@ -18,8 +18,8 @@ export function confineProcess(
   addons: readonly string[],
   files?: FileCalls,
 ): void {
-  // Let every host name resolve as a stub. All connections go to the run's gateway, which knows the actual stubs and refuses other
-  // hosts.
+  // Let DNS lookups succeed for every host name. All connections are redirected to Holdfast's gateway port, which knows the hosts that
+  // have a stub and refuses the others.
   confine({ ...own, isLocalName: (host) => dialledHosts.has(host), isStub: () => true });
   const { kill } = process;
   closeEscapes(PROGRAM_ESCAPES);

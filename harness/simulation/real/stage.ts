@@ -183,7 +183,7 @@ class RealStage implements SimulationStage {
   startMs = 0;
   /** The offset of the simulation's wall clocks from the real clock, which Redis still uses. */
   clockOffsetMs = 0;
-  /** The ports of the run's own servers. */
+  /** The ports of the servers that Holdfast started for this run. Connections to them are not redirected to the gateway. */
   readonly directPorts = new Set<number>();
   private readonly target: InjectionTarget;
   private readonly nextProcess: () => RealProcess;

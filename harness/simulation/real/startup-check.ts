@@ -11,7 +11,7 @@ export type StartupCheck =
 export type StartupCheckResult = "works" | "fails" | "unclear";
 
 const START_WITHIN_MS = 60_000;
-/** A crash may come this much later than in virtual time. */
+/** How long to keep watching real processes after the time at which the program crashed in virtual time. */
 const LATE_CRASH_MS = 2_000;
 const WORK_WITHIN_MS = 10_000;
 

@@ -20,11 +20,11 @@ export class Client {
   wait: Wait | undefined;
   cancelTimeout: (() => void) | undefined;
   transaction: (readonly string[])[] | undefined;
-  /** True: a command of the transaction was refused when it was queued. */
+  /** Whether a command was rejected while being queued after MULTI, which makes EXEC fail. */
   isAborted = false;
   /** For each watched key (`db:key`): whether it existed at the time of WATCH. */
   readonly watched = new Map<string, boolean>();
-  /** A watched key has changed. */
+  /** Whether a key that this client has WATCHed has changed since. */
   isDirty = false;
   readonly channels = new Set<string>();
   readonly patterns = new Set<string>();
@@ -33,11 +33,11 @@ export class Client {
   isSpared = false;
   /** Whether the server acts as a read-only replica towards this client. */
   isDemoted = false;
-  /** True: the client has sent MONITOR, and gets a line for every command. */
+  /** Whether the client has sent MONITOR, and so receives a line for every command. */
   isMonitor = false;
   /** The number of upcoming commands whose replies are suppressed by CLIENT REPLY. */
   silentFor = 0;
-  /** The name of its latest command. */
+  /** The name of the client's most recent command. */
   lastCommand = "NULL";
 
   constructor(id: number, name: string, reply: (bytes: Buffer) => void, closed: () => void) {

@@ -44,8 +44,8 @@ export const isRealCommand = (name: string): boolean =>
   MODULES.some((module) => name.startsWith(`${module}.`));
 
 /**
- * The subcommands and options that Redis 8.8 or Valkey 9.1 has and the model lacks, for the commands that the model has.
- * CLIENT SETINFO, CAPA and MAINT_NOTIFICATIONS are not here: clients send them when they connect, and go on after the error.
+ * For each simulated command, the subcommands and options of Redis 8.8 or Valkey 9.1 that are not simulated. CLIENT SETINFO, CAPA and
+ * MAINT_NOTIFICATIONS are not listed, because clients send them on connect and tolerate an error reply.
  */
 export const LACKING_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   bitop: words("ANDOR DIFF DIFF1 ONE"),

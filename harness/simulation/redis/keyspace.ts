@@ -2,7 +2,7 @@ import { ErrorReply } from "../../redis/resp.ts";
 import { SortedSet } from "./sorted-set.ts";
 import { Stream } from "./stream.ts";
 
-/** What a key can hold, by the names that TYPE gives. Strings are byte strings, see `Reply`. */
+/** The value types of Redis keys, under the names that TYPE returns. Strings are binary-safe, with one character per byte. */
 interface Types {
   string: string;
   list: string[];
@@ -35,7 +35,7 @@ export const NEVER = Number.POSITIVE_INFINITY;
 /** What a database needs from its server. */
 export interface KeyspaceHost {
   nowMs(): number;
-  /** Called for each key that a command changed, but not for an expiry. `isValue`: the change also counts for WATCH. */
+  /** Called for each key that a command changed, but not when a key expires. `isValue` is true if the change also counts for WATCH. */
   changed(db: number, key: string, isValue: boolean): void;
   /** Publishes a keyspace notification. */
   notify(db: number, event: string, key: string): void;
@@ -155,7 +155,7 @@ export class Keyspace {
     for (const [key, { expiresAtMs }] of this.#entries) if (expiresAtMs < nowMs) this.#entry(key);
   }
 
-  /** A copy of a key's entry. Later commands do not change it. Undefined: there is no such key. */
+  /** Returns a copy of a key's value and expiry that later commands do not change, or undefined if the key does not exist. */
   copy(key: string): StoredEntry | undefined {
     const entry = this.#entry(key);
     return entry && { value: cloneValue(entry.value), expiresAtMs: entry.expiresAtMs };
@@ -166,7 +166,9 @@ export class Keyspace {
     entry.usedInTurn = ++lastTurn;
   }
 
-  /** Redis keeps a key to the end of the millisecond in which it expires. */
+  /**
+   * Looks up a key, and deletes it if it has expired. As in Redis, a key lives until the end of the millisecond in which it expires.
+   */
   #entry(key: string): (StoredEntry & KeyAccessStats) | undefined {
     const entry = this.#entries.get(key);
     if (!entry || entry.expiresAtMs >= this.#host.nowMs()) return entry;

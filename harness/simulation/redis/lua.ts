@@ -24,7 +24,7 @@ export interface Library {
 
 /** The one Lua interpreter that all simulated Redis servers in this process share. */
 let engine: LuaEngine | undefined;
-/** Where the interpreter keeps each compiled script and library. */
+/** Maps each compiled script and function library to its slot number in the Lua interpreter. */
 const slots = new Map<string | Library, number>();
 /** Bounds the script caches. A lock that interpolates its token into its Lua source sends a new script on every call. */
 const MAX_COMPILED = 400;
@@ -35,7 +35,7 @@ export function loadLua(): LuaEngine {
   return engine;
 }
 
-/** Calls a function of the prelude. */
+/** Calls one of the Lua helper functions that `lua-prelude.ts` defines. */
 function invoke(call: string, keys: readonly string[], args: readonly string[], host?: LuaHost): LuaValue {
   try {
     return loadLua().run(`return getmetatable("").model.${call}`, keys, args, host);
@@ -85,7 +85,10 @@ interface Transcript {
   result: Reply;
 }
 
-/** The latest run of each script, by its keys and arguments. Only short runs are kept. */
+/**
+ * The last recorded execution of each Lua script with given keys and arguments, for memoization. Executions with long arguments, many
+ * commands or random numbers are not kept.
+ */
 const transcripts = new Map<string, Transcript>();
 
 /**

@@ -2,7 +2,7 @@ import { type KeyAccessStats, type Keyspace, NEVER, type StoredEntry, type Value
 import { SortedSet } from "./sorted-set.ts";
 import { Stream } from "./stream.ts";
 
-/** An empty Redis needs about this much. */
+/** The approximate memory use of a Redis server without keys. */
 const EMPTY_SERVER_BYTES = 1_000_000;
 /** Redis's approximate memory overhead per key and per collection item. */
 const KEY_BYTES = 64;
@@ -41,10 +41,10 @@ export class Memory {
     this.#changed[db]!.add(key);
   }
 
-  /** Evicts until the keys fit, or the policy allows no more. Returns whether they fit. */
+  /** Evicts keys until memory use is within `limitBytes`, or the policy allows no more evictions. Returns whether the limit is met. */
   fitInto(limitBytes: number, policy: string, nowMs: number): boolean {
     if (this.#measure() <= limitBytes) return true;
-    // Redis would have dropped the expired keys by now.
+    // Delete expired keys before evicting any, because a real server would already have removed them in the background.
     for (const database of this.#databases) database.dropExpired();
     while (this.#measure() > limitBytes) if (policy === "noeviction" || !this.#evictOne(policy, nowMs)) return false;
     return true;

@@ -91,9 +91,9 @@ export class RedisModel {
   readonly #runnable: Client[] = [];
   /** What CONFIG SET has changed. */
   readonly #settings = new Map<string, string>();
-  /** The time at which the present command began. */
+  /** The time at which the current command began. */
   #commandMs: number | undefined;
-  /** The client that has sent the present command. */
+  /** The client that sent the current command. */
   #sender: Client | undefined;
   /** The memory estimate for eviction. Undefined unless `maxmemory` is set. */
   #memory: Memory | undefined;
@@ -105,8 +105,8 @@ export class RedisModel {
   #lastClient = 0;
   #randomState = 1;
   /**
-   * Returns the error with which the server refuses a command, such as OOM. Undefined: the command runs. `isQueued`:
-   * the command is being queued in a transaction.
+   * A hook that returns the error with which the server refuses a command, such as OOM, or undefined to run the command. `isQueued` is
+   * true if the command is being queued after MULTI.
    */
   refusal: (command: string, isQueued?: boolean) => string | undefined = () => undefined;
   /** Commands that extend or override the standard command table on this server, as replicas and sentinels need. */
@@ -288,19 +288,19 @@ export class RedisModel {
     if (evicted > 0) this.#options.onKeysLost?.();
   }
 
-  /** A copy of a key's entry. Later commands do not change it. Undefined: there is no such key. */
+  /** Returns a copy of a key's value and expiry that later commands do not change, or undefined if the key does not exist. */
   read(db: number, key: string): StoredEntry | undefined {
     return this.#databases[db]?.copy(key);
   }
 
-  /** The keys of all databases, also those that have expired and are not deleted yet. */
+  /** Lists the keys of all databases, including expired keys that have not been deleted yet. */
   listKeys(): { key: string; expires: boolean }[] {
     return this.#databases.flatMap(({ stored }) =>
       Array.from(stored, ([key, { expiresAtMs }]) => ({ key, expires: expiresAtMs !== NEVER })),
     );
   }
 
-  /** Every key of every database with what it holds, for comparisons. */
+  /** Yields every key of every database, with its value and expiry, so that tests can compare them. */
   *entries(): Generator<{ db: number; key: string; entry: StoredEntry }> {
     for (const [db, database] of this.#databases.entries())
       for (const key of database.keys()) {

@@ -9,7 +9,7 @@ export interface ServeOptions extends Pick<RedisModelOptions, "onCommand" | "onG
   port?: number;
 }
 
-/** Serves the model on a loopback port, in this process and with the real clock. */
+/** Serves the simulated Redis on a loopback port, in this process and with the real clock. */
 export async function serveModel(options: ServeOptions = {}): Promise<ServedModel> {
   const served = new ServedModel(options);
   await served.start();
@@ -75,7 +75,7 @@ export class ServedModel {
     this.#runTimers();
   }
 
-  /** Like a kill: connections end, and the port refuses new ones. */
+  /** Stops the server as if it were killed: its connections close, and the port refuses new ones. */
   async stop(): Promise<void> {
     const listener = this.#listener;
     this.#listener = undefined;
@@ -86,7 +86,10 @@ export class ServedModel {
     if (listener) await new Promise((resolve) => listener.close(resolve));
   }
 
-  /** Listens again. Scripts and what CONFIG SET has changed are forgotten. Keys and functions stay, unless `keepData` is false. */
+  /**
+   * Starts the server. After a `stop`, cached scripts and CONFIG SET changes are lost. Keys and functions are kept,
+   * unless `keepData` is false.
+   */
   async start({ keepData = true } = {}): Promise<void> {
     if (this.#listener) return;
     if (!keepData) this.model.startEmpty();
@@ -108,7 +111,7 @@ export class ServedModel {
     await this.start(options);
   }
 
-  /** Like SIGSTOP: connections are accepted, and nothing is answered. The clock goes on. */
+  /** Pauses the server, like SIGSTOP: it accepts connections, but answers nothing. Its clock keeps running. */
   pause(): void {
     this.#held ??= [];
   }
@@ -120,7 +123,7 @@ export class ServedModel {
     this.#runTimers();
   }
 
-  /** Deletes all keys, also while the server is paused or refuses writes. */
+  /** Deletes all keys, even while the server is paused or refuses writes. */
   flush(): void {
     this.model.start(Number.NEGATIVE_INFINITY);
   }

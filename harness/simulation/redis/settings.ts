@@ -16,7 +16,9 @@ export const ACTIVE_DIRECTIVES: Readonly<Record<string, Directive>> = {
   "stream-node-max-entries": ["100", NUMBER],
 };
 
-/** Directives about memory layout, disks and the event loop. The model has none of these, and only keeps the values. */
+/**
+ * Configuration directives about memory layout, disks and the event loop. The simulated Redis stores their values, but ignores them.
+ */
 export const IDLE_DIRECTIVES: Readonly<Record<string, Directive>> = {
   appendfsync: ["everysec", /^(always|everysec|no)$/],
   appendonly: ["no", YES_OR_NO],

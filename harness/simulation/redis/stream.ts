@@ -73,7 +73,7 @@ export class Stream {
     return this.entries.slice(start, start + count);
   }
 
-  /** How many entries the group has not read yet. Undefined: deleted entries make it impossible to tell. */
+  /** Returns how many entries a consumer group has not read yet, or undefined if deleted entries make that impossible to tell. */
   lag({ lastDelivered, entriesRead }: ConsumerGroup): number | undefined {
     if (this.added === 0) return 0;
     const read =
@@ -81,7 +81,7 @@ export class Stream {
     return read === undefined ? undefined : this.added - read;
   }
 
-  /** Moves a group on to the next entry. */
+  /** Records that the entry `id` was delivered to a consumer group, and updates the group's count of entries read. */
   deliver(group: ConsumerGroup, id: StreamId): void {
     const { entriesRead } = group;
     group.entriesRead = entriesRead === undefined || this.hasHoleFrom(id) ? this.addedUpTo(id) : entriesRead + 1;

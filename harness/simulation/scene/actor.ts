@@ -160,7 +160,7 @@ export class Actor implements InjectedWorker {
     this.stage.after(graceMs, () => this.process === process && send("SIGKILL"));
   }
 
-  /** Returns the function that ends this pause. Pauses may overlap. */
+  /** Pauses the process with SIGSTOP, and returns a function that ends this pause. If pauses overlap, the last to end resumes it. */
   pause(): () => void {
     const { process } = this;
     if (this.pauses++ === 0) process?.signal("SIGSTOP");

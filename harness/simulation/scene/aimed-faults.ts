@@ -13,8 +13,8 @@ import type { Switchboard } from "./switchboard.ts";
 import { TEST } from "./traffic.ts";
 
 /**
- * A schedule can delay a command's reply so that another event happens meanwhile. That event waits this long, so that the command
- * reaches its server first.
+ * A schedule can delay a command's reply so that an ordinary event, such as adding a job, happens meanwhile. That event waits this
+ * long, so that the command reaches its server first.
  */
 const EVENT_DELAY_MS = 1;
 
@@ -25,13 +25,14 @@ interface FaultEvents {
 }
 
 /**
- * Injects and heals the faults that target a specific command. If `SEARCH_FAULTS` says that the command itself is dropped, its `Link`
- * does that. Redis outages affect only the processes under test, so that the test's own connections stay open.
+ * Injects and heals the faults that target a specific command. For faults that drop the command itself (see
+ * `SEARCH_FAULTS`), the connection's `Link` does the dropping. Redis outages affect only the processes under test, so
+ * that the test's own connections stay open.
  */
 export class AimedFaults {
   /**
-   * Causes a normal event, rather than a fault, while a command is delayed. It resolves once the event has happened. The workload that
-   * offers such events sets this callback.
+   * Triggers an ordinary event, such as adding a job or starting a worker, while a command is delayed. It resolves once the event has
+   * happened. The workload that offers such events sets this callback.
    */
   onEvent: ((event: OrdinaryEvent) => Promise<void>) | undefined;
   isHoldingStep = false;
@@ -259,7 +260,7 @@ export class AimedFaults {
   private failOver(link: Link<Actor>): void {
     const release = link.up.hold();
     const server = link.redisServer;
-    // A replica has no writes of its own to lose.
+    // Skip the snapshot if the command goes to a replica, which has no writes of its own to lose.
     const isReplica = this.stage.layout.servers[server]!.primary !== undefined;
     const snapshot = isReplica ? Promise.resolve(async () => {}) : this.stage.snapshot(server);
     const prepared = snapshot.then((restore) => {

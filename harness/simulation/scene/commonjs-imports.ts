@@ -14,7 +14,7 @@ interface Statement extends Node {
 /** The `_blockHoist` priority that Babel gives to compiled imports and exports. */
 const IMPORTS = 3;
 
-/** @param wrapsNamespaces false: `esModuleInterop` is off, so `import * as express` is the function that the package exports */
+/** @param wrapsNamespaces whether `esModuleInterop` is on. If not, `import * as express` yields the exported function itself */
 export const commonJsImportsPlugin =
   (wrapsNamespaces: boolean) =>
   ({ types }: Babel): object => {

@@ -20,7 +20,7 @@ export interface SimulationRef {
   app?: AppInVirtualTime | undefined;
 }
 
-/** A time without a zone is in UTC. */
+/** Parses a simulation's `start` option, a date or an ISO time. A time without a zone is read as UTC. */
 const startSchema = z
   .union([z.date(), z.iso.datetime({ offset: true, local: true }), z.iso.date()], {
     error: ({ input }) => `${JSON.stringify(input)} is not a time such as "2026-03-29T00:59:00Z"`,

@@ -15,7 +15,7 @@ import {
 import type { Scene } from "./scene.ts";
 import type { InjectedWorker } from "./stage.ts";
 
-/** A fault without `for` lasts until `sim.settle`, or at most this long. */
+/** A `sim.inject` fault without a `for` clause lasts until `sim.settle` heals it, or at most this long. */
 const LONGEST_MS = 6 * 86_400e3;
 /** The faults that act on the thread of a built-in lock worker, and so cannot target a user's program. */
 const NEED_A_THREAD = new Set(["worker-block", "worker-slow"]);

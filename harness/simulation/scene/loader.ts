@@ -26,7 +26,7 @@ import { IN_PACKAGE } from "./workspace-sources.ts";
 // The policy and hooks that an environment, virtual or real, supplies to the module loader.
 
 export interface LoaderHost {
-  /** True: Node loads this file, and all processes share it. */
+  /** Whether to leave this file to Node's own loader, so that all simulated processes share one instance of it. */
   isShared(file: string): boolean;
   /** A hook that is awaited before Node's own loader imports a shared file. */
   prepareShared?(file: string): Promise<unknown>;
@@ -35,12 +35,13 @@ export interface LoaderHost {
   /** Substitute modules by import name: `holdfast`, and the replaced Node built-ins. */
   provided: Readonly<Record<string, unknown>>;
   /**
-   * The `globalThis` that the user's own files see. If `isLasting` is defined, packages that it does not mark as reusable see it too.
+   * The `globalThis` of the modules that each process evaluates afresh: the user's own files, and any package for which `isLasting`
+   * returns false. Reusable modules see the real `globalThis`.
    */
   global: object;
   /** Whether later processes may reuse this module, and the packages that it imports, without evaluating them again. */
   isLasting?(file: string): boolean;
-  /** Called with each file that is asked for, even if it is not found. It throws to refuse the file. */
+  /** Called with each file that the code tries to load, even if it is not found. It may throw to refuse the file. */
   willLoad?(file: string): void;
   /** Returns an object that identifies the current simulated process, if several share this thread. */
   findProcess?(): object | undefined;
@@ -159,11 +160,11 @@ function withPlugins(source: string, plugins: unknown[], settings: object = {}):
 
 const requiring = new Map<string, boolean>();
 
-/** True: tsc turns the imports of this file into calls of `require`, so they get the CommonJS build of a package. */
+/** Whether tsc compiles this file's imports to `require` calls, which resolve to a package's CommonJS build. */
 const importsByRequire = (file: string): boolean =>
   getOrCompute(requiring, file, () => TYPESCRIPT.test(file) && withRealFileSystem(() => findEmit(file).isCommonJs));
 
-/** A call of `import`, but not a method of this name. */
+/** Matches a dynamic `import(…)` call, but not a method named `import`. */
 const DYNAMIC_IMPORT = /(?<![\w$.#])import\((?![^()]*\)\s*\{)/g;
 
 function syntaxErrorOf(json: string): string {
@@ -238,7 +239,7 @@ const loadedFiles = new Set<string>();
 /** The user's files and the slow packages that this thread has evaluated. */
 export const filesLoaded = (): string[] => [...loadedFiles];
 
-/** Translates the user's files, and lets Node load the packages. Neither runs any code of the user. */
+/** Transpiles the user's files and loads the shared packages in advance, without running any of the user's code. */
 export function preload(files: readonly string[]): void {
   for (const file of files) {
     try {

@@ -65,12 +65,12 @@ export class Scene {
   readonly invariants: Invariant[] = [];
   readonly situations: { name: string; isReached: () => unknown; wasReached: boolean }[] = [];
   readonly checked = new Set([RUNS_TO_END_PROPERTY]);
-  /** The evidence of this run, by the name of its property. */
+  /** For each property by name, counts of what this run exercised. A property needs that evidence to pass. */
   readonly support = new Map<string, PropertyEvidence>();
   readonly timeoutsMs = new Set<number>();
   /** Called when a process begins to listen, or ends. */
   readonly onListening = new Set<() => void>();
-  /** How many calls of `sim.run` are under way, and how long all of them have lasted. */
+  /** `runs` counts the `sim.run` calls in progress. `windowMs` sums the planned durations of all `sim.run` calls so far. */
   runs = 0;
   windowMs = 0;
   hasSettled = false;

@@ -193,7 +193,7 @@ export function spawn(
   };
 }
 
-/** Sends a request to the first of these processes that listens, or is about to. */
+/** Sends an HTTP request to the first of `actors` that is listening on a port, or is about to. */
 export async function fetchFrom(
   scene: Scene,
   actors: readonly Actor[],

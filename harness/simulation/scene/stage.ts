@@ -8,7 +8,7 @@ export interface Launch {
   name: string;
   file: string;
   args: readonly string[];
-  /** The files of `--require` and `--import`. */
+  /** The files to run before the program, as with Node's `--require` and `--import`. */
   preloads?: readonly string[] | undefined;
   /** The process's working directory. Defaults to that of the run. */
   cwd?: string | undefined;

@@ -15,7 +15,7 @@ import { TEST } from "./traffic.ts";
 /** Routes each connection in a simulation to Redis, PostgreSQL, a stub or another process. No connection reaches an outside host. */
 export class Switchboard {
   readonly actors: Actor[] = [];
-  /** The ports on which the simulation itself listens. */
+  /** The ports on which the user's test code listens, each with its connection handler. */
   readonly ownPorts = new Map<number, ConnectionAcceptor>();
   /** The test's own ports on which the `--effect-http` receiver listens. */
   readonly receiverPorts = new Set<number>();
@@ -37,7 +37,10 @@ export class Switchboard {
   onLink: (link: Link<Actor>) => void = () => {};
   /** Called whenever PostgreSQL sends something to a process. */
   onPostgresReply: (() => void) | undefined;
-  /** True: all addresses of Redis that are not declared lead to the first server. */
+  /**
+   * Whether different undeclared Redis addresses may all lead to the first server. If not, a process's second such
+   * address is an error.
+   */
   joinsAddresses = false;
   /** Builds the error message's advice on how to stub an unknown host. */
   adviseStub = adviseStub;

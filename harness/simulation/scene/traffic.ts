@@ -56,7 +56,7 @@ export interface TrafficOptions {
   isOpen(): boolean;
   strike(fault: CommandFault, link: Link<Actor>, actor: Actor, healed: () => void): void;
   closed(link: Link<Actor>): void;
-  /** Calls `go` when the command may be sent. Default: at once. */
+  /** A hook that can delay a command: it calls `go` when the command may be sent. Without it, commands are sent immediately. */
   admit?: ((place: CommandPlace, go: () => void) => void) | undefined;
 }
 
@@ -72,11 +72,14 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
   readonly uses = new Map<Link<Actor>, ConnectionUse>();
   readonly requests = new RequestLog();
   shape = 0;
-  /** True if the commands of spared processes, such as a producer, may be held for an ordinary event. No fault ever hits them. */
+  /**
+   * Whether the commands of helper processes, such as a job producer, may be delayed to race with an ordinary event, such as a worker
+   * starting. Helper processes are still exempt from all other faults.
+   */
   targetsSpared = false;
   /** Called with the connection of every request, including the test code's own requests. */
   onRequest: ((link: Link<Actor>) => void) | undefined;
-  /** Is called with each command that Redis carries out, and the process that sent it, if that is known. */
+  /** Called with each command that Redis executes, and the process that sent it, if that is known. */
   onExecuted: ((line: CommandLine, sender: Actor | undefined) => void) | undefined;
   readonly record: ProxiedConnectionHooks<Actor>["record"];
   readonly closed: ProxiedConnectionHooks<Actor>["closed"];
@@ -140,7 +143,8 @@ export class Traffic implements ProxiedConnectionHooks<Actor> {
     const fault = faults.find(
       (one) => isDue(one) && one.at.process === at.process && isCommand(one.at.command, command),
     );
-    // Skip a fault that does not apply to a request to the effect receiver. The shrinker substitutes faults without checking that.
+    // For a request to the `--effect-http` endpoint, skip a fault that does not apply there. The shrinker substitutes
+    // faults without checking that.
     if (!fault || (link.isToReceiver && !faultAppliesTo(fault, { traits: OF_AN_EFFECT }))) return undefined;
     if (actor.isSpared && !fault.meanwhile) return undefined;
     use.last = { kind: command, wasStruck: true };

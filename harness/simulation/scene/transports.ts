@@ -47,7 +47,7 @@ class TransportStream extends EventEmitter {
 
   constructor({ filename, workerData, workerOpts = {} }: TransportOptions) {
     super();
-    // There is no thread that pino would have to wait for at the end of the process.
+    // Keep pino from waiting for the transport's worker thread at exit, because there is no such thread.
     workerOpts.autoEnd = false;
     process.once("exit", () => {
       this.closed = true;

@@ -41,7 +41,7 @@ const projectsByFolder = new Map<string, Project[]>();
 const projectsByConfig = new Map<string, Project[]>();
 const versionsByFolder = new Map<string, number>();
 
-/** A config, and the files that it compiles. */
+/** A tsconfig file, and the source files that it compiles. */
 interface Project {
   path: string;
   includes(file: string): unknown;
@@ -56,7 +56,7 @@ export function findConfig(file: string): string | undefined {
   return (projects.find(({ includes }) => includes(file)) ?? projects[0])?.path;
 }
 
-/** A config, followed by all that it references, directly or not. */
+/** Lists a tsconfig project, followed by all projects that it references, directly or indirectly. */
 function listProjects(root: string): Project[] {
   const paths = new Set([root]);
   const projects: Project[] = [];
@@ -81,7 +81,7 @@ function listProjects(root: string): Project[] {
   return projects;
 }
 
-/** The major version of the project's TypeScript. NaN: it is not installed. */
+/** The major version of the project's TypeScript, or NaN if it is not installed. */
 const findTypeScriptVersion = (file: string): number =>
   getOrCompute(versionsByFolder, dirname(file), () =>
     Number.parseInt(findPackageVersion("typescript", file) ?? "", 10),

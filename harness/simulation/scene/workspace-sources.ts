@@ -5,7 +5,7 @@ import { tryReadJsonFile } from "../../core/text-file.ts";
 
 export const IN_PACKAGE = /[/\\]node_modules[/\\]/;
 
-/** `@scope/name` of the import `@scope/name/part`. */
+/** Returns the package name in an import specifier: `@scope/name` for `@scope/name/part`. */
 export const packageNameOf = (name: string): string => /^(@[^/]+\/)?[^/]+/.exec(name)?.[0] ?? "";
 
 /** The folder of the installed package that an import names. */

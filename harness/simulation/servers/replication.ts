@@ -26,7 +26,7 @@ export class ReplicatingNode {
   readonly server: SimulatedServer;
   /** The port to which clients and other servers connect to reach this node. */
   readonly port: number;
-  /** Undefined: this node is a primary. */
+  /** The node that this one replicates. Undefined if this node is a primary. */
   primary: ReplicatingNode | undefined;
   private log: Log = { changes: [], confirmed: new Map() };
   /** How much of a primary's log this node has copied. */
@@ -50,7 +50,7 @@ export class ReplicatingNode {
     this.follow(primary);
   }
 
-  /** How many changes of its primary a replica has. */
+  /** The replication offset: how many of its primary's changes this replica has copied. */
   get offset(): number {
     return this.copied?.count ?? 0;
   }
@@ -118,7 +118,7 @@ export class ReplicatingNode {
           ? ["slave", "127.0.0.1", this.primary.port, "connected", this.offset]
           : ["master", this.log.changes.length, []],
     },
-    // Unlike Redis, this takes the replica's name and offset, waits for new writes, and returns the length of the log.
+    // A simplified PSYNC: it takes the replica's name and offset, waits for new writes, and returns the replication log's length.
     psync: {
       arity: 3,
       run: ({ args: [, name, from] }) => {

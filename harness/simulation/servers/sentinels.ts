@@ -19,13 +19,13 @@ interface Configuration {
   primary: ReplicatingNode;
 }
 
-/** What the sentinels share. */
+/** The state that all simulated sentinels of one primary share. */
 interface Group {
   nodes: readonly ReplicatingNode[];
   sentinels: Sentinel[];
   /**
-   * The latest configuration that each member knows. Nodes pass it on, too, because real sentinels publish it on the
-   * nodes' channels.
+   * Each server's latest view of which node is the primary. Data nodes relay this view too, because real sentinels exchange it over
+   * the data nodes' pub/sub channels.
    */
   known: Map<MonitoredServer, Configuration>;
   onPromotion(primary: ReplicatingNode, former: ReplicatingNode): void;

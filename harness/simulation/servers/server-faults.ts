@@ -165,15 +165,15 @@ export function notSimulated({ rounds, topology, load, arms }: LockPlan): string
   const fault = rounds.flatMap(({ faults }) => faults).find(({ name }) => !canSimulate(name));
   if (fault) return `The fault ${fault.name}`;
   if (topology === "external" || topology === "cluster") return `The topology ${topology}`;
-  // An unthrottled acquire-release loop with no contended keys and no cycle limit measures only CPU speed, which virtual time cannot
-  // do.
+  // An unthrottled acquire-release loop with no contended keys and no cycle limit measures only CPU speed. That cannot be simulated,
+  // because code takes no virtual time.
   const measuresCode = load.kind === "max" && load.cycles === undefined && load.hotKeys === undefined;
   return measuresCode ? SPEED_OF_CODE : undefined;
 }
 
 export const SPEED_OF_CODE = "Without --keys, the speed that --rate max measures";
 
-/** The note that every result of a simulation has. */
+/** The warning that is added to the result of every lock run in virtual time. */
 export const SIMULATED =
   "This run was simulated in virtual time: the lock's real code ran against a model of Redis and the network, so all figures come " +
   "from that model.";

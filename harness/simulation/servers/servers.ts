@@ -21,7 +21,7 @@ interface ServerOptions {
   takesAnyLogin?: boolean;
 }
 
-/** A Redis server of the simulation: a model in a process of its own, which can be stopped, killed and started again. */
+/** A `RedisModel` that runs in its own simulated process, so that faults can pause, kill and restart it. */
 export class SimulatedServer implements Listener {
   readonly name: string;
   readonly port: number;
@@ -35,7 +35,7 @@ export class SimulatedServer implements Listener {
   onStart: () => void = () => {};
   /** Decides which commands the server refuses during a fault. */
   refusal: RedisModel["refusal"] = () => undefined;
-  /** False: new connections get an error. */
+  /** Whether the server accepts new connections. If false, they get the error "max number of clients reached". */
   takesConnections = true;
   /** The earliest virtual time at which the current commands' replies may arrive, in ns. */
   private repliesFromNs = 0;
@@ -114,7 +114,10 @@ export class SimulatedServer implements Listener {
     this.model.crash();
   }
 
-  /** Restarts the server with the keys that it had at `keysOfMs`, by its own clock. -Infinity: no keys. Absent: all keys. */
+  /**
+   * Restarts the server, and rolls its keys back to the time `keysOfMs` on its own clock. -Infinity loses all keys,
+   * and the default loses none.
+   */
   start(keysOfMs?: number): void {
     if (this.isAlive) this.kill();
     this.process = new VirtualProcess(this.name, this.time, this.process.address);
@@ -153,7 +156,7 @@ export function floodDelay(): (line: CommandLine) => number {
 // `OwnedServer` and `SimulatedNode` are classes to save memory. V8 allocates an object literal's getters in the old generation, where
 // they would keep a whole round's state alive until the next full garbage collection.
 
-/** Wraps a simulated server as a `RedisServer`. It has only the members that the run and the unchanged server faults use. */
+/** Adapts a simulated server to `RedisServer`. It implements only the members that the run and the real servers' fault code use. */
 export const ownedServer = (server: SimulatedServer) => new OwnedServer(server) as unknown as RedisServer;
 
 class OwnedServer implements Pick<RedisServer, "name" | "host" | "port" | "version" | "alive" | "kill"> {

@@ -13,7 +13,7 @@ const LONGEST_TIMER_MS = 2 ** 31 - 1;
 const LONG_TIMER_MS = 2_000;
 let lastTimerId = 0;
 
-/** The timers that were converted to a number. `clearTimeout` takes this number, too. */
+/** The timers whose numeric id was taken, as with `Number(timer)`. `clearTimeout` accepts that id in place of the timer. */
 export const timersById = new Map<number, Timeout>();
 
 export class Timeout {

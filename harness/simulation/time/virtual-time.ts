@@ -21,7 +21,7 @@ export interface VirtualEvent {
   isTimer: boolean;
 }
 
-/** An event that is due within this time goes into the heap `soon`. */
+/** Events that are due within this time are queued in a separate heap, `soon`, which stays small and therefore fast. */
 const SOON_NS = 1e6;
 
 /**
@@ -141,7 +141,7 @@ export class VirtualTime {
     event.run = undefined;
   }
 
-  /** Ends `run` with this error: the simulation itself cannot go on. */
+  /** Aborts the simulation: the `run` method stops executing events, and throws this error. */
   fail(error: unknown): void {
     this.failure ??= { error };
   }
@@ -276,7 +276,7 @@ const realSetTimeout = setTimeout;
 const MAX_WAITS = 400;
 const WAIT_MS = 5;
 
-/** For tests: chooses whether each event runs in an immediate of its own. */
+/** For tests: selects the fallback that runs each simulation event in a separate `setImmediate`, instead of using `_tickCallback`. */
 export function useImmediates(wanted: boolean): void {
   drainQueues = wanted ? undefined : (process as { _tickCallback?: () => void })._tickCallback;
 }
@@ -341,7 +341,7 @@ export class VirtualProcess extends Opaque {
     this.sinceMs = this.time.nowMs;
   }
 
-  /** No code of the process runs until `resume`. */
+  /** Suspends the simulated process, like SIGSTOP. None of its code runs until `resume` is called. */
   stop(): void {
     if (this.state === "running") this.state = "stopped";
   }

@@ -60,7 +60,7 @@ export function describeBusiest({ stage, switchboard, traffic }: Scene, events: 
 /** Detects busy loops, by rate-limiting each process's events with a leaky bucket that the schedule's budget sizes. */
 export class EventCounter {
   events = 0;
-  /** True: a busy loop has ended after the faults were healed. */
+  /** Whether a detected busy loop stopped once the faults were healed. */
   hasLoopEnded = false;
   private readonly buckets = new Map<VirtualProcess, { level: number; atMs: number }>();
   private readonly scene: Scene;

@@ -148,7 +148,7 @@ function toAbsolute(path: unknown): string | undefined {
     : undefined;
 }
 
-/** True: the flags of `open` allow a change. */
+/** Whether these `fs.open` flags allow writing, creating or truncating the file. */
 function canWrite(flags: unknown): boolean {
   const { O_WRONLY, O_RDWR, O_CREAT, O_TRUNC } = fs.constants;
   return typeof flags === "number"

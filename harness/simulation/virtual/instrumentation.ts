@@ -1,4 +1,5 @@
-// Monitoring libraries hook into objects of Node that all simulated processes share. A hook must not reach another process or the next schedule.
+// Isolates the hooks that monitoring libraries install on Node's built-in objects. All simulated processes share those objects, but
+// one process's hook must not affect another process or the next schedule.
 import { type Channel, type ChannelListener, channel } from "node:diagnostics_channel";
 import { currentProgram } from "./process-globals.ts";
 

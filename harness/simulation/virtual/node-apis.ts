@@ -37,7 +37,7 @@ type Handler = (event: { data: unknown }) => void;
 
 class SimulatedPort extends EventEmitter {
   other: SimulatedPort | undefined;
-  /** As in Node, messages wait for the first listener. */
+  /** The messages that arrived before the port had a listener. As in Node, they are delivered once it has one. */
   private readonly inbox: unknown[] = [];
   private handler: Handler | undefined;
 

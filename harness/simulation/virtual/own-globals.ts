@@ -17,7 +17,10 @@ export function separateGlobal(name: PropertyKey): void {
   });
 }
 
-/** `globalThis` for the user's files. A new property, such as a client that is kept there, belongs to the process that sets it. */
+/**
+ * The `globalThis` that the user's files see. A new property, such as a cached client, is visible only to the
+ * simulated process that set it.
+ */
 export const ownGlobals: object = new Proxy(globalThis, {
   get: (target, name) => (name === "globalThis" || name === "global" ? target : Reflect.get(target, name)),
   has: (target, name) => (separated.has(name) ? (currentGlobals()?.has(name) ?? false) : name in target),

@@ -53,7 +53,7 @@ export function separateProcesses(): void {
   });
   route(process, "exit", (program, [code]) => {
     program.exit(code === undefined ? undefined : Number(code));
-    // The code after `process.exit` must not run.
+    // Throw, so that the code after the `process.exit` call does not run.
     throw new Error("process.exit was called");
   });
   route(process, "abort", (program) => {

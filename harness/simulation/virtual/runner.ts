@@ -28,7 +28,7 @@ export interface VirtualRun extends ScheduleRunResult {
   injects: boolean;
   /** Whether the run used HTTP with keep-alive, so that it might behave differently with `closesHttp`. */
   hasKeptHttpAlive?: boolean | undefined;
-  /** True: the violation is a busy loop that ends when the faults are healed. */
+  /** Whether the violation is a busy loop that stopped once the faults were healed. */
   hasLoopEnded?: boolean | undefined;
 }
 

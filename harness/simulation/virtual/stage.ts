@@ -102,7 +102,7 @@ export class VirtualStage implements SimulationStage {
   readonly network: StageNetwork;
   readonly layout: RedisLayout;
   readonly servers: readonly SimulatedServer[];
-  /** The primaries that have replicas, and the replicas, by the index of their server. */
+  /** The replication state of each Redis server that is a replica or has one, by server index. */
   readonly replicating = new Map<number, ReplicatingNode>();
   readonly scene: Scene;
   readonly host: LoaderHost;
@@ -197,7 +197,7 @@ export class VirtualStage implements SimulationStage {
     });
   }
 
-  /** Runs events until the scene is over. */
+  /** Runs simulation events until the test has finished or the run is cut short, for example by a violation. */
   async run(): Promise<void> {
     const { time, scene, test } = this;
     const check = () => scene.check();

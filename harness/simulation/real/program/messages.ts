@@ -10,7 +10,9 @@ export interface Preparation {
   /** The modules that the virtual run loaded, which the child preloads. */
   files: readonly string[];
   neededAddons: readonly string[];
-  /** True: Node itself loads the program, unless that is TypeScript. */
+  /**
+   * Whether to load the program with Node's own module loader instead of the simulation's. This has no effect on TypeScript programs.
+   */
   usesNodeLoader: boolean;
 }
 

@@ -9,7 +9,7 @@ export function addIntegers(text: string, by: bigint, notInteger?: string): bigi
 export const parseFloatOrFail = (text: string, error = "value is not a valid float"): number =>
   parseFloatOf(text) ?? fail(error);
 
-/** Fixed-point numbers have this many binary places, far more than the 17 decimal ones that Redis prints. */
+/** The number of fractional bits in the fixed-point arithmetic for INCRBYFLOAT. It far exceeds the 17 decimals that Redis prints. */
 const PLACES = 256n;
 
 /** Adds as INCRBYFLOAT does on x86: with a mantissa of 64 bits, so that 0.1 + 0.2 is 0.3. Both texts must be numbers. */
@@ -35,6 +35,6 @@ function toMantissa(value: bigint): bigint {
   return surplus <= 0n ? value : shiftRounded(value, surplus) << surplus;
 }
 
-/** Divides by a power of two. A tie goes to the even number. */
+/** Divides `value` by 2 ** `bits`, rounding half to even. */
 const shiftRounded = (value: bigint, bits: bigint) =>
   (value + (1n << (bits - 1n)) - 1n + ((value >> bits) & 1n)) >> bits;

@@ -4,12 +4,12 @@ import { type Keyspace, typeOf } from "../keyspace.ts";
 
 /** The arguments of a command, and the state that it may read and change. */
 export interface Call {
-  /** The command's name comes first, as it was sent. */
+  /** The command's name, exactly as the client sent it, followed by its arguments. */
   args: readonly string[];
   /** The first argument, which is the key of most commands. */
   key: string;
   db: Keyspace;
-  /** The server's clock when the command began, whole ms. It stands still while a command or script runs. */
+  /** The server's time when the command began, in whole ms. As in Redis, it does not advance during a command or script. */
   nowMs: number;
   server: {
     /** Returns a pseudo-random integer below `limit`. The sequence is fixed, so that simulations are reproducible. */
@@ -28,7 +28,7 @@ export interface Command {
 
 /** The result of a blocking command that has to wait. */
 export class Wait {
-  /** The keys that the command waits for. Empty: it waits for another condition, see `RedisModel.retryWaits`. */
+  /** The keys that the command is blocked on. Empty if it waits for another condition, as WAIT does. See `RedisModel.retryWaits`. */
   readonly keys: readonly string[];
   /** How long the command blocks. 0 means forever. */
   readonly timeoutMs: number;
@@ -86,9 +86,12 @@ const OTHER_FLAGS = {
 };
 
 /**
- * `write`: the command may change data. `denyoom`: it may need more memory, and is refused when there is none. `noscript`:
- * no script may call it. `loading`: it runs while the server loads its keys.
- * @param fullName in lower case, with the subcommand
+ * Whether a Redis command has a flag:
+ * - `write`: it may change data.
+ * - `denyoom`: it may need more memory, and is refused when there is none.
+ * - `noscript`: scripts may not call it.
+ * - `loading`: it is allowed while the server loads its data.
+ * @param fullName the command's name in lower case, with any subcommand
  */
 export function commandHasFlag(fullName: string, flag: keyof typeof OTHER_FLAGS): boolean {
   // ioredis's command table describes Redis 8. Redis 7, which is simulated here, allows subscribing when out of memory.
@@ -167,7 +170,7 @@ export function parseSigned(text: string | undefined): number {
   return parseInteger(text);
 }
 
-/** Parses a floating-point number as the C library does. Undefined: the text is not a number. */
+/** Parses a floating-point number as the C library does. Returns undefined if the text is not a number. */
 export function parseFloatOf(text: string): number | undefined {
   if (/^[+-]?inf(inity)?$/i.test(text))
     return text.startsWith("-") ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY;
@@ -185,13 +188,13 @@ export function parseMultiPop<End extends string>(args: readonly string[], from:
   return { keys: args.slice(from + 1, next), end, count };
 }
 
-/** Converts a range of Redis, in which -1 is the last element, to the arguments of `slice`. */
+/** Converts an inclusive Redis index range, in which -1 is the last element, to the arguments of `slice`. */
 export function sliceOf(length: number, start: number, stop: number): [from: number, to: number] {
   const from = Math.max(0, start < 0 ? length + start : start);
   const last = stop < 0 ? length + stop : Math.min(stop, length - 1);
   return from > last ? [0, 0] : [from, last + 1];
 }
 
-/** A flat list as pairs: name, value, name, value, ... */
+/** Groups a flat list of alternating names and values into pairs. */
 export const pairsOf = (flat: readonly string[]): [string, string][] =>
   Array.from({ length: flat.length >> 1 }, (_, at) => [flat[2 * at]!, flat[2 * at + 1]!]);

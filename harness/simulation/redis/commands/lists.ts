@@ -143,7 +143,7 @@ function placesOf(list: readonly string[], item: string): number[] {
   return places;
 }
 
-/** A positive count removes from the head, a negative one from the tail, 0 all. */
+/** Implements LREM. A positive count removes matches from the head, a negative count from the tail, and 0 removes all matches. */
 function removeItems(call: Call): Reply {
   const count = parseInteger(call.args[2]);
   const list = listOf(call);

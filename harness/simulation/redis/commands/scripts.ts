@@ -63,7 +63,7 @@ function failSubcommand(args: readonly string[]): never {
   fail(`unknown subcommand or wrong number of arguments for '${args[1]}'. Try FUNCTION HELP.`);
 }
 
-/** The words of a first line such as `#!lua flags=no-writes`. */
+/** Splits a script's shebang line, such as `#!lua flags=no-writes`, into words. Returns undefined if there is none. */
 function shebangOf(code: string): string[] | undefined {
   return /^#!(.*)\r?\n/.exec(code)?.[1]?.trim().split(/\s+/);
 }
@@ -175,7 +175,10 @@ function callFunction(call: ServerCall): Reply {
 const BAD_NAME =
   "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long";
 
-/** Adds a library to a copy of the server's libraries, so that an error leaves them as they were. Returns its name. */
+/**
+ * Loads a function library into `libraries`, and returns its name. Pass a copy of the server's map, because an error
+ * can leave the map partly changed.
+ */
 function addLibrary(libraries: Map<string, Library>, code: string, replaces: boolean): string {
   if (!code.startsWith("#!")) fail("Missing library metadata");
   const [engine, ...options] = shebangOf(code) ?? fail("Invalid library metadata");

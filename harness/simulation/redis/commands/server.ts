@@ -47,7 +47,7 @@ export interface Server extends Readonly<Call["server"]> {
   /** The loaded function libraries, by name. Change them only through `setLibraries`. */
   libraries: ReadonlyMap<string, Library>;
   statistics: Statistics;
-  /** The address that REPLICAOF has named. Undefined: this is a primary. */
+  /** The primary's address, as set by REPLICAOF. Undefined if this server is a primary. */
   primary: readonly [host: string, port: number] | undefined;
   /** Whether an injected error state, such as out of memory, applies to the current command's client. */
   hasTrouble(trouble: RedisErrorState): boolean;
@@ -64,7 +64,7 @@ export interface Server extends Readonly<Call["server"]> {
   close(client: Client): void;
   /** Ends the wait of a blocked client. */
   unblock(client: Client, reply: Reply): void;
-  /** Holds back commands for a while. 0 ms ends a pause. */
+  /** Implements CLIENT PAUSE: delays all commands, or only writes, for `ms`. 0 ends the current pause. */
   pause(ms: number, onlyWrites: boolean): void;
   /** Runs a queued command. */
   execute(client: Client, args: readonly string[]): Reply | Wait | undefined;

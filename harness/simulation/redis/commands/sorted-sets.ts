@@ -240,7 +240,7 @@ const orZero = (score: number) => score || 0;
 const sum = (a: number, b: number) => orZero(a + b);
 const AGGREGATES = { SUM: sum, COUNT: sum, MIN: Math.min, MAX: Math.max };
 
-/** A plain set counts as a sorted one whose scores are 1. */
+/** Returns each member's score. As in ZUNION, the key may also hold a plain set, whose members all get the score 1. */
 function scoresOf(db: Keyspace, key: string): Map<string, number> {
   const value = db.get(key);
   if (value instanceof Set) return new Map([...value].map((member) => [member, 1]));

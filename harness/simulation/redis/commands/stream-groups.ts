@@ -223,7 +223,10 @@ interface Claim {
   retryCount: number;
 }
 
-/** Gives a pending entry to the calling consumer if it has been idle long enough. A deleted entry leaves the group. */
+/**
+ * Transfers a pending stream entry to the calling consumer if it has been idle long enough. An entry that was deleted from the stream
+ * is removed from the group's pending list instead.
+ */
 function claimEntry(
   call: Call,
   id: StreamId,

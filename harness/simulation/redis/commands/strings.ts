@@ -118,7 +118,7 @@ function getExpire(call: Call): Reply {
   return value ?? null;
 }
 
-/** DELEX of Redis 8.4, and DELIFEQ of Valkey 9. */
+/** Implements the conditional deletes DELEX (Redis 8.4) and DELIFEQ (Valkey 9). */
 function deleteIf({ db, key, args }: Call, condition: readonly string[]): Reply {
   if (condition.length === 0) return Number(db.delete(key));
   if (condition.length !== 2) failArity(args);
